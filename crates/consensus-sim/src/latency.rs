@@ -5,6 +5,7 @@
 
 use crate::{invariants::Broken, scenario::Scenario, world::World};
 use cretoai_types::Parameters;
+use std::time::Duration;
 
 /// The waiting times of clients of a cluster without a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,13 +19,15 @@ pub struct Latency {
     pub decisions: u64,
 }
 
-/// Four nodes take this many payloads a second for so many seconds.
+/// Four nodes take this many payloads a second for so many seconds. A leader lets `pace` pass
+/// between two proposals.
 ///
 /// # Errors
 /// The rule that is broken.
-pub fn measure(seed: u64, rate: u64, seconds: u64) -> Result<Latency, Broken> {
+pub fn measure(seed: u64, rate: u64, seconds: u64, pace: Duration) -> Result<Latency, Broken> {
     let mut scenario = Scenario::lan(4, seed, seconds * 1_000_000, rate * seconds);
     scenario.parameters = Parameters::default();
+    scenario.timing.pace = pace;
     scenario.payload_bytes = 100;
     let mut world = World::new(scenario);
     let report = world.run()?;

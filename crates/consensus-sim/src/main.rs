@@ -4,7 +4,7 @@ use clap::{Parser, Subcommand};
 use cretoai_consensus_sim::{
     invariants::Broken, latency, network::Weather, outage, seeds, svg, twins,
 };
-use std::{path::PathBuf, process::ExitCode};
+use std::{path::PathBuf, process::ExitCode, time::Duration};
 
 /// A deterministic simulator of whole CretoAI clusters.
 #[derive(Parser)]
@@ -90,6 +90,9 @@ enum Verb {
         /// For how long.
         #[arg(long, default_value_t = 3)]
         seconds: u64,
+        /// Milliseconds between two proposals. Leaders on busy processors take up to 16.
+        #[arg(long, default_value_t = 6)]
+        pace: u64,
     },
     /// Measures the time without a decision when the leader is killed.
     Outage {
@@ -165,21 +168,23 @@ fn main() -> ExitCode {
                 closing_line(0, 1)
             }
         },
-        Verb::Latency { rate, seconds } => match latency::measure(1, rate, seconds) {
-            Ok(latency::Latency { p50, p90, decisions }) => {
-                println!(
-                    "{rate} payloads a second: p50 {:.1} ms, p90 {:.1} ms, {decisions} decisions a \
+        Verb::Latency { rate, seconds, pace } => {
+            match latency::measure(1, rate, seconds, Duration::from_millis(pace)) {
+                Ok(latency::Latency { p50, p90, decisions }) => {
+                    println!(
+                        "{rate} payloads a second: p50 {:.1} ms, p90 {:.1} ms, {decisions} decisions a \
                      second",
-                    p50 as f64 / 1_000.0,
-                    p90 as f64 / 1_000.0
-                );
-                closing_line(1, 0)
+                        p50 as f64 / 1_000.0,
+                        p90 as f64 / 1_000.0
+                    );
+                    closing_line(1, 0)
+                }
+                Err(broken) => {
+                    println!("{broken}");
+                    closing_line(0, 1)
+                }
             }
-            Err(broken) => {
-                println!("{broken}");
-                closing_line(0, 1)
-            }
-        },
+        }
         Verb::Outage { seeds, base } => match outage::Outages::measure(base, seeds) {
             Ok(outages) => {
                 let ms = |micros: u64| micros as f64 / 1000.0;

@@ -133,6 +133,8 @@ impl Breakage {
             Self::Engine(Mutant::LaneRateShared) => return scenes::distracted_leader(seed),
             Self::Engine(Mutant::LaneRateBlamed) => return scenes::starved_leader(seed),
             Self::Engine(Mutant::RecordsKept) => return scenes::deleted_vertices(seed),
+            Self::Engine(Mutant::GapNotFetched) => return scenes::refused_vertices(seed),
+            Self::Engine(Mutant::SealedBeforePause) => return scenes::pausing_leader(seed),
             Self::Engine(Mutant::SlowLinkIgnored) => return scenes::narrow_link(seed),
             Self::Engine(Mutant::CopiesFillLink) => return scenes::needed_on_a_slow_link(seed),
             Self::Engine(Mutant::ForgersHeard) => return scenes::forged_votes(seed),

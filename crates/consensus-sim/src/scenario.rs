@@ -8,7 +8,7 @@ use crate::{
     network::Weather,
     rng::Rng,
 };
-use cretoai_consensus::engine::Timing;
+use cretoai_consensus::engine::{LONGEST_PACE, Timing};
 use cretoai_types::{FaultModel, MAX_MEMBERS, NodeId, Parameters, Quorum, Sequence};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -218,6 +218,9 @@ impl Scenario {
             ..Self::calm(n, 0)
         };
         scenario.seed = seed;
+        if seed.is_multiple_of(7) {
+            scenario.timing.pace = LONGEST_PACE;
+        }
         scenario.choose_attackers(&mut rng);
         scenario.choose_faults(&mut rng);
         scenario.choose_changes(&mut rng);

@@ -4,11 +4,12 @@
 use crate::{
     byzantine::Strategy,
     invariants::Broken,
+    latency,
     machine::BEGINNING_MS,
     scenario::{Change, Scenario},
     world::World,
 };
-use cretoai_consensus::engine::{Role, Timing};
+use cretoai_consensus::engine::{LONGEST_PACE, Role, Timing};
 use cretoai_types::{Epoch, NodeId, Payload, View};
 use std::{collections::BTreeMap, ops::Range, time::Duration};
 
@@ -233,6 +234,40 @@ pub fn needed_on_a_slow_link(seed: u64) -> Result<(), Broken> {
             return Err(format!("copies: only {executed} payloads were executed within 10 s"));
         }
         world.run_until(world.now + 10_000)?;
+    }
+    Ok(())
+}
+
+/// An author seals a burst that is more than the others take of a lane at once. They refuse a
+/// vertex, and all later ones lack their parents. The lane goes on at its rate all the same.
+///
+/// # Errors
+/// The rule that is broken.
+pub fn refused_vertices(seed: u64) -> Result<(), Broken> {
+    const AUTHOR: usize = 3;
+    /// The others take half of them at once, and the rest in two seconds.
+    const PAYLOADS: u8 = 70;
+    let mut world = World::new(Scenario::lan(4, seed, 0, 0));
+    world.machines.iter_mut().for_each(|machine| machine.limits.lane_bytes = 2 << 20);
+    world.run_until(200_000)?;
+    submit_large(&mut world, AUTHOR, 0..PAYLOADS)?;
+    world.run_until(world.now + 4_000_000)?;
+    let engine = world.machines[AUTHOR].engine.as_ref();
+    match engine.map_or(0, |engine| engine.sizes().recent_payloads) {
+        executed if executed == usize::from(PAYLOADS) => Ok(()),
+        executed => Err(format!("gap: {executed} of {PAYLOADS} payloads executed within 4 s")),
+    }
+}
+
+/// The leader proposes at the longest pace, and a decision takes a fraction of it. Half of the
+/// payloads are final within that pace and a little more.
+///
+/// # Errors
+/// The rule that is broken.
+pub fn pausing_leader(seed: u64) -> Result<(), Broken> {
+    let waited = Duration::from_micros(latency::measure(seed, 500, 1, LONGEST_PACE)?.p50);
+    if waited > LONGEST_PACE * 5 / 4 {
+        return Err(format!("pause: half of the payloads waited for {waited:?} or longer"));
     }
     Ok(())
 }

@@ -154,6 +154,16 @@ fn a_member_on_a_slow_link_catches_up_without_many_copies() {
 }
 
 #[test]
+fn a_lane_goes_on_at_its_rate_after_the_others_refused_a_vertex() {
+    (0..4).for_each(|seed| scenes::refused_vertices(seed).unwrap());
+}
+
+#[test]
+fn payloads_wait_for_one_proposal_of_a_leader_that_pauses_and_not_for_two() {
+    (0..4).for_each(|seed| scenes::pausing_leader(seed).unwrap());
+}
+
+#[test]
 fn a_member_on_a_slow_link_keeps_up_when_every_decision_needs_it() {
     (0..4).for_each(|seed| scenes::needed_on_a_slow_link(seed).unwrap());
 }

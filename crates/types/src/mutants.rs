@@ -114,6 +114,8 @@ mod switch {
         SlowLinkIgnored: "holders that a slow link makes late have more time",
         CopiesFillLink: "copies of late vertices leave room on a slow link",
         TimeStandsStill: "the time of the chain does not stand still",
+        GapNotFetched: "vertices that found no place are fetched from their author",
+        SealedBeforePause: "an author seals as late as the next proposal allows",
         SlowLeaderStays: "a leader that is much slower than those before it is replaced",
         LaneRateIgnored: "a lane grows no faster than its receivers bear",
         LaneRateShared: "what does not extend a lane takes nothing of its rate",

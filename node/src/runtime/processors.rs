@@ -17,7 +17,7 @@ const SCHEDULE: &str = "/proc/thread-self/schedstat";
 /// The time between two looks.
 const EVERY: Duration = Duration::from_millis(250);
 /// How many times the configured pace is added for a thread that always waits.
-const STRETCH: f64 = 6.0;
+const STRETCH: f64 = 5.0;
 
 /// The thread that made this value, as the system schedules it.
 pub(super) struct Processors {
@@ -70,8 +70,8 @@ mod tests {
     fn only_a_thread_that_waits_slows_the_engine_down() {
         let configured = Timing::default().pace;
         assert_eq!(pace(0.0), configured);
-        assert_eq!(pace(0.25), configured * 5 / 2);
-        assert_eq!(pace(7.0), configured * 7);
+        assert_eq!(pace(0.25), configured * 9 / 4);
+        assert_eq!(pace(7.0), configured * 6);
     }
 
     #[test]

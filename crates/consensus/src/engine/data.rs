@@ -87,21 +87,22 @@ impl Engine {
         self.payload_share().saturating_sub(used).min(MAX_PAYLOADS as u64) as usize
     }
 
-    /// Seals the waiting payloads with the COMMIT of this turn, at once when neither a proposal nor
-    /// this lane waits for a decision, before this node proposes, when a vertex is full, or when a
-    /// payload has waited long enough.
+    /// Seals the waiting payloads with the COMMIT of this turn or as much later as the next proposal
+    /// allows, at once when neither a proposal nor this lane waits for a decision, before this node
+    /// proposes, when a vertex is full, or when a payload has waited long enough.
     pub(super) fn seal(&mut self, now: Now) {
         loop {
             let due = self.seal_due(now).is_some_and(|due| due <= now.at)
-                || (self.committed_this_turn() && self.has_something_to_seal(now));
+                || (self.seals_with_commit() && self.has_something_to_seal(now));
             if !due || !self.may_seal() || !self.seal_one(now) {
                 return;
             }
         }
     }
 
-    fn committed_this_turn(&self) -> bool {
-        self.turn.writes.iter().any(|write| matches!(write, Write::Prepared(_)))
+    fn seals_with_commit(&self) -> bool {
+        self.epoch.sealing.deferred.is_none()
+            && self.turn.writes.iter().any(|write| matches!(write, Write::Prepared(_)))
     }
 
     /// The latest time to seal the waiting payloads. Nothing when there is none, or no room.
@@ -114,6 +115,9 @@ impl Engine {
         }
         let patience = self.pool.payloads.front().map_or(now.at, |oldest| oldest.since)
             + self.timing.seal_wait;
+        if let Some(deferred) = self.epoch.sealing.deferred {
+            return Some(deferred.min(patience));
+        }
         // The next proposal names what this lane has already. Another vertex would cost all nodes
         // signatures and writes, and be decided no earlier than one that is sealed with the COMMIT.
         // Only the leader can still seal one for that proposal.
@@ -173,6 +177,8 @@ impl Engine {
         self.own_lane_grew(now, previous);
         self.pool.take(taken, bytes);
         self.epoch.sealing.last = Some(now.at);
+        // A vertex that was full, or late, leaves the time of the deferred one as it is.
+        self.epoch.sealing.deferred.take_if(|deferred| *deferred <= now.at);
         self.epoch.sealing.even_empty = false;
         self.signing.mark.height = vertex.header().height;
         self.send(Recipient::All, Message::Vertex(vertex.shared()));
@@ -186,7 +192,9 @@ impl Engine {
         if header.epoch != self.epoch.validators.epoch {
             return;
         }
+        let fills_gap = from == header.author && self.fills_gap(now, from, header.height, fetched);
         if fetched
+            && !fills_gap
             && self.position(from).is_some()
             && let Some(position) = self.position(header.author)
         {
@@ -205,7 +213,8 @@ impl Engine {
         // What a stranger sends counts against the author.
         let sender = self.position(from).unwrap_or(position);
         // New vertices come as such. A flood in the form of answers would cost more than its share.
-        let is_expected = !fetched || is_named || self.epoch.catch_up.lacks_some(position);
+        let is_expected =
+            !fetched || fills_gap || is_named || self.epoch.catch_up.lacks_some(position);
         if held
             || !is_expected
             || header.height <= lane.decided().height

@@ -47,6 +47,9 @@ impl Engine {
             self.stop(Stop::Impossible("the COMMITs of a quorum make no certificate"));
             return false;
         };
+        if self.view.round.prepared().is_some() {
+            self.process.rhythm.decided(now.at);
+        }
         self.execute(now, proposal, vertices, learnt, Some(Proof::Commit(certificate)));
         true
     }

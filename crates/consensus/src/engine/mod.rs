@@ -12,6 +12,7 @@
 //! | `interface`, `stop` | what goes in and what comes out | |
 //! | `state` | what the engine remembers, by how long it lives | |
 //! | `data` | sealing, receiving, acknowledging and fetching vertices | data layer (lanes) |
+//! | `rhythm` | when a vertex is in time for the next proposal | data layer (lanes) |
 //! | `intake` | how fast other lanes may grow here | data layer (lanes) |
 //! | `normal` | PRE-PREPARE, PREPARE, COMMIT | normal case |
 //! | `execute` | EXECUTE, outcomes, system items | normal case; Byzantine detection; reconfiguration |
@@ -23,6 +24,7 @@
 //! | `signing_state` | whether this node may sign: members, learners, stale volumes | durability and recovery |
 //! | `accuse` | pairs that contradict each other, on their way into a vertex | Byzantine detection |
 //! | `repair` | heartbeat, resending | repair |
+//! | `gap` | asking an author again for vertices that found no place | repair |
 //! | `work` | whether there is work, and what silence means | repair; leader election |
 //! | `broken` | rules that only a test breaks | |
 //! | `catch_up` | learning records that prove themselves | repair; durability and recovery |
@@ -37,6 +39,7 @@ mod data;
 mod election;
 mod epochs;
 mod execute;
+mod gap;
 mod intake;
 mod interface;
 mod join;
@@ -47,6 +50,7 @@ mod peer;
 mod random;
 mod recent;
 mod repair;
+mod rhythm;
 mod round;
 mod round_trips;
 mod signing_state;

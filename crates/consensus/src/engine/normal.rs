@@ -114,8 +114,7 @@ impl Engine {
             Some(prepared) => self.holds_all(&prepared.proposal.cut),
             None => self.some_lane_advances(now),
         };
-        let pace = self.timing.pace.max(self.process.pace);
-        ready.then(|| self.process.last_proposed.map_or(now.at, |last| last + pace))
+        ready.then(|| self.process.last_proposed.map_or(now.at, |last| last + self.pace()))
     }
 
     fn holds_all(&self, cut: &[Tip]) -> bool {
@@ -541,6 +540,12 @@ impl Engine {
         self.view.round.add(&vote);
         self.view.round.own.push(vote.clone());
         self.view.round_since = now.at;
+        self.epoch.sealing.deferred = if phase == Phase::Commit {
+            self.later_than_commit(now)
+        } else {
+            self.process.rhythm.voted(now.at);
+            None
+        };
         self.persist(Write::Vote { vote, proposed });
     }
 

@@ -1,6 +1,6 @@
 //! The state that this node keeps of another member of the epoch.
 
-use super::intake::Intake;
+use super::{gap::Gap, intake::Intake};
 use crate::message::Status;
 use cretoai_types::{Height, Signature, Tip, ViewChange, ViewChangeHead, Vote};
 use std::{sync::Arc, time::Duration};
@@ -74,6 +74,7 @@ pub(super) struct Peer {
     pub(super) checkpoint: Standstill,
     /// The use that was made lately of the rates of its lane and of all else that it sends.
     pub(super) intake: Intake,
+    pub(super) gap: Gap,
     /// When this node, as the leader, last found a proposal waiting for this peer's lane.
     pub(super) kept_waiting: Option<Duration>,
     /// The head of its VIEW-CHANGE of the highest view, verified.
@@ -97,6 +98,7 @@ impl Peer {
             lost: Lost::default(),
             checkpoint: Standstill::default(),
             intake: Intake::default(),
+            gap: Gap::default(),
             kept_waiting: None,
             signed_view: None,
             newest_vote: None,

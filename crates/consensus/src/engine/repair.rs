@@ -12,6 +12,7 @@
 
 use super::{
     Engine, Now, Recipient, ViolationKind, broken,
+    gap::Gap,
     peer::{Lost, Peer},
 };
 use crate::message::{Message, Status};
@@ -70,6 +71,7 @@ impl Engine {
             peer.lane.forget();
             peer.lost = Lost::up_to(newest);
             peer.checkpoint.forget();
+            peer.gap = Gap::default();
         }
         self.view.resends.remove(&peer);
         // The new channel begins with an acknowledgement and a heartbeat.
@@ -124,6 +126,7 @@ impl Engine {
         if behind {
             self.fetch_records(now);
         }
+        self.ask_for_gap(now, from);
         self.resend(now, position, from);
     }
 

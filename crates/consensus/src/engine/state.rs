@@ -23,6 +23,7 @@ use super::{
     lane::Lane,
     peer::Peer,
     recent::RecentIds,
+    rhythm::Rhythm,
     round::Round,
     signing_state::{Mark, SigningState},
     turnaround::LastViews,
@@ -57,6 +58,7 @@ pub(super) struct Process {
     /// The least time between two proposals, where that is longer than the configured one.
     pub(super) pace: Duration,
     pub(super) last_proposed: Option<Duration>,
+    pub(super) rhythm: Rhythm,
     pub(super) last_status: Option<Duration>,
     /// Whether the Status has a change that others wait for.
     pub(super) status_due: bool,
@@ -246,13 +248,15 @@ pub(super) struct Sealing {
     pub(super) offences: BTreeSet<Offence>,
     /// When the last vertex was sealed.
     pub(super) last: Option<Duration>,
+    /// When the vertex for the next proposal is due, if the last COMMIT came too early for it.
+    pub(super) deferred: Option<Duration>,
     /// Whether a vertex is due even if it is empty, because somebody waits for a decision.
     pub(super) even_empty: bool,
 }
 
 impl Sealing {
     pub(super) const fn new(even_empty: bool) -> Self {
-        Self { offences: BTreeSet::new(), last: None, even_empty }
+        Self { offences: BTreeSet::new(), last: None, deferred: None, even_empty }
     }
 }
 

@@ -129,3 +129,23 @@ fn what_a_quorum_signed_is_sent_again_no_faster_than_a_slow_link_takes_it() {
     // Each has 100 KB.
     assert_eq!((new_views, checkpoints), (5, 4), "copies within 2 s");
 }
+
+#[test]
+fn a_made_up_gap_costs_one_request_to_its_author_however_often_it_is_heard() {
+    let mut honest = Honest::start(0);
+    let lane = honest.lane(1, 9, Vec::new);
+    honest.hear(1, frame(&lane[8]));
+    // A vertex that another member passes on is no gap.
+    let passed_on = honest.lane(2, 9, Vec::new);
+    honest.hear(3, frame(&passed_on[8]));
+    for _ in 0..20 {
+        for other in honest.others() {
+            honest.hear(other, honest.status(vec![nothing(); 4]));
+        }
+        honest.pass(10 * MS);
+    }
+    let is_request =
+        |(_, message): &&(Recipient, Message)| matches!(message, Message::FetchLane { .. });
+    let asked: Vec<Recipient> = honest.sent.iter().filter(is_request).map(|(to, _)| *to).collect();
+    assert_eq!(asked, [Recipient::One(NodeId(1))]);
+}
