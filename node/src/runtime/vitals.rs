@@ -5,7 +5,12 @@
 //! stores numbers here, so that a stalled engine or disk is seen from outside.
 
 use super::safety::or_stop;
-use crate::{config::Config, metrics::Metrics, storage::Storage, sync::lock};
+use crate::{
+    config::Config,
+    metrics::Metrics,
+    storage::{Released, Storage},
+    sync::lock,
+};
 use std::{
     io,
     sync::{
@@ -239,6 +244,7 @@ impl Watch {
             if more { PRUNE_AGAIN } else { PRUNE_EVERY }
         })?;
         let (vitals, metrics) = (Arc::clone(vitals), Arc::clone(metrics));
+        let mut released = Released::default();
         watch.spawn("creto-disk", move || {
             let number = |number: u64| i64::try_from(number).unwrap_or(i64::MAX);
             match storage.free_bytes() {
@@ -255,6 +261,9 @@ impl Watch {
             match storage.first() {
                 Ok(first) => metrics.first_sequence.set(number(first.0)),
                 Err(error) => tracing::debug!(%error, "the first record is unknown"),
+            }
+            if let Err(error) = storage.release_vertices(&mut released) {
+                tracing::debug!(%error, "old vertices stay in the page cache");
             }
             let sizes = storage.sizes();
             metrics.rocksdb_size_bytes.set(number(sizes.tables));

@@ -21,6 +21,7 @@ mod files;
 mod history;
 mod lanes;
 mod offline;
+mod page_cache;
 mod proofs;
 mod rebuild;
 mod receipt;
@@ -48,6 +49,7 @@ use evidence::Listed;
 pub use history::{Decided, OrderedVertex};
 pub use lanes::VertexMetadata;
 pub use offline::{FamilySize, MAX_FAULTS, Stopped, Verified};
+pub use page_cache::Released;
 use proofs::{Range, Sweep};
 pub use rebuild::{Others, Rebuilt};
 pub use receipt::Receipted;
@@ -55,8 +57,8 @@ pub use restore::{Import, Progress};
 pub use retention::Retention;
 use retention::Unfreed;
 use rocksdb::{
-    AsColumnFamilyRef, BlockBasedOptions, Cache, ColumnFamilyDescriptor, DB, DBCompressionType,
-    DBRecoveryMode, FlushOptions, IteratorMode, LruCacheOptions, Options, WriteBatch, WriteOptions,
+    BlockBasedOptions, Cache, ColumnFamilyDescriptor, DB, DBCompressionType, DBRecoveryMode,
+    FlushOptions, IteratorMode, LruCacheOptions, Options, WriteBatch, WriteOptions,
 };
 pub use sizes::Sizes;
 pub use snapshot::Base;
@@ -206,12 +208,26 @@ fn db_options(options: StorageOptions) -> Options {
     db_options
 }
 
+/// Options with which a memory table looks for the place of a row from the last one on that began
+/// with the same bytes: the last one of its lane, or the last place of a payload.
+fn with_hints(name: &str) -> Options {
+    let bytes = match name {
+        VERTICES | EDGES | METADATA | INDEX_HEIGHT => size_of::<NodeId>(),
+        PAYLOADS => 0,
+        _ => return Options::default(),
+    };
+    let hints = format!("memtable_insert_with_hint_prefix_extractor=fixed:{bytes}");
+    Options::default().get_options_from_string(hints).unwrap_or_default()
+}
+
 fn family_options(cache: &Cache, name: &str) -> Options {
     let mut table = BlockBasedOptions::default();
     table.set_block_cache(cache);
     table.set_bloom_filter(10.0, false);
     table.set_cache_index_and_filter_blocks(true);
-    let mut family = Options::default();
+    let mut family = with_hints(name);
+    // With RocksDB's default of 2, all writes stop if a flush is still under way at the next one.
+    family.set_max_write_buffer_number(3);
     family.set_block_based_table_factory(&table);
     family.set_compression_type(match name {
         // Most of their bytes are ids and signatures, which do not become smaller.
@@ -601,7 +617,7 @@ impl Storage {
         let payloads = vertices.clone().flat_map(|vertex| &vertex.vertex().payloads);
         self.put_topics(batch, sequence, payloads)?;
         decided.reserve(finalized.outcomes.iter().map(Vec::len).sum());
-        let family = self.family(PAYLOADS)?;
+        let mut locations = Vec::new();
         let mut index = 0;
         for (nth, (vertex, outcomes)) in (0..).zip(vertices.zip(&finalized.outcomes)) {
             let metadata = VertexMetadata { finalized: sequence, index: nth };
@@ -609,24 +625,38 @@ impl Storage {
             for ((position, payload), outcome) in (0..).zip(vertex.payloads()).zip(outcomes) {
                 let location =
                     Location { sequence, index, vertex: nth, position, outcome: *outcome };
-                self.put_location(batch, &family, decided, payload, &location)?;
+                locations.extend(self.new_location(decided, payload, location)?);
                 index += 1;
             }
         }
+        self.put_locations(batch, locations)?;
         self.put_filed(batch, sequence)?;
         self.put(batch, FINALIZED, &sequence.0.to_be_bytes(), &encode(finalized))
     }
 
-    /// Writes the place of a payload. Only an execution may replace a place that is known already.
-    /// `family` is [`PAYLOADS`], which the caller looks up once for many payloads.
-    fn put_location(
+    /// Writes the places of payloads in the order of their ids. The search for each row in the
+    /// memory table then begins at the row before. Of two places with one id the later one stays.
+    fn put_locations(
         &self,
         batch: &mut WriteBatch,
-        family: &impl AsColumnFamilyRef,
+        mut locations: Vec<(Hash, Location)>,
+    ) -> Result<(), StorageError> {
+        locations.sort_by_key(|(id, _)| id.0.first_chunk().copied().map(u64::from_be_bytes));
+        let family = self.family(PAYLOADS)?;
+        for (id, location) in locations {
+            batch.put_cf(&family, id.0, encode(&location));
+        }
+        Ok(())
+    }
+
+    /// The row for the place of a payload, if it gets one. Only an execution may replace a place
+    /// that is known already.
+    fn new_location(
+        &self,
         decided: &mut HashMap<Hash, Outcome>,
         (id, payload): (Hash, &Payload),
-        location: &Location,
-    ) -> Result<(), StorageError> {
+        location: Location,
+    ) -> Result<Option<(Hash, Location)>, StorageError> {
         let takes_place = match location.outcome {
             Outcome::Executed => true,
             Outcome::Duplicate { .. } => false,
@@ -646,10 +676,9 @@ impl Storage {
             }
         };
         if takes_place {
-            batch.put_cf(family, id.0, encode(location));
             decided.insert(id, location.outcome);
         }
-        Ok(())
+        Ok(takes_place.then_some((id, location)))
     }
 
     /// The newest decision, if there is one.

@@ -9,7 +9,7 @@
 //! interrupted restore continues where it stopped.
 
 use super::{
-    CONSENSUS, FINALIZED, Finalized, Location, PAYLOADS, Storage, StorageError, VertexMetadata,
+    CONSENSUS, FINALIZED, Finalized, Location, Storage, StorageError, VertexMetadata,
     proofs::checkpoint,
 };
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -161,12 +161,13 @@ impl Storage {
         let batch = &mut import.batch;
         self.put_past(batch, &vertex, VertexMetadata { finalized: sequence, index: nth })?;
         self.put_topics(batch, sequence, &vertex.vertex().payloads)?;
-        let family = self.family(PAYLOADS)?;
+        let mut locations = Vec::new();
         let payloads = (first..).zip((0..).zip(vertex.payloads())).zip(&outcomes);
         for ((index, (position, payload)), outcome) in payloads {
             let location = Location { sequence, index, vertex: nth, position, outcome: *outcome };
-            self.put_location(batch, &family, &mut import.decided, payload, &location)?;
+            locations.extend(self.new_location(&mut import.decided, payload, location)?);
         }
+        self.put_locations(batch, locations)?;
         import.places.push((vertex.header().author, vertex.header().height));
         import.outcomes.push(outcomes);
         Ok(())
