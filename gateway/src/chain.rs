@@ -15,6 +15,7 @@ use cretoai_client::{
     api::{NodeStatus, OutcomeWord, Place, RecordPage, RecordView},
 };
 use cretoai_control::keys::MlDsa87;
+use cretoai_http_api::PAGE_PAYLOADS;
 use cretoai_types::{
     Epoch, EpochStep, Genesis, Hash, Member, NodeId, PublicKey, Sequence, Topic, Validators,
     believed, decode, encode,
@@ -223,7 +224,8 @@ impl Chain {
     }
 
     /// Believed records from a sequence on, if they are still kept, and the first sequence that is
-    /// kept. With a topic, records without such payloads are passed over.
+    /// kept. With a topic, records without such payloads are passed over. No more are copied than a
+    /// page has.
     pub(crate) fn recent(
         &self,
         from: u64,
@@ -238,13 +240,16 @@ impl Chain {
             let mut topics = record.payloads.iter().map(|payload| payload.topic.as_deref());
             topic.is_none_or(|topic| topics.any(|other| other == Some(topic.as_str())))
         };
-        let records = (from..).map_while(|sequence| state.belief.recent(sequence)).filter(has);
-        let records = records.take(most).map(|record| RecordView::clone(record));
-        let records: Vec<RecordView> = records.collect();
-        let next = match records.last() {
-            Some(last) if records.len() == most => last.sequence + 1,
-            _ => state.belief.next().max(from),
-        };
+        let (mut records, mut payloads) = (Vec::new(), 0);
+        let mut next = state.belief.next().max(from);
+        for record in (from..).map_while(|sequence| state.belief.recent(sequence)).filter(has) {
+            records.push(RecordView::clone(record));
+            payloads += record.payloads.len();
+            if records.len() >= most || payloads >= PAGE_PAYLOADS {
+                next = record.sequence + 1;
+                break;
+            }
+        }
         (RecordPage { records, next, newest: None }, state.belief.first())
     }
 

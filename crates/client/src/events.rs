@@ -53,7 +53,7 @@ impl Events {
             }
             let broken =
                 |reason| Error::Broken { server: self.server.to_string(), reason, begun: true };
-            if self.lines.unread.len() > LARGEST_ANSWER {
+            if self.lines.unread.len() - self.lines.begin > LARGEST_ANSWER {
                 return Err(broken(format!("an event has more than {LARGEST_ANSWER} bytes")));
             }
             match timeout(SILENCE, self.body.frame()).await {
@@ -76,7 +76,9 @@ impl Events {
 #[derive(Debug, Default)]
 struct Lines {
     unread: Vec<u8>,
-    /// The number of leading bytes that hold no whole line.
+    /// The beginning of the next line.
+    begin: usize,
+    /// No line ends between that beginning and this place.
     searched: usize,
     event: Event,
     any: bool,
@@ -85,14 +87,13 @@ struct Lines {
 impl Lines {
     /// The next whole event. Its lines may come in pieces.
     fn event(&mut self) -> Option<Event> {
-        let mut begin = 0;
         let mut found = None;
         while let Some(length) = self.unread.get(self.searched..)?.iter().position(|b| *b == b'\n')
         {
             let end = self.searched + length;
-            let line = self.unread.get(begin..end)?;
+            let line = self.unread.get(self.begin..end)?;
             let line = String::from_utf8_lossy(line.strip_suffix(b"\r").unwrap_or(line));
-            (begin, self.searched) = (end + 1, end + 1);
+            (self.begin, self.searched) = (end + 1, end + 1);
             if line.is_empty() {
                 if std::mem::take(&mut self.any) {
                     found = Some(std::mem::take(&mut self.event));
@@ -111,12 +112,16 @@ impl Lines {
             }
             self.any = true;
         }
-        self.unread.drain(..begin);
-        if found.is_some() {
+        if found.is_none() {
+            self.searched = self.unread.len();
+        }
+        // Hundreds of events may come at once, and must not all be moved for each of them.
+        if self.begin > self.unread.len() / 2 {
+            self.unread.drain(..self.begin);
+            (self.begin, self.searched) = (0, self.searched - self.begin);
             // One large event would otherwise take its memory for as long as the stream lasts.
             self.unread.shrink_to(KEPT);
         }
-        self.searched = if found.is_some() { 0 } else { self.unread.len() };
         found
     }
 }

@@ -1,10 +1,10 @@
 //! The chain in order: a page of records, a stream that goes on as the chain does, one record, and
 //! one vertex.
 //!
-//! The rule: a stream holds one record at a time, and reads the next one when its reader has taken
-//! it. A slow reader is therefore slowed down and misses nothing. A reader that was away continues
-//! from any sequence, because the store has all records. The stream of a reader that takes nothing
-//! for half a minute ends, and its last event names the sequence.
+//! The rule: a stream holds one page of records at most, and reads the next one when its reader has
+//! taken it. A slow reader is therefore slowed down and misses nothing. A reader that was away
+//! continues from any sequence, because the store has all records. The stream of a reader that
+//! takes nothing for half a minute ends, and its last event names the sequence.
 
 use crate::{
     ApiError, Rights, Topics,
@@ -32,6 +32,7 @@ use futures::{StreamExt, stream};
 use serde::{Deserialize, Serialize};
 use std::{
     convert::Infallible,
+    io::{self, Write},
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -328,6 +329,7 @@ async fn follow(
     let follower = Follower {
         api: Arc::clone(&api),
         next: from,
+        at_once: 1,
         topic,
         topics: topics.map(|Extension(topics)| topics),
         rights: rights.map(|Extension(rights)| rights),
@@ -358,6 +360,8 @@ async fn follow(
 struct Follower {
     api: Arc<Api>,
     next: Sequence,
+    /// The most records of the next read: as many as fill a piece, by the size of the last ones.
+    at_once: usize,
     topic: Option<Topic>,
     topics: Option<Topics>,
     rights: Option<Rights>,
@@ -365,7 +369,7 @@ struct Follower {
     looked: Instant,
     newest: watch::Receiver<Option<Sequence>>,
     until: Instant,
-    /// The part of the last event that is still to be given.
+    /// The part of the last events that is still to be given.
     rest: Bytes,
     /// The time of the last piece. The server asks for the next one once the connection took it.
     given: Instant,
@@ -375,20 +379,36 @@ struct Follower {
     ended: bool,
 }
 
+/// An event for each record of a page. If the page passed over records at its end, the id of the
+/// last one follows alone.
+fn events_of(page: &RecordPage) -> io::Result<Vec<u8>> {
+    let mut events = Vec::new();
+    for record in &page.records {
+        write!(events, "id: {}\nevent: record\ndata: ", record.sequence)?;
+        serde_json::to_writer(&mut events, record)?;
+        events.extend_from_slice(b"\n\n");
+    }
+    let last = page.next - 1;
+    if page.records.last().is_none_or(|record| record.sequence < last) {
+        write!(events, "id: {last}\n\n")?;
+    }
+    Ok(events)
+}
+
 impl Follower {
     /// The next piece of the events, once there is one. Nothing after the last.
     async fn piece(&mut self) -> Option<Bytes> {
         self.stalled |= self.given.elapsed() >= STALL;
         if self.rest.is_empty() {
-            self.rest = self.event().await?;
+            self.rest = self.events().await?;
         }
         let piece = self.rest.split_to(PIECE.min(self.rest.len()));
         self.given = Instant::now();
         Some(piece)
     }
 
-    /// The next event, once there is one. Nothing after the last.
-    async fn event(&mut self) -> Option<Bytes> {
+    /// The next events, once there is one. Nothing after the last.
+    async fn events(&mut self) -> Option<Bytes> {
         if self.ended {
             return None;
         }
@@ -412,8 +432,8 @@ impl Follower {
                 return Some(self.end("this server is stopping"));
             };
             if self.next <= newest {
-                match self.record().await {
-                    Ok(event) => return Some(event),
+                match self.records(newest).await {
+                    Ok(events) => return Some(events),
                     // The server reads or holds too much for others at the moment. The stream waits
                     // and leaves nothing out.
                     Err(error) if error.status() == StatusCode::SERVICE_UNAVAILABLE => {
@@ -452,28 +472,27 @@ impl Follower {
         self.rights.as_ref().is_none_or(|Rights(hold)| hold())
     }
 
-    async fn record(&mut self) -> Result<Bytes, ApiError> {
+    /// The events of the next records, up to `newest`. A read and a write for each small record
+    /// would cost several times as much as the record itself.
+    async fn records(&mut self, newest: Sequence) -> Result<Bytes, ApiError> {
         let from = self.next;
-        let mut page = self.api.ledger.records(from, 1, self.topic.clone()).await?;
+        let behind = usize::try_from(newest.0 - from.0).unwrap_or(usize::MAX);
+        // A server that had no room for the events tries fewer.
+        let limit = std::mem::replace(&mut self.at_once, 1).min(behind.saturating_add(1));
+        let mut page = self.api.ledger.records(from, limit, self.topic.clone()).await?;
         if page.next <= from.0 {
             return Err(ApiError::internal(format!("record {from} is missing")));
         }
         narrow(&mut page, self.topics.as_ref(), self.topic.as_ref());
-        let last = page.next - 1;
-        let mut event = format!("id: {last}\n").into_bytes();
-        if let Some(record) = page.records.pop() {
-            event.extend_from_slice(b"event: record\ndata: ");
-            serde_json::to_writer(&mut event, &record)
-                .map_err(|e| ApiError::internal(format!("the record: {e}")))?;
-            event.push(b'\n');
-        }
-        event.push(b'\n');
+        let events =
+            events_of(&page).map_err(|e| ApiError::internal(format!("the record: {e}")))?;
         let mut charge = self.api.answering.charge(self.place.caller);
-        if !charge.grow(event.len()) {
+        if !charge.grow(events.len()) {
             return Err(ApiError::overloaded("too much is held for readers"));
         }
         self.next = Sequence(page.next);
-        Ok(charge.hold(event))
+        self.at_once = (PIECE * page.records.len() / events.len()).clamp(1, PAGE as usize);
+        Ok(charge.hold(events))
     }
 
     /// The last event. It has no id, because it is no record.

@@ -10,6 +10,7 @@ use cretoai_client::{Credentials, Server};
 use cretoai_control::client::ControlClient;
 use cretoai_node::storage::Decided;
 use cretoai_types::{Epoch, Hash, Outcome, OutcomeLeaf, Sequence, Topic};
+use http_body_util::BodyExt;
 use serde_json::Value;
 use std::{
     net::SocketAddr,
@@ -366,6 +367,20 @@ async fn a_stream_brings_every_record_once_in_order_and_goes_on() {
     back.expect(311..=320).await;
     let bad = get(ports.clients, "/v1/stream", "Last-Event-ID: x\r\n").await;
     assert_eq!((bad.status, bad.json()["field"].as_str()), (400, Some("Last-Event-ID")));
+}
+
+#[tokio::test]
+async fn a_reader_that_is_behind_gets_many_small_records_in_one_piece() {
+    let (_ledger, ports) = with_records(1_000).await;
+    let server =
+        Server::new(&format!("http://{}", ports.clients), &Credentials::default()).unwrap();
+    let stream = server.open("/v1/stream?from=1", Duration::from_secs(20)).await.unwrap();
+    let (mut body, mut text, mut pieces) = (stream.into_body(), Vec::new(), 0);
+    while !String::from_utf8_lossy(&text).contains("id: 1000\n") {
+        text.extend(body.frame().await.unwrap().unwrap().into_data().unwrap());
+        pieces += 1;
+    }
+    assert!(pieces < 500, "{pieces} pieces");
 }
 
 #[tokio::test]
