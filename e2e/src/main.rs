@@ -23,6 +23,10 @@ use clap::{Parser, Subcommand};
 use std::process::ExitCode;
 use tokio::runtime::Builder;
 
+/// The load shares the processors with the nodes.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// The demo, the end-to-end scenarios and the benchmark of CretoAI.
 #[derive(Parser)]
 #[command(version)]

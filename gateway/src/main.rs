@@ -7,8 +7,13 @@ use cretoai_serve::{logging, raise_file_limit};
 use std::process::ExitCode;
 use tokio::signal::unix::{SignalKind, signal};
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 #[tokio::main]
 async fn main() -> ExitCode {
+    // Free parts of huge pages go back to the system as well, as in the node.
+    mimalloc::option_set(mimalloc::sys::mi_option_allow_thp, 1);
     logging::ended(run(Arguments::parse()).await)
 }
 

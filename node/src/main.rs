@@ -4,11 +4,17 @@ use cretoai_node::termination;
 use cretoai_serve::logging;
 use std::process::ExitCode;
 
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// The kubelet makes this file with each container, and reads it after the end. The status of the
 /// pod, and that of the CretoCluster, then tell why the node ended.
 const TERMINATION_LOG: &str = "/dev/termination-log";
 
 fn main() -> ExitCode {
+    // Free parts of huge pages go back to the system as well. Otherwise the process would keep a
+    // third of the memory that a flood of callers took.
+    mimalloc::option_set(mimalloc::sys::mi_option_allow_thp, 1);
     // A container ends with its first process. People start others in it.
     if std::process::id() == 1 {
         termination::tell_in(TERMINATION_LOG.into());

@@ -14,6 +14,7 @@ mod http_limits;
 mod http_outcomes;
 mod init;
 mod largest;
+mod memory;
 mod nat;
 mod process;
 mod pruned;
