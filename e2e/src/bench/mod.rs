@@ -8,6 +8,7 @@ mod backup;
 mod compare;
 mod flood;
 mod gateway;
+mod history;
 mod lists;
 mod nodes;
 mod peak;
@@ -116,7 +117,7 @@ pub struct Arguments {
         value_parser = clap::value_parser!(u32).range(1..=128)
     )]
     readers: u32,
-    /// The least number of records that they read. The load goes on until the chain has them.
+    /// The records that the chain has before they begin. Each takes 20 KB on the disk.
     #[arg(long, default_value_t = 0)]
     records: u64,
     /// Mebibytes in the store of `scripts/bench restart`.

@@ -3,15 +3,14 @@
 //! The rule: every reader gets every record once and in order, whatever happens to its server.
 
 use super::{
-    Arguments, PAYLOAD,
+    Arguments, PAYLOAD, history,
     nodes::{COUNT, Nodes, Programs},
 };
 use crate::{
-    api::{self, submit_to_any},
+    api::submit_to_any,
     figures::{bytes, seconds},
     load::{self, random_payload},
     process,
-    progress::Progress,
 };
 use anyhow::{Context, Result, ensure};
 use cretoai_client::{Client, Credentials, api::RecordView};
@@ -90,29 +89,30 @@ async fn read(servers: Vec<String>, is_slow: bool, shared: Arc<Shared>) -> Resul
     Ok(read)
 }
 
-/// Waits for a reader as long as any of them gets records.
-async fn finish(mut reader: JoinHandle<Result<Read>>, shared: &Shared) -> Result<Read> {
+/// Waits for a reader as long as any of them gets records. All together take `all`.
+async fn finish(mut reader: JoinHandle<Result<Read>>, shared: &Shared, all: u64) -> Result<Read> {
     loop {
         let taken = shared.taken.load(Ordering::Relaxed);
         if let Ok(read) = tokio::time::timeout(PATIENCE, &mut reader).await {
             return read?;
         }
+        let now = shared.taken.load(Ordering::Relaxed);
         ensure!(
-            shared.taken.load(Ordering::Relaxed) > taken,
+            now > taken,
             "it does not get all records, and nobody got one for {} s",
             PATIENCE.as_secs()
         );
+        println!("  the readers have {} % of their records", now * 100 / all);
     }
 }
 
-/// Has the chain decided under load, and kills a node in the middle. Then goes on until the chain
-/// is as long as the arguments ask for.
+/// Has the chain decided under load, and kills a node in the middle.
 async fn decide(
     arguments: &Arguments,
     nodes: &mut Nodes<'_>,
     targets: &[SocketAddr],
 ) -> Result<()> {
-    let mut load = load::Arguments {
+    let load = load::Arguments {
         targets: targets.to_vec(),
         rate: arguments.rates.first().copied().unwrap_or(500),
         warmup: 0,
@@ -130,21 +130,12 @@ async fn decide(
     killed?;
     let outcome = outcome?;
     println!("  {} of {} payloads were final in time", outcome.finalized, outcome.due);
-    load.targets.remove(0);
-    let alive = *load.targets.first().context("there is no other node")?;
-    let mut progress = Progress::new();
-    loop {
-        let decided = api::Client::new(alive).status().await?.sequence;
-        if decided >= arguments.records {
-            progress.done();
-            return Ok(());
-        }
-        progress.tell(&format!("{decided} of {} records", arguments.records));
-        load::drive(&load, |_| {}).await?;
-    }
+    Ok(())
 }
 
 async fn follow(arguments: &Arguments, nodes: &mut Nodes<'_>) -> Result<()> {
+    let origin = history::restore(nodes, arguments.records).await?;
+    nodes.give_birth(origin).await?;
     let targets = nodes.api_addresses();
     let shared = Arc::new(Shared {
         busy: AtomicBool::new(true),
@@ -172,7 +163,8 @@ async fn follow(arguments: &Arguments, nodes: &mut Nodes<'_>) -> Result<()> {
 
     let (mut payloads, mut lag) = (0, 0);
     for (number, reader) in readers.into_iter().enumerate() {
-        let read = finish(reader, &shared).await.with_context(|| format!("reader {number}"))?;
+        let read = finish(reader, &shared, last * u64::from(arguments.readers)).await;
+        let read = read.with_context(|| format!("reader {number}"))?;
         (payloads, lag) = (payloads.max(read.payloads), lag.max(read.lag));
     }
     let memory = nodes.pids().filter_map(process::usage).map(|usage| usage.peak).max();
@@ -194,7 +186,12 @@ async fn follow(arguments: &Arguments, nodes: &mut Nodes<'_>) -> Result<()> {
 /// A reader missed a record, got one twice, or got another chain.
 pub async fn run(arguments: &Arguments, folder: &Path) -> Result<()> {
     let programs = Programs { node: &arguments.node, attacker: None };
-    let mut nodes = Nodes::start(programs, COUNT, folder).await?;
+    let mut nodes = Nodes::without_chain(programs, COUNT, folder)?;
     let result = follow(arguments, &mut nodes).await;
-    nodes.end(result).await.with_context(|| format!("the nodes' logs are in {}", folder.display()))
+    let result = nodes.end(result).await;
+    // After an error only the logs are of use, and the databases may have gigabytes.
+    for index in 0..COUNT {
+        std::fs::remove_dir_all(nodes.folder_of(index).join("db")).unwrap_or_default();
+    }
+    result.with_context(|| format!("the nodes' logs are in {}", folder.display()))
 }
