@@ -158,7 +158,8 @@ pub async fn restore(nodes: &Nodes<'_>, records: u64) -> Result<Option<Origin>> 
     for segment in history.segments() {
         let restored = archives.iter().map(|archive| archive.put_records(segment.clone()));
         let restored = try_join_all(restored).await?.first().map_or(0, |first| first.sequence);
-        progress.tell(&format!("{}0 % of {records} records are restored", restored * 10 / records));
+        let per_cent = restored * 10 / records * 10;
+        progress.tell(&format!("{per_cent} % of {records} records are restored"));
     }
     progress.done();
     Ok(Some(Origin { chain_id, checkpoint, time_ms: TIME_MS + REMEMBERED_MS }))
