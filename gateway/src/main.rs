@@ -4,7 +4,7 @@ use anyhow::{Context, Result};
 use clap::Parser;
 use cretoai_gateway::{Arguments, run_until};
 use cretoai_serve::{logging, raise_file_limit};
-use std::process::ExitCode;
+use std::{process::ExitCode, thread, time::Duration};
 use tokio::signal::unix::{SignalKind, signal};
 
 #[global_allocator]
@@ -12,9 +12,20 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    // Free parts of huge pages go back to the system as well, as in the node.
-    mimalloc::option_set(mimalloc::sys::mi_option_allow_thp, 1);
+    give_memory_back();
     logging::ended(run(Arguments::parse()).await)
+}
+
+/// Has the allocator return free memory to the system. By itself it returns only whole huge pages,
+/// and only while the process allocates.
+fn give_memory_back() {
+    mimalloc::option_set(mimalloc::sys::mi_option_allow_thp, 1);
+    thread::spawn(|| {
+        loop {
+            thread::sleep(Duration::from_secs(2));
+            mimalloc::collect(false);
+        }
+    });
 }
 
 async fn run(arguments: Arguments) -> Result<()> {

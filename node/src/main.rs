@@ -2,7 +2,7 @@
 
 use cretoai_node::termination;
 use cretoai_serve::logging;
-use std::process::ExitCode;
+use std::{process::ExitCode, thread, time::Duration};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -12,9 +12,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 const TERMINATION_LOG: &str = "/dev/termination-log";
 
 fn main() -> ExitCode {
-    // Free parts of huge pages go back to the system as well. Otherwise the process would keep a
-    // third of the memory that a flood of callers took.
-    mimalloc::option_set(mimalloc::sys::mi_option_allow_thp, 1);
+    give_memory_back();
     // A container ends with its first process. People start others in it.
     if std::process::id() == 1 {
         termination::tell_in(TERMINATION_LOG.into());
@@ -24,6 +22,18 @@ fn main() -> ExitCode {
         termination::tell(reason);
     }
     logging::ended(ended)
+}
+
+/// Has the allocator return free memory to the system. By itself it returns only whole huge pages,
+/// and only while the process allocates.
+fn give_memory_back() {
+    mimalloc::option_set(mimalloc::sys::mi_option_allow_thp, 1);
+    thread::spawn(|| {
+        loop {
+            thread::sleep(Duration::from_secs(2));
+            mimalloc::collect(false);
+        }
+    });
 }
 
 /// The error and its causes, each printed once, because many errors repeat their cause in their own

@@ -41,11 +41,5 @@ async fn a_node_gives_back_the_memory_that_clients_took_who_did_not_read() {
     })
     .await;
     drop(strangers);
-    // An honest client goes on meanwhile.
-    until("the memory to go back", async || {
-        http(own.clients, "GET /v1/status", b"").await;
-        println!("{} of {most}", taken());
-        (taken() < most / 3).then_some(())
-    })
-    .await;
+    until("the memory to go back", async || (taken() < most / 3).then_some(())).await;
 }
