@@ -491,7 +491,9 @@ impl Follower {
             return Err(ApiError::overloaded("too much is held for readers"));
         }
         self.next = Sequence(page.next);
-        self.at_once = (PIECE * page.records.len() / events.len()).clamp(1, PAGE as usize);
+        // One small record says little of the next ones.
+        let fill = PIECE * page.records.len() / events.len();
+        self.at_once = fill.min(2 * limit).clamp(1, PAGE as usize);
         Ok(charge.hold(events))
     }
 
