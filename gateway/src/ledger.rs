@@ -640,18 +640,18 @@ impl Ledger for Believed {
                 if page.records.is_empty() && page.next > from.0 {
                     return self.records(Sequence(page.next), limit, topic).await;
                 }
+                let mut payloads = 0;
+                let within = page.records.iter().take_while(|record| {
+                    let fits = payloads < PAGE_PAYLOADS;
+                    payloads += record.payloads.len();
+                    fits
+                });
+                let within = within.count();
+                if let Some(beyond) = page.records.get(within) {
+                    page.next = beyond.sequence;
+                }
+                page.records.truncate(within);
             }
-            let mut payloads = 0;
-            let within = page.records.iter().take_while(|record| {
-                let fits = payloads < PAGE_PAYLOADS;
-                payloads += record.payloads.len();
-                fits
-            });
-            let within = within.count();
-            if let Some(beyond) = page.records.get(within) {
-                page.next = beyond.sequence;
-            }
-            page.records.truncate(within);
             Ok(page)
         }
         .boxed()

@@ -192,7 +192,8 @@ impl Engine {
         if header.epoch != self.epoch.validators.epoch {
             return;
         }
-        let fills_gap = from == header.author && self.fills_gap(now, from, header.height, fetched);
+        let fills_gap =
+            from == header.author && self.note_in_gap(now, from, header.height, fetched);
         if fetched
             && !fills_gap
             && self.position(from).is_some()

@@ -57,7 +57,7 @@ impl Gap {
 
 impl Engine {
     /// Notes a vertex that came from its author. Returns whether the author was asked for it.
-    pub(super) fn fills_gap(
+    pub(super) fn note_in_gap(
         &mut self,
         now: Now,
         author: NodeId,
