@@ -135,15 +135,14 @@ impl Archive {
         let free = self.storage.free_bytes().map_err(folder)?;
         let least = if free < self.reserve { free / 2 } else { self.reserve };
         std::fs::create_dir_all(&self.folder).map_err(folder)?;
-        let copy = self.folder.join(unix_ms().to_string());
-        self.storage.freeze(&copy)?;
         let mut frozen = Frozen {
             storage: None,
             lineage: Lineage(Vec::new()),
             first: Sequence(1),
-            folder: copy,
+            folder: self.folder.join(unix_ms().to_string()),
             read: AtomicU64::new(0),
         };
+        self.storage.freeze(&frozen.folder)?;
         let storage = Storage::open_frozen(&frozen.folder, Arc::clone(&self.metrics))?;
         (frozen.lineage, frozen.first) = (storage.lineage()?, storage.first()?);
         frozen.storage = Some(storage);

@@ -4,7 +4,7 @@
 //! because a backup must not hold anything that a node could go on signing with.
 
 use super::{Finalized, Storage, StorageError, families};
-use crate::metrics::Metrics;
+use crate::{metrics::Metrics, sync::lock};
 use cretoai_archive::{ChainProof, Frame, Lineage, OrderedVertex};
 use cretoai_types::Sequence;
 use rocksdb::{Cache, DB, Options, checkpoint::Checkpoint};
@@ -22,9 +22,12 @@ impl Storage {
     /// # Errors
     /// When the links cannot be made.
     pub fn freeze(&self, folder: &Path) -> Result<(), StorageError> {
+        // No file of vertices goes between the copy of its rows and its link.
+        let _pruning = lock(&self.pruning);
         Checkpoint::new(&self.db)
             .and_then(|checkpoint| checkpoint.create_checkpoint(folder))
-            .map_err(|error| StorageError::of(folder, error))
+            .map_err(|error| StorageError::of(folder, error))?;
+        self.link_segments(folder).map_err(|e| self.in_folder(e))
     }
 
     /// Opens a frozen copy, for reading only.
@@ -34,6 +37,8 @@ impl Storage {
     pub fn open_frozen(folder: &Path, metrics: Arc<Metrics>) -> Result<Self, StorageError> {
         let mut options = Options::default();
         options.set_max_open_files(FILES);
+        // Without this, RocksDB crashes if the MANIFEST of the copy still names a log.
+        options.set_track_and_verify_wals_in_manifest(true);
         let cache = Cache::new_lru_cache(CACHE);
         let families = families(&cache, folder);
         let db = DB::open_cf_descriptors_read_only(&options, folder, families, false)

@@ -5,7 +5,7 @@
 //! then delete every file that the MANIFEST does not name. Nor does a node begin on a database that
 //! lacks a file: RocksDB opens most of them only when they are read.
 
-use super::{Storage, StorageError, VERTICES};
+use super::{Storage, StorageError, VERTICES, segments};
 use rocksdb::LiveFile;
 use std::{
     fs::{self, File},
@@ -31,6 +31,9 @@ impl Found {
     }
 }
 
+/// The ending of RocksDB's files of vertices.
+pub(super) const BLOB: &str = ".blob";
+
 /// The largest MANIFEST. RocksDB begins a new one long before that size.
 const MAX_MANIFEST: u64 = 1 << 30;
 
@@ -52,7 +55,8 @@ pub(super) fn look(path: &Path) -> Result<Found, StorageError> {
     let current = path.join("CURRENT");
     if !files.iter().any(|file| file == "CURRENT") {
         // An interrupted first start leaves only a MANIFEST, and has stored nothing yet.
-        let data = |file: &&String| file.ends_with(".sst") || file.ends_with(".log");
+        let endings = [".sst", ".log", segments::ENDING];
+        let data = |file: &&String| endings.iter().any(|ending| file.ends_with(ending));
         return match files.iter().find(data) {
             None => Ok(Found::Nothing),
             Some(file) => Err(damaged(format!("{file} is there, and CURRENT is missing"))),
@@ -141,21 +145,15 @@ impl Storage {
         };
         let noted = || (number("rocksdb.num-blob-files"), number("rocksdb.live-blob-file-size"));
         let before = noted();
-        let (mut files, mut bytes) = (0, 0);
-        let folder = |source| StorageError::Folder { path: self.path().to_owned(), source };
-        for entry in fs::read_dir(self.path()).map_err(folder)? {
-            let entry = entry.map_err(folder)?;
-            if entry.file_name().to_string_lossy().ends_with(".blob") {
-                files += 1;
-                bytes += entry.metadata().map_or(0, |file| file.len());
-            }
-        }
+        let found = segments::numbered(self.path(), BLOB).map_err(|e| self.in_folder(e))?;
+        let lengths = found.values().filter_map(|path| Some(fs::metadata(path).ok()?.len()));
+        let (files, bytes) = (found.len() as u64, lengths.sum::<u64>());
         if (files < before.0 || bytes < before.1) && noted() == before {
             return Err(self.damaged(format!(
                 "its .blob files have {bytes} bytes in {files} files, and were {} bytes in {}",
                 before.1, before.0
             )));
         }
-        Ok(())
+        self.check_segments()
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! | family | key | value |
 //! |---|---|---|
-//! | `vertices` | place | [`Vertex`] |
+//! | `vertices` | place | [`Vertex`], or where it lies: see `segments` |
 //! | `edges` | place, place of a parent in another lane | nothing |
 //! | `metadata` | place | [`VertexMetadata`], once the vertex is decided |
 //! | `index_height` | place | nothing |
@@ -21,13 +21,17 @@
 //! already, and not in the batch that is being written.
 
 use super::{
-    CONSENSUS, EDGES, INDEX_HEIGHT, INDEX_TIMESTAMP, METADATA, Storage, StorageError, VERTICES,
+    CONSENSUS, EDGES, Extent, INDEX_HEIGHT, INDEX_TIMESTAMP, METADATA, Storage, StorageError,
+    VERTICES,
 };
 use borsh::{BorshDeserialize, BorshSerialize};
 use cretoai_consensus::engine::{Turn, Write};
 use cretoai_types::{CheckedVertex, Hash, Height, NodeId, Sequence, Tip, Vertex, decode, encode};
 use rocksdb::{DBPinnableSlice, Direction, IteratorMode, WriteBatch};
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Deref,
+};
 
 /// The key of the heights up to which leftovers of each lane were deleted.
 const SWEPT: &[u8] = b"swept";
@@ -41,8 +45,27 @@ pub struct VertexMetadata {
     pub index: u32,
 }
 
-/// The key of a vertex.
-fn place(author: NodeId, tip: Tip) -> [u8; 44] {
+/// The encoding of a vertex, where it was read to.
+pub(super) enum Encoded<'db> {
+    Row(DBPinnableSlice<'db>),
+    Extent(Vec<u8>),
+}
+
+impl Deref for Encoded<'_> {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        match self {
+            Self::Row(bytes) => bytes,
+            Self::Extent(bytes) => bytes,
+        }
+    }
+}
+
+/// The key of a vertex: its author, height and id.
+pub(super) type Place = [u8; 44];
+
+pub(super) fn place(author: NodeId, tip: Tip) -> Place {
     let mut key = [0; 44];
     let (slot, id) = key.split_at_mut(12);
     slot.copy_from_slice(&slot_of(author, tip.height));
@@ -67,12 +90,12 @@ fn read_place(author: NodeId, key: &[u8]) -> Option<Tip> {
 }
 
 /// The key of a vertex by the time that its author claims.
-fn time_of(vertex: &Vertex, own: &[u8; 44]) -> Vec<u8> {
+fn time_of(vertex: &Vertex, own: &Place) -> Vec<u8> {
     [vertex.header.timestamp_ms.to_be_bytes().as_slice(), own].concat()
 }
 
 /// The rows that lead to a vertex.
-fn indices(vertex: &Vertex, own: &[u8; 44]) -> Vec<(&'static str, Vec<u8>)> {
+fn indices(vertex: &Vertex, own: &Place) -> Vec<(&'static str, Vec<u8>)> {
     let links = vertex.header.links.iter();
     let edges = links.map(|link| (EDGES, [own.as_slice(), &place(link.author, link.tip)].concat()));
     edges.chain([(INDEX_HEIGHT, own.to_vec()), (INDEX_TIMESTAMP, time_of(vertex, own))]).collect()
@@ -84,9 +107,19 @@ impl Storage {
         batch: &mut WriteBatch,
         vertex: &CheckedVertex,
     ) -> Result<(), StorageError> {
+        self.put_rows(batch, vertex, &encode(vertex.vertex()))
+    }
+
+    /// Writes the rows of a vertex. `row` is its own: the vertex, or its extent.
+    pub(super) fn put_rows(
+        &self,
+        batch: &mut WriteBatch,
+        vertex: &CheckedVertex,
+        row: &[u8],
+    ) -> Result<(), StorageError> {
         self.metrics.vertices_stored.inc();
         let own = place(vertex.header().author, vertex.tip());
-        self.put(batch, VERTICES, &own, &encode(vertex.vertex()))?;
+        self.put(batch, VERTICES, &own, row)?;
         for (family, key) in indices(vertex.vertex(), &own) {
             self.metrics.edges_stored.inc_by(u64::from(family == EDGES));
             self.put(batch, family, &key, &[])?;
@@ -128,8 +161,26 @@ impl Storage {
     /// # Errors
     /// When the store cannot be read.
     pub fn vertex(&self, author: NodeId, tip: Tip) -> Result<Option<Vertex>, StorageError> {
+        if let Some(waiting) = self.segments.waiting(author, tip) {
+            return Ok(Some(waiting.vertex().clone()));
+        }
+        let bytes = self.encoded(&place(author, tip))?;
+        bytes.map(|bytes| decode(&bytes).map_err(|e| self.unreadable(&e))).transpose()
+    }
+
+    /// The encoding of a vertex that has its rows.
+    pub(super) fn encoded(&self, place: &[u8]) -> Result<Option<Encoded<'_>>, StorageError> {
         self.metrics.vertices_read.inc();
-        self.get(VERTICES, &place(author, tip))
+        let family = self.family(VERTICES)?;
+        let row = || self.db.get_pinned_cf(&family, place).map_err(|e| self.failed(e));
+        let Some(found) = row()? else { return Ok(None) };
+        let Some(extent) = Extent::of(&found) else { return Ok(Some(Encoded::Row(found))) };
+        match self.read_extent(extent)? {
+            Some(bytes) => Ok(Some(Encoded::Extent(bytes))),
+            None if row()?.as_deref() == Some(&found) => Err(self.lacks_file(extent)),
+            // Retention has deleted the vertex since, or has moved it out of its file.
+            None => self.encoded(place),
+        }
     }
 
     /// A vertex that a record names and that must be here.
@@ -143,18 +194,16 @@ impl Storage {
         decode(&bytes).map_err(|e| self.unreadable(&e))
     }
 
-    /// The encoding of such a vertex, without a copy.
+    /// The encoding of such a vertex.
     pub(super) fn encoded_vertex(
         &self,
         sequence: Sequence,
         author: NodeId,
         tip: Tip,
-    ) -> Result<DBPinnableSlice<'_>, StorageError> {
-        self.metrics.vertices_read.inc();
-        let found = self.db.get_pinned_cf(&self.family(VERTICES)?, place(author, tip));
+    ) -> Result<Encoded<'_>, StorageError> {
         let missing =
             || self.missing(sequence, format!("vertex {} of sequence {sequence}", tip.id));
-        found.map_err(|e| self.failed(e))?.ok_or_else(missing)
+        self.encoded(&place(author, tip))?.ok_or_else(missing)
     }
 
     /// The place of a vertex in the chain, if a sequence decided it.
@@ -182,7 +231,7 @@ impl Storage {
         last: Height,
     ) -> Result<Vec<Tip>, StorageError> {
         let prefix = slot_of(author, first);
-        let mut tips = Vec::new();
+        let mut tips = self.segments.waiting_at(author, first..=last);
         let from = IteratorMode::From(&prefix, Direction::Forward);
         for entry in self.db.iterator_cf(&self.family(INDEX_HEIGHT)?, from) {
             let (key, _) = entry.map_err(|e| self.failed(e))?;
@@ -191,6 +240,8 @@ impl Storage {
                 _ => break,
             }
         }
+        tips.sort_unstable_by_key(|tip| (tip.height, tip.id));
+        tips.dedup();
         Ok(tips)
     }
 

@@ -11,9 +11,11 @@
 //!
 //! The first six are the specification's. Numbers in keys are big-endian, values are canonical
 //! borsh. One turn of the engine is one write batch, and batches are written in the order of turns,
-//! so a prefix of them survives a crash.
+//! so a prefix of them survives a crash. Large vertices lie in files of their own, and their rows
+//! may come with a later turn: see `segments`.
 
 mod archive;
+mod background;
 mod error;
 mod evidence;
 mod fetch;
@@ -29,6 +31,7 @@ mod recent;
 mod recover;
 mod restore;
 mod retention;
+mod segments;
 mod sizes;
 mod snapshot;
 mod topics;
@@ -60,6 +63,7 @@ use rocksdb::{
     BlockBasedOptions, Cache, ColumnFamilyDescriptor, DB, DBCompressionType, DBRecoveryMode,
     FlushOptions, IteratorMode, LruCacheOptions, Options, WriteBatch, WriteOptions,
 };
+use segments::{Extent, Segments};
 pub use sizes::Sizes;
 pub use snapshot::Base;
 use std::{
@@ -153,16 +157,18 @@ pub struct Location {
     pub outcome: Outcome,
 }
 
-/// The format of rows and of the objects in them. The opening brings a store of the format before
-/// to this one. A store of any other format is refused by its number.
-pub const FORMAT: u32 = 4;
+/// The newest format of rows and of the objects in them. A store gets it with its first file of
+/// large vertices. The opening brings a store of format 3 to format 4. Any other format is refused
+/// by its number.
+pub const FORMAT: u32 = 5;
+/// The format of a store without such a file, which the release before reads, too.
+const WITHOUT_SEGMENTS: u32 = 4;
 
 /// How long a start waits for another process to release the database.
 const LOCK_PATIENCE: Duration = Duration::from_secs(10);
 
-/// The first capacity of a turn's batch. A batch is copied each time that it outgrows its capacity,
-/// and a turn under load writes hundreds of KiB.
-const BATCH_CAPACITY: usize = 1 << 20;
+/// The first capacity of a turn's batch. A batch is copied each time that it outgrows its capacity.
+const BATCH_CAPACITY: usize = 128 << 10;
 
 /// The sizes that node.toml sets.
 #[derive(Clone, Copy, Debug)]
@@ -210,14 +216,14 @@ fn db_options(options: StorageOptions) -> Options {
 
 /// Options with which a memory table looks for the place of a row from the last one on that began
 /// with the same bytes: the last one of its lane, or the last place of a payload.
-fn with_hints(name: &str) -> Options {
+fn with_hints(name: &str) -> Result<Options, rocksdb::Error> {
     let bytes = match name {
         VERTICES | EDGES | METADATA | INDEX_HEIGHT => size_of::<NodeId>(),
         PAYLOADS => 0,
-        _ => return Options::default(),
+        _ => return Ok(Options::default()),
     };
     let hints = format!("memtable_insert_with_hint_prefix_extractor=fixed:{bytes}");
-    Options::default().get_options_from_string(hints).unwrap_or_default()
+    Options::default().get_options_from_string(hints)
 }
 
 fn family_options(cache: &Cache, name: &str) -> Options {
@@ -225,7 +231,8 @@ fn family_options(cache: &Cache, name: &str) -> Options {
     table.set_block_cache(cache);
     table.set_bloom_filter(10.0, false);
     table.set_cache_index_and_filter_blocks(true);
-    let mut family = with_hints(name);
+    // Without them the store is only slower.
+    let mut family = with_hints(name).unwrap_or_default();
     // With RocksDB's default of 2, all writes stop if a flush is still under way at the next one.
     family.set_max_write_buffer_number(3);
     family.set_block_based_table_factory(&table);
@@ -256,11 +263,12 @@ fn cache(bytes: usize) -> Cache {
     Cache::new_lru_cache_opts(&options)
 }
 
-/// The bodies of vertices lie in files of their own, and the tables only hold references to them.
-/// So a compaction does not write payloads again (`column-families.md` in the decisions).
+/// The vertices that RocksDB holds lie in files beside its tables, so a compaction does not write
+/// them again (`column-families.md` in the decisions).
 fn vertices_options(cache: &Cache) -> Options {
     let mut family = family_options(cache, VERTICES);
     family.set_enable_blob_files(true);
+    family.set_min_blob_size(Extent::SIZE as u64 + 1);
     family.set_blob_compression_type(DBCompressionType::Lz4);
     family.set_blob_cache(cache);
     family
@@ -286,6 +294,7 @@ pub struct Storage {
     db: DB,
     path: PathBuf,
     metrics: Arc<Metrics>,
+    segments: Segments,
     /// Whether rows may be in memory alone, and not in the log. It is held during each write.
     unlogged: Mutex<bool>,
     /// The records since the newest kept proof; nothing until they are counted.
@@ -322,6 +331,7 @@ impl Storage {
         metrics: Arc<Metrics>,
     ) -> Result<Self, StorageError> {
         let found = files::look(path)?;
+        background::start();
         let mut db_options = db_options(options);
         db_options.create_if_missing(found == files::Found::Nothing);
         db_options.create_missing_column_families(found.is_new());
@@ -346,6 +356,8 @@ impl Storage {
         storage.upgrade(&cache)?;
         let storage = storage.of_this_format()?;
         storage.compress_quickly()?;
+        storage.flush_places_early(options)?;
+        storage.open_segments(options.write_buffer_bytes as u64 / 4)?;
         storage.open_topics()?;
         if let Some(base) = storage.base()? {
             storage.pruned.store(base.sequence.0, Ordering::Relaxed);
@@ -363,11 +375,20 @@ impl Storage {
         self.db.set_options_cf(&self.family(VERTICES)?, &options).map_err(|e| self.failed(e))
     }
 
+    /// Keeps the memory table of `payloads` small. Ids are random, so a new row misses the
+    /// processor's cache at each level of a large one.
+    fn flush_places_early(&self, options: StorageOptions) -> Result<(), StorageError> {
+        let bytes = (options.write_buffer_bytes / 8).clamp(4 << 20, 64 << 20).to_string();
+        let options = [("write_buffer_size", bytes.as_str())];
+        self.db.set_options_cf(&self.family(PAYLOADS)?, &options).map_err(|e| self.failed(e))
+    }
+
     fn of(db: DB, path: &Path, metrics: Arc<Metrics>) -> Self {
         Self {
             db,
             path: path.to_owned(),
             metrics,
+            segments: Segments::of(path),
             unlogged: Mutex::default(),
             range: Mutex::new(None),
             sweep: Mutex::default(),
@@ -413,6 +434,10 @@ impl Storage {
 
     fn failed(&self, source: rocksdb::Error) -> StorageError {
         self.noted(StorageError::of(&self.path, source))
+    }
+
+    fn in_folder(&self, source: std::io::Error) -> StorageError {
+        StorageError::Folder { path: self.path.clone(), source }
     }
 
     fn noted(&self, error: StorageError) -> StorageError {
@@ -467,15 +492,21 @@ impl Storage {
         Ok(())
     }
 
-    /// Writes a turn of the engine in one batch, with one fsync if the turn asks for it.
+    /// Writes a turn of the engine in one batch, durably if the turn asks for it.
     ///
     /// # Errors
     /// When the write fails. The node must then stop, because it would vote on a state that it may
     /// forget.
     pub fn write(&self, turn: &Turn) -> Result<(), StorageError> {
         let joins = turn.writes.iter().any(|write| matches!(write, Write::Snapshot(_)));
-        let _pruning = joins.then(|| lock(&self.pruning));
-        self.commit(self.batch(turn)?, turn.sync)
+        if !joins {
+            return self.write_turn(turn);
+        }
+        let pruning = lock(&self.pruning);
+        // A snapshot deletes vertices, so all rows before and after it keep their order.
+        self.write_waiting()?;
+        self.commit(self.batch(turn)?, turn.sync)?;
+        self.free_segments(&pruning)
     }
 
     /// Writes a turn of a node that copies old records and signs nothing. Without the log, each byte
@@ -487,55 +518,69 @@ impl Storage {
         if turn.sync {
             return self.write(turn);
         }
+        self.write_waiting()?;
         let batch = self.batch(turn)?;
         *lock(&self.unlogged) = true;
         self.commit_alike(batch)
     }
 
-    /// The rows of a turn.
+    /// The rows of a turn, with its vertices in them.
     fn batch(&self, turn: &Turn) -> Result<WriteBatch, StorageError> {
         let mut batch = WriteBatch::with_capacity_bytes(BATCH_CAPACITY);
-        let mut decided = HashMap::new();
-        for write in &turn.writes {
-            match write {
-                Write::Vertex(vertex) => self.put_vertex(&mut batch, vertex)?,
-                Write::Vote { vote, proposed } => {
-                    self.put_vote(&mut batch, vote, proposed.as_ref())?
-                }
-                Write::Prepared(prepared) => self.put_signed(&mut batch, PREPARED, prepared)?,
-                Write::ViewChange(change) => {
-                    self.put_signed(&mut batch, VIEW_CHANGE, change.as_ref())?
-                }
-                Write::NewView(new_view) => {
-                    self.put_signed(&mut batch, NEW_VIEW, new_view.as_ref())?
-                }
-                Write::Checkpoint(checkpoint) => {
-                    self.put_signed(&mut batch, CHECKPOINT, checkpoint)?
-                }
-                Write::Mark(mark) => self.put_signed(&mut batch, MARK, mark)?,
-                Write::Stale => self.put_signed(&mut batch, STALE, &())?,
-                Write::Stable(certificate) => {
-                    self.put_stable(&mut batch, certificate)?;
-                    self.erase_votes(&mut batch, turn, certificate.state.sequence)?;
-                }
-                Write::Proof(sequence, proof) => {
-                    self.put_late_proof(&mut batch, *sequence, proof)?
-                }
-                Write::RangeProof(proof) => self.put_kept(&mut batch, proof)?,
-                Write::Execution(execution) => {
-                    self.put_execution(&mut batch, &mut decided, turn, execution)?
-                }
-                Write::Epoch { certificate, validators, state } => {
-                    self.put_epoch(&mut batch, certificate, validators, state)?
-                }
-                Write::EpochEnd(step) => self.put_epoch_end(&mut batch, step)?,
-                Write::Snapshot(snapshot) => self.put_joined(&mut batch, turn, snapshot)?,
-            }
-        }
+        self.put_writes(&mut batch, turn, turn.writes.iter())?;
         Ok(batch)
     }
 
+    /// Adds the rows of some writes of a turn to a batch.
+    fn put_writes<'t>(
+        &self,
+        batch: &mut WriteBatch,
+        turn: &Turn,
+        writes: impl Iterator<Item = &'t Write>,
+    ) -> Result<(), StorageError> {
+        let mut decided = HashMap::new();
+        for write in writes {
+            match write {
+                Write::Vertex(vertex) => self.put_vertex(batch, vertex)?,
+                Write::Vote { vote, proposed } => self.put_vote(batch, vote, proposed.as_ref())?,
+                Write::Prepared(prepared) => self.put_signed(batch, PREPARED, prepared)?,
+                Write::ViewChange(change) => {
+                    self.put_signed(batch, VIEW_CHANGE, change.as_ref())?
+                }
+                Write::NewView(new_view) => self.put_signed(batch, NEW_VIEW, new_view.as_ref())?,
+                Write::Checkpoint(checkpoint) => self.put_signed(batch, CHECKPOINT, checkpoint)?,
+                Write::Mark(mark) => self.put_signed(batch, MARK, mark)?,
+                Write::Stale => self.put_signed(batch, STALE, &())?,
+                Write::Stable(certificate) => {
+                    self.put_stable(batch, certificate)?;
+                    self.erase_votes(batch, turn, certificate.state.sequence)?;
+                }
+                Write::Proof(sequence, proof) => self.put_late_proof(batch, *sequence, proof)?,
+                Write::RangeProof(proof) => self.put_kept(batch, proof)?,
+                Write::Execution(execution) => {
+                    self.put_execution(batch, &mut decided, turn, execution)?
+                }
+                Write::Epoch { certificate, validators, state } => {
+                    self.put_epoch(batch, certificate, validators, state)?
+                }
+                Write::EpochEnd(step) => self.put_epoch_end(batch, step)?,
+                Write::Snapshot(snapshot) => self.put_joined(batch, turn, snapshot)?,
+            }
+        }
+        Ok(())
+    }
+
     fn commit(&self, batch: WriteBatch, sync: bool) -> Result<(), StorageError> {
+        self.commit_after(Duration::ZERO, batch, sync)
+    }
+
+    /// Writes a batch whose vertices took so long to become durable. The metrics count both.
+    fn commit_after(
+        &self,
+        synced: Duration,
+        batch: WriteBatch,
+        sync: bool,
+    ) -> Result<(), StorageError> {
         let mut unlogged = lock(&self.unlogged);
         if *unlogged {
             // After a crash the log would otherwise bring this batch back without those before it.
@@ -547,7 +592,7 @@ impl Storage {
         let began = Instant::now();
         self.db.write_opt(batch, &options).map_err(|e| self.failed(e))?;
         if sync {
-            self.metrics.rocksdb_write.observe(began.elapsed().as_secs_f64());
+            self.metrics.rocksdb_write.observe((synced + began.elapsed()).as_secs_f64());
         }
         Ok(())
     }
@@ -752,7 +797,12 @@ impl Storage {
 
 #[cfg(test)]
 mod tests {
-    use super::own_write_buffer;
+    use super::{FAMILIES, own_write_buffer, with_hints};
+
+    #[test]
+    fn rocksdb_takes_the_hints_of_every_family() {
+        assert_eq!(FAMILIES.into_iter().find_map(|name| with_hints(name).err()), None);
+    }
 
     #[test]
     fn members_write_their_memory_tables_at_different_times() {

@@ -4,8 +4,8 @@
 //! starts meanwhile waits for the lock that this process holds.
 
 use super::{
-    CONSENSUS, FAMILIES, Finalized, Storage, StorageError, StorageOptions, db_options, families,
-    files,
+    CONSENSUS, Extent, FAMILIES, Finalized, Storage, StorageError, StorageOptions, VERTICES,
+    db_options, families, files,
 };
 use crate::metrics::Metrics;
 use cretoai_control::keys::MlDsa87;
@@ -169,7 +169,8 @@ impl Storage {
             let rows = number("rocksdb.estimate-num-keys");
             let bytes =
                 number("rocksdb.total-sst-files-size") + number("rocksdb.live-blob-file-size");
-            FamilySize { name, rows, bytes }
+            let segments = if name == VERTICES { self.segments.bytes() } else { 0 };
+            FamilySize { name, rows, bytes: bytes + segments }
         };
         FAMILIES.into_iter().map(of).collect()
     }
@@ -232,6 +233,9 @@ impl Storage {
             let (key, value) = row.map_err(|e| self.failed(e))?;
             found.rows += 1;
             found.bytes += (key.len() + value.len()) as u64;
+            if name == VERTICES && Extent::of(&value).is_some() {
+                found.bytes += self.encoded(&key)?.map_or(0, |vertex| vertex.len() as u64);
+            }
         }
         Ok(())
     }

@@ -6,24 +6,22 @@
 //! The rule: each file leaves the cache once, when it is no longer among the newest. What a reader
 //! brings back stays for as long as the system likes.
 
-use super::{Storage, VERTICES};
+use super::{Storage, VERTICES, files::BLOB, segments};
 use rustix::fs::{Advice, fadvise};
-use std::{
-    fs::{self, File},
-    io,
-    path::PathBuf,
-};
+use std::{collections::BTreeMap, fs::File, io, path::PathBuf};
 
-/// The number of files that stay, for readers and peers that are a little behind. Each has the
-/// vertices of one memory table.
-const NEWEST: usize = 2;
+/// The number of files of each kind that stay, for readers and peers that are a little behind.
+const NEWEST: usize = 3;
 
-/// The files that have left the cache.
+/// The files that have left the cache: RocksDB's, and those of large vertices.
 #[derive(Debug, Default)]
-pub struct Released {
-    /// The bytes of all files at the last look.
-    bytes: u64,
-    /// The highest number of such a file.
+pub struct Released([Kind; 2]);
+
+#[derive(Debug, Default)]
+struct Kind {
+    /// A number that changes with each new file, at the last look.
+    seen: u64,
+    /// The highest number of a file that has left.
     up_to: u64,
 }
 
@@ -34,29 +32,27 @@ impl Storage {
     /// The system's error. It costs memory, and no data.
     pub fn release_vertices(&self, released: &mut Released) -> io::Result<()> {
         let Ok(family) = self.family(VERTICES) else { return Ok(()) };
-        let bytes = self.db.property_int_value_cf(&family, "rocksdb.live-blob-file-size");
-        let bytes = bytes.ok().flatten().unwrap_or_default();
-        if std::mem::replace(&mut released.bytes, bytes) == bytes {
-            return Ok(());
-        }
-        let paths = fs::read_dir(self.path())?.filter_map(|entry| Some(entry.ok()?.path()));
-        // Retention may have deleted a file meanwhile.
-        for file in released.next(paths).iter().filter_map(|path| File::open(path).ok()) {
-            fadvise(file, 0, None, Advice::DontNeed)?;
+        let blobs = self.db.property_int_value_cf(&family, "rocksdb.live-blob-file-size");
+        let blobs = blobs.ok().flatten().unwrap_or_default();
+        let now = [(BLOB, blobs), (segments::ENDING, self.segments.number())];
+        for (kind, (ending, now)) in released.0.iter_mut().zip(now) {
+            if std::mem::replace(&mut kind.seen, now) == now {
+                continue;
+            }
+            let paths = kind.next(segments::numbered(self.path(), ending)?);
+            // Retention may have deleted a file meanwhile.
+            for file in paths.iter().filter_map(|path| File::open(path).ok()) {
+                fadvise(file, 0, None, Advice::DontNeed)?;
+            }
         }
         Ok(())
     }
 }
 
-impl Released {
-    /// Chooses the files that leave the cache now, among all files of a database.
-    fn next(&mut self, paths: impl Iterator<Item = PathBuf>) -> Vec<PathBuf> {
-        let numbered = |path: PathBuf| {
-            let number = path.file_name()?.to_str()?.strip_suffix(".blob")?.parse().ok()?;
-            (number > self.up_to).then_some((number, path))
-        };
-        let mut files: Vec<(u64, PathBuf)> = paths.filter_map(numbered).collect();
-        files.sort_unstable();
+impl Kind {
+    /// Chooses the files that leave the cache now, among all files of this kind.
+    fn next(&mut self, files: BTreeMap<u64, PathBuf>) -> Vec<PathBuf> {
+        let mut files: Vec<_> = files.into_iter().filter(|(it, _)| *it > self.up_to).collect();
         files.truncate(files.len().saturating_sub(NEWEST));
         self.up_to = files.last().map_or(self.up_to, |(number, _)| *number);
         files.into_iter().map(|(_, path)| path).collect()
@@ -69,11 +65,12 @@ mod tests {
 
     #[test]
     fn each_file_of_vertices_leaves_once_and_the_newest_stay() {
-        let mut released = Released::default();
-        let mut next = |names: &[&str]| released.next(names.iter().map(PathBuf::from));
-        assert!(next(&["000007.blob", "000009.blob", "000003.sst", "CURRENT"]).is_empty());
-        let four = ["1000000.blob", "000009.blob", "999999.blob", "000007.blob"];
-        assert_eq!(next(&four), ["000007.blob", "000009.blob"].map(PathBuf::from));
-        assert!(next(&four).is_empty());
+        let mut kind = Kind::default();
+        let file = |number: &u64| (*number, PathBuf::from(number.to_string()));
+        let mut next = |numbers: &[u64]| kind.next(numbers.iter().map(file).collect());
+        assert!(next(&[7, 9, 11]).is_empty());
+        let five = [1_000_000, 9, 999_999, 7, 11];
+        assert_eq!(next(&five), ["7", "9"].map(PathBuf::from));
+        assert!(next(&five).is_empty());
     }
 }

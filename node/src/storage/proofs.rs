@@ -367,6 +367,11 @@ impl Storage {
         Ok(())
     }
 
+    /// The newest record, as far as one was written since the start.
+    pub(super) fn last_written(&self) -> Sequence {
+        lock(&self.range).map_or(Sequence(0), |range| range.last)
+    }
+
     /// The records up to `last` since the newest kept proof. The store counts them as they come,
     /// and reads them once after a start.
     fn range_up_to(&self, last: Sequence) -> Result<Range, StorageError> {

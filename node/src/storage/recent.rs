@@ -8,7 +8,8 @@
 //! what the engine remembers.
 
 use super::{
-    CONSENSUS, FORMAT, Finalized, RECENT, Storage, StorageError, family_options, votes::FORMAT_KEY,
+    CONSENSUS, Finalized, RECENT, Storage, StorageError, WITHOUT_SEGMENTS, family_options,
+    votes::FORMAT_KEY,
 };
 use cretoai_consensus::engine::Remembered;
 use cretoai_types::{
@@ -17,8 +18,8 @@ use cretoai_types::{
 use rocksdb::{Cache, Direction, IteratorMode, WriteBatch};
 use std::{collections::BTreeMap, sync::atomic::Ordering};
 
-/// The format before this one. Its databases have no family `recent`.
-const FORMAT_BEFORE: u32 = 3;
+/// The last format whose databases have no family `recent`.
+const WITHOUT_RECENT: u32 = 3;
 
 /// Author, id and `valid_until` in Unix milliseconds.
 type Executed = (NodeId, Hash, u64);
@@ -97,12 +98,12 @@ impl Storage {
         Ok(vertices)
     }
 
-    /// Brings a store of the format before to this one: the rows are made from the last minute of
+    /// Brings a store without `recent` to the next format: the rows are made from the last minute of
     /// records, all in one batch with the new format.
     pub(super) fn upgrade(&self, cache: &Cache) -> Result<(), StorageError> {
         let genesis = self.genesis()?;
         let format = self.get::<u32>(CONSENSUS, FORMAT_KEY)?;
-        if genesis.is_some() && format != Some(FORMAT_BEFORE) {
+        if genesis.is_some() && format != Some(WITHOUT_RECENT) {
             return Ok(());
         }
         // A store without a genesis may hold the beginning of a restore.
@@ -123,9 +124,9 @@ impl Storage {
             let vertices = self.vertices_of(&domain, &finalized)?;
             self.put_recent(&mut batch, &finalized, vertices.iter())?;
         }
-        self.put(&mut batch, CONSENSUS, FORMAT_KEY, &encode(&FORMAT))?;
+        self.put(&mut batch, CONSENSUS, FORMAT_KEY, &encode(&WITHOUT_SEGMENTS))?;
         self.commit(batch, true)?;
-        tracing::info!(from = FORMAT_BEFORE, to = FORMAT, "the store has this release's format");
+        tracing::info!(from = WITHOUT_RECENT, to = WITHOUT_SEGMENTS, "the store has a new format");
         Ok(())
     }
 }

@@ -63,7 +63,9 @@ impl Retention {
 }
 
 /// Nothing for what is damaged. The store noted the damage when it read that.
-fn undamaged<T>(read: Result<Option<T>, StorageError>) -> Result<Option<T>, StorageError> {
+pub(super) fn undamaged<T>(
+    read: Result<Option<T>, StorageError>,
+) -> Result<Option<T>, StorageError> {
     match read {
         Err(error) if error.is_damage() => Ok(None),
         read => read,
@@ -81,6 +83,7 @@ impl Storage {
         if let Some(limit) = retention.bytes {
             self.free_tables(limit)?;
         }
+        self.free_segments(&lock(&self.pruning))?;
         Ok(more)
     }
 

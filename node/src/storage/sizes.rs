@@ -6,7 +6,7 @@ use rustix::fs::{StatVfsMountFlags, statvfs};
 /// The sizes that RocksDB reports for its files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Sizes {
-    /// Bytes of all tables, and of the vertices in their own files that were not deleted.
+    /// Bytes of all tables, and of the vertices in files beside them.
     pub tables: u64,
     /// Bytes that compactions still have to rewrite, by RocksDB's estimate.
     pub pending_compaction: u64,
@@ -28,7 +28,7 @@ impl Storage {
         let vertices = of("rocksdb.live-blob-file-size")
             .saturating_sub(of("rocksdb.live-blob-file-garbage-size"));
         Sizes {
-            tables: of("rocksdb.total-sst-files-size") + vertices,
+            tables: of("rocksdb.total-sst-files-size") + vertices + self.segments.bytes(),
             pending_compaction: of("rocksdb.estimate-pending-compaction-bytes"),
             running_compactions: self
                 .db

@@ -22,7 +22,7 @@
 //! Votes, views and prepared certificates belong to the current epoch only: the beginning of the
 //! next epoch erases them.
 
-use super::{CONSENSUS, FORMAT, Storage, StorageError};
+use super::{CONSENSUS, FORMAT, Storage, StorageError, WITHOUT_SEGMENTS};
 use cretoai_consensus::engine::{Mark, Turn, Write};
 use cretoai_types::{
     ChainState, Checkpoint, CheckpointCertificate, Epoch, Genesis, Hash, Phase, Prepared, Proposal,
@@ -121,11 +121,11 @@ impl Storage {
         self.commit(batch, true)
     }
 
-    /// The store, if it has this release's format or is not in use yet.
+    /// The store, if it has a format that this release reads, or is not in use yet.
     pub(super) fn of_this_format(self) -> Result<Self, StorageError> {
         let used = self.get::<Hash>(CONSENSUS, OWNER)?.is_some();
         let found = self.get::<u32>(CONSENSUS, FORMAT_KEY)?.unwrap_or(1);
-        if used && found != FORMAT {
+        if used && !(WITHOUT_SEGMENTS..=FORMAT).contains(&found) {
             return Err(StorageError::Format { path: self.path.clone(), found });
         }
         Ok(self)
@@ -137,7 +137,7 @@ impl Storage {
     /// When it cannot be written.
     pub fn put_genesis(&self, genesis: &SignedGenesis, owner: Hash) -> Result<(), StorageError> {
         let mut batch = WriteBatch::default();
-        self.put(&mut batch, CONSENSUS, FORMAT_KEY, &encode(&FORMAT))?;
+        self.put(&mut batch, CONSENSUS, FORMAT_KEY, &encode(&WITHOUT_SEGMENTS))?;
         self.put(&mut batch, CONSENSUS, OWNER, &encode(&owner))?;
         self.put(&mut batch, CONSENSUS, GENESIS, &genesis.encode())?;
         self.commit(batch, true)

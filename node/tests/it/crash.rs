@@ -117,7 +117,10 @@ fn start_to_end_at(point: &str, count: u32, home: &Path) -> Process {
 async fn write(to: SocketAddr, round: usize, client: u8) -> Vec<(String, Vec<u8>)> {
     let mut kept = vec![];
     for n in 0_u32.. {
-        let data = format!("round {round}, client {client}, payload {n}").into_bytes();
+        // The payloads of one client make large vertices, which are stored in another way.
+        let times = if client == 0 { 400 } else { 1 };
+        let data =
+            format!("round {round}, client {client}, payload {n}").repeat(times).into_bytes();
         match try_http(to, "POST /v1/payloads?wait=10000", &data).await {
             Some((200, answer)) => {
                 let answer: serde_json::Value = serde_json::from_slice(&answer).unwrap();

@@ -30,11 +30,15 @@ const OPTIONS: StorageOptions =
 /// The files beside the tables that hold the bodies of vertices.
 const BODIES: &str = "blob";
 
-/// The tables of a column family, or the files of [`BODIES`], oldest first.
+/// The node's own files, for large vertices.
+const SEGMENTS: &str = "own";
+
+/// The tables of a column family, or the files of [`BODIES`] or [`SEGMENTS`], oldest first.
 pub(crate) fn parts(folder: &Path, family: &str) -> Vec<PathBuf> {
-    let mut paths: Vec<PathBuf> = if family == BODIES {
+    let mut paths: Vec<PathBuf> = if [BODIES, SEGMENTS].contains(&family) {
+        let ending = if family == BODIES { "blob" } else { "vertices" };
         let paths = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
-        paths.filter(|path| path.extension().is_some_and(|extension| extension == BODIES)).collect()
+        paths.filter(|path| path.extension().is_some_and(|extension| extension == ending)).collect()
     } else {
         let options = rocksdb::Options::default();
         let names = rocksdb::DB::list_cf(&options, folder).unwrap();
@@ -92,15 +96,20 @@ impl Others for Stores<'_> {
 /// A cluster that decided this many payloads. Its last node is stopped, with all its data in
 /// tables.
 fn decided(payloads: u32) -> (Cluster, Vec<Hash>) {
+    decided_of(payloads, 3_000)
+}
+
+/// The same with payloads of so many bytes.
+fn decided_of(payloads: u32, bytes: usize) -> (Cluster, Vec<Hash>) {
     let mut cluster = Cluster::new(4);
     for i in 0..payloads {
-        cluster.submit(i as usize % 4, &payload(i, 3_000));
+        cluster.submit(i as usize % 4, &payload(i, bytes));
         for _ in 0..6 {
             cluster.step();
         }
     }
     let chain_id = cluster.genesis.chain_id();
-    let ids: Vec<Hash> = (0..payloads).map(|i| payload(i, 3_000).id(chain_id)).collect();
+    let ids: Vec<Hash> = (0..payloads).map(|i| payload(i, bytes).id(chain_id)).collect();
     cluster.run_until("everything is decided everywhere", |c| {
         c.validators.iter().all(|v| ids.iter().all(|id| v.storage.location(id).unwrap().is_some()))
     });
@@ -143,10 +152,12 @@ fn a_damaged_store_is_made_whole_from_the_others_and_remembers_what_it_signed() 
     for families in [
         vec!["vertices"],
         vec![BODIES],
+        vec![SEGMENTS],
         vec!["finalized"],
         vec!["vertices", "finalized", "payloads", "metadata", "index_height", "edges"],
     ] {
-        let (mut cluster, ids) = decided(60);
+        let bytes = if families == [SEGMENTS] { 30_000 } else { 3_000 };
+        let (mut cluster, ids) = decided_of(60, bytes);
         let before = cluster.recover(3);
         drop(cluster.validators.pop());
         let folder = cluster.folder.path().join("3");
@@ -177,7 +188,7 @@ fn a_damaged_store_is_made_whole_from_the_others_and_remembers_what_it_signed() 
         assert_eq!((after.prepared, after.proposal), (before.prepared, before.proposal));
         for (i, id) in (0..).zip(&ids) {
             let place = new.location(id).unwrap().unwrap();
-            assert_eq!(new.payload(&place).unwrap(), payload(i, 3_000));
+            assert_eq!(new.payload(&place).unwrap(), payload(i, bytes));
             assert_eq!(Some(place), cluster.validators[0].storage.location(id).unwrap());
         }
         drop(damaged);

@@ -3,7 +3,10 @@
 use super::{Disk, carrying, key, open, ordering};
 use crate::recent::raw;
 use cretoai_archive::{ChainProof, Lineage, Placed, Taken};
-use cretoai_consensus::{Message, engine::Write};
+use cretoai_consensus::{
+    Message,
+    engine::{Turn, Write},
+};
 use cretoai_node::storage::{Import, Progress, Retention};
 use cretoai_types::{
     CheckedVertex, Hash, Height, Link, NodeId, Outcome, Payload, Sequence, SignedGenesis, Tip,
@@ -165,7 +168,8 @@ fn the_vertices_of_a_validator_that_left_go_with_its_records() {
     }
 }
 
-/// A chain whose first 320 records may go. The first one has a vertex with these bytes.
+/// A chain whose first 320 records may go. The first one has a vertex with these bytes, which
+/// RocksDB holds whatever its size.
 fn old(data: Vec<u8>) -> Disk {
     let mut disk = Disk::new();
     let payload = Payload { key: [3; 16], valid_until_ms: 9_000, topic: None, data };
@@ -174,7 +178,8 @@ fn old(data: Vec<u8>) -> Disk {
     let mut execution = Arc::unwrap_or_clone(disk.execution(true, 0));
     execution.record.vertices = vec![vertex.id()];
     execution.vertices = vec![(Arc::clone(&vertex), vec![Outcome::Executed])];
-    disk.write(vec![Write::Vertex(vertex), Write::Execution(Arc::new(execution))]);
+    let writes = vec![Write::Vertex(vertex), Write::Execution(Arc::new(execution))];
+    disk.storage.copy(&Turn { writes, ..Turn::default() }).unwrap();
     let rest = (1..320).map(|_| Write::Execution(disk.execution(true, 0))).collect();
     disk.write(rest);
     disk.write(vec![Write::Stable(disk.checkpoint(None))]);

@@ -26,9 +26,11 @@ fn files(folder: &Path) -> BTreeMap<String, Vec<u8>> {
 /// A store with tables and a log, closed.
 fn closed() -> tempfile::TempDir {
     let mut disk = Disk::new();
-    let payload =
-        Payload { key: [3; 16], valid_until_ms: 9_000, topic: None, data: vec![7; 10_000] };
-    disk.write(vec![Write::Vertex(carrying(&disk, 1, &payload))]);
+    // RocksDB holds the first one, and a file of the node's own the second.
+    for data in [vec![7; 1_000], vec![7; 10_000]] {
+        let payload = Payload { key: [3; 16], valid_until_ms: 9_000, topic: None, data };
+        disk.write(vec![Write::Vertex(carrying(&disk, 1, &payload))]);
+    }
     for _ in 0..20 {
         disk.execute(true, 50);
     }
@@ -90,7 +92,8 @@ fn nothing_is_created_over_the_rests_of_a_database() {
 
 #[test]
 fn a_file_that_is_gone_or_was_cut_off_is_damage_before_anything_reads_it() {
-    for (ending, is_gone) in [(".sst", true), (".sst", false), (".blob", true), (".blob", false)] {
+    let endings = [".sst", ".blob", ".vertices"].into_iter();
+    for (ending, is_gone) in endings.flat_map(|ending| [(ending, true), (ending, false)]) {
         let folder = closed();
         let data = files(folder.path()).into_iter().filter(|(name, _)| name.ends_with(ending));
         let (name, bytes) = data.max_by_key(|(_, bytes)| bytes.len()).unwrap();

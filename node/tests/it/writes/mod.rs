@@ -6,6 +6,7 @@ mod files;
 mod lookups;
 mod recovery;
 mod rows;
+mod segments;
 mod serving;
 
 use cretoai_consensus::{
