@@ -109,7 +109,8 @@ struct Tally {
     in_time: u64,
     refused: u64,
     first_error: Option<String>,
-    told: Vec<String>,
+    /// Nothing if nobody asks for them. They would take 300 MB in a minute at the peak.
+    told: Option<Vec<String>>,
 }
 
 /// The measured part of a run.
@@ -128,7 +129,8 @@ impl Window {
 /// The hidden subcommand: prints a line when measuring begins, one when it ends, and one with the
 /// result.
 pub async fn run(arguments: &ProcessArguments) -> Result<()> {
-    let outcome = drive(&arguments.load, |event| {
+    let tally = Tally { told: arguments.told.is_some().then(Vec::new), ..Tally::default() };
+    let outcome = drive_into(tally, &arguments.load, |event| {
         println!("{event}");
         // The parent reads figures of the nodes at this moment. If the parent is gone, the next
         // line ends this process.
@@ -148,8 +150,16 @@ pub async fn run(arguments: &ProcessArguments) -> Result<()> {
 ///
 /// # Errors
 /// The load makes no sense.
-pub async fn drive(arguments: &Arguments, mut event: impl FnMut(&str)) -> Result<Outcome> {
-    let tally = Arc::new(Mutex::new(Tally::default()));
+pub async fn drive(arguments: &Arguments, event: impl FnMut(&str)) -> Result<Outcome> {
+    drive_into(Tally { told: Some(Vec::new()), ..Tally::default() }, arguments, event).await
+}
+
+async fn drive_into(
+    tally: Tally,
+    arguments: &Arguments,
+    mut event: impl FnMut(&str),
+) -> Result<Outcome> {
+    let tally = Arc::new(Mutex::new(tally));
     let start = Instant::now() + Duration::from_millis(200);
     let from = start + Duration::from_secs(arguments.warmup.into());
     let window = Window { from, to: from + Duration::from_secs(arguments.seconds.into()) };
@@ -169,7 +179,9 @@ pub async fn drive(arguments: &Arguments, mut event: impl FnMut(&str)) -> Result
     let mut random = SmallRng::from_os_rng();
     for index in 0..total {
         let at = start + due(index, arguments.rate);
-        if at > Instant::now() {
+        let is_last = next.at.len() + 1 >= batch || index + 1 == total;
+        // Only a request and the beginning of the measured time have to be punctual.
+        if (is_last || index == measured_from) && at > Instant::now() {
             sleep_until(at.into()).await;
         }
         if index == measured_from {
@@ -179,7 +191,7 @@ pub async fn drive(arguments: &Arguments, mut event: impl FnMut(&str)) -> Result
         random.fill_bytes(&mut data);
         next.at.push(at);
         next.data.push(data.into());
-        if next.at.len() < batch && index + 1 < total {
+        if !is_last {
             continue;
         }
         let queue = usize::try_from(index).unwrap_or_default() / batch % queues.len().max(1);
@@ -219,7 +231,7 @@ fn outcome(tally: &Tally, due: u64, seconds: u32) -> Outcome {
         p50_ms: finite(50.0),
         p99_ms: finite(99.0),
         first_error: tally.first_error.clone(),
-        told: tally.told.clone(),
+        told: tally.told.clone().unwrap_or_default(),
     }
 }
 
@@ -300,9 +312,15 @@ impl Target {
             return payloads.pop().context("a request without a payload");
         }
         // Base64 needs no escapes, and a serializer would look for some at each byte.
-        let payload = |data: &Bytes| format!(r#"{{"data":"{}"}}"#, encode_base64(data));
-        let payloads: Vec<String> = payloads.iter().map(payload).collect();
-        Ok(format!(r#"{{"payloads":[{}]}}"#, payloads.join(",")).into())
+        let bytes: usize = payloads.iter().map(|data| data.len() / 3 * 4 + 16).sum();
+        let mut body = String::with_capacity(bytes + 16);
+        let mut before = r#"{"payloads":[{"data":""#;
+        for data in &payloads {
+            body.push_str(before);
+            body.push_str(&encode_base64(data));
+            before = r#""},{"data":""#;
+        }
+        Ok((body + r#""}]}"#).into())
     }
 
     /// The answer to each payload of a request with so many.
@@ -356,7 +374,9 @@ impl Tally {
                 if window.holds(at) {
                     self.latencies.push(now.duration_since(at).as_secs_f64() * 1000.0);
                 }
-                self.told.push(told.id);
+                if let Some(ids) = &mut self.told {
+                    ids.push(told.id);
+                }
             }
             Some(told) => self
                 .fail(|| format!("payload {} is {:?} ({:?})", told.id, told.status, told.outcome)),
