@@ -7,8 +7,10 @@
 use rocksdb::Env;
 use std::{sync::Once, thread};
 
-/// How much nicer the thread of flushes is than the node. That of compactions is twice as much.
-const NICER: i32 = 5;
+/// How much nicer these threads are than the node. A flush has seconds until writes need its
+/// memory, and a compaction has as long as 16 flushes take.
+const FLUSHES: i32 = 5;
+const COMPACTIONS: i32 = 15;
 
 /// Starts them, before the first database of this process would. A thread is as nice as the one
 /// that starts it.
@@ -17,9 +19,9 @@ pub(super) fn start() {
     STARTED.call_once(|| {
         let start = || -> anyhow::Result<()> {
             let mut env = Env::new()?;
-            rustix::process::nice(NICER)?;
+            rustix::process::nice(FLUSHES)?;
             env.set_high_priority_background_threads(1);
-            rustix::process::nice(NICER)?;
+            rustix::process::nice(COMPACTIONS - FLUSHES)?;
             env.set_background_threads(1);
             Ok(())
         };
@@ -49,7 +51,7 @@ mod tests {
             getpriority_process(Pid::from_raw(id)).unwrap()
         };
         assert_eq!(nice_of("rocksdb:high"), (own + 5).min(19));
-        assert_eq!(nice_of("rocksdb:low"), (own + 10).min(19));
+        assert_eq!(nice_of("rocksdb:low"), (own + 15).min(19));
         assert_eq!(getpriority_process(None).unwrap(), own);
     }
 }

@@ -378,7 +378,7 @@ impl Storage {
     /// Keeps the memory table of `payloads` small. Ids are random, so a new row misses the
     /// processor's cache at each level of a large one.
     fn flush_places_early(&self, options: StorageOptions) -> Result<(), StorageError> {
-        let bytes = (options.write_buffer_bytes / 8).clamp(4 << 20, 64 << 20).to_string();
+        let bytes = (options.write_buffer_bytes / 6).clamp(4 << 20, 64 << 20).to_string();
         let options = [("write_buffer_size", bytes.as_str())];
         self.db.set_options_cf(&self.family(PAYLOADS)?, &options).map_err(|e| self.failed(e))
     }
