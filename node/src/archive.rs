@@ -81,7 +81,9 @@ impl Drop for Frozen {
     fn drop(&mut self) {
         // RocksDB closes its files before the folder is removed.
         self.storage = None;
-        if let Err(error) = std::fs::remove_dir_all(&self.folder) {
+        if let Err(error) = std::fs::remove_dir_all(&self.folder)
+            && error.kind() != io::ErrorKind::NotFound
+        {
             tracing::warn!(folder = %self.folder.display(), %error, "a frozen copy was not \
                 removed");
         }

@@ -146,8 +146,7 @@ impl Storage {
         let noted = || (number("rocksdb.num-blob-files"), number("rocksdb.live-blob-file-size"));
         let before = noted();
         let found = segments::numbered(self.path(), BLOB).map_err(|e| self.in_folder(e))?;
-        let lengths = found.values().filter_map(|path| Some(fs::metadata(path).ok()?.len()));
-        let (files, bytes) = (found.len() as u64, lengths.sum::<u64>());
+        let (files, bytes) = (found.len() as u64, segments::length_of(&found));
         if (files < before.0 || bytes < before.1) && noted() == before {
             return Err(self.damaged(format!(
                 "its .blob files have {bytes} bytes in {files} files, and were {} bytes in {}",

@@ -73,7 +73,7 @@ impl Extent {
     }
 }
 
-/// What is durable in a file.
+/// The durable part of a file.
 #[derive(Clone, Debug, Default, BorshSerialize, BorshDeserialize)]
 struct Contents {
     bytes: u64,
@@ -96,6 +96,8 @@ pub(super) struct Segments {
     waiting: Mutex<Waiting>,
     /// The length of all files together.
     bytes: AtomicU64,
+    /// The length at which a file is full.
+    pub(super) full: u64,
 }
 
 /// The file that takes the next vertex. Each start begins a new one, so nothing is ever written
@@ -109,21 +111,21 @@ struct Newest {
     first: Sequence,
     /// The bytes of the vertices that wait, before compression.
     waiting: usize,
-    /// The length at which it is full.
-    full: u64,
+    /// Whether a row names it.
+    is_named: bool,
 }
 
 impl Segments {
     /// The files in a folder. If it cannot be listed, RocksDB has not opened it either.
     pub(super) fn of(folder: &Path) -> Self {
         let files = numbered(folder, ENDING).unwrap_or_default();
-        let lengths = files.values().filter_map(|path| Some(fs::metadata(path).ok()?.len()));
         let number = files.last_key_value().map_or(1, |(last, _)| last.saturating_add(1));
         Self {
             newest: Mutex::default(),
             number: AtomicU64::new(number),
             waiting: Mutex::default(),
-            bytes: AtomicU64::new(lengths.sum()),
+            bytes: AtomicU64::new(length_of(&files)),
+            full: u64::MAX,
         }
     }
 
@@ -137,7 +139,7 @@ impl Segments {
 
     /// Ends the newest file, all of whose rows are written.
     fn close(&self, newest: &mut Newest) {
-        *newest = Newest { full: newest.full, ..Newest::default() };
+        *newest = Newest::default();
         self.number.fetch_add(1, Ordering::Release);
     }
 
@@ -181,6 +183,11 @@ pub(super) fn numbered(folder: &Path, ending: &str) -> io::Result<BTreeMap<u64, 
     Ok(files)
 }
 
+/// The length of these files together.
+pub(super) fn length_of(files: &BTreeMap<u64, PathBuf>) -> u64 {
+    files.values().filter_map(|path| Some(fs::metadata(path).ok()?.len())).sum()
+}
+
 fn name(segment: u64) -> String {
     format!("{segment:06}{ENDING}")
 }
@@ -216,19 +223,20 @@ impl Storage {
             let place = place(vertex.header().author, vertex.tip());
             waiting.insert(place, (Arc::clone(vertex), extent));
         }
-        let mut batch = WriteBatch::with_capacity_bytes(BATCH_CAPACITY);
-        let mut synced = Duration::ZERO;
-        if newest.waiting >= MOST_WAITING || needs(turn, &waiting) {
-            synced = self.put_waiting(&mut batch, &newest, &std::mem::take(&mut waiting))?;
-            newest.waiting = 0;
-        }
         let others = turn.writes.iter().filter(|write| !matches!(write, Write::Vertex(_)));
-        self.put_writes(&mut batch, turn, others)?;
-        if !batch.is_empty() {
+        let is_due = newest.waiting >= MOST_WAITING || needs(turn, &waiting);
+        if is_due || others.clone().next().is_some() {
+            let mut batch = WriteBatch::with_capacity_bytes(BATCH_CAPACITY);
+            let mut synced = Duration::ZERO;
+            if is_due {
+                synced =
+                    self.put_waiting(&mut batch, &mut newest, &std::mem::take(&mut waiting))?;
+            }
+            self.put_writes(&mut batch, turn, others)?;
             self.commit_after(synced, batch, turn.sync)?;
         }
         *lock(&self.segments.waiting) = waiting;
-        if newest.waiting == 0 && newest.contents.bytes >= newest.full {
+        if newest.waiting == 0 && newest.contents.bytes >= self.segments.full {
             self.segments.close(&mut newest);
         }
         Ok(())
@@ -278,7 +286,7 @@ impl Storage {
     fn put_waiting(
         &self,
         batch: &mut WriteBatch,
-        newest: &Newest,
+        newest: &mut Newest,
         waiting: &Waiting,
     ) -> Result<Duration, StorageError> {
         let began = Instant::now();
@@ -288,8 +296,11 @@ impl Storage {
             self.put_rows(batch, vertex, &encode(extent))?;
         }
         self.put(batch, METADATA, &key(self.segments.number()), &encode(&newest.contents))?;
-        // Releases without these files would take an extent for a damaged vertex.
-        self.put(batch, CONSENSUS, FORMAT_KEY, &encode(&FORMAT))?;
+        if !newest.is_named {
+            // Releases without these files would take an extent for a damaged vertex.
+            self.put(batch, CONSENSUS, FORMAT_KEY, &encode(&FORMAT))?;
+        }
+        (newest.waiting, newest.is_named) = (0, true);
         Ok(synced)
     }
 
@@ -343,10 +354,9 @@ impl Storage {
         Ok(())
     }
 
-    /// Makes a checked store ready for vertices, in files of so many bytes. Deletes the files that
-    /// a crash left before their first row or after their last record.
-    pub(super) fn open_segments(&self, full: u64) -> Result<(), StorageError> {
-        lock(&self.segments.newest).full = full;
+    /// Makes a checked store ready for vertices. Deletes the files that a crash left before their
+    /// first row or after their last record.
+    pub(super) fn open_segments(&self) -> Result<(), StorageError> {
         let mut unnamed = numbered(&self.path, ENDING).map_err(|e| self.in_folder(e))?;
         for row in self.contents()? {
             unnamed.remove(&row?.0);
