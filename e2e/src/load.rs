@@ -69,6 +69,14 @@ pub struct Arguments {
     pub patience: u32,
 }
 
+/// Whether a load keeps the ids of final payloads for [`Outcome::told`]. They take 300 MB in a
+/// minute at the peak.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Ids {
+    Kept,
+    Dropped,
+}
+
 /// The result of a load.
 #[derive(Clone, Debug, Default, Deserialize, Serialize, PartialEq)]
 #[serde(rename_all = "camelCase")]
@@ -109,7 +117,7 @@ struct Tally {
     in_time: u64,
     refused: u64,
     first_error: Option<String>,
-    /// Nothing if nobody asks for them. They would take 300 MB in a minute at the peak.
+    /// Nothing if they are dropped.
     told: Option<Vec<String>>,
 }
 
@@ -129,8 +137,8 @@ impl Window {
 /// The hidden subcommand: prints a line when measuring begins, one when it ends, and one with the
 /// result.
 pub async fn run(arguments: &ProcessArguments) -> Result<()> {
-    let tally = Tally { told: arguments.told.is_some().then(Vec::new), ..Tally::default() };
-    let outcome = drive_into(tally, &arguments.load, |event| {
+    let ids = if arguments.told.is_some() { Ids::Kept } else { Ids::Dropped };
+    let outcome = drive(&arguments.load, ids, |event| {
         println!("{event}");
         // The parent reads figures of the nodes at this moment. If the parent is gone, the next
         // line ends this process.
@@ -150,16 +158,13 @@ pub async fn run(arguments: &ProcessArguments) -> Result<()> {
 ///
 /// # Errors
 /// The load makes no sense.
-pub async fn drive(arguments: &Arguments, event: impl FnMut(&str)) -> Result<Outcome> {
-    drive_into(Tally { told: Some(Vec::new()), ..Tally::default() }, arguments, event).await
-}
-
-async fn drive_into(
-    tally: Tally,
+pub async fn drive(
     arguments: &Arguments,
+    ids: Ids,
     mut event: impl FnMut(&str),
 ) -> Result<Outcome> {
-    let tally = Arc::new(Mutex::new(tally));
+    let told = (ids == Ids::Kept).then(Vec::new);
+    let tally = Arc::new(Mutex::new(Tally { told, ..Tally::default() }));
     let start = Instant::now() + Duration::from_millis(200);
     let from = start + Duration::from_secs(arguments.warmup.into());
     let window = Window { from, to: from + Duration::from_secs(arguments.seconds.into()) };
@@ -470,7 +475,7 @@ mod tests {
         let (rate, warmup, seconds, size) = (100, 0, 1, 7);
         let (connections, patience) = (50, 10);
         let load = Arguments { targets, rate, warmup, seconds, size, batch, connections, patience };
-        let outcome = drive(&load, |_| ()).await.unwrap();
+        let outcome = drive(&load, Ids::Dropped, |_| ()).await.unwrap();
         server.abort();
         (outcome, opened.load(Relaxed))
     }

@@ -63,7 +63,7 @@ async fn measure(arguments: &Arguments, nodes: &mut Nodes<'_>) -> Result<()> {
             let size = bytes(process::disk_usage(&own));
             bail!("the store has only {size} after {} s", STEP * STEPS * gibibytes);
         }
-        load::drive(&load(FILL, STEP), |_| ()).await?;
+        load::drive(&load(FILL, STEP), load::Ids::Dropped, |_| ()).await?;
     }
     let size = process::disk_usage(&own);
     let rate = arguments.rates.first().copied().unwrap_or(1_000);
@@ -86,7 +86,7 @@ async fn measure(arguments: &Arguments, nodes: &mut Nodes<'_>) -> Result<()> {
     };
     let joined = tokio::select! {
         joined = restarts => joined?,
-        ended = load::drive(&background, |_| ()) => {
+        ended = load::drive(&background, load::Ids::Dropped, |_| ()) => {
             ended?;
             bail!("the restarts and the joining took longer than {limit} s")
         }

@@ -230,7 +230,8 @@ async fn measure(
         sleep(Duration::from_secs(1)).await;
         nodes.restart(last).await
     };
-    let (outcome, restart) = tokio::try_join!(load::drive(&load, |_| ()), restart)?;
+    let (outcome, restart) =
+        tokio::try_join!(load::drive(&load, load::Ids::Kept, |_| ()), restart)?;
     told.extend(outcome.told);
     nodes.settle().await?;
     let figures = Figures {

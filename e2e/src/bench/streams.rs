@@ -126,7 +126,7 @@ async fn decide(
         tokio::time::sleep(Duration::from_secs(arguments.seconds.into()) / 2).await;
         nodes.lose_first().await
     };
-    let (outcome, killed) = tokio::join!(load::drive(&load, |_| {}), kills);
+    let (outcome, killed) = tokio::join!(load::drive(&load, load::Ids::Dropped, |_| {}), kills);
     killed?;
     let outcome = outcome?;
     println!("  {} of {} payloads were final in time", outcome.finalized, outcome.due);

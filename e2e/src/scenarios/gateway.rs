@@ -226,7 +226,7 @@ async fn median(targets: Vec<SocketAddr>) -> Result<Option<f64>> {
         connections: 8,
         patience: 10,
     };
-    let outcome = load::drive(&plan, |_| {}).await?;
+    let outcome = load::drive(&plan, load::Ids::Dropped, |_| {}).await?;
     let why = outcome.first_error.unwrap_or_default();
     ensure!(outcome.failed == 0, "{} of {} payloads failed: {why}", outcome.failed, outcome.due);
     Ok(outcome.p50_ms)

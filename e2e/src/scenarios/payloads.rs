@@ -95,7 +95,7 @@ pub async fn latency(lab: &mut Lab) -> Result<String> {
         connections: 2,
         patience: 10,
     };
-    let outcome = load::drive(&plan, |_| {}).await?;
+    let outcome = load::drive(&plan, load::Ids::Dropped, |_| {}).await?;
     let why = outcome.first_error.clone().unwrap_or_default();
     ensure!(
         outcome.finalized == outcome.due,
