@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`schedule`] | the CronJob that creates CretoBackups, and its rights |
 //! | [`jobs`] | the two Jobs of a backup, and the Secret of the first |
+//! | `runs` | the state of a Job, and why it does not go on |
 //! | [`progress`] | what comes next for a backup: pure |
 //! | [`phase`] | what a CretoBackup says of itself: pure |
 //! | [`reconcile`] | one pass over one CretoBackup |
@@ -23,6 +24,7 @@ pub mod phase;
 pub mod progress;
 pub mod reconcile;
 pub mod restore;
+mod runs;
 pub mod schedule;
 pub mod watch;
 

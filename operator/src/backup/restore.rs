@@ -9,7 +9,8 @@
 use super::{
     jobs::{self, Frame, RESTORES, Source},
     progress::Run,
-    reconcile::{Closed, JOB, control_key, create, hindrance, made_key, remove, run, terminated},
+    reconcile::{Closed, control_key, create, made_key},
+    runs::{JOB, hindrance, remove, run, terminated},
     watch,
 };
 use crate::{

@@ -2,7 +2,8 @@
 
 use super::{
     cut,
-    reason::{Reason, condition},
+    quorum::{quorum, takes_part},
+    reason::{Finding, Reason, condition},
     time,
 };
 use crate::{
@@ -41,14 +42,6 @@ const VOLUMES_GROW: SignedDuration = SignedDuration::from_hours(1);
 /// Nodes that are not all attested so long after the newest pod was made hardly will be by
 /// themselves. A Deployment gives its pods as much time.
 const BIRTH: SignedDuration = SignedDuration::from_mins(10);
-
-/// A condition before it has a time.
-pub(super) struct Finding {
-    pub(super) kind: &'static str,
-    pub(super) status: &'static str,
-    pub(super) reason: Reason,
-    pub(super) message: String,
-}
 
 /// The steps that failed, in one sentence.
 fn told(errors: &[Arc<StepError>]) -> String {
@@ -319,134 +312,6 @@ fn failure_domains(cluster: &Cluster, plan: &Plan) -> Finding {
         plan.shared_hosts.join("; ")
     );
     finding("False", Reason::HostsShared, message)
-}
-
-fn quorum(plan: &Plan) -> Finding {
-    let finding =
-        |status, reason, message| Finding { kind: condition::QUORUM, status, reason, message };
-    let roll = &plan.roll;
-    match &plan.stage {
-        // A chain that decides is told as it is, whatever a person has to decide.
-        Stage::Refused(refusal) if roll.participating() < roll.quorum.q => {
-            return finding("Unknown", Reason::Refused(refusal.reason), refusal.message.clone());
-        }
-        Stage::Departing(what) => {
-            return finding("False", Reason::WaitingForDeletion, what.clone());
-        }
-        Stage::Unborn(waits) => {
-            return finding(
-                "False",
-                Reason::NotBorn,
-                format!("the chain is not born yet: {waits}"),
-            );
-        }
-        Stage::Refused(_) | Stage::Born => {}
-    }
-    if let Some(sequence) = roll.agreement.divided_at {
-        // In a chain of several owners, this operator only compares the nodes of its own owner.
-        let faulty = if roll.ours().count() == roll.members.len() {
-            format!("more than {} are faulty", roll.quorum.f)
-        } else {
-            "one of ours is faulty".to_string()
-        };
-        let message = format!(
-            "validators contradict each other at sequence {sequence}: {faulty}; stop the clients \
-            and compare the nodes' records"
-        );
-        return finding("Unknown", Reason::ChainDivided, message);
-    }
-    let (participating, needed) = (roll.participating(), roll.quorum.q);
-    let absent = roll.absent();
-    if participating >= needed {
-        if roll.ready() < roll.quorum.w {
-            let waits: Vec<String> = roll
-                .members
-                .iter()
-                .filter_map(|member| {
-                    Some(format!("{} ({})", member.name, member.message.as_deref()?))
-                })
-                .collect();
-            let message = format!(
-                "{participating} validators answer, but they do not form a quorum yet: {}",
-                waits.join(", ")
-            );
-            return finding("False", Reason::NotConnected, message);
-        }
-        return finding(
-            "True",
-            Reason::QuorumParticipates,
-            format!("{}{}", takes_part(roll, &absent), tolerance(roll)),
-        );
-    }
-    let progress = &plan.membership.progress;
-    if plan.membership.lost {
-        let size = roll.quorum.n;
-        let message = format!(
-            "{progress}; {participating} of {size} validators take part, {needed} are needed"
-        );
-        return finding("False", Reason::QuorumLost, message);
-    }
-    // An owner without a validator hears nobody, and the others may decide on.
-    let is_shared = roll.ours().count() < roll.members.len();
-    if is_shared && roll.agreement.head.is_none() && !progress.is_empty() {
-        let message = format!(
-            "no validator of this owner takes part, so it is not known here whether the others \
-             decide; {progress}"
-        );
-        return finding("Unknown", Reason::NodesUnreachable, message);
-    }
-    if plan.lacks_epochs {
-        let message = format!(
-            "no node has proven to this operator yet who the validators are now; of those that it \
-             knows are missing: {}",
-            absent.join(", ")
-        );
-        // Validators of a later epoch are among the candidates.
-        let candidates = plan.membership.candidates.iter().map(|one| one.state);
-        let mut states = roll.members.iter().map(|member| member.state).chain(candidates);
-        if states.all(MemberState::cannot_vote) {
-            return finding("False", Reason::QuorumLost, message);
-        }
-        return finding("Unknown", Reason::NodesUnreachable, message);
-    }
-    // A container that runs and does not answer us may vote.
-    let unknown = |state| matches!(state, MemberState::Unreachable | MemberState::Silent);
-    let unreachable = roll.members.iter().filter(|member| unknown(member.state)).count();
-    // In a chain of several owners, this operator cannot see whether the others' nodes decide.
-    let whole = if roll.ours().count() == roll.members.len() { "" } else { "as seen from here, " };
-    let message = format!(
-        "{participating} of {} validators take part, {needed} are needed; missing: {}; {whole}\
-        nothing becomes final until they are back",
-        roll.quorum.n,
-        absent.join(", ")
-    );
-    if participating + unreachable >= needed {
-        return finding("Unknown", Reason::NodesUnreachable, message);
-    }
-    finding("False", Reason::QuorumLost, message)
-}
-
-fn takes_part(roll: &RollCall, absent: &[String]) -> String {
-    let all = format!(
-        "{} of {} validators take part, {} are needed",
-        roll.participating(),
-        roll.quorum.n,
-        roll.quorum.q
-    );
-    if absent.is_empty() { all } else { format!("{all}; missing: {}", absent.join(", ")) }
-}
-
-/// The faults that the number of validators tolerates, where these are fewer than people think.
-fn tolerance(roll: &RollCall) -> String {
-    let (n, f) = (roll.quorum.n, roll.quorum.f);
-    let least = 3 * f + 1;
-    if f == 0 {
-        format!("; {n} tolerate no faulty or absent one, 4 would tolerate one")
-    } else if n == least {
-        String::new()
-    } else {
-        format!("; {n} tolerate {f} faulty, no more than {least} would")
-    }
 }
 
 fn progressing(cluster: &Cluster, plan: &Plan, errors: &[Arc<StepError>]) -> Finding {

@@ -7,6 +7,7 @@
 
 mod conditions;
 mod facts;
+mod quorum;
 mod reason;
 mod transitions;
 
@@ -23,7 +24,7 @@ use crate::{
     },
     names::label_selector,
 };
-use conditions::{Finding, conditions, findings, for_tools, sentence};
+use conditions::{conditions, findings, for_tools, sentence};
 use cretoai_crds::{CretoClusterStatus, QuorumStatus, Summary};
 use cretoai_types::MAX_MEMBERS;
 use facts::{candidate_status, keep_keys, member_status, restored, take_facts};
@@ -31,6 +32,7 @@ use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::Time,
     jiff::{SignedDuration, Timestamp},
 };
+use reason::Finding;
 use std::sync::Arc;
 
 /// Facts that are younger count although the newest look failed.

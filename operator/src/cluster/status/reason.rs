@@ -197,3 +197,11 @@ impl Reason {
         }
     }
 }
+
+/// A condition before it has a time.
+pub(super) struct Finding {
+    pub(super) kind: &'static str,
+    pub(super) status: &'static str,
+    pub(super) reason: Reason,
+    pub(super) message: String,
+}

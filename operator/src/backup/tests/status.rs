@@ -1,0 +1,420 @@
+//! The status of a CretoBackup after one pass, for each state of its Jobs.
+
+use super::*;
+
+/// The Job `name` of the CretoBackup `owner`, which ended well, and its pod, which said `result`.
+fn ended(name: &str, owner: &str, result: &str) -> (Value, Value) {
+    let owner = json!({
+        "apiVersion": "cretoai.io/v1alpha1", "kind": "CretoBackup", "name": "tonight", "uid": owner,
+    });
+    let job = json!({
+        "metadata": { "name": name, "ownerReferences": [owner] },
+        "status": { "conditions": [{ "type": "Complete", "status": "True" }] },
+    });
+    let state = json!({ "terminated": { "exitCode": 0, "message": result } });
+    let pod = json!({
+        "metadata": { "name": name, "labels": { (JOB): name } },
+        "status": { "containerStatuses": [
+            { "name": "a-webhook-added-this", "state": { "running": {} } },
+            { "name": "backup", "state": state },
+        ] },
+    });
+    (job, pod)
+}
+
+/// The status of the CretoBackup `tonight` after a pass that finds these Jobs with their pods, and
+/// these other CretoBackups or CretoClusters. A quota allows no object more, and no Secret can be
+/// read.
+async fn status_after(found: Vec<(Value, Value)>, others: &[Value]) -> Value {
+    status_with(found, others, |_, _| {}).await
+}
+
+/// The same after an edit of the CretoCluster and of the CretoBackup.
+async fn status_with(
+    found: Vec<(Value, Value)>,
+    others: &[Value],
+    edit: impl FnOnce(&mut CretoCluster, &mut CretoBackup),
+) -> Value {
+    let mut cluster = resource(spec());
+    let chain_id = Some("ff".to_owned());
+    cluster.status = Some(CretoClusterStatus { chain_id, ..CretoClusterStatus::default() });
+    let mut backup = CretoBackup::new("tonight", CretoBackupSpec { cluster: "prod".into() });
+    backup.metadata.namespace = Some("apps".into());
+    backup.metadata.uid = Some("new".into());
+    backup.metadata.creation_timestamp = Some(Time(Timestamp::now()));
+    edit(&mut cluster, &mut backup);
+    let backups: Vec<Value> = others.iter().cloned().chain([json!(backup)]).collect();
+    let (jobs, pods): (Vec<Value>, Vec<Value>) = found.into_iter().unzip();
+    let list = |items: Value| json!({ "apiVersion": "v1", "kind": "List", "items": items });
+    let (context, mut server) = api_server();
+    let mut written = Value::Null;
+    let answers = async {
+        while let Some((request, answer)) = server.next_request().await {
+            let (head, body) = request.into_parts();
+            let body = body.collect().await.unwrap().to_bytes();
+            let mut body: Value = serde_json::from_slice(&body).unwrap_or_default();
+            let (code, object) = match head.uri.path().rsplit('/').next().unwrap() {
+                _ if head.method == Method::POST || head.uri.path().contains("/secrets/") => {
+                    let container = &body["spec"]["template"]["spec"]["containers"][0];
+                    let message = format!("exceeded quota: jobs, for {container}");
+                    let refusal = json!({
+                        "apiVersion": "v1", "kind": "Status", "status": "Failure",
+                        "reason": "Forbidden", "code": 403, "message": message,
+                    });
+                    (403, refusal)
+                }
+                _ if head.method == Method::DELETE => {
+                    (200, json!({ "apiVersion": "v1", "kind": "Status", "status": "Success" }))
+                }
+                "events" => {
+                    let message = "Error creating: exceeded quota: pods";
+                    let event = json!({ "reason": "FailedCreate", "message": message });
+                    (200, list(json!([event])))
+                }
+                "jobs" => (200, list(json!(jobs))),
+                "pods" => (200, list(json!(pods))),
+                "cretobackups" => (200, list(json!(backups))),
+                "cretoclusters" => (200, list(json!(others))),
+                "prod" => (200, json!(cluster)),
+                _ => (200, json!(backup)),
+            };
+            if head.uri.path().ends_with("/status") {
+                written = body["status"].take();
+            }
+            let answered = Response::builder().status(code);
+            answer
+                .send_response(answered.body(Body::from(object.to_string().into_bytes())).unwrap());
+        }
+    };
+    let cached = Arc::new(DeserializeGuard(Ok(backup.clone())));
+    let ended = tokio::select! {
+        ended = reconcile(cached, context) => ended.is_ok(),
+        () = answers => false,
+    };
+    assert!(ended);
+    written
+}
+
+const CREATED: &str =
+    r#"{"id":"a-1","sequence":9,"chainHash":"ff","payloads":3,"size":10,"newData":4}"#;
+
+#[tokio::test]
+async fn a_backup_tells_tools_whether_to_wait() {
+    let told = async |jobs: Vec<(Value, Value)>, has_bucket: bool| {
+        let status = status_with(jobs, &[], |cluster, backup| {
+            backup.metadata.generation = Some(1);
+            if !has_bucket {
+                cluster.spec.backup = None;
+            }
+        })
+        .await;
+        assert_eq!(status["observedGeneration"], 1);
+        let conditions = status["conditions"].as_array().unwrap().iter().map(|condition| {
+            assert_eq!(condition["observedGeneration"], 1);
+            let [kind, truth] = ["type", "status"].map(|key| condition[key].as_str().unwrap());
+            format!("{kind}={truth}")
+        });
+        conditions.collect::<Vec<_>>().join(" ")
+    };
+    let uploaded = || ended("tonight-upload-0", "new", CREATED);
+    let verified = ended("tonight-verify-0", "new", "{}");
+    let goes_on = told(vec![uploaded()], true).await;
+    assert_eq!(goes_on, "Ready=False Reconciling=True Stalled=False");
+    let completed = told(vec![uploaded(), verified], true).await;
+    assert_eq!(completed, "Ready=True Reconciling=False Stalled=False");
+    let failed = told(Vec::new(), false).await;
+    assert_eq!(failed, "Ready=False Reconciling=False Stalled=True");
+}
+
+#[tokio::test]
+async fn a_backup_whose_jobs_are_refused_says_so() {
+    let status = status_after(vec![ended("tonight-upload-0", "new", CREATED)], &[]).await;
+    assert_eq!(status["phase"], "Verifying");
+    assert!(status["message"].as_str().unwrap().contains("exceeded quota"), "{status}");
+}
+
+/// A cluster that is restored from a backup, or was.
+fn restored(bootstrapped: bool) -> Value {
+    let recovery = json!({ "recovery": { "backup": "last-week" } });
+    let mut cluster = resource(json!({ "replicas": 4, "bootstrap": recovery }));
+    cluster.status = Some(CretoClusterStatus { bootstrapped, ..CretoClusterStatus::default() });
+    json!(cluster)
+}
+
+#[tokio::test]
+async fn no_backup_is_removed_while_a_cluster_of_the_namespace_is_restored() {
+    let prunes = async |bootstrapped: bool| {
+        let uploaded = vec![ended("tonight-upload-0", "new", CREATED)];
+        let message =
+            status_after(uploaded, &[restored(bootstrapped)]).await["message"].to_string();
+        assert!(message.contains("--chain-hash=ff"), "{message}");
+        message.contains("--prune")
+    };
+    assert!(!prunes(false).await);
+    assert!(prunes(true).await);
+}
+
+#[tokio::test]
+async fn a_restore_for_which_outdated_backups_stay_is_named() {
+    let told = async |bootstrapped: bool| {
+        let jobs = [("tonight-upload-0", CREATED), ("tonight-verify-0", "{}")];
+        let jobs = jobs.map(|(name, result)| ended(name, "new", result)).into();
+        let status = status_after(jobs, &[restored(bootstrapped)]).await;
+        assert_eq!(status["phase"], "Completed");
+        status["message"].to_string().contains("as long as CretoCluster prod is being restored")
+    };
+    // It may have a wrong id, and never end.
+    assert!(told(false).await);
+    assert!(!told(true).await);
+}
+
+#[tokio::test]
+async fn a_verification_that_began_before_a_restore_removes_no_backup() {
+    let is_stopped = async |bootstrapped: bool| {
+        let (mut job, pod) = ended("tonight-verify-0", "new", "");
+        let container = json!({ "name": "backup", "args": ["verify", "--prune"] });
+        job["spec"] = json!({ "template": { "spec": { "containers": [container] } } });
+        job["status"] = Value::Null;
+        let jobs = vec![ended("tonight-upload-0", "new", CREATED), (job, pod)];
+        let status = status_after(jobs, &[restored(bootstrapped)]).await;
+        status["message"].to_string().contains("earlier Jobs of this name")
+    };
+    assert!(is_stopped(false).await);
+    assert!(!is_stopped(true).await);
+}
+
+#[tokio::test]
+async fn a_verification_hears_which_backups_are_listed() {
+    let listed = |id: &str, phase: &str, chain: &str, place: &str| {
+        let verified_at = (phase == "Completed").then_some("2026-01-01T00:00:00Z");
+        let status = json!({
+            "phase": phase, "id": id, "chainId": chain, "place": place, "verifiedAt": verified_at,
+        });
+        json!({
+            "apiVersion": "cretoai.io/v1alpha1", "kind": "CretoBackup", "metadata": { "name": id },
+            "spec": { "cluster": "prod" }, "status": status,
+        })
+    };
+    let others = [
+        listed("sunday", "Completed", "ff", "s3://chains"),
+        listed("monday", "Completed", "ff", "s3://chains"),
+        listed("unverified", "Failed", "ff", "s3://chains"),
+        listed("of-an-old-chain", "Completed", "ee", "s3://chains"),
+        // It is there still, in the bucket that the spec named before.
+        listed("elsewhere", "Completed", "ff", "https://s3.example.com/chains"),
+    ];
+    let status = status_after(vec![ended("tonight-upload-0", "new", CREATED)], &others).await;
+    assert_eq!(status["place"], "s3://chains");
+    let told = r#"{"name":"CRETO_BACKUPS_LISTED","value":"monday,sunday"}"#;
+    assert!(status["message"].as_str().unwrap().contains(told), "{status}");
+}
+
+#[tokio::test]
+async fn a_verification_is_made_again_if_nobody_heard_what_it_removed() {
+    let status = async |argument: &str| {
+        let (mut job, _) = ended("tonight-verify-0", "new", "");
+        let container = json!({ "name": "backup", "args": ["verify", argument] });
+        job["spec"] = json!({ "template": { "spec": { "containers": [container] } } });
+        let (_, pod_of_another) = ended("another", "new", "");
+        let jobs = vec![ended("tonight-upload-0", "new", CREATED), (job, pod_of_another)];
+        status_after(jobs, &[]).await
+    };
+    let unheard = status("--prune").await["message"].to_string();
+    assert!(unheard.contains("earlier Jobs of this name"), "{unheard}");
+    assert_eq!(status("--chain-hash=ff").await["phase"], "Completed");
+}
+
+#[tokio::test]
+async fn a_backup_whose_pods_are_refused_says_so() {
+    let (mut job, _) = ended("tonight-upload-0", "new", "");
+    job["metadata"]["uid"] = json!("job");
+    job["status"] = Value::Null;
+    let (_, pod_of_another) = ended("tonight-verify-0", "new", "");
+    let status = status_after(vec![(job, pod_of_another)], &[]).await;
+    assert_eq!(status["phase"], "Running");
+    assert!(status["message"].as_str().unwrap().contains("exceeded quota: pods"), "{status}");
+}
+
+#[tokio::test]
+async fn a_backup_whose_pod_stays_on_a_lost_host_says_what_to_do() {
+    let message = async |name: &str| {
+        let (mut job, mut pod) = ended("tonight-upload-0", "new", "");
+        job["status"] = Value::Null;
+        pod["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
+        pod["metadata"]["labels"] = json!({ (JOB): name });
+        pod["spec"] = json!({ "nodeName": "host-a", "containers": [] });
+        let state = json!({ "running": {} });
+        pod["status"]["containerStatuses"] = json!([{ "name": "backup", "state": state }]);
+        status_after(vec![(job, pod)], &[]).await["message"].to_string()
+    };
+    let told = message("tonight-upload-0").await;
+    let command = "kubectl delete job/tonight-upload-0 pod/tonight-upload-0 --force";
+    assert!(told.contains("host host-a") && told.contains(command), "{told}");
+    assert!(!message("tonight-verify-7").await.contains("--force"), "it holds nothing up");
+}
+
+#[tokio::test]
+async fn a_backup_begins_anew_once_the_spec_names_a_secret_that_exists() {
+    let message = async |place: &str| {
+        let (mut job, mut pod) = ended("tonight-upload-0", "new", "");
+        job["metadata"]["annotations"] = json!({ (PLACE): place });
+        job["status"] = Value::Null;
+        let waits = json!({ "reason": "CreateContainerConfigError", "message": "no such Secret" });
+        pod["status"]["containerStatuses"][1]["state"] = json!({ "waiting": waits });
+        status_after(vec![(job, pod)], &[]).await["message"].to_string()
+    };
+    let place = json!(cluster(spec()).spec.backup.unwrap().destination).to_string();
+    assert!(message(&place).await.contains("no such Secret"));
+    assert!(message("that of before").await.contains("earlier Jobs of this name"));
+}
+
+#[tokio::test]
+async fn the_jobs_of_a_deleted_backup_do_not_complete_the_next_one_of_its_name() {
+    let jobs = |owner| {
+        vec![ended("tonight-upload-0", owner, CREATED), ended("tonight-verify-0", owner, "{}")]
+    };
+    let status = status_after(jobs("old"), &[]).await;
+    assert_eq!((&status["phase"], &status["id"]), (&json!("Pending"), &Value::Null));
+    let status = status_after(jobs("new"), &[]).await;
+    assert_eq!((&status["phase"], &status["id"]), (&json!("Completed"), &json!("a-1")));
+}
+
+#[tokio::test]
+async fn a_backup_of_a_deleted_chain_does_not_become_one_of_the_next() {
+    for (chain, phase) in [("ff", "Completed"), ("ee", "Failed")] {
+        let jobs = [("tonight-upload-0", CREATED), ("tonight-verify-0", "{}")];
+        let jobs = jobs.map(|(name, result)| ended(name, "new", result)).into();
+        let status = status_with(jobs, &[], |_, backup| {
+            let chain_id = Some(chain.to_owned());
+            backup.status = Some(CretoBackupStatus { chain_id, ..CretoBackupStatus::default() });
+        })
+        .await;
+        assert_eq!((&status["phase"], &status["chainId"]), (&json!(phase), &json!(chain)));
+    }
+}
+
+#[tokio::test]
+async fn a_node_that_gives_an_old_archive_makes_no_backup() {
+    let status = async |reaches: &str| {
+        let upload = |number| {
+            let name = upload_name("tonight", number);
+            let (mut job, pod) = ended(&name, "new", CREATED);
+            job["metadata"]["annotations"] = json!({ (NODE): name, (REACHES): reaches });
+            (job, pod)
+        };
+        let mut jobs: Vec<_> = (0..3).map(upload).collect();
+        jobs.push(ended("tonight-verify-2", "new", "{}"));
+        status_after(jobs, &[]).await
+    };
+    assert_eq!(status("9").await["phase"], "Completed");
+    let status = status("10").await;
+    assert_eq!(status["phase"], "Failed");
+    assert!(status["message"].as_str().unwrap().contains("ends at sequence 9"), "{status}");
+}
+
+#[tokio::test]
+async fn a_backup_goes_on_with_its_newest_try_although_an_older_job_is_gone() {
+    let status = status_after(vec![ended("tonight-upload-1", "new", CREATED)], &[]).await;
+    assert_eq!((&status["phase"], &status["id"]), (&json!("Verifying"), &json!("a-1")));
+}
+
+#[tokio::test]
+async fn a_verification_does_not_count_for_the_next_upload() {
+    // Its upload is made again once the verification is gone.
+    let status = status_after(vec![ended("tonight-verify-0", "new", "{}")], &[]).await;
+    assert_eq!(status["phase"], "Pending");
+    assert!(status["message"].as_str().unwrap().contains("earlier Jobs of this name"), "{status}");
+}
+
+#[tokio::test]
+async fn a_long_backup_does_not_fail_because_its_cluster_is_paused_meanwhile() {
+    // One that has not begun gives up after six hours.
+    for (before, after) in [("Running", "Running"), ("Pending", "Failed")] {
+        let status = status_with(Vec::new(), &[], |cluster, backup| {
+            cluster.spec.paused = true;
+            let made = Timestamp::now() - Duration::from_secs(7 * 3600);
+            backup.metadata.creation_timestamp = Some(Time(made));
+            let phase = Some(before.to_owned());
+            backup.status = Some(CretoBackupStatus { phase, ..CretoBackupStatus::default() });
+        })
+        .await;
+        assert_eq!(status["phase"], after);
+        assert!(status["message"].as_str().unwrap().contains("is paused"), "{status}");
+    }
+}
+
+#[tokio::test]
+async fn a_backup_waits_as_long_after_a_long_try_as_before_the_first() {
+    let ago = |hours: u64| Time(Timestamp::now() - Duration::from_secs(hours * 3600));
+    for (hours, phase) in [(1, "Running"), (7, "Failed")] {
+        let (mut job, pod) = ended("tonight-upload-0", "new", "");
+        let end = json!({ "type": "Failed", "status": "True", "lastTransitionTime": ago(hours) });
+        job["status"]["conditions"] = json!([end]);
+        let status = status_with(vec![(job, pod)], &[], |_, backup| {
+            backup.metadata.creation_timestamp = Some(ago(15));
+            let phase = Some("Running".to_owned());
+            backup.status = Some(CretoBackupStatus { phase, ..CretoBackupStatus::default() });
+        })
+        .await;
+        assert_eq!(status["phase"], phase, "{status}");
+    }
+}
+
+#[tokio::test]
+async fn a_backup_that_had_to_wait_for_another_one_has_its_own_time() {
+    let ago = |hours: u64| Time(Timestamp::now() - Duration::from_secs(hours * 3600));
+    for (hours, phase) in [(1, "Pending"), (7, "Failed")] {
+        let before = json!({
+            "apiVersion": "cretoai.io/v1alpha1", "kind": "CretoBackup",
+            "metadata": { "name": "before", "creationTimestamp": ago(16) },
+            "spec": { "cluster": "prod" },
+            "status": { "phase": "Completed", "verifiedAt": ago(hours) },
+        });
+        let status = status_with(Vec::new(), &[before], |_, backup| {
+            backup.metadata.creation_timestamp = Some(ago(15));
+        })
+        .await;
+        assert_eq!(status["phase"], phase, "{status}");
+    }
+}
+
+#[tokio::test]
+async fn backups_that_are_asked_for_faster_than_they_are_made_do_not_pile_up() {
+    let ago = |hours: u64| Time(Timestamp::now() - Duration::from_secs(hours * 3600));
+    let other = |name: &str, hours: u64, status: Value| {
+        json!({
+            "apiVersion": "cretoai.io/v1alpha1", "kind": "CretoBackup",
+            "metadata": { "name": name, "creationTimestamp": ago(hours) },
+            "spec": { "cluster": "prod" }, "status": status,
+        })
+    };
+    let others = [
+        other("last", 10, json!({ "phase": "Completed", "verifiedAt": ago(1) })),
+        other("present", 9, json!({ "phase": "Running" })),
+    ];
+    for (hours, phase) in [(5, "Pending"), (7, "Failed")] {
+        let status = status_with(Vec::new(), &others, |_, backup| {
+            backup.metadata.creation_timestamp = Some(ago(hours));
+        })
+        .await;
+        assert_eq!(status["phase"], phase, "{status}");
+        assert!(status["message"].as_str().unwrap().contains("backup present of"), "{status}");
+    }
+}
+
+#[tokio::test]
+async fn a_backup_that_is_being_deleted_holds_no_other_one_up() {
+    let made = "2026-01-01T00:00:00Z";
+    let message = async |deleted: Option<&str>| {
+        let metadata =
+            json!({ "name": "stuck", "creationTimestamp": made, "deletionTimestamp": deleted });
+        let stuck = json!({
+            "apiVersion": "cretoai.io/v1alpha1", "kind": "CretoBackup", "metadata": metadata,
+            "spec": { "cluster": "prod" }, "status": { "phase": "Running" },
+        });
+        let jobs = vec![ended("tonight-upload-0", "new", CREATED)];
+        status_after(jobs, &[stuck]).await["message"].to_string()
+    };
+    assert!(message(None).await.contains("backup stuck of this cluster comes first"));
+    assert!(message(Some(made)).await.contains("exceeded quota"), "it is its turn");
+}
