@@ -2,7 +2,7 @@
 //! safe.
 
 use super::{
-    event::{Event, Events},
+    event::{Event, Events, Held},
     ledger::Node,
     not_spoken,
     outbox::Outbox,
@@ -36,6 +36,10 @@ const MAX_INTAKE: Duration = Duration::from_millis(10);
 /// The shortest pause between two turns while no vote waits. A turn with several events costs
 /// hardly more than a turn with one.
 const GATHERING: Duration = Duration::from_millis(1);
+
+/// How much longer payloads wait for a turn while earlier ones are not sealed. The turn that seals
+/// those takes them in anyway, so they could only make a vertex full sooner.
+const POOLING: Duration = Duration::from_millis(6);
 
 /// The longest that the thread waits for an event.
 const SIGN_OF_LIFE: Duration = Duration::from_secs(1);
@@ -75,7 +79,7 @@ impl EngineThread {
 
     fn run(mut self) {
         let mut wake = Duration::ZERO;
-        let mut data_from = Instant::now();
+        let mut held = Held::until(Instant::now());
         let mut copies = false;
         let mut processors = Processors::of_this_thread();
         loop {
@@ -85,7 +89,7 @@ impl EngineThread {
                 self.engine.slow_down(pace);
             }
             let wait = wake.saturating_sub(self.began.elapsed()).min(SIGN_OF_LIFE);
-            let first = self.events.wait(wait, data_from);
+            let first = self.events.wait(wait, held);
             let turn_began = Instant::now();
             let executed = self.engine.executed();
             let now = self.now();
@@ -102,7 +106,10 @@ impl EngineThread {
             wake = turn.wake;
             copies = self.copies_history(copies);
             self.carry_out(&turn, executed, copies);
-            data_from = Instant::now() + GATHERING;
+            held = Held::until(Instant::now() + GATHERING);
+            if self.engine.sizes().pool_bytes > 0 {
+                held.payloads += POOLING;
+            }
             if taken > 0 {
                 self.node.took(turn_began.elapsed(), self.events.len());
             }

@@ -56,8 +56,25 @@ const ORDER: [Line; 7] =
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Waiting {
     Nothing,
+    Payloads,
     Data,
     Votes,
+}
+
+/// The times before which events other than votes begin no turn.
+#[derive(Clone, Copy)]
+pub(super) struct Held {
+    /// For the payloads of clients.
+    pub(super) payloads: Instant,
+    /// For all others.
+    pub(super) data: Instant,
+}
+
+impl Held {
+    /// The same time for all of them.
+    pub(super) const fn until(time: Instant) -> Self {
+        Self { payloads: time, data: time }
+    }
 }
 
 #[derive(Default)]
@@ -66,6 +83,8 @@ struct Lines {
     hints: Fair<NodeId, Event>,
     rest: Fair<NodeId, Event>,
     local: VecDeque<Event>,
+    /// The number of submissions in `local`.
+    submissions: usize,
     next: usize,
     closed: bool,
 }
@@ -78,6 +97,7 @@ impl Lines {
     fn waiting(&self) -> Waiting {
         match (self.votes.len(), self.len()) {
             (_, 0) => Waiting::Nothing,
+            (_, all) if all == self.submissions => Waiting::Payloads,
             (0, _) => Waiting::Data,
             _ => Waiting::Votes,
         }
@@ -94,6 +114,7 @@ impl Lines {
                 Line::Local => self.local.pop_front(),
             };
             if event.is_some() {
+                self.submissions -= usize::from(matches!(event, Some(Event::Submit(_))));
                 return event;
             }
         }
@@ -125,7 +146,10 @@ impl Events {
                 };
                 line.push(from, event);
             }
-            event => lines.local.push_back(event),
+            event => {
+                lines.submissions += usize::from(matches!(event, Event::Submit(_)));
+                lines.local.push_back(event);
+            }
         }
         // The engine's thread was already woken for events that are as urgent as this one.
         let presses_more = lines.waiting() > before;
@@ -137,14 +161,15 @@ impl Events {
     }
 
     /// Returns the next event, or nothing if none arrives within the limit. Unless a vote waits,
-    /// other events are held back until `data_from`, so that one turn takes several of them.
-    pub(super) fn wait(&self, limit: Duration, data_from: Instant) -> Option<Event> {
+    /// other events are held back, so that one turn takes several of them.
+    pub(super) fn wait(&self, limit: Duration, held: Held) -> Option<Event> {
         let until = Instant::now() + limit;
         let mut lines = lock(&self.lines);
         loop {
             let end = match lines.waiting() {
                 Waiting::Nothing => until,
-                Waiting::Data => until.min(data_from),
+                Waiting::Payloads => until.min(held.payloads),
+                Waiting::Data => until.min(held.data),
                 Waiting::Votes => return lines.pop(),
             };
             let left = end.saturating_duration_since(Instant::now());
@@ -227,7 +252,7 @@ mod tests {
         events.close();
         assert_eq!(budget.available_permits(), 4_000);
         assert!(!events.push(Event::Resign));
-        assert!(events.wait(Duration::from_millis(1), Instant::now()).is_none());
+        assert!(events.wait(Duration::from_millis(1), Held::until(Instant::now())).is_none());
     }
 
     #[test]
@@ -237,8 +262,24 @@ mod tests {
         let (began, soon) = (Instant::now(), Duration::from_millis(20));
         let hint = Message::Acknowledge { epoch: Epoch(0), tips: Vec::new() };
         events.push(message(1, hint, &budget));
-        let waited = events.wait(Duration::from_secs(60), began + soon);
+        let waited = events.wait(Duration::from_secs(60), Held::until(began + soon));
         assert!(matches!(waited, Some(Event::Message { .. })) && began.elapsed() >= soon);
+    }
+
+    #[test]
+    fn payloads_have_a_time_of_their_own_and_hold_nothing_else_back() {
+        let events = Events::default();
+        let (began, soon, late) =
+            (Instant::now(), Duration::from_millis(20), Duration::from_secs(60));
+        events.push(Event::Submit(Vec::new()));
+        let waited = events.wait(late, Held { payloads: began + soon, data: began });
+        assert!(matches!(waited, Some(Event::Submit(_))) && began.elapsed() >= soon);
+        events.push(Event::Submit(Vec::new()));
+        events.push(Event::Stop);
+        for _ in 0..2 {
+            assert!(events.wait(late, Held { payloads: began + late, data: began }).is_some());
+        }
+        assert!(began.elapsed() < late);
     }
 
     #[test]
@@ -248,10 +289,10 @@ mod tests {
         let (began, soon, late) =
             (Instant::now(), Duration::from_millis(20), Duration::from_secs(60));
         events.push(Event::Connected(NodeId(9)));
-        let waited = events.wait(late, began + soon);
+        let waited = events.wait(late, Held::until(began + soon));
         assert!(matches!(waited, Some(Event::Connected(_))) && began.elapsed() >= soon);
         std::thread::scope(|threads| {
-            let waiting = threads.spawn(|| events.wait(late, began + late));
+            let waiting = threads.spawn(|| events.wait(late, Held::until(began + late)));
             events.push(Event::Connected(NodeId(9)));
             std::thread::sleep(soon);
             events.push(message(1, vote(), &budget));
