@@ -1,6 +1,7 @@
 //! A node's disk and the store on it. A write is visible at once and survives a killed process. A
 //! power loss keeps only the writes before the last fsync and any prefix of the batches after it. A
-//! batch is whole or absent. Restart and fetches answer as the node's RocksDB store does.
+//! batch is whole or absent, except for vertices that nothing later needs yet. Restart and fetches
+//! answer as the node's RocksDB store does.
 
 use cretoai_consensus::{
     MAX_FETCHED_BYTES, MAX_FETCHED_VERTICES, MAX_RECORDS, Message, VERTEX_BYTES,
@@ -237,7 +238,10 @@ impl Content {
 pub struct Disk {
     visible: Content,
     durable: Content,
-    pending: Vec<Arc<Vec<Write>>>,
+    /// Batches that no fsync covers, each with the only lane that its own fsync has to cover.
+    pending: Vec<(Arc<Vec<Write>>, Option<NodeId>)>,
+    /// Vertices of durable batches that are not durable themselves, the oldest first.
+    loose: Vec<Arc<CheckedVertex>>,
     fault: Option<DiskFault>,
     /// Batches that became durable and that the checks have not seen yet.
     fresh: Vec<Arc<Vec<Write>>>,
@@ -253,22 +257,57 @@ impl Disk {
     }
 
     /// Writes a turn's batch: visible at once, durable after the next [`Self::sync`].
-    pub fn write(&mut self, batch: Arc<Vec<Write>>) {
+    pub fn write(&mut self, batch: Arc<Vec<Write>>, only_lane: Option<NodeId>) {
         batch.iter().for_each(|write| self.visible.apply(write));
-        self.pending.push(batch);
+        self.pending.push((batch, only_lane));
     }
 
-    /// Makes all earlier writes durable.
+    /// Makes all earlier writes durable, but for the vertices that the last turn could leave out.
     pub fn sync(&mut self) {
-        if self.fault != Some(DiskFault::IgnoresFsync) {
-            self.sync_first(usize::MAX);
+        if self.fault == Some(DiskFault::IgnoresFsync) {
+            return;
+        }
+        let covers_all = self.pending.last().is_none_or(|(_, only_lane)| only_lane.is_none());
+        self.sync_first(usize::MAX);
+        if covers_all {
+            self.keep_loose(usize::MAX);
         }
     }
 
+    /// Makes all earlier writes durable.
+    fn sync_all(&mut self) {
+        self.pending.push(Default::default());
+        self.sync();
+    }
+
     fn sync_first(&mut self, batches: usize) {
-        for batch in self.pending.drain(..batches.min(self.pending.len())) {
-            batch.iter().for_each(|write| self.durable.apply(write));
+        let later = self.pending.split_off(batches.min(self.pending.len()));
+        for (batch, only_lane) in std::mem::replace(&mut self.pending, later) {
+            for write in batch.iter() {
+                let needs_loose = match write {
+                    Write::Vertex(vertex) if Some(vertex.header().author) != only_lane => {
+                        self.loose.push(Arc::clone(vertex));
+                        continue;
+                    }
+                    Write::Execution(execution) => {
+                        let is_loose = |id| self.loose.iter().any(|loose| loose.id() == id);
+                        execution.record.vertices.iter().copied().any(is_loose)
+                    }
+                    _ => only_lane.is_none(),
+                };
+                if needs_loose {
+                    self.keep_loose(usize::MAX);
+                }
+                self.durable.apply(write);
+            }
             self.fresh.push(batch);
+        }
+    }
+
+    /// Makes so many of the loose vertices durable.
+    fn keep_loose(&mut self, count: usize) {
+        for vertex in self.loose.drain(..count.min(self.loose.len())) {
+            self.durable.apply(&Write::Vertex(vertex));
         }
     }
 
@@ -279,7 +318,7 @@ impl Disk {
 
     /// Erases everything that was signed, for a key that has signed nothing. The records stay.
     pub fn hand_over(&mut self) {
-        self.sync();
+        self.sync_all();
         for content in [&mut self.visible, &mut self.durable] {
             content.forget_epoch();
             (content.checkpoint, content.mark, content.stale) = (None, Mark::default(), false);
@@ -292,10 +331,13 @@ impl Disk {
         self.pending.len()
     }
 
-    /// The power fails: of the batches that no fsync covers, `kept` survive.
+    /// The power fails: of the batches that no fsync covers, `kept` survive, and as many of the
+    /// loose vertices.
     pub fn lose_power(&mut self, kept: usize) {
         self.sync_first(kept);
-        let writes = self.pending.drain(..).flat_map(|batch| batch.to_vec());
+        self.keep_loose(kept);
+        self.lost.extend(self.loose.drain(..).map(|vertex| vertex.id()));
+        let writes = self.pending.drain(..).flat_map(|(batch, _)| batch.to_vec());
         self.lost.extend(writes.filter_map(|write| match write {
             Write::Vertex(vertex) => Some(vertex.id()),
             _ => None,
@@ -305,7 +347,7 @@ impl Disk {
 
     /// The state that a restarted node reads. Opening the store makes the state durable.
     pub fn recover(&mut self, genesis: &Genesis, own: NodeId) -> Recovered {
-        self.sync();
+        self.sync_all();
         let content = &self.visible;
         let mut recovered = Recovered::at_genesis(genesis);
         if let Some((epoch, opened)) = content.opened.last_key_value() {

@@ -27,7 +27,8 @@ pub struct Latency {
 pub fn measure(seed: u64, rate: u64, seconds: u64, pace: Duration) -> Result<Latency, Broken> {
     let mut scenario = Scenario::lan(4, seed, seconds * 1_000_000, rate * seconds);
     scenario.parameters = Parameters::default();
-    scenario.timing.pace = pace;
+    scenario.timing.pace = pace.min(scenario.timing.pace);
+    scenario.slowed_to = pace;
     scenario.payload_bytes = 100;
     let mut world = World::new(scenario);
     let report = world.run()?;

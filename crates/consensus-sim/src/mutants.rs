@@ -135,6 +135,10 @@ impl Breakage {
             Self::Engine(Mutant::RecordsKept) => return scenes::deleted_vertices(seed),
             Self::Engine(Mutant::GapNotFetched) => return scenes::refused_vertices(seed),
             Self::Engine(Mutant::SealedBeforePause) => return scenes::pausing_leader(seed),
+            Self::Engine(Mutant::LateLaneLeftOut | Mutant::LeaderSealsTwice) => {
+                return scenes::late_lanes(seed);
+            }
+            Self::Engine(Mutant::StallResented) => return scenes::short_stall(seed),
             Self::Engine(Mutant::SlowLinkIgnored) => return scenes::narrow_link(seed),
             Self::Engine(Mutant::CopiesFillLink) => return scenes::needed_on_a_slow_link(seed),
             Self::Engine(Mutant::ForgersHeard) => return scenes::forged_votes(seed),
@@ -211,7 +215,10 @@ impl Breakage {
                 &[],
             )),
             Self::Engine(
-                Mutant::TipNotDescending | Mutant::DataNotHeld | Mutant::CommitUnprepared,
+                Mutant::TipNotDescending
+                | Mutant::DataNotHeld
+                | Mutant::NamedDataUnsynced
+                | Mutant::CommitUnprepared,
             ) => busy(
                 seed,
                 4,

@@ -10,7 +10,10 @@ use crate::{
 };
 use cretoai_consensus::engine::{LONGEST_PACE, Timing};
 use cretoai_types::{FaultModel, MAX_MEMBERS, NodeId, Parameters, Quorum, Sequence};
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 /// A deliberate fault of the driver around an engine. The checks must notice it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -150,6 +153,8 @@ pub struct Scenario {
     pub parameters: Parameters,
     /// Local intervals.
     pub timing: Timing,
+    /// The pace to which busy processors slow all nodes down.
+    pub slowed_to: Duration,
     /// The attackers and their strategies.
     pub attackers: BTreeMap<NodeId, BTreeSet<Strategy>>,
     /// The network's treatment of every message.
@@ -219,7 +224,7 @@ impl Scenario {
         };
         scenario.seed = seed;
         if seed.is_multiple_of(7) {
-            scenario.timing.pace = LONGEST_PACE;
+            scenario.slowed_to = if seed % 3 == 1 { LONGEST_PACE * 5 / 8 } else { LONGEST_PACE };
         }
         scenario.choose_attackers(&mut rng);
         scenario.choose_faults(&mut rng);
@@ -237,6 +242,7 @@ impl Scenario {
             model: FaultModel::Byzantine,
             parameters: Parameters::default(),
             timing: Timing::default(),
+            slowed_to: Duration::ZERO,
             measured: true,
             attackers: BTreeMap::new(),
             weather: Weather::exactly(micros),

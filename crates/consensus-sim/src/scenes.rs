@@ -10,7 +10,7 @@ use crate::{
     world::World,
 };
 use cretoai_consensus::engine::{LONGEST_PACE, Role, Timing};
-use cretoai_types::{Epoch, NodeId, Payload, View};
+use cretoai_types::{Epoch, NodeId, Parameters, Payload, View};
 use std::{collections::BTreeMap, ops::Range, time::Duration};
 
 /// The member that the sleeper asks first for a snapshot when it is back. It asked the one before
@@ -270,6 +270,69 @@ pub fn pausing_leader(seed: u64) -> Result<(), Broken> {
         return Err(format!("pause: half of the payloads waited for {waited:?} or longer"));
     }
     Ok(())
+}
+
+/// Four nodes on busy processors, whose writes take from almost no time to a quarter of the pace.
+/// They have been under load for half a second, and it goes on for as long again.
+fn on_busy_processors(seed: u64) -> Result<World, Broken> {
+    let mut world = World::new(Scenario {
+        parameters: Parameters::default(),
+        slowed_to: LONGEST_PACE,
+        fsync: (200, 4_000),
+        payload_bytes: 10,
+        ..Scenario::lan(4, seed, 1_000_000, 6_000)
+    });
+    world.run_until(500_000)?;
+    Ok(world)
+}
+
+/// On busy processors nearly every decision has one vertex of each lane: no vertex misses its
+/// proposal, and the leader seals no second one.
+///
+/// # Errors
+/// The rule that is broken.
+pub fn late_lanes(seed: u64) -> Result<(), Broken> {
+    let mut world = on_busy_processors(seed)?;
+    let chain = |world: &World| world.machines[0].engine.as_ref().map(|it| it.state().clone());
+    let (mut before, mut decisions, mut uneven) = (chain(&world), 0, 0);
+    for millisecond in 501..1_000 {
+        world.run_until(millisecond * 1_000)?;
+        let after = chain(&world);
+        if let Some((before, after)) = before.as_ref().zip(after.as_ref())
+            && before.sequence != after.sequence
+        {
+            let mut lanes = before.tips.iter().zip(&after.tips);
+            decisions += 1;
+            uneven += u32::from(lanes.any(|(was, is)| is.height != was.height.next()));
+        }
+        before = after;
+    }
+    if decisions < 20 || uneven * 5 > decisions {
+        return Err(format!("rhythm: {uneven} of {decisions} decisions had a lane twice or never"));
+    }
+    Ok(())
+}
+
+/// The disk of the leader stalls for some writes of 30 ms. Soon after, the leader names its own
+/// vertices ahead again.
+///
+/// # Errors
+/// The rule that is broken.
+pub fn short_stall(seed: u64) -> Result<(), Broken> {
+    let names_ahead = |world: &World| {
+        let leader = &world.machines[0];
+        leader.engine.as_ref().is_some_and(|it| it.names_ahead(leader.now(world.now), NodeId(0)))
+    };
+    let mut world = on_busy_processors(seed)?;
+    world.machines[0].slow_disk = 30_000;
+    world.run_until(600_000)?;
+    let at_once = names_ahead(&world);
+    world.machines[0].slow_disk = 0;
+    world.run_until(1_000_000)?;
+    match (at_once, names_ahead(&world)) {
+        (false, true) => Ok(()),
+        (at_once, later) => Err(format!("stall: named ahead at once: {at_once}, later: {later}")),
+    }
 }
 
 /// One member sends votes that do not verify. Of each step the others verify one.

@@ -74,7 +74,7 @@ fn without_faults_final_three_delays_after_proposing_and_four_after_sealing() {
 fn a_leader_that_decides_as_seldom_as_it_may_does_not_count_as_slow() {
     let mut scenario = Scenario::lan(4, 1, 3_000_000, 3_000);
     scenario.parameters = Parameters::default();
-    scenario.timing.pace = LONGEST_PACE;
+    scenario.slowed_to = LONGEST_PACE;
     let mut world = World::new(scenario);
     world.run_until(3_000_000).unwrap();
     assert!(world.length() > Sequence(100), "{}", world.length());

@@ -164,6 +164,16 @@ fn payloads_wait_for_one_proposal_of_a_leader_that_pauses_and_not_for_two() {
 }
 
 #[test]
+fn on_busy_processors_a_decision_has_one_vertex_of_each_busy_lane() {
+    (0..4).for_each(|seed| scenes::late_lanes(seed).unwrap());
+}
+
+#[test]
+fn a_short_stall_of_a_disk_is_soon_forgotten() {
+    (0..4).for_each(|seed| scenes::short_stall(seed).unwrap());
+}
+
+#[test]
 fn a_member_on_a_slow_link_keeps_up_when_every_decision_needs_it() {
     (0..4).for_each(|seed| scenes::needed_on_a_slow_link(seed).unwrap());
 }

@@ -10,7 +10,7 @@
 //! The rule: a row names only bytes that are durable. A vertex is appended in its turn, and its
 //! rows wait in memory for the next turn that needs them. That turn syncs the file, and writes the
 //! rows in its own batch. So a crash leaves nothing to repair. It takes back the vertices that
-//! waited, as a power loss may, and nothing that this node signed names them. Readers see a vertex
+//! waited, as a power loss may, and no vote of this node names them. Readers see a vertex
 //! only after its turn, because this node's own must be durable before anybody gets it.
 
 use super::{
@@ -46,6 +46,9 @@ const SEGMENT: &[u8] = &[u8::MAX];
 
 /// The smallest body for which a vertex is worth one more fsync, in bytes.
 const LARGE: usize = 8 << 10;
+/// The same for the vertices that this node seals in one turn. Their clients wait for that fsync,
+/// and no other vertex shares it.
+const LARGE_OF_OWN: usize = 64 << 10;
 /// The most bytes of vertices whose rows wait.
 const MOST_WAITING: usize = 8 << 20;
 /// The bytes of a vertex that tell whether it can be compressed.
@@ -160,16 +163,34 @@ impl Segments {
     }
 }
 
+/// The vertices that a turn writes.
+fn vertices(turn: &Turn) -> impl Iterator<Item = &Arc<CheckedVertex>> + Clone {
+    turn.writes.iter().filter_map(|write| match write {
+        Write::Vertex(vertex) => Some(vertex),
+        _ => None,
+    })
+}
+
+/// This node's lane, if the turn's vertices of that lane go into their rows. The fsync of the turn
+/// then needs none of a file.
+fn lane_in_rows(turn: &Turn) -> Option<NodeId> {
+    turn.only_lane.filter(|own| {
+        let of_lane = vertices(turn).filter(|vertex| vertex.header().author == *own);
+        of_lane.map(|vertex| vertex.body_bytes()).sum::<usize>() < LARGE_OF_OWN
+    })
+}
+
 /// Whether a turn is written after the rows that wait. An execution need not be, unless it orders
 /// one of their vertices, and so its clients wait for no fsync.
 fn needs(turn: &Turn, waiting: &Waiting) -> bool {
     let waits = |it: &CheckedVertex| waiting.contains_key(&place(it.header().author, it.tip()));
+    let is_alone = lane_in_rows(turn).is_some();
     let needs = |write: &Write| match write {
         Write::Vertex(_) => false,
         Write::Execution(execution) => execution.vertices.iter().any(|(vertex, _)| waits(vertex)),
-        _ => true,
+        _ => !is_alone,
     };
-    turn.sync || turn.writes.iter().any(needs)
+    (turn.sync && !is_alone) || turn.writes.iter().any(needs)
 }
 
 /// The files with this ending in a folder, by their numbers.
@@ -210,10 +231,9 @@ impl Storage {
     /// that file is due anyway.
     pub(super) fn write_turn(&self, turn: &Turn) -> Result<(), StorageError> {
         let mut newest = lock(&self.segments.newest);
-        let vertices = turn.writes.iter().filter_map(|write| match write {
-            Write::Vertex(vertex) => Some(vertex),
-            _ => None,
-        });
+        let in_rows = lane_in_rows(turn);
+        let is_for_file = |vertex: &CheckedVertex| Some(vertex.header().author) != in_rows;
+        let vertices = vertices(turn).filter(|vertex| is_for_file(vertex));
         if newest.waiting == 0 && vertices.clone().all(|vertex| vertex.body_bytes() < LARGE) {
             return self.commit(self.batch(turn)?, turn.sync);
         }
@@ -223,7 +243,8 @@ impl Storage {
             let place = place(vertex.header().author, vertex.tip());
             waiting.insert(place, (Arc::clone(vertex), extent));
         }
-        let others = turn.writes.iter().filter(|write| !matches!(write, Write::Vertex(_)));
+        let others =
+            turn.writes.iter().filter(|it| !matches!(it, Write::Vertex(it) if is_for_file(it)));
         let is_due = newest.waiting >= MOST_WAITING || needs(turn, &waiting);
         if is_due || others.clone().next().is_some() {
             let mut batch = WriteBatch::with_capacity_bytes(BATCH_CAPACITY);

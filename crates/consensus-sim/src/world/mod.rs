@@ -536,6 +536,7 @@ impl World {
             return Ok(());
         }
         machine.start(&self.genesis, self.now, seed, self.scenario.timing);
+        machine.engine.iter_mut().for_each(|engine| engine.slow_down(self.scenario.slowed_to));
         if let Some(trace) = &mut self.trace {
             trace.add(Entry::Up { at: self.now, node });
         }

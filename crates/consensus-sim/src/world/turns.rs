@@ -103,7 +103,7 @@ impl World {
         let mut turn = turn;
         let writes = Arc::new(std::mem::take(&mut turn.writes));
         if !writes.is_empty() {
-            self.machines[node].disk.write(writes);
+            self.machines[node].disk.write(writes, turn.only_lane);
         }
         if stage == 1 {
             self.crash(node, power);

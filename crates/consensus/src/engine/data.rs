@@ -116,7 +116,12 @@ impl Engine {
         let patience = self.pool.payloads.front().map_or(now.at, |oldest| oldest.since)
             + self.timing.seal_wait;
         if let Some(deferred) = self.epoch.sealing.deferred {
-            return Some(deferred.min(patience));
+            if !self.seals_with_proposal(now) {
+                return Some(deferred.min(patience));
+            }
+            let latest = patience + self.pace();
+            let is_decided = self.view.round.proposed.is_none();
+            return Some(if is_decided { self.next_proposal(now).min(latest) } else { latest });
         }
         // The next proposal names what this lane has already. Another vertex would cost all nodes
         // signatures and writes, and be decided no earlier than one that is sealed with the COMMIT.

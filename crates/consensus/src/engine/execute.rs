@@ -79,6 +79,7 @@ impl Engine {
         proof: Option<Proof>,
     ) -> Arc<Execution> {
         let Proposal { sequence, time_ms, origin_view, .. } = proposal;
+        self.process.rhythm.ordered(&vertices);
         self.chain.recent.forget_before(time_ms);
         let outcomes = match learnt {
             Some(outcomes) => {

@@ -27,7 +27,7 @@ pub struct Timing {
     pub pace: Duration,
     /// The least time between two vertices of this node while nothing is being decided.
     pub seal_floor: Duration,
-    /// The longest that a payload waits to be sealed.
+    /// The longest that a payload waits to be sealed. A leader on busy processors adds its pace.
     pub seal_wait: Duration,
     /// The interval of the heartbeat while something is pending.
     pub status: Duration,
@@ -387,6 +387,9 @@ pub struct Turn {
     /// Whether these writes and all earlier ones need an fsync before the sends. False when there
     /// are only executions and vertices of other nodes.
     pub sync: bool,
+    /// This node's lane, if the turn signs only its vertices or a COMMIT. The fsync may then leave
+    /// out the undecided vertices of other lanes, because no vote has named them.
+    pub only_lane: Option<NodeId>,
     /// Messages, in order.
     pub sends: Vec<(Recipient, Message)>,
     /// Executed decisions, in order. The driver tells the clients that wait for them.

@@ -6,6 +6,7 @@
 //!
 //! > **Everything in [`Turn::writes`] is written before anything in [`Turn::sends`] leaves, and if
 //! > [`Turn::sync`] says so, it is durable, with all that was written before.**
+//! > Only the vertices that [`Turn::only_lane`] leaves out need not be.
 //!
 //! | part | what it keeps | protocol section |
 //! |---|---|---|
@@ -64,8 +65,8 @@ use crate::message::{Message, Status};
 use catch_up::CatchUp;
 use checkpoints::Checkpoints;
 use cretoai_types::{
-    ChainState, Domain, Epoch, Hash, Height, NodeId, Quorum, Sequence, Validators, View,
-    mutants::rule,
+    ChainState, Domain, Epoch, Hash, Height, NodeId, Phase, Quorum, Sequence, Validators, View,
+    mutants::{mutant, rule},
 };
 use election::Election;
 pub use election::Reason;
@@ -238,6 +239,8 @@ impl Engine {
         self.notice_work(now);
         self.heartbeat(now);
         self.write_mark();
+        let is_alone = self.turn.sync && !self.turn.writes.iter().any(needs_other_lanes);
+        self.turn.only_lane = self.own_id().filter(|_| is_alone);
         self.turn.wake = self.next_wake(now);
         std::mem::take(&mut self.turn)
     }
@@ -530,5 +533,17 @@ impl Engine {
             learnt_records: self.epoch.catch_up.len(),
             votes: self.view.round.len() + self.view.next_round.len(),
         }
+    }
+}
+
+/// Whether a write must not be durable without the undecided vertices of other lanes. A COMMIT
+/// follows a vote that made its data durable.
+fn needs_other_lanes(write: &Write) -> bool {
+    match write {
+        Write::Vertex(_) | Write::Execution(_) | Write::Prepared(_) | Write::Mark(_) => false,
+        Write::Vote { vote, .. } => {
+            vote.ballot.phase != Phase::Commit && !mutant!(NamedDataUnsynced)
+        }
+        _ => true,
     }
 }

@@ -10,12 +10,23 @@ use super::{
 use crate::message::Message;
 use cretoai_types::{
     Ballot, Evidence, Hash, Height, NodeId, Phase, Prepared, Proposal, Sequence, Tip, View, Vote,
-    mutants::rule,
+    mutants::{mutant, rule},
 };
 use std::time::Duration;
 
-/// For this long after a lane kept a proposal waiting, a cut takes only its acknowledged vertices.
-const LATELY: Duration = Duration::from_secs(10);
+/// A lane that keeps a proposal waiting for this long gets the longest penalty.
+const LONG_WAIT: Duration = Duration::from_millis(250);
+/// The longest time for which a cut takes only the acknowledged vertices of a lane.
+const LONGEST_PENALTY: Duration = Duration::from_secs(10);
+
+/// For how long a cut takes only the acknowledged vertices of a lane that kept a proposal waiting.
+/// It grows with the square of the wait, because short stalls of honest disks are frequent, and look
+/// the same.
+fn penalty(waited: Duration) -> Duration {
+    let waited = if mutant!(StallResented) { LONG_WAIT } else { waited.min(LONG_WAIT) };
+    let share = waited.div_duration_f64(LONG_WAIT);
+    LONGEST_PENALTY.mul_f64(share * share)
+}
 
 /// Whether a proposal may be voted for.
 enum Verdict {
@@ -114,7 +125,7 @@ impl Engine {
             Some(prepared) => self.holds_all(&prepared.proposal.cut),
             None => self.some_lane_advances(now),
         };
-        ready.then(|| self.process.last_proposed.map_or(now.at, |last| last + self.pace()))
+        ready.then(|| self.next_proposal(now))
     }
 
     fn holds_all(&self, cut: &[Tip]) -> bool {
@@ -168,8 +179,7 @@ impl Engine {
 
     /// Whether no proposal of this node waited lately for this lane.
     fn is_prompt(&self, now: Now, position: usize) -> bool {
-        let kept_waiting = self.peers.members.get(position).and_then(|peer| peer.kept_waiting);
-        kept_waiting.is_none_or(|kept_waiting| now.at.saturating_sub(kept_waiting) >= LATELY)
+        self.peers.members.get(position).is_none_or(|peer| peer.prompt_from <= now.at)
     }
 
     /// Whether this node, as the leader, names vertices of a member's lane that no quorum has
@@ -181,10 +191,8 @@ impl Engine {
 
     /// As the leader, notes the members whose lanes the running proposal waits for.
     pub(super) fn watch_proposal(&mut self, now: Now) {
-        let waits = self
-            .process
-            .last_proposed
-            .is_some_and(|proposed| now.at.saturating_sub(proposed) >= self.timing.retry / 2);
+        let waited = now.at.saturating_sub(self.process.last_proposed.unwrap_or(now.at));
+        let waits = waited >= self.timing.retry / 2;
         let Some(proposed) = self.view.round.proposed.as_ref().filter(|_| waits && self.leads())
         else {
             return;
@@ -197,7 +205,7 @@ impl Engine {
         let late: Vec<usize> = named.filter(is_late).map(|(position, _)| position).collect();
         for position in late {
             if let Some(peer) = self.peers.members.get_mut(position) {
-                peer.kept_waiting = Some(now.at);
+                peer.prompt_from = peer.prompt_from.max(now.at + penalty(waited));
             }
         }
     }

@@ -75,8 +75,8 @@ pub(super) struct Peer {
     /// The use that was made lately of the rates of its lane and of all else that it sends.
     pub(super) intake: Intake,
     pub(super) gap: Gap,
-    /// When this node, as the leader, last found a proposal waiting for this peer's lane.
-    pub(super) kept_waiting: Option<Duration>,
+    /// The end of its penalty for the proposals of this node that waited for its lane.
+    pub(super) prompt_from: Duration,
     /// The head of its VIEW-CHANGE of the highest view, verified.
     pub(super) signed_view: Option<(ViewChangeHead, Signature)>,
     /// The peer's newest vote of an abandoned round.
@@ -99,7 +99,7 @@ impl Peer {
             checkpoint: Standstill::default(),
             intake: Intake::default(),
             gap: Gap::default(),
-            kept_waiting: None,
+            prompt_from: Duration::ZERO,
             signed_view: None,
             newest_vote: None,
             told: None,

@@ -2,16 +2,20 @@
 //!
 //! A leader on busy processors pauses between its decisions. A vertex that is sealed with the COMMIT
 //! then lies at the leader through the pause, and payloads that come meanwhile wait for one more
-//! decision. So an author seals as late as the next proposal allows.
+//! decision. So an author seals as late as the next proposal allows. On busy processors it is often
+//! a little late, and the leader waits for it.
 //!
-//! The rule: no other member can delay a vertex beyond this node's own pace.
+//! The rule: no other member can delay a follower's vertex beyond the follower's own pace. None can
+//! delay a proposal, and the leader's vertex with it, by more than the leader was slowed down.
 
 use super::{Engine, LONGEST_PACE, Now};
-use cretoai_types::mutants::mutant;
-use std::time::Duration;
+use cretoai_types::{CheckedVertex, NodeId, mutants::mutant};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// Each decision changes the average by this part of the difference.
 const WEIGHT: u32 = 4;
+/// A lane that had so many payloads in a decision is busy: it almost surely has some for the next.
+const BUSY: usize = 8;
 
 /// The times of the last proposals, as this node saw them.
 #[derive(Debug, Default)]
@@ -22,6 +26,8 @@ pub(super) struct Rhythm {
     interval: Duration,
     /// The moving average of the time from such a vote to the decision.
     deciding: Duration,
+    /// The payloads of each lane in the last decision.
+    payloads: BTreeMap<NodeId, usize>,
 }
 
 impl Rhythm {
@@ -36,6 +42,15 @@ impl Rhythm {
         let Some(voted) = self.voted else { return };
         let took = now.saturating_sub(voted).min(LONGEST_PACE);
         self.deciding = self.deciding - self.deciding / WEIGHT + took / WEIGHT;
+    }
+
+    /// A decision ordered these vertices.
+    pub(super) fn ordered(&mut self, vertices: &[Arc<CheckedVertex>]) {
+        self.payloads.clear();
+        for vertex in vertices {
+            *self.payloads.entry(vertex.header().author).or_default() +=
+                vertex.vertex().payloads.len();
+        }
     }
 
     /// The last moment at which a follower's vertex is in time for the next proposal. The last
@@ -53,12 +68,41 @@ impl Engine {
         self.timing.pace.max(self.process.pace)
     }
 
+    /// The time by which busy processors lengthen the pace.
+    fn slowed_by(&self) -> Duration {
+        self.process.pace.saturating_sub(self.timing.pace)
+    }
+
+    /// The earliest time of this node's next proposal. A vertex that misses it waits for a whole
+    /// decision, so a busy lane gets more time where processors are busy.
+    pub(super) fn next_proposal(&self, now: Now) -> Duration {
+        let is_late = |(author, payloads): (&NodeId, &usize)| {
+            *payloads >= BUSY
+                && Some(*author) != self.own_id()
+                && self.lane_of(*author).is_some_and(|(_, lane)| lane.undecided() == 0)
+        };
+        let waits = self.process.rhythm.payloads.iter().any(is_late) && !mutant!(LateLaneLeftOut);
+        let grace = if waits { self.slowed_by() } else { Duration::ZERO };
+        self.process.last_proposed.map_or(now.at, |last| last + self.pace() + grace)
+    }
+
+    /// Whether this node seals only with its proposals. It leads on busy processors, and each of
+    /// its proposals names the vertex that leaves with it.
+    pub(super) fn seals_with_proposal(&self, now: Now) -> bool {
+        self.leads()
+            // A thread waits a little even on free processors.
+            && self.slowed_by() > self.timing.pace / 2
+            && self.own_id().is_some_and(|own| self.names_ahead(now, own))
+            && !mutant!(LeaderSealsTwice)
+    }
+
     /// When to seal for the next proposal, if that is after the COMMIT that this node casts now.
     pub(super) fn later_than_commit(&self, now: Now) -> Option<Duration> {
         let rhythm = &self.process.rhythm;
-        let last = rhythm.last_moment(self.pace()).filter(|last| *last > now.at)?;
+        let last = rhythm.last_moment(self.pace())?;
         // The leader's own vertex leaves with its proposal.
         let at = if self.leads() { rhythm.voted? + self.pace() } else { last };
-        Some(at).filter(|_| !mutant!(SealedBeforePause))
+        let is_later = last > now.at || self.seals_with_proposal(now);
+        (is_later && !mutant!(SealedBeforePause)).then_some(at)
     }
 }

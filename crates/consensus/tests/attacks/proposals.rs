@@ -83,21 +83,61 @@ fn a_leader_seals_what_waits_before_it_proposes_at_any_pace() {
         honest.engine.handle(honest.now(), Input::Submit(payload(number, 100)));
         honest.pass(MS);
     };
-    for pace in [Duration::ZERO, LONGEST_PACE] {
+    // It seals with its COMMIT, too, unless its processors are busy.
+    for (pace, with_commit) in [(Duration::ZERO, 1), (7 * MS, 1), (LONGEST_PACE, 0)] {
         let mut honest = Honest::start(0);
         honest.engine.slow_down(pace);
         submit(&mut honest, 1);
         let [(_, digest)] = proposals(&honest, 0)[..] else { panic!("it proposes at once") };
         submit(&mut honest, 2);
         vote(&mut honest, Phase::Prepare, digest);
-        assert_eq!(honest.engine.sizes().undecided_vertices, 2, "it seals with its COMMIT");
+        assert_eq!(honest.engine.sizes().undecided_vertices, 1 + with_commit, "{pace:?}");
         honest.pass(10 * MS);
         submit(&mut honest, 3);
         vote(&mut honest, Phase::Commit, digest);
         honest.pass(5 * MS);
         let proposed = proposals(&honest, 0);
         let heights: Vec<Height> = proposed.iter().map(|(tip, _)| tip.height).collect();
-        assert_eq!((honest.executed, heights), (1, vec![Height(1), Height(3)]), "{pace:?}");
+        let newest = Height(2 + with_commit as u64);
+        assert_eq!((honest.executed, heights), (1, vec![Height(1), newest]), "{pace:?}");
+        assert_eq!(honest.engine.sizes().pool_bytes, 0, "{pace:?}");
+    }
+}
+
+#[test]
+fn only_a_leader_on_busy_processors_waits_for_a_lane_and_only_briefly_for_a_busy_one() {
+    // The time between two proposals, if lane 1 had payloads for the first and has none for the next.
+    let pause = |pace: Duration, payloads: u8| {
+        let mut honest = Honest::start(0);
+        honest.engine.slow_down(pace);
+        let lane = honest.lane(1, 1, || (0..payloads).map(|n| payload(n, 10)).collect());
+        honest.hear(1, frame(&lane[0]));
+        honest.pass(MS);
+        let ([(_, digest)], first) = (proposals(&honest, 1).try_into().unwrap(), honest.at);
+        vote(&mut honest, Phase::Prepare, digest);
+        vote(&mut honest, Phase::Commit, digest);
+        honest.hear(2, frame(&honest.lane(2, 1, Vec::new)[0]));
+        while proposals(&honest, 1).len() < 2 && honest.at < first + 100 * MS {
+            honest.pass(MS);
+        }
+        honest.at - first
+    };
+    let pauses = [pause(Duration::ZERO, 8), pause(LONGEST_PACE, 7), pause(LONGEST_PACE, 8)];
+    assert_eq!(pauses, [6 * MS, 16 * MS, 26 * MS]);
+}
+
+#[test]
+fn the_longer_an_author_keeps_a_proposal_waiting_the_longer_it_is_not_named_ahead() {
+    // The leader looks at its proposal only now and then.
+    for (waited, least, most) in [(60, 100, 600), (125, 1_000, 2_500), (300, 9_900, 10_000)] {
+        let mut honest = Honest::start(0);
+        honest.hear(1, frame(&honest.lane(1, 1, Vec::new)[0]));
+        honest.pass((1 + waited) * MS);
+        let names_ahead = |after: u32| {
+            let now = Now { at: honest.at + after * MS, ..honest.now() };
+            honest.engine.names_ahead(now, NodeId(1))
+        };
+        assert_eq!([least, most].map(names_ahead), [false, true], "{waited}");
     }
 }
 

@@ -146,6 +146,25 @@ fn a_vote_and_a_decision_are_never_kept_without_their_vertices() {
     }
 }
 
+#[test]
+fn a_vertex_of_the_node_s_own_waits_for_no_file_unless_it_is_very_large() {
+    for (bytes, holder, keeps_other) in [(20_000, "log", false), (70_000, "vertices", true)] {
+        let (disk, data) = (Disk::new(), random(bytes));
+        let other = disk.vertex(1, Tip::default(), random(20_000));
+        let own = disk.vertex(0, Tip::default(), data.clone());
+        let mark = Mark { height: Height(1), ..Mark::default() };
+        let vertices = [&other, &own].map(|vertex| Write::Vertex(Arc::clone(vertex)));
+        let writes = vertices.into_iter().chain([Write::Mark(mark)]).collect();
+        let turn = Turn { writes, sync: true, only_lane: Some(NodeId(0)), ..Turn::default() };
+        disk.storage.write(&turn).unwrap();
+        assert_eq!(disk.holders(&data), [holder]);
+        assert!(has(&disk.storage, &other));
+        let disk = disk.restart().0;
+        assert_eq!(disk.storage.mark().unwrap(), Some(mark));
+        assert_eq!([&own, &other].map(|vertex| has(&disk.storage, vertex)), [true, keeps_other]);
+    }
+}
+
 /// After a crash the node would seal another one at its height, and whoever got the first had proof
 /// of a fork.
 #[test]
