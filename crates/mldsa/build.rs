@@ -20,11 +20,12 @@ fn main() {
         .include(aws_lc.join("aws-lc/include"))
         .warnings(false)
         .compile("cretoai_mldsa87");
-    // Cargo also runs this again for another version of AWS-LC: `aws-lc-rs` has a key `links`.
+    // Cargo also runs this again for another version of AWS-LC: `aws-lc-sys` has a key `links`.
     println!("cargo:rerun-if-changed=src");
 }
 
-/// The folder with the sources of a crate that this one depends on.
+/// The source directory of a dependency, as this repository's lock file resolves it. A project that
+/// depends on this crate has another lock file, so the dependency must be pinned with `=`.
 fn sources_of(name: &str) -> PathBuf {
     let variable = |name| env::var(name).expect("cargo sets it");
     let output = Command::new(variable("CARGO"))
@@ -39,6 +40,6 @@ fn sources_of(name: &str) -> PathBuf {
     let packages = metadata["packages"].as_array().expect("it lists packages");
     let package = packages.iter().find(|package| package["name"] == name);
     let manifest = package.and_then(|package| package["manifest_path"].as_str());
-    let manifest = manifest.expect("aws-lc-rs depends on aws-lc-sys");
+    let manifest = manifest.expect("the crate is a dependency");
     Path::new(manifest).parent().expect("a manifest lies in a folder").to_owned()
 }

@@ -42,7 +42,8 @@ impl ExpandedKey {
     /// Expands a public key. Any bytes are one.
     #[must_use]
     pub fn new(encoded: &[u8; PUBLIC_KEY]) -> Self {
-        aws_lc_rs::init();
+        // SAFETY: it takes no arguments and may be called repeatedly, from any thread.
+        unsafe { aws_lc_sys::CRYPTO_library_init() };
         let mut key = Box::new(Key([0; _]));
         // SAFETY: `key` has the size and alignment of the C struct, which the call fills.
         unsafe { cretoai_mldsa87_expand(&raw mut *key, encoded) };
