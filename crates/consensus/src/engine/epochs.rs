@@ -6,10 +6,10 @@
 //! authors seal the payloads and items again.
 
 use super::{
-    CatchUp, Election, Engine, Lane, Now, Write, broken,
+    CatchUp, Election, Engine, Lane, Now, Write, mutants,
     signing_state::{self, Answers, Mark, OwnKey, SigningState},
     state::{EpochState, Peers, Proven, Sealing, ViewState},
-    turnaround::LastViews,
+    views::slow_leader::LastViews,
 };
 use cretoai_types::{CheckedVertex, CheckpointCertificate, Height, Item, Opening, View};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -35,7 +35,7 @@ impl Engine {
         let state = self.chain.state.opened(&old, &next);
         let opening = Opening { sequence: state.sequence, chain_hash: state.chain_hash };
         let own = signing_state::own_key(&next, &self.config.signers);
-        let own = broken::own_key(own, self.epoch.own.as_ref());
+        let own = mutants::own_key(own, self.epoch.own.as_ref());
         let own_tip = own.as_ref().and_then(|own| state.tips.get(next.position(own.id)?));
         let own_height = own_tip.map_or(Height(0), |tip| tip.height);
         let key = |own: &Option<OwnKey>| own.as_ref().map(|own| own.signer.public_key().clone());

@@ -8,84 +8,58 @@
 //! > [`Turn::sync`] says so, it is durable, with all that was written before.**
 //! > Only the vertices that [`Turn::only_lane`] leaves out need not be.
 //!
-//! | part | what it keeps | protocol section |
-//! |---|---|---|
-//! | `interface`, `stop` | what goes in and what comes out | |
-//! | `state` | what the engine remembers, by how long it lives | |
-//! | `data` | sealing, receiving, acknowledging and fetching vertices | data layer (lanes) |
-//! | `rhythm` | when a vertex is in time for the next proposal | data layer (lanes) |
-//! | `intake` | how fast other lanes may grow here | data layer (lanes) |
-//! | `normal` | PRE-PREPARE, PREPARE, COMMIT | normal case |
-//! | `execute` | EXECUTE, outcomes, system items | normal case; Byzantine detection; reconfiguration |
-//! | `election` | `want`, timeouts, terms, entering a view | leader election and view change |
-//! | `turnaround` | whether a leader is slow | leader election and view change |
-//! | `view_change` | VIEW-CHANGE, NEW-VIEW, what a new view begins with | leader election and view change |
-//! | `checkpoints` | signing, collecting, closing what lies below | durability and recovery |
-//! | `epochs` | the end of an epoch and the beginning of the next | reconfiguration |
-//! | `signing_state` | whether this node may sign: members, learners, stale volumes | durability and recovery |
-//! | `accuse` | pairs that contradict each other, on their way into a vertex | Byzantine detection |
-//! | `repair` | heartbeat, resending | repair |
-//! | `gap` | asking an author again for vertices that found no place | repair |
-//! | `work` | whether there is work, and what silence means | repair; leader election |
-//! | `broken` | rules that only a test breaks | |
-//! | `catch_up` | learning records that prove themselves | repair; durability and recovery |
-//! | `link_speed` | how long a holder has to answer, and how much it is asked for | repair |
-//! | `join` | beginning at a snapshot in place of old records | durability and recovery |
+//! | module | responsibility |
+//! |---|---|
+//! | `interface`, `stop` | inputs and outputs |
+//! | `state`, `peer` | the engine's state, by lifetime |
+//! | `lanes` | sealing, receiving, acknowledging and fetching vertices |
+//! | `ordering` | PRE-PREPARE, PREPARE, COMMIT, execution and checkpoints |
+//! | `views` | timeouts, leader election and view change |
+//! | `sync` | retransmission, catch-up and snapshots |
+//! | `epochs` | the end of an epoch and the start of the next |
+//! | `signing_state` | whether this node may sign: members, learners, stale volumes |
+//! | `evidence` | proofs of equivocation, until they are sealed |
+//! | `mutants` | rules that only a test breaks |
 
-mod accuse;
-mod broken;
-mod catch_up;
-mod checkpoints;
-mod data;
-mod election;
 mod epochs;
-mod execute;
-mod gap;
-mod intake;
+mod evidence;
 mod interface;
-mod join;
-mod lane;
-mod link_speed;
-mod normal;
+mod lanes;
+mod mutants;
+mod ordering;
 mod peer;
 mod random;
-mod recent;
-mod repair;
-mod rhythm;
-mod round;
-mod round_trips;
 mod signing_state;
 mod state;
 mod stop;
-mod turnaround;
-mod view_change;
-mod work;
+mod sync;
+mod views;
 
 use crate::message::{Message, Status};
-use catch_up::CatchUp;
-use checkpoints::Checkpoints;
 use cretoai_types::{
     ChainState, Domain, Epoch, Hash, Height, NodeId, Phase, Quorum, Sequence, Validators, View,
     mutants::{mutant, rule},
 };
-use election::Election;
-pub use election::Reason;
 pub use interface::{
     Certified, Config, Execution, Input, LONGEST_PACE, Limits, MAX_ADVANCE, MAX_AHEAD_MS,
     MAX_BEHIND_MS, MAX_UNACKNOWLEDGED, Now, Recipient, Recovered, Remembered, Sizes, Timing, Turn,
     Violation, ViolationKind, Write,
 };
-use lane::Lane;
+use lanes::lane::Lane;
+use ordering::checkpoints::Checkpoints;
+use ordering::dedup::RecentIds;
 use peer::Peer;
 use random::Random;
-use recent::RecentIds;
-use round_trips::RoundTrips;
 pub use signing_state::{Mark, Role};
 use signing_state::{OwnKey, SigningState};
 use state::{Chain, EpochState, Peers, Pool, Process, Proven, Sealing, Signing, ViewState};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 pub use stop::Stop;
-use turnaround::LastViews;
+use sync::catch_up::CatchUp;
+use views::election::Election;
+pub use views::election::Reason;
+use views::rtt::RoundTrips;
+use views::slow_leader::LastViews;
 
 /// The most system items that wait to be sealed. That is more evidence than can count against all
 /// members.
@@ -116,7 +90,7 @@ impl Engine {
     /// Starts from the state of the store.
     #[must_use]
     pub fn new(config: Config, recovered: Recovered) -> Self {
-        let recovered = broken::recovered(recovered);
+        let recovered = mutants::recovered(recovered);
         let n = recovered.validators.members.len();
         let state = recovered.state;
         let mut recent = RecentIds::default();
@@ -357,7 +331,7 @@ impl Engine {
     }
 
     fn persist(&mut self, write: Write) {
-        if broken::forgets(&write) {
+        if mutants::forgets(&write) {
             return;
         }
         self.turn.sync |= !self.is_kept_by_others(&write);
@@ -370,7 +344,7 @@ impl Engine {
         match write {
             Write::Execution(_) | Write::RangeProof(_) => true,
             Write::Vertex(vertex) => Some(vertex.header().author) != self.own_id(),
-            _ => broken::needs_no_sync(write),
+            _ => mutants::needs_no_sync(write),
         }
     }
 
@@ -392,12 +366,12 @@ impl Engine {
     }
 
     fn quorum(&self) -> Quorum {
-        broken::quorum(self.epoch.validators.quorum())
+        mutants::quorum(self.epoch.validators.quorum())
     }
 
     /// The number of executed payloads of one lane that are remembered while they are still valid.
     fn payload_share(&self) -> u64 {
-        broken::payload_share(self.epoch.validators.payload_share())
+        mutants::payload_share(self.epoch.validators.payload_share())
     }
 
     /// The position of a member's lane, and of this node's state about that member. Nothing for a

@@ -1,6 +1,6 @@
 //! The state that this node keeps of another member of the epoch.
 
-use super::{gap::Gap, intake::Intake};
+use super::lanes::{gap::Gap, rate_limit::Intake};
 use crate::message::Status;
 use cretoai_types::{Height, Signature, Tip, ViewChange, ViewChangeHead, Vote};
 use std::{sync::Arc, time::Duration};

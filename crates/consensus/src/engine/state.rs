@@ -16,17 +16,12 @@
 
 use super::{
     Certified, OwnKey,
-    catch_up::CatchUp,
-    checkpoints::Checkpoints,
-    election::Election,
-    join::Joining,
-    lane::Lane,
+    lanes::{lane::Lane, pacing::Rhythm},
+    ordering::{checkpoints::Checkpoints, dedup::RecentIds, round::Round},
     peer::Peer,
-    recent::RecentIds,
-    rhythm::Rhythm,
-    round::Round,
     signing_state::{Mark, SigningState},
-    turnaround::LastViews,
+    sync::{catch_up::CatchUp, snapshot::Joining},
+    views::{election::Election, slow_leader::LastViews},
 };
 use crate::message::Message;
 use cretoai_types::{

@@ -9,7 +9,7 @@
 //! so the slowest f lanes of a view do not count. A liar can be as slow as it likes while it leads, so
 //! the slowest f of the last n views do not count either.
 
-use super::{Engine, Timing};
+use crate::engine::{Engine, Timing};
 use cretoai_types::{Quorum, mutants::mutant};
 use std::{collections::VecDeque, time::Duration};
 
@@ -22,7 +22,7 @@ const WEIGHT: u32 = 8;
 /// that begin at nothing. A view therefore decides several cuts before it can be called slow, and no
 /// network is too slow to decide anything.
 #[derive(Debug, Default)]
-pub(super) struct Turnaround(Vec<Duration>);
+pub(in crate::engine) struct Turnaround(Vec<Duration>);
 
 impl Turnaround {
     fn note(&mut self, lane: usize, waited: Duration) {
@@ -41,7 +41,7 @@ impl Turnaround {
 
 /// The turnarounds of the last views that decided something, newest last.
 #[derive(Debug, Default)]
-pub(super) struct LastViews(VecDeque<Duration>);
+pub(in crate::engine) struct LastViews(VecDeque<Duration>);
 
 impl LastViews {
     fn note(&mut self, view: Duration, quorum: Quorum) {
@@ -70,7 +70,7 @@ fn longest_but(ignored: usize, times: impl Iterator<Item = Duration>) -> Duratio
 
 impl Engine {
     /// A vertex of a lane was decided, so long after a quorum held it.
-    pub(super) fn turned_around(&mut self, lane: usize, waited: Duration) {
+    pub(in crate::engine) fn turned_around(&mut self, lane: usize, waited: Duration) {
         // One stall, of this node or of all, makes no view slow.
         let most = self.slowest_allowed() * (WEIGHT / 2);
         self.view.election.turnaround.note(lane, waited.min(most));
@@ -81,13 +81,13 @@ impl Engine {
     }
 
     /// Whether the leader takes much longer than those before it did.
-    pub(super) fn leader_is_slow(&self) -> bool {
+    pub(in crate::engine) fn leader_is_slow(&self) -> bool {
         let turnaround = self.view.election.turnaround.of_view(self.quorum());
         turnaround > self.slowest_allowed() && !mutant!(SlowLeaderStays)
     }
 
     /// The view ends: what it showed is what the next ones are compared with.
-    pub(super) fn remember_turnaround(&mut self) {
+    pub(in crate::engine) fn remember_turnaround(&mut self) {
         let quorum = self.quorum();
         let turnaround = self.view.election.turnaround.of_view(quorum);
         if !turnaround.is_zero() {

@@ -5,7 +5,8 @@
 //! that a quorum wants. No liar can therefore push views up, and one `want` of each peer is all
 //! that is kept (Bravo, Chockler, Gotsman, DISC'20).
 
-use super::{Engine, Now, broken, lane::Lane, peer::Peer, turnaround::Turnaround};
+use super::slow_leader::Turnaround;
+use crate::engine::{Engine, Now, lanes::lane::Lane, mutants, peer::Peer};
 use cretoai_types::{
     Height, NodeId, Sequence, View,
     mutants::{mutant, rule},
@@ -48,20 +49,20 @@ pub enum Reason {
 
 /// A height of a lane that others hold and no sequence decided.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Undecided {
-    pub(super) height: Height,
-    pub(super) since: Duration,
+pub(in crate::engine) struct Undecided {
+    pub(in crate::engine) height: Height,
+    pub(in crate::engine) since: Duration,
     /// How much longer the leader may take, because it lacks that part of the lane.
     fetching: Duration,
 }
 
 /// The leader's record in one view, and the view that this node wants because of it.
 #[derive(Debug)]
-pub(super) struct Election {
+pub(in crate::engine) struct Election {
     /// The view that this node is in or ready to go to.
-    pub(super) want: View,
+    pub(in crate::engine) want: View,
     /// The reason why it is ready to go, if it is.
-    pub(super) reason: Option<Reason>,
+    pub(in crate::engine) reason: Option<Reason>,
     entered: Duration,
     entered_at: Sequence,
     /// k: the number of views in a row that ended early, less one for each quiet time since.
@@ -78,13 +79,13 @@ pub(super) struct Election {
     /// For each lane, the undecided part that only a weak quorum acknowledged.
     weak: Vec<Option<Undecided>>,
     /// How long it took the leader to have decided what a quorum held.
-    pub(super) turnaround: Turnaround,
+    pub(in crate::engine) turnaround: Turnaround,
     /// When to look again.
     look: Duration,
 }
 
 impl Election {
-    pub(super) fn new(
+    pub(in crate::engine) fn new(
         view: View,
         after: Sequence,
         now: Duration,
@@ -108,35 +109,35 @@ impl Election {
         }
     }
 
-    pub(super) fn heard_leader(&mut self, now: Now) {
+    pub(in crate::engine) fn heard_leader(&mut self, now: Now) {
         self.leader_heard = now.at;
     }
 
-    pub(super) fn leader_equivocated(&mut self) {
+    pub(in crate::engine) fn leader_equivocated(&mut self) {
         self.equivocated = true;
         self.look_again();
     }
 
     /// Looks for reasons again in this turn, because one may have appeared or gone.
-    pub(super) fn look_again(&mut self) {
+    pub(in crate::engine) fn look_again(&mut self) {
         self.look = Duration::ZERO;
     }
 
-    pub(super) fn executed(&mut self, sequence: Sequence) {
+    pub(in crate::engine) fn executed(&mut self, sequence: Sequence) {
         if sequence.0.saturating_sub(self.entered_at.0).is_multiple_of(CALM) {
             self.failures = self.failures.saturating_sub(1);
         }
     }
 
     /// The part of a lane that a weak quorum holds beyond the part that a quorum holds.
-    pub(super) fn weakly_held(&self, lane: usize) -> Option<Undecided> {
+    pub(in crate::engine) fn weakly_held(&self, lane: usize) -> Option<Undecided> {
         self.weak.get(lane).copied().flatten()
     }
 }
 
 impl Engine {
     /// Draws the random part of T: up to T0 / 4.
-    pub(super) fn draw_jitter(&mut self) -> Duration {
+    pub(in crate::engine) fn draw_jitter(&mut self) -> Duration {
         self.random.below(self.timing.timeout / 4)
     }
 
@@ -158,7 +159,7 @@ impl Engine {
     }
 
     /// The node is about to stop: if it leads, another one should.
-    pub(super) fn resign(&mut self) {
+    pub(in crate::engine) fn resign(&mut self) {
         self.process.resigning = true;
         self.view.election.look_again();
     }
@@ -191,7 +192,7 @@ impl Engine {
 
     /// Looks for reasons, sets the view that this node wants, and enters a view that a quorum
     /// wants. Returns whether it entered one.
-    pub(super) fn elect(&mut self, now: Now) -> bool {
+    pub(in crate::engine) fn elect(&mut self, now: Now) -> bool {
         if self.election_due(now).is_none_or(|due| due > now.at) {
             return false;
         }
@@ -209,7 +210,7 @@ impl Engine {
         } else {
             self.view.number
         };
-        let want = broken::want(want, self.view.election.want);
+        let want = mutants::want(want, self.view.election.want);
         if want != self.view.election.want {
             self.view.election.want = want;
             self.process.status_due = true;
@@ -223,7 +224,7 @@ impl Engine {
     }
 
     /// Starts all timers at the first turn, because the monotonic clock may begin anywhere.
-    pub(super) fn begin_clocks(&mut self, now: Now) {
+    pub(in crate::engine) fn begin_clocks(&mut self, now: Now) {
         if self.process.started.is_some() {
             return;
         }
@@ -264,7 +265,7 @@ impl Engine {
     }
 
     /// When to look again, while this node is a member.
-    pub(super) fn election_due(&self, now: Now) -> Option<Duration> {
+    pub(in crate::engine) fn election_due(&self, now: Now) -> Option<Duration> {
         (self.epoch.own.is_some() && self.epoch.validators.members.len() > 1)
             .then(|| self.view.election.look.max(now.at))
     }
@@ -335,7 +336,7 @@ impl Engine {
         }
         let lacks = lane.above(held.height).take_while(|v| v.header().height <= noted.height);
         let fetching =
-            working * (FETCHING_TIMEOUTS - 1) + broken::time_to_take(self.time_to_take(lacks));
+            working * (FETCHING_TIMEOUTS - 1) + mutants::time_to_take(self.time_to_take(lacks));
         Undecided { fetching, ..noted }
     }
 
@@ -409,7 +410,7 @@ impl Engine {
     }
 
     /// How many views failed in a row, once this one is left: each doubles the timeout.
-    pub(super) fn failures_after(&self, now: Now) -> u32 {
+    pub(in crate::engine) fn failures_after(&self, now: Now) -> u32 {
         let before = self.view.election.failures;
         if self.served_half_a_term(now) {
             before.saturating_sub(1)

@@ -19,15 +19,15 @@ const FIRST_REQUEST: u64 = 8;
 
 /// What answers are measured by.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Measure {
+pub(in crate::engine) struct Measure {
     /// The time that a holder has on a fast link.
-    pub(super) retry: Duration,
+    pub(in crate::engine) retry: Duration,
     /// So many members cannot all lie.
-    pub(super) honest: usize,
+    pub(in crate::engine) honest: usize,
 }
 
 #[derive(Debug)]
-pub(super) struct LinkSpeed {
+pub(in crate::engine) struct LinkSpeed {
     /// How often the time of a holder has doubled.
     doublings: u32,
     /// The most vertices that one request asks for.
@@ -37,28 +37,28 @@ pub(super) struct LinkSpeed {
 }
 
 impl LinkSpeed {
-    pub(super) const fn unknown() -> Self {
+    pub(in crate::engine) const fn unknown() -> Self {
         Self { doublings: 0, request: FIRST_REQUEST, late: BTreeSet::new() }
     }
 
     /// The time that a holder has.
-    pub(super) fn time(&self, measure: Measure) -> Duration {
+    pub(in crate::engine) fn time(&self, measure: Measure) -> Duration {
         measure.retry * (1 << self.doublings)
     }
 
     /// The most vertices that one request asks for.
-    pub(super) const fn request(&self) -> u64 {
+    pub(in crate::engine) const fn request(&self) -> u64 {
         self.request
     }
 
     /// A member answers, and its time is over.
-    pub(super) fn late(&mut self, holder: NodeId) {
+    pub(in crate::engine) fn late(&mut self, holder: NodeId) {
         self.late.insert(holder);
     }
 
     /// The time of a request ran out. Returns whether the link is to blame. The holder then has
     /// twice the time.
-    pub(super) fn ran_out(&mut self, measure: Measure) -> bool {
+    pub(in crate::engine) fn ran_out(&mut self, measure: Measure) -> bool {
         if rule!(SlowLinkIgnored, self.late.len() < measure.honest)
             || self.doublings >= MAX_DOUBLINGS
         {
@@ -72,7 +72,7 @@ impl LinkSpeed {
 
     /// A holder brought in time all that it was asked for. If half of the time was enough, the next
     /// holder has half. Only a link that needs no more time than a fast one is asked for more.
-    pub(super) fn in_time(&mut self, holder: NodeId, took: Duration, measure: Measure) {
+    pub(in crate::engine) fn in_time(&mut self, holder: NodeId, took: Duration, measure: Measure) {
         self.late.remove(&holder);
         if self.doublings == 0 {
             self.request = (self.request * 2).min(MAX_FETCHED_VERTICES);

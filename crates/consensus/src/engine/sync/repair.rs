@@ -10,12 +10,15 @@
 //! the time in which a slow link brings them. The same holds for messages that have a quorum's
 //! signatures.
 
-use super::{
-    Engine, Now, Recipient, ViolationKind, broken,
-    gap::Gap,
-    peer::{Lost, Peer},
+use crate::{
+    engine::{
+        Engine, Now, Recipient, ViolationKind,
+        lanes::gap::Gap,
+        mutants,
+        peer::{Lost, Peer},
+    },
+    message::{Message, Status},
 };
-use crate::message::{Message, Status};
 use cretoai_types::{CheckedVertex, Height, NodeId, Phase, Tip, encode, mutants::mutant};
 use std::{sync::Arc, time::Duration};
 
@@ -31,7 +34,7 @@ impl Engine {
 
     /// Sends Status to every member when it is due, and at once when others wait for a change in
     /// it.
-    pub(super) fn heartbeat(&mut self, now: Now) {
+    pub(in crate::engine) fn heartbeat(&mut self, now: Now) {
         let interval = self.heartbeat_interval();
         let last = self.process.last_status;
         let due = last.is_none_or(|last| now.at.saturating_sub(last) >= interval);
@@ -62,7 +65,7 @@ impl Engine {
 
     /// Messages that were sent on the old channel may be lost. The peer's next Status will show
     /// which ones it lacks.
-    pub(super) fn reconnected(&mut self, peer: NodeId) {
+    pub(in crate::engine) fn reconnected(&mut self, peer: NodeId) {
         let newest = self.newest_own();
         if let Some(peer) =
             self.position(peer).and_then(|position| self.peers.members.get_mut(position))
@@ -78,7 +81,7 @@ impl Engine {
         self.process.last_status = None;
     }
 
-    pub(super) fn receive_status(&mut self, now: Now, from: NodeId, status: Status) {
+    pub(in crate::engine) fn receive_status(&mut self, now: Now, from: NodeId, status: Status) {
         self.heard_of(from, status.executed);
         if status.epoch < self.epoch.validators.epoch {
             return self.show_the_end_of_its_epoch(now, from, &status);
@@ -134,7 +137,7 @@ impl Engine {
 
     /// Notes that this node's lane has grown. A peer that held all of it, up to its `previous` tip,
     /// lacks something from now on, however long ago its last heartbeat came.
-    pub(super) fn own_lane_grew(&mut self, now: Now, previous: Tip) {
+    pub(in crate::engine) fn own_lane_grew(&mut self, now: Now, previous: Tip) {
         let own = self.own_position();
         let held = |peer: &Peer| own.and_then(|own| peer.acknowledged.get(own)) == Some(&previous);
         for peer in self.peers.members.iter_mut().filter(|peer| held(peer)) {
@@ -264,7 +267,7 @@ impl Engine {
         let late = lane.above(tip.height).take(RESENT_VERTICES).take_while(|vertex| {
             let fits = time < patience;
             if fits {
-                time += broken::time_on_a_slow_link(time_of(vertex.body_bytes()));
+                time += mutants::time_on_a_slow_link(time_of(vertex.body_bytes()));
             }
             fits
         });

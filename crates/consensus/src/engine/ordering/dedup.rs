@@ -20,7 +20,7 @@ struct Second {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct RecentIds {
+pub(in crate::engine) struct RecentIds {
     seconds: BTreeMap<u64, Second>,
     by_author: BTreeMap<NodeId, u64>,
 }
@@ -28,7 +28,7 @@ pub(super) struct RecentIds {
 impl RecentIds {
     /// Decides the outcome of a payload that a decision of this sequence and time orders, from a
     /// lane with this share.
-    pub(super) fn execute(
+    pub(in crate::engine) fn execute(
         &mut self,
         author: NodeId,
         share: u64,
@@ -57,12 +57,12 @@ impl RecentIds {
     }
 
     /// The sequence in which a payload took effect, if that is remembered.
-    pub(super) fn executed_at(&self, id: Hash, valid_until_ms: u64) -> Option<Sequence> {
+    pub(in crate::engine) fn executed_at(&self, id: Hash, valid_until_ms: u64) -> Option<Sequence> {
         self.seconds.get(&(valid_until_ms / 1000))?.executed.get(&short(id)).copied()
     }
 
     /// Notes an executed payload, even one that is read back from the store.
-    pub(super) fn remember(
+    pub(in crate::engine) fn remember(
         &mut self,
         author: NodeId,
         id: Hash,
@@ -76,7 +76,7 @@ impl RecentIds {
     }
 
     /// Forgets the payloads that can never execute again at or after `time_ms`.
-    pub(super) fn forget_before(&mut self, time_ms: u64) {
+    pub(in crate::engine) fn forget_before(&mut self, time_ms: u64) {
         while let Some(second) = self.seconds.first_entry() {
             if *second.key() >= time_ms / 1000 {
                 break;
@@ -91,14 +91,14 @@ impl RecentIds {
     }
 
     /// The part of its share that a lane has used up for a decision at `time_ms`.
-    pub(super) fn used_at(&self, author: NodeId, time_ms: u64) -> u64 {
+    pub(in crate::engine) fn used_at(&self, author: NodeId, time_ms: u64) -> u64 {
         self.seconds
             .range(time_ms / 1000..)
             .filter_map(|(_, second)| second.by_author.get(&author))
             .sum()
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(in crate::engine) fn len(&self) -> usize {
         self.seconds.values().map(|second| second.executed.len()).sum()
     }
 }

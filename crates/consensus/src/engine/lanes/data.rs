@@ -1,15 +1,16 @@
 //! The data layer: sealing payloads into vertices, receiving the others' vertices, acknowledging
 //! held ones, and fetching missing ones.
 
-use super::{
-    Engine, MAX_ADVANCE, MAX_AHEAD_MS, Now, OwnKey, Recipient, ViolationKind, Write, broken,
-    catch_up::Goal,
-    lane::{Lane, Offer},
-    link_speed::Measure,
-    signing_state::SigningState,
-    state::Pooled,
+use super::lane::{Lane, Offer};
+use crate::{
+    engine::{
+        Engine, MAX_ADVANCE, MAX_AHEAD_MS, Now, OwnKey, Recipient, ViolationKind, Write, mutants,
+        signing_state::SigningState,
+        state::Pooled,
+        sync::{catch_up::Goal, link_speed::Measure},
+    },
+    message::Message,
 };
-use crate::message::Message;
 use cretoai_types::{
     CheckedVertex, Epoch, Height, Link, MAX_BODY, MAX_PAYLOADS, NodeId, Outcome, Payload, Tip,
     Vertex, VertexError, items_bytes, mutants::mutant,
@@ -18,7 +19,7 @@ use std::{sync::Arc, time::Duration};
 
 impl Engine {
     /// Takes a client's payload, if there is room.
-    pub(super) fn submit(&mut self, now: Now, payload: Payload) {
+    pub(in crate::engine) fn submit(&mut self, now: Now, payload: Payload) {
         let bytes = payload.encoded_len();
         let seals = self.epoch.own.is_some()
             && !matches!(self.signing.state, SigningState::Stale)
@@ -33,7 +34,7 @@ impl Engine {
 
     /// Gives up payloads that can no longer execute. None of them was sealed. The clients that wait
     /// for them are told so, and the pool has room for other payloads.
-    pub(super) fn give_up_late(&mut self, now: Now) {
+    pub(in crate::engine) fn give_up_late(&mut self, now: Now) {
         let time_ms = self.chain.state.time_ms.max(now.wall_ms.saturating_sub(MAX_AHEAD_MS));
         for payload in self.pool.give_up(now.at, time_ms) {
             self.turn.refused.push(payload.id(self.config.chain_id));
@@ -42,7 +43,7 @@ impl Engine {
 
     /// Has this node seal a vertex, even an empty one, so that the next decision moves the chain's
     /// time on. An undecided vertex of this node leads to a decision anyway.
-    pub(super) fn move_time(&mut self) {
+    pub(in crate::engine) fn move_time(&mut self) {
         let waits = self.own_lane().is_some_and(|(_, lane)| lane.undecided() > 0);
         if !waits && self.may_seal() && !self.is_banned() {
             self.epoch.sealing.even_empty = true;
@@ -90,7 +91,7 @@ impl Engine {
     /// Seals the waiting payloads with the COMMIT of this turn or as much later as the next proposal
     /// allows, at once when neither a proposal nor this lane waits for a decision, before this node
     /// proposes, when a vertex is full, or when a payload has waited long enough.
-    pub(super) fn seal(&mut self, now: Now) {
+    pub(in crate::engine) fn seal(&mut self, now: Now) {
         loop {
             let due = self.seal_due(now).is_some_and(|due| due <= now.at)
                 || (self.seals_with_commit() && self.has_something_to_seal(now));
@@ -106,7 +107,7 @@ impl Engine {
     }
 
     /// The latest time to seal the waiting payloads. Nothing when there is none, or no room.
-    pub(super) fn seal_due(&self, now: Now) -> Option<Duration> {
+    pub(in crate::engine) fn seal_due(&self, now: Now) -> Option<Duration> {
         if !self.has_something_to_seal(now) || !self.may_seal() {
             return None;
         }
@@ -192,7 +193,13 @@ impl Engine {
 
     /// Checks a vertex and takes it into its lane. A fetched vertex may belong to another epoch: it
     /// is then of no use, but no offence either.
-    pub(super) fn receive_vertex(&mut self, now: Now, from: NodeId, vertex: Vertex, fetched: bool) {
+    pub(in crate::engine) fn receive_vertex(
+        &mut self,
+        now: Now,
+        from: NodeId,
+        vertex: Vertex,
+        fetched: bool,
+    ) {
         let header = &vertex.header;
         if header.epoch != self.epoch.validators.epoch {
             return;
@@ -253,7 +260,7 @@ impl Engine {
         let first =
             lane.in_slot(vertex.header().height).filter(|held| held.id() != vertex.id()).cloned();
         if first.is_some() {
-            broken::acknowledge_fork(lane, &vertex);
+            mutants::acknowledge_fork(lane, &vertex);
         }
         let offer = lane.offer(Arc::clone(&vertex), self.config.limits.lane);
         if let Some(first) = first {
@@ -268,7 +275,7 @@ impl Engine {
 
     /// Puts this node's payloads back that found no room because the decision's time lagged. They
     /// are sealed again when there is room.
-    pub(super) fn take_back_crowded(
+    pub(in crate::engine) fn take_back_crowded(
         &mut self,
         now: Now,
         vertices: &[Arc<CheckedVertex>],
@@ -287,13 +294,13 @@ impl Engine {
     }
 
     /// The tip of every lane that this node holds once the turn is written.
-    pub(super) fn acknowledged_tips(&self) -> Vec<Tip> {
+    pub(in crate::engine) fn acknowledged_tips(&self) -> Vec<Tip> {
         self.epoch.lanes.iter().map(Lane::tip).collect()
     }
 
     /// Tells the leader which tips this node holds once this turn is written. An acknowledgement is
     /// a hint and needs no fsync: a power loss may undo it, but never a vote.
-    pub(super) fn acknowledge(&mut self) {
+    pub(in crate::engine) fn acknowledge(&mut self) {
         let tips = self.acknowledged_tips();
         if tips == self.view.told_leader || self.epoch.own.is_none() {
             return;
@@ -306,7 +313,12 @@ impl Engine {
     }
 
     /// Notes a peer's tips. The newest acknowledgement counts.
-    pub(super) fn receive_acknowledgement(&mut self, from: NodeId, epoch: Epoch, tips: Vec<Tip>) {
+    pub(in crate::engine) fn receive_acknowledgement(
+        &mut self,
+        from: NodeId,
+        epoch: Epoch,
+        tips: Vec<Tip>,
+    ) {
         if epoch != self.epoch.validators.epoch {
             return;
         }
@@ -329,7 +341,12 @@ impl Engine {
 
     /// The highest vertex of a lane that this node holds and `count` nodes acknowledged, itself
     /// included. An acknowledgement of a tip counts for its ancestors.
-    pub(super) fn acknowledged_by(&self, position: usize, lane: &Lane, count: usize) -> Tip {
+    pub(in crate::engine) fn acknowledged_by(
+        &self,
+        position: usize,
+        lane: &Lane,
+        count: usize,
+    ) -> Tip {
         if lane.undecided() == 0 {
             return lane.decided();
         }
@@ -355,7 +372,7 @@ impl Engine {
     /// A request for a lane names heights, which also brings data for later decisions. If that did
     /// not lead to the named tip, or the tip is on another branch, the request names the tip by its
     /// hash. A holder can then not fill its answer with other vertices.
-    pub(super) fn fetch_missing(&mut self, now: Now) {
+    pub(in crate::engine) fn fetch_missing(&mut self, now: Now) {
         let authors: Vec<NodeId> = self.epoch.validators.ids().collect();
         let quorum = self.quorum();
         let measure = Measure { retry: self.timing.retry, honest: quorum.w.min(quorum.f + 1) };

@@ -7,8 +7,10 @@
 //! The rule: only the author is asked, and nothing waits for its answer. A made-up gap therefore
 //! costs a few requests a second, and as many verifications as they name vertices.
 
-use super::{Engine, Now, Recipient, Timing};
-use crate::message::Message;
+use crate::{
+    engine::{Engine, Now, Recipient, Timing},
+    message::Message,
+};
 use cretoai_types::{Height, NodeId, mutants::mutant};
 use std::time::Duration;
 
@@ -19,7 +21,7 @@ const LOST: u32 = 10;
 
 /// The part of a member's lane that this node saw and does not hold.
 #[derive(Debug, Default)]
-pub(super) struct Gap {
+pub(in crate::engine) struct Gap {
     /// The highest vertex that came from its author.
     seen: Height,
     /// The height that the lane had at the last request.
@@ -57,7 +59,7 @@ impl Gap {
 
 impl Engine {
     /// Notes a vertex that came from its author. Returns whether the author was asked for it.
-    pub(super) fn note_in_gap(
+    pub(in crate::engine) fn note_in_gap(
         &mut self,
         now: Now,
         author: NodeId,
@@ -69,7 +71,7 @@ impl Engine {
     }
 
     /// Asks a member for the next vertices of the gap in its lane, if there is room for them.
-    pub(super) fn ask_for_gap(&mut self, now: Now, author: NodeId) {
+    pub(in crate::engine) fn ask_for_gap(&mut self, now: Now, author: NodeId) {
         let Some((position, lane)) = self.lane_of(author) else { return };
         let above = lane.tip().height;
         let has_room = self.may_grow(now, position) && !lane.is_half_full(self.config.limits.lane);

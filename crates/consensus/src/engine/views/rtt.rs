@@ -1,10 +1,10 @@
 //! Intervals that follow the network.
 //!
-//! The driver measures the round-trip time to each peer ([`Input::RoundTrip`](super::Input)). The
+//! The driver measures the round-trip time to each peer (`Input::RoundTrip`). The
 //! time to a quorum, not to the farthest peer, stretches the configured intervals. Fewer members
 //! than can lie can therefore not make this node more patient than an honest quorum does.
 
-use super::{Engine, Timing, broken};
+use crate::engine::{Engine, Timing, mutants};
 use cretoai_types::NodeId;
 use std::{collections::BTreeMap, time::Duration};
 
@@ -16,7 +16,7 @@ const LONGEST: Duration = Duration::from_secs(1);
 const MAX_TIMES: usize = 256;
 
 #[derive(Debug, Default)]
-pub(super) struct RoundTrips(BTreeMap<NodeId, Duration>);
+pub(in crate::engine) struct RoundTrips(BTreeMap<NodeId, Duration>);
 
 impl RoundTrips {
     fn note(&mut self, peer: NodeId, time: Duration) {
@@ -56,18 +56,18 @@ impl Timing {
 
 impl Engine {
     /// Notes the driver's measurement.
-    pub(super) fn measured(&mut self, peer: NodeId, time: Duration) {
+    pub(in crate::engine) fn measured(&mut self, peer: NodeId, time: Duration) {
         self.round_trips.note(peer, time);
         self.follow_the_network();
     }
 
     /// Sets the intervals by the round trip to the others of a quorum.
-    pub(super) fn follow_the_network(&mut self) {
+    pub(in crate::engine) fn follow_the_network(&mut self) {
         let own = self.own_id();
         let others = self.epoch.validators.ids().filter(|id| Some(*id) != own);
         let count = self.quorum().q - usize::from(own.is_some());
         let round_trip = self.round_trips.to_reach(count, others).unwrap_or_default();
-        self.timing = self.config.timing.over(broken::round_trip(round_trip));
+        self.timing = self.config.timing.over(mutants::round_trip(round_trip));
     }
 }
 

@@ -2,19 +2,21 @@
 //! pause. A checkpoint is *stable* once a quorum has signed it and this node has executed its
 //! sequence. Votes and certificates up to a stable checkpoint may be forgotten.
 
-use super::{Engine, Now, OwnKey, Recipient, Stop, ViolationKind, Write, broken};
-use crate::message::Message;
+use crate::{
+    engine::{Engine, Now, OwnKey, Recipient, Stop, ViolationKind, Write, mutants},
+    message::Message,
+};
 use cretoai_types::{
     Checkpoint, CheckpointCertificate, CheckpointState, NodeId, Proof, Sequence, mutants::rule,
 };
 use std::sync::Arc;
 
 #[derive(Debug)]
-pub(super) struct Checkpoints {
+pub(in crate::engine) struct Checkpoints {
     /// This node's newest checkpoint.
-    pub(super) own: Option<Checkpoint>,
+    pub(in crate::engine) own: Option<Checkpoint>,
     /// The stable one, of this epoch or the one before.
-    pub(super) stable: Option<Arc<CheckpointCertificate>>,
+    pub(in crate::engine) stable: Option<Arc<CheckpointCertificate>>,
     /// A verified certificate above this node's newest executed sequence.
     ahead: Option<Arc<CheckpointCertificate>>,
     /// Each member's newest verified checkpoint.
@@ -24,7 +26,7 @@ pub(super) struct Checkpoints {
 }
 
 impl Checkpoints {
-    pub(super) fn new(
+    pub(in crate::engine) fn new(
         members: usize,
         own: Option<Checkpoint>,
         stable: Option<Arc<CheckpointCertificate>>,
@@ -32,11 +34,11 @@ impl Checkpoints {
         Self { own, stable, ahead: None, collected: vec![None; members], changed: true }
     }
 
-    pub(super) fn stable_sequence(&self) -> Sequence {
+    pub(in crate::engine) fn stable_sequence(&self) -> Sequence {
         self.stable.as_ref().map_or(Sequence(0), |stable| stable.state.sequence)
     }
 
-    pub(super) fn newest_of(&self, node: NodeId) -> Option<Checkpoint> {
+    pub(in crate::engine) fn newest_of(&self, node: NodeId) -> Option<Checkpoint> {
         let own_word =
             self.collected.iter().flatten().find(|checkpoint| checkpoint.node == node).cloned();
         own_word.or_else(|| {
@@ -47,35 +49,35 @@ impl Checkpoints {
     }
 
     /// A certificate of a sequence above the executed one is here.
-    pub(super) const fn is_behind(&self) -> bool {
+    pub(in crate::engine) const fn is_behind(&self) -> bool {
         self.ahead.is_some()
     }
 
     /// Notes an executed sequence: signatures that came before it may now make a checkpoint stable.
-    pub(super) fn executed(&mut self) {
+    pub(in crate::engine) fn executed(&mut self) {
         self.changed = true;
     }
 
     /// Begins an epoch. Signatures of the old epoch's members no longer count.
-    pub(super) fn of_next_epoch(&mut self, members: usize) -> Self {
+    pub(in crate::engine) fn of_next_epoch(&mut self, members: usize) -> Self {
         Self::new(members, self.own.take(), self.stable.take())
     }
 }
 
 impl Engine {
     /// The stable sequence, and at the beginning of an epoch its opening.
-    pub(super) fn stable_or_opening(&self) -> Sequence {
+    pub(in crate::engine) fn stable_or_opening(&self) -> Sequence {
         self.epoch.checkpoints.stable_sequence().max(self.epoch.opening.sequence)
     }
 
     /// The state after the executed sequence, as it is signed.
-    pub(super) fn checkpoint_state(&self) -> CheckpointState {
+    pub(in crate::engine) fn checkpoint_state(&self) -> CheckpointState {
         self.chain.state.checkpoint(&self.epoch.validators)
     }
 
     /// Signs the state after a sequence that needs a checkpoint. This happens in the turn of the
     /// execution, because the state moves on.
-    pub(super) fn checkpoint_if_due(&mut self, now: Now) {
+    pub(in crate::engine) fn checkpoint_if_due(&mut self, now: Now) {
         let sequence = self.chain.state.sequence;
         let own = self.epoch.checkpoints.own.as_ref().map_or(Sequence(0), |own| own.state.sequence);
         let signed = own.max(self.signing.mark.checkpoint);
@@ -110,7 +112,7 @@ impl Engine {
     }
 
     /// Counts this node's own signature like those of the others, even after a restart.
-    pub(super) fn count_own_checkpoint(&mut self) {
+    pub(in crate::engine) fn count_own_checkpoint(&mut self) {
         let Some(own) = self
             .epoch
             .checkpoints
@@ -130,13 +132,13 @@ impl Engine {
     }
 
     /// Signs a checkpoint that is due since a restart or a pause. Returns whether it signed one.
-    pub(super) fn checkpoint(&mut self, now: Now) -> bool {
+    pub(in crate::engine) fn checkpoint(&mut self, now: Now) -> bool {
         let before = self.signing.mark.checkpoint;
         self.checkpoint_if_due(now);
         self.signing.mark.checkpoint != before
     }
 
-    pub(super) fn receive_checkpoint(&mut self, from: NodeId, checkpoint: Checkpoint) {
+    pub(in crate::engine) fn receive_checkpoint(&mut self, from: NodeId, checkpoint: Checkpoint) {
         let state = &checkpoint.state;
         // In a later epoch the sender may have another id.
         if state.epoch != self.epoch.validators.epoch {
@@ -174,7 +176,7 @@ impl Engine {
     }
 
     /// Takes a certificate of this epoch, which proves itself.
-    pub(super) fn receive_stable(
+    pub(in crate::engine) fn receive_stable(
         &mut self,
         now: Now,
         from: NodeId,
@@ -204,7 +206,7 @@ impl Engine {
 
     /// Makes a checkpoint stable that a quorum signed and whose sequence this node has executed.
     /// Returns whether it did.
-    pub(super) fn stabilise(&mut self) -> bool {
+    pub(in crate::engine) fn stabilise(&mut self) -> bool {
         if !self.epoch.checkpoints.changed {
             return false;
         }
@@ -263,7 +265,7 @@ impl Engine {
         let fits =
             |sequence: Sequence| sequence > stable && rule!(VotesErasedEarly, sequence <= executed);
         let ahead = self.epoch.checkpoints.ahead.clone().filter(|ahead| fits(ahead.state.sequence));
-        let q = broken::checkpoint_quorum(self.quorum().q);
+        let q = mutants::checkpoint_quorum(self.quorum().q);
         let collected = || self.epoch.checkpoints.collected.iter().flatten();
         let agreed = collected()
             .map(|checkpoint| &checkpoint.state)

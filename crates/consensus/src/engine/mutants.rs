@@ -4,7 +4,7 @@
 //! here returns its argument, and the compiler removes the call. The engine calls these functions
 //! at the place of the rule, so that the rule itself can be read without them.
 
-use super::{Engine, Now, OwnKey, Recovered, Write, lane::Lane};
+use super::{Engine, Now, OwnKey, Recovered, Write, lanes::lane::Lane};
 use cretoai_types::{
     Ballot, CheckedVertex, Choice, Hash, Item, Link, NewView, NodeId, Quorum, TaggedHasher, Vertex,
     View, mutants::mutant,

@@ -8,7 +8,7 @@
 //! The rule: no other member can delay a follower's vertex beyond the follower's own pace. None can
 //! delay a proposal, and the leader's vertex with it, by more than the leader was slowed down.
 
-use super::{Engine, LONGEST_PACE, Now};
+use crate::engine::{Engine, LONGEST_PACE, Now};
 use cretoai_types::{CheckedVertex, NodeId, mutants::mutant};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -19,7 +19,7 @@ const BUSY: usize = 8;
 
 /// The times of the last proposals, as this node saw them.
 #[derive(Debug, Default)]
-pub(super) struct Rhythm {
+pub(in crate::engine) struct Rhythm {
     /// When this node proposed or prepared last.
     voted: Option<Duration>,
     /// The time between that vote and the one before.
@@ -32,20 +32,20 @@ pub(super) struct Rhythm {
 
 impl Rhythm {
     /// This node proposed or prepared.
-    pub(super) fn voted(&mut self, now: Duration) {
+    pub(in crate::engine) fn voted(&mut self, now: Duration) {
         self.interval = self.voted.map_or(Duration::ZERO, |before| now.saturating_sub(before));
         self.voted = Some(now);
     }
 
     /// The proposal that it voted for is decided.
-    pub(super) fn decided(&mut self, now: Duration) {
+    pub(in crate::engine) fn decided(&mut self, now: Duration) {
         let Some(voted) = self.voted else { return };
         let took = now.saturating_sub(voted).min(LONGEST_PACE);
         self.deciding = self.deciding - self.deciding / WEIGHT + took / WEIGHT;
     }
 
     /// A decision ordered these vertices.
-    pub(super) fn ordered(&mut self, vertices: &[Arc<CheckedVertex>]) {
+    pub(in crate::engine) fn ordered(&mut self, vertices: &[Arc<CheckedVertex>]) {
         self.payloads.clear();
         for vertex in vertices {
             *self.payloads.entry(vertex.header().author).or_default() +=
@@ -64,7 +64,7 @@ impl Rhythm {
 
 impl Engine {
     /// The time between two proposals of this node.
-    pub(super) fn pace(&self) -> Duration {
+    pub(in crate::engine) fn pace(&self) -> Duration {
         self.timing.pace.max(self.process.pace)
     }
 
@@ -75,7 +75,7 @@ impl Engine {
 
     /// The earliest time of this node's next proposal. A vertex that misses it waits for a whole
     /// decision, so a busy lane gets more time where processors are busy.
-    pub(super) fn next_proposal(&self, now: Now) -> Duration {
+    pub(in crate::engine) fn next_proposal(&self, now: Now) -> Duration {
         let is_late = |(author, payloads): (&NodeId, &usize)| {
             *payloads >= BUSY
                 && Some(*author) != self.own_id()
@@ -88,7 +88,7 @@ impl Engine {
 
     /// Whether this node seals only with its proposals. It leads on busy processors, and each of
     /// its proposals names the vertex that leaves with it.
-    pub(super) fn seals_with_proposal(&self, now: Now) -> bool {
+    pub(in crate::engine) fn seals_with_proposal(&self, now: Now) -> bool {
         self.leads()
             // A thread waits a little even on free processors.
             && self.slowed_by() > self.timing.pace / 2
@@ -97,7 +97,7 @@ impl Engine {
     }
 
     /// When to seal for the next proposal, if that is after the COMMIT that this node casts now.
-    pub(super) fn later_than_commit(&self, now: Now) -> Option<Duration> {
+    pub(in crate::engine) fn later_than_commit(&self, now: Now) -> Option<Duration> {
         let rhythm = &self.process.rhythm;
         let last = rhythm.last_moment(self.pace())?;
         // The leader's own vertex leaves with its proposal.

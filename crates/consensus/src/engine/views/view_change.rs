@@ -6,15 +6,18 @@
 //! proofs of the two claims that decide, so that every node recomputes the choice from this one
 //! message.
 
-use super::{
-    Engine, Now, OwnKey, Reason, Recipient, ViolationKind, Write, broken,
-    election::Election,
-    lane::Lane,
-    peer::HeldViewChange,
-    signing_state::SigningState,
-    state::{Proven, ViewState},
+use super::election::Election;
+use crate::{
+    engine::{
+        Engine, Now, OwnKey, Reason, Recipient, ViolationKind, Write,
+        lanes::lane::Lane,
+        mutants,
+        peer::HeldViewChange,
+        signing_state::SigningState,
+        state::{Proven, ViewState},
+    },
+    message::Message,
 };
-use crate::message::Message;
 use cretoai_types::{
     Choice, Evidence, NewView, NodeId, Phase, Prepared, Signature, View, ViewChange,
     ViewChangeHead,
@@ -24,7 +27,7 @@ use std::{sync::Arc, time::Duration};
 
 impl Engine {
     /// Leaves the view. From here on this node signs nothing below the new one.
-    pub(super) fn enter_view(&mut self, now: Now, view: View) {
+    pub(in crate::engine) fn enter_view(&mut self, now: Now, view: View) {
         let reason = self.view.election.reason.unwrap_or(Reason::Others);
         self.turn.left = Some((self.view.number, reason));
         let failures = self.failures_after(now);
@@ -41,7 +44,7 @@ impl Engine {
     }
 
     /// Signs the VIEW-CHANGE of the view that was just entered. Its bytes never change afterwards.
-    pub(super) fn change_view(&mut self) {
+    pub(in crate::engine) fn change_view(&mut self) {
         let Some(OwnKey { id: node, signer }) = self.epoch.own.clone() else { return };
         let Proven { sequence: executed, chain_hash, proof } = self.epoch.proven.clone();
         let (epoch, view) = (self.epoch.validators.epoch, self.view.number);
@@ -67,7 +70,7 @@ impl Engine {
     }
 
     /// Restores the written view after a restart.
-    pub(super) fn recall_view(
+    pub(in crate::engine) fn recall_view(
         &mut self,
         change: Option<Arc<ViewChange>>,
         new_view: Option<Arc<NewView>>,
@@ -99,7 +102,7 @@ impl Engine {
 
     /// Keeps a peer's VIEW-CHANGE: one of each peer, of the highest view. Its proofs are verified
     /// when the view begins.
-    pub(super) fn receive_view_change(&mut self, from: NodeId, change: Arc<ViewChange>) {
+    pub(in crate::engine) fn receive_view_change(&mut self, from: NodeId, change: Arc<ViewChange>) {
         let head = &change.head;
         // In a later epoch the sender may have another id.
         if head.epoch != self.epoch.validators.epoch {
@@ -151,7 +154,7 @@ impl Engine {
     /// As the leader of a view that has not begun, begins it once a quorum has entered it whose
     /// reports this node can follow. Any quorum will do, because a report that no other node can
     /// follow must not hold the view up. Returns whether the view began.
-    pub(super) fn begin_view(&mut self, now: Now) -> bool {
+    pub(in crate::engine) fn begin_view(&mut self, now: Now) -> bool {
         if self.view.active || !self.leads() || !self.may_sign() || self.epoch.successor.is_some() {
             return false;
         }
@@ -240,7 +243,12 @@ impl Engine {
         }
     }
 
-    pub(super) fn receive_new_view(&mut self, now: Now, from: NodeId, new_view: Arc<NewView>) {
+    pub(in crate::engine) fn receive_new_view(
+        &mut self,
+        now: Now,
+        from: NodeId,
+        new_view: Arc<NewView>,
+    ) {
         let begun = new_view.view == self.view.number && self.view.active;
         if new_view.epoch != self.epoch.validators.epoch
             || new_view.view < self.view.number
@@ -253,7 +261,7 @@ impl Engine {
         let (epoch, config) = (&self.epoch, &self.config);
         let choice = new_view
             .verify(config.chain_id, &epoch.validators, epoch.opening, &*config.verifier)
-            .or_else(|| broken::claimed_choice(&new_view));
+            .or_else(|| mutants::claimed_choice(&new_view));
         let Some(choice) = choice else { return self.violation(from, ViolationKind::Malformed) };
         for (head, signature) in &new_view.heads {
             self.look_for_concealment(head, signature);
@@ -277,7 +285,7 @@ impl Engine {
 
     /// The prepared digest that this view's NEW-VIEW makes every member propose and prepare next,
     /// if there is one.
-    pub(super) fn chosen(&self) -> Option<&Prepared> {
+    pub(in crate::engine) fn chosen(&self) -> Option<&Prepared> {
         let executed = self.chain.state.sequence;
         let choice = self.view.choice.filter(|choice| choice.executed == executed)?;
         let prepared = self.view.new_view.as_ref()?.prepared.as_ref()?;
@@ -287,7 +295,7 @@ impl Engine {
     }
 
     /// Whether this node has executed every sequence that its view builds on, and may vote in it.
-    pub(super) fn has_caught_up_with_view(&self) -> bool {
+    pub(in crate::engine) fn has_caught_up_with_view(&self) -> bool {
         let executed = self.chain.state.sequence;
         self.view.active && self.view.choice.is_none_or(|choice| choice.executed <= executed)
     }

@@ -19,7 +19,8 @@
 //! the leader names. So a leader that lacks a part of a lane has the time in which the lane may
 //! grow by that part (`election`).
 
-use super::{Engine, Limits, Now, lane::Lane};
+use super::lane::Lane;
+use crate::engine::{Engine, Limits, Now};
 use cretoai_types::{CheckedVertex, Height, Tip, VertexHeader, mutants::rule};
 use std::{sync::Arc, time::Duration};
 
@@ -29,7 +30,7 @@ const SAVED: Duration = Duration::from_secs(2);
 
 /// The use that was made lately of the rates of one member.
 #[derive(Debug, Default)]
-pub(super) struct Intake {
+pub(in crate::engine) struct Intake {
     /// By vertices that extended the member's lane, whoever sent them.
     lane: Used,
     /// By vertices that the member sent and that extended no lane.
@@ -38,7 +39,7 @@ pub(super) struct Intake {
 
 impl Intake {
     /// Whether the lane had no room for more at this time, by all that it has taken until now.
-    pub(super) fn was_full(&self, at: Duration) -> bool {
+    pub(in crate::engine) fn was_full(&self, at: Duration) -> bool {
         !self.lane.has_room(at, Duration::ZERO)
     }
 }
@@ -75,7 +76,7 @@ fn time_of(vertex: &CheckedVertex, limits: &Limits) -> Duration {
 
 impl Engine {
     /// The time in which a lane may grow by these vertices.
-    pub(super) fn time_to_take<'a>(
+    pub(in crate::engine) fn time_to_take<'a>(
         &self,
         vertices: impl Iterator<Item = &'a Arc<CheckedVertex>>,
     ) -> Duration {
@@ -83,13 +84,13 @@ impl Engine {
     }
 
     /// Whether a lane may grow now.
-    pub(super) fn may_grow(&self, now: Now, position: usize) -> bool {
+    pub(in crate::engine) fn may_grow(&self, now: Now, position: usize) -> bool {
         let intake = self.peers.members.get(position).map(|peer| &peer.intake);
         rule!(LaneRateIgnored, intake.is_none_or(|intake| !intake.was_full(now.at)))
     }
 
     /// Whether this node takes a vertex of a lane now that no cut names.
-    pub(super) fn has_room_for(
+    pub(in crate::engine) fn has_room_for(
         &self,
         now: Now,
         position: usize,
@@ -110,14 +111,14 @@ impl Engine {
     }
 
     /// Whether a proposal or a decision names this height of a lane, or one above it.
-    pub(super) fn is_named(&self, position: usize, height: Height) -> bool {
+    pub(in crate::engine) fn is_named(&self, position: usize, height: Height) -> bool {
         let mut named = self.named_tips().filter_map(|(cut, _)| cut.get(position));
         named.any(|tip| tip.height >= height)
     }
 
     /// Counts a vertex of another member's lane, with all that it added to the lane. What a cut
     /// names does not count.
-    pub(super) fn took_in(
+    pub(in crate::engine) fn took_in(
         &mut self,
         now: Now,
         position: usize,

@@ -8,14 +8,16 @@
 //! It owes none for work of which it cannot know. A liar could otherwise show work to one member
 //! alone, and that member would take the rare heartbeats of an idle leader for silence.
 
-use super::{Engine, Now, signing_state::SigningState};
-use crate::message::Status;
+use crate::{
+    engine::{Engine, Now, signing_state::SigningState},
+    message::Status,
+};
 use cretoai_types::mutants::mutant;
 use std::time::Duration;
 
 impl Engine {
     /// Notes when work begins, and when it has ended.
-    pub(super) fn notice_work(&mut self, now: Now) {
+    pub(in crate::engine) fn notice_work(&mut self, now: Now) {
         let is_busy = self.has_work(now);
         if is_busy && !self.process.is_busy {
             self.view.election.look_again();
@@ -27,12 +29,12 @@ impl Engine {
     }
 
     /// The interval of the heartbeat.
-    pub(super) fn heartbeat_interval(&self) -> Duration {
+    pub(in crate::engine) fn heartbeat_interval(&self) -> Duration {
         if self.process.is_busy { self.timing.status } else { self.timing.quiet }
     }
 
     /// For how long a peer that was heard last at this time has owed a sign of life.
-    pub(super) fn silence(&self, now: Now, heard: Duration) -> Duration {
+    pub(in crate::engine) fn silence(&self, now: Now, heard: Duration) -> Duration {
         let while_quiet = heard + self.timing.quiet;
         let owed = match self.process.owed_since {
             _ if mutant!(QuietIsSilent) => heard,

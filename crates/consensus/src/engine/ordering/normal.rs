@@ -1,13 +1,13 @@
 //! The normal case: PRE-PREPARE, PREPARE, COMMIT, one sequence at a time.
 
-use super::{
-    Engine, MAX_ADVANCE, MAX_AHEAD_MS, MAX_BEHIND_MS, MAX_UNACKNOWLEDGED, Now, OwnKey, Recipient,
-    ViolationKind, Write, broken,
-    lane::Lane,
-    round::{Proposed, Round, VoteCheck},
-    state::EarlyVote,
+use super::round::{Proposed, Round, VoteCheck};
+use crate::{
+    engine::{
+        Engine, MAX_ADVANCE, MAX_AHEAD_MS, MAX_BEHIND_MS, MAX_UNACKNOWLEDGED, Now, OwnKey,
+        Recipient, ViolationKind, Write, lanes::lane::Lane, mutants, state::EarlyVote,
+    },
+    message::Message,
 };
-use crate::message::Message;
 use cretoai_types::{
     Ballot, Evidence, Hash, Height, NodeId, Phase, Prepared, Proposal, Sequence, Tip, View, Vote,
     mutants::{mutant, rule},
@@ -55,7 +55,7 @@ impl Engine {
 
     /// As the leader, proposes the next sequence, if the pace allows it and some lane advances, or
     /// the choice of NEW-VIEW, once all its data is here. Returns whether it did.
-    pub(super) fn propose(&mut self, now: Now) -> bool {
+    pub(in crate::engine) fn propose(&mut self, now: Now) -> bool {
         if self.proposal_due(now).is_none_or(|due| due > now.at) {
             return false;
         }
@@ -113,7 +113,7 @@ impl Engine {
     }
 
     /// When this node will propose, if it leads and nothing is proposed yet.
-    pub(super) fn proposal_due(&self, now: Now) -> Option<Duration> {
+    pub(in crate::engine) fn proposal_due(&self, now: Now) -> Option<Duration> {
         let idle = self.leads()
             && self.view.round.proposed.is_none()
             && !self.epoch.catch_up.has_records()
@@ -141,7 +141,7 @@ impl Engine {
     }
 
     /// The positions whose lanes no longer advance.
-    pub(super) fn banned_lanes(&self) -> Vec<usize> {
+    pub(in crate::engine) fn banned_lanes(&self) -> Vec<usize> {
         let banned = self.chain.state.banned(&self.epoch.validators);
         banned.filter_map(|id| self.position(id)).collect()
     }
@@ -172,7 +172,7 @@ impl Engine {
             held.filter(|held| now.at.saturating_sub(held.since) >= self.timing.timeout / 4)
                 .map_or(certain, |held| held.height)
         };
-        let most = certain.0.saturating_add(broken::unacknowledged(MAX_UNACKNOWLEDGED));
+        let most = certain.0.saturating_add(mutants::unacknowledged(MAX_UNACKNOWLEDGED));
         let highest = beyond.0.min(most).max(certain.0);
         lane.highest_that_fits(Height(highest.min(lane.decided().height.0 + MAX_ADVANCE)))
     }
@@ -190,7 +190,7 @@ impl Engine {
     }
 
     /// As the leader, notes the members whose lanes the running proposal waits for.
-    pub(super) fn watch_proposal(&mut self, now: Now) {
+    pub(in crate::engine) fn watch_proposal(&mut self, now: Now) {
         let waited = now.at.saturating_sub(self.process.last_proposed.unwrap_or(now.at));
         let waits = waited >= self.timing.retry / 2;
         let Some(proposed) = self.view.round.proposed.as_ref().filter(|_| waits && self.leads())
@@ -210,7 +210,7 @@ impl Engine {
         }
     }
 
-    pub(super) fn receive_proposal(
+    pub(in crate::engine) fn receive_proposal(
         &mut self,
         now: Now,
         from: NodeId,
@@ -292,7 +292,7 @@ impl Engine {
     // ---- PREPARE
 
     /// Votes for the leader's proposal, if it keeps every rule. Returns whether it did.
-    pub(super) fn prepare(&mut self, now: Now) -> bool {
+    pub(in crate::engine) fn prepare(&mut self, now: Now) -> bool {
         let Some(proposed) = &self.view.round.proposed else { return false };
         if self.leads()
             || self.view.round.prepared().is_some()
@@ -373,7 +373,7 @@ impl Engine {
         if holds_all && has_come { Verdict::Vote } else { Verdict::Wait }
     }
 
-    pub(super) fn receive_vote(&mut self, from: NodeId, vote: &Vote) {
+    pub(in crate::engine) fn receive_vote(&mut self, from: NodeId, vote: &Vote) {
         let Ballot { epoch, phase, view, sequence, digest, voter } = vote.ballot;
         if epoch == self.epoch.validators.epoch && view > self.view.number {
             return self.keep_for_later(from, view, Message::Vote(vote.clone()));
@@ -416,7 +416,7 @@ impl Engine {
 
     /// Once a quorum has prepared the same digest as this node in this view, keeps the certificate
     /// and votes COMMIT. Returns whether it did.
-    pub(super) fn commit(&mut self, now: Now) -> bool {
+    pub(in crate::engine) fn commit(&mut self, now: Now) -> bool {
         if self.view.round.committed() || !self.may_vote() {
             return false;
         }
@@ -463,7 +463,7 @@ impl Engine {
     }
 
     /// Takes in the votes that came too early for this view.
-    pub(super) fn take_in_early(&mut self, now: Now) {
+    pub(in crate::engine) fn take_in_early(&mut self, now: Now) {
         let view = self.view.number;
         for (EarlyVote { from, .. }, (of, message)) in std::mem::take(&mut self.epoch.early) {
             match message {
@@ -480,7 +480,7 @@ impl Engine {
 
     /// Remembers each member's newest vote of an abandoned round, because that member may ask for
     /// it.
-    pub(super) fn remember_votes(&mut self, sequence: Sequence) {
+    pub(in crate::engine) fn remember_votes(&mut self, sequence: Sequence) {
         let ids: Vec<NodeId> =
             self.epoch.validators.ids().filter(|id| Some(*id) != self.own_id()).collect();
         for voter in ids {
@@ -497,7 +497,7 @@ impl Engine {
     }
 
     /// A member's votes in a round of this view.
-    pub(super) fn votes_in<'a>(
+    pub(in crate::engine) fn votes_in<'a>(
         &self,
         round: &'a Round,
         sequence: Sequence,
@@ -511,7 +511,7 @@ impl Engine {
     }
 
     /// Votes are kept for the next two sequences only.
-    pub(super) fn round_of(&mut self, sequence: Sequence) -> Option<&mut Round> {
+    pub(in crate::engine) fn round_of(&mut self, sequence: Sequence) -> Option<&mut Round> {
         let next = self.chain.state.sequence.next();
         if sequence == next {
             Some(&mut self.view.round)
@@ -559,7 +559,11 @@ impl Engine {
 
     /// Restores the written votes after a restart. The node sends the same votes again, and never
     /// others.
-    pub(super) fn recall_votes(&mut self, proposed: Option<(Proposal, Vote)>, votes: Vec<Vote>) {
+    pub(in crate::engine) fn recall_votes(
+        &mut self,
+        proposed: Option<(Proposal, Vote)>,
+        votes: Vec<Vote>,
+    ) {
         let place =
             (self.epoch.validators.epoch, self.view.number, self.chain.state.sequence.next());
         let of = |vote: &Vote| (vote.ballot.epoch, vote.ballot.view, vote.ballot.sequence);

@@ -17,11 +17,13 @@
 //! The rule: a node that begins at a snapshot does what it would do after a restart on the store
 //! that it then has. So it asks the others what it signed before it signs anything.
 
-use super::{
-    Config, Engine, MAX_AHEAD_MS, Mark, Now, Recipient, Recovered, SigningState, ViolationKind,
-    Write, lane::Lane, signing_state,
+use crate::{
+    engine::{
+        Config, Engine, MAX_AHEAD_MS, Mark, Now, Recipient, Recovered, SigningState, ViolationKind,
+        Write, lanes::lane::Lane, signing_state,
+    },
+    message::{MAX_RECORDS, Message},
 };
-use crate::message::{MAX_RECORDS, Message};
 use cretoai_types::{
     CheckedVertex, CheckpointCertificate, EpochStep, Hash, Height, NodeId, Opening, Outcome,
     REMEMBERED_MS, Sequence, Snapshot, Tip, Validators,
@@ -41,7 +43,7 @@ const REST: u32 = 32;
 /// The state of a node that joins an old chain: its search for a snapshot, and the outcomes that it
 /// cannot judge itself.
 #[derive(Debug, Default)]
-pub(super) struct Joining {
+pub(in crate::engine) struct Joining {
     /// The latest epoch that is proven, if it is later than this node's own.
     way: Option<Arc<Way>>,
     snapshots: Asking,
@@ -90,7 +92,7 @@ struct OutcomeReports {
 
 impl Joining {
     /// Whether a member says that it keeps later records only.
-    pub(super) fn has_deleted(&self, member: NodeId, sequence: Sequence) -> bool {
+    pub(in crate::engine) fn has_deleted(&self, member: NodeId, sequence: Sequence) -> bool {
         self.begins.get(&member).is_some_and(|first| *first > sequence)
     }
 }
@@ -140,7 +142,7 @@ impl Engine {
 
     /// Asks the members in turn for a snapshot, while one would spare this node many records or
     /// nobody has the next record any more.
-    pub(super) fn look_for_snapshot(&mut self, now: Now) {
+    pub(in crate::engine) fn look_for_snapshot(&mut self, now: Now) {
         let others = self.other_members();
         let first_round = self.is_first_round();
         let is_allowed = self.config.limits.replayed.is_some() && self.left_behind().is_some();
@@ -195,7 +197,7 @@ impl Engine {
 
     /// Whether records are not asked for yet, because a snapshot may spare them. This lasts until
     /// every member was asked once.
-    pub(super) fn waits_for_snapshot(&self) -> bool {
+    pub(in crate::engine) fn waits_for_snapshot(&self) -> bool {
         self.is_first_round() && self.is_far_behind()
     }
 
@@ -218,7 +220,7 @@ impl Engine {
     /// of its epoch to believe that nobody has them.
     ///
     /// Most members of that epoch have left, or this node is cut off from them. Only a person can
-    /// tell which, and allows the node with [`Limits::replayed`](super::Limits::replayed) to begin
+    /// tell which, and allows the node with `Limits::replayed` to begin
     /// at a snapshot. A certificate proves the snapshot, whoever sends it, but the node gives up
     /// its older records.
     #[must_use]
@@ -228,7 +230,7 @@ impl Engine {
         self.later_beginnings().min().filter(|_| is_alone && !self.has_to_join())
     }
 
-    pub(super) fn receive_beginning(&mut self, from: NodeId, first: Sequence) {
+    pub(in crate::engine) fn receive_beginning(&mut self, from: NodeId, first: Sequence) {
         let first_round = self.is_first_round();
         if self.position(from).is_some() {
             let joining = &mut self.process.joining;
@@ -253,7 +255,7 @@ impl Engine {
     }
 
     /// Takes the end of the latest proven epoch, if its validators signed for the next ones.
-    pub(super) fn receive_epoch_end(&mut self, now: Now, from: NodeId, step: EpochStep) {
+    pub(in crate::engine) fn receive_epoch_end(&mut self, now: Now, from: NodeId, step: EpochStep) {
         let ended = self.trusted();
         if !self.process.joining.snapshots.answering.contains(&from)
             || step.certificate.state.epoch != ended.epoch
@@ -277,7 +279,12 @@ impl Engine {
 
     /// Takes a snapshot of the latest proven epoch, if a quorum certified it and it spares this
     /// node enough.
-    pub(super) fn receive_snapshot(&mut self, now: Now, from: NodeId, snapshot: Snapshot) {
+    pub(in crate::engine) fn receive_snapshot(
+        &mut self,
+        now: Now,
+        from: NodeId,
+        snapshot: Snapshot,
+    ) {
         let validators = self.trusted();
         let state = &snapshot.certificate.state;
         let least = match self.config.limits.replayed {
@@ -417,7 +424,7 @@ impl Engine {
     /// The outcomes of a record's payloads as others told them: one member if they have the
     /// certified `root`, or a weak quorum if no certificate covers them yet. Otherwise asks for
     /// them.
-    pub(super) fn learnt_outcomes(
+    pub(in crate::engine) fn learnt_outcomes(
         &mut self,
         now: Now,
         sequence: Sequence,
@@ -459,7 +466,12 @@ impl Engine {
         None
     }
 
-    pub(super) fn receive_outcomes(&mut self, by: NodeId, from: Sequence, records: Vec<Vec<u8>>) {
+    pub(in crate::engine) fn receive_outcomes(
+        &mut self,
+        by: NodeId,
+        from: Sequence,
+        records: Vec<Vec<u8>>,
+    ) {
         let next = self.chain.state.sequence.next();
         let joining = &mut self.process.joining;
         let learnt = Learnt { by, from, records };

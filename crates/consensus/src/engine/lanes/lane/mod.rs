@@ -37,7 +37,7 @@ const MAX_PINNED: usize = 2;
 
 /// The result of offering a vertex to a lane.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Offer {
+pub(in crate::engine) enum Offer {
     /// The vertex extends the lane, perhaps with others that waited for it.
     Extended(Vec<Arc<CheckedVertex>>),
     /// Its parent is missing.
@@ -49,7 +49,7 @@ pub(super) enum Offer {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Lane {
+pub(in crate::engine) struct Lane {
     decided: Tip,
     chain: VecDeque<Arc<CheckedVertex>>,
     /// The weight of the chain and of the waiting vertices.
@@ -97,21 +97,21 @@ impl Load {
 }
 
 impl Lane {
-    pub(super) fn new(decided: Tip) -> Self {
+    pub(in crate::engine) fn new(decided: Tip) -> Self {
         Self { decided, ..Self::default() }
     }
 
-    pub(super) const fn decided(&self) -> Tip {
+    pub(in crate::engine) const fn decided(&self) -> Tip {
         self.decided
     }
 
     /// Whether the heaviest vertex that can be sealed still has room in memory.
-    pub(super) const fn has_room_for_bytes(&self) -> bool {
+    pub(in crate::engine) const fn has_room_for_bytes(&self) -> bool {
         self.bytes + CheckedVertex::MAX_WEIGHT <= MAX_CHAIN_BYTES
     }
 
     /// Whether the undecided vertices take half of their room or more. There may be `room` of them.
-    pub(super) fn is_half_full(&self, room: usize) -> bool {
+    pub(in crate::engine) fn is_half_full(&self, room: usize) -> bool {
         2 * self.chain.len() >= room || 2 * self.bytes >= MAX_CHAIN_BYTES
     }
 
@@ -121,7 +121,7 @@ impl Lane {
     }
 
     /// How many vertices are held beside the chain.
-    pub(super) fn beside(&self) -> usize {
+    pub(in crate::engine) fn beside(&self) -> usize {
         let wanted = self
             .wanted
             .iter()
@@ -132,19 +132,19 @@ impl Lane {
     }
 
     /// The highest vertex that is held, decided or not.
-    pub(super) fn newest(&self) -> Option<&Arc<CheckedVertex>> {
+    pub(in crate::engine) fn newest(&self) -> Option<&Arc<CheckedVertex>> {
         self.chain.back().or(self.last_decided.as_ref())
     }
 
     /// The vertex that is held in a slot.
-    pub(super) fn in_slot(&self, height: Height) -> Option<&Arc<CheckedVertex>> {
+    pub(in crate::engine) fn in_slot(&self, height: Height) -> Option<&Arc<CheckedVertex>> {
         self.at(height).or_else(|| {
             self.last_decided.as_ref().filter(|vertex| vertex.header().height == height)
         })
     }
 
     /// Keeps the vertices that lead to `tip` until the lane is decided past it.
-    pub(super) fn pin(&mut self, tip: Tip) {
+    pub(in crate::engine) fn pin(&mut self, tip: Tip) {
         if tip.height <= self.decided.height || self.pinned.contains(&tip) {
             return;
         }
@@ -155,16 +155,16 @@ impl Lane {
     }
 
     /// The newest vertex that is held with all its ancestors.
-    pub(super) fn tip(&self) -> Tip {
+    pub(in crate::engine) fn tip(&self) -> Tip {
         self.chain.back().map_or(self.decided, |v| v.tip())
     }
 
-    pub(super) fn undecided(&self) -> usize {
+    pub(in crate::engine) fn undecided(&self) -> usize {
         self.chain.len()
     }
 
     /// The vertices whose parents are missing.
-    pub(super) fn waiting(&self) -> impl Iterator<Item = &Arc<CheckedVertex>> {
+    pub(in crate::engine) fn waiting(&self) -> impl Iterator<Item = &Arc<CheckedVertex>> {
         self.waiting.values()
     }
 
@@ -174,13 +174,13 @@ impl Lane {
     }
 
     /// Whether `tip` is the decided one or held above it.
-    pub(super) fn holds(&self, tip: Tip) -> bool {
+    pub(in crate::engine) fn holds(&self, tip: Tip) -> bool {
         tip == self.decided || self.at(tip.height).is_some_and(|v| v.id() == tip.id)
     }
 
     /// Whether this node can never hold `tip`: another vertex is held in its slot, or the tip is
     /// below the decided one.
-    pub(super) fn contradicts(&self, tip: Tip) -> bool {
+    pub(in crate::engine) fn contradicts(&self, tip: Tip) -> bool {
         tip.height < self.decided.height
             || (tip.height == self.decided.height && tip != self.decided)
             || self.at(tip.height).is_some_and(|v| v.id() != tip.id)
@@ -188,7 +188,7 @@ impl Lane {
 
     /// Whether a vertex of this height can extend the lane or prove a fork. Any other vertex is not
     /// worth checking.
-    pub(super) fn may_take(&self, height: Height, room: usize) -> bool {
+    pub(in crate::engine) fn may_take(&self, height: Height, room: usize) -> bool {
         let top = self.tip().height;
         self.wanted.is_some()
             || height <= top
@@ -197,14 +197,14 @@ impl Lane {
     }
 
     /// The vertex of the decided tip, given back after a restart.
-    pub(super) fn recall_decided(&mut self, vertex: Arc<CheckedVertex>) {
+    pub(in crate::engine) fn recall_decided(&mut self, vertex: Arc<CheckedVertex>) {
         if vertex.tip() == self.decided {
             self.last_decided = Some(vertex);
         }
     }
 
     /// Offers a checked vertex. `room` is the most undecided vertices that may be held.
-    pub(super) fn offer(&mut self, vertex: Arc<CheckedVertex>, room: usize) -> Offer {
+    pub(in crate::engine) fn offer(&mut self, vertex: Arc<CheckedVertex>, room: usize) -> Offer {
         let candidate = self.wanted.is_some().then(|| Arc::clone(&vertex));
         let offer = self.offer_first(vertex, room);
         if matches!(offer, Offer::Extended(_)) {
@@ -271,7 +271,7 @@ impl Lane {
     /// Looks for `tip`, which a proposal or a decision names. From now on the vertices that lead to
     /// it are kept. They replace the first chain once they are complete. Returns the vertices that
     /// this adds now.
-    pub(super) fn want(&mut self, tip: Tip) -> Vec<Arc<CheckedVertex>> {
+    pub(in crate::engine) fn want(&mut self, tip: Tip) -> Vec<Arc<CheckedVertex>> {
         if tip.height <= self.decided.height || self.holds(tip) {
             self.wanted = None;
             return Vec::new();
@@ -337,7 +337,7 @@ impl Lane {
 
     /// The highest missing ancestor of the wanted tip, or the tip itself, if the tip is worth
     /// looking for.
-    pub(super) fn needed(&self) -> Option<Tip> {
+    pub(in crate::engine) fn needed(&self) -> Option<Tip> {
         if self.wanted.as_ref().is_some_and(|wanted| wanted.too_heavy) {
             return None;
         }
@@ -389,14 +389,14 @@ impl Lane {
     }
 
     /// Whether the wanted tip is on another branch than the chain that is held.
-    pub(super) fn is_forked(&self) -> bool {
+    pub(in crate::engine) fn is_forked(&self) -> bool {
         self.needed().is_some_and(|needed| needed.height <= self.tip().height)
     }
 
     /// Whether a cut that names `tip` adds more of this lane than one cut may. The answer is equal
     /// on all nodes that hold the tip. While the tip is looked for, the vertices that arrived may
     /// already exceed the limit.
-    pub(super) fn is_too_heavy(&self, tip: Tip) -> bool {
+    pub(in crate::engine) fn is_too_heavy(&self, tip: Tip) -> bool {
         if let Some(vertices) = self.between(tip) {
             let load = vertices.fold(Load::default(), |load, vertex| load.with(vertex));
             return !load.fits_a_cut();
@@ -405,7 +405,7 @@ impl Lane {
     }
 
     /// The highest vertex at or below `highest` that one cut may decide.
-    pub(super) fn highest_that_fits(&self, highest: Height) -> Tip {
+    pub(in crate::engine) fn highest_that_fits(&self, highest: Height) -> Tip {
         let mut load = Load::default();
         self.chain
             .iter()
@@ -418,24 +418,30 @@ impl Lane {
     }
 
     /// The tip that was named and is not held is no longer looked for.
-    pub(super) fn forget_wanted(&mut self) {
+    pub(in crate::engine) fn forget_wanted(&mut self) {
         self.wanted = None;
     }
 
     /// The held vertices above `above`, oldest first.
-    pub(super) fn above(&self, above: Height) -> impl Iterator<Item = &Arc<CheckedVertex>> {
+    pub(in crate::engine) fn above(
+        &self,
+        above: Height,
+    ) -> impl Iterator<Item = &Arc<CheckedVertex>> {
         let skip = above.0.saturating_sub(self.decided.height.0);
         self.chain.iter().skip(usize::try_from(skip).unwrap_or(usize::MAX))
     }
 
     /// The held vertices from the decided tip (excluded) to `tip` (included), if it is held.
-    pub(super) fn between(&self, tip: Tip) -> Option<impl Iterator<Item = &Arc<CheckedVertex>>> {
+    pub(in crate::engine) fn between(
+        &self,
+        tip: Tip,
+    ) -> Option<impl Iterator<Item = &Arc<CheckedVertex>>> {
         let count = tip.height.0.checked_sub(self.decided.height.0)?;
         self.holds(tip).then(|| self.chain.iter().take(usize::try_from(count).unwrap_or(0)))
     }
 
     /// Decides everything up to `tip`, which must be held.
-    pub(super) fn decide(&mut self, tip: Tip) {
+    pub(in crate::engine) fn decide(&mut self, tip: Tip) {
         while let Some(vertex) = self.chain.pop_front_if(|v| v.header().height <= tip.height) {
             self.last_decided = Some(vertex);
         }

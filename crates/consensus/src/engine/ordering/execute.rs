@@ -1,7 +1,7 @@
 //! EXECUTE: a decision of a quorum becomes final, in the same order and with the same outcomes on
 //! every node.
 
-use super::{Engine, Execution, Now, Stop, Write, broken, state::Proven};
+use crate::engine::{Engine, Execution, Now, Stop, Write, mutants, state::Proven};
 use cretoai_types::{
     Certificate, CheckedVertex, Hash, Outcome, Phase, Proof, Proposal, Record, Sequence,
     outcome_leaves, outcomes_root,
@@ -11,7 +11,7 @@ use std::sync::Arc;
 impl Engine {
     /// Executes the proposal that a quorum committed in this view, once all its data is here.
     /// Returns whether it did.
-    pub(super) fn execute_decided(&mut self, now: Now) -> bool {
+    pub(in crate::engine) fn execute_decided(&mut self, now: Now) -> bool {
         if self.epoch.successor.is_some() {
             return false;
         }
@@ -57,7 +57,7 @@ impl Engine {
     /// The vertices that a proposal makes final, in their order: by height above the lane's decided
     /// tip, then by lane, beginning with another lane in each sequence. Nothing while some are
     /// missing.
-    pub(super) fn order(&self, proposal: &Proposal) -> Option<Vec<Arc<CheckedVertex>>> {
+    pub(in crate::engine) fn order(&self, proposal: &Proposal) -> Option<Vec<Arc<CheckedVertex>>> {
         let n = self.epoch.lanes.len() as u64;
         let mut ordered = Vec::new();
         for (index, (tip, lane)) in (0_u64..).zip(proposal.cut.iter().zip(&self.epoch.lanes)) {
@@ -70,7 +70,7 @@ impl Engine {
     }
 
     /// Makes a decision final. The caller has its proof, or that of a later record.
-    pub(super) fn execute(
+    pub(in crate::engine) fn execute(
         &mut self,
         now: Now,
         proposal: Proposal,
@@ -97,7 +97,7 @@ impl Engine {
             proposal,
         };
         let chain_hash = record.chain_hash(&self.domain());
-        let chain_hash = broken::chain_hash(chain_hash, self.view.number);
+        let chain_hash = mutants::chain_hash(chain_hash, self.view.number);
         for (tip, lane) in record.proposal.cut.iter().zip(&mut self.epoch.lanes) {
             lane.decide(*tip);
         }
@@ -191,7 +191,7 @@ impl Engine {
 
     /// Keeps the proof of all that this node has executed up to a sequence. Certificates that were
     /// prepared at or below it are decided.
-    pub(super) fn prove(&mut self, sequence: Sequence, chain_hash: Hash, proof: Proof) {
+    pub(in crate::engine) fn prove(&mut self, sequence: Sequence, chain_hash: Hash, proof: Proof) {
         self.epoch.proven = Proven { sequence, chain_hash, proof: Some(proof) };
         if self
             .epoch
@@ -204,14 +204,14 @@ impl Engine {
     }
 
     /// Stops this node, because a quorum decided a sequence on top of another history.
-    pub(super) fn stop_for_history(&mut self, sequence: Sequence, certified: Hash) {
+    pub(in crate::engine) fn stop_for_history(&mut self, sequence: Sequence, certified: Hash) {
         let state = &self.chain.state;
         let (executed, own) = (state.sequence, state.chain_hash);
         self.stop(Stop::OtherHistory { sequence, certified, executed, own });
     }
 
     /// The commit certificate of the newest executed sequence, if that is its proof.
-    pub(super) fn certified_by_votes(&self) -> Option<&Certificate> {
+    pub(in crate::engine) fn certified_by_votes(&self) -> Option<&Certificate> {
         match &self.epoch.proven.proof {
             Some(Proof::Commit(certificate)) => Some(certificate),
             _ => None,

@@ -9,24 +9,24 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// A proposal that its leader signed.
 #[derive(Clone, Debug)]
-pub(super) struct Proposed {
-    pub(super) proposal: Proposal,
-    pub(super) digest: Hash,
-    pub(super) vote: Vote,
+pub(in crate::engine) struct Proposed {
+    pub(in crate::engine) proposal: Proposal,
+    pub(in crate::engine) digest: Hash,
+    pub(in crate::engine) vote: Vote,
     /// This node's clock when the proposal arrived, Unix milliseconds.
-    pub(super) arrived_ms: u64,
+    pub(in crate::engine) arrived_ms: u64,
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Round {
-    pub(super) proposed: Option<Proposed>,
+pub(in crate::engine) struct Round {
+    pub(in crate::engine) proposed: Option<Proposed>,
     /// The votes for PREPARE. PRE-PREPARE counts as the leader's PREPARE.
     prepares: BTreeMap<NodeId, (Hash, Signature)>,
     commits: BTreeMap<NodeId, (Hash, Signature)>,
     /// This node's own votes, oldest first.
-    pub(super) own: Vec<Vote>,
+    pub(in crate::engine) own: Vec<Vote>,
     /// Whether the proposal was found to break a rule.
-    pub(super) refused: bool,
+    pub(in crate::engine) refused: bool,
     /// Members that sent an invalid or a second conflicting vote of a phase. All their further
     /// votes of that phase are ignored, because every one of them would cost a verification.
     muted: BTreeSet<(NodeId, Phase)>,
@@ -35,7 +35,7 @@ pub(super) struct Round {
 
 /// The result of checking a vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum VoteCheck {
+pub(in crate::engine) enum VoteCheck {
     /// The vote is new.
     New,
     /// The vote is known, comes from a muted voter, or comes after a quorum has made it needless.
@@ -46,11 +46,11 @@ pub(super) enum VoteCheck {
 
 impl Round {
     /// The digest that this node prepared (or proposed).
-    pub(super) fn prepared(&self) -> Option<Hash> {
+    pub(in crate::engine) fn prepared(&self) -> Option<Hash> {
         self.own.iter().find(|v| v.ballot.phase != Phase::Commit).map(|v| v.ballot.digest)
     }
 
-    pub(super) fn committed(&self) -> bool {
+    pub(in crate::engine) fn committed(&self) -> bool {
         self.own.iter().any(|v| v.ballot.phase == Phase::Commit)
     }
 
@@ -63,7 +63,7 @@ impl Round {
     }
 
     /// Checks a vote before its signature is verified.
-    pub(super) fn check(
+    pub(in crate::engine) fn check(
         &self,
         phase: Phase,
         voter: NodeId,
@@ -81,25 +81,25 @@ impl Round {
         }
     }
 
-    pub(super) fn is_muted(&self, voter: NodeId, phase: Phase) -> bool {
+    pub(in crate::engine) fn is_muted(&self, voter: NodeId, phase: Phase) -> bool {
         self.muted.contains(&(voter, phase)) && !mutant!(ForgersHeard)
     }
 
     /// A vote of this phase that this member sent did not verify.
-    pub(super) fn mute(&mut self, sender: NodeId, phase: Phase) {
+    pub(in crate::engine) fn mute(&mut self, sender: NodeId, phase: Phase) {
         self.muted.insert((sender, phase));
     }
 
     /// Notes that a verified vote contradicted an earlier one. The first time is evidence. The
     /// second time mutes the voter.
-    pub(super) fn conflicted(&mut self, voter: NodeId, phase: Phase) {
+    pub(in crate::engine) fn conflicted(&mut self, voter: NodeId, phase: Phase) {
         if !self.conflicted.insert((voter, phase)) {
             self.muted.insert((voter, phase));
         }
     }
 
     /// Adds a verified vote.
-    pub(super) fn add(&mut self, vote: &Vote) {
+    pub(in crate::engine) fn add(&mut self, vote: &Vote) {
         let votes =
             if vote.ballot.phase == Phase::Commit { &mut self.commits } else { &mut self.prepares };
         votes
@@ -108,7 +108,7 @@ impl Round {
     }
 
     /// The digest that a quorum committed, if one did.
-    pub(super) fn decided(&self, quorum: usize) -> Option<Hash> {
+    pub(in crate::engine) fn decided(&self, quorum: usize) -> Option<Hash> {
         let digest = self
             .commits
             .values()
@@ -118,12 +118,12 @@ impl Round {
     }
 
     /// How many votes are held.
-    pub(super) fn len(&self) -> usize {
+    pub(in crate::engine) fn len(&self) -> usize {
         self.prepares.len() + self.commits.len()
     }
 
     /// A member's signed votes. A leader's PREPARE is its PRE-PREPARE.
-    pub(super) fn votes_of(
+    pub(in crate::engine) fn votes_of(
         &self,
         voter: NodeId,
         leader: NodeId,
@@ -139,7 +139,7 @@ impl Round {
     /// The certificate of a quorum for `digest`, the leader's vote included where the phase needs
     /// it.
     #[allow(clippy::too_many_arguments, reason = "the parts of a certificate, each once")]
-    pub(super) fn certificate(
+    pub(in crate::engine) fn certificate(
         &self,
         epoch: Epoch,
         phase: Phase,

@@ -7,11 +7,11 @@
 //! A node with a long way to go learns the next range while it fetches the vertices of one. All
 //! lanes would otherwise stand still between two ranges.
 
-use super::{
-    Engine, MAX_ADVANCE, Now, Recipient, Stop, ViolationKind, Write,
-    link_speed::{LinkSpeed, Measure},
+use super::link_speed::{LinkSpeed, Measure};
+use crate::{
+    engine::{Engine, MAX_ADVANCE, Now, Recipient, Stop, ViolationKind, Write},
+    message::{MAX_FETCHED_BYTES, MAX_RECORDS, Message, VERTEX_BYTES},
 };
-use crate::message::{MAX_FETCHED_BYTES, MAX_RECORDS, Message, VERTEX_BYTES};
 use cretoai_types::{
     CheckedVertex, Epoch, Hash, Height, MAX_MEMBERS, MAX_PAYLOADS, NodeId, Phase, Proof, Record,
     Sequence, Tip, mutants::mutant,
@@ -46,7 +46,7 @@ const _: () = assert!(MAX_REPORTS >= 2 * MAX_MEMBERS, "the members of two epochs
 
 /// The records and vertices that this node is fetching.
 #[derive(Debug)]
-pub(super) struct CatchUp {
+pub(in crate::engine) struct CatchUp {
     records: VecDeque<(Record, Option<Proof>)>,
     /// How many records the newest range had.
     range: usize,
@@ -97,7 +97,7 @@ struct Asked {
 
 /// The vertices that a request to a holder of a lane has to bring.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Goal {
+pub(in crate::engine) enum Goal {
     /// The lane up to a height.
     Height(Height),
     /// The named vertex, and its ancestors down to this height.
@@ -105,7 +105,7 @@ pub(super) enum Goal {
 }
 
 impl CatchUp {
-    pub(super) fn new(lanes: usize) -> Self {
+    pub(in crate::engine) fn new(lanes: usize) -> Self {
         Self {
             records: VecDeque::new(),
             range: 0,
@@ -119,11 +119,11 @@ impl CatchUp {
         }
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(in crate::engine) fn len(&self) -> usize {
         self.records.len()
     }
 
-    pub(super) fn has_records(&self) -> bool {
+    pub(in crate::engine) fn has_records(&self) -> bool {
         !self.records.is_empty()
     }
 
@@ -145,13 +145,13 @@ impl CatchUp {
     }
 
     /// Notes an executed decision. If this node is still behind, its wait begins anew.
-    pub(super) fn moved_on(&mut self) {
+    pub(in crate::engine) fn moved_on(&mut self) {
         self.behind_since = None;
     }
 
     /// The time since which this node has lacked a part of a lane. Reaching the noted height ends
     /// the wait, and a higher one begins a new wait.
-    pub(super) fn lacks(
+    pub(in crate::engine) fn lacks(
         &mut self,
         lane: usize,
         lacks: Option<Height>,
@@ -167,17 +167,17 @@ impl CatchUp {
     }
 
     /// Whether this node lacks a part of a lane, as far as it knows.
-    pub(super) fn lacks_some(&self, lane: usize) -> bool {
+    pub(in crate::engine) fn lacks_some(&self, lane: usize) -> bool {
         self.lanes.get(lane).is_some_and(|lane| lane.lacks.is_some() || lane.asked.is_some())
     }
 
     /// The number of unanswered requests for a lane since one succeeded.
-    pub(super) fn tries(&self, lane: usize) -> u32 {
+    pub(in crate::engine) fn tries(&self, lane: usize) -> u32 {
         self.lanes.get(lane).map_or(0, |lane| lane.tries)
     }
 
     /// The most vertices of a lane to ask one holder for.
-    pub(super) const fn request(&self) -> u64 {
+    pub(in crate::engine) const fn request(&self) -> u64 {
         self.link.request()
     }
 
@@ -185,7 +185,7 @@ impl CatchUp {
     ///
     /// Once every member was asked in vain, nobody can tell which request is answered. Such an
     /// answer counts as late.
-    pub(super) fn answers(&mut self, lane: usize, holder: NodeId) {
+    pub(in crate::engine) fn answers(&mut self, lane: usize, holder: NodeId) {
         let others = self.lanes.len().saturating_sub(1).max(1);
         let Some(lane) = self.lanes.get_mut(lane) else { return };
         let is_first = (lane.tries as usize) < others;
@@ -197,7 +197,12 @@ impl CatchUp {
     }
 
     /// Notes that a lane grew by these vertices when this node sent one of them.
-    pub(super) fn grew(&mut self, lane: usize, from: NodeId, added: &[Arc<CheckedVertex>]) {
+    pub(in crate::engine) fn grew(
+        &mut self,
+        lane: usize,
+        from: NodeId,
+        added: &[Arc<CheckedVertex>],
+    ) {
         let bytes: usize = added.iter().map(|vertex| vertex.body_bytes() + VERTEX_BYTES).sum();
         for (position, fetch) in self.lanes.iter_mut().enumerate() {
             match &mut fetch.asked {
@@ -216,7 +221,7 @@ impl CatchUp {
     /// Vertices that a cut names do not wait for vertices that members only claim to hold, because
     /// such a claim may be false. No holder has to bring more than this node takes: `was_full`
     /// tells whether the lane has grown as fast as it may since a time.
-    pub(super) fn lane_is_asked(
+    pub(in crate::engine) fn lane_is_asked(
         &mut self,
         lane: usize,
         is_named: bool,
@@ -268,7 +273,7 @@ impl CatchUp {
     }
 
     /// The holder to ask next: the first that has not failed.
-    pub(super) fn ask_for_lane(
+    pub(in crate::engine) fn ask_for_lane(
         &mut self,
         lane: usize,
         goal: Goal,
@@ -291,7 +296,7 @@ impl CatchUp {
 
 impl Engine {
     /// Notes the sequence that a node reports as executed.
-    pub(super) fn heard_of(&mut self, node: NodeId, executed: Sequence) {
+    pub(in crate::engine) fn heard_of(&mut self, node: NodeId, executed: Sequence) {
         if self.peers.reported.len() < MAX_REPORTS || self.peers.reported.contains_key(&node) {
             self.peers.reported.insert(node, executed);
         }
@@ -305,7 +310,7 @@ impl Engine {
 
     /// Asks the nodes that report a higher sequence for records, in turn. If this node is two or
     /// more sequences behind, it asks at once. Otherwise it first gives the votes time to come.
-    pub(super) fn fetch_records(&mut self, now: Now) {
+    pub(in crate::engine) fn fetch_records(&mut self, now: Now) {
         let newest = self.newest_record();
         let own = self.own_id();
         let ahead = || {
@@ -359,7 +364,7 @@ impl Engine {
     /// - Its epoch has ended, and it lacks the certificate of the end.
     /// - It cannot prove its newest executed sequence, because it stopped within a range.
     /// - No node of its epoch is left to report.
-    pub(super) fn learn(&mut self, now: Now) {
+    pub(in crate::engine) fn learn(&mut self, now: Now) {
         let (executed, patience) = (self.chain.last_executed, self.timing.patience);
         self.epoch.catch_up.give_up(executed, patience, now.at);
         let heard = self
@@ -395,7 +400,7 @@ impl Engine {
 
     /// Takes a range of records, if the proof of its last one verifies and the range goes on after
     /// the newest record here.
-    pub(super) fn receive_records(
+    pub(in crate::engine) fn receive_records(
         &mut self,
         now: Now,
         from: NodeId,
@@ -480,7 +485,7 @@ impl Engine {
     }
 
     /// Executes the next learnt record, once its data is here. Returns whether it did.
-    pub(super) fn execute_learnt(&mut self, now: Now) -> bool {
+    pub(in crate::engine) fn execute_learnt(&mut self, now: Now) -> bool {
         while self
             .epoch
             .catch_up
@@ -550,7 +555,7 @@ impl Engine {
 
     /// Whether this turn executed enough, and the next one should go on with the learnt records at
     /// once.
-    pub(super) fn leaves_records(&self) -> bool {
+    pub(in crate::engine) fn leaves_records(&self) -> bool {
         let vertices = self.turn.executions.iter().flat_map(|execution| &execution.vertices);
         let payloads = vertices.map(|(_, outcomes)| outcomes.len());
         self.epoch.catch_up.has_records() && payloads.sum::<usize>() >= MAX_EXECUTED
@@ -558,7 +563,7 @@ impl Engine {
 
     /// Has every lane look for the tip that is needed next. The next learnt record names it, else
     /// the current proposal, else the choice of NEW-VIEW.
-    pub(super) fn want_named(&mut self) {
+    pub(in crate::engine) fn want_named(&mut self) {
         let learnt =
             self.epoch.catch_up.records.front().map(|(record, _)| (&record.proposal.cut, u64::MAX));
         let proposed = || self.view.round.proposed.as_ref().map(|p| (&p.proposal.cut, MAX_ADVANCE));
@@ -577,7 +582,7 @@ impl Engine {
     }
 
     /// Restores the lanes after a restart.
-    pub(super) fn recall_lanes(&mut self, stored: Vec<Arc<CheckedVertex>>) {
+    pub(in crate::engine) fn recall_lanes(&mut self, stored: Vec<Arc<CheckedVertex>>) {
         for vertex in stored {
             let position = self.position(vertex.header().author);
             let Some(lane) = position.and_then(|position| self.epoch.lanes.get_mut(position))
@@ -594,7 +599,7 @@ impl Engine {
 
     /// Restores, after a restart, the named branch of each lane that forked, before another stored
     /// branch takes its place.
-    pub(super) fn recall_named_branches(&mut self, stored: &[Arc<CheckedVertex>]) {
+    pub(in crate::engine) fn recall_named_branches(&mut self, stored: &[Arc<CheckedVertex>]) {
         let by_id: HashMap<Hash, &Arc<CheckedVertex>> =
             stored.iter().map(|vertex| (vertex.id(), vertex)).collect();
         for lane in &mut self.epoch.lanes {
@@ -609,7 +614,7 @@ impl Engine {
 
     /// The cuts that name data which this node may have to fetch, each with whether a quorum
     /// decided it.
-    pub(super) fn named_tips(&self) -> impl Iterator<Item = (&Vec<Tip>, bool)> {
+    pub(in crate::engine) fn named_tips(&self) -> impl Iterator<Item = (&Vec<Tip>, bool)> {
         let proposed = [&self.view.round, &self.view.next_round]
             .into_iter()
             .filter_map(|round| round.proposed.as_ref());
