@@ -1,6 +1,6 @@
 //! Port 9090: metrics and probes in plain HTTP, and nothing else.
 
-use crate::{chain::Chain, metrics::Metrics, oidc::Keys};
+use crate::{auth::oidc::Keys, metrics::Metrics, quorum::follower::Chain};
 use axum::{
     Router,
     extract::State,

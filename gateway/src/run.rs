@@ -5,17 +5,17 @@
 //! for an outcome, and closes its ports.
 
 use crate::{
-    chain::Chain,
-    guard::{Guard, guard},
+    auth::middleware::{Guard, guard},
+    auth::oidc::Keys,
+    auth::rate_limit::Rates,
+    auth::tokens::Tokens,
     kept::Kept,
-    ledger::Believed,
-    members::{Addresses, NamedAddress},
     metrics::Metrics,
-    oidc::Keys,
     probes::{self, Probes},
-    rates::Rates,
+    quorum::backend::Believed,
+    quorum::follower::Chain,
+    quorum::members::{Addresses, NamedAddress},
     tls,
-    tokens::Tokens,
 };
 use anyhow::{Context, Result, bail};
 use axum::body::Body;

@@ -1,7 +1,7 @@
 //! TLS of port 8080, with a certificate that may be renewed while the gateway runs, for example by
 //! cert-manager.
 
-use crate::{kept::Kept, tokens::Tokens};
+use crate::{auth::tokens::Tokens, kept::Kept};
 use anyhow::{Context, Result, ensure};
 use rustls::{
     CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore, ServerConfig,

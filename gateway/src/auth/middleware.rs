@@ -1,13 +1,13 @@
 //! The checks of port 8080: what each caller may do, and how often.
 
 use crate::{
+    auth::oidc::{Keys, Stranger},
+    auth::principal::{Holder, Role},
+    auth::rate_limit::{RateKey, Rates},
+    auth::tokens::Tokens,
     client,
-    holder::{Holder, Role},
     kept::Kept,
     metrics::Metrics,
-    oidc::{Keys, Stranger},
-    rates::{RateKey, Rates},
-    tokens::Tokens,
 };
 use axum::{
     extract::Request,

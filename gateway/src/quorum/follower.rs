@@ -5,10 +5,10 @@
 //! validators report.
 
 use crate::{
-    belief::{Belief, Heard},
-    clock::{Clock, ahead_ms},
-    members::{Addresses, Members, MembersError, Node},
     metrics::Metrics,
+    quorum::agreement::{Belief, Heard},
+    quorum::clock::{Clock, ahead_ms},
+    quorum::members::{Addresses, Members, MembersError, Node},
 };
 use cretoai_client::{
     Error,

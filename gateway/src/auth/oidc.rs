@@ -4,7 +4,7 @@
 //! audience that the file names. The keys come from the provider by HTTPS. They are fetched again
 //! every few minutes, and when a token names an unknown key.
 
-use crate::{holder::Holder, metrics::Metrics};
+use crate::{auth::principal::Holder, metrics::Metrics};
 use anyhow::{Context, Result, ensure};
 use aws_lc_rs::signature::{
     ECDSA_P256_SHA256_FIXED, ED25519, RSA_PKCS1_2048_8192_SHA256, RsaPublicKeyComponents,

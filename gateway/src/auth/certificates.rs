@@ -4,7 +4,7 @@
 //! if the file names its DNS name. The authority is looked at when a connection begins, the name at
 //! each request. A caller without a certificate may still show a token.
 
-use crate::holder::Holder;
+use crate::auth::principal::Holder;
 use anyhow::{Context, Result, ensure};
 use rustls::{
     RootCertStore,

@@ -24,9 +24,9 @@
 //! ```
 
 use crate::{
-    certificates::Certificates,
-    holder::{Holder, Role},
-    oidc::Provider,
+    auth::certificates::Certificates,
+    auth::oidc::Provider,
+    auth::principal::{Holder, Role},
 };
 use anyhow::{Context, Error, Result, anyhow, ensure};
 use aws_lc_rs::digest::{SHA256, digest};

@@ -12,11 +12,11 @@
 //! | records, vertices, evidence | `w` nodes give the same answer |
 
 use crate::{
-    chain::Chain,
     client,
-    members::Node,
     metrics::Metrics,
-    pages::{Pages, within},
+    quorum::follower::Chain,
+    quorum::members::Node,
+    quorum::pages::{Pages, within},
 };
 use axum::http::StatusCode;
 use cretoai_client::{
