@@ -5,16 +5,20 @@
 //! for an outcome, and closes its ports.
 
 use crate::{
-    auth::middleware::{Guard, guard},
-    auth::oidc::Keys,
-    auth::rate_limit::Rates,
-    auth::tokens::Tokens,
+    auth::{
+        middleware::{Guard, guard},
+        oidc::Keys,
+        rate_limit::Rates,
+        tokens::Tokens,
+    },
     kept::Kept,
     metrics::Metrics,
     probes::{self, Probes},
-    quorum::backend::Believed,
-    quorum::follower::Chain,
-    quorum::members::{Addresses, NamedAddress},
+    quorum::{
+        backend::QuorumBackend,
+        follower::Chain,
+        members::{Addresses, NamedAddress},
+    },
     tls,
 };
 use anyhow::{Context, Result, bail};
@@ -219,7 +223,8 @@ pub async fn run_until(
     let probes_port = Listener::bind(arguments.metrics_listen, "--metrics-listen", limits).await?;
     let bound = Listening { clients: clients.local_addr()?, metrics: probes_port.local_addr()? };
 
-    let believed = Believed::new(Arc::clone(&chain), Arc::clone(&metrics), arguments.name, bytes);
+    let backend =
+        QuorumBackend::new(Arc::clone(&chain), Arc::clone(&metrics), arguments.name, bytes);
     let rates = (arguments.requests_per_second > 0)
         .then(|| Arc::new(Rates::new(arguments.requests_per_second)));
     let description =
@@ -233,7 +238,7 @@ pub async fn run_until(
         metrics: Arc::clone(&metrics),
         stopping: Arc::clone(&stopping),
     });
-    let api = router(Arc::new(believed), arguments.wait_ms, description);
+    let api = router(Arc::new(backend), arguments.wait_ms, description);
     let api = api.within(move |api, request| guard(Arc::clone(&state), api, request));
     let probes = Arc::new(Probes {
         chain: Arc::clone(&chain),

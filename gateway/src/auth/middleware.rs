@@ -1,10 +1,12 @@
 //! The checks of port 8080: what each caller may do, and how often.
 
 use crate::{
-    auth::oidc::{Keys, Stranger},
-    auth::principal::{Holder, Role},
-    auth::rate_limit::{RateKey, Rates},
-    auth::tokens::Tokens,
+    auth::{
+        oidc::{Keys, Stranger},
+        principal::{Holder, Role},
+        rate_limit::{RateKey, Rates},
+        tokens::Tokens,
+    },
     client,
     kept::Kept,
     metrics::Metrics,

@@ -23,10 +23,10 @@
 //! roles = ["submit"]
 //! ```
 
-use crate::{
-    auth::certificates::Certificates,
-    auth::oidc::Provider,
-    auth::principal::{Holder, Role},
+use crate::auth::{
+    certificates::Certificates,
+    oidc::Provider,
+    principal::{Holder, Role},
 };
 use anyhow::{Context, Error, Result, anyhow, ensure};
 use aws_lc_rs::digest::{SHA256, digest};

@@ -6,9 +6,11 @@
 
 use crate::{
     metrics::Metrics,
-    quorum::agreement::{Belief, Heard},
-    quorum::clock::{Clock, ahead_ms},
-    quorum::members::{Addresses, Members, MembersError, Node},
+    quorum::{
+        agreement::{Belief, Heard},
+        clock::{Clock, ahead_ms},
+        members::{Addresses, Members, MembersError, Node},
+    },
 };
 use cretoai_client::{
     Error,

@@ -9,3 +9,5 @@ pub(crate) mod clock;
 pub(crate) mod follower;
 pub(crate) mod members;
 pub(crate) mod pages;
+mod read;
+mod submit;
