@@ -1,30 +1,24 @@
 //! A CretoAI node: the consensus engine between a RocksDB store, a QUIC network and four ports.
 
-pub mod archive;
+pub mod backup;
 #[cfg(feature = "byzantine")]
 mod byzantine;
 pub mod cli;
 pub mod config;
-pub mod db;
-pub mod dev;
-pub mod evidence_file;
-mod fair;
 pub mod guest;
-pub mod handle;
 pub mod http;
 pub mod identity;
-pub mod init;
-pub mod levels;
 pub mod metrics;
-pub mod preflight;
-mod probe;
-pub mod reload;
-pub mod restore;
+pub mod process;
 pub mod run;
 pub mod runtime;
 pub mod storage;
 mod sync;
-pub mod termination;
 pub mod transport;
-pub mod trusted_checkpoint;
-pub mod version;
+
+// The paths that these modules had in 0.1.
+pub use backup::{export as archive, import as restore};
+pub use cli::{db, dev, evidence_file, init};
+pub use config::{reload, trusted_checkpoint};
+pub use process::{log_level as levels, preflight, termination, version};
+pub use runtime::handle;

@@ -1,6 +1,6 @@
 //! The binary `cretoai-node`.
 
-use cretoai_node::termination;
+use cretoai_node::process::termination;
 use cretoai_serve::logging;
 use std::{process::ExitCode, thread, time::Duration};
 

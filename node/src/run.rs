@@ -10,8 +10,7 @@
 //!    flushes and the transport closes. All within ten seconds beyond the grace.
 
 use crate::{
-    config::Config,
-    handle::{GenesisStore, Runtime},
+    config::{Config, reload::ConfigFile},
     http::{
         Listening, ServerState, client_api, control,
         door::{self, Door},
@@ -20,11 +19,15 @@ use crate::{
     },
     identity::Identity,
     metrics::{Metrics, Port},
-    preflight,
-    reload::ConfigFile,
-    runtime::safety::task_or_stop,
+    process::{
+        preflight,
+        version::{ATTACKS, VERSION},
+    },
+    runtime::{
+        handle::{GenesisStore, Runtime},
+        safety::task_or_stop,
+    },
     transport::Datagrams,
-    version::{ATTACKS, VERSION},
 };
 use anyhow::Context;
 use cretoai_http_api::{Hosts, Layered};

@@ -6,12 +6,11 @@
 
 mod nat;
 mod reader;
+pub mod reload;
 mod traces;
+pub mod trusted_checkpoint;
 
-use crate::{
-    storage::{Retention, StorageOptions, own_write_buffer},
-    trusted_checkpoint::{NotACheckpoint, TrustedCheckpoint},
-};
+use crate::storage::{Retention, StorageOptions, own_write_buffer};
 use cretoai_control::peer_address::{Host, PeerAddress};
 use cretoai_types::{FaultModel, Hash, Quorum};
 pub use nat::{NatSection, StunServer, TurnServer};
@@ -21,6 +20,7 @@ use std::{
     path::{Path, PathBuf},
 };
 pub use traces::TracesSection;
+use trusted_checkpoint::{NotACheckpoint, TrustedCheckpoint};
 
 /// The reason to refuse a configuration.
 #[derive(Debug, thiserror::Error)]

@@ -1,7 +1,7 @@
 //! The archive at port 9000. See `cretoai_control::archive`.
 
 use super::{ApiError, ServerState, body::body};
-use crate::archive::Archive;
+use crate::backup::export::Archive;
 use axum::{
     Json, Router,
     body::{Body, Bytes},

@@ -6,7 +6,7 @@ use super::{
     permits::{Permits, caller},
 };
 use crate::{
-    handle::{self, SubmitError, SubmitTicket, Unreadable},
+    runtime::handle::{self, SubmitError, SubmitTicket, Unreadable},
     storage::{Decided, Receipted},
 };
 use cretoai_client::api::{

@@ -3,8 +3,8 @@
 
 use super::{ApiError, ServerState, archive, body::body, restore, server_state::GenesisOfferError};
 use crate::{
-    handle::{GenesisRefused, Ledger, OrderRefused},
-    version::VERSION,
+    process::version::VERSION,
+    runtime::handle::{GenesisRefused, Ledger, OrderRefused},
 };
 use axum::{
     Json, Router,

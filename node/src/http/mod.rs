@@ -16,7 +16,7 @@ mod restore;
 mod serve;
 pub mod server_state;
 
-use crate::{handle::Unreadable, storage::StorageError};
+use crate::{runtime::handle::Unreadable, storage::StorageError};
 use axum::http::StatusCode;
 pub use cretoai_http_api::ApiError;
 pub use serve::{Listening, ServeError};

@@ -3,7 +3,7 @@
 //! The rule: addresses get permits in turn. However many reads one address asks for, a read of
 //! another address waits for only one of them.
 
-use crate::{fair::Fair, sync::lock};
+use crate::{runtime::fair_queue::Fair, sync::lock};
 use axum::{extract::Request, response::Response};
 use cretoai_http_api::Layered;
 use cretoai_serve::Caller;

@@ -1,7 +1,7 @@
 //! The port 9000 side of an archive's import into this node. See `cretoai_control::archive`.
 
 use super::{ApiError, ServerState, body::body};
-use crate::restore::{Account, Restore, RestoreError};
+use crate::backup::import::{Account, Restore, RestoreError};
 use axum::{
     Json, Router,
     body::Bytes,

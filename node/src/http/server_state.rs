@@ -3,20 +3,20 @@
 
 use super::door::Door;
 use crate::{
-    archive::Archive,
-    handle::{GenesisRefused, GenesisStore, Ledger},
+    backup::{export::Archive, import::Restore},
     identity::Identity,
     metrics::Metrics,
-    restore::Restore,
-    sync::{lock, unix_ms},
+    process::version::VERSION,
+    runtime::handle::{GenesisRefused, GenesisStore, Ledger},
+    sync::lock,
     transport::Asker,
-    version::VERSION,
 };
 use anyhow::Context;
 use cretoai_control::{
     api::{NodeStatus, Preflight, Role},
     keys::{MlDsa87, SecretKey},
 };
+use cretoai_http_api::unix_ms;
 use cretoai_types::{GenesisError, Hash, NodeId, SignedGenesis};
 use std::{
     path::PathBuf,

@@ -2,7 +2,8 @@
 //! them, and the text that the library writes has none.
 
 use super::SECONDS;
-use crate::sync::{lock, unix_ms};
+use crate::sync::lock;
+use cretoai_http_api::unix_ms;
 use std::{collections::BTreeMap, sync::Mutex};
 
 /// The newest exemplar of each bucket, as it stands behind the bucket's count. The key is the

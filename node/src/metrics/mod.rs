@@ -8,7 +8,7 @@ mod peers;
 mod process;
 mod sizes;
 
-use crate::{guest::is_guest, version::VERSION};
+use crate::{guest::is_guest, process::version::VERSION};
 use cretoai_types::{Member, NodeId};
 use exemplars::Exemplars;
 use peers::PeerMetrics;

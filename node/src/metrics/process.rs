@@ -1,7 +1,7 @@
 //! The memory and the open files of this process.
 
 use super::{MetricsError, float, gauge};
-use crate::sync::unix_ms;
+use cretoai_http_api::unix_ms;
 use prometheus::{IntGauge, Registry};
 
 /// The system's figures for this process, under the usual names.

@@ -3,22 +3,23 @@
 
 use super::{
     event::{Event, Events, Held},
-    ledger::Node,
+    health::Vitals,
+    node::Node,
     not_spoken,
     outbox::Outbox,
     processors::Processors,
     safety::{or_stop, stop_for_safety, written},
     signatures::{Believing, Readers},
-    vitals::Vitals,
 };
 use crate::{
-    storage::Storage, sync::unix_ms, transport::Transport, trusted_checkpoint::TrustedCheckpoint,
+    config::trusted_checkpoint::TrustedCheckpoint, storage::Storage, transport::Transport,
 };
 use cretoai_consensus::{
     MAX_RECORDS, Message,
     engine::{Engine, Input, Now, Recipient, Role, Turn, Violation, ViolationKind},
 };
 use cretoai_control::keys::MlDsa87;
+use cretoai_http_api::unix_ms;
 use cretoai_types::{PROTOCOL, Sequence};
 use std::{
     io,

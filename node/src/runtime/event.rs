@@ -5,8 +5,8 @@
 //! much a peer may have in its lines, and each handled event gives its part of the budget back.
 //! Votes begin a turn at once. Everything else may have to wait, so that one turn takes more of it.
 
-use super::signatures::Proven;
-use crate::{fair::Fair, sync::lock, transport::Budget};
+use super::{fair_queue::Fair, signatures::Proven};
+use crate::{sync::lock, transport::Budget};
 use cretoai_consensus::{Message, Urgency};
 use cretoai_types::{NodeId, Payload, SignedReconfig};
 use std::{

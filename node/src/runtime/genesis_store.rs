@@ -1,11 +1,12 @@
 //! The store as the control port uses it: it holds one chain or none, and never changes its chain.
 
-use super::safety::written;
-use crate::{
-    archive::Archive,
+use super::{
     handle::{GenesisRefused, GenesisStore},
+    safety::written,
+};
+use crate::{
+    backup::{export::Archive, import::Restore},
     metrics::Metrics,
-    restore::Restore,
     storage::{Storage, StorageError},
     sync::lock,
 };

@@ -15,23 +15,24 @@
 
 mod engine_thread;
 mod event;
+pub(crate) mod fair_queue;
+mod fetch_server;
 mod genesis_store;
-mod ledger;
-mod orders;
+pub mod handle;
+mod health;
+mod node;
 pub(crate) mod outbox;
 mod pending;
 mod processors;
+mod reconfig;
 pub(crate) mod safety;
-mod serve;
 mod signatures;
 mod status;
 mod traces;
-mod vitals;
 
 use crate::{
     config::Config,
     guest::is_guest,
-    handle::Runtime,
     identity::Identity,
     metrics::Metrics,
     storage::Storage,
@@ -47,19 +48,20 @@ use cretoai_types::{Member, PROTOCOL, SignedGenesis, Validators, Verifier, decod
 use engine_thread::EngineThread;
 pub use engine_thread::POINTS;
 use event::{Event, Events};
+use fetch_server::Requests;
 use genesis_store::Store;
-use ledger::{Node, Threads};
-use orders::Orders;
+use handle::Runtime;
+use health::{Vitals, Watch};
+use node::{Node, Threads};
 use outbox::Outbox;
+use reconfig::Orders;
 use safety::stop_for_safety;
-use serve::Requests;
 use signatures::{Believing, Readers, Unheard};
 use std::{
     sync::{Arc, Weak},
     time::{Duration, Instant},
 };
 use tokio::sync::watch;
-use vitals::{Vitals, Watch};
 
 /// The runtime of a real node.
 pub struct NodeRuntime;
@@ -189,7 +191,7 @@ impl Runtime for NodeRuntime {
         let outbox = crate::byzantine::before(outbox, key, genesis.chain_id(), &validators)?;
         let vitals = Arc::new(Vitals::new(config.storage.reserve_mb << 20));
         let orders = Arc::new(Orders::new(&genesis, key, &storage, &events));
-        let serving = serve::spawn(
+        let serving = fetch_server::spawn(
             Arc::clone(&requests),
             Arc::clone(&storage),
             Arc::clone(&orders),

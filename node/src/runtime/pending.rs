@@ -4,7 +4,7 @@
 //! The rule: however much one address submits, there is room for another one, even while nothing is
 //! decided.
 
-use crate::handle::{Place, SubmitError, SubmitTicket};
+use super::handle::{Place, SubmitError, SubmitTicket};
 use cretoai_serve::Caller;
 use cretoai_types::{Hash, Payload};
 use std::{collections::HashMap, time::Instant};

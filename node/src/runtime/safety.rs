@@ -1,7 +1,7 @@
 //! The end of a process that could not safely go on: it might forget a promise, or the chain has
 //! diverged. A restart begins from the durable state.
 
-use crate::{storage::StorageError, termination};
+use crate::{process::termination, storage::StorageError};
 use cretoai_serve::logging;
 use futures::FutureExt;
 use rustix::process::{DumpableBehavior, Signal, getpid, kill_process, set_dumpable_behavior};

@@ -1,6 +1,6 @@
 //! The status that a node reports.
 
-use crate::{sync::unix_ms, version::VERSION};
+use crate::process::version::VERSION;
 use cretoai_consensus::{
     Status,
     engine::{self, Engine, Sizes},
@@ -8,6 +8,7 @@ use cretoai_consensus::{
 use cretoai_control::api::{
     MemberStatus, NodeStatus, PeerStatus, QuorumStatus, RecentRecord, Role,
 };
+use cretoai_http_api::unix_ms;
 use cretoai_types::{Epoch, Hash, NodeId, PublicKey, Quorum, Sequence, Validators, View, believed};
 use std::{
     collections::{BTreeMap, VecDeque},

@@ -4,7 +4,7 @@
 //! trace's first span, and decides whether the payload is traced at all. So all nodes report the
 //! same payloads, each to the same trace.
 
-use crate::{config::Config, sync::lock, version::VERSION};
+use crate::{config::Config, process::version::VERSION, sync::lock};
 use bytes::Bytes;
 use cretoai_consensus::engine::{Turn, Write};
 use cretoai_types::{Hash, Outcome};

@@ -3,11 +3,11 @@
 use super::{
     Class, Shared,
     dial::{self, who},
-    epochs, lock,
+    epoch_sync, lock,
+    nat::turn::is_behind_relay,
     peers::{Peer, RemoteNode, Violation},
     quic::{CLOSE_SUPERFLUOUS, CLOSE_VIOLATION, refusal_of},
     read,
-    turn::is_behind_relay,
 };
 use crate::metrics::Port;
 use quinn::{Connection, Incoming};
@@ -173,8 +173,8 @@ async fn receive(shared: &Arc<Shared>, endpoint: &quinn::Endpoint, connection: C
             return shared.metrics.refused(Port::Quic, "unknown_key");
         }
     };
-    if epochs::is_question(&connection) {
-        return epochs::answer(shared, &peer, &connection).await;
+    if epoch_sync::is_question(&connection) {
+        return epoch_sync::answer(shared, &peer, &connection).await;
     }
     let Ok(unopened) = peer.unopened.try_acquire() else {
         connection.close(CLOSE_SUPERFLUOUS, b"too many connections without a stream");

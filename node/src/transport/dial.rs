@@ -1,7 +1,9 @@
 //! Dials one address for ever. A connection is made, used to send, and made again when it breaks.
 
 use super::{
-    Class, Inbound, Shared, epochs, gossip, lock,
+    Class, Inbound, Shared,
+    discovery::gossip,
+    epoch_sync, lock,
     peers::{Peer, RemoteNode},
     queue::Outgoing,
     quic::{CLOSE_SUPERFLUOUS, CLOSE_VIOLATION, KEEP_ALIVE, refusal_of},
@@ -161,7 +163,7 @@ async fn connect(
             Err(_) => return Err(format!("no answer within {} s", HANDSHAKE_LIMIT.as_secs())),
         };
         // It may be the key of a member of a later epoch.
-        if refusal_of(&error) != "unknown_key" || !epochs::ask(shared, endpoint, target).await {
+        if refusal_of(&error) != "unknown_key" || !epoch_sync::ask(shared, endpoint, target).await {
             return Err(error.to_string());
         }
     }

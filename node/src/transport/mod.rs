@@ -13,11 +13,11 @@
 //! the admins, and is answered on the connection that it dialled, on one bulk stream.
 //!
 //! The members may have other keys by now than in the epoch that this node is in. It learns them
-//! from whoever proves the ends of the epochs since then (`epochs.rs`).
+//! from whoever proves the ends of the epochs since then (`epoch_sync.rs`).
 //!
 //! If the configuration does not name all members, multicast DNS or a DHT finds them
 //! ([`Transport::find`]), and they tell each other their addresses. Members behind NATs that cannot
-//! dial each other do so over a relay (`relay.rs`) until a direct path works.
+//! dial each other do so over a relay (`nat/`) until a direct path works.
 //!
 //! Before there is a genesis, nodes try on the same port whether datagrams pass between them
 //! ([`Datagrams`]).
@@ -34,42 +34,37 @@
 //! delays a vote.
 
 mod accept;
-mod book;
-mod datagrams;
 mod dial;
-mod epochs;
-mod find;
-mod gossip;
-mod memory;
+mod discovery;
+mod epoch_sync;
+mod mtu_probe;
+mod nat;
 mod peers;
 mod queue;
 mod quic;
-mod reach;
 mod read;
-mod relay;
-mod seek;
 mod socket;
-mod stun;
 #[cfg(test)]
 mod testing;
-mod turn;
 
 use crate::{
     metrics::{Metrics, Port},
-    sync::{half_of_processors, lock},
+    process::cpus::half_of_processors,
+    sync::lock,
 };
-use book::AddressBook;
 use bytes::Bytes;
 use cretoai_consensus::Urgency;
 use cretoai_control::{api::NatStatus, keys::SecretKey, peer_address::PeerAddress, tls::TlsError};
 use cretoai_types::{Hash, MAX_FRAME, Member, NodeId, PublicKey};
-pub use datagrams::{Asker, Datagrams};
-use epochs::Epochs;
-pub use epochs::KnownEpochs;
-pub use find::Seeker;
+use discovery::address_book::AddressBook;
+pub use discovery::sources::Seeker;
+use epoch_sync::Epochs;
+pub use epoch_sync::KnownEpochs;
 use futures::FutureExt;
+pub use mtu_probe::{Asker, Datagrams};
+use nat::external_address::Reach;
+use nat::stun::Stun;
 use peers::{Peer, Peers};
-use reach::Reach;
 use std::{
     collections::{HashMap, HashSet},
     io,
@@ -78,7 +73,6 @@ use std::{
     sync::{Arc, Mutex, OnceLock},
     time::Duration,
 };
-use stun::Stun;
 use tokio::{
     runtime::{Handle, Runtime},
     sync::{Notify, OwnedSemaphorePermit, watch},
@@ -303,14 +297,14 @@ impl Shared {
     fn expects(&self, address: IpAddr) -> bool {
         let address = address.to_canonical();
         let is_there = |expected: &SocketAddr| expected.ip().to_canonical() == address;
-        turn::is_behind_relay(address)
+        nat::turn::is_behind_relay(address)
             || lock(&self.expected).values().flatten().any(is_there)
             || self.book.hosts().contains(&address)
     }
 
     /// Whether packets to this address of a peer go over a relay.
     fn is_relayed(&self, peer: &Peer, address: SocketAddr) -> bool {
-        turn::is_behind_relay(address.ip()) || self.book.is_relayed(&peer.fingerprint, address)
+        nat::turn::is_behind_relay(address.ip()) || self.book.is_relayed(&peer.fingerprint, address)
     }
 
     fn set_members(&self, members: &[Member]) {

@@ -3,8 +3,8 @@
 
 use super::{
     ALPN, EPOCHS_ALPN, TransportError,
+    nat::stun::Stun,
     socket::{LONGEST_PACKET, Socket as MembersSocket},
-    stun::Stun,
 };
 use aws_lc_rs::hmac;
 use cretoai_control::{

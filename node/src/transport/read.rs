@@ -1,7 +1,8 @@
 //! Reads the frames of one connection.
 
 use super::{
-    Budget, Class, GROWTH, Heard, Inbound, MAX_FRAME_BYTES, Shared, gossip,
+    Budget, Class, GROWTH, Heard, Inbound, MAX_FRAME_BYTES, Shared,
+    discovery::gossip,
     peers::{Peer, Violation},
 };
 use bytes::BytesMut;

@@ -7,7 +7,7 @@
 
 use super::{
     lock,
-    turn::{Client, Next, Received, Trouble, is_behind_relay, is_in_channel},
+    nat::turn::{Client, Next, Received, Trouble, is_behind_relay, is_in_channel},
 };
 use quinn::udp::{RecvMeta, Transmit};
 use quinn::{AsyncUdpSocket, UdpPoller};

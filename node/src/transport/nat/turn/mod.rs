@@ -71,7 +71,7 @@ const MAX_CHALLENGES: u32 = 3;
 
 /// The reason why there is no relay.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum Trouble {
+pub(in crate::transport) enum Trouble {
     #[error("it does not answer")]
     Silent,
     #[error("it refuses the credentials (401); correct username, or the file's content")]
@@ -148,11 +148,11 @@ enum Earlier {
 
 /// The place that the server granted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Allocation {
+pub(in crate::transport) struct Allocation {
     /// Where it takes packets for this node.
-    pub(super) relayed: SocketAddr,
+    pub(in crate::transport) relayed: SocketAddr,
     /// Where it sees this node.
-    pub(super) outside: SocketAddr,
+    pub(in crate::transport) outside: SocketAddr,
 }
 
 #[derive(Clone, Copy)]
@@ -170,7 +170,7 @@ struct Channel {
 
 /// The next step of the client.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Next {
+pub(in crate::transport) enum Next {
     /// This has to go to the server.
     Send(Vec<u8>),
     /// Nothing is due before this time.
@@ -179,7 +179,7 @@ pub(super) enum Next {
 
 /// The kind of a packet from the server.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Received<'a> {
+pub(in crate::transport) enum Received<'a> {
     /// A peer's packet, and the peer's address here.
     Packet(SocketAddrV4, &'a [u8]),
     /// An answer, or nothing of use.
@@ -189,7 +189,7 @@ pub(super) enum Received<'a> {
 }
 
 /// The client.
-pub(super) struct Client {
+pub(in crate::transport) struct Client {
     credentials: LongTermCredentials,
     /// Tells the peers' addresses here from those of earlier clients.
     number: u8,
@@ -206,17 +206,22 @@ pub(super) struct Client {
 }
 
 /// Whether a packet that [`Client::wrap`] returned has a short header.
-pub(super) fn is_in_channel(packet: &[u8]) -> bool {
+pub(in crate::transport) fn is_in_channel(packet: &[u8]) -> bool {
     packet.first().is_some_and(|first| first >> 6 == 1)
 }
 
 /// Whether this is the address of a peer behind the relay.
-pub(super) fn is_behind_relay(address: IpAddr) -> bool {
+pub(in crate::transport) fn is_behind_relay(address: IpAddr) -> bool {
     matches!(address.to_canonical(), IpAddr::V4(address) if address.octets()[0] == 240)
 }
 
 impl Client {
-    pub(super) fn new(username: String, password: String, number: u8, ipv6: bool) -> Self {
+    pub(in crate::transport) fn new(
+        username: String,
+        password: String,
+        number: u8,
+        ipv6: bool,
+    ) -> Self {
         Self {
             credentials: LongTermCredentials::new(username, password),
             number,
@@ -232,13 +237,13 @@ impl Client {
         }
     }
 
-    pub(super) fn allocation(&self) -> Option<Allocation> {
+    pub(in crate::transport) fn allocation(&self) -> Option<Allocation> {
         self.allocation.map(|(allocation, _)| allocation)
     }
 
     /// Sets the addresses whose packets the server is to pass on. Those of the other family do not
     /// count.
-    pub(super) fn admit(&mut self, wanted: &BTreeSet<IpAddr>, now: Instant) {
+    pub(in crate::transport) fn admit(&mut self, wanted: &BTreeSet<IpAddr>, now: Instant) {
         for place in &mut self.peers {
             place.take_if(|peer| !wanted.contains(&peer.ip));
         }
@@ -259,7 +264,7 @@ impl Client {
     }
 
     /// The next step. An error ends the client.
-    pub(super) fn poll(&mut self, now: Instant) -> Result<Next, Trouble> {
+    pub(in crate::transport) fn poll(&mut self, now: Instant) -> Result<Next, Trouble> {
         if let Some(trouble) = self.trouble.take() {
             return Err(trouble);
         }
@@ -344,7 +349,11 @@ impl Client {
     }
 
     /// Takes in a packet of the server.
-    pub(super) fn receive<'a>(&mut self, packet: &'a [u8], now: Instant) -> Received<'a> {
+    pub(in crate::transport) fn receive<'a>(
+        &mut self,
+        packet: &'a [u8],
+        now: Instant,
+    ) -> Received<'a> {
         if let Ok(passed_on) = ChannelData::parse(packet) {
             let at = passed_on.id().checked_sub(FIRST_CHANNEL).map(usize::from);
             let channel = at.and_then(|at| self.channels.get(at));
@@ -490,7 +499,7 @@ impl Client {
     /// Wraps packets of `size` bytes, of which the last may be shorter, for a peer. Returns the
     /// wrapped packets and their size, or nothing if the address is no peer's. Packets with a long
     /// header are a reason to [`poll`](Self::poll): the peer may need a channel.
-    pub(super) fn wrap(
+    pub(in crate::transport) fn wrap(
         &mut self,
         to: SocketAddrV4,
         packets: &[u8],

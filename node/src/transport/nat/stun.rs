@@ -1,12 +1,14 @@
 //! Asks STUN servers (RFC 8489) for the outside address of this node's socket. A server's answer is
 //! a hint like every other address.
 
-use super::{
-    Shared,
-    reach::Reach,
-    socket::{Answer, Socket},
+use super::external_address::Reach;
+use crate::{
+    config::StunServer,
+    transport::{
+        Shared,
+        socket::{Answer, Socket},
+    },
 };
-use crate::config::StunServer;
 use std::{collections::BTreeMap, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::sync::mpsc;
 use turn_types::stun::{
@@ -21,16 +23,16 @@ const ASK_SOON: Duration = Duration::from_secs(2);
 const ASK_AGAIN: Duration = Duration::from_secs(20);
 
 /// The socket that asks, and the queue of answers.
-pub(super) struct Stun {
-    pub(super) socket: Arc<Socket>,
-    pub(super) answers: mpsc::Receiver<Answer>,
+pub(in crate::transport) struct Stun {
+    pub(in crate::transport) socket: Arc<Socket>,
+    pub(in crate::transport) answers: mpsc::Receiver<Answer>,
 }
 
 impl Stun {
     /// Notes the address at which the servers see the socket, as long as the socket lives. Asking
     /// also keeps the way in open, which a NAT closes after a silence. `reachable` turns an address
     /// into one that the socket reaches. Never returns.
-    pub(super) async fn learn(
+    pub(in crate::transport) async fn learn(
         mut self,
         servers: Vec<StunServer>,
         reachable: impl Fn(SocketAddr) -> Option<SocketAddr>,

@@ -1,9 +1,9 @@
-//! Dials the addresses of the [`AddressBook`](super::book::AddressBook) while members are missing,
+//! Dials the addresses of the [`AddressBook`](super::address_book::AddressBook) while members are missing,
 //! or reached only over a relay.
 
-use super::{
+use super::address_book::Tried;
+use crate::transport::{
     Shared,
-    book::Tried,
     dial::{self, Ended},
 };
 use cretoai_types::Hash;
@@ -22,7 +22,7 @@ const AT_ONCE: usize = 8;
 /// How often a member that went is noticed, and the end of a pause.
 const LOOK_AGAIN: Duration = Duration::from_millis(200);
 
-pub(super) async fn run(shared: Arc<Shared>, endpoint: quinn::Endpoint) {
+pub(in crate::transport) async fn run(shared: Arc<Shared>, endpoint: quinn::Endpoint) {
     let places = Arc::new(Semaphore::new(AT_ONCE));
     let mut tries = JoinSet::new();
     let mut changes = shared.book.changes();

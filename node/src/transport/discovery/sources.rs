@@ -2,13 +2,17 @@
 //! configuration names, the local network by multicast DNS, or a private DHT.
 //!
 //! The last two answer with mere addresses, which anybody may have put there. They go into the
-//! [`AddressBook`](super::book::AddressBook), and the node at such an address has to prove a
+//! [`AddressBook`](super::address_book::AddressBook), and the node at such an address has to prove a
 //! member's key.
 
-use super::{Shared, Transport, book::Source, dial, reach::Reach, relay, seek};
+use super::{address_book::Source, dialer};
 use crate::{
     config::{Discovery, NatSection},
     sync::lock,
+    transport::{
+        Shared, Transport, dial,
+        nat::{external_address::Reach, relay},
+    },
 };
 use cretoai_control::keys::SecretKey;
 use cretoai_types::{ADDRESS_RECORD_MS, Hash, MAX_ADDRESSES, TaggedHasher};
@@ -107,12 +111,15 @@ impl Transport {
         }
         let announced = announce(shared(), Arc::clone(&seeker.key), local);
         tasks.spawn(until_closed(shared(), announced));
-        tasks.spawn(shared().needs(seek::run(shared(), self.endpoint.clone())));
+        tasks.spawn(shared().needs(dialer::run(shared(), self.endpoint.clone())));
         Ok(())
     }
 }
 
-pub(super) async fn until_closed(shared: Arc<Shared>, work: impl Future<Output = ()> + Send) {
+pub(in crate::transport) async fn until_closed(
+    shared: Arc<Shared>,
+    work: impl Future<Output = ()> + Send,
+) {
     tokio::select! {
         () = work => {}
         () = shared.closed() => {}

@@ -11,9 +11,9 @@
 //! a member that signs new addresses all the time keeps the addresses of another member from being
 //! tried.
 
-use super::lock;
-use crate::{metrics::Metrics, sync::unix_ms};
+use crate::{metrics::Metrics, transport::lock};
 use cretoai_control::keys::SecretKey;
+use cretoai_http_api::unix_ms;
 use cretoai_types::{
     ADDRESS_RECORD_MS, AddressRecord, Hash, PublicKey, SignedAddressRecord, Verifier,
     can_be_dialled, canonical_address,
@@ -45,7 +45,7 @@ const OWN_RECORD_MS: u64 = ADDRESS_RECORD_MS * 2 / 3;
 
 /// The source of an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Source {
+pub(in crate::transport) enum Source {
     Mdns,
     Dht,
     /// The file of this node.
@@ -68,7 +68,7 @@ impl Source {
 
 /// The result of a try.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Tried {
+pub(in crate::transport) enum Tried {
     /// No node answered, or none that could prove a member's key.
     InVain,
     /// The address leads to this node itself, or to a member that is connected already.
@@ -79,7 +79,7 @@ pub(super) enum Tried {
 
 /// A record that no honest member passes on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Forged;
+pub(in crate::transport) struct Forged;
 
 struct Pause {
     failures: u32,
@@ -110,39 +110,39 @@ impl Pages {
 }
 
 /// The book of addresses.
-pub(super) struct AddressBook {
+pub(in crate::transport) struct AddressBook {
     pages: Mutex<Pages>,
     /// Empty as long as this node neither looks for members nor announces addresses.
     chain_id: OnceLock<Hash>,
     changed: watch::Sender<()>,
     /// Notified when this node has to sign its addresses again.
-    pub(super) outdated: Notify,
+    pub(in crate::transport) outdated: Notify,
     metrics: Arc<Metrics>,
 }
 
 impl AddressBook {
-    pub(super) fn new(metrics: Arc<Metrics>) -> Self {
+    pub(in crate::transport) fn new(metrics: Arc<Metrics>) -> Self {
         let (pages, chain_id) = (Mutex::default(), OnceLock::new());
         let (changed, outdated) = (watch::Sender::new(()), Notify::new());
         Self { pages, chain_id, changed, outdated, metrics }
     }
 
     /// Starts to use the book.
-    pub(super) fn open(&self, chain_id: Hash) {
+    pub(in crate::transport) fn open(&self, chain_id: Hash) {
         self.chain_id.get_or_init(|| chain_id);
     }
 
-    pub(super) fn is_open(&self) -> bool {
+    pub(in crate::transport) fn is_open(&self) -> bool {
         self.chain_id.get().is_some()
     }
 
     /// A receiver of every change from now on.
-    pub(super) fn changes(&self) -> watch::Receiver<()> {
+    pub(in crate::transport) fn changes(&self) -> watch::Receiver<()> {
         self.changed.subscribe()
     }
 
     /// Signs this node's addresses, for a limited time.
-    pub(super) fn announce(
+    pub(in crate::transport) fn announce(
         &self,
         key: &SecretKey,
         addresses: &[SocketAddr],
@@ -176,7 +176,7 @@ impl AddressBook {
 
     /// Takes in a record that another member passed on, and returns whether it was new. `key` finds
     /// the key of another member by its fingerprint.
-    pub(super) fn hear(
+    pub(in crate::transport) fn hear(
         &self,
         signed: SignedAddressRecord,
         key: impl Fn(&Hash) -> Option<PublicKey>,
@@ -208,7 +208,10 @@ impl AddressBook {
     }
 
     /// The valid records that are newer than those in `told`, which is brought up to date.
-    pub(super) fn news(&self, told: &mut BTreeMap<Hash, u64>) -> Vec<Arc<SignedAddressRecord>> {
+    pub(in crate::transport) fn news(
+        &self,
+        told: &mut BTreeMap<Hash, u64>,
+    ) -> Vec<Arc<SignedAddressRecord>> {
         let now_ms = unix_ms();
         let mut pages = lock(&self.pages);
         pages.records.retain(|_, signed| signed.record.counts_at(now_ms));
@@ -224,7 +227,7 @@ impl AddressBook {
     }
 
     /// Notes an address at which a member of this chain is said to be.
-    pub(super) fn found(&self, source: Source, address: SocketAddr) {
+    pub(in crate::transport) fn found(&self, source: Source, address: SocketAddr) {
         let mut pages = lock(&self.pages);
         let known = pages.found.iter().any(|(_, found)| *found == address)
             || pages.reached.values().any(|reached| *reached == address)
@@ -242,7 +245,7 @@ impl AddressBook {
     }
 
     /// A member is connected here.
-    pub(super) fn reached(&self, member: Hash, address: SocketAddr) {
+    pub(in crate::transport) fn reached(&self, member: Hash, address: SocketAddr) {
         if self.is_open() {
             lock(&self.pages).reached.insert(member, canonical_address(&address));
         }
@@ -250,7 +253,7 @@ impl AddressBook {
 
     /// Brings the addresses up to date at which members were reached. One that its member signed
     /// stays in spite of another one, which only a NAT may have for the member, and for a while.
-    pub(super) fn recall(&self, known: &mut BTreeMap<Hash, SocketAddr>) {
+    pub(in crate::transport) fn recall(&self, known: &mut BTreeMap<Hash, SocketAddr>) {
         let pages = lock(&self.pages);
         for (member, address) in &pages.reached {
             let kept = known.entry(*member).or_insert(*address);
@@ -263,7 +266,7 @@ impl AddressBook {
     }
 
     /// Whether a member says that a relay passes on what is sent to this address of its.
-    pub(super) fn is_relayed(&self, member: &Hash, address: SocketAddr) -> bool {
+    pub(in crate::transport) fn is_relayed(&self, member: &Hash, address: SocketAddr) -> bool {
         let address = canonical_address(&address);
         let pages = lock(&self.pages);
         let signed = pages.records.get(member);
@@ -271,7 +274,7 @@ impl AddressBook {
     }
 
     /// The addresses from which members may send.
-    pub(super) fn hosts(&self) -> BTreeSet<IpAddr> {
+    pub(in crate::transport) fn hosts(&self) -> BTreeSet<IpAddr> {
         let pages = lock(&self.pages);
         let addresses = pages.records.values().flat_map(|signed| signed.record.own());
         addresses.map(|address| address.ip()).collect()
@@ -280,7 +283,7 @@ impl AddressBook {
     /// Forgets former members. This node's own record stays: it may become a member soon, and the
     /// others need its addresses then. It has to be signed again, because whoever hears a new one
     /// tells this node all others again. This node took none of members that it did not know.
-    pub(super) fn keep(&self, members: BTreeSet<Hash>) {
+    pub(in crate::transport) fn keep(&self, members: BTreeSet<Hash>) {
         let mut pages = lock(&self.pages);
         let own = pages.own;
         pages.records.retain(|member, _| members.contains(member) || own == Some(*member));
@@ -290,7 +293,7 @@ impl AddressBook {
 
     /// The next address to try for one of the missing members, or for one that is reached only over
     /// a relay. The caller reports the result to [`ended`](Self::ended).
-    pub(super) fn next(
+    pub(in crate::transport) fn next(
         &self,
         missing: &[Hash],
         behind_relay: &[Hash],
@@ -344,7 +347,7 @@ impl AddressBook {
     }
 
     /// Notes the result of a try of an address from [`next`](Self::next).
-    pub(super) fn ended(&self, address: SocketAddr, how: Tried, now: Instant) {
+    pub(in crate::transport) fn ended(&self, address: SocketAddr, how: Tried, now: Instant) {
         let mut pages = lock(&self.pages);
         let Pages { reached, found, pauses, .. } = &mut *pages;
         let before = pauses.get(&address).map_or(0, |pause| pause.failures);
@@ -374,7 +377,7 @@ impl AddressBook {
     }
 
     /// Counts what became of an address, or of a whole search.
-    pub(super) fn count(&self, source: Source, result: &'static str) {
+    pub(in crate::transport) fn count(&self, source: Source, result: &'static str) {
         self.metrics.found_addresses.with_label_values(&[source.label(), result]).inc();
     }
 }

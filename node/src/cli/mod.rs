@@ -1,19 +1,17 @@
 //! The command line.
 
+pub mod db;
+pub mod dev;
+pub mod evidence_file;
+pub mod init;
+mod probe;
+
 use crate::{
-    config::Config,
-    db::{self, DbArguments},
-    dev::{self, DevArguments},
-    evidence_file,
+    config::{Config, reload::ConfigFile},
     http::server_state::Identification,
     identity::Identity,
-    init::{self, InitArguments},
-    levels,
-    probe::ask,
-    reload::ConfigFile,
+    process::{cpus::half_of_processors, log_level, version::VERSION},
     run::{self, Options},
-    sync::half_of_processors,
-    version::VERSION,
 };
 use anyhow::{Context, bail};
 use clap::{Args, Parser, Subcommand};
@@ -21,6 +19,10 @@ use cretoai_client::{API_PORT, LARGEST_ANSWER, api::EvidenceItem};
 use cretoai_control::{api::encode_base64, keys::MlDsa87};
 use cretoai_serve::{logging, raise_file_limit};
 use cretoai_types::{Genesis, Hash, Receipt, SignedGenesis};
+use db::DbArguments;
+use dev::DevArguments;
+use init::InitArguments;
+use probe::ask;
 use std::{
     io::{IsTerminal, Read, Write},
     net::{AddrParseError, SocketAddr},
@@ -269,7 +271,7 @@ fn log(level: &str) -> anyhow::Result<()> {
     let chosen = std::env::var(EnvFilter::DEFAULT_ENV).ok().filter(|filter| !filter.is_empty());
     let filter = match &chosen {
         Some(filter) => EnvFilter::try_new(filter).with_context(|| format!("RUST_LOG={filter}"))?,
-        None => levels::from(level),
+        None => log_level::from(level),
     };
     let log = logging::start().context("starting the thread of the log")?;
     let subscriber = tracing_subscriber::fmt()
@@ -278,7 +280,7 @@ fn log(level: &str) -> anyhow::Result<()> {
         .with_writer(log)
         .with_filter_reloading();
     if chosen.is_none() {
-        levels::follow(subscriber.reload_handle());
+        log_level::follow(subscriber.reload_handle());
     }
     subscriber.init();
     Ok(())

@@ -2,11 +2,10 @@
 //! meet only in these traits, so that each can be tested without the other.
 
 use crate::{
-    archive::Archive,
+    backup::{export::Archive, import::Restore},
     config::Config,
     identity::Identity,
     metrics::Metrics,
-    restore::Restore,
     storage::{Decided, OrderedVertex, Receipted, StorageError},
 };
 use cretoai_client::api::{EvidenceList, NodeStatus};

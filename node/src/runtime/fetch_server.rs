@@ -5,9 +5,8 @@
 //! The rule: no peer's fetches delay another's. Each peer has its own line, the lines are served in
 //! turn, and a peer that used up its rate is not even queued.
 
-use super::{orders::Orders, outbox::Outbox, safety::or_stop};
+use super::{fair_queue::Fair, outbox::Outbox, reconfig::Orders, safety::or_stop};
 use crate::{
-    fair::Fair,
     guest::is_guest,
     storage::{Storage, StorageError},
     sync::lock,

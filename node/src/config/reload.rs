@@ -4,11 +4,8 @@
 //! names the configuration that it runs. The node waits until it has read the same content twice,
 //! because an editor may have written only half of the file at the first time.
 
-use crate::{
-    config::{self, Config, ConfigError},
-    http::server_state::ServerState,
-    levels,
-};
+use super::{Config, ConfigError};
+use crate::{http::server_state::ServerState, process::log_level};
 use cretoai_control::api::config_hash;
 use cretoai_types::Hash;
 use std::{path::PathBuf, sync::Arc, time::Duration};
@@ -74,7 +71,7 @@ impl ConfigFile {
     /// # Errors
     /// [`ConfigError`].
     pub fn open(path: PathBuf, pod_name: Option<String>) -> Result<(Config, Self), ConfigError> {
-        let read = config::read(&path)?;
+        let read = super::read(&path)?;
         let config = Config::parse(&read, pod_name.as_deref())?;
         Ok((config, Self { path, pod_name, seen: read.clone(), read }))
     }
@@ -118,7 +115,7 @@ impl ConfigFile {
             match renewed {
                 Ok(None) => {}
                 Ok(Some(config)) => {
-                    levels::set(&config.node.log_level);
+                    log_level::set(&config.node.log_level);
                     running.send_replace(config);
                     server.set_config(self.hash());
                     tracing::info!(config = %self.hash(), "took up a changed configuration");

@@ -1,8 +1,8 @@
 //! Members exchange the addresses of members: signed records, on a new stream each time.
 
-use super::{
+use super::address_book::Forged;
+use crate::transport::{
     Shared,
-    book::Forged,
     peers::{Peer, Violation},
 };
 use cretoai_control::keys::MlDsa87;
@@ -11,7 +11,7 @@ use quinn::{Connection, RecvStream, WriteError};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// The first byte of such a stream. It follows the bytes of the frame classes.
-pub(super) const BOOK: u8 = 3;
+pub(in crate::transport) const BOOK: u8 = 3;
 /// The most records: those of all members, and that of a sender who takes a member's place and has
 /// not entered that epoch yet.
 const MAX_RECORDS: usize = MAX_MEMBERS + 1;
@@ -24,7 +24,7 @@ const PACE: Duration = Duration::from_millis(250);
 const LOOK_AGAIN: Duration = Duration::from_secs(60);
 
 /// Sends new address records to the member at the other end. Never returns.
-pub(super) async fn tell(shared: &Shared, peer: &Peer, connection: &Connection) {
+pub(in crate::transport) async fn tell(shared: &Shared, peer: &Peer, connection: &Connection) {
     let mut changes = shared.book.changes();
     let mut told = BTreeMap::new();
     loop {
@@ -61,7 +61,7 @@ async fn send(connection: &Connection, records: &[u8]) -> Result<(), WriteError>
 }
 
 /// Takes in a member's records, after the first byte. Returns a violation if they are malformed.
-pub(super) async fn hear(
+pub(in crate::transport) async fn hear(
     shared: &Arc<Shared>,
     peer: &Peer,
     mut stream: RecvStream,
@@ -110,7 +110,7 @@ mod tests {
         metrics::Metrics,
         transport::{
             Seeker, Transport,
-            book::AddressBook,
+            discovery::address_book::AddressBook,
             testing::{ANY, key, members, start},
         },
     };

@@ -1,14 +1,11 @@
 //! Keeps an allocation at one of the configured TURN servers, and proves that it works: this node
 //! dials itself over the relay. Only then is the address announced.
 
-use super::{
-    Shared, dial,
-    peers::RemoteNode,
-    quic::CLOSE_SUPERFLUOUS,
-    socket::Socket,
-    turn::{Allocation, Client, Trouble},
+use super::turn::{Allocation, Client, Trouble};
+use crate::{
+    config::TurnServer,
+    transport::{Shared, dial, peers::RemoteNode, quic::CLOSE_SUPERFLUOUS, socket::Socket},
 };
-use crate::config::TurnServer;
 use std::{
     collections::BTreeMap,
     net::SocketAddr,
@@ -27,7 +24,7 @@ const PROVE_AGAIN: Duration = Duration::from_secs(60);
 const FAILED_PROOFS: u32 = 3;
 
 /// Uses the first server that works, and the next one when it fails. Never returns.
-pub(super) async fn run(
+pub(in crate::transport) async fn run(
     shared: Arc<Shared>,
     endpoint: quinn::Endpoint,
     socket: Arc<Socket>,

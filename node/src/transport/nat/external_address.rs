@@ -5,29 +5,29 @@ use std::net::SocketAddr;
 
 /// The outside of this node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Reach {
+pub(in crate::transport) struct Reach {
     /// The configured address.
-    pub(super) external: Option<SocketAddr>,
+    pub(in crate::transport) external: Option<SocketAddr>,
     /// Where STUN servers see this node, by IPv4 and by IPv6.
-    pub(super) seen: [Option<SocketAddr>; 2],
+    pub(in crate::transport) seen: [Option<SocketAddr>; 2],
     /// How many times these addresses have changed.
-    pub(super) changes: u32,
+    pub(in crate::transport) changes: u32,
     /// Whether the NAT shows another address to each destination.
-    pub(super) varies: bool,
+    pub(in crate::transport) varies: bool,
     /// Where the relay sees this node.
-    pub(super) mapped: Option<SocketAddr>,
+    pub(in crate::transport) mapped: Option<SocketAddr>,
     /// Where a relay takes packets for this node. This was tried.
-    pub(super) relayed: Option<SocketAddr>,
+    pub(in crate::transport) relayed: Option<SocketAddr>,
     /// Why no STUN server says anything.
-    pub(super) stun_trouble: Option<String>,
+    pub(in crate::transport) stun_trouble: Option<String>,
     /// Why there is no relay.
-    pub(super) relay_trouble: Option<String>,
+    pub(in crate::transport) relay_trouble: Option<String>,
 }
 
 impl Reach {
     /// Takes in the answers of one round of questions to `asked` servers. A server that is silent
     /// says nothing about the address.
-    pub(super) fn heard(&mut self, answers: &[SocketAddr], asked: usize) {
+    pub(in crate::transport) fn heard(&mut self, answers: &[SocketAddr], asked: usize) {
         if answers.is_empty() {
             self.stun_trouble = Some(
                 "no STUN server answers; check network.nat.stun_servers, and whether UDP gets out"
@@ -67,7 +67,7 @@ impl Reach {
 
     /// The outside addresses to announce. Each IP address is among them, because a relay passes on
     /// packets of only those that are known.
-    pub(super) fn addresses(&self) -> Vec<SocketAddr> {
+    pub(in crate::transport) fn addresses(&self) -> Vec<SocketAddr> {
         let seen = self.seen.into_iter().flatten().filter(|seen| self.external != Some(*seen));
         let mut addresses: Vec<SocketAddr> = self.external.into_iter().chain(seen).collect();
         let is_new = |mapped: &SocketAddr| addresses.iter().all(|one| one.ip() != mapped.ip());
@@ -79,7 +79,7 @@ impl Reach {
 
     /// The status for people, if there is anything to say. `relayed_members` are those that this
     /// node reaches only over a relay.
-    pub(super) fn status(&self, relayed_members: Vec<String>) -> Option<NatStatus> {
+    pub(in crate::transport) fn status(&self, relayed_members: Vec<String>) -> Option<NatStatus> {
         (*self != Self::default() || !relayed_members.is_empty()).then(|| NatStatus {
             outside: self.addresses().first().map(ToString::to_string),
             outside_changes: self.changes,

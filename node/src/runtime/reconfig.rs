@@ -4,13 +4,13 @@
 //!
 //! The rule: the engine gets an order only if a decision would find it valid now.
 
-use super::event::{Event, Events};
-use crate::{
+use super::{
+    event::{Event, Events},
     handle::{OrderRefused, Unreadable},
-    storage::Storage,
-    sync::unix_ms,
 };
+use crate::storage::Storage;
 use cretoai_control::keys::{MlDsa87, SecretKey};
+use cretoai_http_api::unix_ms;
 use cretoai_types::{
     ChainState, Epoch, Genesis, Hash, Ready, SignedReconfig, VALIDITY_WINDOW_MS, Validators,
 };

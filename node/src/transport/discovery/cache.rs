@@ -4,7 +4,8 @@
 //! The rule: the file holds hints, like every other source of addresses. A line that cannot be read
 //! is left out.
 
-use super::{Shared, Transport, book::Source, find::until_closed, lock};
+use super::{address_book::Source, sources::until_closed};
+use crate::transport::{Shared, Transport, lock};
 use cretoai_types::Hash;
 use std::{
     collections::BTreeMap,

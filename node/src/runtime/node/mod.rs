@@ -3,19 +3,19 @@
 
 use super::{
     event::{Event, Events},
+    fetch_server::Requests,
     genesis_store::Store,
-    orders::Orders,
+    handle::{Ledger, Lookup, OrderRefused, Place, SubmitError, SubmitTicket, Unreadable},
+    health::{Vitals, Watch},
     pending::Pending,
+    reconfig::Orders,
     safety::stop_for_safety,
-    serve::Requests,
     status::{NodeFacts, Snapshot},
     traces::Traces,
-    vitals::{Vitals, Watch},
 };
 use crate::{
+    cli::evidence_file,
     config::Config,
-    evidence_file,
-    handle::{Ledger, Lookup, OrderRefused, Place, SubmitError, SubmitTicket, Unreadable},
     metrics::Metrics,
     storage::{Decided, OrderedVertex, Receipted},
     sync::lock,

@@ -8,11 +8,12 @@
 use crate::{
     metrics::Metrics,
     storage::{Storage, StorageError},
-    sync::{lock, unix_ms},
+    sync::lock,
 };
 use bytes::Bytes;
 use cretoai_archive::{Frame, Lineage};
 use cretoai_control::archive::{Read, SEGMENT};
+use cretoai_http_api::unix_ms;
 use cretoai_types::{Hash, Sequence};
 use std::{
     io,

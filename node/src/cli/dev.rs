@@ -3,11 +3,13 @@
 //! The rule: the nodes are the same as in production, with their stores, keys, ports and quorums.
 //! Only the process is shared.
 
+use super::{
+    init::{self, Host, Layout},
+    probe::ask,
+};
 use crate::{
     config::Config,
     http::{ServeError, server_state::Identification},
-    init::{self, Host, Layout},
-    probe::ask,
     run::{Options, run_until, shut_down},
     runtime::NodeRuntime,
 };

@@ -1,0 +1,4 @@
+//! The node's side of backup and restore: exporting its chain, and importing one.
+
+pub mod export;
+pub mod import;
