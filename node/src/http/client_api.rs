@@ -38,20 +38,20 @@ const DECISION_WAIT: Duration = Duration::from_secs(1);
 /// The router of port 8080. `default_wait_ms` is how long a submission waits for its outcome unless
 /// it says otherwise.
 pub fn router(server: Arc<ServerState>, default_wait_ms: u64) -> Layered {
-    let own = Own { server: Arc::clone(&server), permits: Permits::new(LOOKUPS) };
+    let own = LocalBackend { server: Arc::clone(&server), permits: Permits::new(LOOKUPS) };
     let description = Description { title: "CretoAI node", tokens: false, rates: false };
     let api = serve(Arc::new(own), default_wait_ms, description);
     api.within(move |api, request| door::guard(Arc::clone(&server), api, request))
 }
 
 /// The node's own ledger.
-struct Own {
+struct LocalBackend {
     server: Arc<ServerState>,
     permits: Arc<Permits>,
 }
 
-impl Own {
-    fn ledger(&self) -> Result<&Arc<dyn handle::Ledger>, ApiError> {
+impl LocalBackend {
+    fn ledger(&self) -> Result<&Arc<dyn handle::NodeHandle>, ApiError> {
         self.server.ledger().ok_or_else(|| {
             ApiError::not_ready(&format!("this node is {}", self.server.status().waiting_for))
         })
@@ -60,7 +60,7 @@ impl Own {
     /// Reads the ledger once this request has a permit, on a thread that may block.
     async fn read<T: Send + 'static>(
         &self,
-        read: impl FnOnce(&dyn handle::Ledger) -> Result<T, Unreadable> + Send + 'static,
+        read: impl FnOnce(&dyn handle::NodeHandle) -> Result<T, Unreadable> + Send + 'static,
     ) -> Result<T, ApiError> {
         let ledger = self.ledger()?.clone();
         let Ok(Some(permit)) = tokio::time::timeout(PERMIT_WAIT, self.permits.take()).await else {
@@ -134,7 +134,7 @@ fn view(decided: Decided) -> RecordView {
     }
 }
 
-impl Ledger for Own {
+impl Ledger for LocalBackend {
     fn time_ms(&self) -> Result<u64, ApiError> {
         Ok(self.ledger()?.time_ms())
     }

@@ -4,7 +4,7 @@
 use super::{ApiError, ServerState, archive, body::body, restore, server_state::GenesisOfferError};
 use crate::{
     process::version::VERSION,
-    runtime::handle::{GenesisRefused, Ledger, OrderRefused},
+    runtime::handle::{GenesisRefused, NodeHandle, OrderRefused},
 };
 use axum::{
     Json, Router,
@@ -229,7 +229,7 @@ fn check_octets(headers: &HeaderMap, what: &str) -> Result<(), ApiError> {
         .field("Content-Type"))
 }
 
-fn ledger(server: &ServerState) -> Result<&Arc<dyn Ledger>, ApiError> {
+fn ledger(server: &ServerState) -> Result<&Arc<dyn NodeHandle>, ApiError> {
     server.ledger().ok_or_else(|| {
         let message =
             format!("this node is {}; ask again when it runs", server.status().waiting_for);

@@ -7,7 +7,7 @@ use crate::{
     identity::Identity,
     metrics::Metrics,
     process::version::VERSION,
-    runtime::handle::{GenesisRefused, GenesisStore, Ledger},
+    runtime::handle::{GenesisRefused, GenesisStore, NodeHandle},
     sync::lock,
     transport::Asker,
 };
@@ -58,7 +58,7 @@ pub struct ServerState {
     asker: OnceLock<Asker>,
     door: OnceLock<Door>,
     config: Mutex<Option<Hash>>,
-    ledger: OnceLock<Arc<dyn Ledger>>,
+    ledger: OnceLock<Arc<dyn NodeHandle>>,
     arrived: watch::Sender<bool>,
     leaving: AtomicBool,
 }
@@ -185,12 +185,12 @@ impl ServerState {
     }
 
     /// The ledger, once it runs.
-    pub fn ledger(&self) -> Option<&Arc<dyn Ledger>> {
+    pub fn ledger(&self) -> Option<&Arc<dyn NodeHandle>> {
         self.ledger.get()
     }
 
     /// Serves clients from now on.
-    pub fn set_ledger(&self, ledger: Arc<dyn Ledger>) {
+    pub fn set_ledger(&self, ledger: Arc<dyn NodeHandle>) {
         if self.ledger.set(ledger).is_err() {
             tracing::error!("the ledger was started twice; the first one stays");
         }

@@ -21,8 +21,11 @@ use tokio::sync::{oneshot, watch};
 pub use cretoai_client::api::Place;
 pub use cretoai_http_api::Lookup;
 
+/// The name of [`NodeHandle`] in 0.1.
+pub use self::NodeHandle as Ledger;
+
 /// The running ledger, as clients see it.
-pub trait Ledger: Send + Sync + 'static {
+pub trait NodeHandle: Send + Sync + 'static {
     /// Accepts a payload, to be sealed into the next vertex. `caller` is the address that it comes
     /// from. Never blocks.
     ///
@@ -293,7 +296,7 @@ pub trait Runtime: Send + Sync + 'static {
     /// The opened store.
     type Store: GenesisStore;
     /// The running node.
-    type Node: Ledger;
+    type Node: NodeHandle;
 
     /// Opens or makes the store of the node with this identity. A key that can never vote again is
     /// replaced.

@@ -1,0 +1,294 @@
+//! The [`NodeHandle`] of a running node: submissions, lookups and status.
+
+use super::Node;
+use crate::{
+    cli::evidence_file,
+    runtime::{
+        event::Event,
+        handle::{Lookup, NodeHandle, OrderRefused, Place, SubmitError, SubmitTicket, Unreadable},
+    },
+    storage::{Decided, OrderedVertex, Receipted},
+    sync::lock,
+    transport::Class,
+};
+use bytes::Bytes;
+use cretoai_client::api::{EvidenceList, NodeStatus};
+use cretoai_consensus::Message;
+use cretoai_serve::Caller;
+use cretoai_types::{
+    Epoch, EpochStep, Hash, Height, NodeId, Origin, Payload, PublicKey, Ready, Sequence,
+    SignedReconfig, Topic, Validators, encode,
+};
+use tokio::sync::watch;
+
+impl Node {
+    /// A payload that a decision ordered.
+    fn stored(&self, id: &Hash) -> Result<Option<Lookup>, Unreadable> {
+        let storage = self.store.storage();
+        let Some(location) = storage.location(id)? else { return Ok(None) };
+        let payload = storage.payload(&location)?;
+        let Some(decision) = storage.decision(location.sequence)? else { return Ok(None) };
+        let place = Place {
+            sequence: location.sequence,
+            index: location.index,
+            chain_hash: decision.chain_hash,
+            time_ms: decision.record.proposal.time_ms,
+            outcome: location.outcome,
+        };
+        Ok(Some(Lookup::Final { place, payload }))
+    }
+
+    /// Whether this node's lane has room for further payloads.
+    fn has_room(&self) -> Result<bool, SubmitError> {
+        if self.vitals.is_closed() {
+            return Err(SubmitError::NotReady(
+                "this node is stopping; send the payload to another one".to_owned(),
+            ));
+        }
+        if let Some(shortage) = self.vitals.shortage() {
+            return Err(SubmitError::NoSpace(shortage));
+        }
+        let snapshot = lock(&self.snapshot);
+        if !snapshot.may_seal() {
+            // An accepted payload would wait for ever.
+            return Err(SubmitError::NotReady(snapshot.hindrance(&self.facts).unwrap_or_default()));
+        }
+        let undecided = snapshot.sizes.undecided_vertices as u64;
+        drop(snapshot);
+        Ok(undecided < self.running.borrow().consensus.max_pending_vertices)
+    }
+
+    /// Hands payloads to the engine as one event, so that one vertex has them.
+    fn to_engine(&self, payloads: Vec<Payload>) -> Result<(), SubmitError> {
+        if payloads.is_empty() || self.events.push(Event::Submit(payloads)) {
+            return Ok(());
+        }
+        Err(SubmitError::NotReady(
+            "the node is shutting down; send the payload to another one".to_owned(),
+        ))
+    }
+}
+
+/// The state of a payload. A payload is pending until the store has its place. Ask the store last,
+/// because a payload that executes between the two questions would otherwise be in neither.
+fn find(
+    is_pending: impl FnOnce() -> bool,
+    stored: impl FnOnce() -> Result<Option<Lookup>, Unreadable>,
+) -> Result<Option<Lookup>, Unreadable> {
+    let is_pending = is_pending();
+    let found = stored()?;
+    // This node's lane seals a payload again if its outcome was not final.
+    let may_change = match &found {
+        Some(Lookup::Final { place, .. }) => !place.outcome.is_final(),
+        _ => true,
+    };
+    Ok(if is_pending && may_change { Some(Lookup::Pending) } else { found })
+}
+
+impl NodeHandle for Node {
+    fn submit(
+        &self,
+        payload: Payload,
+        caller: Option<Caller>,
+    ) -> Result<SubmitTicket, SubmitError> {
+        let has_room = self.has_room()?;
+        let id = payload.id(self.facts.chain_id);
+        let mut new = Vec::with_capacity(1);
+        let mut pending = lock(&self.pending);
+        let ticket = pending.take_in(id, payload, caller, has_room, &mut new)?;
+        if let Err(refusal) = self.to_engine(new) {
+            pending.remove(&id);
+            return Err(refusal);
+        }
+        Ok(ticket)
+    }
+
+    fn submit_all(
+        &self,
+        payloads: Vec<Payload>,
+        caller: Option<Caller>,
+    ) -> Vec<Result<SubmitTicket, SubmitError>> {
+        let has_room = match self.has_room() {
+            Ok(has_room) => has_room,
+            Err(refusal) => return payloads.iter().map(|_| Err(refusal.clone())).collect(),
+        };
+        // The engine's thread needs the lock, and must not wait for the hashes.
+        let named = |payload: Payload| (payload.id(self.facts.chain_id), payload);
+        let payloads: Vec<(Hash, Payload)> = payloads.into_iter().map(named).collect();
+        let mut new = Vec::with_capacity(payloads.len());
+        let mut pending = lock(&self.pending);
+        let take_in = |(id, payload)| pending.take_in(id, payload, caller, has_room, &mut new);
+        let tickets: Vec<_> = payloads.into_iter().map(take_in).collect();
+        let Err(refusal) = self.to_engine(new) else { return tickets };
+        for ticket in tickets.iter().flatten() {
+            pending.remove(&ticket.id);
+        }
+        tickets.iter().map(|_| Err(refusal.clone())).collect()
+    }
+
+    fn lookup(&self, id: &Hash) -> Result<Option<Lookup>, Unreadable> {
+        find(|| lock(&self.pending).payloads.contains_key(id), || self.stored(id))
+    }
+
+    fn receipt(&self, id: &Hash) -> Result<Receipted, Unreadable> {
+        Ok(self.store.storage().receipt(&self.genesis, id)?)
+    }
+
+    fn decided(
+        &self,
+        sequence: Sequence,
+        topic: Option<&Topic>,
+    ) -> Result<Option<Decided>, Unreadable> {
+        Ok(self.store.storage().decided(self.facts.chain_id, sequence, topic)?)
+    }
+
+    fn time_of(&self, sequence: Sequence) -> Result<Option<u64>, Unreadable> {
+        let decision = self.store.storage().decision(sequence)?;
+        Ok(decision.map(|decision| decision.record.proposal.time_ms))
+    }
+
+    fn first_of(&self, topic: &Topic, from: Sequence) -> Result<Option<Sequence>, Unreadable> {
+        Ok(self.store.storage().first_of(topic, from)?)
+    }
+
+    fn ordered(&self, lane: NodeId, height: Height) -> Result<Option<Sequence>, Unreadable> {
+        Ok(self.store.storage().ordered(lane, height)?)
+    }
+
+    fn vertex(&self, lane: NodeId, height: Height) -> Result<Option<OrderedVertex>, Unreadable> {
+        Ok(self.store.storage().ordered_vertex(self.facts.chain_id, lane, height)?)
+    }
+
+    fn first(&self) -> Sequence {
+        self.pruned().unwrap_or(self.first)
+    }
+
+    fn pruned(&self) -> Option<Sequence> {
+        self.store.storage().pruned()
+    }
+
+    fn newest(&self) -> watch::Receiver<Option<Sequence>> {
+        self.newest.subscribe()
+    }
+
+    fn evidence(&self, first: usize, count: usize) -> Result<EvidenceList, Unreadable> {
+        let storage = self.store.storage();
+        if storage.lacks_evidence()? {
+            return Err(Unreadable::OlderEvidence);
+        }
+        let (counted, total) = storage.evidence(first, count)?;
+        let mut items = Vec::with_capacity(counted.len());
+        let mut validators: Option<Validators> = None;
+        for (number, counted) in (first..).zip(&counted) {
+            // The accused was a member then, and the validators of every epoch are kept.
+            let epoch = counted.offence.epoch;
+            if validators.as_ref().is_none_or(|validators| validators.epoch != epoch) {
+                validators = storage.validators(&self.genesis, epoch)?;
+            }
+            let member = validators
+                .as_ref()
+                .and_then(|validators| validators.member(counted.offence.accused));
+            if let Some(member) = member {
+                items.push(evidence_file::item(self.facts.chain_id, number, counted, member));
+            }
+        }
+        let end = first.saturating_add(counted.len());
+        let next = (end < total).then_some(end as u64);
+        Ok(EvidenceList {
+            chain_id: self.facts.chain_id.to_string(),
+            total: total as u64,
+            items,
+            next,
+        })
+    }
+
+    fn reconfigure(&self, order: SignedReconfig) -> Result<(), OrderRefused> {
+        // The operator cannot ask a node outside of its cluster to agree. That node is a guest
+        // here, so it gets the order from this one, and hands it in itself.
+        let joins = order.awaits().map(PublicKey::fingerprint);
+        let mut guests = self.transport.guests().into_iter();
+        if let Some((guest, _)) = guests.find(|(_, key)| Some(*key) == joins) {
+            let frame = Bytes::from(encode(&Message::Order(Box::new(order))));
+            // A guest has no stream of another class.
+            self.transport.send(guest, Class::Bulk, frame);
+            return Ok(());
+        }
+        self.orders.take(order)
+    }
+
+    fn knows(&self) -> Result<(Epoch, Ready), Unreadable> {
+        self.orders.knows()
+    }
+
+    fn origins(&self) -> Result<Vec<Origin>, Unreadable> {
+        Ok(self.store.storage().origins(&self.genesis)?)
+    }
+
+    fn epoch_ends(&self, first: Epoch, bytes: usize) -> Result<Vec<EpochStep>, Unreadable> {
+        Ok(self.store.storage().epoch_ends(&self.genesis, first, bytes)?)
+    }
+
+    fn admit_learners(&self, keys: Vec<PublicKey>) {
+        self.transport.admit(keys);
+    }
+
+    fn status(&self) -> NodeStatus {
+        let connected = self.transport.connected();
+        // Sorting and printing must not delay the engine's thread.
+        let snapshot = lock(&self.snapshot).clone();
+        let mut status = snapshot.status(&self.facts, &connected);
+        status.first = self.first().0;
+        let guests = self.transport.guests();
+        status.guests = guests.iter().map(|(_, key)| key.to_string()).collect();
+        status.nat = self.transport.nat();
+        status.waiting_ms = lock(&self.pending).waiting_ms();
+        if let Some(ailment) = self.vitals.ailment() {
+            status.storage_low = status.ready && self.vitals.only_lacks_space();
+            (status.ready, status.waiting_for) = (false, ailment);
+        }
+        status
+    }
+
+    fn death(&self) -> Option<String> {
+        self.vitals.death()
+    }
+
+    fn time_ms(&self) -> u64 {
+        lock(&self.snapshot).judged_by_ms()
+    }
+
+    fn chain_time_ms(&self) -> u64 {
+        lock(&self.snapshot).time_ms
+    }
+
+    fn move_time(&self) {
+        // A decision takes space, as a payload does.
+        if self.vitals.shortage().is_none() && !self.events.push(Event::MoveTime) {
+            tracing::debug!("a node that stops decides nothing");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use cretoai_types::Outcome;
+    use std::cell::Cell;
+
+    #[test]
+    fn a_payload_that_executes_during_its_lookup_is_not_unknown() {
+        // It executes right after the first question.
+        let executed = Cell::new(false);
+        let place = Place {
+            sequence: Sequence(7),
+            index: 0,
+            chain_hash: Hash::ZERO,
+            time_ms: 1,
+            outcome: Outcome::Executed,
+        };
+        let payload = Payload { key: [0; 16], valid_until_ms: 2, topic: None, data: vec![1] };
+        let stored = || Ok(executed.replace(true).then_some(Lookup::Final { place, payload }));
+        let found = find(|| !executed.replace(true), stored);
+        assert!(matches!(found, Ok(Some(Lookup::Final { .. }))));
+    }
+}
