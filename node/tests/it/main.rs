@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
+#[cfg(feature = "external-tools")]
 mod backup;
 mod cluster;
 mod config;
@@ -20,6 +21,8 @@ mod process;
 mod pruned;
 mod recent;
 mod records;
+#[cfg(feature = "external-tools")]
+mod relay;
 mod restored;
 mod store;
 mod topics;

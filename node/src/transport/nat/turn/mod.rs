@@ -11,6 +11,8 @@
 //! A server that is reached by IPv6 is asked for an IPv6 address, and only peers with IPv6 use it.
 //! The same holds for IPv4.
 
+#[cfg(all(test, feature = "external-tools"))]
+mod coturn_tests;
 #[cfg(test)]
 mod tests;
 
