@@ -2,20 +2,20 @@
 //! receipts. It speaks to port 8080 of a gateway, of a node, or of a Service before several nodes.
 
 mod bench;
+mod receipt;
 mod settings;
 mod signed_points;
+mod verify;
 
 use anyhow::{Context, Result, bail};
 use clap::{CommandFactory, Parser, Subcommand, ValueEnum};
 use clap_complete::aot::{Shell, generate};
 use cretoai_client::{
-    Answer, Client, Credentials, Error, LARGEST_ANSWER, Naming, SignedPoint, Submission,
-    api::{NodeStatus, OutcomeWord, PayloadStatus, RecordView, executed_at},
+    Answer, Client, Credentials, Error, LARGEST_ANSWER, Naming, Submission,
+    api::{NodeStatus, PayloadStatus, RecordView},
     encoded,
 };
-use cretoai_control::keys::MlDsa87;
-use cretoai_types::{Receipt, SignedGenesis, Topic, quoted};
-use serde_json::json;
+use cretoai_types::quoted;
 use settings::Settings;
 use std::{
     io::{Read, Write},
@@ -32,8 +32,6 @@ const ANSWER: Duration = Duration::from_secs(5);
 const LARGEST_FILE: u64 = LARGEST_ANSWER as u64;
 /// The most bytes of a payload.
 const LARGEST_PAYLOAD: u64 = 128 << 10;
-/// The file with the signed points that receipts proved.
-const SIGNED_POINTS: &str = "checkpoints";
 
 #[derive(Parser)]
 #[command(
@@ -69,27 +67,6 @@ impl Arguments {
         let own = || Some(PathBuf::from(std::env::var_os("HOME")?).join(".config/cretoai"));
         self.home.clone().or_else(own)
     }
-
-    /// The signed points that servers must have.
-    fn signed_points(&self) -> Result<Vec<SignedPoint>> {
-        self.home().map_or(Ok(Vec::new()), |home| signed_points::read(&home.join(SIGNED_POINTS)))
-    }
-
-    /// Notes the signed point that a verified receipt proves. A failure only causes a warning,
-    /// because the receipt itself is valid.
-    fn keep(&self, verified: &Receipt) {
-        let Some(home) = self.home() else { return };
-        if let Err(error) =
-            signed_points::keep(&home.join(SIGNED_POINTS), SignedPoint::of(verified))
-        {
-            not_kept(&error);
-        }
-    }
-}
-
-/// Warns that later runs will not check servers against this receipt.
-fn not_kept(error: &anyhow::Error) {
-    eprintln!("cretoai: cannot note how far this receipt proves the chain: {error:#}");
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -135,21 +112,9 @@ enum Verb {
         count: Option<u64>,
     },
     /// Saves the receipt of a payload, which `verify` reads.
-    Receipt {
-        /// The payload's id.
-        id: String,
-        /// The file to write. The default is ID.receipt.
-        #[arg(long)]
-        file: Option<PathBuf>,
-    },
+    Receipt(receipt::Options),
     /// Verifies a receipt without any server, and prints its statement.
-    Verify {
-        /// The receipt.
-        receipt: PathBuf,
-        /// The genesis of the chain that the file must belong to.
-        #[arg(long)]
-        genesis: PathBuf,
-    },
+    Verify(verify::Options),
     /// Prints the status of one node and of its quorum.
     Status,
     /// Submits payloads at a constant rate, and prints how soon they are final.
@@ -207,16 +172,7 @@ fn is_broken_pipe(error: &anyhow::Error) -> bool {
 async fn run(arguments: &Arguments) -> Result<()> {
     let json = arguments.output == Output::Json;
     match &arguments.verb {
-        Verb::Verify { receipt, genesis } => {
-            let verified = verify(receipt, genesis)?;
-            arguments.keep(&verified);
-            let text = if json {
-                statement(&verified)
-            } else {
-                format!("{verified}\na quorum of the chain's validators signed it")
-            };
-            return print(format!("{text}\n").as_bytes());
-        }
+        Verb::Verify(options) => return verify::run(options, arguments.home().as_deref(), json),
         Verb::Completion { shell } => {
             let mut script: Vec<u8> = Vec::new();
             generate(*shell, &mut Arguments::command(), "cretoai", &mut script);
@@ -230,7 +186,7 @@ async fn run(arguments: &Arguments) -> Result<()> {
     let (servers, token) = settings.complete(&arguments.server, arguments.token.as_deref());
     let client = Client::new(&servers, &Credentials { token, authorities })
         .context("--server")?
-        .expecting(arguments.signed_points()?)
+        .expecting(signed_points::of_home(arguments.home().as_deref())?)
         .telling(|error| eprintln!("cretoai: waits for a server: {error}{}", advice(error)));
     match &arguments.verb {
         Verb::Submit { file, topic, key, valid_until, no_wait } => {
@@ -288,22 +244,12 @@ async fn run(arguments: &Arguments) -> Result<()> {
             };
             client.follow(*from, topic.as_deref(), take).await?;
         }
-        Verb::Receipt { id, file } => {
-            let bytes = about(&client, "receipts", id, false).await?.success()?.body;
-            let file = file.clone().unwrap_or_else(|| format!("{id}.receipt").into());
-            std::fs::write(&file, &bytes).with_context(|| format!("writing {}", file.display()))?;
-            let name = file.display().to_string();
-            let text = if json { json!({ "file": name }).to_string() } else { name };
-            print(format!("{text}\n").as_bytes())?;
-            match verified(&client, &bytes).await {
-                Ok(Some(verified)) => arguments.keep(&verified),
-                Ok(None) => {}
-                Err(error) => not_kept(&error),
-            }
+        Verb::Receipt(options) => {
+            receipt::run(&client, options, arguments.home().as_deref(), json).await?;
         }
         Verb::Status => status(client.get("/v1/status").await?, json)?,
         Verb::Bench(load) => bench::run(&client, load, VALID, json).await?,
-        Verb::Verify { .. } | Verb::Completion { .. } => {}
+        Verb::Verify(_) | Verb::Completion { .. } => {}
     }
     Ok(())
 }
@@ -375,46 +321,6 @@ async fn about(client: &Client, what: &str, id: &str, json: bool) -> Result<Answ
     bail!("payload {id} has no receipt yet; it exists after the next decision, so ask again later")
 }
 
-/// Verifies the receipt with the genesis that the server sends. A lying server could send a genesis
-/// of its own, so this only establishes the signed point that servers of this chain must have.
-async fn verified(client: &Client, receipt: &[u8]) -> Result<Option<Receipt>> {
-    let genesis = client.get("/v1/genesis").await?.success()?.body;
-    let signed = SignedGenesis::decode(&genesis).ok();
-    let signed = signed.filter(|signed| signed.verify(&MlDsa87).is_ok());
-    let decoded = Receipt::decode(receipt).ok();
-    Ok(signed.zip(decoded).and_then(|(signed, receipt)| {
-        receipt.verify(&signed.genesis, &MlDsa87).is_ok().then_some(receipt)
-    }))
-}
-
-/// The statement of a verified receipt, as JSON, with the names that the clients in other languages
-/// have.
-fn statement(receipt: &Receipt) -> String {
-    let leaf = &receipt.leaf;
-    let statement = json!({
-        "chainId": receipt.chain_id.to_string(),
-        "sequence": receipt.sequence.0,
-        "index": leaf.index,
-        "payload": leaf.payload.to_string(),
-        "topic": leaf.topic.as_ref().map(Topic::as_str),
-        "outcome": OutcomeWord::from(leaf.outcome),
-        "executedAt": executed_at(leaf.outcome),
-    });
-    statement.to_string()
-}
-
-fn verify(receipt: &Path, genesis: &Path) -> Result<Receipt> {
-    let signed = SignedGenesis::decode(&read(genesis, LARGEST_FILE)?)
-        .with_context(|| format!("{} is not a genesis", genesis.display()))?;
-    signed
-        .verify(&MlDsa87)
-        .with_context(|| format!("the genesis {} does not verify", genesis.display()))?;
-    let proves_nothing = || format!("{} proves nothing", receipt.display());
-    let decoded = Receipt::decode(&read(receipt, LARGEST_FILE)?).with_context(proves_nothing)?;
-    decoded.verify(&signed.genesis, &MlDsa87).with_context(proves_nothing)?;
-    Ok(decoded)
-}
-
 fn status(answer: Answer, json: bool) -> Result<()> {
     if json {
         return line(&answer.success()?);
@@ -476,36 +382,6 @@ mod tests {
         io::{AsyncReadExt, AsyncWriteExt},
         net::TcpListener,
     };
-
-    #[tokio::test]
-    async fn a_receipt_is_saved_even_if_the_server_is_behind_and_gives_no_genesis() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let server = format!("http://{}", listener.local_addr().unwrap());
-        tokio::spawn(async move {
-            for round in 0.. {
-                let (mut stream, _) = listener.accept().await.unwrap();
-                let mut request = [0; 4096];
-                let size = stream.read(&mut request).await.unwrap();
-                let answer = if round == 0 {
-                    "HTTP/1.1 404 Not Found\r\nconnection: close\r\n\r\n{\"type\":\"\",\"title\":\"\",\
-                     \"status\":404,\"detail\":\"\",\"code\":\"unknown_payload\"}"
-                } else if request[..size].starts_with(b"GET /v1/receipts/a ") {
-                    "HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 5\r\n\r\nproof"
-                } else {
-                    "HTTP/1.1 404 Not Found\r\nconnection: close\r\ncontent-length: 0\r\n\r\n"
-                };
-                stream.write_all(answer.as_bytes()).await.unwrap();
-            }
-        });
-        let folder = tempfile::tempdir().unwrap();
-        let (home, file) = (folder.path().join("home"), folder.path().join("a.receipt"));
-        let flags = [("--server", server.as_str()), ("--home", home.to_str().unwrap())];
-        let flags = flags.into_iter().flat_map(|(flag, value)| [flag, value]);
-        let verb = ["receipt", "a", "--file", file.to_str().unwrap()];
-        let arguments = Arguments::parse_from(["cretoai"].into_iter().chain(flags).chain(verb));
-        run(&arguments).await.unwrap();
-        assert_eq!(std::fs::read(&file).unwrap(), b"proof");
-    }
 
     #[tokio::test]
     async fn a_payload_is_read_even_if_the_server_is_behind() {

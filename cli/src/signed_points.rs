@@ -3,8 +3,30 @@
 
 use anyhow::{Context, Result};
 use cretoai_client::SignedPoint;
-use cretoai_types::Sequence;
+use cretoai_types::{Receipt, Sequence};
 use std::{fs, io::ErrorKind, path::Path};
+
+/// The name of the file in the CLI's directory.
+const FILE: &str = "checkpoints";
+
+/// The signed points that servers must have.
+pub(crate) fn of_home(home: Option<&Path>) -> Result<Vec<SignedPoint>> {
+    home.map_or(Ok(Vec::new()), |home| read(&home.join(FILE)))
+}
+
+/// Stores the signed point that a verified receipt proves. A failure only causes a warning,
+/// because the receipt itself is valid.
+pub(crate) fn note(home: Option<&Path>, verified: &Receipt) {
+    let Some(home) = home else { return };
+    if let Err(error) = keep(&home.join(FILE), SignedPoint::of(verified)) {
+        not_kept(&error);
+    }
+}
+
+/// Warns that later runs will not check servers against this receipt.
+pub(crate) fn not_kept(error: &anyhow::Error) {
+    eprintln!("cretoai: cannot note how far this receipt proves the chain: {error:#}");
+}
 
 fn parse(line: &str) -> Option<SignedPoint> {
     let mut words = line.split(' ');
