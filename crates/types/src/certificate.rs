@@ -55,7 +55,10 @@ pub(crate) fn verify_quorum(
     message: impl Fn(NodeId) -> Vec<u8>,
 ) -> Result<(), CertificateError> {
     let in_order = votes.windows(2).all(|pair| matches!(pair, [a, b] if a.0 < b.0));
-    if !in_order || votes.len() < validators.quorum().q || votes.len() > validators.members.len() {
+    if !in_order
+        || votes.len() < validators.quorum().q.max(1)
+        || votes.len() > validators.members.len()
+    {
         return Err(CertificateError::Voters);
     }
     for (voter, signature) in votes {

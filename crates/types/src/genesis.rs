@@ -5,12 +5,13 @@ use crate::{
     admins::{AdminPolicy, AdminSignatures, MAX_ADMINS, TooFewAdmins},
     checkpoint::CheckpointCertificate,
     crypto::{PublicKey, Signature, Signer, Verifier},
+    file_kind::FileKind,
     hash::{Hash, TaggedHasher},
     ids::{Epoch, NodeId, Sequence},
     quorum::{FaultModel, MAX_MEMBERS, Quorum},
     validators::{MAX_NAME, Member, PROTOCOL, Parameters, Validators},
     version::Version,
-    wire::{DecodeError, decode, encode},
+    wire::{DecodeError, encode},
 };
 use borsh::{BorshDeserialize, BorshSerialize};
 use std::collections::BTreeSet;
@@ -299,7 +300,7 @@ impl SignedGenesis {
     /// # Errors
     /// When the bytes are not exactly one signed genesis.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        decode(bytes)
+        FileKind::Genesis.decode(bytes)
     }
 
     /// Checks the signatures and [`Genesis::validate`].

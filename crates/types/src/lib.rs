@@ -16,6 +16,8 @@
 //! | `encoded` | vertices that are read without a copy of their payloads |
 //! | `proposal`, `vote`, `certificate`, `view` | one decision, and the change of a view |
 //! | `outcome`, `merkle`, `receipt` | the outcome of a payload, and its proof |
+//! | `pin`, `epoch_chain` | what a reader trusts and knows about epochs |
+//! | `file_kind` | decoding of saved files, with errors that identify a wrong one |
 //! | `checkpoint`, `chain_state`, `reconfig`, `evidence` | the state that follows from decisions |
 //! | `address_record` | where a member listens, for the others |
 
@@ -27,7 +29,9 @@ mod checkpoint;
 mod crypto;
 mod domain;
 mod encoded;
+mod epoch_chain;
 mod evidence;
+mod file_kind;
 mod genesis;
 mod hash;
 mod header;
@@ -38,6 +42,7 @@ pub mod mutants;
 mod offer;
 mod outcome;
 mod payload;
+mod pin;
 mod proposal;
 mod quorum;
 mod receipt;
@@ -63,7 +68,9 @@ pub use checkpoint::{Checkpoint, CheckpointCertificate, CheckpointState};
 pub use crypto::{PublicKey, Signature, Signer, Verifier};
 pub use domain::Domain;
 pub use encoded::{EncodedPayload, EncodedVertex};
+pub use epoch_chain::{EpochChain, EpochEnd, EpochError};
 pub use evidence::{Evidence, Offence, OffenceKind, SignedHeader};
+pub use file_kind::{FileKind, PROOF_MAGIC};
 pub use genesis::{Genesis, GenesisError, GenesisMember, Origin, SignedGenesis};
 pub use hash::{Hash, NotAHash, TaggedHasher};
 pub use header::VertexHeader;
@@ -75,6 +82,7 @@ pub use outcome::{
     Outcome, OutcomeLeaf, outcome_leaves, outcomes_root, pack_outcomes, unpack_outcomes,
 };
 pub use payload::{MAX_PAYLOAD_DATA, Payload, REMEMBERED_MS, VALIDITY_WINDOW_MS};
+pub use pin::{EpochPin, NotAPin, PinError};
 pub use proposal::{Cut, Proposal, Record, RecordLink};
 pub use quorum::{FaultModel, MAX_MEMBERS, Quorum, believed};
 pub use receipt::{EpochStep, MAX_FOLLOWING, MAX_RECEIPT, Receipt, ReceiptError, ReceiptProof};

@@ -22,6 +22,7 @@ pub enum Outcome {
         executed_at: Sequence,
     },
     /// The decision's time is after the payload's `valid_until`, so it can no longer take effect.
+    /// This is about one copy: another copy may have executed in an earlier decision.
     Expired,
     /// The payload's `valid_until` is more than [`VALIDITY_WINDOW_MS`] after the decision's time.
     /// This is not final: the payload may be ordered again.
@@ -32,7 +33,9 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    /// Whether no later decision can change the outcome.
+    /// Whether no later decision can change the outcome. The first such outcome of a payload is
+    /// its result. A receipt does not show that its copy was the first, so readers of receipts use
+    /// [`Receipt::is_final`](crate::Receipt::is_final).
     #[must_use]
     pub const fn is_final(self) -> bool {
         !matches!(self, Self::Early | Self::Crowded)

@@ -16,16 +16,20 @@ use crate::{
     checkpoint::CheckpointCertificate,
     crypto::Verifier,
     domain::Domain,
+    epoch_chain::{EpochChain, EpochError},
+    file_kind::{FileKind, is_version},
     genesis::Genesis,
     hash::Hash,
     ids::{Epoch, Sequence},
     merkle::MerklePath,
     outcome::{Outcome, OutcomeLeaf},
     proposal::{Proposal, RecordLink},
+    quorum::MAX_MEMBERS,
     topic::quoted,
     validators::Validators,
+    version::Version,
     vote::Phase,
-    wire::{DecodeError, decode, encode},
+    wire::{DecodeError, encode},
 };
 use borsh::{BorshDeserialize, BorshSerialize};
 use std::fmt;
@@ -64,11 +68,18 @@ impl EpochStep {
         let wrong = |why: String| ReceiptError::Epoch { epoch: ended.epoch, why };
         self.certificate
             .verify(chain_id, ended, verifier)
-            .map_err(|error| wrong(error.to_string()))?;
+            .map_err(|error| wrong(format!("its closing certificate is invalid: {error}")))?;
         if self.certificate.state.successor != Some(self.validators.hash())
             || ended.epoch.0.checked_add(1) != Some(self.validators.epoch.0)
         {
             return Err(wrong("it names other validators for the next epoch".to_owned()));
+        }
+        let members = &self.validators.members;
+        if !(1..=MAX_MEMBERS).contains(&members.len()) || !members.is_sorted_by(|a, b| a.id < b.id)
+        {
+            return Err(wrong(format!(
+                "the next epoch does not have 1 to {MAX_MEMBERS} validators in order of their ids"
+            )));
         }
         Ok(())
     }
@@ -121,8 +132,8 @@ pub enum ReceiptError {
     )]
     Version(u8),
     /// The bytes are not exactly one receipt.
-    #[error("{0}")]
-    Encoding(#[from] DecodeError),
+    #[error("it is not a valid receipt: {}", .0.reason)]
+    Encoding(DecodeError),
     /// The receipt is of another chain than the genesis.
     #[error("it is from chain {receipt}, but the genesis is that of chain {genesis}")]
     OtherChain {
@@ -131,8 +142,9 @@ pub enum ReceiptError {
         /// The chain id of the genesis.
         genesis: Hash,
     },
-    /// The validators of an epoch do not follow from those of the epoch before.
-    #[error("the end of epoch {epoch} does not verify: {why}")]
+    /// The validators of an epoch do not follow from those of the epoch before, or the record lies
+    /// outside its epoch.
+    #[error("epoch {epoch} does not verify: {why}")]
     Epoch {
         /// The epoch.
         epoch: Epoch,
@@ -150,6 +162,13 @@ pub enum ReceiptError {
     Certificate(CertificateError),
 }
 
+// Not `#[from]`, which would make the cause a source and print it twice.
+impl From<DecodeError> for ReceiptError {
+    fn from(error: DecodeError) -> Self {
+        Self::Encoding(error)
+    }
+}
+
 impl Receipt {
     /// The bytes of the receipt: the version, then the canonical encoding.
     #[must_use]
@@ -162,14 +181,17 @@ impl Receipt {
     /// # Errors
     /// [`ReceiptError::Version`] or [`ReceiptError::Encoding`].
     pub fn decode(bytes: &[u8]) -> Result<Self, ReceiptError> {
-        match bytes.split_first() {
-            Some((&VERSION, rest)) => Ok(decode(rest)?),
-            Some((version, _)) => Err(ReceiptError::Version(*version)),
-            None => Err(decode::<Self>(bytes).err().map_or(ReceiptError::Outcome, Into::into)),
+        match (FileKind::Receipt.decode::<(Version<VERSION>, Self)>(bytes), bytes.first()) {
+            (Ok((_, receipt)), _) => Ok(receipt),
+            (Err(error), Some(&found)) if is_other_version(found, &error) => {
+                Err(ReceiptError::Version(found))
+            }
+            (Err(error), _) => Err(error.into()),
         }
     }
 
-    /// Verifies the whole receipt against the genesis of the chain.
+    /// Verifies the whole receipt against the genesis of the chain. The genesis alone cannot show
+    /// that the receipt's epoch was still open at its record; see [`Self::check_epochs`].
     ///
     /// # Errors
     /// The first thing that is wrong.
@@ -178,7 +200,8 @@ impl Receipt {
         if self.chain_id != chain_id {
             return Err(ReceiptError::OtherChain { receipt: self.chain_id, genesis: chain_id });
         }
-        let validators = self.validators(genesis, verifier)?;
+        let epochs = EpochChain::verify(genesis, &self.epochs, verifier)?;
+        let validators = self.validators(genesis);
         let domain = Domain { chain_id, epoch: validators.epoch };
         if self.path.index != self.leaf.index
             || self.path.root(self.leaf.hash()) != Some(self.record.outcomes)
@@ -214,11 +237,60 @@ impl Receipt {
                 certificate.verify(chain_id, &validators, verifier)
             }
         }
-        .map_err(ReceiptError::Certificate)
+        .map_err(ReceiptError::Certificate)?;
+        self.check_epochs(&epochs).map_err(|error| ReceiptError::Epoch {
+            epoch: validators.epoch,
+            why: error.to_string(),
+        })
+    }
+
+    /// Checks a verified receipt against epochs that the reader knows from elsewhere: all records
+    /// that its certificate covers must lie within its epoch. [`EpochChain::merge`] compares the
+    /// epochs themselves.
+    ///
+    /// # Errors
+    /// The first record that contradicts `known`.
+    pub fn check_epochs(&self, known: &EpochChain) -> Result<(), EpochError> {
+        let epoch = self.epoch();
+        let mut chain_hash = self.previous;
+        let links = std::iter::once(&self.record).chain(&self.following);
+        for (sequence, link) in (self.sequence.0..=u64::MAX).map(Sequence).zip(links) {
+            chain_hash = link.chain_hash(chain_hash, sequence);
+            known.check_record(epoch, sequence, chain_hash)?;
+        }
+        match (&self.proof, known.end(epoch)) {
+            (ReceiptProof::Commit { next, .. }, Some(end)) if next.sequence > end.sequence => {
+                Err(EpochError::PastEnd { epoch, sequence: next.sequence, end: end.sequence })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// The epoch whose validators signed the record.
+    #[must_use]
+    pub const fn epoch(&self) -> Epoch {
+        Epoch(self.epochs.len() as u64)
+    }
+
+    /// The number of validators that signed the certificate.
+    #[must_use]
+    pub const fn signers(&self) -> usize {
+        match &self.proof {
+            ReceiptProof::Commit { certificate, .. } => certificate.votes.len(),
+            ReceiptProof::Checkpoint(certificate) => certificate.signatures.len(),
+        }
+    }
+
+    /// Whether the receipt, once verified, settles the payload's result: it executed. Every other
+    /// outcome is that of one copy, and another copy may have executed.
+    #[must_use]
+    pub const fn is_final(&self) -> bool {
+        matches!(self.leaf.outcome, Outcome::Executed | Outcome::Duplicate { .. })
     }
 
     /// Whether a restored chain goes on from the history that this receipt, once verified, is part
-    /// of. A record that came after the backup is not in it.
+    /// of. A record that came after the backup is not in it. This looks at one restore only:
+    /// `false` says nothing if `restored` continues another chain than the receipt's.
     #[must_use]
     pub fn is_kept_by(&self, restored: &Genesis) -> bool {
         restored.origin.as_ref().is_some_and(|origin| {
@@ -226,19 +298,16 @@ impl Receipt {
         })
     }
 
-    /// The validators of the record's epoch.
-    fn validators(
-        &self,
-        genesis: &Genesis,
-        verifier: &dyn Verifier,
-    ) -> Result<Validators, ReceiptError> {
-        let mut validators = genesis.validators();
-        for step in &self.epochs {
-            step.verify(self.chain_id, &validators, verifier)?;
-            validators = step.validators.clone();
-        }
-        Ok(validators)
+    /// The validators of the record's epoch, as the receipt names them.
+    #[must_use]
+    pub fn validators(&self, genesis: &Genesis) -> Validators {
+        self.epochs.last().map_or_else(|| genesis.validators(), |step| step.validators.clone())
     }
+}
+
+/// Whether decoding failed at a first byte that is another version, and not that of another format.
+fn is_other_version(first: u8, error: &DecodeError) -> bool {
+    is_version(first) && error.reason.starts_with("it is of version")
 }
 
 /// Prints the receipt's statement in one sentence. The statement is true once the receipt was
@@ -255,11 +324,15 @@ impl fmt::Display for Receipt {
             Outcome::Duplicate { executed_at } => {
                 write!(f, " had executed at sequence {executed_at} and was ordered once more")?
             }
-            Outcome::Expired => write!(f, " was ordered too late and expired: final")?,
+            Outcome::Expired => write!(f, " was ordered too late and expired: not final")?,
             Outcome::Early => write!(f, " was ordered too early: not final")?,
             Outcome::Crowded => write!(f, " found no room: not final")?,
         }
         let Self { sequence, chain_id, .. } = self;
-        write!(f, ", at sequence {sequence}, position {index}, of chain {chain_id}")
+        write!(f, ", at sequence {sequence}, position {index}, of chain {chain_id}")?;
+        if *outcome == Outcome::Expired {
+            write!(f, "; this copy came too late, and an earlier one may have executed")?;
+        }
+        Ok(())
     }
 }

@@ -33,13 +33,53 @@ impl Topic {
     }
 }
 
+/// The code points that [`quoted`] escapes: controls, invisible and bidirectional formatting, all
+/// spaces but U+0020, and private use. The ranges are fixed, so that the output does not depend on
+/// the Unicode version of a compiler or of a client's runtime.
+const ESCAPED: [(u32, u32); 26] = [
+    (0x0, 0x1F),
+    (0x7F, 0xA0),
+    (0xAD, 0xAD),
+    (0x600, 0x605),
+    (0x61C, 0x61C),
+    (0x6DD, 0x6DD),
+    (0x70F, 0x70F),
+    (0x890, 0x891),
+    (0x8E2, 0x8E2),
+    (0x1680, 0x1680),
+    (0x180E, 0x180E),
+    (0x2000, 0x200F),
+    (0x2028, 0x202F),
+    (0x205F, 0x206F),
+    (0x3000, 0x3000),
+    (0xD800, 0xF8FF),
+    (0xFDD0, 0xFDEF),
+    (0xFEFF, 0xFEFF),
+    (0xFFF0, 0xFFFB),
+    (0xFFFE, 0xFFFF),
+    (0x110BD, 0x110CD),
+    (0x13430, 0x1343F),
+    (0x1BCA0, 0x1BCA3),
+    (0x1D173, 0x1D17A),
+    (0x40000, 0xE00FF),
+    (0xE01F0, 0x10FFFF),
+];
+
 /// A topic in quotes. Whoever chose it cannot make it look like more of a sentence. The clients in
 /// other languages write it in the same way.
 #[must_use]
 pub fn quoted(topic: &str) -> String {
-    // This also escapes single quotes, and marks such as accents if the text begins with them.
-    let escaped = format!("\"{topic}").escape_debug().to_string().replace("\\'", "'");
-    format!("{}\"", escaped.strip_prefix('\\').unwrap_or(&escaped))
+    let mut text = String::from('"');
+    for c in topic.chars() {
+        match c {
+            '"' | '\\' | '\0' | '\t' | '\n' | '\r' => text.extend(c.escape_debug()),
+            _ if ESCAPED.iter().any(|(first, last)| (*first..=*last).contains(&c.into())) => {
+                text.extend(c.escape_unicode());
+            }
+            _ => text.push(c),
+        }
+    }
+    text + "\""
 }
 
 impl From<Topic> for String {

@@ -1,5 +1,6 @@
 //! The version byte of the formats that outlive a release: files that people keep and sign.
 
+use crate::file_kind::is_version;
 use borsh::{BorshDeserialize, BorshSerialize, io};
 
 /// The first byte of a format of version `V`. Bytes of any other version are refused by their
@@ -17,6 +18,10 @@ impl<const V: u8> BorshDeserialize for Version<V> {
     fn deserialize_reader<R: io::Read>(reader: &mut R) -> io::Result<Self> {
         match u8::deserialize_reader(reader)? {
             found if found == V => Ok(Self),
+            found if !is_version(found) => Err(io::Error::new(
+                io::ErrorKind::InvalidData,
+                "it does not start with a version byte, so it is text or another format",
+            )),
             found => Err(io::Error::new(
                 io::ErrorKind::InvalidData,
                 format!(

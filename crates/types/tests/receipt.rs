@@ -7,10 +7,10 @@ mod common;
 
 use common::{Check, Key, certificate, checkpoint_certificate, genesis, hash, tip};
 use cretoai_types::{
-    CheckedVertex, CheckpointState, Domain, Epoch, EpochStep, Genesis, MerklePath, NodeId, Outcome,
-    OutcomeLeaf, Payload, Phase, Proposal, Receipt, ReceiptError, ReceiptProof, Record, Sequence,
-    SignedHeader, Tip, Topic, Validators, Verifier, View, encode, merkle_root, outcome_leaves,
-    outcomes_root,
+    CheckedVertex, CheckpointState, Domain, Epoch, EpochChain, EpochError, EpochPin, EpochStep,
+    Genesis, MerklePath, NodeId, NotAPin, Outcome, OutcomeLeaf, Payload, Phase, PinError, Proposal,
+    Receipt, ReceiptError, ReceiptProof, Record, Sequence, SignedHeader, Tip, Topic, Validators,
+    Verifier, View, encode, merkle_root, outcome_leaves, outcomes_root,
 };
 
 /// One record with five payloads of every outcome, on top of `previous`.
@@ -152,7 +152,7 @@ fn every_outcome_is_proven_by_the_next_decision_or_a_later_one() {
     let said = [
         "executed, at",
         "had executed at sequence 3",
-        "expired: final",
+        "expired: not final",
         "too early: not final",
         "found no room: not final",
     ];
@@ -160,6 +160,7 @@ fn every_outcome_is_proven_by_the_next_decision_or_a_later_one() {
         for gap in [0, 1, 5] {
             let receipt = by_commit(&genesis, index, gap);
             assert_eq!(receipt.verify(&genesis, &Check), Ok(()));
+            assert_eq!(receipt.is_final(), index < 2);
             let text = receipt.to_string();
             assert!(text.contains(said) && text.contains("at sequence 7"), "{text}");
             assert_eq!(text.contains("of topic \"orders\""), index == 1 || index == 3, "{text}");
@@ -289,4 +290,76 @@ fn a_receipt_outlives_the_restore_of_its_chain() {
     let mut of_another = restored(7);
     of_another.origin.as_mut().unwrap().chain_id = hash("another");
     assert!(!receipt.is_kept_by(&of_another));
+}
+
+/// The end of the newest epoch of `steps` at `sequence`. `first` distinguishes the successors.
+fn extended(genesis: &Genesis, steps: &[EpochStep], sequence: u64, first: u32) -> Vec<EpochStep> {
+    let epoch = steps.len() as u64;
+    let validators = Validators { epoch: Epoch(epoch + 1), first, ..genesis.validators() };
+    let end = CheckpointState {
+        successor: Some(validators.hash()),
+        ..state(epoch, sequence, hash("an end"))
+    };
+    let certificate = checkpoint_certificate(genesis.chain_id(), &end, &[0, 1, 3]);
+    [steps, &[EpochStep { certificate, validators }]].concat()
+}
+
+fn epochs(genesis: &Genesis, ends: &[(u64, u32)]) -> Result<EpochChain, ReceiptError> {
+    let extend = |steps: Vec<_>, end: &(u64, u32)| extended(genesis, &steps, end.0, end.1);
+    EpochChain::verify(genesis, &ends.iter().fold(Vec::new(), extend), &Check)
+}
+
+#[test]
+fn pin_round_trips_as_text_and_rejects_other_text() {
+    let pin = EpochPin { epoch: Epoch(12), validators: hash("validators") };
+    assert_eq!(pin.to_string(), format!("12:{}", pin.validators));
+    assert_eq!(format!(" {pin}\r\n").to_uppercase().parse(), Ok(pin));
+    let hex = pin.validators;
+    for text in ["", "12", "12:ab", &format!("{hex}"), &format!(":{hex}"), &format!("+1:{hex}")] {
+        assert_eq!(text.parse::<EpochPin>(), Err(NotAPin), "{text}");
+    }
+}
+
+#[test]
+fn epoch_chain_satisfies_a_pin_only_with_the_pinned_validators() {
+    let genesis = genesis(4);
+    let chain = |ends: &[(u64, u32)]| epochs(&genesis, ends).unwrap();
+    let pin = chain(&[(5, 1)]).newest();
+    assert_eq!(chain(&[(5, 1), (9, 0)]).check_pin(pin), Ok(()));
+    assert_eq!(chain(&[]).check_pin(pin), Err(PinError::Behind { pin, newest: Epoch(0) }));
+    assert!(matches!(chain(&[(5, 2), (9, 0)]).check_pin(pin), Err(PinError::Mismatch { .. })));
+    assert_eq!(chain(&[(5, 1)]).check_pin(EpochPin::of(&genesis.validators())), Ok(()));
+    assert_eq!(pin.check_validators(&genesis.validators()), Ok(()));
+    let other = Validators { epoch: Epoch(1), first: 2, ..genesis.validators() };
+    assert!(pin.check_validators(&other).is_err());
+}
+
+#[test]
+fn conflicting_epoch_chains_do_not_merge_even_if_one_is_longer() {
+    let genesis = genesis(4);
+    let chain = |ends: &[(u64, u32)]| epochs(&genesis, ends).unwrap();
+    let mut known = chain(&[(5, 1)]);
+    for other in [chain(&[(5, 2), (9, 0), (11, 0)]), chain(&[(6, 1), (9, 0)])] {
+        assert_eq!(known.merge(&other), Err(EpochError::Conflict(Epoch(0))));
+    }
+    assert_eq!((known.merge(&chain(&[])), &known), (Ok(()), &chain(&[(5, 1)])));
+    assert_eq!(known.merge(&chain(&[(5, 1), (9, 0)])), Ok(()));
+    assert_eq!(known, chain(&[(5, 1), (9, 0)]));
+    assert!(epochs(&genesis, &[(5, 1), (4, 0)]).is_err(), "an epoch ends before it starts");
+}
+
+#[test]
+fn record_outside_its_epoch_is_refused() {
+    let genesis = genesis(4);
+    // The record is 7, and the certificate is that of sequence 9.
+    let receipt = by_commit(&genesis, 0, 1);
+    let check = |end| receipt.check_epochs(&epochs(&genesis, &[(end, 1)]).unwrap());
+    assert_eq!(check(9), Ok(()));
+    assert_eq!(check(8), Err(EpochError::Conflict(Epoch(0))));
+    assert!(matches!(check(6), Err(EpochError::PastEnd { .. })));
+    let mut early = by_checkpoint(&genesis);
+    early.epochs = extended(&genesis, &[], 127, 2);
+    assert_eq!(early.verify(&genesis, &Check), Ok(()));
+    early.epochs = extended(&genesis, &[], 128, 2);
+    assert!(matches!(early.verify(&genesis, &Check), Err(ReceiptError::Epoch { .. })));
 }

@@ -1,0 +1,193 @@
+//! Epoch chains: the validators and the last record of each epoch, without keys or signatures.
+//!
+//! Two epoch chains of one genesis agree if one is a prefix of the other. Otherwise a quorum of
+//! some epoch signed two histories. Length proves nothing then, because that quorum can append any
+//! number of epochs, so a conflict is an error.
+
+use crate::{
+    crypto::Verifier,
+    genesis::Genesis,
+    hash::Hash,
+    ids::{Epoch, Sequence},
+    pin::{EpochPin, PinError},
+    receipt::{EpochStep, ReceiptError},
+};
+use borsh::{BorshDeserialize, BorshSerialize};
+
+/// The end of one epoch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct EpochEnd {
+    /// The epoch's last sequence.
+    pub sequence: Sequence,
+    /// The chain hash after it.
+    pub chain_hash: Hash,
+    /// The hash of the next epoch's validators.
+    pub successor: Hash,
+}
+
+/// The verified epochs of a chain, from epoch 0 to the newest known one. It takes 72 bytes for
+/// each epoch. Decoding verifies nothing, so decode only what the reader itself has stored.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct EpochChain {
+    chain_id: Hash,
+    /// The sequence before the first record of epoch 0.
+    opening: Sequence,
+    /// The hash of the validators of epoch 0.
+    first: Hash,
+    /// The end of each closed epoch, by epoch. Their sequences never decrease.
+    ends: Vec<EpochEnd>,
+}
+
+/// Why a record or an epoch chain contradicts a known epoch chain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum EpochError {
+    /// The two epoch chains have different geneses.
+    #[error("the epochs are those of chain {found}, not of chain {expected}")]
+    OtherChain {
+        /// The id of the known chain.
+        expected: Hash,
+        /// The id of the other one.
+        found: Hash,
+    },
+    /// The validators of this epoch signed two different ends.
+    #[error("conflicting epoch chains: the validators of epoch {0} signed two different histories")]
+    Conflict(Epoch),
+    /// The record precedes its epoch.
+    #[error("sequence {sequence} is before epoch {epoch}, which starts after sequence {opening}")]
+    BeforeStart {
+        /// The epoch that the record claims.
+        epoch: Epoch,
+        /// The record.
+        sequence: Sequence,
+        /// The sequence before the epoch's first.
+        opening: Sequence,
+    },
+    /// The keys of a closed epoch signed a record after its end.
+    #[error("sequence {sequence} is past the end of epoch {epoch}, which closed at sequence {end}")]
+    PastEnd {
+        /// The epoch that the record claims.
+        epoch: Epoch,
+        /// The record.
+        sequence: Sequence,
+        /// The epoch's last sequence.
+        end: Sequence,
+    },
+}
+
+impl EpochChain {
+    /// Verifies the ends of epochs 0, 1 and so on against a genesis.
+    ///
+    /// # Errors
+    /// [`ReceiptError::Epoch`] for the first step that does not verify.
+    pub fn verify(
+        genesis: &Genesis,
+        steps: &[EpochStep],
+        verifier: &dyn Verifier,
+    ) -> Result<Self, ReceiptError> {
+        let (chain_id, first) = (genesis.chain_id(), genesis.validators());
+        let (mut validators, mut opening) = (&first, genesis.opening());
+        for step in steps {
+            step.verify(chain_id, validators, verifier)?;
+            let end = step.certificate.state.sequence;
+            if end < opening {
+                let why = format!("it ends at sequence {end}, but starts after sequence {opening}");
+                return Err(ReceiptError::Epoch { epoch: validators.epoch, why });
+            }
+            (validators, opening) = (&step.validators, end);
+        }
+        Ok(Self::from_verified(genesis, steps))
+    }
+
+    /// The epoch chain of steps that the caller has verified, from the end of epoch 0 on.
+    #[must_use]
+    pub fn from_verified(genesis: &Genesis, steps: &[EpochStep]) -> Self {
+        let end = |step: &EpochStep| EpochEnd {
+            sequence: step.certificate.state.sequence,
+            chain_hash: step.certificate.state.chain_hash,
+            successor: step.validators.hash(),
+        };
+        Self {
+            chain_id: genesis.chain_id(),
+            opening: genesis.opening(),
+            first: genesis.validators().hash(),
+            ends: steps.iter().map(end).collect(),
+        }
+    }
+
+    /// The chain id.
+    #[must_use]
+    pub const fn chain_id(&self) -> Hash {
+        self.chain_id
+    }
+
+    /// The pin of the newest epoch.
+    #[must_use]
+    pub fn newest(&self) -> EpochPin {
+        let validators = self.ends.last().map_or(self.first, |end| end.successor);
+        EpochPin { epoch: Epoch(self.ends.len() as u64), validators }
+    }
+
+    /// The end of an epoch, if it is known to be closed.
+    #[must_use]
+    pub fn end(&self, epoch: Epoch) -> Option<&EpochEnd> {
+        self.ends.get(usize::try_from(epoch.0).ok()?)
+    }
+
+    /// The sequence before an epoch's first, and the hash of its validators.
+    fn start(&self, epoch: Epoch) -> Option<(Sequence, Hash)> {
+        match epoch.0.checked_sub(1) {
+            None => Some((self.opening, self.first)),
+            Some(before) => self.end(Epoch(before)).map(|end| (end.sequence, end.successor)),
+        }
+    }
+
+    /// Checks that the chain reaches the pinned epoch and has the pinned validators there.
+    ///
+    /// # Errors
+    /// [`PinError::Behind`] or [`PinError::Mismatch`].
+    pub fn check_pin(&self, pin: EpochPin) -> Result<(), PinError> {
+        let behind = PinError::Behind { pin, newest: self.newest().epoch };
+        pin.check_hash(self.start(pin.epoch).ok_or(behind)?.1)
+    }
+
+    /// Checks that a record, with the chain hash after it, lies within its epoch as far as this
+    /// chain knows that epoch.
+    ///
+    /// # Errors
+    /// The record is before the epoch's start, past its end, or another last record.
+    pub fn check_record(
+        &self,
+        epoch: Epoch,
+        sequence: Sequence,
+        chain_hash: Hash,
+    ) -> Result<(), EpochError> {
+        if let Some((opening, _)) = self.start(epoch).filter(|start| sequence <= start.0) {
+            return Err(EpochError::BeforeStart { epoch, sequence, opening });
+        }
+        match self.end(epoch) {
+            Some(end) if sequence > end.sequence => {
+                Err(EpochError::PastEnd { epoch, sequence, end: end.sequence })
+            }
+            Some(end) if sequence == end.sequence && chain_hash != end.chain_hash => {
+                Err(EpochError::Conflict(epoch))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Adds the epochs that only `other` has. On an error nothing changes.
+    ///
+    /// # Errors
+    /// [`EpochError::Conflict`] unless one chain is a prefix of the other.
+    pub fn merge(&mut self, other: &Self) -> Result<(), EpochError> {
+        if self.chain_id != other.chain_id {
+            return Err(EpochError::OtherChain { expected: self.chain_id, found: other.chain_id });
+        }
+        if let Some(epoch) = self.ends.iter().zip(&other.ends).position(|(a, b)| a != b) {
+            return Err(EpochError::Conflict(Epoch(epoch as u64)));
+        }
+        self.ends.extend(other.ends.iter().skip(self.ends.len()));
+        Ok(())
+    }
+}
