@@ -112,7 +112,7 @@ services:
     volumes: ["chain:/chain:ro"]
     ports: ["127.0.0.1:${CRETO_CLIENT_PORT-8080}:8080"]
 
-  # The alerts of the Helm chart; `docs/monitoring.md` says what they mean.
+  # The alerts of the Helm chart; `docs/runbooks` says what they mean.
   prometheus:
     <<: *confined
     image: ${CRETO_PROMETHEUS_IMAGE:-docker.io/prom/prometheus:v2.55.1}

@@ -1,6 +1,6 @@
 # A tag such as v0.1.0: `make release`, and a draft of the release with its
 # files. The secrets COSIGN_PRIVATE_KEY and COSIGN_PASSWORD hold the key that signs.
-# docs/releases.md says what of this was tried.
+# See "Untested" in docs/concepts/limitations.md.
 name: release
 on:
   push: { tags: ["v*"] }

@@ -1,5 +1,5 @@
 # Every change: `make test`, as on a developer's machine. Once a week `make audit`, because new
-# vulnerabilities become known without a change. docs/releases.md says what of this was tried.
+# vulnerabilities become known without a change. See "Untested" in docs/concepts/limitations.md.
 name: test
 on:
   push: { branches: [main] }

@@ -2,7 +2,7 @@
 # backups every night. These Secrets of the same namespace are yours to make:
 #
 #   prod-tls     by cert-manager, or: kubectl create secret tls prod-tls --cert=FILE --key=FILE
-#   prod-tokens  as "Who may call the gateway" in docs/operator.md says
+#   prod-tokens  as "Authentication" in docs/how-to/gateway.md says
 #   bucket       kubectl create secret generic bucket --from-literal=AWS_ACCESS_KEY_ID=ID --from-literal=AWS_SECRET_ACCESS_KEY=KEY
 #   backup-key   kubectl create secret generic backup-key --from-literal=CRETO_BACKUP_KEY=$(openssl rand -hex 32)
 #                Keep a copy of it elsewhere: whoever loses it loses the backups.

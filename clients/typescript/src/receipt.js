@@ -3,7 +3,7 @@
  *
  * The rule: only the genesis is believed. It leads to the validators of each epoch. A quorum of
  * them signed a chain hash, which covers the record, and the record covers the outcome. Verifying
- * needs no server, no clock and no network. `docs/receipts.md` of the project specifies the bytes.
+ * needs no server, no clock and no network. `docs/reference/receipts.md` specifies the bytes.
  *
  * @module
  */

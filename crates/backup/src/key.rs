@@ -2,7 +2,7 @@
 //!
 //! The rule: the key stays with the programs that make, verify and restore backups. An encrypted
 //! object is AES-256-GCM under a random nonce, and bound to the hash of its content.
-//! `docs/decisions/backups-have-one-key.md` has the reasons.
+//! `docs/internals/decisions/backups.md` has the reasons.
 
 use crate::BackupError;
 use aws_lc_rs::aead::{AES_256_GCM, Aad, NONCE_LEN, Nonce, RandomizedNonceKey};

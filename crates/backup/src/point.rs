@@ -1,7 +1,7 @@
 //! A point in a chain's past to which a restore goes back.
 //!
 //! The rule: a chain begins again only after a checkpoint that a quorum signed, and only if that
-//! checkpoint lies on the way to the end of the backup. `docs/decisions/restore-to-a-checkpoint.md`
+//! checkpoint lies on the way to the end of the backup. `docs/internals/decisions/restore.md`
 //! has the reasons.
 
 use crate::{BackupError, manifest::Manifest};

@@ -44,7 +44,7 @@
 //! # Quorums
 //! With n validators f = floor((n - 1) / 3) may be faulty and q = n - f are a
 //! [`Quorum`](cretoai_types::Quorum); any two quorums share an honest node, so no two decisions of
-//! one sequence differ. `docs/protocol.md` in the repository states every rule, and [`engine`] says
+//! one sequence differ. `docs/internals/protocol.md` states every rule, and [`engine`] says
 //! which module keeps which.
 
 pub mod engine;

@@ -263,7 +263,7 @@ fn no_ticket_is_given_and_no_early_data_is_taken() {
     assert_eq!(accepted.handshake_kind(), Some(HandshakeKind::Full));
 }
 
-/// The reason for the rule above (docs/decisions/no-early-data.md). If this test fails after an
+/// Why the rule above holds (docs/internals/decisions/transport.md). If this test fails after an
 /// update of rustls, the decision may be looked at again.
 #[test]
 fn rustls_resumes_sessions_of_keys_that_are_no_longer_admitted() {

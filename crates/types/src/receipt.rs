@@ -9,7 +9,7 @@
 //!
 //! A commit certificate proves the proposal after the record, and that proposal names the chain
 //! hash that the record led to. A checkpoint certificate proves a chain hash itself. Verifying
-//! needs no node, no clock and no network. `docs/receipts.md` specifies the bytes.
+//! needs no node, no clock and no network. `docs/reference/receipts.md` specifies the bytes.
 
 use crate::{
     certificate::{Certificate, CertificateError},

@@ -1,5 +1,5 @@
 //! A validator on a machine outside of Kubernetes: a process beside the pods, set up as
-//! docs/without-kubernetes.md says.
+//! docs/how-to/without-kubernetes.md says.
 
 use super::{
     attacker::{Folder, genesis},

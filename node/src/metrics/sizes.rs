@@ -4,7 +4,7 @@ use super::{MetricsError, gauge};
 use cretoai_consensus::engine::Sizes;
 use prometheus::{IntGauge, Registry};
 
-/// The sizes of the engine's collections, each with its bound (n members; see `docs/protocol.md`,
+/// The engine's collection sizes, each with its bound (n members; see `docs/internals/protocol.md`,
 /// bounds).
 pub struct SizeMetrics([IntGauge; 7]);
 

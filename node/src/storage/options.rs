@@ -105,7 +105,7 @@ pub(super) fn cache(bytes: usize) -> Cache {
 }
 
 /// The vertices that RocksDB holds lie in files beside its tables, so a compaction does not write
-/// them again (`column-families.md` in the decisions).
+/// them again (`storage-layout.md` in the decisions).
 fn vertices_options(cache: &Cache) -> Options {
     let mut family = family_options(cache, VERTICES);
     family.set_enable_blob_files(true);
