@@ -1,9 +1,10 @@
 //! Several servers of one chain, and the one rule of retrying.
 
 use crate::{
-    OCTETS, SignedPoint,
+    OCTETS, Options, SignedPoint,
     api::{NodeStatus, PayloadStatus, RecordView},
-    server::{Answer, Credentials, Error, JSON, Server, is_passing, request},
+    backoff::Backoff,
+    server::{Answer, Credentials, Error, JSON, Server, foreign, is_passing, media_type, request},
     signed_point::meet,
 };
 use bytes::Bytes;
@@ -157,6 +158,14 @@ fn sending(request: &Request<Bytes>) -> Duration {
     Duration::from_millis(request.body().len() as u64 / SLOW)
 }
 
+/// Whether a success has a content type that no route of the API sends, as a sign-in page has.
+fn is_foreign(request: &Request<Bytes>, response: &Response<Incoming>) -> bool {
+    let is_known = |found: &str| [OCTETS, "application/json", "text/event-stream"].contains(&found);
+    request.uri().path().starts_with("/v1/")
+        && response.status().is_success()
+        && media_type(response.headers()).is_some_and(|found| !is_known(&found))
+}
+
 /// The chain hash in the data of a record.
 fn chain_hash(data: &str) -> Option<String> {
     serde_json::from_str::<RecordView>(data).ok().map(|record| record.chain_hash)
@@ -196,11 +205,19 @@ impl Client {
     /// # Errors
     /// There is none, or one of them, the token or the certificates have no meaning.
     pub fn new(servers: &[String], credentials: &Credentials) -> Result<Self, Error> {
+        Self::with_options(servers, &Options::new(credentials.clone()))
+    }
+
+    /// As [`Self::new`], with proxies, a client certificate or a renewable token.
+    ///
+    /// # Errors
+    /// As [`Self::new`] and [`Server::with_options`].
+    pub fn with_options(servers: &[String], options: &Options) -> Result<Self, Error> {
         if servers.is_empty() {
             return Err(Error::NoServer);
         }
         let servers: Result<Vec<Server>, Error> =
-            servers.iter().map(|server| Server::new(server, credentials)).collect();
+            servers.iter().map(|server| Server::with_options(server, options)).collect();
         let servers: Arc<[Server]> = servers?.into();
         let met = servers.iter().map(|_| OnceCell::new()).collect();
         Ok(Self {
@@ -266,10 +283,22 @@ impl Client {
         first: usize,
         nth: usize,
         request: &Request<Bytes>,
+        backoff: &Backoff,
     ) -> Result<(usize, Response<Incoming>), Error> {
         let (at, server) = self.server(first, nth).ok_or(Error::NoServer)?;
+        if backoff.is_waiting(at) {
+            // The race moves on by itself, and keeps the response that asked for the delay.
+            return std::future::pending().await;
+        }
         self.meet(at, server).await?;
-        Ok((at, server.begin(request.clone(), ANSWER + sending(request)).await?))
+        let response = server.begin(request.clone(), ANSWER + sending(request)).await?;
+        if is_passing(response.status()) {
+            backoff.note(at, response.headers());
+        }
+        if is_foreign(request, &response) {
+            return Err(foreign(server.address(), response.headers()));
+        }
+        Ok((at, response))
     }
 
     /// Tries a request by the rule. A server that answers `pending` works, so the next try goes to
@@ -287,21 +316,26 @@ impl Client {
             servers: self.servers.len(),
         };
         let mut taken: Option<Answer> = None;
+        let backoff = &Backoff::new(self.servers.len());
         loop {
             let (first, since) = (self.first.load(Ordering::Relaxed), Instant::now());
             let ask = |nth| async move {
-                let told = self.attempt(first, nth, request).await;
+                let told = self.attempt(first, nth, request, backoff).await;
                 told.inspect_err(|error| self.failed(since, error))
             };
             let stays = |told: &Result<(usize, Response<Incoming>), Error>| match told {
                 Ok((_, answer)) => !is_passing(answer.status()),
+                Err(Error::Form { .. }) if self.servers.len() == 1 => true,
                 Err(error) => !self.may_pass(error),
             };
             let silent = || {
                 let server = self.server(first, 0).map_or("", |(_, server)| server.address());
                 Err(Error::Silent { server: server.to_owned(), limit })
             };
-            let told = race(rule, until, ask, stays).await.unwrap_or_else(silent);
+            let ends = |told: &Result<(usize, Response<Incoming>), Error>| {
+                stays(told) || backoff.outlasts(until)
+            };
+            let told = race(rule, until, ask, ends).await.unwrap_or_else(silent);
             // A server that took the payload in says more than one that cannot answer now.
             if !stays(&told)
                 && let Some(taken) = taken
@@ -394,16 +428,26 @@ impl Client {
         let first = self.first.load(Ordering::Relaxed);
         let (mut since, mut opened) = (Instant::now(), false);
         let mut last: Option<(u64, String)> = None;
+        let backoff = Backoff::new(self.servers.len());
         for nth in 0.. {
             let (at, server) = self.server(first, nth).ok_or(Error::NoServer)?;
+            if backoff.is_waiting(at) {
+                sleep(PAUSE).await;
+                continue;
+            }
             // The last record comes once more, to be compared. The chain may have been restored.
             let again = last.as_ref().filter(|(sequence, _)| sequence + 1 == next);
             let path = format!("/v1/stream?from={}{topic}", again.map_or(next, |last| last.0));
-            let events = match self.meet(at, server).await {
-                Ok(()) => server.events(&path, ANSWER).await,
-                Err(error) => Err(error),
+            let events = async {
+                self.meet(at, server).await?;
+                let response = server.open(&path, ANSWER).await?;
+                backoff.note(at, response.headers());
+                server.stream_of(response, ANSWER).await
             };
-            match events {
+            let is_hopeless = |since: Instant| {
+                since.elapsed() >= self.patience || backoff.outlasts(since + self.patience)
+            };
+            match events.await {
                 Ok(mut events) => {
                     opened = true;
                     self.has_told.store(false, Ordering::Relaxed);
@@ -431,7 +475,7 @@ impl Client {
                     since = Instant::now();
                 }
                 // A reader of a wrong address would otherwise wait for ever.
-                Err(error) if !opened && since.elapsed() >= self.patience => {
+                Err(error) if !opened && is_hopeless(since) => {
                     return Err(error.into());
                 }
                 Err(error) if !self.may_pass(&error) => return Err(error.into()),
@@ -654,7 +698,9 @@ mod tests {
             )
         };
         let both = record(7, "a") + &record(8, "b");
-        let streams = vec![told(&record(7, "a")), told(&both), told(&record(8, "c"))];
+        let head = "HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\nConnection: close";
+        let stream = |body: String| -> &'static str { format!("{head}\r\n\r\n{body}").leak() };
+        let streams = [record(7, "a"), both, record(8, "c")].map(stream).to_vec();
         let (address, _requests) = server(streams);
         let mut taken = 0;
         let take = |_: &str| {

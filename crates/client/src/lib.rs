@@ -11,23 +11,39 @@
 //! |---|---|
 //! | `api` | the JSON, declared once for those who write it and those who read it |
 //! | `server` | requests to one server |
+//! | `address`, `options` | base URLs, and the settings of a client |
+//! | `connector`, `proxy`, `tls` | connections: proxies, CAs and client certificates |
+//! | `backoff` | `Retry-After` |
 //! | `client` | several servers, and the rule of retrying |
 //! | `signed_point` | points in the history of chains that a quorum signed, and the servers that lack them |
 //! | `events` | a stream of records |
 //! | `agree` | answers that are believed because `w` nodes give them |
 
+mod address;
 mod agree;
 pub mod api;
+mod backoff;
 mod client;
+mod connector;
 mod events;
+mod options;
+mod proxy;
 mod server;
 mod signed_point;
+mod text;
+mod tls;
 
+pub use address::redacted;
 pub use agree::agree;
 pub use client::{Client, Naming, Rule, Submission, encoded, race};
+pub use connector::{Connector, Transport};
 pub use events::{Event, Events};
+pub use options::Options;
+pub use proxy::Proxies;
 pub use server::{Answer, Credentials, Error, Server};
 pub use signed_point::SignedPoint;
+pub use text::decode_text;
+pub use tls::{CaVerifier, Identity, tls_config};
 
 use hyper::header::HeaderName;
 

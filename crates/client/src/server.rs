@@ -1,8 +1,11 @@
 //! Requests to one server: a node, a gateway, or a Service before several of them.
 
 use crate::{
-    CLIENT_ADDRESS, Events, LARGEST_ANSWER, OCTETS,
+    CLIENT_ADDRESS, Connector, Events, LARGEST_ANSWER, OCTETS, Options, Proxies,
+    address::{Address, redacted},
     api::{OutcomeWord, Place, Problem},
+    options::{CONNECT, TokenSource, bearer},
+    tls::{tls_config, trusting_nothing},
 };
 use bytes::Bytes;
 use cretoai_control::{
@@ -14,24 +17,19 @@ use http_body_util::{BodyExt, Full, Limited};
 use hyper::{
     HeaderMap, Method, Request, StatusCode, Uri,
     body::Incoming,
-    header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderName, HeaderValue, USER_AGENT},
+    header::{
+        ACCEPT, AUTHORIZATION, CONTENT_TYPE, HeaderName, HeaderValue, PROXY_AUTHORIZATION,
+        USER_AGENT,
+    },
 };
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::{
-    client::legacy::{Client, connect::HttpConnector},
+    client::legacy::Client,
     rt::{TokioExecutor, TokioTimer},
-};
-use rustls::{
-    ClientConfig, RootCertStore,
-    pki_types::{CertificateDer, pem::PemObject},
 };
 use serde::de::DeserializeOwned;
 use std::{error::Error as StdError, io, net::IpAddr, sync::Arc, time::Duration};
 use tokio::time::timeout;
 
-/// How long a connection may take to open. A pod that vanished sends no reset, so its address would
-/// otherwise keep a client for minutes.
-const CONNECT: Duration = Duration::from_secs(1);
 /// How long sent bytes may stay unconfirmed by the other side.
 const UNCONFIRMED: Duration = Duration::from_secs(5);
 /// How long a connection without a request is kept.
@@ -57,16 +55,16 @@ impl std::fmt::Debug for Credentials {
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
     /// Text that names no server.
-    #[error("{0:?} is not the address of a server; write one like http://prod-api:8080")]
+    #[error("{0:?} is not the address of a server; use a URL such as http://prod-api:8080")]
     Address(String),
     /// No server is named.
-    #[error("no server is named; name one, such as http://prod-api:8080")]
+    #[error("no server is set; give a URL such as http://prod-api:8080")]
     NoServer,
     /// Certificates that cannot be read.
-    #[error("the certificates of the authorities cannot be used: {0}")]
+    #[error("the CA certificates cannot be used: {0}")]
     Authorities(String),
     /// A key, and an address without TLS.
-    #[error("{0:?} has no TLS, in which a key is shown; its address has to begin with https://")]
+    #[error("{0:?} has no TLS, which a client key needs; the URL must begin with https://")]
     Plain(String),
     /// A key that cannot be used for TLS.
     #[error("the key cannot be used: {0}")]
@@ -75,7 +73,7 @@ pub enum Error {
     #[error("a header cannot carry this token; a token is one line of ASCII")]
     Token,
     /// A path, query or header that no request has.
-    #[error("this is no request: {0}")]
+    #[error("cannot build the request: {0}")]
     Request(String),
     /// The connection did not open, or broke.
     #[error("{server}: {reason}")]
@@ -114,7 +112,9 @@ pub enum Error {
         sentence: String,
     },
     /// The server lacks history that a quorum signed.
-    #[error("{server} rolled back: {reason}; ask another server, and tell the chain's operators")]
+    #[error(
+        "{server} rolled back: {reason}; use another server, and report this to the chain's operators"
+    )]
     RolledBack {
         /// The server's address.
         server: String,
@@ -122,7 +122,7 @@ pub enum Error {
         reason: String,
     },
     /// The answer has another form than the API's.
-    #[error("{server} sent an unexpected answer: {reason}")]
+    #[error("{server} sent an unexpected response: {reason}")]
     Form {
         /// The server's address.
         server: String,
@@ -225,9 +225,39 @@ impl Answer {
         }
         let (code, sentence) = match self.problem() {
             Some(problem) => (problem.code.clone(), problem.sentence()),
-            None => (String::new(), format!("{} {}: {}", self.server, self.status, self.message())),
+            None => (String::new(), format!("{} {}: {}", self.server, self.status, self.cause())),
         };
         Err(Error::Refused { status: self.status, code, sentence })
+    }
+
+    /// Describes an error response that is no problem document, and so is not the API's own.
+    fn cause(&self) -> String {
+        match self.header("location").filter(|_| self.status.is_redirection()) {
+            Some(target) => {
+                // The query of a sign-in page is long, and may hold a secret.
+                let target = redacted(target.split(['?', '#']).next().unwrap_or_default());
+                format!(
+                    "redirected to {target:.200}; redirects are not followed, so if the ledger \
+                     has moved there, use that address"
+                )
+            }
+            None if media_type(&self.headers).as_deref() == Some("text/html") => {
+                "an HTML page from a proxy or another service, not from the ledger".to_owned()
+            }
+            None => self.message().replace(char::is_control, " "),
+        }
+    }
+
+    /// The body of a successful binary response: a payload, a receipt or a genesis.
+    ///
+    /// # Errors
+    /// [`Error::Refused`], or [`Error::Form`] for another content type.
+    pub fn octets(self) -> Result<Bytes, Error> {
+        let answer = self.success()?;
+        if media_type(&answer.headers).as_deref() == Some(OCTETS) {
+            return Ok(answer.body);
+        }
+        Err(foreign(&answer.server, &answer.headers))
     }
 
     /// The JSON in the body.
@@ -243,12 +273,31 @@ impl Answer {
     }
 }
 
+/// The content type in lower case, without parameters.
+pub(crate) fn media_type(headers: &HeaderMap) -> Option<String> {
+    let value = headers.get(CONTENT_TYPE)?.to_str().ok()?;
+    Some(value.split(';').next()?.trim().to_ascii_lowercase())
+}
+
+/// The error for a successful response whose content type the API does not send there.
+pub(crate) fn foreign(server: &str, headers: &HeaderMap) -> Error {
+    let found = media_type(headers).unwrap_or_else(|| "missing".to_owned());
+    let reason = format!(
+        "its content type is {found:.80}, so it is not from the ledger; check the URL, and whether \
+         a proxy asks you to sign in"
+    );
+    Error::Form { server: server.to_owned(), reason }
+}
+
 /// One server. Clones share its connections.
 #[derive(Clone)]
 pub struct Server {
     base: Arc<str>,
-    http: Client<HttpsConnector<HttpConnector>, Full<Bytes>>,
-    token: Option<HeaderValue>,
+    http: Client<Connector, Full<Bytes>>,
+    authorization: Option<HeaderValue>,
+    /// Takes precedence over `authorization`.
+    token_source: Option<TokenSource>,
+    proxy_authorization: Option<HeaderValue>,
     /// The address of the client for which a gateway asks.
     client: Option<HeaderValue>,
 }
@@ -259,59 +308,49 @@ impl std::fmt::Debug for Server {
     }
 }
 
-/// The base address without a slash at its end.
-fn base(address: &str) -> Result<Arc<str>, Error> {
-    let bad = || Error::Address(address.to_owned());
-    let base = address.trim_end_matches('/');
-    let uri: Uri = base.parse().map_err(|_| bad())?;
-    let known = matches!(uri.scheme_str(), Some("http" | "https"));
-    if known && uri.authority().is_some() && uri.path() == "/" && uri.query().is_none() {
-        return Ok(base.into());
-    }
-    Err(bad())
-}
-
-/// TLS with the system's authorities, or with these.
-fn tls(authorities: Option<&[u8]>, needed: bool) -> Result<ClientConfig, Error> {
-    let bad = |error: &dyn std::fmt::Display| Error::Authorities(error.to_string());
-    let mut roots = RootCertStore::empty();
-    if let Some(pem) = authorities {
-        for certificate in CertificateDer::pem_slice_iter(pem) {
-            let certificate = certificate.map_err(|error| bad(&error))?;
-            roots.add(certificate).map_err(|error| bad(&error))?;
-        }
-        if roots.is_empty() {
-            return Err(bad(&"there is no PEM certificate among them"));
-        }
-    } else if needed {
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-    }
-    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    Ok(ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .map_err(|error| bad(&error))?
-        .with_root_certificates(roots)
-        .with_no_client_auth())
-}
-
 impl Server {
-    /// The server at a base address, such as `http://prod-api:8080`.
+    /// The server at a base URL, such as `http://prod-api:8080` or `https://example.com/ledger`.
+    /// Connections are direct, whatever proxy the environment names.
     ///
     /// # Errors
-    /// The address, the token or the certificates have no meaning.
+    /// The URL, the token or the certificates are malformed.
     pub fn new(address: &str, credentials: &Credentials) -> Result<Self, Error> {
-        let base = base(address)?;
-        let token = match &credentials.token {
-            None => None,
-            Some(token) => {
-                let value = HeaderValue::from_str(&format!("Bearer {}", token.trim()));
-                let mut value = value.map_err(|_| Error::Token)?;
-                value.set_sensitive(true);
-                Some(value)
-            }
+        Self::with_options(address, &Options::new(credentials.clone()))
+    }
+
+    /// As [`Self::new`], with proxies, a client certificate or a renewable token. A user and a
+    /// password in the URL are sent as basic authentication.
+    ///
+    /// # Errors
+    /// As [`Self::new`]. Also, a client certificate needs TLS, and a password excludes a token.
+    pub fn with_options(address: &str, options: &Options) -> Result<Self, Error> {
+        let address = Address::parse(address)?;
+        let token = options.credentials.token.as_deref().map(bearer).transpose()?;
+        if address.basic.is_some() && (token.is_some() || options.token_source.is_some()) {
+            return Err(Error::Request(format!(
+                "the URL of {} has a password and a token is set; both need the Authorization \
+                 header, so remove one",
+                address.base
+            )));
+        }
+        if options.identity.is_some() && !address.is_https() {
+            return Err(Error::Plain(address.base.to_string()));
+        }
+        let proxies = options.proxies.clone().unwrap_or_default();
+        let uri: Uri =
+            address.base.parse().map_err(|_| Error::Address(address.base.to_string()))?;
+        let ca = options.credentials.authorities.as_deref();
+        let tls = if ca.is_some() || address.is_https() || proxies.intercept(&uri).is_some() {
+            tls_config(ca, options.identity.as_ref())?
+        } else {
+            trusting_nothing()?
         };
-        let tls = tls(credentials.authorities.as_deref(), base.starts_with("https:"))?;
-        Ok(Self::over(base, tls, token))
+        Ok(Self {
+            authorization: token.or(address.basic),
+            token_source: options.token_source.clone(),
+            proxy_authorization: proxies.authorization(&uri),
+            ..Self::over(address.base, Connector::new(tls, proxies, options.connect_timeout))
+        })
     }
 
     /// The server at a base address that begins with https. It has to prove an expected key, and
@@ -320,33 +359,29 @@ impl Server {
     /// # Errors
     /// The address has no meaning or no TLS, or the key cannot be used.
     pub fn known(address: &str, own: &SecretKey, expect: Expect) -> Result<Self, Error> {
-        let base = base(address)?;
-        if !base.starts_with("https:") {
-            return Err(Error::Plain(address.to_owned()));
+        let address = Address::parse(address)?;
+        if !address.is_https() {
+            return Err(Error::Plain(address.base.to_string()));
         }
         let tls = client_config(own, expect, b"http/1.1");
         let mut tls = tls.map_err(|error| Error::Key(error.to_string()))?;
-        // The connector itself names the protocols.
         tls.alpn_protocols.clear();
-        Ok(Self::over(base, tls, None))
+        Ok(Self::over(address.base, Connector::new(tls, Proxies::default(), CONNECT)))
     }
 
-    fn over(base: Arc<str>, tls: ClientConfig, token: Option<HeaderValue>) -> Self {
-        let mut tcp = HttpConnector::new();
-        tcp.enforce_http(false);
-        tcp.set_nodelay(true);
-        tcp.set_connect_timeout(Some(CONNECT));
-        tcp.set_tcp_user_timeout(Some(UNCONFIRMED));
-        let connector = HttpsConnectorBuilder::new()
-            .with_tls_config(tls)
-            .https_or_http()
-            .enable_http1()
-            .wrap_connector(tcp);
+    fn over(base: Arc<str>, connector: Connector) -> Self {
         let http = Client::builder(TokioExecutor::new())
             .pool_idle_timeout(IDLE)
             .pool_timer(TokioTimer::new())
-            .build(connector);
-        Self { base, http, token, client: None }
+            .build(connector.with_user_timeout(UNCONFIRMED));
+        Self {
+            base,
+            http,
+            authorization: None,
+            token_source: None,
+            proxy_authorization: None,
+            client: None,
+        }
     }
 
     /// The same server, asked for a client at this address. Only a node that knows the caller as
@@ -380,8 +415,15 @@ impl Server {
             .map_err(|error: hyper::http::uri::InvalidUri| Error::Request(error.to_string()))?;
         let agent = concat!("cretoai/", env!("CARGO_PKG_VERSION"));
         head.headers.insert(USER_AGENT, HeaderValue::from_static(agent));
-        if let Some(token) = &self.token {
-            head.headers.insert(AUTHORIZATION, token.clone());
+        if let Some(source) = &self.token_source {
+            let token = timeout(limit, source()).await.unwrap_or_else(|late| Err(late.into()));
+            let token = token.map_err(|error| Error::Request(format!("no token: {error}")))?;
+            head.headers.insert(AUTHORIZATION, bearer(&token)?);
+        } else if let Some(value) = &self.authorization {
+            head.headers.insert(AUTHORIZATION, value.clone());
+        }
+        if let Some(value) = &self.proxy_authorization {
+            head.headers.insert(PROXY_AUTHORIZATION, value.clone());
         }
         if let Some(client) = &self.client {
             head.headers.insert(CLIENT_ADDRESS, client.clone());
@@ -498,8 +540,19 @@ impl Server {
     /// # Errors
     /// The server does not answer within `limit`, or refuses.
     pub async fn events(&self, path: &str, limit: Duration) -> Result<Events, Error> {
-        let answer = self.open(path, limit).await?;
+        self.stream_of(self.open(path, limit).await?, limit).await
+    }
+
+    /// The events in a response, or the error that it reports.
+    pub(crate) async fn stream_of(
+        &self,
+        answer: hyper::Response<Incoming>,
+        limit: Duration,
+    ) -> Result<Events, Error> {
         if answer.status() == StatusCode::OK {
+            if media_type(answer.headers()).as_deref() != Some("text/event-stream") {
+                return Err(foreign(&self.base, answer.headers()));
+            }
             return Ok(Events::new(self.shared_address(), answer.into_body()));
         }
         let (head, body) = answer.into_parts();
@@ -571,18 +624,6 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
-
-    #[test]
-    fn only_the_root_of_an_http_server_is_an_address() {
-        for good in ["http://prod-api:8080", "https://ledger.example/", "http://[::1]:1"] {
-            let server = Server::new(good, &Credentials::default()).unwrap();
-            assert_eq!(server.address(), good.trim_end_matches('/'));
-        }
-        for bad in ["", "prod-api:8080", "ftp://a", "http://a/b", "http://a?b", "http://"] {
-            let error = Server::new(bad, &Credentials::default()).unwrap_err();
-            assert!(matches!(error, Error::Address(_)), "{bad}: {error}");
-        }
-    }
 
     #[test]
     fn only_a_certificate_that_does_not_verify_is_untrusted() {

@@ -1,0 +1,79 @@
+//! How a client connects and authenticates.
+
+use crate::{Credentials, Error, Identity, Proxies};
+use futures::future::BoxFuture;
+use hyper::header::HeaderValue;
+use std::{io, sync::Arc, time::Duration};
+
+/// How long each address of a host may take to accept a connection. A pod that vanished sends no
+/// reset, so its address would otherwise block a client for minutes.
+pub(crate) const CONNECT: Duration = Duration::from_secs(1);
+
+pub(crate) type TokenSource = Arc<dyn Fn() -> BoxFuture<'static, io::Result<String>> + Send + Sync>;
+
+/// Settings for [`Server::with_options`](crate::Server::with_options) and
+/// [`Client::with_options`](crate::Client::with_options).
+#[derive(Clone)]
+pub struct Options {
+    pub(crate) credentials: Credentials,
+    pub(crate) proxies: Option<Proxies>,
+    pub(crate) identity: Option<Identity>,
+    pub(crate) token_source: Option<TokenSource>,
+    pub(crate) connect_timeout: Duration,
+}
+
+impl std::fmt::Debug for Options {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Options").field("proxies", &self.proxies).finish_non_exhaustive()
+    }
+}
+
+impl Options {
+    /// Direct connections with these credentials.
+    #[must_use]
+    pub const fn new(credentials: Credentials) -> Self {
+        Self {
+            credentials,
+            proxies: None,
+            identity: None,
+            token_source: None,
+            connect_timeout: CONNECT,
+        }
+    }
+
+    /// Connects through these proxies, usually [`Proxies::from_env`].
+    #[must_use]
+    pub fn proxies(self, proxies: Proxies) -> Self {
+        Self { proxies: Some(proxies), ..self }
+    }
+
+    /// Presents this client certificate.
+    #[must_use]
+    pub fn identity(self, identity: Identity) -> Self {
+        Self { identity: Some(identity), ..self }
+    }
+
+    /// Calls `source` for the bearer token of every request, in place of a fixed token.
+    #[must_use]
+    pub fn token_source<F>(self, source: impl Fn() -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = io::Result<String>> + Send + 'static,
+    {
+        let source: TokenSource = Arc::new(move || Box::pin(source()));
+        Self { token_source: Some(source), ..self }
+    }
+
+    /// How long each IP address of a host may take to accept a connection. The default is 1 s.
+    #[must_use]
+    pub fn connect_timeout(self, connect_timeout: Duration) -> Self {
+        Self { connect_timeout, ..self }
+    }
+}
+
+/// The `Authorization` header for a token.
+pub(crate) fn bearer(token: &str) -> Result<HeaderValue, Error> {
+    let value = HeaderValue::try_from(format!("Bearer {}", token.trim()));
+    let mut value = value.map_err(|_| Error::Token)?;
+    value.set_sensitive(true);
+    Ok(value)
+}
