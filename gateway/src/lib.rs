@@ -12,6 +12,7 @@ mod metrics;
 mod probes;
 mod quorum;
 mod run;
+mod text;
 mod tls;
 
 pub use metrics::Metrics;

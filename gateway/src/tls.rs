@@ -1,12 +1,12 @@
 //! TLS of port 8080, with a certificate that may be renewed while the gateway runs, for example by
 //! cert-manager.
 
-use crate::{auth::tokens::Tokens, kept::Kept};
+use crate::{auth::tokens::Tokens, kept::Kept, text};
 use anyhow::{Context, Result, ensure};
 use rustls::{
-    CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore, ServerConfig,
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, ServerConfig,
     SignatureScheme,
-    client::{danger::HandshakeSignatureValid, verify_server_cert_signed_by_trust_anchor},
+    client::danger::HandshakeSignatureValid,
     crypto::{
         CryptoProvider,
         aws_lc_rs::{default_provider, kx_group, sign::any_supported_type},
@@ -14,16 +14,23 @@ use rustls::{
     },
     pki_types::{CertificateDer, PrivateKeyDer, UnixTime, pem::PemObject},
     server::{
-        ClientHello, NoClientAuth, NoServerSessionStorage, ParsedCertificate, ResolvesServerCert,
+        ClientHello, NoClientAuth, NoServerSessionStorage, ResolvesServerCert,
         danger::{ClientCertVerified, ClientCertVerifier},
     },
     sign::CertifiedKey,
 };
-use std::{sync::Arc, time::Duration};
+use std::sync::Arc;
+use x509_cert::{
+    certificate::{CertificateInner, Raw},
+    der::Decode,
+};
 
 /// Reads the certificate with its chain, and its key, both PEM.
 pub(crate) fn parse(files: &[Vec<u8>]) -> Result<CertifiedKey> {
     let [certificate, key] = files else { anyhow::bail!("a certificate and a key are needed") };
+    // Text around the PEM sections may be in any encoding, so undecodable files are parsed as is.
+    let utf8 = |file: &Vec<u8>| text::decode(file).map_or_else(|_| file.clone(), Vec::from);
+    let (certificate, key) = (&utf8(certificate), &utf8(key));
     let chain: Result<Vec<CertificateDer<'static>>, _> =
         CertificateDer::pem_slice_iter(certificate).collect();
     let chain = chain.context("the certificate is not PEM")?;
@@ -38,25 +45,11 @@ pub(crate) fn parse(files: &[Vec<u8>]) -> Result<CertifiedKey> {
 
 /// From when and until when a certificate is valid, in Unix seconds.
 pub(crate) fn validity(certified: &CertifiedKey) -> Option<(u64, u64)> {
-    let certificate = ParsedCertificate::try_from(certified.cert.first()?).ok()?;
-    let (nobody, provider) = (RootCertStore::empty(), default_provider());
-    let algorithms = provider.signature_verification_algorithms.all;
-    // The library names these times only to those for whom it is too early or too late.
-    let judge = |seconds| {
-        let now = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
-        verify_server_cert_signed_by_trust_anchor(&certificate, &nobody, &[], now, algorithms)
-    };
-    let Err(Error::InvalidCertificate(CertificateError::NotValidYetContext { not_before, .. })) =
-        judge(0)
-    else {
-        return None;
-    };
-    let Err(Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. })) =
-        judge(u64::MAX)
-    else {
-        return None;
-    };
-    Some((not_before.as_secs(), not_after.as_secs()))
+    // The raw profile tolerates what TLS clients tolerate, such as an overlong serial number.
+    let certificate = CertificateInner::<Raw>::from_der(certified.cert.first()?).ok()?;
+    let validity = certificate.tbs_certificate().validity();
+    let (from, until) = (validity.not_before, validity.not_after);
+    Some((from.to_unix_duration().as_secs(), until.to_unix_duration().as_secs()))
 }
 
 /// Shows the newest certificate.
