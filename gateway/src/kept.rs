@@ -94,13 +94,17 @@ impl<T: Send + Sync + 'static> Kept<T> {
             let files = Arc::clone(&self);
             match tokio::task::spawn_blocking(move || files.renew()).await {
                 Ok(Ok(false)) => {}
-                Ok(Ok(true)) => tracing::info!(what = self.what, "read again after a change"),
+                Ok(Ok(true)) => tracing::info!(what = self.what, "reloaded"),
                 Ok(Err(error)) => {
                     metrics.reload_failed(self.what);
                     let error = format!("{error:#}");
-                    tracing::error!(what = self.what, error, "a change is not taken up");
+                    tracing::error!(
+                        what = self.what,
+                        error,
+                        "reload failed; the last valid content stays in use"
+                    );
                 }
-                Err(error) => tracing::error!(%error, "reading a file again ended early"),
+                Err(error) => tracing::error!(%error, "the reload task failed"),
             }
         }
     }

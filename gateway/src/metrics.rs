@@ -24,12 +24,15 @@ pub struct Metrics {
     connections: IntGaugeVec,
     refused_connections: IntCounterVec,
     dissent: IntCounterVec,
+    auth_failures: IntCounterVec,
     reload_failures: IntCounterVec,
     not_before: IntGauge,
     not_after: IntGauge,
     log_lines_dropped: IntCounter,
     /// Whether clients are served.
     pub(crate) ready: IntGauge,
+    /// Warnings about the tokens file.
+    pub(crate) config_warnings: IntGauge,
     /// Submissions that were sent to one more node.
     pub(crate) repeated: IntCounter,
     /// Nodes whose streams are open.
@@ -45,6 +48,8 @@ impl Metrics {
     /// A name that is there twice or malformed, which only a change of this file can cause.
     pub fn new() -> Result<Self, prometheus::Error> {
         let registry = Registry::new();
+        #[cfg(target_os = "linux")]
+        registry.register(Box::new(prometheus::process_collector::ProcessCollector::for_self()))?;
         let counters = |name: &str, help: &str, labels: &[&str]| {
             let counters = IntCounterVec::new(Opts::new(name, help), labels)?;
             registry.register(Box::new(counters.clone()))?;
@@ -61,7 +66,7 @@ impl Metrics {
         build.with_label_values(&[env!("CARGO_PKG_VERSION")]).set(1);
         let seconds = HistogramOpts::new(
             "cretoai_api_request_seconds",
-            "Seconds from a request to the head of its answer",
+            "Seconds from a request to its response headers",
         );
         let seconds = Histogram::with_opts(seconds.buckets(SECONDS.to_vec()))?;
         registry.register(Box::new(seconds.clone()))?;
@@ -81,7 +86,7 @@ impl Metrics {
         registry.register(Box::new(log_lines_dropped.clone()))?;
         let reload_failures = counters(
             "cretoai_api_reload_failures_total",
-            "Changed files that could not be used; the last good content stays",
+            "Failed reloads; the last valid content stays in use",
             &["file"],
         )?;
         // Prometheus sees no increase in a series that begins with 1.
@@ -91,7 +96,7 @@ impl Metrics {
         Ok(Self {
             requests: counters(
                 "cretoai_api_requests_total",
-                "Requests by the status of their answer",
+                "Requests by response status",
                 &["status"],
             )?,
             seconds,
@@ -103,8 +108,17 @@ impl Metrics {
             )?,
             dissent: counters(
                 "cretoai_api_dissent_total",
-                "Records on which a node contradicted enough others",
+                "Records on which a node disagreed with a weak quorum",
                 &["node_id"],
+            )?,
+            auth_failures: counters(
+                "cretoai_api_auth_failures_total",
+                "Requests that failed authentication or lacked a role, by the failed check",
+                &["reason"],
+            )?,
+            config_warnings: gauge(
+                "cretoai_api_config_warnings",
+                "Entries of the tokens file that admit every customer of a shared OIDC issuer",
             )?,
             reload_failures,
             not_before: gauge(
@@ -141,6 +155,11 @@ impl Metrics {
         self.refused_connections.with_label_values(&[reason]).inc();
     }
 
+    /// Counts a request that failed this authentication or authorization check.
+    pub(crate) fn auth_failed(&self, reason: &'static str) {
+        self.auth_failures.with_label_values(&[reason]).inc();
+    }
+
     /// Counts a record that a node reported differently from enough others.
     pub(crate) fn dissent(&self, node: NodeId) {
         self.dissent.with_label_values(&[&node.to_string()]).inc();
@@ -175,6 +194,15 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn process_metrics_are_exported() {
+        let text = Metrics::new().unwrap().render().unwrap();
+        for name in ["cpu_seconds_total", "resident_memory_bytes", "open_fds"] {
+            assert!(text.contains(&format!("\nprocess_{name} ")), "{name}: {text}");
+        }
+    }
 
     /// A rule of `promtool check metrics`.
     #[test]

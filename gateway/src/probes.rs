@@ -1,6 +1,11 @@
 //! Port 9090: metrics and probes in plain HTTP, and nothing else.
 
-use crate::{auth::oidc::Keys, metrics::Metrics, quorum::follower::Chain};
+use crate::{
+    auth::{oidc::Keys, tokens::Tokens},
+    kept::Kept,
+    metrics::Metrics,
+    quorum::follower::Chain,
+};
 use axum::{
     Router,
     extract::State,
@@ -22,6 +27,7 @@ pub(crate) struct Probes {
     pub(crate) metrics: Arc<Metrics>,
     /// The keys of OpenID providers, if there is a file that may name some.
     pub(crate) keys: Option<Arc<Keys>>,
+    pub(crate) tokens: Option<Arc<Kept<Tokens>>>,
     /// Whether the gateway was told to stop.
     pub(crate) stopping: Arc<AtomicBool>,
 }
@@ -34,7 +40,7 @@ impl Probes {
         stopping
             .then(|| "is stopping".to_owned())
             .or_else(|| self.chain.hindrance())
-            .or_else(|| asks.then(|| "asks the OpenID providers for their keys".to_owned()))
+            .or_else(|| asks.then(|| "is fetching the keys of its OIDC issuers".to_owned()))
     }
 }
 
@@ -58,6 +64,8 @@ async fn ready(State(probes): State<Arc<Probes>>) -> impl IntoResponse {
 
 async fn metrics(State(probes): State<Arc<Probes>>) -> Result<impl IntoResponse, ApiError> {
     probes.metrics.ready.set(i64::from(probes.hindrance().is_none()));
+    let warnings = probes.tokens.as_ref().map_or(0, |tokens| tokens.get().warnings.len());
+    probes.metrics.config_warnings.set(i64::try_from(warnings).unwrap_or(i64::MAX));
     let text = probes.metrics.render();
     let text = text.map_err(|e| ApiError::internal(format!("the metrics: {e}")))?;
     Ok(([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text))

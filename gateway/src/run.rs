@@ -6,9 +6,11 @@
 
 use crate::{
     auth::{
+        cors::Cors,
         middleware::{Guard, guard},
         oidc::Keys,
         rate_limit::Rates,
+        rejection::LogThrottle,
         tokens::Tokens,
     },
     kept::Kept,
@@ -49,7 +51,7 @@ const DRAIN: Duration = Duration::from_secs(10);
 /// How often Prometheus is told of the certificate, which may have been renewed.
 const SHOW: Duration = Duration::from_secs(10);
 
-/// The gateway of a CretoAI ledger. It submits payloads to the nodes, and returns only answers that
+/// The gateway of a CretoAI ledger. It submits payloads to the nodes, and returns only results that
 /// enough nodes agree on or that it has verified.
 #[derive(Clone, Debug, Parser)]
 #[command(name = "cretoai-api", version)]
@@ -57,14 +59,14 @@ pub struct Arguments {
     /// The signed genesis of the chain.
     #[arg(long, env = "CRETO_GENESIS", value_name = "FILE")]
     pub genesis: PathBuf,
-    /// The address of every node, with {name} in the place of the validator's name.
+    /// The address of every node, with {name} in place of the validator's name.
     #[arg(long, env = "CRETO_NODE_ADDRESS", value_name = "ADDRESS")]
     pub node_address: Option<String>,
     /// The address of one node, as NAME=ADDRESS. It takes precedence over --node-address.
     #[arg(long = "node", env = "CRETO_NODES", value_name = "NAME=ADDRESS", value_delimiter = ',')]
     pub nodes: Vec<NamedAddress>,
-    /// The gateway's own key: a file with its 32-byte seed. With it the gateway asks the nodes by
-    /// TLS, and each node has to prove its validator's key. Their addresses begin with https then.
+    /// The gateway's key: a file with its 32-byte seed. It enables mutual TLS with the nodes, which
+    /// have to prove their validator keys. Node addresses then begin with https.
     #[arg(long, env = "CRETO_KEY", value_name = "FILE")]
     pub key: Option<PathBuf>,
     /// The address for clients.
@@ -79,21 +81,30 @@ pub struct Arguments {
         value_delimiter = ','
     )]
     pub allowed_hosts: Vec<String>,
+    /// An origin whose web pages may call the API (CORS), such as `https://app.example.com`, or *
+    /// for every origin. Repeat it or separate origins by commas. CORS is off by default.
+    #[arg(
+        long = "cors-origin",
+        env = "CRETO_CORS_ORIGINS",
+        value_name = "ORIGIN",
+        value_delimiter = ','
+    )]
+    pub cors_origins: Vec<String>,
     /// The address of /metrics, /health and /ready.
     #[arg(long, env = "CRETO_METRICS_LISTEN", default_value = "0.0.0.0:9090")]
     pub metrics_listen: SocketAddr,
-    /// The file of callers, known by bearer token, OpenID provider or certificate. Without it every
-    /// caller may do everything.
+    /// The tokens file (TOML): bearer tokens, OIDC issuers and client certificates, with their
+    /// roles. Without it, authentication is off.
     #[arg(long, env = "CRETO_TOKENS", value_name = "FILE")]
     pub tokens: Option<PathBuf>,
-    /// The certificate with its chain, PEM. With it port 8080 speaks TLS alone.
+    /// The certificate with its chain, PEM. The client port then accepts only TLS.
     #[arg(long, env = "CRETO_TLS_CERTIFICATE", value_name = "FILE", requires = "tls_key")]
     pub tls_certificate: Option<PathBuf>,
     /// The key of the certificate, PEM.
     #[arg(long, env = "CRETO_TLS_KEY", value_name = "FILE", requires = "tls_certificate")]
     pub tls_key: Option<PathBuf>,
-    /// Requests that a caller, known by its token or address, may make in a second; 0 for any
-    /// number. A batch counts as its payloads.
+    /// The rate limit for each token or client address; 0 turns it off. A batch counts as its
+    /// payloads.
     #[arg(long, env = "CRETO_REQUESTS_PER_SECOND", default_value_t = 0)]
     pub requests_per_second: u32,
     /// How many milliseconds a submission waits for its outcome, unless the request sets another
@@ -104,7 +115,7 @@ pub struct Arguments {
     /// during that time.
     #[arg(long, env = "CRETO_STOP_GRACE_MS", default_value_t = 5_000)]
     pub stop_grace_ms: u64,
-    /// The name of this gateway in its answers.
+    /// The name of this gateway in its responses.
     #[arg(long, env = "POD_NAME", default_value = "gateway")]
     pub name: String,
 }
@@ -156,8 +167,8 @@ async fn show(certificate: Arc<Kept<CertifiedKey>>, metrics: Arc<Metrics>) {
 /// would look alive.
 async fn lost(tasks: &mut JoinSet<()>) -> &'static str {
     match tasks.join_next().await {
-        Some(Err(_)) => "a part of the gateway panicked; the log says where",
-        _ => "a part of the gateway ended",
+        Some(Err(_)) => "a gateway task panicked; see the log above",
+        _ => "a gateway task ended unexpectedly",
     }
 }
 
@@ -173,7 +184,7 @@ pub struct Listening {
 fn own_key(file: &Path) -> Result<SecretKey> {
     let seed = std::fs::read(file).with_context(|| format!("reading {}", file.display()))?;
     let seed = seed.try_into().ok().with_context(|| {
-        format!("{} is no key; a key is a seed of 32 random bytes", file.display())
+        format!("{} is not a key; a key is a seed of 32 random bytes", file.display())
     })?;
     Ok(SecretKey::from_seed(&seed)?)
 }
@@ -188,6 +199,7 @@ pub async fn run_until(
     listening: impl FnOnce(Listening),
     stop: impl Future<Output = ()>,
 ) -> Result<()> {
+    let cors = Cors::new(&arguments.cors_origins).context("--cors-origin")?;
     let genesis = &arguments.genesis;
     let bytes =
         std::fs::read(genesis).with_context(|| format!("--genesis {}", genesis.display()))?;
@@ -232,9 +244,11 @@ pub async fn run_until(
     let asked = tokens.is_some().then(|| Arc::clone(&keys));
     let stopping = Arc::new(AtomicBool::new(false));
     let state = Arc::new(Guard {
-        tokens,
+        tokens: tokens.clone(),
         keys,
         rates,
+        cors,
+        log_throttle: LogThrottle::default(),
         metrics: Arc::clone(&metrics),
         stopping: Arc::clone(&stopping),
     });
@@ -244,6 +258,7 @@ pub async fn run_until(
         chain: Arc::clone(&chain),
         metrics: Arc::clone(&metrics),
         keys: asked,
+        tokens,
         stopping: Arc::clone(&stopping),
     });
     let (close, closing) = watch::channel(false);

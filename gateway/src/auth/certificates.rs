@@ -33,7 +33,10 @@ impl Certificates {
         });
         let holders: Vec<_> = holders.collect::<Result<_>>()?;
         let Some(pem) = authorities else {
-            ensure!(holders.is_empty(), "certificates need the PEM of their authorities");
+            ensure!(
+                holders.is_empty(),
+                "[[certificate]] entries need the CA certificates (PEM) in the top-level key authorities"
+            );
             return Ok(Self::default());
         };
         let mut roots = RootCertStore::empty();

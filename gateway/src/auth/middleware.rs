@@ -1,17 +1,16 @@
 //! The checks of port 8080: what each caller may do, and how often.
 
-use crate::{
-    auth::{
-        oidc::{Keys, Stranger},
-        principal::{Holder, Role},
-        rate_limit::{RateKey, Rates},
-        tokens::Tokens,
-    },
-    client,
-    kept::Kept,
-    metrics::Metrics,
+use super::{
+    cors::Cors,
+    oidc::Keys,
+    principal::{Holder, Role},
+    rate_limit::{RateKey, Rates},
+    rejection::{Check, LogThrottle, Rejection},
+    tokens::Tokens,
 };
+use crate::{client, kept::Kept, metrics::Metrics};
 use axum::{
+    body::{Body, to_bytes},
     extract::Request,
     http::{HeaderValue, Method, StatusCode, header},
     response::{IntoResponse, Response},
@@ -27,6 +26,9 @@ use std::{
     time::Instant,
 };
 
+/// An upper bound on the size of a status document.
+const STATUS_BYTES: usize = 1 << 20;
+
 /// The checks that every request has to pass.
 pub(crate) struct Guard {
     /// Without tokens everybody may do everything.
@@ -34,6 +36,8 @@ pub(crate) struct Guard {
     /// The keys of the providers that the tokens' file names.
     pub(crate) keys: Arc<Keys>,
     pub(crate) rates: Option<Arc<Rates>>,
+    pub(crate) cors: Option<Cors>,
+    pub(crate) log_throttle: LogThrottle,
     pub(crate) metrics: Arc<Metrics>,
     /// Whether the gateway was told to stop.
     pub(crate) stopping: Arc<AtomicBool>,
@@ -73,19 +77,61 @@ fn bearer(request: &Request) -> Option<&str> {
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
 }
 
+fn no_token() -> Rejection {
+    Check::Missing.failed("the request has no bearer token")
+}
+
 impl Guard {
     /// The caller, if the token or certificate that it shows is known now.
-    fn holder(&self, shown: &Shown) -> Result<Holder, Stranger> {
-        let tokens = self.tokens.as_ref().ok_or(Stranger::Unknown)?.get();
+    fn holder(&self, shown: &Shown) -> Result<Holder, Rejection> {
+        let tokens = self.tokens.as_ref().ok_or_else(no_token)?.get();
         match shown {
             Shown::Token(token) => match tokens.holder(token) {
                 Some(own) => Ok(own.clone()),
                 None => self.keys.holder(&tokens.providers, token),
             },
             Shown::Certificate(shown) => {
-                tokens.certificates.holder(&shown.0).cloned().ok_or(Stranger::Unknown)
+                tokens.certificates.holder(&shown.0).cloned().ok_or_else(|| {
+                    Check::Certificate.failed(
+                        "no DNS name of the client certificate is configured here, and the \
+                         request has no bearer token",
+                    )
+                })
             }
         }
+    }
+
+    /// Counts and logs a rejection, and turns it into the response.
+    fn reject(&self, request: &Request, Rejection { check, detail }: Rejection) -> ApiError {
+        self.metrics.auth_failed(check.label());
+        if self.log_throttle.permits(check, Instant::now()) {
+            let client = IpAddr::from(address(request));
+            tracing::warn!(reason = check.label(), %client, "request rejected: {detail}");
+        }
+        let error = match check {
+            Check::KeyUnavailable => return ApiError::not_ready(&detail),
+            Check::Role => ApiError::new(StatusCode::FORBIDDEN, "forbidden_role", detail),
+            _ => ApiError::new(StatusCode::UNAUTHORIZED, "unauthorized", detail)
+                .header(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer")),
+        };
+        error.field("Authorization").fix(check.fix())
+    }
+
+    /// Adds the member `warnings` to a status document, if the configuration has any.
+    async fn with_warnings(&self, response: Response) -> Response {
+        let tokens = self.tokens.as_ref().map(|tokens| tokens.get());
+        let tokens = tokens.filter(|tokens| !tokens.warnings.is_empty());
+        let Some(tokens) = tokens.filter(|_| response.status() == StatusCode::OK) else {
+            return response;
+        };
+        let (mut head, body) = response.into_parts();
+        let body = to_bytes(body, STATUS_BYTES).await.unwrap_or_default();
+        let Ok(serde_json::Value::Object(mut status)) = serde_json::from_slice(&body) else {
+            return ApiError::internal("the status is not a JSON object").into_response();
+        };
+        status.insert("warnings".to_owned(), tokens.warnings.clone().into());
+        head.headers.remove(header::CONTENT_LENGTH);
+        Response::from_parts(head, Body::from(serde_json::Value::Object(status).to_string()))
     }
 
     /// Lets a request in, with the topics that its caller may use.
@@ -99,7 +145,7 @@ impl Guard {
         };
         if let Some(rates) = &self.rates {
             if let Err(wait) = rates.take(who.clone(), Instant::now()) {
-                let detail = "this caller has reached its limit of requests per second";
+                let detail = "this caller has exceeded its rate limit";
                 return Err(ApiError::new(StatusCode::TOO_MANY_REQUESTS, "rate_limited", detail)
                     .fix("send the request again after Retry-After, and send fewer per second")
                     .retry_after_ms(u64::try_from(wait.as_millis()).unwrap_or(u64::MAX)));
@@ -111,30 +157,15 @@ impl Guard {
         if self.tokens.is_none() || is_open(request.uri().path()) {
             return Ok(());
         }
-        if let Some(Err(Stranger::Unjudged)) = holder {
-            let why = "the key of the OpenID provider that signed this token is not here yet";
-            return Err(ApiError::not_ready(why));
-        }
-        let Some((holder, shown)) = holder.and_then(Result::ok).zip(shown) else {
-            let detail = match bearer(request) {
-                Some(_) => "this bearer token is not known, or no longer valid",
-                None => "the request has no bearer token",
-            };
-            return Err(ApiError::new(StatusCode::UNAUTHORIZED, "unauthorized", detail)
-                .field("Authorization")
-                .fix(
-                    "send Authorization: Bearer TOKEN with a token from the operators of this \
-                     ledger",
-                )
-                .header(header::WWW_AUTHENTICATE, HeaderValue::from_static("Bearer")));
+        let Some((holder, shown)) = holder.zip(shown) else {
+            return Err(self.reject(request, no_token()));
         };
+        let holder = holder.map_err(|rejection| self.reject(request, rejection))?;
         let reads = matches!(*request.method(), Method::GET | Method::HEAD | Method::OPTIONS);
         let (role, word) = if reads { (Role::Read, "read") } else { (Role::Submit, "submit") };
         if !holder.roles.contains(&role) {
             let detail = format!("{:?} does not have the role {word}", &*holder.name);
-            return Err(ApiError::new(StatusCode::FORBIDDEN, "forbidden_role", detail)
-                .field("Authorization")
-                .fix("use a token that has this role, or ask for it"));
+            return Err(self.reject(request, Check::Role.failed(detail)));
         }
         let charged = holder.at(address(request));
         request.extensions_mut().insert(charged);
@@ -153,12 +184,24 @@ impl Guard {
 /// The layer around the router.
 pub(crate) async fn guard(guard: Arc<Guard>, api: Layered, mut request: Request) -> Response {
     let began = Instant::now();
-    let mut response = match guard.admit(&mut request) {
-        Ok(()) => client::serve(address(&request), api, request).await,
-        Err(error) => error
-            .header(header::CACHE_CONTROL, HeaderValue::from_static("no-store"))
-            .into_response(),
+    let origin = guard.cors.as_ref().map(|cors| cors.allowed_origin(&request));
+    let preflight = guard.cors.as_ref().and_then(|cors| cors.preflight(&request));
+    let is_status = request.method() == Method::GET && request.uri().path() == "/v1/status";
+    let mut response = match preflight {
+        Some(response) => response,
+        None => match guard.admit(&mut request) {
+            Ok(()) => client::serve(address(&request), api, request).await,
+            Err(error) => error
+                .header(header::CACHE_CONTROL, HeaderValue::from_static("no-store"))
+                .into_response(),
+        },
     };
+    if is_status {
+        response = guard.with_warnings(response).await;
+    }
+    if let Some(origin) = origin {
+        Cors::decorate(response.headers_mut(), origin);
+    }
     if guard.tokens.is_some() {
         // A browser would otherwise give what it keeps for one token to a reader without it.
         response.headers_mut().append(header::VARY, HeaderValue::from_static("Authorization"));

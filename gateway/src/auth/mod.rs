@@ -1,8 +1,12 @@
 //! Authentication, authorization and rate limits of the client port.
 
 pub(crate) mod certificates;
+mod claims;
+pub(crate) mod cors;
+mod jwt;
 pub(crate) mod middleware;
 pub(crate) mod oidc;
 pub(crate) mod principal;
 pub(crate) mod rate_limit;
+pub(crate) mod rejection;
 pub(crate) mod tokens;

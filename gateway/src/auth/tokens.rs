@@ -23,15 +23,17 @@
 //! roles = ["submit"]
 //! ```
 
-use crate::auth::{
+use super::{
     certificates::Certificates,
+    claims::Rules,
     oidc::Provider,
     principal::{Holder, Role},
 };
+use crate::text;
 use anyhow::{Context, Error, Result, anyhow, ensure};
 use aws_lc_rs::digest::{SHA256, digest};
 use serde::Deserialize;
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -58,7 +60,10 @@ struct ProviderEntry {
     issuer: String,
     audience: String,
     #[serde(default)]
-    claims: BTreeMap<String, String>,
+    claims: toml::Table,
+    /// Confirms that every customer of a shared issuer is meant to be admitted.
+    #[serde(default)]
+    allow_any_subject: bool,
     authorities: Option<String>,
     roles: BTreeSet<Role>,
     topics: Option<BTreeSet<String>>,
@@ -80,6 +85,8 @@ pub(crate) struct Tokens {
     hashes: HashMap<Vec<u8>, Holder>,
     pub(crate) providers: Vec<Provider>,
     pub(crate) certificates: Certificates,
+    /// Entries that are valid but probably admit more callers than intended.
+    pub(crate) warnings: Vec<String>,
 }
 
 /// The fault in the file, with its line. The whole error prints that line, and its message may
@@ -97,7 +104,7 @@ fn fault(text: &str, error: &toml::de::Error) -> Error {
 impl Tokens {
     /// Reads the file.
     pub(crate) fn parse(files: &[Vec<u8>]) -> Result<Self> {
-        let text = String::from_utf8(files.concat()).context("it is not UTF-8")?;
+        let text = text::decode(&files.concat())?;
         let file: File = toml::from_str(&text).map_err(|error| fault(&text, &error))?;
         let (mut names, mut hashes) = (HashSet::new(), HashMap::new());
         let mut is_new = |name: &str| {
@@ -119,13 +126,24 @@ impl Tokens {
             let other = hashes.insert(hash, Holder::new(&name, roles, topics)?);
             ensure!(other.is_none(), "token {name:?} has the sha256 of another one");
         }
+        let mut warnings = Vec::new();
         let providers = file.oidc.into_iter().map(|entry| {
-            let ProviderEntry { issuer, audience, claims, authorities, roles, topics } = entry;
+            let ProviderEntry {
+                issuer,
+                audience,
+                claims,
+                allow_any_subject,
+                authorities,
+                roles,
+                topics,
+            } = entry;
             ensure!(
                 issuer.starts_with("https://") && !audience.is_empty(),
                 "issuer {issuer:?} of audience {audience:?}: both are needed, and the issuer \
                  begins with https://"
             );
+            let claims = Rules::parse(&claims).with_context(|| format!("issuer {issuer:?}"))?;
+            warnings.extend(claims.shared_issuer_warning(&issuer).filter(|_| !allow_any_subject));
             let rights = Holder::new(&issuer, roles, topics)?;
             Ok(Provider { issuer, audience, claims, authorities, rights })
         });
@@ -136,7 +154,10 @@ impl Tokens {
         });
         let certificates = certificates.collect::<Result<_>>()?;
         let certificates = Certificates::new(file.authorities.as_deref(), certificates)?;
-        Ok(Self { hashes, providers, certificates })
+        for warning in &warnings {
+            tracing::warn!("{warning}");
+        }
+        Ok(Self { hashes, providers, certificates, warnings })
     }
 
     /// The holder of one of the file's own tokens.
@@ -173,6 +194,18 @@ mod tests {
             assert!(tokens.holder(other).is_none(), "{other:?}");
         }
         assert!(parse("").unwrap().holder("").is_none());
+    }
+
+    #[test]
+    fn file_saved_by_windows_is_read() {
+        let text = format!(
+            "\u{feff}[[token]]\r\nname = 'a'\r\nsha256 = '{}'\r\nroles = ['read']\r\n",
+            HASH.to_uppercase()
+        );
+        let utf16 = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for file in [text.into_bytes(), utf16] {
+            assert!(Tokens::parse(&[file]).unwrap().holder("secret").is_some());
+        }
     }
 
     #[test]

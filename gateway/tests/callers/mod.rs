@@ -1,6 +1,9 @@
 //! Callers that show a token of an OpenID provider, or a certificate.
 
-use crate::world::{Gateway, Manner, World, gateway};
+use crate::{
+    metrics, token,
+    world::{Gateway, Manner, World, gateway, server},
+};
 use aws_lc_rs::{
     rand::SystemRandom,
     signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair},
@@ -19,6 +22,7 @@ use std::{
     sync::{Arc, Mutex},
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
+use tempfile::TempDir;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -133,9 +137,21 @@ impl Provider {
 
 /// The status of the answer to the holder of a token.
 async fn read(gateway: &Gateway, token: String) -> u16 {
+    get_with(gateway, "/v1/records", token).await.status.as_u16()
+}
+
+async fn get_with(gateway: &Gateway, path: &str, token: String) -> cretoai_client::Answer {
     let credentials = Credentials { token: Some(token), authorities: None };
     let server = Server::new(&format!("http://{}", gateway.clients), &credentials).unwrap();
-    server.get("/v1/records", Duration::from_secs(5)).await.unwrap().status.as_u16()
+    server.get(path, Duration::from_secs(5)).await.unwrap()
+}
+
+async fn gateway_with_tokens(world: &World, tokens: &str, more: &[&str]) -> (Gateway, TempDir) {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("tokens.toml");
+    std::fs::write(&file, tokens).unwrap();
+    let arguments = [&["--tokens", file.to_str().unwrap()], more].concat();
+    (gateway(world, &arguments).await.1, directory)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -263,4 +279,106 @@ async fn a_certificate_counts_if_its_authority_and_its_name_are_in_the_file() {
         let without = first_line(&gateway, None).await;
         assert_eq!(without.as_deref(), Some("HTTP/1.1 401 Unauthorized"));
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rejected_token_names_the_failed_check_in_response_and_metric() {
+    let (world, provider) = (World::new([Manner::Honest; 4]).await, Provider::new().await);
+    let entry = |audience: &str| {
+        format!(
+            "[[oidc]]\nissuer = '{}'\naudience = '{audience}'\nroles = ['read']\n\
+             authorities = '''{}'''\n[oidc.claims]\nrealm_access.roles = 'auditor'\n\
+             email_verified = true\nscope = 'ledger:read'\n",
+            provider.issuer,
+            pem("authority.pem")
+        )
+    };
+    let entries = [entry("archive"), entry("ledger"), entry("billing")].concat();
+    let (gateway, _directory) = gateway_with_tokens(&world, &entries, &[]).await;
+    let with = |changed: Value| {
+        let mut claims = json!({
+            "realm_access": { "roles": ["auditor"] }, "email_verified": true,
+            "scope": "openid ledger:read",
+        });
+        claims.as_object_mut().unwrap().extend(changed.as_object().unwrap().clone());
+        provider.token(&provider.key, &claims)
+    };
+    assert_eq!(read(&gateway, with(json!({}))).await, 200);
+    let other = EcdsaKeyPair::generate(&ECDSA_P256_SHA256_FIXED_SIGNING).unwrap();
+    for (token, reason, named) in [
+        ("guess".to_owned(), "unknown_token", "not known"),
+        (with(json!({ "iss": "https://elsewhere.example" })), "issuer", "(iss)"),
+        (provider.token(&other, &json!({})), "signature", "signature"),
+        (with(json!({ "exp": 1_700_000_000 })), "expired", "(exp)"),
+        (with(json!({ "nbf": 9_000_000_000_u64 })), "not_yet_valid", "(nbf)"),
+        (with(json!({ "sub": null })), "subject", "(sub)"),
+        (with(json!({ "aud": "account" })), "audience", "(aud)"),
+        (with(json!({ "realm_access": { "roles": [] } })), "claim", "realm_access.roles"),
+    ] {
+        let problem = get_with(&gateway, "/v1/records", token).await.problem().unwrap();
+        assert_eq!((problem.status, problem.code.as_str()), (401, "unauthorized"), "{reason}");
+        assert!(problem.detail.contains(named), "{reason}: {}", problem.detail);
+        assert!(!problem.detail.contains("auditor"), "the expected value stays private");
+        let series = format!("cretoai_api_auth_failures_total{{reason=\"{reason}\"}} 1\n");
+        assert!(metrics(&gateway).await.contains(&series), "{series}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn unrestricted_shared_issuer_is_reported_in_status_unless_confirmed() {
+    let world = World::new([Manner::Honest; 4]).await;
+    for (confirmation, warnings) in [("", 1), ("allow_any_subject = true", 0)] {
+        // An unusable CA keeps the gateway from connecting to the issuer.
+        let text = format!(
+            "{}[[oidc]]\nissuer = 'https://token.actions.githubusercontent.com'\n\
+             audience = 'ledger'\nroles = ['read']\nauthorities = ''\n{confirmation}\n",
+            token("admin", "roles = ['read']")
+        );
+        let (gateway, _directory) = gateway_with_tokens(&world, &text, &[]).await;
+        let response = get_with(&gateway, "/v1/status", "admin".into()).await;
+        let status: Value = response.json().unwrap();
+        assert_eq!(status["warnings"].as_array().map_or(0, Vec::len), warnings, "{status}");
+        assert!(serde_json::from_value::<cretoai_client::api::NodeStatus>(status).unwrap().ready);
+        let series = format!("cretoai_api_config_warnings {warnings}\n");
+        assert!(metrics(&gateway).await.contains(&series));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cors_is_off_by_default_and_admits_only_listed_origins() {
+    const APP: &str = "https://app.example.com";
+    const ALLOW_ORIGIN: &str = "access-control-allow-origin";
+    let world = World::new([Manner::Honest; 4]).await;
+    let tokens = token("app", "roles = ['read']");
+    let call = async |gateway: &Gateway, method: &str, origin: &str, more: (&str, &str)| {
+        let request = Request::builder().method(method).uri("/v1/records");
+        let request = request.header("origin", origin).header(more.0, more.1);
+        let request = request.body(bytes::Bytes::new()).unwrap();
+        server(gateway.clients).call(request, Duration::from_secs(5)).await.unwrap()
+    };
+    let (asks, bearer) = (("access-control-request-method", "POST"), "authorization");
+
+    let (off, _directory) = gateway_with_tokens(&world, &tokens, &[]).await;
+    let preflight = call(&off, "OPTIONS", APP, asks).await;
+    assert_eq!((preflight.status.as_u16(), preflight.header(ALLOW_ORIGIN)), (401, None));
+
+    let origins = ["--cors-origin", "http://localhost:5173, https://app.example.com/"];
+    let (on, _directory) = gateway_with_tokens(&world, &tokens, &origins).await;
+    let preflight = call(&on, "OPTIONS", APP, asks).await;
+    assert_eq!((preflight.status.as_u16(), preflight.header(ALLOW_ORIGIN)), (204, Some(APP)));
+    let allowed = preflight.header("access-control-allow-headers").unwrap();
+    for name in ["Authorization", "Content-Type", "Idempotency-Key", "Valid-Until"] {
+        assert!(allowed.contains(name), "{allowed}");
+    }
+    for (token, status) in [("Bearer app", 200), ("Bearer guess", 401)] {
+        let response = call(&on, "GET", APP, (bearer, token)).await;
+        assert_eq!((response.status.as_u16(), response.header(ALLOW_ORIGIN)), (status, Some(APP)));
+        assert!(response.header("access-control-expose-headers").unwrap().contains("Retry-After"));
+        assert!(response.headers.get_all("vary").iter().any(|name| name == "Origin"));
+    }
+    let other = "https://app.example.com.other.example";
+    let preflight = call(&on, "OPTIONS", other, asks).await;
+    assert_eq!((preflight.status.as_u16(), preflight.header(ALLOW_ORIGIN)), (403, None));
+    assert_eq!(call(&on, "GET", other, (bearer, "Bearer app")).await.header(ALLOW_ORIGIN), None);
+    assert_eq!(call(&on, "GET", APP, asks).await.status, 401, "only OPTIONS is a preflight");
 }
