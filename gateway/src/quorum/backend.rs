@@ -5,24 +5,15 @@
 //! |---|---|
 //! | submit | `w` nodes reported alike the record that ordered the payload |
 //! | a payload | its bytes hash to its id, and `w` nodes name the same place |
-//! | that it is too late for a payload | `w` nodes say so |
+//! | that it is too late for a payload | `w` nodes that hold the records of its time say so |
 //! | the receipt of an executed payload | the gateway verified it against the genesis |
 //! | any other receipt | the same, and `w` nodes name the same outcome |
 //! | what came before a restore | `w` nodes give the same answer, because the ids are the old chain's |
 //! | records, vertices, evidence | `w` nodes give the same answer |
 
-use super::{
-    follower::Chain,
-    members::Node,
-    pages::Pages,
-    read::{disagree, older_nodes},
-    submit::{repeat, submission},
-};
+use super::{follower::Chain, members::Node, pages::Pages, read::older_nodes, submit::submission};
 use crate::{client, metrics::Metrics};
-use cretoai_client::{
-    agree,
-    api::{EvidenceList, NodeStatus, RecordPage, VertexView},
-};
+use cretoai_client::api::{EvidenceList, NodeStatus, RecordPage, VertexView};
 use cretoai_control::api::{PeerStatus, QuorumStatus, Role};
 use cretoai_http_api::{
     Answer, ApiError, EPOCHS_BYTES, Ledger, Lookup, PAGE_PAYLOADS, Progress, Submitted,
@@ -32,10 +23,9 @@ use cretoai_types::{
 };
 use futures::FutureExt;
 use std::{
-    convert::identity,
     sync::{
         Arc,
-        atomic::{AtomicUsize, Ordering},
+        atomic::{AtomicU64, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -59,6 +49,8 @@ pub(crate) struct QuorumBackend {
     name: String,
     genesis: Vec<u8>,
     turn: AtomicUsize,
+    /// The first sequence that the latest unsuccessful lookup covered at `w` nodes.
+    pub(super) searched_since: AtomicU64,
     pub(super) pages: Pages,
 }
 
@@ -71,7 +63,7 @@ impl QuorumBackend {
         genesis: Vec<u8>,
     ) -> Self {
         let (turn, pages) = (AtomicUsize::new(0), Pages::default());
-        Self { chain, metrics, name, genesis, turn, pages }
+        Self { chain, metrics, name, genesis, turn, searched_since: AtomicU64::new(1), pages }
     }
 
     /// The nodes in the order in which this request asks them. The next one begins elsewhere.
@@ -101,21 +93,8 @@ impl Ledger for QuorumBackend {
         Ok(self.chain.head().map_or(0, |head| head.time_ms).max(self.chain.clock.time_ms()))
     }
 
-    /// The answer of `w` nodes to a submission of this payload. One of them is honest.
     fn is_too_late(&self, payload: Payload) -> Answer<'_, bool> {
-        async move {
-            let submission = submission(payload);
-            let (nodes, w) = (self.nodes(), self.chain.members().w());
-            let ask = |nth: usize| {
-                let (node, submission) = (nodes.get(nth), &submission);
-                async move {
-                    let code = repeat(node?, submission).await?.problem().map(|told| told.code);
-                    Some(matches!(code.as_deref(), Some("bad_header" | "pruned")))
-                }
-            };
-            Ok(agree(w, nodes.len(), NEXT, ask).await.unwrap_or_default())
-        }
-        .boxed()
+        self.never_executes(payload).boxed()
     }
 
     fn submit(&self, payload: Payload, wait: Duration) -> Answer<'_, Submitted> {
@@ -148,7 +127,13 @@ impl Ledger for QuorumBackend {
     }
 
     fn lookup(&self, id: Hash) -> Answer<'_, Option<Lookup>> {
-        self.look_up(id).boxed()
+        async move { Ok(self.search(id).await?.found) }.boxed()
+    }
+
+    fn unknown_payload(&self, id: &Hash) -> ApiError {
+        let unknown = ApiError::unknown_payload(id);
+        let since = self.chain.first().max(Sequence(self.searched_since.load(Ordering::Relaxed)));
+        if since > Sequence(1) { unknown.for_want_of_records(since) } else { unknown }
     }
 
     fn receipt(&self, id: Hash) -> Answer<'_, Box<Receipt>> {
@@ -200,7 +185,9 @@ impl Ledger for QuorumBackend {
             }
             // Nodes that pruned the beginning would refuse to start there.
             let path = format!("/v1/records?time={time_ms}&limit=1");
-            let page: RecordPage = self.read(&path, identity).await?;
+            let newest = self.chain.sequence();
+            let covered = |page, first| self.covers(&page, first, newest).then_some(page);
+            let page: RecordPage = self.read(&path, covered).await?;
             let first = page.records.first().map_or(page.next, |first| first.sequence);
             Ok(from.max(Sequence(first)))
         }
@@ -223,20 +210,15 @@ impl Ledger for QuorumBackend {
             // The vertex may be ordered while the nodes answer, so note the newest sequence before.
             let newest = *self.chain.newest().borrow();
             let newest = newest.ok_or_else(|| ApiError::not_ready("this gateway is stopping"))?;
-            let first_alone = |mut page: RecordPage| {
-                // A node that is behind cannot know that no record has ordered the vertex.
-                if !page.records.is_empty() || page.next > newest.0 {
-                    page.next = 0;
-                }
-                page
+            let first_alone = |page: RecordPage, first| {
+                self.covers(&page, first, newest.0).then_some(RecordPage { next: 0, ..page })
             };
             let path = format!("/v1/records?vertex={lane}/{height}&limit=1");
             let page = self.read(&path, first_alone).await?;
             match page.records.first() {
                 Some(record) if !self.reaches(record, lane, height) => Err(older_nodes()),
                 Some(record) => Ok(Sequence(record.sequence)),
-                None if page.next == 0 => Ok(newest.next()),
-                None => Err(disagree()),
+                None => Ok(newest.next()),
             }
         }
         .boxed()
@@ -245,7 +227,7 @@ impl Ledger for QuorumBackend {
     fn vertex(&self, lane: NodeId, height: Height) -> Answer<'_, Option<VertexView>> {
         async move {
             let path = format!("/v1/vertices/{lane}/{height}");
-            self.read::<VertexView>(&path, identity).await.map(Some)
+            self.read::<VertexView>(&path, |vertex, _| Some(vertex)).await.map(Some)
         }
         .boxed()
     }
@@ -289,7 +271,7 @@ impl Ledger for QuorumBackend {
     fn evidence(&self, first: usize, count: usize) -> Answer<'_, EvidenceList> {
         async move {
             let path = format!("/v1/evidence?from={first}");
-            let mut list: EvidenceList = self.read(&path, identity).await?;
+            let mut list: EvidenceList = self.read(&path, |list, _| Some(list)).await?;
             list.items.truncate(count);
             Ok(list)
         }
@@ -302,7 +284,7 @@ impl Ledger for QuorumBackend {
         let (head, hindrance) = (self.chain.head(), self.chain.hindrance());
         let quorum = members.validators.quorum();
         let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
-        let sequence = self.chain.newest().borrow().map_or(0, |newest| newest.0);
+        let sequence = self.chain.sequence();
         let peer = |node: &Node| PeerStatus {
             name: node.name.clone(),
             connected: followed.contains(&node.id),

@@ -77,6 +77,8 @@ pub(crate) struct Chain {
     newest: watch::Sender<Option<Sequence>>,
     /// The first sequence that enough nodes keep.
     first: AtomicU64,
+    /// The first sequence that each node keeps, by its latest status.
+    firsts: Mutex<BTreeMap<NodeId, u64>>,
     /// Wakes [`Self::follow`]: an epoch ended, or the nodes have deleted the records that the gateway
     /// needs next.
     wake: Notify,
@@ -141,6 +143,7 @@ impl Chain {
             elsewhere: Mutex::default(),
             newest: watch::Sender::new(Some(Sequence(0))),
             first: AtomicU64::new(0),
+            firsts: Mutex::default(),
             wake: Notify::new(),
         }))
     }
@@ -181,6 +184,17 @@ impl Chain {
     /// The first sequence whose record `w` nodes still keep. Earlier ones cannot be read.
     pub(crate) fn first(&self) -> Sequence {
         Sequence(self.first.load(Ordering::Relaxed).max(1))
+    }
+
+    /// The first sequence that one node keeps.
+    pub(crate) fn first_of(&self, node: NodeId) -> u64 {
+        let firsts = self.firsts.lock().unwrap_or_else(PoisonError::into_inner);
+        firsts.get(&node).copied().unwrap_or(1)
+    }
+
+    /// The newest agreed sequence, or 0 once the gateway stops.
+    pub(crate) fn sequence(&self) -> u64 {
+        self.newest.borrow().map_or(0, |newest| newest.0)
     }
 
     /// Ends the streams of clients. Each stream says where to go on.
@@ -353,14 +367,19 @@ impl Chain {
         }
     }
 
+    /// One node's clock offset and status.
+    async fn status_of(&self, node: &Node) -> Option<(Option<i64>, NodeStatus)> {
+        let response = node.server.get("/v1/status", ANSWER).await.ok()?;
+        let ahead = ahead_ms(&response);
+        let status: NodeStatus = response.json().ok()?;
+        self.firsts.lock().unwrap_or_else(PoisonError::into_inner).insert(node.id, status.first);
+        Some((ahead, status))
+    }
+
     /// Asks each node for its status, and notes the first record that `w` of them still keep, and
     /// the nodes' time.
     async fn statuses(&self, members: &Members) -> Vec<NodeStatus> {
-        let ask = members.nodes.iter().map(|node| async move {
-            let answer = node.server.get("/v1/status", ANSWER).await.ok()?;
-            let ahead = ahead_ms(&answer);
-            Some((ahead, answer.json::<NodeStatus>().ok()?))
-        });
+        let ask = members.nodes.iter().map(|node| self.status_of(node));
         let (ahead, told): (Vec<Option<i64>>, Vec<NodeStatus>) =
             join_all(ask).await.into_iter().flatten().unzip();
         self.clock.set(ahead.into_iter().flatten().collect(), members.w());
@@ -462,9 +481,7 @@ impl Chain {
     /// Whether a node runs another chain, as after a restore or with the genesis of another cluster.
     /// Its records would be believed, and no payload would ever be found in them.
     async fn is_elsewhere(&self, node: &Node) -> bool {
-        let status =
-            async { node.server.get("/v1/status", ANSWER).await.ok()?.json::<NodeStatus>().ok() };
-        let chain = status.await.and_then(|status| status.chain_id);
+        let chain = self.status_of(node).await.and_then(|(_, status)| status.chain_id);
         match chain.filter(|chain| *chain != self.id.to_string()) {
             Some(chain) => {
                 self.elsewhere().insert(node.id, chain);

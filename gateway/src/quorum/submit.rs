@@ -145,7 +145,7 @@ impl QuorumBackend {
             Some(Try::TakenIn | Try::Unconfirmed) | None => Ok(Progress::Pending),
             Some(Try::Refused(answer)) if is_refused => Err(refusal(&answer)),
             Some(Try::Failed(error)) if is_refused => Err(ApiError::not_ready(&format!(
-                "no node accepted the payload; the last one said: {error}"
+                "no node accepted the payload; last error: {error}"
             ))),
             Some(Try::Refused(_) | Try::Failed(_) | Try::GivenUp) => Ok(Progress::GivenUp),
         }
@@ -154,7 +154,7 @@ impl QuorumBackend {
 
 /// The reason why no node accepted a payload.
 fn refusal(answer: &Reply) -> ApiError {
-    let detail = format!("no node accepts payloads now; the last one said: {}", answer.message());
+    let detail = format!("no node accepts payloads now; last error: {}", answer.message());
     match answer.status {
         StatusCode::TOO_MANY_REQUESTS => {
             let seconds = answer.header("retry-after").and_then(|text| text.parse::<u64>().ok());

@@ -48,6 +48,8 @@ use tokio::{
 use tower::ServiceExt;
 
 const CHAIN: &str = "chain";
+/// The first record of nodes with a partial history.
+pub const PARTIAL: u64 = 6;
 
 /// The behaviour of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,6 +83,14 @@ pub enum Manner {
     Rambles,
     /// The server at the node's address does not have the validator's key.
     Impostor,
+    /// The node has pruned the records before [`PARTIAL`].
+    Pruned,
+    /// The node joined a restored chain at [`PARTIAL`], and does not call older records pruned.
+    Joined,
+    /// The node claims the whole history, and denies every payload.
+    Denies,
+    /// The node takes 700 ms to look a payload up.
+    Loaded,
 }
 
 /// One decision: its record and its proof.
@@ -227,6 +237,13 @@ impl Node {
         self.manner == Manner::Lies
     }
 
+    fn first_held(&self) -> u64 {
+        match self.manner {
+            Manner::Pruned | Manner::Joined => PARTIAL,
+            _ => self.shared.first.load(Ordering::SeqCst),
+        }
+    }
+
     /// Orders a payload after a pause, and returns its place so much later.
     fn decide_after(&self, pause_ms: u64, late_ms: u64, payload: Payload) -> JoinHandle<Place> {
         let shared = Arc::clone(&self.shared);
@@ -246,7 +263,9 @@ impl Node {
             return None;
         }
         let chain = self.shared.chain.lock().unwrap();
-        chain.iter().find(|decided| decided.receipt.leaf.payload == id).cloned()
+        let mut held = chain.iter().filter(|decided| decided.view.sequence >= self.first_held());
+        let found = held.find(|decided| decided.receipt.leaf.payload == id);
+        found.filter(|_| self.manner != Manner::Denies).cloned()
     }
 }
 
@@ -318,7 +337,13 @@ impl Ledger for Node {
             }
             Lookup::Final { place, payload }
         });
-        ready(Ok(found))
+        async move {
+            if self.manner == Manner::Loaded {
+                tokio::time::sleep(Duration::from_millis(700)).await;
+            }
+            Ok(found)
+        }
+        .boxed()
     }
 
     fn receipt(&self, id: Hash) -> Answer<'_, Box<Receipt>> {
@@ -423,11 +448,12 @@ impl Ledger for Node {
     }
 
     fn first(&self) -> Result<Sequence, ApiError> {
-        Ok(Sequence(self.shared.first.load(Ordering::SeqCst)))
+        Ok(Sequence(self.first_held()))
     }
 
     fn pruned(&self) -> Result<Option<Sequence>, ApiError> {
-        Ok(Some(self.first()?).filter(|first| *first > Sequence(1)))
+        Ok(Some(self.first()?)
+            .filter(|first| *first > Sequence(1) && self.manner != Manner::Joined))
     }
 
     fn newest(&self) -> Result<watch::Receiver<Option<Sequence>>, ApiError> {
@@ -448,7 +474,7 @@ impl Ledger for Node {
             chain_id: Some(self.shared.genesis.chain_id().to_string()),
             active: true,
             sequence: if self.lies() { u64::MAX } else { newest },
-            first: self.shared.first.load(Ordering::SeqCst),
+            first: self.first_held(),
             ready: true,
             ..NodeStatus::default()
         }

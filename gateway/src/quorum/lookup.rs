@@ -1,0 +1,211 @@
+//! Quorum reads of one payload: its position, and whether it can still execute.
+
+use super::{
+    backend::{NEXT, QuorumBackend, READ},
+    members::Node,
+    read::{ROUND, ROUNDS, disagree},
+    submit::{repeat, submission},
+    verdict::{Known, Report, Tally, Verdict},
+};
+use axum::http::StatusCode;
+use cretoai_client::{
+    agree,
+    api::{NodeStatus, PayloadStatus},
+};
+use cretoai_http_api::{ApiError, Ledger, Lookup};
+use cretoai_types::{Hash, Payload};
+use futures::{StreamExt, stream::FuturesUnordered};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Mutex, PoisonError,
+        atomic::{AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+/// How long a lookup waits for nodes that its verdict does not depend on.
+const GRACE: Duration = Duration::from_millis(500);
+
+/// The bytes that nodes gave for a payload, by the id that they have in this chain.
+type Given = Mutex<BTreeMap<Hash, Payload>>;
+
+/// The result of a lookup.
+pub(super) struct Searched {
+    pub(super) found: Option<Lookup>,
+    /// Whether any node named a position, even an unconfirmed one.
+    pub(super) has_position: bool,
+}
+
+impl QuorumBackend {
+    /// One node's knowledge of a payload. Its bytes are kept if they may be the payload's.
+    async fn ask(&self, node: &Node, id: Hash, given: &Given) -> Option<Known> {
+        let answer = node.server.get_json(&format!("/v1/payloads/{id}"), READ).await;
+        let answer = match answer {
+            Ok(answer) => answer,
+            Err(_) => {
+                self.chain.failed(node.id);
+                return None;
+            }
+        };
+        let code = answer.problem().map(|problem| problem.code);
+        match answer.status {
+            StatusCode::OK | StatusCode::ACCEPTED => {
+                let told: PayloadStatus = answer.json().ok()?;
+                let Some(place) = told.place() else {
+                    return (!told.is_final()).then_some(Known::Pending);
+                };
+                if !told.is_final() {
+                    return Some(Known::Void(place));
+                }
+                let payload = told.payload()?;
+                let own = payload.id(self.chain.id);
+                // A payload from before a restore keeps its id, which covers the old chain's id. Its
+                // bytes are believed if enough nodes give the same ones.
+                if own != id && place.sequence > self.chain.genesis.opening() {
+                    return None;
+                }
+                given.lock().unwrap_or_else(PoisonError::into_inner).insert(own, payload);
+                Some(Known::Executed(place, own))
+            }
+            StatusCode::NOT_FOUND if code.as_deref() == Some("unknown_payload") => {
+                Some(Known::Nothing)
+            }
+            StatusCode::GONE | StatusCode::NOT_FOUND => Some(Known::Void(answer.place()?)),
+            _ => None,
+        }
+    }
+
+    /// One node's knowledge, with the records that it holds. The status is read first, so the
+    /// lookup covers at least the records up to its sequence.
+    async fn report(&self, node: &Node, id: Hash, given: &Given) -> Option<Report> {
+        let status: NodeStatus = node.server.get("/v1/status", READ).await.ok()?.json().ok()?;
+        let known = self.ask(node, id, given).await?;
+        Some(Report { known, holds: status.first.max(1)..=status.sequence })
+    }
+
+    /// Asks all nodes, and waits for slow ones only while they can change the verdict.
+    async fn ask_all(&self, id: Hash, newest: u64, given: &Given) -> Tally {
+        let (nodes, followed) = (self.nodes(), self.chain.followed());
+        let ask = nodes.iter().map(|node| {
+            let limit = if followed.contains(&node.id) { READ } else { GRACE };
+            timeout(limit, self.report(node, id, given))
+        });
+        let mut asked: FuturesUnordered<_> = ask.collect();
+        let quorum = self.chain.members().validators.quorum();
+        let mut tally = Tally { quorum, newest, reports: Vec::new() };
+        let grace = Instant::now() + GRACE;
+        while tally.executed().is_none() {
+            tokio::select! {
+                biased;
+                report = asked.next() => match report {
+                    Some(report) => tally.reports.extend(report.ok().flatten()),
+                    None => break,
+                },
+                () = sleep_until(grace), if tally.is_settled() => break,
+            }
+        }
+        tally
+    }
+
+    /// Asks `w` nodes, which is enough for most lookups, and otherwise all of them.
+    pub(super) async fn search(&self, id: Hash) -> Result<Searched, ApiError> {
+        self.ready()?;
+        let (given, newest) = (Given::default(), self.chain.sequence());
+        let found = |known: Known| {
+            let mut given = given.lock().unwrap_or_else(PoisonError::into_inner);
+            let found = match known {
+                Known::Nothing => None,
+                Known::Pending => Some(Lookup::Pending),
+                Known::Void(place) => Some(Lookup::Void(place)),
+                Known::Executed(place, own) => {
+                    given.remove(&own).map(|payload| Lookup::Final { place, payload })
+                }
+            };
+            Searched { found, has_position: known != Known::Pending }
+        };
+        let (nodes, w) = (self.nodes(), self.chain.members().w());
+        let ask = |nth: usize| {
+            let (node, given) = (nodes.get(nth), &given);
+            async move { self.ask(node?, id, given).await }
+        };
+        let first = agree(w, nodes.len(), NEXT, ask).await;
+        if let Ok(known @ (Known::Executed(..) | Known::Pending)) = first {
+            return Ok(found(known));
+        }
+        for round in 1..=ROUNDS {
+            let tally = self.ask_all(id, newest, &given).await;
+            match tally.verdict(round == ROUNDS) {
+                Some(Verdict::Found(known)) => return Ok(found(known)),
+                Some(Verdict::Absent { since }) => {
+                    self.searched_since.store(since, Ordering::Relaxed);
+                    return Ok(Searched { found: None, has_position: tally.has_position() });
+                }
+                None => sleep(ROUND).await,
+            }
+        }
+        Err(disagree())
+    }
+
+    /// Whether `w` nodes, each holding all records of the payload's validity window, say that it
+    /// did not execute and no longer can. The client may then submit it under a new key.
+    ///
+    /// # Errors
+    /// The window has passed, but too few nodes still hold its records to tell.
+    pub(super) async fn never_executes(&self, payload: Payload) -> Result<bool, ApiError> {
+        let valid_until_ms = payload.valid_until_ms;
+        let submission = submission(payload);
+        let (nodes, w) = (self.nodes(), self.chain.members().w());
+        let pruned = AtomicUsize::new(0);
+        let ask = |nth: usize| {
+            let (node, submission, pruned) = (nodes.get(nth), &submission, &pruned);
+            async move {
+                let code = repeat(node?, submission).await?.problem().map(|problem| problem.code);
+                if code.as_deref() == Some("pruned") {
+                    pruned.fetch_add(1, Ordering::Relaxed);
+                    return None;
+                }
+                Some(code.as_deref() == Some("bad_header"))
+            }
+        };
+        let votes = match agree(w, nodes.len(), NEXT, ask).await {
+            Ok(is_late) => return Ok(is_late),
+            Err(votes) => votes,
+        };
+        let late: usize = votes.iter().filter(|(is_late, _)| *is_late).map(|vote| vote.1).sum();
+        if late + pruned.load(Ordering::Relaxed) < w {
+            return Ok(false);
+        }
+        let detail = format!(
+            "Valid-Until: {valid_until_ms} has passed, and the payload may have executed; too few \
+             nodes still hold the records of that time"
+        );
+        Err(ApiError::new(StatusCode::BAD_REQUEST, "pruned", detail).field("Valid-Until").fix(
+            "ask a node that keeps older records; submit the bytes under a new Idempotency-Key \
+             only if they may execute twice",
+        ))
+    }
+
+    /// The id of a payload whose time is over in the record that ordered it, if `w` nodes name its
+    /// place.
+    pub(super) async fn recorded_id(&self, payload: &Payload) -> Option<Hash> {
+        let submission = submission(payload.clone());
+        let (nodes, w) = (self.nodes(), self.chain.members().w());
+        let ask = |nth: usize| {
+            let (node, submission) = (nodes.get(nth), &submission);
+            async move {
+                let answer = repeat(node?, submission).await?;
+                let place = match answer.place() {
+                    None => answer.json::<PayloadStatus>().ok()?.place()?,
+                    Some(place) => place,
+                };
+                Some((place.sequence, place.index))
+            }
+        };
+        let (sequence, index) = agree(w, nodes.len(), NEXT, ask).await.ok()?;
+        let page = self.records(sequence, 1, None).await.ok()?;
+        let mut payloads = page.records.into_iter().flat_map(|record| record.payloads);
+        payloads.find(|ordered| ordered.index == index)?.id.parse().ok()
+    }
+}

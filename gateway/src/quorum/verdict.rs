@@ -1,0 +1,195 @@
+//! What the nodes' responses to a payload lookup establish. No I/O.
+//!
+//! `w` matching positions win over any number of other responses. A node that does not have a
+//! payload speaks only for the records that it holds: pruned, never copied and not yet executed
+//! records may all contain it.
+
+use cretoai_client::api::Place;
+use cretoai_types::{Hash, Quorum};
+use std::ops::RangeInclusive;
+
+/// One node's knowledge of a payload.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Known {
+    Nothing,
+    Pending,
+    /// A copy was ordered and did not execute.
+    Void(Place),
+    /// The position, and the id that the returned bytes have in this chain.
+    Executed(Place, Hash),
+}
+
+/// One node's response.
+#[derive(Clone, Debug)]
+pub(super) struct Report {
+    pub(super) known: Known,
+    /// The sequences of the records that the node held when it was asked.
+    pub(super) holds: RangeInclusive<u64>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// Anything but [`Known::Nothing`].
+    Found(Known),
+    /// `w` nodes have no such payload in their records from this sequence on.
+    Absent { since: u64 },
+}
+
+/// The responses of one round.
+pub(super) struct Tally {
+    pub(super) quorum: Quorum,
+    /// The newest agreed sequence when the lookup began.
+    pub(super) newest: u64,
+    pub(super) reports: Vec<Report>,
+}
+
+impl Tally {
+    fn count(&self, matches: impl Fn(&Report) -> bool) -> usize {
+        self.reports.iter().filter(|report| matches(report)).count()
+    }
+
+    fn count_of(&self, known: Known) -> usize {
+        self.count(|report| report.known == known)
+    }
+
+    fn missing(&self) -> usize {
+        self.quorum.n.saturating_sub(self.reports.len())
+    }
+
+    fn agreed(&self, kind: impl Fn(&Known) -> bool) -> Option<Known> {
+        let mut all = self.reports.iter().map(|report| report.known).filter(kind);
+        all.find(|known| self.count_of(*known) >= self.quorum.w)
+    }
+
+    /// The execution that `w` nodes report. No further response can change it.
+    pub(super) fn executed(&self) -> Option<Known> {
+        self.agreed(|known| matches!(known, Known::Executed(..)))
+    }
+
+    /// Whether any node names a position.
+    pub(super) fn has_position(&self) -> bool {
+        self.count(|report| matches!(report.known, Known::Void(_) | Known::Executed(..))) > 0
+    }
+
+    /// Whether a verdict needs no slow node: the payload is pending, or `w` nodes with the whole
+    /// history have not executed it.
+    pub(super) fn is_settled(&self) -> bool {
+        let denies_all = |report: &Report| {
+            !matches!(report.known, Known::Executed(..))
+                && *report.holds.start() <= 1
+                && *report.holds.end() >= self.newest
+        };
+        (self.count_of(Known::Pending) > 0 && !self.has_position())
+            || self.count(denies_all) >= self.quorum.w
+    }
+
+    /// Whether a reported execution is neither refuted by `w` nodes that hold its record, nor
+    /// beyond confirmation by the nodes that are silent or behind.
+    fn is_open(&self, known: Known) -> bool {
+        let Known::Executed(Place { sequence, .. }, _) = known else { return false };
+        let others = |test: &dyn Fn(&RangeInclusive<u64>) -> bool| {
+            self.count(|report| report.known != known && test(&report.holds))
+        };
+        let refuting = others(&|holds| holds.contains(&sequence.0));
+        let behind = others(&|holds| *holds.end() < sequence.0);
+        sequence.0 <= self.newest
+            && refuting < self.quorum.w
+            && self.count_of(known) + behind + self.missing() >= self.quorum.w
+    }
+
+    /// Returns `None` if the responses establish nothing. Before the last round, one position is
+    /// enough to ask again, because the other nodes may execute the payload in a moment.
+    pub(super) fn verdict(&self, is_last_round: bool) -> Option<Verdict> {
+        let Quorum { f, w, .. } = self.quorum;
+        if let Some(executed) = self.executed() {
+            return Some(Verdict::Found(executed));
+        }
+        if self.reports.iter().any(|report| self.is_open(report.known)) {
+            return None;
+        }
+        if let Some(void) = self.agreed(|known| matches!(known, Known::Void(_))) {
+            return Some(Verdict::Found(void));
+        }
+        let (pending, unknown) = (self.count_of(Known::Pending), self.count_of(Known::Nothing));
+        if self.has_position() && (!is_last_round || pending + unknown < w) {
+            return None;
+        }
+        // Only the node that accepted a payload knows it before it is ordered.
+        if pending > 0 {
+            return Some(Verdict::Found(Known::Pending));
+        }
+        let unknown = self.reports.iter().filter(|report| report.known == Known::Nothing);
+        let mut firsts: Vec<u64> = unknown.map(|report| *report.holds.start()).collect();
+        firsts.sort_unstable();
+        let since = *firsts.get(w.saturating_sub(1))?;
+        // The silent nodes alone may be a weak quorum that holds the older records.
+        let may_be_older = since > 1 && self.missing() >= w && self.missing() > f;
+        (!may_be_older).then_some(Verdict::Absent { since })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use cretoai_types::{FaultModel, Outcome, Sequence};
+
+    const fn place(sequence: u64, outcome: Outcome) -> Place {
+        let sequence = Sequence(sequence);
+        Place { sequence, index: 0, chain_hash: Hash::ZERO, time_ms: 0, outcome }
+    }
+
+    const EXECUTED: Known = Known::Executed(place(5, Outcome::Executed), Hash::ZERO);
+    const EXPIRED: Known = Known::Void(place(80, Outcome::Expired));
+
+    /// One letter for each of four nodes that responds, on a chain of 100 records.
+    fn tally(responses: &str) -> Tally {
+        let report = |letter| {
+            let (known, holds) = match letter {
+                'E' => (EXECUTED, 1..=100),
+                'F' => (Known::Executed(place(900, Outcome::Executed), Hash::ZERO), 1..=900),
+                'x' => (EXPIRED, 50..=100),
+                'w' => (Known::Pending, 1..=100),
+                'u' => (Known::Nothing, 1..=100),
+                'p' => (Known::Nothing, 50..=100),
+                _ => (Known::Nothing, 1..=4),
+            };
+            Report { known, holds }
+        };
+        let reports = responses.chars().map(report).collect();
+        Tally { quorum: Quorum::new(4, FaultModel::Byzantine), newest: 100, reports }
+    }
+
+    #[test]
+    fn node_speaks_only_for_the_records_that_it_holds() {
+        let (found, absent) =
+            (|k| Some(Verdict::Found(k)), |since| Some(Verdict::Absent { since }));
+        for (responses, expected, case) in [
+            ("ppEE", found(EXECUTED), "two nodes have pruned it"),
+            ("upEE", found(EXECUTED), "a Byzantine node denies it"),
+            ("xxEE", found(EXECUTED), "two nodes know only a late copy"),
+            ("ppE", None, "the silent node may confirm it"),
+            ("xxE", None, "the silent node may confirm it against a late copy"),
+            ("uEbb", None, "two nodes are behind"),
+            ("pp", None, "both archive nodes are silent"),
+            ("u", None, "one node is no quorum"),
+            ("pppE", absent(50), "one archive node is no quorum"),
+            ("uuE", absent(1), "two holders of the record refute it"),
+            ("uuuF", absent(1), "a position in the future blocks nothing"),
+            ("ppu", absent(50), "one node is down"),
+            ("xxu", found(EXPIRED), "it expired"),
+            ("uuw", found(Known::Pending), "one node has accepted it"),
+        ] {
+            assert_eq!(tally(responses).verdict(true), expected, "{case}");
+        }
+        assert_eq!(tally("uuuF").verdict(false), None, "the others may be about to execute it");
+    }
+
+    #[test]
+    fn pruned_or_lagging_nodes_do_not_end_the_wait_for_slow_ones() {
+        for (responses, settled) in
+            [("pp", false), ("up", false), ("ub", false), ("uu", true), ("pw", true)]
+        {
+            assert_eq!(tally(responses).is_settled(), settled, "{responses}");
+        }
+    }
+}
