@@ -37,6 +37,8 @@ pub struct Metrics {
     pub(crate) repeated: IntCounter,
     /// Nodes whose streams are open.
     pub(crate) followed: IntGauge,
+    /// The newest proved epoch.
+    pub(crate) epoch: IntGauge,
     /// The newest believed sequence.
     pub(crate) sequence: IntGauge,
 }
@@ -90,7 +92,7 @@ impl Metrics {
             &["file"],
         )?;
         // Prometheus sees no increase in a series that begins with 1.
-        for file in ["certificate", "oidc", "tokens"] {
+        for file in ["certificate", "oidc", "pin", "tokens"] {
             reload_failures.with_label_values(&[file]).inc_by(0);
         }
         Ok(Self {
@@ -133,6 +135,7 @@ impl Metrics {
             ready: gauge("cretoai_api_ready", "1 while this gateway serves clients")?,
             repeated,
             followed: gauge("cretoai_api_followed_nodes", "Nodes whose records are followed")?,
+            epoch: gauge("cretoai_api_epoch", "Newest epoch that this gateway has proved")?,
             sequence: gauge("cretoai_api_sequence", "Newest sequence that enough nodes agree on")?,
             registry,
         })

@@ -18,6 +18,7 @@ use crate::{
     probes::{self, Probes},
     quorum::{
         backend::QuorumBackend,
+        epochs::{EpochSync, PinSource, Store},
         follower::Chain,
         members::{Addresses, NamedAddress},
     },
@@ -29,7 +30,7 @@ use clap::Parser;
 use cretoai_control::keys::{MlDsa87, SecretKey};
 use cretoai_http_api::{Description, Hosts, Layered, router};
 use cretoai_serve::{Arriving, Limits, Listener, Watch};
-use cretoai_types::SignedGenesis;
+use cretoai_types::{EpochPin, SignedGenesis};
 use hyper::Request;
 use rustls::sign::CertifiedKey;
 use std::{
@@ -59,6 +60,16 @@ pub struct Arguments {
     /// The signed genesis of the chain.
     #[arg(long, env = "CRETO_GENESIS", value_name = "FILE")]
     pub genesis: PathBuf,
+    /// Serve only an epoch chain that has these validators in this epoch, so that the keys of
+    /// earlier epochs cannot pass off another history. `cretoai verify` prints the value.
+    #[arg(long, env = "CRETO_PIN", value_name = "EPOCH:HASH")]
+    pub pin: Option<EpochPin>,
+    /// A file with the value of --pin. It is reloaded when it changes. An empty file means no pin.
+    #[arg(long, env = "CRETO_PIN_FILE", value_name = "FILE", conflicts_with = "pin")]
+    pub pin_file: Option<PathBuf>,
+    /// A directory, one for each gateway, that keeps the proved epochs across restarts.
+    #[arg(long, env = "CRETO_STATE_DIR", value_name = "DIR")]
+    pub state_dir: Option<PathBuf>,
     /// The address of every node, with {name} in place of the validator's name.
     #[arg(long, env = "CRETO_NODE_ADDRESS", value_name = "ADDRESS")]
     pub node_address: Option<String>,
@@ -212,9 +223,19 @@ pub async fn run_until(
     let named = arguments.nodes.into_iter().map(|node| (node.name, node.address)).collect();
     let key = arguments.key.as_deref().map(own_key).transpose().context("--key")?;
     let addresses = Addresses { template: arguments.node_address, named, key };
-    let chain = Chain::new(signed.genesis, addresses, Arc::clone(&metrics))?;
+    let chain = Chain::new(signed.genesis, addresses.clone(), Arc::clone(&metrics))?;
 
     let mut tasks = JoinSet::new();
+    let pin = match arguments.pin_file {
+        Some(file) => {
+            let pin = Kept::open("pin", vec![file], PinSource::parse).context("--pin-file")?;
+            tasks.spawn(Arc::clone(&pin).follow(Arc::clone(&metrics)));
+            PinSource::File(pin)
+        }
+        None => PinSource::Fixed(arguments.pin),
+    };
+    let store = arguments.state_dir.map(|directory| Store::new(&directory, chain.id));
+    let epochs = EpochSync::new(&chain.genesis, addresses, pin, store).context("--state-dir")?;
     let tokens = arguments.tokens.map(|file| Kept::open("tokens", vec![file], Tokens::parse));
     let tokens = tokens.transpose().context("--tokens")?;
     let keys = Arc::<Keys>::default();
@@ -268,7 +289,7 @@ pub async fn run_until(
     ports.spawn(serve(clients, "8080", api, own, Arc::clone(&metrics), closing.clone()));
     let (probes_router, own) = (probes::router(probes).into(), hosts(bound.metrics));
     ports.spawn(serve(probes_port, "9090", probes_router, own, metrics, closing));
-    tasks.spawn(Arc::clone(&chain).follow());
+    tasks.spawn(Arc::clone(&chain).follow(epochs));
     let Listening { clients, metrics } = &bound;
     tracing::info!(%clients, %metrics, chain = %chain.id, "listening");
     listening(bound);

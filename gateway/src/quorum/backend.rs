@@ -6,12 +6,12 @@
 //! | submit | `w` nodes reported alike the record that ordered the payload |
 //! | a payload | its bytes hash to its id, and `w` nodes name the same place |
 //! | that it is too late for a payload | `w` nodes that hold the records of its time say so |
-//! | the receipt of an executed payload | the gateway verified it against the genesis |
+//! | the receipt of a payload that executed in this epoch | the gateway verified it |
 //! | any other receipt | the same, and `w` nodes name the same outcome |
 //! | what came before a restore | `w` nodes give the same answer, because the ids are the old chain's |
 //! | records, vertices, evidence | `w` nodes give the same answer |
 
-use super::{follower::Chain, members::Node, pages::Pages, read::older_nodes, submit::submission};
+use super::{follower::Chain, members::Node, read::older_nodes, submit::submission};
 use crate::{client, metrics::Metrics};
 use cretoai_client::api::{EvidenceList, NodeStatus, RecordPage, VertexView};
 use cretoai_control::api::{PeerStatus, QuorumStatus, Role};
@@ -51,7 +51,6 @@ pub(crate) struct QuorumBackend {
     turn: AtomicUsize,
     /// The first sequence that the latest unsuccessful lookup covered at `w` nodes.
     pub(super) searched_since: AtomicU64,
-    pub(super) pages: Pages,
 }
 
 impl QuorumBackend {
@@ -62,8 +61,8 @@ impl QuorumBackend {
         name: String,
         genesis: Vec<u8>,
     ) -> Self {
-        let (turn, pages) = (AtomicUsize::new(0), Pages::default());
-        Self { chain, metrics, name, genesis, turn, searched_since: AtomicU64::new(1), pages }
+        let turn = AtomicUsize::new(0);
+        Self { chain, metrics, name, genesis, turn, searched_since: AtomicU64::new(1) }
     }
 
     /// The nodes in the order in which this request asks them. The next one begins elsewhere.

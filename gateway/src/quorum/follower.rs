@@ -1,41 +1,37 @@
 //! Follows the chain at all validators at once, and believes the records that enough of them report
 //! alike.
 //!
-//! The gateway is a learner: it keeps nothing on disk, and begins at the newest sequence that `w`
+//! The gateway is a learner: it stores no records, and begins at the newest sequence that `w`
 //! validators report.
 
-use crate::{
-    metrics::Metrics,
-    quorum::{
-        agreement::{Belief, Heard},
-        clock::{Clock, ahead_ms},
-        members::{Addresses, Members, MembersError, Node},
-    },
+mod stream;
+
+use super::{
+    agreement::{Belief, Heard},
+    clock::{Clock, ahead_ms},
+    epochs::{Distrust, EpochSync, Refreshed, Steps},
+    members::{Addresses, Members, MembersError, Node},
+    pages::Pages,
 };
-use cretoai_client::{
-    Error,
-    api::{NodeStatus, OutcomeWord, Place, RecordPage, RecordView},
-};
-use cretoai_control::keys::MlDsa87;
+use crate::metrics::Metrics;
+use cretoai_client::api::{NodeStatus, OutcomeWord, Place, RecordPage, RecordView};
 use cretoai_http_api::PAGE_PAYLOADS;
 use cretoai_types::{
-    Epoch, EpochStep, Genesis, Hash, Member, NodeId, PublicKey, Sequence, Topic, Validators,
-    believed, decode, encode,
+    Epoch, EpochChain, EpochStep, Genesis, Hash, Member, NodeId, Sequence, Topic, believed, encode,
 };
-use futures::{FutureExt, StreamExt, future::join_all, stream::FuturesUnordered};
+use futures::future::join_all;
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
-    panic::AssertUnwindSafe,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicU64, Ordering},
     },
     time::{Duration, Instant},
 };
+use stream::Followers;
 use tokio::{
     sync::{Notify, oneshot, watch},
-    task::JoinHandle,
-    time::{sleep, timeout},
+    time::{sleep, sleep_until},
 };
 
 /// How long a node may take to answer, or to begin a stream.
@@ -61,6 +57,15 @@ struct State {
     named: BTreeSet<NodeId>,
 }
 
+/// The epochs that the gateway has proved.
+struct Trust {
+    steps: Steps,
+    /// The bounds of the epochs in `steps`.
+    epochs: Arc<EpochChain>,
+    /// While this is set, no client is served.
+    distrust: Option<Distrust>,
+}
+
 /// The chain as the gateway knows it.
 pub(crate) struct Chain {
     pub(crate) genesis: Genesis,
@@ -69,11 +74,13 @@ pub(crate) struct Chain {
     metrics: Arc<Metrics>,
     pub(crate) clock: Clock,
     members: watch::Sender<Arc<Members>>,
-    /// The ends of all epochs so far, verified.
-    steps: Mutex<Vec<EpochStep>>,
+    trust: Mutex<Trust>,
+    pub(super) pages: Pages,
     state: Mutex<Option<State>>,
     /// The nodes that run another chain, each with the id of that chain.
     elsewhere: Mutex<BTreeMap<NodeId, String>>,
+    /// The nodes that continue a closed epoch past its end. They are not asked.
+    forked: Mutex<BTreeSet<NodeId>>,
     newest: watch::Sender<Option<Sequence>>,
     /// The first sequence that enough nodes keep.
     first: AtomicU64,
@@ -126,11 +133,12 @@ impl Chain {
         let members = Members::new(genesis.validators(), &addresses);
         // There is nobody to follow, and the error says what to set.
         if members.nodes.is_empty()
-            && members.others.is_empty()
+            && addresses.of_others(&members.validators).is_empty()
             && let Some(first) = members.validators.members.first()
         {
             addresses.node(first)?;
         }
+        let epochs = Arc::new(EpochChain::from_verified(&genesis, &[]));
         Ok(Arc::new(Self {
             id: genesis.chain_id(),
             genesis,
@@ -138,7 +146,9 @@ impl Chain {
             metrics,
             clock: Clock::default(),
             members: watch::Sender::new(Arc::new(members)),
-            steps: Mutex::default(),
+            trust: Mutex::new(Trust { steps: Steps::new(), epochs, distrust: None }),
+            pages: Pages::default(),
+            forked: Mutex::default(),
             state: Mutex::new(None),
             elsewhere: Mutex::default(),
             newest: watch::Sender::new(Some(Sequence(0))),
@@ -152,6 +162,30 @@ impl Chain {
         self.elsewhere.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    fn forked(&self) -> MutexGuard<'_, BTreeSet<NodeId>> {
+        self.forked.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn trust(&self) -> MutexGuard<'_, Trust> {
+        self.trust.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The bounds and validators of all proved epochs.
+    pub(crate) fn epoch_chain(&self) -> Arc<EpochChain> {
+        Arc::clone(&self.trust().epochs)
+    }
+
+    /// Whether each record lies between the start and the end of the epoch that it names. Records
+    /// from before a restore name the epochs of another chain.
+    pub(crate) fn are_within_epochs(&self, records: &[RecordView]) -> bool {
+        let (epochs, opening) = (self.epoch_chain(), self.genesis.opening());
+        records.iter().filter(|record| record.sequence > opening.0).all(|record| {
+            let (epoch, sequence) = (Epoch(record.epoch), Sequence(record.sequence));
+            let hash = record.chain_hash.parse();
+            hash.is_ok_and(|hash| epochs.check_record(epoch, sequence, hash).is_ok())
+        })
+    }
+
     fn state(&self) -> MutexGuard<'_, Option<State>> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -163,15 +197,15 @@ impl Chain {
     /// The ends of the epochs from this one on, at most this many bytes, but at least one if there
     /// is one.
     pub(crate) fn epochs(&self, from: Epoch, bytes: usize) -> Vec<EpochStep> {
-        let steps = self.steps.lock().unwrap_or_else(PoisonError::into_inner);
+        let steps = self.trust().steps.clone();
         let from = usize::try_from(from.0).unwrap_or(usize::MAX);
         let (mut taken, mut found) = (0, Vec::new());
         for step in steps.iter().skip(from) {
-            taken += encode(step).len();
+            taken += encode(&**step).len();
             if taken > bytes && !found.is_empty() {
                 break;
             }
-            found.push(step.clone());
+            found.push(EpochStep::clone(step));
         }
         found
     }
@@ -220,6 +254,9 @@ impl Chain {
 
     /// The reason why no client can be served, or nothing.
     pub(crate) fn hindrance(&self) -> Option<String> {
+        if let Some(distrust) = &self.trust().distrust {
+            return Some(distrust.to_string());
+        }
         let members = self.members();
         let (followed, w, n) = (self.followed().len(), members.w(), members.validators.quorum().n);
         if followed >= w {
@@ -230,6 +267,10 @@ impl Chain {
         let other = members.nodes.iter().find_map(|node| Some((node, elsewhere.get(&node.id)?)));
         if let Some((Node { name, .. }, chain)) = other {
             why += &format!("; {name} runs chain {chain}, and the genesis here is of {}", self.id);
+        }
+        let forked = self.forked().clone();
+        if let Some(node) = members.nodes.iter().find(|node| forked.contains(&node.id)) {
+            why += &format!("; {} continues a closed epoch, as an old copy would", node.name);
         }
         let is_left_out = |member: &&Member| members.nodes.iter().all(|node| node.id != member.id);
         let left_out = members.validators.members.iter().find(is_left_out);
@@ -273,6 +314,9 @@ impl Chain {
     /// and each gets its turn.
     pub(crate) fn nodes(&self, turn: usize) -> Vec<Node> {
         let mut nodes = self.members().nodes.clone();
+        let forked = self.forked();
+        nodes.retain(|node| !forked.contains(&node.id));
+        drop(forked);
         let by = turn % nodes.len().max(1);
         nodes.rotate_left(by);
         if let Some(state) = &*self.state() {
@@ -319,7 +363,10 @@ impl Chain {
         for liar in &heard.liars {
             self.metrics.dissent(*liar);
             if state.named.insert(*liar) {
-                tracing::warn!(node = liar.0, "a node reports other records than the others do");
+                tracing::warn!(
+                    node = liar.0,
+                    "a node reports records that differ from the agreed ones"
+                );
             }
         }
         if let Some(record) = heard.believed.last() {
@@ -341,37 +388,110 @@ impl Chain {
     }
 
     /// Follows the chain until the task is dropped.
-    pub(crate) async fn follow(self: Arc<Self>) {
-        self.begin().await;
-        let mut followers = Followers::default();
+    pub(crate) async fn follow(self: Arc<Self>, mut epochs: EpochSync) {
         loop {
-            followers.follow(&self, &self.members().nodes);
-            // An idle chain may have changed its validators without a further record, so the
-            // gateway also looks from time to time.
-            if timeout(LOOK, self.wake.notified()).await.is_err() {
-                self.learn_first().await;
-            }
-            if self.is_left_behind() {
-                self.begin().await;
-            }
-            if self.learn_epochs().await {
-                let members = self.members();
-                if let Some(state) = &mut *self.state() {
-                    state.followed.retain(|id| members.validators.member(*id).is_some());
-                    let heard = state.belief.open(&members.validators);
-                    self.believe(state, &heard);
+            self.begin(&mut epochs).await;
+            let mut followers = Followers::default();
+            let mut look = Instant::now() + LOOK;
+            loop {
+                followers.follow(&self, &self.members().nodes);
+                // An idle chain may have changed its validators without a further record, so the
+                // gateway also looks from time to time.
+                tokio::select! {
+                    () = self.wake.notified() => {}
+                    () = epochs.pin_changed() => {}
+                    () = sleep_until(look.into()) => {
+                        self.learn_first().await;
+                        look = Instant::now() + LOOK;
+                    }
                 }
-            } else {
+                if self.is_left_behind() || !self.adopt(epochs.refresh().await) {
+                    break;
+                }
+                followers.follow(&self, &self.members().nodes);
                 sleep(AGAIN).await;
             }
+            drop(followers);
+            self.unfollow_all();
         }
     }
 
-    /// One node's clock offset and status.
+    fn unfollow_all(&self) {
+        if let Some(state) = &mut *self.state() {
+            state.followed.clear();
+            self.metrics.followed.set(0);
+        }
+    }
+
+    /// Applies the result of an epoch refresh. Returns whether the agreed records remain valid.
+    fn adopt(&self, Refreshed { chain, is_partial }: Refreshed) -> bool {
+        if is_partial {
+            self.wake.notify_one();
+        }
+        let steps = match chain {
+            Ok(steps) => steps,
+            Err(distrust) => {
+                if self.trust().distrust.replace(distrust.clone()).as_ref() != Some(&distrust) {
+                    tracing::error!("this gateway {distrust}");
+                }
+                return false;
+            }
+        };
+        let before = self.epoch_chain();
+        let is_same = {
+            let known = &self.trust().steps;
+            known.len() == steps.len() && known.iter().zip(&steps).all(|(a, b)| Arc::ptr_eq(a, b))
+        };
+        if is_same {
+            self.trust().distrust = None;
+            return true;
+        }
+        let owned: Vec<EpochStep> = steps.iter().map(|step| EpochStep::clone(step)).collect();
+        let epochs = Arc::new(EpochChain::from_verified(&self.genesis, &owned));
+        let validators = owned.into_iter().next_back().map(|step| step.validators);
+        let validators = validators.unwrap_or_else(|| self.genesis.validators());
+        let members = Arc::new(Members::new(validators, &self.addresses));
+        tracing::info!(pin = %epochs.newest(), validators = members.nodes.len(), "a new epoch");
+        self.metrics.epoch.set(i64::try_from(steps.len()).unwrap_or(i64::MAX));
+
+        let mut state = self.state();
+        // The previous validators' records count only if they lead to the certified end of their
+        // epoch. Otherwise they may have come from an old copy of those validators.
+        let end = epochs.end(before.newest().epoch);
+        let continues = EpochChain::clone(&before).merge(&epochs).is_ok()
+            && state.as_ref().zip(end).is_some_and(|(State { belief, .. }, end)| {
+                belief.next() == end.sequence.next().0
+                    && belief.newest().is_none_or(|r| r.chain_hash == end.chain_hash.to_string())
+            });
+        self.members.send_replace(Arc::clone(&members));
+        self.pages.clear();
+        if let Some(state) = &mut *state {
+            state.followed.retain(|id| continues && members.validators.member(*id).is_some());
+            if continues {
+                let heard = state.belief.open(&members.validators);
+                self.believe(state, &heard);
+            }
+        }
+        drop(state);
+        *self.trust() = Trust { steps, epochs, distrust: None };
+        continues
+    }
+
+    /// One node's clock offset and status, unless it continues a closed epoch.
     async fn status_of(&self, node: &Node) -> Option<(Option<i64>, NodeStatus)> {
         let response = node.server.get("/v1/status", ANSWER).await.ok()?;
         let ahead = ahead_ms(&response);
         let status: NodeStatus = response.json().ok()?;
+        let end = self.epoch_chain().end(Epoch(status.epoch)).map(|end| end.sequence.0);
+        let is_own = status.chain_id == Some(self.id.to_string());
+        if is_own && end.is_some_and(|end| status.sequence > end) {
+            if self.forked().insert(node.id) {
+                let (node, epoch) = (&node.name, status.epoch);
+                tracing::warn!(node, epoch, "a node continues a closed epoch; ignoring it");
+            }
+            return None;
+        }
+        self.forked().remove(&node.id);
         self.firsts.lock().unwrap_or_else(PoisonError::into_inner).insert(node.id, status.first);
         Some((ahead, status))
     }
@@ -398,9 +518,19 @@ impl Chain {
     }
 
     /// Begins at the newest sequence that `w` nodes report, because one of them is honest.
-    async fn begin(&self) {
+    async fn begin(&self, epochs: &mut EpochSync) {
         loop {
-            self.learn_epochs().await;
+            let refreshed = epochs.refresh().await;
+            let (is_trusted, is_partial) = (refreshed.chain.is_ok(), refreshed.is_partial);
+            let before = self.epoch_chain().newest();
+            self.adopt(refreshed);
+            if is_partial && self.epoch_chain().newest() != before {
+                continue;
+            }
+            if !is_trusted {
+                sleep(AGAIN_LATER).await;
+                continue;
+            }
             let members = self.members();
             let statuses = self.statuses(&members).await;
             let told = statuses.iter().map(|status| status.sequence);
@@ -431,205 +561,6 @@ impl Chain {
             sleep(AGAIN_LATER).await;
         }
     }
-
-    /// Follows the certificates of epochs' ends as far as the nodes have them. A quorum of the
-    /// validators before signed each certificate, so any node may answer. Returns whether the
-    /// validators changed.
-    async fn learn_epochs(&self) -> bool {
-        let mut changed = false;
-        loop {
-            let steps = self.next_epochs(&self.members()).await;
-            let Some(newest) = steps.last() else { return changed };
-            let members = Members::new(newest.validators.clone(), &self.addresses);
-            self.steps.lock().unwrap_or_else(PoisonError::into_inner).extend(steps);
-            let epoch = members.validators.epoch.0;
-            tracing::info!(epoch, validators = members.nodes.len(), "a new epoch");
-            self.members.send_replace(Arc::new(members));
-            changed = true;
-        }
-    }
-
-    /// The next ends of epochs, as the first node tells them that proves any. An answer holds a few
-    /// ends only, so that one silent node would otherwise hold up each step of a long way. The known
-    /// validators may be down or gone, and so others are asked, too.
-    async fn next_epochs(&self, members: &Members) -> Vec<EpochStep> {
-        let path = &format!("/v1/epochs?from={}", members.validators.epoch);
-        let known = members.nodes.iter().map(|node| &node.anybody);
-        let ask = known.chain(&members.others).map(|server| async move {
-            let answer = server.get(path, ANSWER).await.ok()?.success().ok()?;
-            decode::<Vec<EpochStep>>(&answer.body).ok()
-        });
-        let mut answers: FuturesUnordered<_> = ask.collect();
-        while let Some(told) = answers.next().await {
-            let Some(told) = told.filter(|told| !told.is_empty()) else { continue };
-            let (id, known) = (self.id, members.validators.clone());
-            let verified = tokio::task::spawn_blocking(move || proven(id, &known, told)).await;
-            if let Ok(steps) = verified
-                && !steps.is_empty()
-            {
-                return steps;
-            }
-        }
-        Vec::new()
-    }
-
-    /// Follows one node, until the task is dropped.
-    async fn follow_node(self: Arc<Self>, node: Node) {
-        repeat(|| self.hear_node(&node), || self.mark(&node, false)).await;
-    }
-
-    /// Whether a node runs another chain, as after a restore or with the genesis of another cluster.
-    /// Its records would be believed, and no payload would ever be found in them.
-    async fn is_elsewhere(&self, node: &Node) -> bool {
-        let chain = self.status_of(node).await.and_then(|(_, status)| status.chain_id);
-        match chain.filter(|chain| *chain != self.id.to_string()) {
-            Some(chain) => {
-                self.elsewhere().insert(node.id, chain);
-                true
-            }
-            None => {
-                self.elsewhere().remove(&node.id);
-                false
-            }
-        }
-    }
-
-    /// Hears a node's stream to its end. Returns whether the gateway goes on with another stream,
-    /// and how long this one was open.
-    async fn hear_node(&self, node: &Node) -> (bool, Duration) {
-        if self.is_elsewhere(node).await {
-            return (false, Duration::ZERO);
-        }
-        let from = self.state().as_ref().map_or(1, |state| state.belief.next());
-        let path = format!("/v1/stream?from={from}");
-        match node.server.events(&path, ANSWER).await {
-            Ok(events) => {
-                self.mark(node, true);
-                let began = Instant::now();
-                let goes_on = self.hear(node, from, events).await;
-                (goes_on, began.elapsed())
-            }
-            Err(error) => {
-                tracing::debug!(node = %node.name, %error, "a node is not followed");
-                if matches!(&error, Error::Refused { code, .. } if code == "pruned") {
-                    self.learn_first().await;
-                    if self.is_left_behind() {
-                        self.wake.notify_one();
-                    }
-                }
-                (false, Duration::ZERO)
-            }
-        }
-    }
-
-    fn mark(&self, node: &Node, followed: bool) {
-        if let Some(state) = &mut *self.state() {
-            if followed {
-                state.followed.insert(node.id);
-            } else {
-                state.followed.remove(&node.id);
-            }
-            self.metrics.followed.set(i64::try_from(state.followed.len()).unwrap_or(i64::MAX));
-        }
-    }
-
-    /// Takes in the records of one stream, until it ends or makes no sense. Returns whether the node
-    /// itself ended it, and so lets the gateway go on with another stream.
-    async fn hear(&self, node: &Node, from: u64, mut events: cretoai_client::Events) -> bool {
-        for expected in from.. {
-            let Ok(Some(event)) = events.next().await else { return false };
-            if event.name == "end" {
-                return true;
-            }
-            let bytes = event.data.len();
-            let record = serde_json::from_str::<RecordView>(&event.data);
-            // The record may have to wait, and the text of a large one has up to 35 MiB.
-            drop(event);
-            let Some(record) = record.ok().filter(|record| record.sequence == expected) else {
-                return false;
-            };
-            let mut newest = self.newest();
-            while !self.has_room(node.id, expected, bytes) {
-                // An error means that the gateway stops.
-                if newest.changed().await.is_err() {
-                    return false;
-                }
-            }
-            if let Some(state) = &mut *self.state() {
-                let heard = state.belief.tell(node.id, record, bytes);
-                self.believe(state, &heard);
-            }
-        }
-        false
-    }
-
-    fn has_room(&self, node: NodeId, sequence: u64, bytes: usize) -> bool {
-        self.state().as_ref().is_none_or(|state| state.belief.has_room(node, sequence, bytes))
-    }
-}
-
-/// The ends of epochs up to the first that does not follow from the known validators.
-fn proven(chain_id: Hash, known: &Validators, mut steps: Vec<EpochStep>) -> Vec<EpochStep> {
-    let (mut ended, mut holds) = (known, 0);
-    for step in &steps {
-        if step.verify(chain_id, ended, &MlDsa87).is_err() {
-            break;
-        }
-        ended = &step.validators;
-        holds += 1;
-    }
-    steps.truncate(holds);
-    steps
-}
-
-/// Has `hear` hear one stream after the other. It returns whether the gateway goes on with the next
-/// one, and how long the stream was open. If the gateway does not go on, `lost` is called. A panic
-/// ends one stream, and not those after it.
-async fn repeat<H: Future<Output = (bool, Duration)>>(hear: impl Fn() -> H, lost: impl Fn()) {
-    let mut pause = AGAIN;
-    loop {
-        let heard = AssertUnwindSafe(hear()).catch_unwind().await;
-        let (goes_on, open) = heard.unwrap_or_default();
-        if open >= AGAIN_LATER {
-            pause = AGAIN;
-        }
-        // Every node ends a stream after some minutes. Streams that began together end together,
-        // and the gateway serves on while it opens them again.
-        if !goes_on {
-            lost();
-        }
-        sleep(pause).await;
-        pause = (pause * 2).min(AGAIN_LATER);
-    }
-}
-
-/// The tasks that follow single nodes, each known by its key. They end when this is dropped.
-#[derive(Default)]
-struct Followers(BTreeMap<NodeId, (PublicKey, JoinHandle<()>)>);
-
-impl Followers {
-    /// Follows these nodes and no others.
-    fn follow(&mut self, chain: &Arc<Chain>, nodes: &[Node]) {
-        self.0.retain(|id, (key, task)| {
-            let stays = nodes.iter().any(|node| node.id == *id && node.key == *key);
-            if !stays {
-                task.abort();
-            }
-            stays
-        });
-        for node in nodes {
-            self.0.entry(node.id).or_insert_with(|| {
-                let task = tokio::spawn(Arc::clone(chain).follow_node(node.clone()));
-                (node.key.clone(), task)
-            });
-        }
-    }
-}
-
-impl Drop for Followers {
-    fn drop(&mut self) {
-        self.0.values().for_each(|(_, task)| task.abort());
-    }
 }
 
 #[cfg(test)]
@@ -637,7 +568,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
-    use cretoai_types::{AdminPolicy, GenesisMember, Signature};
+    use cretoai_types::{AdminPolicy, GenesisMember, PublicKey, Signature};
 
     #[tokio::test]
     async fn a_gateway_that_lacks_addresses_names_the_first_one_and_the_argument() {
@@ -653,27 +584,5 @@ mod tests {
         let chain = Chain::new(genesis, addresses, Arc::new(Metrics::new().unwrap())).unwrap();
         let told = chain.hindrance().unwrap();
         assert!(told.contains("--node prod-1=http"), "{told}");
-    }
-
-    #[tokio::test]
-    async fn a_node_is_heard_again_after_a_panic() {
-        let (streams, losses) = (AtomicU64::new(0), AtomicU64::new(0));
-        let hear = || async {
-            assert_ne!(streams.fetch_add(1, Ordering::Relaxed), 0, "a fault");
-            std::future::pending().await
-        };
-        let lost = || {
-            losses.fetch_add(1, Ordering::Relaxed);
-        };
-        let again = async {
-            while streams.load(Ordering::Relaxed) < 2 {
-                sleep(AGAIN).await;
-            }
-        };
-        tokio::select! {
-            () = repeat(hear, lost) => {}
-            () = again => {}
-        }
-        assert_eq!(losses.into_inner(), 1);
     }
 }

@@ -3,12 +3,16 @@
 use cretoai_client::{Credentials, Error, Server};
 use cretoai_control::{keys::SecretKey, tls::Expect};
 use cretoai_types::{Member, NodeId, PublicKey, Validators};
-use std::{collections::BTreeMap, str::FromStr, sync::Arc};
-use tokio::sync::Semaphore;
+use hyper::Uri;
+use std::{collections::BTreeMap, str::FromStr, sync::Arc, time::Duration};
+use tokio::{net::lookup_host, sync::Semaphore, time::timeout};
 
 /// The most payloads on their way to one node. Each of them needs a connection of its own, and a
 /// batch would open hundreds at once. A node answers within some milliseconds.
 const SUBMISSIONS: usize = 64;
+/// The timeout of a DNS query, and the most addresses that are taken from its response.
+const RESOLVE: Duration = Duration::from_secs(2);
+const PODS: usize = 64;
 
 /// The addresses of validators. Most validators have an address that contains their name.
 #[derive(Clone, Debug, Default)]
@@ -22,7 +26,7 @@ pub struct Addresses {
 }
 
 impl Addresses {
-    fn of(&self, name: &str) -> Option<String> {
+    pub(super) fn of(&self, name: &str) -> Option<String> {
         let template = || Some(self.template.as_ref()?.replace("{name}", name));
         self.named.get(name).cloned().or_else(template)
     }
@@ -34,6 +38,27 @@ impl Addresses {
         }
     }
 
+    /// A server whose key is not checked, because it may be newer than the newest known epoch.
+    /// Only for responses that prove themselves.
+    pub(super) fn unverified(&self, address: &str) -> Result<Server, Error> {
+        self.at(address, Expect::Any)
+    }
+
+    /// The template without its name, which a headless Service resolves to all its pods.
+    fn headless(&self) -> Option<String> {
+        let template = self.template.as_ref().filter(|template| template.contains("{name}."))?;
+        Some(template.replace("{name}.", ""))
+    }
+
+    /// One address for each pod behind the headless Service. A request to the Service's name
+    /// reaches only one of them, which may always be the same outdated one.
+    pub(super) async fn pods(&self) -> Vec<String> {
+        match self.headless() {
+            Some(service) => resolve(&service).await.unwrap_or_default(),
+            None => Vec::new(),
+        }
+    }
+
     fn server(&self, name: &str, expect: Expect) -> Result<Server, MembersError> {
         let address = self.of(name).ok_or_else(|| MembersError::NoAddress(name.to_owned()))?;
         let server = self.at(&address, expect);
@@ -42,22 +67,28 @@ impl Addresses {
 
     /// Where validators of later epochs may be: the addresses of other names, and the address
     /// without a name, which a headless Service has for all its pods.
-    fn of_others(&self, validators: &Validators) -> Vec<String> {
+    pub(super) fn of_others(&self, validators: &Validators) -> Vec<String> {
         let is_known = |name: &str| validators.members.iter().any(|member| member.name == name);
         let others = self.named.iter().filter(|(name, _)| !is_known(name));
-        let of_all = self.template.iter().filter(|template| template.contains("{name}."));
-        let of_all = of_all.map(|template| template.replace("{name}.", ""));
-        others.map(|(_, address)| address.clone()).chain(of_all).collect()
+        others.map(|(_, address)| address.clone()).chain(self.headless()).collect()
     }
 
     /// The way to a validator.
     pub(crate) fn node(&self, member: &Member) -> Result<Node, MembersError> {
         let Member { id, name, key, .. } = member.clone();
         let server = self.server(&name, Expect::Key(key.clone()))?;
-        let anybody = self.server(&name, Expect::Any)?;
         let submissions = Arc::new(Semaphore::new(SUBMISSIONS));
-        Ok(Node { id, name, key, server, anybody, submissions })
+        Ok(Node { id, name, key, server, submissions })
     }
+}
+
+/// The same URL once for each IP address of its host.
+async fn resolve(url: &str) -> Option<Vec<String>> {
+    let uri: Uri = url.parse().ok()?;
+    let (scheme, path) = (uri.scheme_str()?, uri.path().trim_end_matches('/'));
+    let port = uri.port_u16().unwrap_or(if scheme == "https" { 443 } else { 80 });
+    let found = timeout(RESOLVE, lookup_host((uri.host()?, port))).await.ok()?.ok()?;
+    Some(found.take(PODS).map(|address| format!("{scheme}://{address}{path}")).collect())
 }
 
 /// `NAME=ADDRESS`, as an argument.
@@ -89,9 +120,6 @@ pub(crate) struct Node {
     pub(crate) name: String,
     pub(crate) key: PublicKey,
     pub(crate) server: Server,
-    /// The same address without a check of the key, because the validator may have another key
-    /// since the newest epoch that the gateway knows. Only for answers that prove themselves.
-    pub(crate) anybody: Server,
     /// The places for payloads on their way.
     pub(crate) submissions: Arc<Semaphore>,
 }
@@ -121,8 +149,6 @@ pub(crate) struct Members {
     pub(crate) validators: Validators,
     /// Those that have an address.
     pub(crate) nodes: Vec<Node>,
-    /// Other servers that may know later epochs, without a check of their keys.
-    pub(crate) others: Vec<Server>,
 }
 
 impl Members {
@@ -133,9 +159,7 @@ impl Members {
             node.inspect_err(|error| tracing::warn!(%error, "a validator is not followed")).ok()
         };
         let nodes = validators.members.iter().filter_map(found).collect();
-        let others = addresses.of_others(&validators).into_iter();
-        let others = others.filter_map(|address| addresses.at(&address, Expect::Any).ok());
-        Self { others: others.collect(), nodes, validators }
+        Self { nodes, validators }
     }
 
     /// The number of nodes that have to say the same.
@@ -170,6 +194,13 @@ mod tests {
         let service = "http://prod-nodes.apps.svc:8080";
         assert_eq!(by_name("http://{name}.prod-nodes.apps.svc:8080"), [service]);
         assert_eq!(by_name("http://{name}:8080"), [""; 0]);
+    }
+
+    #[tokio::test]
+    async fn headless_service_is_resolved_to_the_addresses_of_its_pods() {
+        let template = Some("https://{name}.localhost:8080".to_owned());
+        let pods = Addresses { template, ..Addresses::default() }.pods().await;
+        assert!(pods.contains(&"https://127.0.0.1:8080".to_owned()), "{pods:?}");
     }
 
     #[test]

@@ -6,6 +6,7 @@
 pub(crate) mod agreement;
 pub(crate) mod backend;
 pub(crate) mod clock;
+pub(crate) mod epochs;
 pub(crate) mod follower;
 mod lookup;
 pub(crate) mod members;

@@ -41,6 +41,10 @@ impl Pages {
         self.pages().iter().find_map(|page| within(page, from, limit))
     }
 
+    pub(crate) fn clear(&self) {
+        self.pages().clear();
+    }
+
     /// Keeps a page, in place of the oldest ones if there are too many.
     pub(crate) fn keep(&self, page: Vec<RecordView>) {
         let mut pages = self.pages();

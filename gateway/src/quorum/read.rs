@@ -91,18 +91,19 @@ impl QuorumBackend {
         first: u64,
         limit: usize,
     ) -> Result<RecordPage, ApiError> {
-        if let Some(page) = self.pages.find(from, limit) {
+        if let Some(page) = self.chain.pages.find(from, limit) {
             return Ok(page);
         }
         // Every node has executed the records before the first one that is kept.
         let most = first.saturating_sub(from.0).clamp(1, PAGE);
         let path = format!("/v1/records?from={from}&limit={most}");
-        let begins = |page: RecordPage, _| {
-            page.records.first().is_some_and(|record| record.sequence == from.0).then_some(page)
+        let valid = |page: RecordPage, _| {
+            let begins = page.records.first().is_some_and(|record| record.sequence == from.0);
+            (begins && self.chain.are_within_epochs(&page.records)).then_some(page)
         };
-        let page = self.read(&path, begins).await?;
+        let page = self.read(&path, valid).await?;
         let found = within(&page.records, from, limit);
-        self.pages.keep(page.records);
+        self.chain.pages.keep(page.records);
         Ok(found.unwrap_or(RecordPage { records: Vec::new(), next: from.0, newest: None }))
     }
 
@@ -132,7 +133,8 @@ impl QuorumBackend {
         let older = |mut page: RecordPage, held: u64| {
             page.records.retain(|record| record.sequence < first);
             page.next = page.next.min(first);
-            (held <= from.0 && page.next > from.0).then_some(page)
+            let is_complete = held <= from.0 && page.next > from.0;
+            (is_complete && self.chain.are_within_epochs(&page.records)).then_some(page)
         };
         self.read(&format!("/v1/records?{query}"), older).await
     }

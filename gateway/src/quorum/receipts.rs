@@ -7,10 +7,17 @@ use super::{
 };
 use cretoai_control::keys::MlDsa87;
 use cretoai_http_api::{ApiError, Ledger, Lookup};
-use cretoai_types::{Hash, Outcome, Receipt};
+use cretoai_types::{EpochChain, Genesis, Hash, Outcome, Receipt};
 use futures::{StreamExt, stream::FuturesUnordered};
 use std::sync::Arc;
 use tokio::time::{sleep, timeout};
+
+/// Whether a receipt verifies and agrees with the trusted epoch chain.
+fn is_valid(receipt: &Receipt, genesis: &Genesis, trusted: &EpochChain) -> bool {
+    receipt.verify(genesis, &MlDsa87).is_ok()
+        && EpochChain::from_verified(genesis, &receipt.epochs).merge(trusted).is_ok()
+        && receipt.check_epochs(trusted).is_ok()
+}
 
 impl QuorumBackend {
     /// Whether a receipt says what `w` nodes say. A receipt from before a restore verifies with the
@@ -64,9 +71,13 @@ impl QuorumBackend {
                     let verified = tokio::task::spawn_blocking(move || {
                         let receipt = Receipt::decode(&answer.body).ok()?;
                         let is_own = receipt.chain_id == chain.id;
-                        let holds = !is_own || receipt.verify(&chain.genesis, &MlDsa87).is_ok();
-                        // A payload executes only once.
-                        let suffices = is_own && receipt.leaf.outcome == Outcome::Executed;
+                        let epochs = chain.epoch_chain();
+                        let holds = !is_own || is_valid(&receipt, &chain.genesis, &epochs);
+                        // A payload executes only once. But the keys of a closed epoch can sign
+                        // any record, so the current validators have to confirm its receipts.
+                        let suffices = is_own
+                            && receipt.leaf.outcome == Outcome::Executed
+                            && receipt.epochs.len() as u64 >= epochs.newest().epoch.0;
                         let is_wanted = holds && receipt.leaf.payload == id;
                         is_wanted.then(|| (suffices, Box::new(receipt)))
                     });

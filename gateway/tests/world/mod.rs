@@ -25,9 +25,10 @@ use cretoai_http_api::{
 };
 use cretoai_serve::{Arriving, Limits, Listener, Watch};
 use cretoai_types::{
-    AdminPolicy, CheckpointCertificate, CheckpointState, Epoch, EpochStep, Genesis, GenesisMember,
-    Hash, Height, Member, MerklePath, NodeId, Origin, Outcome, OutcomeLeaf, Payload, PublicKey,
-    Receipt, ReceiptProof, RecordLink, Sequence, SignedGenesis, Topic, Validators, outcomes_root,
+    AdminPolicy, CheckpointCertificate, CheckpointState, Epoch, EpochPin, EpochStep, Genesis,
+    GenesisMember, Hash, Height, Member, MerklePath, NodeId, Origin, Outcome, OutcomeLeaf, Payload,
+    PublicKey, Receipt, ReceiptProof, RecordLink, Sequence, SignedGenesis, Topic, Validators,
+    outcomes_root,
 };
 use futures::FutureExt;
 use std::{
@@ -168,8 +169,10 @@ impl Shared {
             last.receipt.record.chain_hash(last.receipt.previous, last.receipt.sequence)
         });
         let chain_hash = record.chain_hash(previous, sequence);
+        let epochs = self.ends.lock().unwrap().clone();
+        let epoch = Epoch(epochs.len() as u64);
         let state = CheckpointState {
-            epoch: Epoch(0),
+            epoch,
             sequence,
             chain_hash,
             tips: Vec::new(),
@@ -181,7 +184,7 @@ impl Shared {
         let proof = CheckpointCertificate { signatures: signatures.collect(), state };
         let receipt = Receipt {
             chain_id,
-            epochs: Vec::new(),
+            epochs,
             sequence,
             path: MerklePath::of(&[leaf.hash()], 0).unwrap(),
             leaf,
@@ -193,7 +196,7 @@ impl Shared {
         let place = Place { sequence, index: 0, chain_hash, time_ms: sequence.0, outcome };
         let view = RecordView {
             sequence: sequence.0,
-            epoch: 0,
+            epoch: epoch.0,
             chain_hash: chain_hash.to_string(),
             time_ms: sequence.0,
             lanes: vec![sequence.0; 4],
@@ -473,6 +476,7 @@ impl Ledger for Node {
             role: Role::Validator,
             chain_id: Some(self.shared.genesis.chain_id().to_string()),
             active: true,
+            epoch: self.shared.ends.lock().unwrap().len() as u64,
             sequence: if self.lies() { u64::MAX } else { newest },
             first: self.first_held(),
             ready: true,
@@ -543,20 +547,40 @@ impl Drop for World {
 
 impl World {
     pub async fn new(manners: [Manner; 4]) -> Self {
-        Self::made(manners, None, &[]).await
+        Self::made(manners, None, &[], None).await
     }
 
     /// Nodes of a chain that was restored from backups, each with this many records.
     pub async fn restored(manners: [Manner; 4], kept: &[u64]) -> Self {
-        Self::made(manners, None, kept).await
+        Self::made(manners, None, kept, None).await
     }
 
     /// Nodes that serve only the holder of this key, by TLS.
     pub async fn closed(manners: [Manner; 4], gateway: PublicKey) -> Self {
-        Self::made(manners, Some(gateway), &[]).await
+        Self::made(manners, Some(gateway), &[], None).await
     }
 
-    async fn made(manners: [Manner; 4], gateway: Option<PublicKey>, kept: &[u64]) -> Self {
+    /// Other nodes with the same genesis and keys and an empty chain, as old copies would be.
+    pub async fn copy(&self) -> Self {
+        Self::made([Manner::Honest; 4], None, &[], Some(self.genesis.genesis.clone())).await
+    }
+
+    /// The pin of the newest epoch, which is not the first.
+    pub fn pin(&self) -> String {
+        EpochPin::of(&self.shared.ends.lock().unwrap().last().unwrap().validators).to_string()
+    }
+
+    /// The argument that gives the address of one of these nodes to a validator name.
+    pub fn node_as(&self, index: usize, name: &str) -> String {
+        format!("--node={name}={}", self.addresses[index])
+    }
+
+    async fn made(
+        manners: [Manner; 4],
+        gateway: Option<PublicKey>,
+        kept: &[u64],
+        genesis: Option<Genesis>,
+    ) -> Self {
         let keys: Vec<SecretKey> = (0..4).map(key).collect();
         let admin = key(200);
         let members = keys.iter().enumerate().map(|(index, key)| {
@@ -565,7 +589,8 @@ impl World {
             GenesisMember { name, key: key.public_key().clone(), proof }
         });
         let admins = AdminPolicy::one(admin.public_key().clone());
-        let mut genesis = Genesis::new(CHAIN, admins, members.collect(), 100);
+        let mut genesis =
+            genesis.unwrap_or_else(|| Genesis::new(CHAIN, admins, members.collect(), 100));
         let mut origins = Vec::new();
         for kept in kept {
             let state = CheckpointState {
@@ -705,8 +730,9 @@ impl World {
     }
 
     /// The newest epoch ends, and the next one has these changes.
-    fn end_epoch(&self, change: impl FnOnce(&mut Validators)) {
+    pub fn end_epoch(&self, change: impl FnOnce(&mut Validators)) {
         let Shared { genesis, keys, ends, .. } = &*self.shared;
+        let last = self.records().pop();
         let mut ends = ends.lock().unwrap();
         let newest = ends.last().map(|end| end.validators.clone());
         let mut validators = newest.unwrap_or_else(|| genesis.validators());
@@ -715,8 +741,8 @@ impl World {
         change(&mut validators);
         let state = CheckpointState {
             epoch,
-            sequence: Sequence(0),
-            chain_hash: Hash::ZERO,
+            sequence: Sequence(last.as_ref().map_or(0, |last| last.sequence)),
+            chain_hash: last.map_or(Hash::ZERO, |last| last.chain_hash.parse().unwrap()),
             tips: Vec::new(),
             root: Hash::ZERO,
             successor: Some(validators.hash()),
@@ -823,7 +849,7 @@ pub fn server(at: SocketAddr) -> Server {
     Server::new(&format!("http://{at}"), &Credentials::default()).unwrap()
 }
 
-/// A gateway before the nodes, once it is ready or says that its nodes run another chain, and a
+/// A gateway before the nodes, once it is ready or says why it distrusts its nodes, and a
 /// client of it.
 pub async fn gateway(world: &World, arguments: &[&str]) -> (Client, Gateway) {
     let folder = tempfile::tempdir().unwrap();
@@ -843,7 +869,8 @@ pub async fn gateway(world: &World, arguments: &[&str]) -> (Client, Gateway) {
     for _ in 0..3_000 {
         let ready = probes.get("/ready", Duration::from_secs(5)).await;
         let is_done = |answer: cretoai_client::Answer| {
-            answer.status == 200 || answer.message().contains("runs chain")
+            let settled = ["runs chain", "the pin", "conflicting", "closed epoch"];
+            answer.status == 200 || settled.iter().any(|why| answer.message().contains(why))
         };
         if ready.is_ok_and(is_done) {
             break;
