@@ -1,32 +1,24 @@
 //! Decoding of text files as editors and shells save them.
 
-use anyhow::{Context, Result, anyhow, ensure};
+use anyhow::{Result, bail, ensure};
+use cretoai_client::decode_text;
 
 /// Decodes UTF-8, or UTF-16 with a byte order mark, which is what `>` writes in Windows PowerShell.
-/// Errors never quote the content, which may be a secret.
+/// Errors name the cause and never quote the content, which may be a secret.
 pub(crate) fn decode(bytes: &[u8]) -> Result<String> {
-    let text = match bytes {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes)?,
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes)?,
-        _ => String::from_utf8(bytes.to_vec()).map_err(|error| {
-            let valid = bytes.iter().take(error.utf8_error().valid_up_to());
-            let line = valid.filter(|byte| **byte == b'\n').count() + 1;
-            anyhow!("line {line} is not UTF-8 (perhaps Windows-1252); save the file as UTF-8")
-        })?,
+    let Some(text) = decode_text(bytes) else {
+        let is_utf16 = matches!(bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
+        ensure!(!is_utf16, "the file is truncated or invalid UTF-16; save it as UTF-8");
+        let valid = bytes.utf8_chunks().next().map_or("", |chunk| chunk.valid());
+        let line = valid.matches('\n').count() + 1;
+        bail!("line {line} is not UTF-8 (perhaps Windows-1252); save the file as UTF-8");
     };
     ensure!(
         !text.contains('\0'),
         "the file contains NUL bytes (UTF-32, or UTF-16 without a byte order mark); save it as \
          UTF-8"
     );
-    Ok(text.trim_start_matches('\u{feff}').to_owned())
-}
-
-fn utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String> {
-    let (pairs, rest) = bytes.as_chunks::<2>();
-    let units: Vec<u16> = pairs.iter().copied().map(unit).collect();
-    let text = String::from_utf16(&units).ok().filter(|_| rest.is_empty());
-    text.context("the file is truncated or invalid UTF-16; save it as UTF-8")
+    Ok(text.into_owned())
 }
 
 #[cfg(test)]

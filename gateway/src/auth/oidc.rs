@@ -12,7 +12,7 @@ use super::{
 };
 use crate::metrics::Metrics;
 use anyhow::{Context, Result, ensure};
-use cretoai_client::{Credentials, Server};
+use cretoai_client::{Credentials, Options, Proxies, Server};
 use futures::future::join_all;
 use hyper::Uri;
 use serde::{Deserialize, de::DeserializeOwned};
@@ -102,7 +102,9 @@ impl Provider {
         let authority = authority.with_context(|| format!("{address:?} is not an https URL"))?;
         let authorities = self.authorities.as_ref().map(|pem| pem.clone().into_bytes());
         let credentials = Credentials { token: None, authorities };
-        let server = Server::new(&format!("https://{authority}"), &credentials)?;
+        let options =
+            Options::new(credentials).proxies(Proxies::from_env()).connect_timeout(ANSWER);
+        let server = Server::with_options(&format!("https://{authority}"), &options)?;
         let path = uri.path_and_query().map_or("/", |path| path.as_str());
         Ok(server.get(path, ANSWER).await?.json()?)
     }

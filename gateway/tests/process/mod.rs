@@ -11,6 +11,10 @@ use std::{
     thread,
     time::Duration,
 };
+use tokio::{
+    io::{AsyncBufReadExt, BufReader},
+    net::TcpListener,
+};
 
 /// A process that ends with its test, whatever becomes of that.
 struct Process(Child);
@@ -78,4 +82,25 @@ fn a_gateway_that_cannot_start_ends_although_nobody_takes_the_reason() {
     let mut command = Command::new(env!("CARGO_BIN_EXE_cretoai-api"));
     let ended = command.arg("--genesis=nowhere").stderr(log).status().unwrap();
     assert_eq!(ended.code(), Some(1));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn keys_of_an_issuer_are_fetched_through_https_proxy() {
+    let world = World::new([Manner::Honest; 4]).await;
+    let directory = tempfile::tempdir().unwrap();
+    let tokens = directory.path().join("tokens.toml");
+    let entry = "[[oidc]]\nissuer = 'https://login.invalid'\naudience = 'a'\nroles = ['read']\n";
+    std::fs::write(&tokens, entry).unwrap();
+    let proxy = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let started = Command::new(env!("CARGO_BIN_EXE_cretoai-api"))
+        .args(["--listen=127.0.0.1:0", "--metrics-listen=127.0.0.1:0"])
+        .args(world.arguments(directory.path()))
+        .env_clear()
+        .env("CRETO_TOKENS", &tokens)
+        .env("HTTPS_PROXY", format!("http://{}", proxy.local_addr().unwrap()))
+        .spawn();
+    let _process = Process(started.unwrap());
+    let mut request = String::new();
+    BufReader::new(proxy.accept().await.unwrap().0).read_line(&mut request).await.unwrap();
+    assert_eq!(request, "CONNECT login.invalid:443 HTTP/1.1\r\n");
 }
