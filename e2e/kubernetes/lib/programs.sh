@@ -14,7 +14,7 @@ install_packages() {
     [ ${#missing[@]} -gt 0 ] || return 0
     command -v apt-get >/dev/null || die "needs these programs of Debian: ${missing[*]}; install them by hand, or name another cluster in CRETO_KUBECONFIG"
     say "installing Debian's ${missing[*]} (about 10 s)"
-    "$here/../../scripts/packages" "${missing[@]}" >"$base/apt.log" 2>&1 ||
+    "$here/../../scripts/build/packages" "${missing[@]}" >"$base/apt.log" 2>&1 ||
         die "apt-get could not install them: $(tail -3 "$base/apt.log")"
 }
 

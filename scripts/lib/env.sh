@@ -1,0 +1,100 @@
+# shellcheck shell=bash
+# What every script shares: where things are kept, which compiler cache is used, and how a step is shown.
+#
+#   CRETO_LOCAL             tools, compiler cache, local Kubernetes (~/.cache/creto); outside of the clone, so that clones share it
+#   CRETO_KUBECONFIG        a kubeconfig of a cluster to use instead of the local Kubernetes
+#   CRETO_IMAGE_REPOSITORY  where that cluster takes images from, and where they are pushed, such as ghcr.io/me
+#   CRETO_ARCHITECTURE      amd64 or arm64, where binaries and images are not for this machine's own architecture
+#   CARGO                   the cargo to use
+
+root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
+cd "$root" || exit 1
+# Scripts read what programs say in English, images hold files that their users have to read, and binaries are looked for in target/.
+export HOME=${HOME:-~} LC_ALL=C.UTF-8
+unset LANGUAGE CARGO_TARGET_DIR CARGO_BUILD_TARGET_DIR
+umask 022
+export CRETO_LOCAL=${CRETO_LOCAL:-${XDG_CACHE_HOME:-$HOME/.cache}/creto}
+export PATH=$CRETO_LOCAL/tools/bin:$PATH
+CARGO=${CARGO:-cargo}
+out=$root/target
+# make tells its own children about its jobs in these; cargo and cmake would take them for theirs.
+unset MAKEFLAGS MFLAGS MAKELEVEL
+mkdir -p "$CRETO_LOCAL" "$out"
+
+say() { printf '%s\n' "$*" >&2; }
+die() { say "error: $*" && exit 1; }
+heading() { printf '\n== %s\n' "$*" >&2; }
+as_duration() { if [ "$1" -lt 60 ]; then echo "$1 s"; else echo "$(($1 / 60)) min $(($1 % 60)) s"; fi; }
+
+# What binaries and images are made for, and the folder below target that has the binaries. `cross` is the compilers' name for an
+# architecture that is not this machine's own.
+architecture=$(uname -m) cross='' built=release
+architecture=${architecture/x86_64/amd64} architecture=${architecture/aarch64/arm64}
+case ${CRETO_ARCHITECTURE:-$architecture} in
+    "$architecture") ;;
+    amd64) cross=x86_64 ;;
+    arm64) cross=aarch64 ;;
+    *) die "CRETO_ARCHITECTURE is '$CRETO_ARCHITECTURE'; set it to amd64 or arm64" ;;
+esac
+[ -z "$cross" ] || architecture=$CRETO_ARCHITECTURE built=$cross-unknown-linux-gnu/release
+
+workspace_version() { sed -n '/^\[workspace.package\]/,/^\[/s/^version = "\(.*\)"/\1/p' Cargo.toml; }
+system_python() { if [ -x /usr/bin/python3 ]; then echo /usr/bin/python3; else command -v python3; fi; }
+
+# The compiler cache only saves time: where it does not run, the build goes on without it.
+started_cache=no
+use_compiler_cache() {
+    [ "${RUSTC_WRAPPER-}" != sccache ] || return 0
+    command -v sccache >/dev/null || { say "no compiler cache: sccache is not installed (make tools)" && return 0; }
+    export SCCACHE_DIR=${SCCACHE_DIR:-$CRETO_LOCAL/sccache} SCCACHE_CACHE_SIZE=${SCCACHE_CACHE_SIZE:-20G} SCCACHE_IDLE_TIMEOUT=${SCCACHE_IDLE_TIMEOUT:-900}
+    # The server stays after us: nothing of ours, least of all our output, may be open in it.
+    if setsid sccache --start-server </dev/null >/dev/null 2>&1 3>&- 9>&-; then started_cache=yes; fi
+    if timeout 30 sccache --show-stats >/dev/null 2>&1; then
+        export RUSTC_WRAPPER=sccache CC="sccache gcc" CXX="sccache g++" CARGO_INCREMENTAL=0
+    else
+        say "no compiler cache: sccache does not start here"
+        unset SCCACHE_DIR SCCACHE_CACHE_SIZE SCCACHE_IDLE_TIMEOUT
+    fi
+}
+
+# Cargo, and the compilers that it starts, build for $architecture.
+use_cross_compiler() {
+    [ -n "$cross" ] || return 0
+    export CARGO_BUILD_TARGET=$cross-unknown-linux-gnu TARGET_CC=$cross-linux-gnu-gcc TARGET_CXX=$cross-linux-gnu-g++
+    export "CARGO_TARGET_${cross^^}_UNKNOWN_LINUX_GNU_LINKER=$TARGET_CC"
+}
+
+# The node is linked with the RocksDB that scripts/build/rocksdb compiles, in much less time than cargo takes for it.
+use_rocksdb() {
+    ROCKSDB_LIB_DIR=$(scripts/build/rocksdb) || die "RocksDB could not be compiled"
+    export ROCKSDB_LIB_DIR ROCKSDB_STATIC=1
+}
+
+# Unpacks packages of another Debian than this machine's. They are not installed, and have lists of packages of their own, so that this
+# machine's apt sees nothing of them.
+unpack_packages() { # SUITE FOLDER PACKAGE...
+    local list=$2/apt folder=$2 package
+    mkdir -p "$list/lists/partial" "$list/archives/partial" "$list/none"
+    echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] http://deb.debian.org/debian $1 main" >"$list/sources.list"
+    printf '%s "%s";\n' Dir::Etc::sourcelist "$list/sources.list" Dir::Etc::sourceparts "$list/none" Dir::State::lists "$list/lists" \
+        Dir::State::status /dev/null Dir::Cache "$list" APT::Sandbox::User root >"$list/apt.conf"
+    shift 2
+    (
+        export APT_CONFIG=$list/apt.conf
+        cd "$list/archives" && apt-get update -qq && apt-get download -qq "$@" &&
+            for package in *.deb; do dpkg-deb -x "$package" "$folder" || exit; done
+    ) && rm -rf "$list"
+}
+
+# Chromium comes from Debian. CRETO_BROWSER is empty where there is none.
+install_browser() {
+    local name
+    for name in chromium chromium-browser google-chrome; do
+        if CRETO_BROWSER=$(command -v "$name"); then export CRETO_BROWSER && return; fi
+    done
+    [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null || { say "no browser; install chromium" && return; }
+    say "installing Debian's chromium (about 40 s)"
+    scripts/build/packages chromium >"$out/apt.log" 2>&1 ||
+        die "apt-get failed: $(tail -3 "$out/apt.log")"
+    CRETO_BROWSER=$(command -v chromium) && export CRETO_BROWSER
+}
