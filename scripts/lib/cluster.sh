@@ -7,6 +7,7 @@ local_cluster() { [ -z "${CRETO_KUBECONFIG-}" ]; }
 # Starts or checks the cluster, and says which it is. `started_cluster` is yes when this call started it.
 started_cluster=no
 bring_up_cluster() {
+    scripts/build/tools helm
     if local_cluster; then
         # All clones share it: another run would change what this one uses, and take it down at its end.
         exec 9>"$CRETO_LOCAL/cluster-${CRETO_CLUSTER:-demo}.lock"
@@ -16,6 +17,7 @@ bring_up_cluster() {
         return
     fi
     [ -r "$CRETO_KUBECONFIG" ] || die "CRETO_KUBECONFIG is '$CRETO_KUBECONFIG', which cannot be read; unset it to use the local Kubernetes"
+    scripts/build/tools kubectl
     export KUBECONFIG=$CRETO_KUBECONFIG
     local context
     context=$(kubectl config current-context) || die "CRETO_KUBECONFIG ($CRETO_KUBECONFIG) has no current context; choose one with: kubectl config use-context NAME"
@@ -32,12 +34,12 @@ take_down_cluster() { if local_cluster; then e2e/kubernetes/cluster down; fi; }
 #   CRETO_REACH = direct: addresses of pods and Services, and names NAME.NAMESPACE.svc.cluster.local, are reached from the command;
 #                 forward: only the API server is, so a port has to be forwarded.
 on_cluster() { # COMMAND...
-    local variables=(CRETO_HELM="$CRETO_LOCAL/tools/bin/helm" CRETO_CHARTS="$root/charts" CRETO_SAMPLES="$root/config/samples" CRETO_NODE_BINARY="$out/release/cretoai-node" CRETO_CLIENT_BINARY="$out/release/cretoai" CRETO_PLUGIN="$out/release/kubectl-creto" CRETO_PROMETHEUS="$CRETO_LOCAL/tools/bin/prometheus" CRETO_ALERTMANAGER="$CRETO_LOCAL/tools/bin/prometheus-alertmanager" CRETO_S3="$CRETO_LOCAL/tools/bin/weed" CRETO_HISTORY="$out/history") line
+    local variables=(CRETO_HELM="$CRETO_LOCAL/bin/helm" CRETO_CHARTS="$root/charts" CRETO_SAMPLES="$root/config/samples" CRETO_NODE_BINARY="$out/release/cretoai-node" CRETO_CLIENT_BINARY="$out/release/cretoai" CRETO_PLUGIN="$out/release/kubectl-creto" CRETO_PROMETHEUS="$CRETO_LOCAL/bin/prometheus" CRETO_ALERTMANAGER="$CRETO_LOCAL/bin/prometheus-alertmanager" CRETO_S3="$CRETO_LOCAL/bin/weed" CRETO_HISTORY="$out/history") line
     while read -r line; do variables+=("$line"); done <"$out/images/names"
     if local_cluster; then
         e2e/kubernetes/cluster run env "${variables[@]}" CRETO_REACH=direct CRETO_KUBECTL="$(e2e/kubernetes/cluster programs)/kubectl" "$@" 9>&-
     else
-        env "${variables[@]}" KUBECONFIG="$CRETO_KUBECONFIG" CRETO_REACH=forward CRETO_KUBECTL="$CRETO_LOCAL/tools/bin/kubectl" "$@"
+        env "${variables[@]}" KUBECONFIG="$CRETO_KUBECONFIG" CRETO_REACH=forward CRETO_KUBECTL="$CRETO_LOCAL/bin/kubectl" "$@"
     fi
 }
 
@@ -47,11 +49,21 @@ build_history_checker() {
     (cd e2e/history && CGO_ENABLED=0 GOFLAGS=-mod=readonly go build -trimpath -buildvcs=false -o "$out/history" .) || die "e2e/history did not build; the lines above say why"
 }
 
+# Debian's Alertmanager reads its templates from /usr/share, wherever it was unpacked.
+use_alertmanager() {
+    local templates=/usr/share/prometheus/alertmanager program
+    scripts/build/tools prometheus-alertmanager
+    program=$(readlink "$CRETO_LOCAL/bin/prometheus-alertmanager")
+    [ -e "$templates" ] || { mkdir -p "${templates%/*}" && ln -sfn "${program%/usr/bin/*}$templates" "$templates"; }
+}
+
 # Refuses a machine that cannot make images.
 check_images() {
     [ "$(id -u)" = 0 ] || die "images are made as root here: use sudo -E env \"PATH=\$PATH\" make, or build them with docker as images/Containerfile says"
     [ -n "${CRETO_IMAGE_BASE-}" ] || grep -qx 'ID=debian' /etc/os-release ||
         die "the base image is made of Debian's packages, and this is not Debian: set CRETO_IMAGE_BASE=gcr.io/distroless/cc-debian13"
+    command -v buildah >/dev/null || require_packages buildah
+    [ -n "${CRETO_IMAGE_BASE-}" ] || require_packages mmdebstrap
 }
 
 # Refuses a cluster that images can neither be loaded into nor pulled by.

@@ -5,6 +5,7 @@
 #   CRETO_KUBECONFIG        a kubeconfig of a cluster to use instead of the local Kubernetes
 #   CRETO_IMAGE_REPOSITORY  where that cluster takes images from, and where they are pushed, such as ghcr.io/me
 #   CRETO_ARCHITECTURE      amd64 or arm64, where binaries and images are not for this machine's own architecture
+#   CRETO_ROCKSDB           tuned: compile RocksDB; prebuilt: use conda-forge's if it can be had (default of demo and tests)
 #   CARGO                   the cargo to use
 
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
@@ -14,7 +15,7 @@ export HOME=${HOME:-~} LC_ALL=C.UTF-8
 unset LANGUAGE CARGO_TARGET_DIR CARGO_BUILD_TARGET_DIR
 umask 022
 export CRETO_LOCAL=${CRETO_LOCAL:-${XDG_CACHE_HOME:-$HOME/.cache}/creto}
-export PATH=$CRETO_LOCAL/tools/bin:$PATH
+export PATH=$CRETO_LOCAL/bin:$PATH
 CARGO=${CARGO:-cargo}
 out=$root/target
 # make tells its own children about its jobs in these; cargo and cmake would take them for theirs.
@@ -45,12 +46,12 @@ system_python() { if [ -x /usr/bin/python3 ]; then echo /usr/bin/python3; else c
 started_cache=no
 use_compiler_cache() {
     [ "${RUSTC_WRAPPER-}" != sccache ] || return 0
-    command -v sccache >/dev/null || { say "no compiler cache: sccache is not installed (make tools)" && return 0; }
+    [ -x "$CRETO_LOCAL/bin/sccache" ] || return 0
     export SCCACHE_DIR=${SCCACHE_DIR:-$CRETO_LOCAL/sccache} SCCACHE_CACHE_SIZE=${SCCACHE_CACHE_SIZE:-20G} SCCACHE_IDLE_TIMEOUT=${SCCACHE_IDLE_TIMEOUT:-900}
     # The server stays after us: nothing of ours, least of all our output, may be open in it.
     if setsid sccache --start-server </dev/null >/dev/null 2>&1 3>&- 9>&-; then started_cache=yes; fi
     if timeout 30 sccache --show-stats >/dev/null 2>&1; then
-        export RUSTC_WRAPPER=sccache CC="sccache gcc" CXX="sccache g++" CARGO_INCREMENTAL=0
+        export RUSTC_WRAPPER=sccache CC="sccache gcc" CXX="sccache g++"
     else
         say "no compiler cache: sccache does not start here"
         unset SCCACHE_DIR SCCACHE_CACHE_SIZE SCCACHE_IDLE_TIMEOUT
@@ -64,10 +65,52 @@ use_cross_compiler() {
     export "CARGO_TARGET_${cross^^}_UNKNOWN_LINUX_GNU_LINKER=$TARGET_CC"
 }
 
-# The node is linked with the RocksDB that scripts/build/rocksdb compiles, in much less time than cargo takes for it.
+# Chooses the RocksDB that the node is linked with. Either is ready sooner than the crate's own build.
 use_rocksdb() {
+    case ${CRETO_ROCKSDB:-tuned} in
+        tuned) ;;
+        prebuilt)
+            if [ -z "$cross" ] && ROCKSDB_LIB_DIR=$(scripts/build/prebuilt-rocksdb); then
+                export ROCKSDB_LIB_DIR && unset ROCKSDB_STATIC && return
+            fi
+            ;;
+        *) die "CRETO_ROCKSDB is '$CRETO_ROCKSDB'; set it to tuned or prebuilt" ;;
+    esac
     ROCKSDB_LIB_DIR=$(scripts/build/rocksdb) || die "RocksDB could not be compiled"
     export ROCKSDB_LIB_DIR ROCKSDB_STATIC=1
+}
+prefer_prebuilt_rocksdb() { export CRETO_ROCKSDB=${CRETO_ROCKSDB:-prebuilt}; }
+
+# Installs those of the Debian packages that are missing, or says how to.
+require_packages() { # PACKAGE...
+    local missing=() package
+    for package; do
+        dpkg-query -W -f '${Status}' "$package" 2>/dev/null | grep -q '^install ok installed' || missing+=("$package")
+    done
+    [ ${#missing[@]} -gt 0 ] || return 0
+    command -v apt-get >/dev/null || die "install this system's equivalents of Debian's ${missing[*]}"
+    [ "$(id -u)" = 0 ] || die "packages are missing; install them with: sudo apt-get install ${missing[*]}"
+    say "tools: installing Debian's ${missing[*]}"
+    scripts/build/packages "${missing[@]}" >"$CRETO_LOCAL/apt.log" 2>&1 ||
+        die "apt-get failed; the end of $CRETO_LOCAL/apt.log: $(tail -3 "$CRETO_LOCAL/apt.log")"
+}
+
+# Puts a virtual environment with the packages of scripts/requirements/NAME.txt first on PATH.
+use_python_packages() { # NAME
+    local list=scripts/requirements/$1.txt directory
+    directory=$CRETO_LOCAL/$1/$(sha256sum <"$list" | cut -c1-16)
+    export PIP_DISABLE_PIP_VERSION_CHECK=1
+    if [ ! -e "$directory/complete" ]; then
+        say "tools: installing the Python packages of $list"
+        "$(system_python)" -c 'import ensurepip' 2>/dev/null || require_packages python3-venv
+        rm -rf "$directory"
+        "$(system_python)" -m venv "$directory"
+        "$directory/bin/pip" install -q --no-deps --require-hashes --only-binary :all: -r "$list" ||
+            die "pip could not install the packages of $list"
+        sync -f "$directory"
+        touch "$directory/complete"
+    fi
+    PATH=$directory/bin:$PATH
 }
 
 # Unpacks packages of another Debian than this machine's. They are not installed, and have lists of packages of their own, so that this
@@ -93,8 +136,6 @@ install_browser() {
         if CRETO_BROWSER=$(command -v "$name"); then export CRETO_BROWSER && return; fi
     done
     [ "$(id -u)" = 0 ] && command -v apt-get >/dev/null || { say "no browser; install chromium" && return; }
-    say "installing Debian's chromium (about 40 s)"
-    scripts/build/packages chromium >"$out/apt.log" 2>&1 ||
-        die "apt-get failed: $(tail -3 "$out/apt.log")"
+    require_packages chromium
     CRETO_BROWSER=$(command -v chromium) && export CRETO_BROWSER
 }

@@ -1,8 +1,9 @@
 # shellcheck shell=bash
-# The programs of the cluster: Debian's packages for containers and networks, and Kubernetes, CoreDNS and the volume
-# provisioner built from the Go modules in programs/go.mod. A build is kept under a name made of its inputs, so that a changed
-# version builds again and nothing else does.
+# The programs of the cluster: Debian's packages for containers and networks; Kubernetes, etcd and CoreDNS from PATH or from packages, or
+# else built from the Go modules in programs/go.mod, as the volume provisioner always is. A build is kept under a name made of its inputs,
+# so that a changed version builds again and nothing else does.
 
+kubernetes=(etcd kube-apiserver kube-controller-manager kube-scheduler kube-proxy kubelet kubectl)
 packages=(busybox-static conntrack containerd containernetworking-plugins ethtool iproute2 iptables openssl procps runc socat buildah)
 busybox=localhost/creto-busybox:local
 
@@ -21,31 +22,38 @@ install_packages() {
 build_programs() {
     if [ -e "$programs/complete" ]; then touch "$programs" && return; fi
     command -v go >/dev/null || die "needs Go 1.24 or later to build Kubernetes; install it, or name another cluster in CRETO_KUBECONFIG"
-    say "building Kubernetes, CoreDNS and the volume provisioner from their Go modules: about 5 minutes on 2 cores, only once"
     rm -rf "$programs" && mkdir -p "$programs"
-    local version minor
-    version=$(cd "$here/programs" && go list -m -f '{{.Version}}' k8s.io/kubernetes) || die "this Go cannot build Kubernetes; install Go 1.24 or later"
-    minor=${version#v1.} minor=${minor%%.*}
-    local stamp=k8s.io/component-base/version
-    compile kubernetes ./kubernetes "-X $stamp.gitVersion=$version -X $stamp.gitMajor=1 -X $stamp.gitMinor=$minor"
-    compile coredns ./coredns ""
+    link_prebuilt "${kubernetes[@]}" || compile_kubernetes
+    link_prebuilt coredns || compile coredns ./coredns ""
     compile local-path-provisioner github.com/rancher/local-path-provisioner ""
-    local program
-    for program in etcd kube-apiserver kube-controller-manager kube-scheduler kube-proxy kubelet kubectl; do
-        printf '#!/bin/sh\nexec %s/kubernetes %s "$@"\n' "$programs" "$program" >"$programs/$program"
-        chmod +x "$programs/$program"
-    done
     build_busybox
     sync -f "$programs"
     touch "$programs/complete"
     # Another clone may be using another version.
     find "$base/programs" -mindepth 1 -maxdepth 1 -mtime +7 -exec rm -rf {} +
-    say "built Kubernetes $version"
+}
+
+link_prebuilt() { # PROGRAM...
+    local program
+    "$here/../../scripts/build/tools" --prebuilt "$@" || return 1
+    for program; do ln -s "$(readlink "$base/../bin/$program")" "$programs/$program"; done
+}
+
+compile_kubernetes() {
+    local version minor program stamp=k8s.io/component-base/version
+    version=$(cd "$here/programs" && go list -m -f '{{.Version}}' k8s.io/kubernetes) || die "this Go cannot build Kubernetes; install Go 1.24 or later"
+    say "compiling Kubernetes $version, once: about 5 minutes on 2 cores, which micromamba would avoid"
+    minor=${version#v1.} minor=${minor%%.*}
+    compile kubernetes ./kubernetes "-X $stamp.gitVersion=$version -X $stamp.gitMajor=1 -X $stamp.gitMinor=$minor"
+    for program in "${kubernetes[@]}"; do
+        printf '#!/bin/sh\nexec %s/kubernetes %s "$@"\n' "$programs" "$program" >"$programs/$program"
+        chmod +x "$programs/$program"
+    done
 }
 
 compile() { # NAME PACKAGE LINKER-FLAGS
     local started=$SECONDS building
-    (cd "$here/programs" && CGO_ENABLED=0 GOFLAGS=-mod=readonly nice go build -trimpath -buildvcs=false -ldflags "-s -w $3" -o "$programs/$1" "$2") \
+    (cd "$here/programs" && CGO_ENABLED=0 GOFLAGS=-mod=readonly nice go build -trimpath -buildvcs=false -gcflags=all=-dwarf=false -ldflags "-s -w $3" -o "$programs/$1" "$2") \
         >"$base/build-$1.log" 2>&1 &
     building=$!
     while kill -0 "$building" 2>/dev/null; do
