@@ -42,14 +42,22 @@ pub enum StorageError {
     /// A release with another format wrote the store.
     #[error(
         "the store at {path} has format {found}, and this release reads and writes format \
-         {FORMAT}; run the release that wrote it, or give this node an empty volume and a new \
-         identity"
+         {FORMAT}; {}",
+        format_remedy(*.found)
     )]
     Format {
         /// The database.
         path: PathBuf,
         /// The format that was found; 1 is the one before formats were numbered.
         found: u32,
+    },
+    /// A store of format 1, which cannot be repaired, has a missing or changed row.
+    #[error("the store at {path} (format 1) is damaged: {what}; export another node's store")]
+    Format1Damaged {
+        /// The database.
+        path: PathBuf,
+        /// The damage.
+        what: String,
     },
     /// The database has column families that this release does not know.
     #[error(
@@ -81,6 +89,15 @@ pub enum StorageError {
         /// This node's key.
         key: Hash,
     },
+}
+
+const fn format_remedy(found: u32) -> &'static str {
+    if found == 1 {
+        "the store is unchanged. Save its payloads with `cretoai-node db export FILE`, then load \
+         them into a new chain with `cretoai-node db import FILE --server URL`"
+    } else {
+        "run the release that wrote it, or give this node an empty volume and a new identity"
+    }
 }
 
 impl StorageError {

@@ -20,6 +20,7 @@ mod error;
 mod evidence;
 mod fetch;
 mod files;
+mod format1;
 mod history;
 mod lanes;
 mod offline;
@@ -50,6 +51,7 @@ pub use error::StorageError;
 use error::is_locked;
 pub use evidence::Counted;
 use evidence::Listed;
+pub use format1::{Decision, Format1Store};
 pub use history::{Decided, OrderedVertex};
 pub use lanes::VertexMetadata;
 pub use offline::{FamilySize, MAX_FAULTS, Stopped, Verified};
@@ -211,6 +213,7 @@ impl Storage {
         options: StorageOptions,
         metrics: Arc<Metrics>,
     ) -> Result<Self, StorageError> {
+        Format1Store::refuse(path)?;
         let found = files::look(path)?;
         background::start();
         let mut db_options = db_options(options);

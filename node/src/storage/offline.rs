@@ -111,7 +111,7 @@ impl Verified {
 }
 
 /// Holds RocksDB's lock of a database, so that no node begins to work on it. `lock` is its file.
-fn hold(path: &Path, lock: io::Result<File>) -> Result<Option<File>, StorageError> {
+pub(super) fn hold(path: &Path, lock: io::Result<File>) -> Result<Option<File>, StorageError> {
     let folder = |source| StorageError::Folder { path: path.to_owned(), source };
     match lock {
         Ok(file) => match fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive) {

@@ -30,7 +30,7 @@ use cretoai_types::{
 };
 use rocksdb::WriteBatch;
 
-const GENESIS: &[u8] = b"genesis";
+pub(super) const GENESIS: &[u8] = b"genesis";
 const OWNER: &[u8] = b"owner";
 pub(super) const FORMAT_KEY: &[u8] = b"format";
 pub(super) const STATE: &[u8] = b"state";

@@ -16,6 +16,7 @@ mod http_outcomes;
 mod init;
 mod largest;
 mod memory;
+mod migration;
 mod nat;
 mod process;
 mod pruned;

@@ -1,12 +1,13 @@
 //! The decided payloads as JSON, one decision a line.
 
 use super::Node;
+use crate::storage::{Decision, Format1Store};
 use anyhow::{Context, bail};
 use clap::Args;
 use cretoai_client::api::OutcomeWord;
 use cretoai_control::api::encode_base64;
 use cretoai_types::{Outcome, Sequence};
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use std::{
     fs::{self, OpenOptions},
     io::{self, BufWriter, ErrorKind, Write},
@@ -26,34 +27,70 @@ pub(super) struct ExportArguments {
     file: Option<PathBuf>,
 }
 
-#[derive(Serialize)]
+/// A line of an export.
+#[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Decision {
-    sequence: u64,
+pub(super) struct Line {
+    pub(super) sequence: u64,
     epoch: u64,
     chain_hash: String,
-    time_ms: u64,
-    payloads: Vec<Decided>,
+    pub(super) time_ms: u64,
+    pub(super) payloads: Vec<Exported>,
 }
 
-#[derive(Serialize)]
+#[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Decided {
-    index: u32,
-    id: String,
+pub(super) struct Exported {
+    pub(super) index: u32,
+    pub(super) id: String,
     #[serde(skip_serializing_if = "Option::is_none")]
-    topic: Option<String>,
-    outcome: &'static str,
+    pub(super) topic: Option<String>,
+    pub(super) outcome: OutcomeWord,
     #[serde(skip_serializing_if = "Option::is_none")]
     executed_at: Option<u64>,
     idempotency_key: String,
     valid_until: u64,
-    data: String,
+    pub(super) data: String,
 }
 
-pub(super) fn run(node: &Node, arguments: &ExportArguments) -> anyhow::Result<()> {
-    let newest = node.stopped.state(&node.genesis)?.sequence.0;
-    let oldest = node.stopped.first()?.0;
+/// A store that can be exported.
+pub(super) trait Source {
+    /// The oldest and the newest sequence.
+    fn sequences(&self) -> anyhow::Result<(u64, u64)>;
+    fn decision(&self, sequence: Sequence) -> anyhow::Result<Decision>;
+}
+
+impl Source for Node {
+    fn sequences(&self) -> anyhow::Result<(u64, u64)> {
+        Ok((self.stopped.first()?.0, self.stopped.state(&self.genesis)?.sequence.0))
+    }
+
+    fn decision(&self, sequence: Sequence) -> anyhow::Result<Decision> {
+        let (finalized, vertices) =
+            self.stopped.check_decision(self.genesis.chain_id(), sequence, None)?;
+        let payloads = vertices.iter().zip(&finalized.outcomes);
+        let payloads = payloads.flat_map(|(vertex, outcomes)| vertex.payloads().zip(outcomes));
+        Ok(Decision {
+            epoch: finalized.epoch,
+            chain_hash: finalized.chain_hash,
+            time_ms: finalized.record.proposal.time_ms,
+            payloads: payloads.map(|((id, data), outcome)| (id, data.clone(), *outcome)).collect(),
+        })
+    }
+}
+
+impl Source for Format1Store {
+    fn sequences(&self) -> anyhow::Result<(u64, u64)> {
+        Ok((1, self.newest()?.0))
+    }
+
+    fn decision(&self, sequence: Sequence) -> anyhow::Result<Decision> {
+        Ok(Self::decision(self, sequence)?)
+    }
+}
+
+pub(super) fn run(node: &impl Source, arguments: &ExportArguments) -> anyhow::Result<()> {
+    let (oldest, newest) = node.sequences()?;
     let (first, last) = (arguments.from.unwrap_or(oldest), arguments.to.unwrap_or(newest));
     // From the sequence after the newest one, there is nothing to export yet.
     if first < oldest || last > newest || first > last.saturating_add(1) {
@@ -84,13 +121,13 @@ pub(super) fn run(node: &Node, arguments: &ExportArguments) -> anyhow::Result<()
 }
 
 fn write(
-    node: &Node,
+    node: &impl Source,
     sequences: impl Iterator<Item = Sequence>,
     out: impl Write,
 ) -> anyhow::Result<()> {
     let mut out = BufWriter::new(out);
     for sequence in sequences {
-        serde_json::to_writer(&mut out, &decision(node, sequence)?)
+        serde_json::to_writer(&mut out, &line(sequence, node.decision(sequence)?))
             .map_err(io::Error::from)
             .context("writing")?;
         out.write_all(b"\n").context("writing")?;
@@ -98,16 +135,12 @@ fn write(
     out.flush().context("writing")
 }
 
-fn decision(node: &Node, sequence: Sequence) -> anyhow::Result<Decision> {
-    let (finalized, vertices) =
-        node.stopped.check_decision(node.genesis.chain_id(), sequence, None)?;
-    let payloads = vertices.iter().zip(&finalized.outcomes);
-    let payloads = payloads.flat_map(|(vertex, outcomes)| vertex.payloads().zip(outcomes));
-    let decided = (0..).zip(payloads).map(|(index, ((id, payload), outcome))| Decided {
+fn line(sequence: Sequence, decision: Decision) -> Line {
+    let payloads = (0..).zip(decision.payloads).map(|(index, (id, payload, outcome))| Exported {
         index,
         id: id.to_string(),
-        topic: payload.topic.as_ref().map(|topic| topic.as_str().to_owned()),
-        outcome: OutcomeWord::from(*outcome).as_str(),
+        topic: payload.topic.map(String::from),
+        outcome: outcome.into(),
         executed_at: match outcome {
             Outcome::Duplicate { executed_at } => Some(executed_at.0),
             _ => None,
@@ -116,11 +149,11 @@ fn decision(node: &Node, sequence: Sequence) -> anyhow::Result<Decision> {
         valid_until: payload.valid_until_ms,
         data: encode_base64(&payload.data),
     });
-    Ok(Decision {
+    Line {
         sequence: sequence.0,
-        epoch: finalized.epoch.0,
-        chain_hash: finalized.chain_hash.to_string(),
-        time_ms: finalized.record.proposal.time_ms,
-        payloads: decided.collect(),
-    })
+        epoch: decision.epoch.0,
+        chain_hash: decision.chain_hash.to_string(),
+        time_ms: decision.time_ms,
+        payloads: payloads.collect(),
+    }
 }

@@ -4,20 +4,21 @@
 //! replaces the old one once the new one is whole.
 
 mod export;
+mod format1;
+mod import;
 mod peers;
 mod repair;
 
 use crate::{
     config::Config,
     identity::Identity,
-    storage::{MAX_FAULTS, Stopped, Storage, Verified},
+    storage::{FamilySize, Format1Store, MAX_FAULTS, Stopped, Storage, StorageError, Verified},
 };
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};
 use cretoai_serve::logging;
 use cretoai_types::Genesis;
 use std::{
-    fmt::Write as _,
     io::{IsTerminal, Write},
     path::PathBuf,
     time::{Duration, Instant},
@@ -40,6 +41,16 @@ pub struct DbArguments {
 /// The commands of `db`.
 #[derive(Debug, Subcommand)]
 enum DbCommand {
+    #[command(flatten)]
+    Store(StoreCommand),
+    /// Submit the executed payloads of an export to another, running chain, in their order. They
+    /// get new IDs and times there.
+    Import(import::ImportArguments),
+}
+
+/// The commands that open the node's store.
+#[derive(Debug, Subcommand)]
+enum StoreCommand {
     /// Read everything, recompute the whole chain, and report all damage. Exit 0 if there is none.
     Verify,
     /// Print the chain, its newest sequence, the node's newest signatures, and the space that each
@@ -65,8 +76,7 @@ struct Node {
 }
 
 impl Node {
-    fn open(arguments: &DbArguments) -> anyhow::Result<Self> {
-        let config = Config::load(&arguments.config, arguments.pod_name.as_deref())?;
+    fn open(config: Config) -> anyhow::Result<Self> {
         let identity = Identity::read(&config.crypto.key_path)?;
         let stopped = Storage::open_stopped(&config.storage.path, config.storage_options())?;
         stopped.check_owner(identity.key.public_key().fingerprint())?;
@@ -82,12 +92,26 @@ impl Node {
 /// # Errors
 /// When the database is damaged, in use or missing. The message says what to do.
 pub fn run(arguments: &DbArguments) -> anyhow::Result<()> {
-    let node = Node::open(arguments)?;
-    match &arguments.command {
-        DbCommand::Verify => verify(&node),
-        DbCommand::Stats => print(&stats(&node)?),
-        DbCommand::Export(wanted) => export::run(&node, wanted),
-        DbCommand::Repair { force } => repair::run(&node, *force),
+    let command = match &arguments.command {
+        DbCommand::Import(wanted) => return import::run(wanted),
+        DbCommand::Store(command) => command,
+    };
+    let config = Config::load(&arguments.config, arguments.pod_name.as_deref())?;
+    let path = config.storage.path.clone();
+    if let Some(store) = Format1Store::open(&path)? {
+        return match command {
+            StoreCommand::Verify => format1::verify(&store),
+            StoreCommand::Stats => format1::stats(&store, &path),
+            StoreCommand::Export(wanted) => export::run(&store, wanted),
+            StoreCommand::Repair { .. } => Err(StorageError::Format { path, found: 1 }.into()),
+        };
+    }
+    let node = Node::open(config)?;
+    match command {
+        StoreCommand::Verify => verify(&node),
+        StoreCommand::Stats => print(&stats(&node)?),
+        StoreCommand::Export(wanted) => export::run(&node, wanted),
+        StoreCommand::Repair { force } => repair::run(&node, *force),
     }
 }
 
@@ -136,11 +160,10 @@ fn stats(node: &Node) -> anyhow::Result<String> {
         || "no vote".to_owned(),
         |(view, sequence, phase)| format!("{phase:?} for sequence {sequence} in view {view}"),
     );
-    let mut text = format!(
+    Ok(format!(
         "database     {}\nchain        {}\nepoch        {}, {members} validators\n\
          sequence     {}, stable at {stable}\nchain hash   {}\n\
-         last signed  {vote}; vertex {}; checkpoint {}\nfree         {}\n\n\
-         {:<18}{:>12}{:>12}\n",
+         last signed  {vote}; vertex {}; checkpoint {}\nfree         {}\n\n{}",
         config.storage.path.display(),
         genesis.chain_id(),
         state.epoch,
@@ -149,14 +172,16 @@ fn stats(node: &Node) -> anyhow::Result<String> {
         mark.height,
         mark.checkpoint,
         size(stopped.free_bytes()?),
-        "column family",
-        "rows, about",
-        "tables"
-    );
-    for family in stopped.family_sizes() {
-        writeln!(text, "{:<18}{:>12}{:>12}", family.name, family.rows, size(family.bytes))?;
+        family_table(&stopped.family_sizes())
+    ))
+}
+
+fn family_table(families: &[FamilySize]) -> String {
+    let mut text = format!("{:<18}{:>12}{:>12}\n", "column family", "rows, about", "tables");
+    for family in families {
+        text += &format!("{:<18}{:>12}{:>12}\n", family.name, family.rows, size(family.bytes));
     }
-    Ok(text)
+    text
 }
 
 /// Bytes for people.

@@ -1,0 +1,227 @@
+//! `db import`: submits the executed payloads of an export to another chain.
+//!
+//! Each payload executes once and in order: the next is sent only after the previous one has
+//! executed. Its idempotency key is synced to a journal before it is sent, so that a later run
+//! repeats the same submission instead of making a second one.
+
+use super::{Progress, export::Line, print};
+use anyhow::{Context, bail, ensure};
+use clap::Args;
+use cretoai_client::{
+    Client, Credentials, Error, Naming, Submission,
+    api::{NodeStatus, OutcomeWord},
+};
+use cretoai_control::api::decode_base64;
+use cretoai_types::{Hash, Payload, Topic};
+use serde::{Deserialize, Serialize};
+use std::{
+    fs::{File, OpenOptions},
+    io::{BufRead, BufReader, Write},
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+/// How long a submission is valid, and how long its outcome is awaited.
+const VALIDITY: Duration = Duration::from_secs(30);
+
+/// Arguments of `db import`.
+#[derive(Debug, Args)]
+pub(super) struct ImportArguments {
+    /// A file that `db export` wrote.
+    file: PathBuf,
+    /// The URL of a node or gateway of the new chain.
+    #[arg(long, env = "CRETO_SERVER", value_name = "URL", value_delimiter = ',', required = true)]
+    server: Vec<String>,
+    /// A bearer token for the gateway.
+    #[arg(long, env = "CRETO_TOKEN", hide_env_values = true)]
+    token: Option<String>,
+    /// The file that maps each old ID, position and time to the new ID. An interrupted import
+    /// resumes from it [default: FILE.imported].
+    #[arg(long, value_name = "FILE")]
+    journal: Option<PathBuf>,
+}
+
+/// Where a payload was in the old chain.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Origin {
+    id: String,
+    sequence: u64,
+    index: u32,
+    time_ms: u64,
+}
+
+/// A line of the journal. Every line but the last is known to have executed.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Entry {
+    old: Origin,
+    id: String,
+    idempotency_key: String,
+    valid_until: u64,
+}
+
+pub(super) fn run(arguments: &ImportArguments) -> anyhow::Result<()> {
+    let file = &arguments.file;
+    // A first pass finds a bad line before anything is submitted.
+    let mut total = 0;
+    for_each_payload(file, |_, _| {
+        total += 1;
+        Ok(())
+    })?;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let token = arguments.token.clone().filter(|token| !token.is_empty());
+    let client = Client::new(&arguments.server, &Credentials { token, ..Credentials::default() })?;
+    let status: NodeStatus = runtime.block_on(client.get("/v1/status"))?.json()?;
+    let chain_id = status.chain_id.and_then(|id| id.parse().ok());
+    let chain_id: Hash = chain_id.context("the server has no chain yet")?;
+
+    let path = arguments.journal.clone().unwrap_or_else(|| file.with_added_extension("imported"));
+    let mut journal =
+        Journal::open(&path).with_context(|| format!("opening {}", path.display()))?;
+    let (mut done, mut progress) = (0, Progress::new("imported"));
+    for_each_payload(file, |old, mut payload| {
+        done += 1;
+        progress.tell(done, total, "payloads");
+        if let Some(entry) = journal.next()? {
+            payload.valid_until_ms = entry.valid_until;
+            hex::decode_to_slice(&entry.idempotency_key, &mut payload.key)?;
+            ensure!(
+                entry.old == old && entry.id == payload.id(chain_id).to_string(),
+                "{} belongs to another export or another chain; name a new file with --journal",
+                path.display()
+            );
+            if !journal.is_at_end()? {
+                return Ok(());
+            }
+            match runtime.block_on(submit(&client, &payload)) {
+                Err(error) if can_never_execute(&error) => journal.remove_last()?,
+                submitted => return submitted,
+            }
+        }
+        let naming = Naming::valid_for(VALIDITY);
+        (payload.key, payload.valid_until_ms) = (naming.key, naming.valid_until_ms);
+        journal.append(&Entry {
+            old,
+            id: payload.id(chain_id).to_string(),
+            idempotency_key: hex::encode(payload.key),
+            valid_until: payload.valid_until_ms,
+        })?;
+        runtime.block_on(submit(&client, &payload))
+    })
+    .context("the import is incomplete; the same command resumes it")?;
+    print(&format!(
+        "chain {chain_id} has all {total} payloads, in their order; {} maps the old IDs to the new\n",
+        path.display()
+    ))
+}
+
+async fn submit(client: &Client, payload: &Payload) -> anyhow::Result<()> {
+    let submission = Submission {
+        data: payload.data.clone().into(),
+        topic: payload.topic.clone().map(String::from),
+        naming: Naming::of(payload),
+    };
+    let status = client.submit(&submission, true, VALIDITY).await?;
+    match status.outcome {
+        Some(OutcomeWord::Executed | OutcomeWord::Duplicate) => Ok(()),
+        _ => bail!("payload {} is not final; check that the chain has a quorum", status.id),
+    }
+}
+
+/// Whether the server has established that a submission expired without executing.
+fn can_never_execute(error: &anyhow::Error) -> bool {
+    let is_expired = |code: &str| ["expired", "bad_header"].contains(&code);
+    matches!(error.downcast_ref(), Some(Error::Refused { code, .. }) if is_expired(code))
+}
+
+/// Visits the payloads of an export that executed. Duplicates and expired copies never took effect.
+fn for_each_payload(
+    file: &Path,
+    mut visit: impl FnMut(Origin, Payload) -> anyhow::Result<()>,
+) -> anyhow::Result<()> {
+    let reading = || format!("reading {}", file.display());
+    let mut reader = BufReader::new(File::open(file).with_context(reading)?);
+    let start = reader.fill_buf().with_context(reading)?;
+    ensure!(
+        !start.iter().take(4).any(|byte| *byte == 0),
+        "{} is UTF-16 or binary; give `db export` a file name instead of redirecting its output",
+        file.display()
+    );
+    let mut previous = None;
+    for (number, text) in (1_u64..).zip(reader.lines()) {
+        let at = || format!("line {number} of {} is not what `db export` writes", file.display());
+        let text = text.with_context(at)?;
+        let text = text.trim_start_matches('\u{feff}').trim();
+        if text.is_empty() {
+            continue;
+        }
+        let Line { sequence, time_ms, payloads, .. } =
+            serde_json::from_str(text).with_context(at)?;
+        if let Some(previous) = previous.replace(sequence)
+            && sequence.checked_sub(1) != Some(previous)
+        {
+            bail!("{}: sequence {sequence} follows {previous}", at());
+        }
+        for exported in payloads.into_iter().filter(|p| p.outcome == OutcomeWord::Executed) {
+            let data = decode_base64(&exported.data).context("data is not Base64");
+            let topic = exported.topic.map(Topic::new).transpose().with_context(at)?;
+            let payload =
+                Payload { key: [0; 16], valid_until_ms: 0, topic, data: data.with_context(at)? };
+            ensure!(payload.has_valid_size(), "{}: a payload is empty or too large", at());
+            visit(Origin { id: exported.id, sequence, index: exported.index, time_ms }, payload)?;
+        }
+    }
+    Ok(())
+}
+
+/// The journal: read from its start, then appended to.
+struct Journal {
+    reader: BufReader<File>,
+    /// The offsets of the last entry that was read, and of its end.
+    last: u64,
+    end: u64,
+}
+
+impl Journal {
+    fn open(path: &Path) -> anyhow::Result<Self> {
+        let file = OpenOptions::new().read(true).append(true).create(true).open(path)?;
+        file.try_lock().context("another import is using it")?;
+        let directory = std::path::absolute(path)?.with_file_name(".");
+        File::open(directory)?.sync_all()?;
+        Ok(Self { reader: BufReader::new(file), last: 0, end: 0 })
+    }
+
+    /// The next entry of an earlier run.
+    fn next(&mut self) -> anyhow::Result<Option<Entry>> {
+        let mut line = String::new();
+        self.reader.read_line(&mut line).context("reading the journal")?;
+        if line.is_empty() {
+            return Ok(None);
+        }
+        self.last = self.end;
+        // The payload of a torn entry was never sent.
+        if !line.ends_with('\n') {
+            ensure!(r#"{"old":"#.bytes().zip(line.bytes()).all(|(a, b)| a == b), "not a journal");
+            return self.remove_last().map(|()| None);
+        }
+        self.end += line.len() as u64;
+        Ok(Some(serde_json::from_str(&line).context("the journal has a line that is no entry")?))
+    }
+
+    fn is_at_end(&mut self) -> anyhow::Result<bool> {
+        Ok(self.reader.fill_buf()?.is_empty())
+    }
+
+    fn remove_last(&mut self) -> anyhow::Result<()> {
+        self.reader.get_ref().set_len(self.last).context("truncating the journal")
+    }
+
+    fn append(&mut self, entry: &Entry) -> anyhow::Result<()> {
+        let file = self.reader.get_mut();
+        let line = serde_json::to_string(entry)? + "\n";
+        file.write_all(line.as_bytes())
+            .and_then(|()| file.sync_data())
+            .context("writing the journal")
+    }
+}
