@@ -83,6 +83,9 @@ pub async fn run<R: Runtime>(config: Config, options: Options) -> anyhow::Result
     .await
 }
 
+/// The stop reason with which a node neither drains its clients nor hands over as leader.
+pub const KILLED: &str = "killed";
+
 /// Runs a node until `stop` resolves. The resolved text is logged.
 ///
 /// # Errors
@@ -231,7 +234,9 @@ pub async fn run_until<R: Runtime>(
         let grace_ms = options.stop_grace.as_millis();
         tracing::info!(reason, grace_ms, "stopping: not ready from now on");
         server.leave();
-        R::leave(Arc::clone(node), options.stop_grace).await;
+        if reason != KILLED {
+            R::leave(Arc::clone(node), options.stop_grace).await;
+        }
     }
     close.send_replace(true);
     while ports.join_next().await.is_some() {}

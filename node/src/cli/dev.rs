@@ -5,30 +5,34 @@
 
 use super::{
     init::{self, Host, Layout},
+    print,
     probe::ask,
 };
 use crate::{
     config::Config,
     http::{ServeError, server_state::Identification},
-    run::{Options, run_until, shut_down},
+    run::{KILLED, Options, run_until, shut_down},
     runtime::NodeRuntime,
 };
 use anyhow::{Context, bail};
 use clap::Args;
+use cretoai_client::{API_PORT, Client, Credentials, api::NodeStatus};
 use cretoai_types::{FaultModel, SignedGenesis};
 use std::{
-    io::Write as _,
     net::{IpAddr, Ipv4Addr, SocketAddr},
     path::{Path, PathBuf},
+    sync::Arc,
     time::{Duration, Instant},
 };
 use tokio::{
-    signal::unix::{SignalKind, signal},
-    sync::watch,
+    signal::unix::{Signal, SignalKind, signal},
+    sync::{Notify, watch},
     task::JoinSet,
 };
 
 const PATIENCE: Duration = Duration::from_secs(30);
+/// How long a leader stays down after SIGUSR1.
+const DOWNTIME: Duration = Duration::from_secs(10);
 
 /// Arguments of `dev`.
 #[derive(Debug, Args)]
@@ -43,6 +47,11 @@ pub struct DevArguments {
     /// The address that all nodes listen on. A chain that is already in --dir keeps its address.
     #[arg(long, value_name = "ADDRESS", default_value_t = IpAddr::V4(Ipv4Addr::LOCALHOST))]
     pub host: IpAddr,
+    /// The first node's port for clients. Its other ports are 920, 921 and 1010 higher, and each
+    /// further node's are 100 higher. A chain that is already in --dir keeps its ports [default:
+    /// 8080].
+    #[arg(long, value_name = "PORT")]
+    pub port: Option<u16>,
     /// Another host name under which clients may reach the nodes while they listen at a loopback
     /// address.
     #[arg(long = "allowed-host", value_name = "NAME")]
@@ -74,9 +83,18 @@ pub fn run(arguments: &DevArguments) -> anyhow::Result<()> {
         None => {
             let host = Host::Address(arguments.host);
             let layout = Layout::new(folder, arguments.nodes, &[host], None)?;
+            let layout = layout.starting_at(arguments.port.unwrap_or(API_PORT))?;
             init::make(folder, &layout, FaultModel::Byzantine, None)?
         }
     };
+    let port = init::api_address(init::load_config(folder, 0)?.network.listen_addr)?.port();
+    if let Some(wanted) = arguments.port.filter(|wanted| *wanted != port) {
+        bail!(
+            "--port {wanted}: the chain in {} uses port {port}; leave --port out, or name an empty \
+             --dir",
+            folder.display()
+        );
+    }
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()
@@ -92,6 +110,7 @@ struct Place {
     name: String,
     clients: SocketAddr,
     metrics: SocketAddr,
+    kill: Arc<Notify>,
 }
 
 /// The address of a port as people type it on this machine.
@@ -108,23 +127,25 @@ async fn run_all(
 ) -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate()).context("listening for SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("listening for SIGINT")?;
+    let drill = signal(SignalKind::user_defined1()).context("listening for SIGUSR1")?;
     let (stop, _) = watch::channel(false);
     let mut running = JoinSet::new();
     let mut places = Vec::new();
     for index in 0..genesis.genesis.members.len() {
         let config = init::load_config(folder, index)?;
         let clients = init::api_address(config.network.listen_addr)?;
-        let name = config.node.id.clone();
-        places.push(Place { name: name.clone(), clients, metrics: config.metrics_address() });
-        let hosts = allowed_hosts.to_vec();
-        running.spawn(run_one(config, genesis.clone(), clients, hosts, stop.subscribe()));
+        let (name, metrics) = (config.node.id.clone(), config.metrics_address());
+        let kill = Arc::new(Notify::new());
+        places.push(Place { name, clients, metrics, kill: Arc::clone(&kill) });
+        let (genesis, hosts) = (genesis.clone(), allowed_hosts.to_vec());
+        running.spawn(supervise(config, genesis, clients, hosts, stop.subscribe(), kill));
     }
     let ended = tokio::select! {
         first = running.join_next() => match first {
             Some(ended) => ended.context("a node's task failed")?,
             None => Ok(()),
         },
-        told = serve(&places, genesis, temporary.then_some(folder), began) => told,
+        told = serve(&places, genesis, temporary.then_some(folder), began, drill) => told,
         _ = terminate.recv() => Ok(()),
         _ = interrupt.recv() => Ok(()),
     };
@@ -135,51 +156,74 @@ async fn run_all(
             return error;
         }
         error.context(
-            "the chain cannot have its ports; end the program that has them, or begin a chain at \
-             another address of this machine, such as --host 127.0.0.2",
+            "a port of the chain is in use; stop the program that has it, or start a new chain with \
+             --port 18080 or --host 127.0.0.2",
         )
     })
 }
 
-async fn run_one(
+/// Runs a node until `stop`, and restarts it after each `kill`.
+async fn supervise(
     config: Config,
     genesis: SignedGenesis,
     clients: SocketAddr,
     allowed_hosts: Vec<String>,
     mut stop: watch::Receiver<bool>,
+    kill: Arc<Notify>,
 ) -> anyhow::Result<()> {
-    let name = config.node.id.clone();
-    let identification = Identification {
-        name: name.clone(),
-        pod_uid: String::new(),
-        cluster_uid: String::new(),
-        control: config.network.control_key,
-        token_path: None,
-    };
-    let options = Options {
-        api_listen: clients,
-        allowed_hosts,
-        identification,
-        stop_grace: Duration::ZERO,
-        genesis: Some(genesis),
-        learner: false,
-        file: None,
-    };
-    let stopped = async move {
-        match stop.wait_for(|stop| *stop).await {
-            Ok(_) => "the end of dev",
-            Err(_) => "the end of the process",
+    let name = &config.node.id;
+    loop {
+        let identification = Identification {
+            name: name.clone(),
+            pod_uid: String::new(),
+            cluster_uid: String::new(),
+            control: config.network.control_key,
+            token_path: None,
+        };
+        let options = Options {
+            api_listen: clients,
+            allowed_hosts: allowed_hosts.clone(),
+            identification,
+            stop_grace: Duration::ZERO,
+            genesis: Some(genesis.clone()),
+            learner: false,
+            file: None,
+        };
+        let stopped = async {
+            tokio::select! {
+                _ = stop.wait_for(|stop| *stop) => "the end of dev",
+                () = kill.notified() => KILLED,
+            }
+        };
+        let ended = run_until::<NodeRuntime>(config.clone(), options, stopped).await;
+        ended.with_context(|| name.clone())?;
+        if *stop.borrow() {
+            return Ok(());
         }
-    };
-    run_until::<NodeRuntime>(config, options, stopped).await.with_context(|| name)
+        print(&format!("{name}, the leader, is down, and restarts in {} s\n", DOWNTIME.as_secs()))?;
+        if tokio::time::timeout(DOWNTIME, stop.wait_for(|stop| *stop)).await.is_ok() {
+            return Ok(());
+        }
+    }
 }
 
-/// Prints the addresses of the nodes once all are ready, and then waits for ever.
+/// The node that leads now.
+async fn leader(places: &[Place]) -> anyhow::Result<&Place> {
+    let servers: Vec<String> = places.iter().map(|place| url(place.clients)).collect();
+    let client = Client::new(&servers, &Credentials::default())?;
+    let status: NodeStatus = client.get("/v1/status").await?.json()?;
+    let leader = places.iter().find(|place| status.leader.as_ref() == Some(&place.name));
+    leader.context("the chain has no leader")
+}
+
+/// Prints the addresses of the nodes once all are ready, and then kills the leader at each signal
+/// of `drill`.
 async fn serve(
     places: &[Place],
     genesis: &SignedGenesis,
     temporary: Option<&Path>,
     began: Instant,
+    mut drill: Signal,
 ) -> anyhow::Result<()> {
     for place in places {
         ready(place, began + PATIENCE).await?;
@@ -194,7 +238,7 @@ async fn serve(
         quorum.f,
         genesis.genesis.chain_id()
     );
-    for Place { name, clients, metrics } in places {
+    for Place { name, clients, metrics, .. } in places {
         let (clients, metrics) = (url(*clients), url(*metrics));
         text += &format!("{name:<8}  API {clients}   metrics {metrics}/metrics\n");
     }
@@ -206,12 +250,20 @@ async fn serve(
             url(first.clients)
         );
     }
+    text +=
+        &format!("Kill the leader, to try a failover:\n  kill -USR1 {}\n\n", std::process::id());
     text += &match temporary {
         Some(folder) => format!("Ctrl-C stops the nodes and removes {}.\n", folder.display()),
         None => "Ctrl-C stops the nodes; the chain stays.\n".into(),
     };
-    std::io::stdout().write_all(text.as_bytes()).context("writing the addresses")?;
-    std::future::pending().await
+    print(&text)?;
+    loop {
+        drill.recv().await;
+        match leader(places).await {
+            Ok(leader) => leader.kill.notify_waiters(),
+            Err(error) => tracing::warn!("no leader was killed: {error:#}"),
+        }
+    }
 }
 
 async fn ready(place: &Place, end: Instant) -> anyhow::Result<()> {

@@ -13,7 +13,7 @@ use crate::{
     process::{cpus::half_of_processors, log_level, version::VERSION},
     run::{self, Options},
 };
-use anyhow::{Context, bail};
+use anyhow::{Context, anyhow, bail};
 use clap::{Args, Parser, Subcommand};
 use cretoai_client::{API_PORT, LARGEST_ANSWER, api::EvidenceItem};
 use cretoai_control::{api::encode_base64, keys::MlDsa87};
@@ -110,6 +110,9 @@ pub struct RunArguments {
     /// port admits [default: network.control_key].
     #[arg(long, env = "CRETO_CONTROL_KEY", value_parser = parse_fingerprint)]
     pub control_key: Option<Hash>,
+    /// Deprecated: the former name of --control-key.
+    #[arg(long, env = "CRETO_ADMIN_KEY", value_name = "FINGERPRINT")]
+    pub admin_key: Option<String>,
     /// How many milliseconds a stopping node keeps serving. It reports that it is not ready during
     /// that time, so that clients go elsewhere first.
     #[arg(
@@ -237,6 +240,15 @@ fn run(arguments: RunArguments) -> anyhow::Result<()> {
     let (config, file) = ConfigFile::open(arguments.config, arguments.pod_name)?;
     log(&config.node.log_level)?;
     raise_file_limit()?;
+    // The variable may be set for another program, so it is parsed only where it takes effect.
+    let control = match (arguments.control_key.or(config.network.control_key), arguments.admin_key)
+    {
+        (None, Some(deprecated)) if !deprecated.is_empty() => {
+            tracing::warn!("--admin-key and CRETO_ADMIN_KEY are deprecated; use --control-key");
+            Some(parse_fingerprint(&deprecated).map_err(|fix| anyhow!("--admin-key: {fix}"))?)
+        }
+        (control, _) => control,
+    };
     // In a folder that `init` made, the genesis file replaces the operator's.
     let genesis = init::read_genesis(&config.node.data_dir)?;
     let options = Options {
@@ -249,7 +261,7 @@ fn run(arguments: RunArguments) -> anyhow::Result<()> {
             name: config.node.id.clone(),
             pod_uid: arguments.pod_uid,
             cluster_uid: arguments.cluster_uid,
-            control: arguments.control_key.or(config.network.control_key),
+            control,
             token_path: arguments.token_path.filter(|path| !path.as_os_str().is_empty()),
         },
         genesis,

@@ -391,3 +391,62 @@ async fn dev_is_a_chain_in_one_process_that_stays_in_its_folder() {
     let path = format!("GET /v1/payloads/{}", id["id"].as_str().unwrap());
     assert_eq!(http(at(8180), &path, b"").await, (200, b"to the fourth node".to_vec()));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn dev_serves_at_its_port_and_survives_a_killed_leader() {
+    let volume = tempfile::tempdir().unwrap();
+    let (address, log) = (host(3, 3), volume.path().join("log"));
+    let dev = |port: &str| {
+        let mut command = command();
+        command.args(["dev", "--host", &address, "--port", port, "--dir"]);
+        command.arg(volume.path().join("chain"));
+        command
+    };
+    let refusal = |port| String::from_utf8(dev(port).output().unwrap().stderr).unwrap();
+    assert!(refusal("65000").contains("use 1 to 64225"));
+
+    let running = logged(&mut dev("3000"), &log);
+    let printed = async |text: &str| {
+        until(text, async || {
+            let log = fs::read_to_string(&log).unwrap();
+            log.lines().find(|line| line.contains(text)).map(str::to_owned)
+        })
+        .await
+    };
+    printed("kill -USR1").await;
+    let pid = rustix::process::Pid::from_child(&running.0);
+    rustix::process::kill_process(pid, rustix::process::Signal::USR1).unwrap();
+    let killed: u16 = printed("is down").await["node-".len()..][..1].parse().unwrap();
+    let at = |node: u16| format!("{address}:{}", 3000 + node % 4 * 100).parse().unwrap();
+    finalised(at(killed + 1), b"without the leader").await;
+    finalised(at(killed), b"after its restart").await;
+    drop(running);
+
+    assert!(refusal("4000").contains("uses port 3000"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_deprecated_admin_key_opens_the_control_port() {
+    for (number, by_flag) in [(4, true), (5, false)] {
+        let volume = tempfile::tempdir().unwrap();
+        let address = host(3, number);
+        assert!(init(volume.path(), &["--nodes", "1", "--host", &address]).status.success());
+        let config = volume.path().join("node-0/node.toml");
+        let text = fs::read_to_string(&config).unwrap();
+        fs::write(&config, text.replace("control_key =", "# control_key =")).unwrap();
+        let key = SecretKey::load(volume.path().join("control/control.key")).unwrap();
+        let fingerprint = key.public_key().fingerprint().to_string();
+        let mut command = command();
+        command.args(["run", "--config"]).arg(&config);
+        if by_flag {
+            command.args(["--admin-key", &fingerprint]);
+        } else {
+            command.env("CRETO_ADMIN_KEY", &fingerprint);
+        }
+        let _node = logged(&mut command, &volume.path().join("log"));
+        let genesis = read_genesis(volume.path()).unwrap().unwrap().genesis;
+        let client = ControlClient::new(&key).unwrap();
+        let (port, node) = (format!("{address}:9000"), &genesis.members[0].key);
+        until("a status", async || client.status(port.parse().unwrap(), node).await.ok()).await;
+    }
+}

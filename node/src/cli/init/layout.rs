@@ -118,10 +118,17 @@ pub struct Layout {
 #[derive(Clone, Debug)]
 struct Place {
     host: Host,
-    /// The number added to each port.
-    offset: u16,
+    /// The port for clients. The other ports keep their distance to it.
+    api_port: u16,
     /// The node's folder, as the node sees it.
     data_dir: PathBuf,
+}
+
+impl Place {
+    /// This node's port for the purpose whose default port is `default`.
+    const fn port(&self, default: u16) -> u16 {
+        self.api_port + (default - API_PORT)
+    }
 }
 
 impl Layout {
@@ -160,16 +167,33 @@ impl Layout {
         let mut places: Vec<Place> = Vec::new();
         for (index, host) in hosts.iter().cycle().take(nodes).enumerate() {
             let before = places.iter().filter(|place| place.host == *host).count();
-            let offset = u16::try_from(before)
+            let api_port = u16::try_from(before)
                 .ok()
                 .and_then(|before| before.checked_mul(STRIDE))
                 .filter(|offset| *offset <= u16::MAX - METRICS_PORT)
+                .map(|offset| API_PORT + offset)
                 .with_context(|| format!("--host {host}: too many nodes share this host"))?;
             let data_dir =
                 data_dir.map_or_else(|| folder.join(node_name(index)), Path::to_path_buf);
-            places.push(Place { host: host.clone(), offset, data_dir });
+            places.push(Place { host: host.clone(), api_port, data_dir });
         }
         Ok(Self { nodes: places, control: None })
+    }
+
+    /// Moves all ports by the same distance, so that the first node serves clients at `port`.
+    ///
+    /// # Errors
+    /// When a port would be 0 or above 65535.
+    pub fn starting_at(mut self, port: u16) -> anyhow::Result<Self> {
+        let last = self.nodes.iter().map(|place| place.port(METRICS_PORT)).max();
+        let highest = u16::MAX - (last.unwrap_or(API_PORT) - API_PORT);
+        if !(1..=highest).contains(&port) {
+            bail!("--port {port} leaves no room for the nodes' other ports; use 1 to {highest}");
+        }
+        for place in &mut self.nodes {
+            place.api_port = port + (place.api_port - API_PORT);
+        }
+        Ok(self)
     }
 
     /// Lets the holder of this key use the control ports.
@@ -191,15 +215,15 @@ impl Layout {
     /// The address at which clients reach the node.
     pub(super) fn client_address(&self, index: usize) -> String {
         self.nodes.get(index).map_or_else(String::new, |place| {
-            format!("{}:{}", place.host.dialled(), API_PORT + place.offset)
+            format!("{}:{}", place.host.dialled(), place.api_port)
         })
     }
 
     /// The arguments that `run` needs beside the configuration.
     pub(super) fn api_argument(&self, index: usize) -> String {
         match self.nodes.get(index) {
-            Some(place) if place.offset > 0 => {
-                let api = SocketAddr::new(place.host.listen(), API_PORT + place.offset);
+            Some(place) if place.api_port != API_PORT => {
+                let api = SocketAddr::new(place.host.listen(), place.api_port);
                 format!(" --api-listen {api}")
             }
             _ => String::new(),
@@ -215,11 +239,11 @@ impl Layout {
         let data_dir = place.data_dir.to_str().with_context(|| {
             format!("{} is not UTF-8, which node.toml requires", place.data_dir.display())
         })?;
-        let listen = SocketAddr::new(place.host.listen(), CONTROL_PORT + place.offset);
+        let listen = SocketAddr::new(place.host.listen(), place.port(CONTROL_PORT));
         let peers: Vec<String> = self
             .nodes
             .iter()
-            .map(|peer| format!("    \"{}\",\n", peer.host.peer(QUIC_PORT + peer.offset)))
+            .map(|peer| format!("    \"{}\",\n", peer.host.peer(peer.port(QUIC_PORT))))
             .collect();
         let control = self.control.map(|key| format!("control_key = \"{key}\"\n"));
         Ok(format!(
@@ -243,10 +267,10 @@ impl Layout {
              port = {metrics}\n",
             name = node_name(index),
             data_dir = toml::Value::from(data_dir),
-            quic = QUIC_PORT + place.offset,
+            quic = place.port(QUIC_PORT),
             peers = peers.concat(),
             control = control.unwrap_or_default(),
-            metrics = METRICS_PORT + place.offset,
+            metrics = place.port(METRICS_PORT),
         ))
     }
 
