@@ -76,6 +76,9 @@ fuzz-api: ## random requests to the HTTP API; MINUTES=5, SEED
 install-test: ## cargo install from git with and without --locked, and a project that depends on the client (40 min)
 	@scripts/build/binaries && scripts/check/install --cargo
 
+rollback: ## build ccc1d406; it and this commit take turns on one chain (25 min)
+	@scripts/long/released rollback
+
 soak: ## load with random pod kills and partitions, MINUTES=30; then KILLS=1000 of one node (80 min)
 	@scripts/long/under-load soak --minutes $(or $(MINUTES),30)
 	@scripts/long/kills $(or $(KILLS),1000)

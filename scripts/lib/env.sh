@@ -95,6 +95,13 @@ require_packages() { # PACKAGE...
         die "apt-get failed; the end of $CRETO_LOCAL/apt.log: $(tail -3 "$CRETO_LOCAL/apt.log")"
 }
 
+# Puts Node.js, and the npm that is beside it, on PATH.
+use_node() {
+    export npm_config_update_notifier=false npm_config_fund=false npm_config_audit=false
+    scripts/build/tools node
+    PATH=$PATH:$(dirname "$(readlink "$CRETO_LOCAL/bin/node")")
+}
+
 # Puts a virtual environment with the packages of scripts/requirements/NAME.txt first on PATH.
 use_python_packages() { # NAME
     local list=scripts/requirements/$1.txt directory

@@ -1,0 +1,105 @@
+"""Runs a chain and an S3 server on loopback, for recording a release and for testing against it."""
+
+import json
+import os
+import socket
+import subprocess
+import time
+import urllib.error
+import urllib.request
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+ROOT = Path(__file__).resolve().parents[2]
+RELEASED = Path(__file__).parent / "released"
+# A stored chain keeps its address.
+HOST = "127.0.79.1"
+API = f"http://{HOST}:8080"
+
+
+@dataclass(frozen=True)
+class Response:
+    status: int
+    content_type: str
+    body: bytes
+
+    def json(self) -> Any:
+        return json.loads(self.body)
+
+
+def request(method: str, url: str, headers: dict[str, str], body: str | None = None) -> Response:
+    data = None if body is None else body.encode()
+    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
+    try:
+        response = opener.open(urllib.request.Request(url, data, headers, method=method), None, 30)
+    except urllib.error.HTTPError as error:
+        response = error
+    with response:
+        return Response(response.status, response.headers.get_content_type(), response.read())
+
+
+def wait_for(what: str, condition: Callable[[], bool]) -> None:
+    deadline = time.monotonic() + 90
+    while not condition():
+        if time.monotonic() > deadline:
+            raise TimeoutError(f"timed out waiting for {what}")
+        time.sleep(0.2)
+
+
+@contextmanager
+def background(command: list[str | Path], env: dict[str, str] | None = None) -> Iterator[None]:
+    process = subprocess.Popen(command, env=env, stdout=subprocess.DEVNULL)
+    try:
+        yield
+    finally:
+        process.terminate()
+        try:
+            process.wait(5)
+        except subprocess.TimeoutExpired:
+            process.kill()
+            process.wait()
+
+
+@dataclass(frozen=True)
+class Programs:
+    """The binaries of one build."""
+
+    directory: Path
+    home: Path
+
+    def attempt(self, program: str, *arguments: object) -> subprocess.CompletedProcess[str]:
+        command = [str(self.directory / program), *map(str, arguments)]
+        env = {**os.environ, "CRETO_HOME": str(self.home), "CRETO_SERVER": API}
+        return subprocess.run(command, env=env, capture_output=True, text=True, timeout=120)
+
+    def run(self, program: str, *arguments: object) -> str:
+        result = self.attempt(program, *arguments)
+        if result.returncode:
+            raise RuntimeError(f"{program} {arguments} failed: {result.stderr}")
+        return result.stdout
+
+    @contextmanager
+    def chain(self, directory: Path) -> Iterator[None]:
+        def is_ready(node: int) -> bool:
+            address = f"{HOST}:{9090 + 100 * node}"
+            return not self.attempt("cretoai-node", "ready", "--address", address).returncode
+
+        with background([self.directory / "cretoai-node", "dev", "--dir", directory]):
+            wait_for("four ready nodes", lambda: all(map(is_ready, range(4))))
+            yield
+
+    @contextmanager
+    def bucket(self, directory: Path) -> Iterator[list[str]]:
+        """Yields the flags of `cretoai-backup` for an empty bucket."""
+        with ExitStack() as stack:
+            sockets = [stack.enter_context(socket.create_server((HOST, 0))) for _ in range(10)]
+            ports = [str(held.getsockname()[1]) for held in sockets]
+        directory.mkdir()
+        os.environ.update(AWS_ACCESS_KEY_ID="key", AWS_SECRET_ACCESS_KEY="secret")
+        flags = ["--bucket", "chains", "--endpoint", f"http://{HOST}:{ports[0]}"]
+        with background([ROOT / "scripts/lib/s3-server", HOST, directory, "chains", *ports]):
+            wait_for("S3", lambda: not self.attempt("cretoai-backup", "list", *flags).returncode)
+            yield flags

@@ -1,0 +1,148 @@
+"""Lists the public interfaces of a build, one a line. A line of a release must never disappear.
+
+Usage: interfaces.py SOURCE BINARIES RUSTDOC
+"""
+
+import inspect
+import json
+import re
+import subprocess
+import sys
+from collections.abc import Iterator
+from importlib import import_module
+from pathlib import Path
+from typing import Any
+
+import yaml  # type: ignore[import-untyped]
+
+PROGRAMS = "cretoai cretoai-api cretoai-backup cretoai-node cretoai-operator kubectl-creto".split()
+METRICS = ["node/src/metrics", "gateway/src/metrics*", "operator/src/metrics*"]
+JAVASCRIPT = """
+for (const [name, value] of Object.entries(await import("./src/index.js"))) {
+  console.log(name);
+  for (const key of Object.getOwnPropertyNames(value.prototype ?? {})) console.log(`${name}.${key}`);
+}
+"""
+
+
+def command_line(binaries: Path, words: list[str]) -> Iterator[str]:
+    text = subprocess.check_output([str(binaries / words[0]), *words[1:], "-h"], text=True)
+    name = " ".join(words)
+    yield f"command {name}"
+    for short, flag in re.findall(r"^ +(?:(-\w), )?(--[\w-]+)", text, re.MULTILINE):
+        yield from (f"flag {name} {each}" for each in (short, flag) if each)
+    yield from (f"variable {name} {each}" for each in re.findall(r"\[env:\s+(\w+)", text))
+    commands = text.partition("Commands:\n")[2].partition("\n\n")[0]
+    for command in re.findall(r"^  ([\w-]+)", commands, re.MULTILINE):
+        if command != "help":
+            yield from command_line(binaries, [*words, command])
+
+
+def fields(schema: dict[str, Any], path: str) -> Iterator[str]:
+    """The properties of a JSON schema, each with its types and its allowed values."""
+    types = schema.get("type", [])
+    yield path
+    yield from (f"{path} type {kind}" for kind in ([types] if isinstance(types, str) else types))
+    yield from (f"{path} value {value}" for value in schema.get("enum", []))
+    for name, child in schema.get("properties", {}).items():
+        yield from fields(child, f"{path}.{name}")
+    if isinstance(schema.get("items"), dict):
+        yield from fields(schema["items"], f"{path}[]")
+    for alternative in (*schema.get("allOf", []), *schema.get("oneOf", [])):
+        yield from fields(alternative, path)
+
+
+def http_api(source: Path) -> Iterator[str]:
+    document = json.loads((source / "docs/openapi.json").read_text())
+    for path, methods in document["paths"].items():
+        for method, operation in methods.items():
+            route = f"route {method} {path}"
+            yield route
+            yield from (f"{route} {p['in']} {p['name']}" for p in operation.get("parameters", []))
+    for name, schema in document["components"]["schemas"].items():
+        if schema.get("type") != "array":
+            yield from fields(schema, f"json {name}")
+
+
+def kubernetes(source: Path) -> Iterator[str]:
+    for file in source.glob("crds/yaml/*.yaml"):
+        spec = yaml.safe_load(file.read_text())["spec"]
+        for version in spec["versions"]:
+            name = f"crd {spec['names']['kind']}/{version['name']} "
+            yield from fields(version["schema"]["openAPIV3Schema"], name)
+    for file in source.glob("charts/*/values.schema.json"):
+        yield from fields(json.loads(file.read_text()), f"chart {file.parent.name} ")
+
+
+def metrics(source: Path) -> Iterator[str]:
+    """From the source, because a scrape lacks the metrics that have no sample yet."""
+    for path in (path for pattern in METRICS for path in source.glob(pattern)):
+        for file in path.rglob("*.rs") if path.is_dir() else [path]:
+            code = file.read_text().partition("#[cfg(test)]")[0]
+            yield from (f"metric {name}" for name in re.findall(r'"(creto\w*_\w+)"', code))
+
+
+def rust(rustdoc: Path, crate: str) -> Iterator[str]:
+    index = (rustdoc / crate / "all.html").read_text()
+    members = "method|tymethod|structfield|variant|associatedconstant|associatedtype"
+    for page, name in re.findall(r'<li><a href="([^"#]+\.html)">([^<]+)</a>', index):
+        yield f"rust {crate}::{name}"
+        html = (rustdoc / crate / page).read_text()
+        own, _, traits = html.partition('id="trait-implementations"')
+        own = own.partition('id="synthetic-implementations"')[0].partition('id="deref-methods')[0]
+        for member in re.findall(rf'id="(?:{members})\.([\w.]+)"', own):
+            yield f"rust {crate}::{name}::{member}"
+        traits = traits.partition('id="blanket-implementations"')[0]
+        for trait in re.findall(r'id="impl-(\w+)(?:%3C[^"]*)?-for-', traits):
+            yield f"rust {crate}::{name} implements {trait}"
+
+
+def python_member(name: str, value: object) -> Iterator[str]:
+    yield name
+    if inspect.isfunction(value):
+        for position, parameter in enumerate(inspect.signature(value).parameters.values()):
+            yield f"{name}({parameter.name})"
+            if parameter.kind != parameter.KEYWORD_ONLY:
+                yield f"{name}({parameter.name}) at {position}"
+            if parameter.default is not parameter.empty:
+                yield f"{name}({parameter.name}) is optional"
+    elif inspect.isclass(value):
+        yield from (f"{name} is {base.__name__}" for base in value.__mro__[1:-1])
+        for member in {*dir(value), *inspect.get_annotations(value)}:
+            if not member.startswith("_") or member in ("__init__", "__enter__"):
+                child = getattr(value, member, None)
+                yield from python_member(f"{name}.{member}", child)
+
+
+def python(source: Path) -> Iterator[str]:
+    sys.path.insert(0, str(source / "clients/python/src"))
+    package = import_module("cretoai")
+    for name in package.__all__:
+        yield from python_member(f"python cretoai.{name}", getattr(package, name))
+        for module in ("client", "receipt"):
+            if hasattr(import_module(f"cretoai.{module}"), name):
+                yield f"python cretoai.{module}.{name}"
+
+
+def javascript(package: Path) -> Iterator[str]:
+    command = ["node", "--input-type=module", "--eval", JAVASCRIPT]
+    names = subprocess.check_output(command, cwd=package, text=True).split()
+    yield from (f"javascript {name}" for name in names)
+
+
+def interfaces(source: Path, binaries: Path, rustdoc: Path) -> set[str]:
+    """`source` needs the dependencies of its JavaScript client installed."""
+    return {
+        *(line for program in PROGRAMS for line in command_line(binaries, [program])),
+        *http_api(source),
+        *kubernetes(source),
+        *metrics(source),
+        *rust(rustdoc, "cretoai_client"),
+        *rust(rustdoc, "cretoai_types"),
+        *python(source),
+        *javascript(source / "clients/typescript"),
+    }
+
+
+if __name__ == "__main__":
+    print(*sorted(interfaces(*(Path(argument) for argument in sys.argv[1:]))), sep="\n")

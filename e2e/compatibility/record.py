@@ -1,0 +1,93 @@
+"""Records what a release stores and responds: a stopped chain, a backup, receipts and requests.
+
+Usage: record.py BINARIES ARCHIVE.tar.xz
+
+The keys in the archive are made for it and protect nothing.
+"""
+
+import base64
+import json
+import re
+import sys
+import tarfile
+import tempfile
+from pathlib import Path
+from typing import Any
+
+from harness import API, HOST, Programs, request
+
+OCTETS = {"Content-Type": "application/octet-stream"}
+JSON = {"Content-Type": "application/json"}
+# The large one makes a vertex file, which is store format 5.
+PAYLOADS = {"plain": "first entry", "invoices": "invoice 1", "large": "0123456789abcdef" * 8192}
+
+
+def exchange(path: str, headers: dict[str, str], body: str | None, stable: bool) -> dict[str, Any]:
+    """A request and its response. Only in a stable response do the values stay the same."""
+    response = request("GET" if body is None else "POST", API + path, headers, body)
+    is_json = response.content_type.endswith("json")
+    return {
+        "path": path,
+        "headers": headers,
+        "body": body,
+        "stable": stable,
+        "status": response.status,
+        "contentType": response.content_type,
+        "response": response.json() if is_json else base64.b64encode(response.body).decode(),
+    }
+
+
+def record_requests(programs: Programs, saved: Path) -> None:
+    batch = json.dumps({"payloads": [{"data": "YQ=="}, {"data": "Yg==", "topic": "invoices"}]})
+    exchanges = [
+        exchange("/v1/payloads", OCTETS, "raw", stable=False),
+        exchange("/v1/payloads?wait=0", OCTETS, "no wait", stable=False),
+        exchange("/v1/payloads", JSON, '{"data": "anNvbg==", "topic": "orders"}', stable=False),
+        exchange("/v1/payloads:batch", JSON, batch, stable=False),
+        exchange("/v1/payloads", {"Content-Type": "text/plain"}, "refused", stable=False),
+        exchange(f"/v1/payloads/{'0' * 64}", {}, None, stable=False),
+        exchange("/v1/status", {}, None, stable=False),
+    ]
+    reads = ["/v1/records?from=1", "/v1/records?topic=invoices", "/v1/records/1", "/v1/genesis"]
+    reads += ["/v1/validators", "/v1/epochs", "/v1/evidence", "/v1/vertices/0/1"]
+    for topic, data in PAYLOADS.items():
+        payload = request("POST", f"{API}/v1/payloads?topic={topic}", OCTETS, data).json()["id"]
+        programs.run("cretoai", "receipt", payload, "--file", saved / f"{payload}.receipt")
+        reads.append(f"/v1/payloads/{payload}")
+    exchanges += [exchange(path, {}, None, stable=True) for path in reads]
+    (saved / "requests.json").write_text(json.dumps(exchanges, indent=1))
+    scrape = request("GET", f"http://{HOST}:9090/metrics", {}).body.decode()
+    (saved / "metrics.txt").write_text("\n".join(re.findall(r"^# TYPE .*", scrape, re.MULTILINE)))
+
+
+def record_backup(programs: Programs, saved: Path, scratch: Path) -> None:
+    chain_id = request("GET", f"{API}/v1/status", {}).json()["chainId"]
+    key = request("GET", f"{API}/v1/validators", {}).json()["validators"][0]["fingerprint"]
+    node = ["--node", f"{HOST}:9000", "--node-key", key]
+    reader = ["--open", "--reader", str(saved / "chain/control/control.key")]
+    with programs.bucket(scratch / "s3") as bucket:
+        place = [*bucket, "--chain-id", chain_id]
+        created = json.loads(programs.run("cretoai-backup", "create", *place, *node, *reader))
+        programs.run("cretoai-backup", "export", *place, created["id"], saved / "backup.tar.zst")
+    (saved / "backup.json").write_text(json.dumps({**created, "chainId": chain_id}, indent=1))
+
+
+def anonymous(member: tarfile.TarInfo) -> tarfile.TarInfo | None:
+    """Leaves out RocksDB's info logs, which name the machine."""
+    return None if Path(member.name).name.startswith("LOG") else member
+
+
+def main(binaries: Path, archive: Path) -> None:
+    with tempfile.TemporaryDirectory() as directory:
+        scratch = Path(directory)
+        saved, programs = scratch / "saved", Programs(binaries.resolve(), scratch / "home")
+        programs.run("cretoai-node", "init", "--host", HOST, "--data-dir", "/data", saved / "chain")
+        with programs.chain(saved / "chain"):
+            record_requests(programs, saved)
+            record_backup(programs, saved, scratch)
+        with tarfile.open(archive, "w:xz") as output:
+            output.add(saved, ".", filter=anonymous)
+
+
+if __name__ == "__main__":
+    main(Path(sys.argv[1]), Path(sys.argv[2]))
