@@ -1,4 +1,4 @@
-"""The client against a real chain: `scripts/clients` starts it and names its servers.
+"""The client against a real chain: `scripts/check/clients` starts it and names its servers.
 
 No server listens at the first address.
 """

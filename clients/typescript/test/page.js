@@ -1,4 +1,4 @@
-// The page at `/` in a real browser, with a picture of it. `scripts/clients` names the browser, the
+// The page at `/` in a real browser, with a picture of it. `scripts/check/clients` names the browser, the
 // servers and the picture.
 
 import assert from "node:assert/strict";

@@ -2,7 +2,7 @@
 //!
 //! The rule: the page needs no other host, and its browser verifies receipts itself. It runs the
 //! source of the client in `clients/typescript` as it is. `page/noble.js` has the libraries that
-//! this source imports; `scripts/clients types` writes it.
+//! this source imports; `scripts/check/clients types` writes it.
 
 use crate::caching::tagged;
 use aws_lc_rs::digest::{SHA256, digest};

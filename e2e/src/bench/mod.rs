@@ -110,7 +110,7 @@ pub struct Arguments {
     /// Has many readers follow the chain instead, half of them slow, while a node is killed.
     #[arg(long, hide = true)]
     streams: bool,
-    /// Readers of `scripts/bench streams`.
+    /// Readers of `scripts/bench/run streams`.
     #[arg(
         long,
         default_value_t = 50,
@@ -120,7 +120,7 @@ pub struct Arguments {
     /// The records that the chain has before they begin. Each takes 20 KB on the disk.
     #[arg(long, default_value_t = 0)]
     records: u64,
-    /// Mebibytes in the store of `scripts/bench restart`.
+    /// Mebibytes in the store of `scripts/bench/run restart`.
     #[arg(
         long,
         default_value_t = 1_024,
@@ -130,7 +130,7 @@ pub struct Arguments {
     /// Measures instead lists and lookups in a large store, and how long a node takes to open it.
     #[arg(long, hide = true)]
     lists: bool,
-    /// Payloads in the store of `scripts/bench lists`.
+    /// Payloads in the store of `scripts/bench/run lists`.
     #[arg(
         long,
         default_value_t = 10_000_000,
@@ -143,7 +143,7 @@ pub struct Arguments {
     /// Measures instead backups of a ledger, and a restore. This is the program of the S3 server.
     #[arg(long, hide = true, value_name = "FILE")]
     backup: Option<PathBuf>,
-    /// MiB of payloads in the ledger of `scripts/bench backup`.
+    /// MiB of payloads in the ledger of `scripts/bench/run backup`.
     #[arg(
         long,
         value_name = "MIB",

@@ -180,7 +180,7 @@ pub(super) fn write(arguments: &Arguments, lines: &[Line], runs: &[Run]) -> Resu
     save(arguments, &medians, &all)
 }
 
-/// Writes the file that `scripts/plots` draws.
+/// Writes the file that `scripts/bench/plots` draws.
 ///
 /// # Errors
 /// The file cannot be written.

@@ -16,7 +16,7 @@ use std::{
 };
 use tokio::process::{Child, Command};
 
-/// The address of the API server. `scripts/fleet` makes a network in which it is local.
+/// The address of the API server. `scripts/long/fleet` makes a network in which it is local.
 const ADDRESS: &str = "10.77.0.1";
 const STARTS: Duration = Duration::from_secs(90);
 

@@ -45,7 +45,7 @@ use tokio::{
 };
 use tokio_rustls::TlsAcceptor;
 
-/// The first address of a pod. `scripts/fleet` makes a network in which all of 10.88.0.0/16 is
+/// The first address of a pod. `scripts/long/fleet` makes a network in which all of 10.88.0.0/16 is
 /// local.
 const FIRST: Ipv4Addr = Ipv4Addr::new(10, 88, 1, 0);
 const CONTROL_PORT: u16 = 9000;

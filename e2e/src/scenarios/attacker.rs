@@ -44,7 +44,7 @@ pub async fn tolerated(lab: &mut Lab) -> Result<String> {
     let image = lab.settings.byzantine_image.as_ref().ok_or_else(|| {
         Skipped(
             "CRETO_BYZANTINE_IMAGE is not set: the attacker's image is only made by make e2e and \
-             scripts/images byzantine"
+             scripts/build/images byzantine"
                 .into(),
         )
     })?;

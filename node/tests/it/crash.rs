@@ -1,6 +1,6 @@
 //! A lone validator is killed again and again, at random moments and at each point of a turn, while
 //! clients write. No other node has the payloads that it called final: all of them must be there
-//! when it is back. `scripts/kills` does it a thousand times.
+//! when it is back. `scripts/long/kills` does it a thousand times.
 
 use crate::{
     cluster::{try_http, until},

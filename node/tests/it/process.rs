@@ -146,7 +146,7 @@ pub fn admin() -> SecretKey {
     SecretKey::from_seed(&[42; 32]).unwrap()
 }
 
-/// The number of stops, if it is not this one. `scripts/kills` asks for a thousand.
+/// The number of stops, if it is not this one. `scripts/long/kills` asks for a thousand.
 const STOPS: &str = "CRETO_TEST_STOPS";
 const FEW: u64 = 50;
 
