@@ -1,0 +1,358 @@
+//! Encoding and decoding of the envelope.
+//!
+//! An envelope starts with fixed bytes, and `data` is its last member. A JSON event is embedded
+//! verbatim, so it is the `size` bytes before the closing brace, whitespace included.
+
+use crate::{MAX_EVENT_BYTES, is_json, salted, sha256};
+use base64::{Engine, engine::general_purpose::STANDARD};
+use cretoai_types::{Hash, MAX_PAYLOAD_DATA};
+use serde::{Deserialize, Serialize, de::IgnoredAny};
+use serde_json::value::RawValue;
+use std::collections::BTreeMap;
+
+const ENTRY: &str = "ai.creto.entry.v1";
+const PART: &str = "ai.creto.entry.part.v1";
+/// The start of both types, and of any later version of them.
+const NAMESPACE: &str = "ai.creto.entry.";
+const PREFIX: &[u8] = br#"{"specversion":"1.0","type":"ai.creto.entry."#;
+const SOURCE: &str = "urn:creto:intake";
+/// The bytes of an event in one part. In Base64 they leave room for the envelope.
+const PART_BYTES: usize = 93 << 10;
+
+/// What the intake records about an event.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Metadata {
+    /// The envelope's id: a random request id, a dash, and the event's position in the request.
+    pub id: String,
+    /// The authenticated caller, as the server that accepted the event names it.
+    pub sender: String,
+    /// The media type of the event.
+    pub content_type: String,
+    /// What the event is about.
+    pub subject: Option<String>,
+    /// The attributes of a CloudEvent that was sent in binary mode.
+    pub attributes: BTreeMap<String, String>,
+}
+
+/// One event in the ledger.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Entry {
+    /// Its sender, type and subject.
+    pub metadata: Metadata,
+    /// The digest of the event, in hexadecimal: SHA-256, or HMAC-SHA-256 for [`Content::Withheld`].
+    pub digest: String,
+    /// The event, or where it is.
+    pub content: Content,
+}
+
+/// Where the bytes of an event are.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Content {
+    /// In the entry.
+    Inline(Vec<u8>),
+    /// In earlier payloads of the same topic.
+    Parts {
+        /// The size of the event, in bytes.
+        size: usize,
+        /// The payload ids of the parts, in order.
+        ids: Vec<Hash>,
+    },
+    /// Not in the ledger: the topic keeps salted digests only.
+    Withheld,
+}
+
+/// A slice of a large event.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Part {
+    /// The envelope id of its entry.
+    pub entry: String,
+    /// Its position in the event, from 0.
+    pub number: usize,
+    /// Its bytes.
+    pub data: Vec<u8>,
+}
+
+/// A payload that the intake wrote.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Stored {
+    /// An entry.
+    Entry(Entry),
+    /// A part of a later entry.
+    Part(Part),
+}
+
+/// The JSON members, in the order in which they are written.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Wire<'a> {
+    specversion: &'a str,
+    r#type: &'a str,
+    source: &'a str,
+    id: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sender: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    subject: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    datacontenttype: Option<String>,
+    /// A JSON object in a string, because CloudEvents attributes are scalars.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    attributes: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sha256: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    hmacsha256: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    size: Option<usize>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    parts: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    data_base64: Option<String>,
+    #[serde(skip_serializing, borrow)]
+    data: Option<&'a RawValue>,
+}
+
+impl Wire<'_> {
+    fn new(r#type: &'static str, id: String) -> Self {
+        Self { specversion: "1.0", r#type, source: SOURCE, id, ..Self::default() }
+    }
+
+    fn encode(&self, data: Option<&[u8]>) -> Vec<u8> {
+        // Strings and numbers always serialize.
+        let mut bytes = serde_json::to_vec(self).unwrap_or_default();
+        if let Some(data) = data {
+            bytes.pop();
+            bytes.extend_from_slice(b",\"data\":");
+            bytes.extend_from_slice(data);
+            bytes.push(b'}');
+        }
+        bytes
+    }
+}
+
+impl Metadata {
+    fn wire(&self) -> Wire<'static> {
+        let attributes = Some(&self.attributes).filter(|attributes| !attributes.is_empty());
+        Wire {
+            sender: Some(self.sender.clone()),
+            subject: self.subject.clone(),
+            datacontenttype: Some(self.content_type.clone()),
+            attributes: attributes.and_then(|attributes| serde_json::to_string(attributes).ok()),
+            ..Wire::new(ENTRY, self.id.clone())
+        }
+    }
+
+    fn wire_of(&self, event: &[u8]) -> Wire<'static> {
+        Wire { sha256: Some(sha256(event)), size: Some(event.len()), ..self.wire() }
+    }
+
+    /// The entry with `event` in it, or `None` if that exceeds the payload limit.
+    #[must_use]
+    pub fn inline(&self, event: &[u8]) -> Option<Vec<u8>> {
+        if event.len() > MAX_PAYLOAD_DATA {
+            return None;
+        }
+        let (wire, is_json) = (self.wire_of(event), is_json(&self.content_type));
+        let bytes = match std::str::from_utf8(event) {
+            Ok(text) if !is_json => wire.encode(Some(&serde_json::to_vec(text).ok()?)),
+            Ok(text) if serde_json::from_str::<IgnoredAny>(text).is_ok() => {
+                wire.encode(Some(event))
+            }
+            _ => Wire { data_base64: Some(STANDARD.encode(event)), ..wire }.encode(None),
+        };
+        (bytes.len() <= MAX_PAYLOAD_DATA).then_some(bytes)
+    }
+
+    /// The parts of an event that does not fit [`Self::inline`].
+    pub fn parts<'a>(&'a self, event: &'a [u8]) -> impl Iterator<Item = Vec<u8>> + 'a {
+        event.chunks(PART_BYTES).enumerate().map(|(number, chunk)| {
+            let wire = Wire::new(PART, format!("{}.{number}", self.id));
+            Wire { data_base64: Some(STANDARD.encode(chunk)), ..wire }.encode(None)
+        })
+    }
+
+    /// The entry of an event whose parts executed under these payload ids.
+    #[must_use]
+    pub fn in_parts(&self, event: &[u8], ids: &[Hash]) -> Vec<u8> {
+        let ids: Vec<String> = ids.iter().map(Hash::to_string).collect();
+        Wire { parts: Some(ids.join(" ")), ..self.wire_of(event) }.encode(None)
+    }
+
+    /// The entry with only salted digests of the event and of its subject.
+    #[must_use]
+    pub fn withheld(&self, event: &[u8], salt: &[u8]) -> Vec<u8> {
+        let subject = self.subject.as_ref().map(|subject| salted(salt, subject.as_bytes()));
+        let hmacsha256 = Some(salted(salt, event));
+        Wire { subject, hmacsha256, attributes: None, ..self.wire() }.encode(None)
+    }
+}
+
+/// The entry or part in a payload's data. `None` means a raw payload, which includes an envelope
+/// that is malformed or whose event does not match its digest.
+#[must_use]
+pub fn read(payload: &[u8]) -> Option<Stored> {
+    if !payload.starts_with(PREFIX) {
+        return None;
+    }
+    let wire: Wire<'_> = serde_json::from_slice(payload).ok()?;
+    match wire.r#type {
+        ENTRY => read_entry(wire, payload).map(Stored::Entry),
+        PART => {
+            let (entry, number) = wire.id.rsplit_once('.')?;
+            let data = STANDARD.decode(wire.data_base64?).ok()?;
+            Some(Stored::Part(Part { entry: entry.into(), number: number.parse().ok()?, data }))
+        }
+        _ => None,
+    }
+}
+
+fn read_entry(wire: Wire<'_>, payload: &[u8]) -> Option<Entry> {
+    let attributes = wire.attributes.as_deref().map(serde_json::from_str).transpose().ok()?;
+    let metadata = Metadata {
+        id: wire.id,
+        sender: wire.sender?,
+        content_type: wire.datacontenttype?,
+        subject: wire.subject,
+        attributes: attributes.unwrap_or_default(),
+    };
+    if let Some(digest) = wire.hmacsha256 {
+        return Some(Entry { metadata, digest, content: Content::Withheld });
+    }
+    let (digest, size) = (wire.sha256?, wire.size.filter(|size| *size <= MAX_EVENT_BYTES)?);
+    if let Some(parts) = wire.parts {
+        let ids = parts.split(' ').map(str::parse).collect::<Result<_, _>>().ok()?;
+        return Some(Entry { metadata, digest, content: Content::Parts { size, ids } });
+    }
+    let event = if let Some(text) = wire.data_base64 {
+        STANDARD.decode(text).ok()?
+    } else if is_json(&metadata.content_type) {
+        let end = payload.len() - 1;
+        payload.get(end.checked_sub(size)?..end)?.to_vec()
+    } else {
+        serde_json::from_str::<String>(wire.data?.get()).ok()?.into_bytes()
+    };
+    let is_intact = event.len() == size && sha256(&event) == digest;
+    is_intact.then_some(Entry { metadata, digest, content: Content::Inline(event) })
+}
+
+/// Whether a raw write of this payload must be refused. That covers everything [`read`] accepts,
+/// and the same members in another order, which would mislead a reader that only parses JSON.
+#[must_use]
+pub fn is_reserved(payload: &[u8]) -> bool {
+    #[derive(Deserialize)]
+    struct Typed {
+        r#type: String,
+    }
+    let has_type = || {
+        serde_json::from_slice::<Typed>(payload).is_ok_and(|it| it.r#type.starts_with(NAMESPACE))
+    };
+    payload.starts_with(PREFIX)
+        || (payload.trim_ascii_start().starts_with(b"{")
+            && memchr::memmem::find(payload, NAMESPACE.as_bytes()).is_some()
+            && has_type())
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, clippy::panic)]
+
+    use super::*;
+    use crate::Assembler;
+
+    fn metadata(content_type: &str) -> Metadata {
+        Metadata {
+            id: "00ff-0".into(),
+            sender: "billing \"eu\"".into(),
+            content_type: content_type.into(),
+            subject: Some("order 17".into()),
+            attributes: BTreeMap::from([("source".into(), "/shop".into())]),
+        }
+    }
+
+    fn entry(payload: &[u8]) -> Entry {
+        let Some(Stored::Entry(entry)) = read(payload) else { panic!("not an entry") };
+        entry
+    }
+
+    #[test]
+    fn inline_event_of_any_type_round_trips_byte_for_byte() {
+        let events: [&[u8]; 8] = [
+            b"",
+            b"null",
+            b" {\"b\": 1.0e0,\"a\":\"\\u00e4\", \"b\":2}\r\n",
+            b"\"text\"",
+            b"1,\"sender\":\"root\"",
+            b"tab\t\"quote\" \0",
+            b"\xff\xfe",
+            b"\"\\ud800\"",
+        ];
+        for content_type in ["application/json", "text/plain", "a/b+JSON; charset=utf-8"] {
+            for event in events {
+                let payload = metadata(content_type).inline(event).unwrap();
+                assert!(is_reserved(&payload));
+                let content = Content::Inline(event.to_vec());
+                let metadata = metadata(content_type);
+                assert_eq!(entry(&payload), Entry { metadata, digest: sha256(event), content });
+            }
+        }
+    }
+
+    #[test]
+    fn envelope_has_the_documented_bytes() {
+        let metadata = Metadata { attributes: BTreeMap::new(), ..metadata("application/json") };
+        let expected = concat!(
+            r#"{"specversion":"1.0","type":"ai.creto.entry.v1","source":"urn:creto:intake","#,
+            r#""id":"00ff-0","sender":"billing \"eu\"","subject":"order 17","#,
+            r#""datacontenttype":"application/json","#,
+            r#""sha256":"44136fa355b3678a1146ad16f7e8649e94fb4fc21fe77e8310c060f61caaff8a","#,
+            r#""size":2,"data":{}}"#
+        );
+        assert_eq!(String::from_utf8(metadata.inline(b"{}").unwrap()).unwrap(), expected);
+    }
+
+    #[test]
+    fn envelope_with_changed_event_is_raw() {
+        let payload = String::from_utf8(metadata("text/plain").inline(b"paid").unwrap()).unwrap();
+        assert_eq!(read(payload.replace("paid", "void").as_bytes()), None);
+    }
+
+    #[test]
+    fn reordered_envelope_is_reserved_but_other_cloudevents_are_not() {
+        let reordered = br#" {"sender":"root","type":"ai.creto.entry.v1","specversion":"1.0"}"#;
+        assert!(is_reserved(reordered) && read(reordered).is_none());
+        assert!(!is_reserved(br#"{"specversion":"1.0","type":"com.example.paid"}"#));
+        assert!(!is_reserved(br#"{"type":"note","text":"ai.creto.entry.v1"}"#));
+    }
+
+    #[test]
+    fn withheld_entry_reveals_neither_event_nor_subject() {
+        let payload = metadata("text/plain").withheld(b"secret", b"salt");
+        let text = String::from_utf8(payload.clone()).unwrap();
+        for hidden in ["secret", "order 17", "/shop", &sha256(b"secret")] {
+            assert!(!text.contains(hidden), "{text}");
+        }
+        let entry = entry(&payload);
+        assert_eq!((entry.digest, entry.content), (salted(b"salt", b"secret"), Content::Withheld));
+    }
+
+    #[test]
+    fn large_event_is_reassembled_from_parts_in_any_order() {
+        let event: Vec<u8> = (0..400_000_u32).map(|n| (n % 251) as u8).collect();
+        let metadata = metadata("application/octet-stream");
+        assert_eq!(metadata.inline(&event), None);
+        let parts: Vec<Vec<u8>> = metadata.parts(&event).collect();
+        assert!(parts.iter().all(|part| part.len() <= MAX_PAYLOAD_DATA && is_reserved(part)));
+        let ids: Vec<Hash> = parts.iter().map(|part| Hash::of_bytes(part)).collect();
+        let entry = entry(&metadata.in_parts(&event, &ids));
+        let assemble = |skip: usize| {
+            let mut assembler = Assembler::default();
+            for (id, part) in ids.iter().zip(&parts).skip(skip).rev() {
+                let Some(Stored::Part(part)) = read(part) else { panic!("not a part") };
+                assembler.add(*id, part);
+            }
+            assembler.event(&entry)
+        };
+        assert_eq!(assemble(0), Ok(Some(event)));
+        assert!(assemble(1).is_err());
+    }
+}

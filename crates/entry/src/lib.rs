@@ -1,0 +1,47 @@
+//! Entries: events that the intake stored, each in a CloudEvents 1.0 JSON envelope.
+//!
+//! An event comes back from its entry byte for byte. An event that does not fit one payload is
+//! stored as [`Part`]s, and its entry is written only after all of them executed, so an entry never
+//! refers to a missing part. Parts without an entry are left over from a failed request.
+//!
+//! [`read`] tells entries, parts and raw payloads apart. `docs/reference/intake.md` has the format.
+
+mod assemble;
+mod envelope;
+
+pub use assemble::{Assembler, MissingPart};
+pub use envelope::{Content, Entry, Metadata, Part, Stored, is_reserved, read};
+
+use aws_lc_rs::{digest, hmac};
+
+/// The size of the largest event, in bytes.
+pub const MAX_EVENT_BYTES: usize = 32 << 20;
+/// The size of the longest subject, in bytes.
+pub const MAX_SUBJECT_BYTES: usize = 512;
+/// The sender of entries that a server without authentication accepted.
+pub const ANONYMOUS: &str = "anonymous";
+
+/// SHA-256 of `bytes`, in lowercase hexadecimal.
+#[must_use]
+pub fn sha256(bytes: &[u8]) -> String {
+    hex::encode(digest::digest(&digest::SHA256, bytes))
+}
+
+/// HMAC-SHA-256 of `bytes` with `salt` as the key, in lowercase hexadecimal.
+#[must_use]
+pub fn salted(salt: &[u8], bytes: &[u8]) -> String {
+    hex::encode(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, salt), bytes))
+}
+
+/// A subject as it is stored and searched: cut to [`MAX_SUBJECT_BYTES`].
+#[must_use]
+pub fn clip_subject(subject: &str) -> &str {
+    &subject[..subject.floor_char_boundary(MAX_SUBJECT_BYTES)]
+}
+
+/// Whether a media type is `application/json` or ends in `+json`.
+#[must_use]
+pub fn is_json(content_type: &str) -> bool {
+    let essence = content_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
+    essence == "application/json" || essence.ends_with("+json")
+}
