@@ -226,6 +226,13 @@ pub async fn run_until(
     let chain = Chain::new(signed.genesis, addresses.clone(), Arc::clone(&metrics))?;
 
     let mut tasks = JoinSet::new();
+    let is_unpinned = arguments.pin.is_none() && arguments.pin_file.is_none();
+    if is_unpinned && chain.genesis.validators().quorum().q == 1 {
+        tracing::warn!(
+            "no pin is set, and one founding key can sign another history; set --pin or \
+             --pin-file once the validators have changed"
+        );
+    }
     let pin = match arguments.pin_file {
         Some(file) => {
             let pin = Kept::open("pin", vec![file], PinSource::parse).context("--pin-file")?;
