@@ -94,10 +94,19 @@ pub(crate) struct Tokens {
 fn fault(text: &str, error: &toml::de::Error) -> Error {
     let before = error.span().and_then(|at| text.get(..at.start)).unwrap_or_default();
     let line = before.matches('\n').count() + 1;
+    // Text that was pasted from a web page or a word processor has look-alike characters.
+    let pasted = text.lines().nth(line - 1).unwrap_or_default();
+    let hint = if pasted.contains('\u{a0}') {
+        "; the line has a non-breaking space"
+    } else if pasted.contains(['“', '”', '‘', '’']) {
+        "; the line has typographic quotes"
+    } else {
+        ""
+    };
     let message = error.message();
     match message.split_once('"').zip(message.rsplit_once('"')) {
-        Some(((begin, _), (_, end))) => anyhow!("line {line}: {begin}…{end}"),
-        None => anyhow!("line {line}: {message}"),
+        Some(((begin, _), (_, end))) => anyhow!("line {line}: {begin}…{end}{hint}"),
+        None => anyhow!("line {line}: {message}{hint}"),
     }
 }
 
@@ -224,6 +233,8 @@ mod tests {
             ("topics = ['']", "topic"),
             ("token = 'secret'", "token"),
             ("name = ''", "empty"),
+            ("name =\u{a0}'a'", "non-breaking space"),
+            ("name = “a”", "typographic quotes"),
         ] {
             let error = format!("{:#}", parse(&entry(line)).unwrap_err());
             assert!(error.contains(words) && !error.contains("secret"), "{line}: {error}");
