@@ -17,10 +17,13 @@ import yaml  # type: ignore[import-untyped]
 
 PROGRAMS = "cretoai cretoai-api cretoai-backup cretoai-node cretoai-operator kubectl-creto".split()
 METRICS = ["node/src/metrics", "gateway/src/metrics*", "operator/src/metrics*"]
+# Whether rustdoc lists these depends on its version.
+COMPILER_TRAITS = "Freeze RefUnwindSafe StructuralPartialEq Unpin UnsafeUnpin UnwindSafe".split()
 JAVASCRIPT = """
 for (const [name, value] of Object.entries(await import("./src/index.js"))) {
   console.log(name);
-  for (const key of Object.getOwnPropertyNames(value.prototype ?? {})) console.log(`${name}.${key}`);
+  const members = Object.getOwnPropertyNames(value.prototype ?? {});
+  for (const member of members) console.log(`${name}.${member}`);
 }
 """
 
@@ -94,7 +97,8 @@ def rust(rustdoc: Path, crate: str) -> Iterator[str]:
             yield f"rust {crate}::{name}::{member}"
         traits = traits.partition('id="blanket-implementations"')[0]
         for trait in re.findall(r'id="impl-(\w+)(?:%3C[^"]*)?-for-', traits):
-            yield f"rust {crate}::{name} implements {trait}"
+            if trait not in COMPILER_TRAITS:
+                yield f"rust {crate}::{name} implements {trait}"
 
 
 def python_member(name: str, value: object) -> Iterator[str]:

@@ -62,7 +62,7 @@ def record_requests(programs: Programs, saved: Path) -> None:
 
 def record_backup(programs: Programs, saved: Path, scratch: Path) -> None:
     chain_id = request("GET", f"{API}/v1/status", {}).json()["chainId"]
-    key = request("GET", f"{API}/v1/validators", {}).json()["validators"][0]["fingerprint"]
+    key = request("GET", f"{API}/v1/validators", {}).json()["validators"][0]["keyFingerprint"]
     node = ["--node", f"{HOST}:9000", "--node-key", key]
     reader = ["--open", "--reader", str(saved / "chain/control/control.key")]
     with programs.bucket(scratch / "s3") as bucket:

@@ -55,7 +55,8 @@ def test_stored_chain_verifies_and_responds_as_before(programs, saved):
         for old in sorted(exchanges, key=lambda exchange: not exchange["stable"]):
             method = "GET" if old["body"] is None else "POST"
             new = request(method, API + old["path"], old["headers"], old["body"])
-            assert (new.status, new.content_type) == (old["status"], old["contentType"]), old["path"]
+            assert new.status == old["status"], old["path"]
+            assert new.content_type == old["contentType"], old["path"]
             is_json = new.content_type.endswith("json")
             body = new.json() if is_json else base64.b64encode(new.body).decode()
             assert list(differences(old["response"], body, old["stable"])) == [], old["path"]
