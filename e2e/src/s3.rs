@@ -29,8 +29,8 @@ pub struct S3 {
 }
 
 impl S3 {
-    /// Starts `program` at an address of this machine, with its data in `folder`, and waits until it
-    /// answers.
+    /// Starts `program` (`scripts/lib/s3-server`) at `ip`, with its data in `folder`, and waits
+    /// until it responds.
     ///
     /// # Errors
     /// There is no such program, or it does not answer.
@@ -45,18 +45,7 @@ impl S3 {
         // The server takes these ports now.
         drop(held);
         let mut command = Command::new(program);
-        command.args(["-logtostderr=true", "mini", "-admin.ui=false", "-webdav=false"]);
-        command.args(["-s3.port.iceberg=0", "-s3.port.lance=0", "-master.telemetry=false"]);
-        command.args([format!("-ip={ip}"), format!("-ip.bind={ip}"), format!("-bucket={BUCKET}")]);
-        command.arg(format!("-dir={}", folder.display()));
-        let kinds = ["s3", "master", "volume", "filer", "admin"];
-        for (kind, pair) in kinds.iter().zip(ports.chunks_exact(2)) {
-            if let [http, grpc] = pair {
-                command
-                    .arg(format!("-{kind}.port={http}"))
-                    .arg(format!("-{kind}.port.grpc={grpc}"));
-            }
-        }
+        command.arg(ip.to_string()).arg(&folder).arg(BUCKET).args(ports.iter().map(u16::to_string));
         let process = command
             .env("AWS_ACCESS_KEY_ID", ACCESS_KEY)
             .env("AWS_SECRET_ACCESS_KEY", SECRET_KEY)
@@ -65,7 +54,7 @@ impl S3 {
             .stderr(Stdio::null())
             .kill_on_drop(true)
             .spawn()
-            .with_context(|| format!("{}: make tools installs it", program.display()))?;
+            .with_context(|| format!("starting {}", program.display()))?;
         let address = SocketAddr::new(ip, ports.first().copied().unwrap_or_default());
         let server = Self { address, folder, _process: process };
         until(Duration::from_secs(60), "the S3 server", || async {

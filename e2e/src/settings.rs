@@ -70,7 +70,7 @@ pub struct Settings {
     pub prometheus: PathBuf,
     /// The alertmanager program.
     pub alertmanager: PathBuf,
-    /// The S3 server of the tests, SeaweedFS's weed.
+    /// The script that starts the S3 server of the tests.
     pub s3: PathBuf,
     /// The checker of clients' histories, built from `e2e/history`.
     pub history: PathBuf,
@@ -129,7 +129,7 @@ impl Settings {
             plugin: path("CRETO_PLUGIN", "target/release/kubectl-creto"),
             prometheus: path("CRETO_PROMETHEUS", "prometheus"),
             alertmanager: path("CRETO_ALERTMANAGER", "prometheus-alertmanager"),
-            s3: path("CRETO_S3", "weed"),
+            s3: path("CRETO_S3", "scripts/lib/s3-server"),
             history: path("CRETO_HISTORY", "target/history"),
             reach,
         })

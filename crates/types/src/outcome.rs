@@ -24,7 +24,8 @@ pub enum Outcome {
     /// The decision's time is after the payload's `valid_until`, so it can no longer take effect.
     /// This is about one copy: another copy may have executed in an earlier decision.
     Expired,
-    /// The payload's `valid_until` is more than [`VALIDITY_WINDOW_MS`] after the decision's time.
+    /// The payload's `valid_until` is more than [`crate::VALIDITY_WINDOW_MS`] after the
+    /// decision's time.
     /// This is not final: the payload may be ordered again.
     Early,
     /// The lane has used up its share of the executed payloads that are remembered. This is not

@@ -43,25 +43,19 @@ impl S3 {
         let folder = tempfile::tempdir().unwrap();
         let free: Vec<SocketAddr> =
             addresses(3).iter().flat_map(|a| [a.control, a.clients, a.metrics, a.quic]).collect();
-        let address = free[6];
-        let mut command = Command::new("weed");
-        command.args(["-logtostderr=true", "mini"]);
-        command.args(["-ip", "-ip.bind"].map(|flag| format!("{flag}={}", address.ip())));
-        let kinds = ["master", "volume", "filer", "s3", "admin"];
-        for (kind, pair) in kinds.iter().zip(free.chunks(2)) {
-            command.arg(format!("-{kind}.port={}", pair[0].port()));
-            command.arg(format!("-{kind}.port.grpc={}", pair[1].port()));
-        }
+        let address = free[0];
+        let mut command =
+            Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/lib/s3-server"));
         command
-            .args(["-s3.port.iceberg=0", "-s3.port.lance=0", "-admin.ui=false", "-webdav=false"])
-            .args(["-master.telemetry=false", "-s3.autoCreateBucket=false"])
-            .arg(format!("-bucket={BUCKET}"))
-            .arg(format!("-dir={}", folder.path().display()))
+            .arg(address.ip().to_string())
+            .arg(folder.path())
+            .arg(BUCKET)
+            .args(free[..10].iter().map(|free| free.port().to_string()))
             .env("AWS_ACCESS_KEY_ID", "key")
             .env("AWS_SECRET_ACCESS_KEY", "secret")
             .stdout(Stdio::null())
             .stderr(Stdio::null());
-        let process = command.spawn().expect("weed is not there; `make tools` installs it");
+        let process = command.spawn().unwrap();
         let server = Self { process, address, _folder: folder };
         let repository = server.repository(Hash::ZERO);
         until("the S3 server", async || repository.backups().await.ok()).await;
