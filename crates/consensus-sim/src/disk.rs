@@ -671,24 +671,32 @@ impl Disk {
     /// which could come again.
     #[must_use]
     pub fn snapshot(&self, epoch: Epoch, above: Sequence, age_ms: u64) -> Option<Vec<Message>> {
-        let content = &self.visible;
-        let time_ms = content.newest()?.state.time_ms;
-        let snapshots = content.checkpoints.range(above.next()..).rev();
-        let snapshot = snapshots
-            .filter_map(|(sequence, certificate)| {
-                let state = content.executions.get(sequence)?.state.clone();
-                Some(Snapshot { certificate: certificate.as_ref().clone(), state })
-            })
-            .find(|snapshot| {
-                let state = &snapshot.state;
-                state.successor.is_none() && state.time_ms + age_ms < time_ms
-            })?;
+        let time_ms = self.visible.newest()?.state.time_ms;
+        let is_old = |snapshot: &Snapshot| snapshot.state.time_ms + age_ms < time_ms;
+        Some(self.way_to(epoch, self.snapshots(above).rfind(is_old)?))
+    }
+
+    /// The oldest checkpoint above a sequence, and the way to it.
+    #[must_use]
+    pub fn oldest_snapshot(&self, epoch: Epoch, above: Sequence) -> Option<Vec<Message>> {
+        Some(self.way_to(epoch, self.snapshots(above).next()?))
+    }
+
+    fn snapshots(&self, above: Sequence) -> impl DoubleEndedIterator<Item = Snapshot> {
+        self.visible.checkpoints.range(above.next()..).filter_map(|(sequence, certificate)| {
+            let state = self.visible.executions.get(sequence)?.state.clone();
+            let certificate = certificate.as_ref().clone();
+            state.successor.is_none().then_some(Snapshot { certificate, state })
+        })
+    }
+
+    fn way_to(&self, epoch: Epoch, snapshot: Snapshot) -> Vec<Message> {
         // The validators whom the asker trusts may be of a later epoch. No snapshot is of use then.
         let mut way = self.way(epoch, snapshot.state.epoch);
         if epoch <= snapshot.state.epoch {
             way.push(Message::Snapshot(Box::new(snapshot)));
         }
-        Some(way)
+        way
     }
 
     /// The ends of the epochs from one up to another.

@@ -16,6 +16,7 @@
 //! | [`twins`] | every scenario of partitions with one node that runs twice |
 //! | [`outage`] | the time without a decision when the leader is killed |
 //! | [`joining`] | a node that joins an old chain at a snapshot |
+//! | [`uplink`] | an author that reaches only the leader, on narrow uplinks |
 //! | [`latency`] | the time that clients wait when nothing goes wrong |
 //! | `mutants` | the proof that the checks can fail (feature `mutants`) |
 //!
@@ -48,4 +49,5 @@ pub mod steps;
 pub mod svg;
 pub mod trace;
 pub mod twins;
+pub mod uplink;
 pub mod world;

@@ -56,6 +56,8 @@ pub struct Machine {
     pub wake: Option<u64>,
     /// Turns in a row that the engine asked for at once and that had no effect.
     pub vain_turns: u32,
+    /// The snapshots that this process installed since it was last up to date.
+    pub snapshots: usize,
     /// A turn whose writes are being synced.
     pub flushing: Option<Turn>,
     /// Inputs that came while the machine was busy or paused.
@@ -104,6 +106,7 @@ impl Machine {
             life: 0,
             wake: None,
             vain_turns: 0,
+            snapshots: 0,
             flushing: None,
             inbox: VecDeque::new(),
             paused: false,
@@ -154,6 +157,7 @@ impl Machine {
         self.life += 1;
         self.wake = None;
         self.vain_turns = 0;
+        self.snapshots = 0;
         self.began = micros;
     }
 

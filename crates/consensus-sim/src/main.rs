@@ -2,7 +2,7 @@
 
 use clap::{Parser, Subcommand};
 use cretoai_consensus_sim::{
-    invariants::Broken, latency, network::Weather, outage, seeds, svg, twins,
+    invariants::Broken, latency, network::Weather, outage, seeds, svg, twins, uplink,
 };
 use std::{path::PathBuf, process::ExitCode, time::Duration};
 
@@ -24,6 +24,9 @@ enum Verb {
         /// The first of them.
         #[arg(long, default_value_t = 0)]
         base: u64,
+        /// The distance between two seeds.
+        #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..))]
+        step: u64,
         /// How many at a time; one for each core if not given.
         #[arg(long)]
         threads: Option<usize>,
@@ -94,6 +97,8 @@ enum Verb {
         #[arg(long, default_value_t = 6)]
         pace: u64,
     },
+    /// Measures the cost of an author that reaches only the leader, on narrow uplinks.
+    Uplink(uplink::Setup),
     /// Measures the time without a decision when the leader is killed.
     Outage {
         /// How many seeds.
@@ -116,8 +121,8 @@ fn closing_line(passed: u64, failed: u64) -> ExitCode {
 
 fn main() -> ExitCode {
     match Arguments::parse().verb {
-        Verb::Seeds { seeds, base, threads } => {
-            let summary = seeds::run(base, seeds, threads.unwrap_or_else(cores));
+        Verb::Seeds { seeds, base, step, threads } => {
+            let summary = seeds::run_every(step, base, seeds, threads.unwrap_or_else(cores));
             summary.print();
             closing_line(summary.passed, summary.failed.len() as u64)
         }
@@ -185,6 +190,13 @@ fn main() -> ExitCode {
                 }
             }
         }
+        Verb::Uplink(setup) => match uplink_table(setup) {
+            Ok(()) => closing_line(1, 0),
+            Err(broken) => {
+                println!("{broken}");
+                closing_line(0, 1)
+            }
+        },
         Verb::Outage { seeds, base } => match outage::Outages::measure(base, seeds) {
             Ok(outages) => {
                 let ms = |micros: u64| micros as f64 / 1000.0;
@@ -206,6 +218,16 @@ fn main() -> ExitCode {
             }
         },
     }
+}
+
+fn uplink_table(setup: uplink::Setup) -> Result<(), Broken> {
+    println!("| author | decisions | view changes | its vertices decided |\n|---|---|---|---|");
+    for strategy in [None].into_iter().chain(uplink::ATTACKS.map(Some)) {
+        let uplink::Figures { decisions, views, vertices } = setup.measure(strategy)?;
+        let author = strategy.map_or("correct".to_owned(), |strategy| format!("{strategy:?}"));
+        println!("| {author} | {decisions} | {views} | {vertices} |");
+    }
+    Ok(())
 }
 
 fn bars(seeds: u64, minutes: u64) -> Result<(), Broken> {

@@ -43,7 +43,16 @@ struct Link {
     era: u64,
 }
 
-/// What all others send to one machine shares a link that takes so many bytes a second.
+/// 1 Mbit/s in bytes a second.
+pub const MEGABIT: u64 = 125_000;
+
+/// The queue at an uplink's bottleneck, microseconds. It knows no priorities, so a vote waits this
+/// long at most behind bulk data.
+const BOTTLENECK_QUEUE: u64 = 20_000;
+/// A sender drops a message that would wait longer for its uplink, microseconds.
+const SEND_QUEUE: u64 = 2_000_000;
+
+/// A link of limited bandwidth, shared by all messages to one machine or by all from it.
 #[derive(Clone, Copy, Debug)]
 struct Narrow {
     rate: u64,
@@ -51,6 +60,20 @@ struct Narrow {
     free: [u64; 3],
     /// The bytes that came.
     bytes: u64,
+}
+
+impl Narrow {
+    /// Queues a message behind all that are as urgent. Returns when its last byte has passed.
+    fn pass(&mut self, at: u64, message: &Message) -> u64 {
+        let bytes = encode(message).len() as u64;
+        self.bytes += bytes;
+        let takes = bytes * 1_000_000 / self.rate;
+        let urgency = message.urgency() as usize;
+        for free in &mut self.free[urgency..] {
+            *free = at.max(*free) + takes;
+        }
+        self.free[urgency]
+    }
 }
 
 /// Votes of one step reach one machine only. Together with an isolation afterwards, decisions
@@ -73,6 +96,8 @@ pub struct Network {
     links: Vec<Vec<Link>>,
     /// For each machine, unless its link takes everything at once.
     narrow: Vec<Option<Narrow>>,
+    /// For each machine, unless it sends everything at once.
+    uplinks: Vec<Option<Narrow>>,
 }
 
 /// A direction between two machines.
@@ -87,6 +112,7 @@ impl Network {
             filters: Vec::new(),
             links: vec![vec![Link::default(); machines]; machines],
             narrow: vec![None; machines],
+            uplinks: vec![None; machines],
         }
     }
 
@@ -115,15 +141,23 @@ impl Network {
     /// When a message has arrived as a whole that would arrive at `at` if it had no size. It waits
     /// for all before it that are as urgent.
     pub fn arrives(&mut self, to: usize, at: u64, message: &Message) -> u64 {
-        let Some(narrow) = &mut self.narrow[to] else { return at };
-        let bytes = encode(message).len() as u64;
-        narrow.bytes += bytes;
-        let takes = bytes * 1_000_000 / narrow.rate;
-        let urgency = message.urgency() as usize;
-        for free in &mut narrow.free[urgency..] {
-            *free = at.max(*free) + takes;
+        self.narrow[to].as_mut().map_or(at, |narrow| narrow.pass(at, message))
+    }
+
+    /// When a message that is sent at `at` has left its sender, unless the send queue is full.
+    pub fn leaves(&mut self, from: usize, at: u64, message: &Message) -> Option<u64> {
+        let Some(uplink) = &mut self.uplinks[from] else { return Some(at) };
+        if uplink.free[message.urgency() as usize] > at + SEND_QUEUE {
+            return None;
         }
-        narrow.free[urgency]
+        let passed = uplink.pass(at, message);
+        let [.., idle] = uplink.free;
+        Some(passed + (idle - passed).min(BOTTLENECK_QUEUE))
+    }
+
+    /// Limits what a machine sends to all others together, in bytes a second, or lifts the limit.
+    pub fn limit_uplink(&mut self, from: usize, rate: Option<u64>) {
+        self.uplinks[from] = rate.map(|rate| Narrow { rate, free: [0; 3], bytes: 0 });
     }
 
     /// From now on the link to a machine takes so many bytes a second.
@@ -182,5 +216,6 @@ impl Network {
             (link.cut, link.slow) = (0, 0);
         }
         self.narrow.fill(None);
+        self.uplinks.fill(None);
     }
 }

@@ -5,13 +5,14 @@
 use crate::{
     byzantine::{STRATEGIES, Strategy},
     disk::DiskFault,
-    network::Weather,
+    network::{MEGABIT, Weather},
     rng::Rng,
 };
 use cretoai_consensus::engine::{LONGEST_PACE, Timing};
 use cretoai_types::{FaultModel, MAX_MEMBERS, NodeId, Parameters, Quorum, Sequence};
 use std::{
     collections::{BTreeMap, BTreeSet},
+    ops::Range,
     time::Duration,
 };
 
@@ -58,6 +59,8 @@ faults! {
     Flap,
     /// The links of one node are slow.
     SlowLink,
+    /// All that one node sends shares 10 to 100 Mbit/s.
+    NarrowUplink,
     /// COMMITs reach one node only, which is then alone for a while.
     OneDecides,
     /// PREPAREs reach one node only, which is then alone for a while.
@@ -127,6 +130,26 @@ const ATTACKS: [&[Strategy]; 9] = [
     &[Strategy::Exile],
 ];
 
+/// One in so many seeds plays each of the following, and no other fault.
+const RARE: u64 = 50;
+/// A Byzantine author reaches only the leader, and the uplinks are narrow.
+const NARROW_UPLINKS: u64 = 18;
+/// A member returns to a pruned chain.
+const PRUNED: u64 = 48;
+
+/// A member is down while the others prune the records that it lacks.
+#[derive(Clone, Copy, Debug)]
+pub struct Absence {
+    /// Its machine.
+    pub node: usize,
+    /// When it stops, microseconds.
+    pub from: u64,
+    /// When it starts again.
+    pub until: u64,
+    /// The most records that it replays where a snapshot would spare them.
+    pub max_replay: Option<u64>,
+}
+
 /// A fault and when.
 #[derive(Clone, Copy, Debug)]
 pub struct Planned {
@@ -177,6 +200,18 @@ pub struct Scenario {
     pub payloads: u64,
     /// Bytes of most of them at the most.
     pub payload_bytes: u64,
+    /// Payloads of the largest allowed size, in a thousand.
+    pub full_payloads: u64,
+    /// Further payloads of the largest size that each attacker seals.
+    pub attacker_payloads: u64,
+    /// A part of the trouble in which clients submit nothing new, microseconds.
+    pub lull: Range<u64>,
+    /// Machines whose uplink is limited until the trouble ends, with its bytes a second.
+    pub uplinks: BTreeMap<usize, u64>,
+    /// A member that has to rejoin from a snapshot.
+    pub absence: Option<Absence>,
+    /// Nothing in the trouble justifies a view change, so one fails the run.
+    pub stable_leader: bool,
     /// A mistake of the driver.
     pub broken: Option<Broken>,
     /// Drivers also send to machines that are not members, or no longer.
@@ -195,6 +230,11 @@ impl Scenario {
         if seed % 10 == ATTACKED {
             let strategies = rng.pick(&ATTACKS).iter().copied();
             return Self::led_by_an_attacker(seed, 1_500_000, 80, strategies);
+        }
+        match seed % RARE {
+            NARROW_UPLINKS => return Self::narrow_uplinks(seed),
+            PRUNED => return Self::pruned(seed),
+            _ => {}
         }
         let n = rng.pick(&[1, 3, 4, 4, 4, 4, 4, 5, 6, 7, 7, 10]);
         let model =
@@ -218,6 +258,7 @@ impl Scenario {
             trouble,
             crashes: rng.pick(&[0, 2, 8, 25]),
             payloads,
+            full_payloads: if seed.is_multiple_of(23) { 150 } else { 0 },
             lax_senders: rng.chance(300),
             continues: seed.is_multiple_of(5).then_some(Sequence(1_000_003)),
             ..Self::calm(n, 0)
@@ -254,6 +295,12 @@ impl Scenario {
             changes: Vec::new(),
             payloads: 0,
             payload_bytes: 300,
+            full_payloads: 0,
+            attacker_payloads: 0,
+            lull: 0..0,
+            uplinks: BTreeMap::new(),
+            absence: None,
+            stable_leader: false,
             broken: None,
             lax_senders: false,
             twin: None,
@@ -287,6 +334,63 @@ impl Scenario {
     ) -> Self {
         let attackers = BTreeMap::from([(NodeId(0), strategies.into_iter().collect())]);
         Self { attackers, ..Self::lan(4, seed, trouble, payloads) }
+    }
+
+    /// A LAN of four in which the last member sends its lane to the leader alone. The uplinks of
+    /// the others take 20 Mbit/s, and the author's clients submit payloads of the largest size.
+    #[must_use]
+    pub fn narrow_uplinks(seed: u64) -> Self {
+        let mut rng = Rng::new(seed);
+        let strategy = rng.pick(&[Strategy::LaneToLeader, Strategy::AllToLeader]);
+        Self {
+            attackers: BTreeMap::from([(NodeId(3), [strategy].into())]),
+            uplinks: (0..3).map(|node| (node, 20 * MEGABIT)).collect(),
+            parameters: Parameters::default(),
+            payload_bytes: 100,
+            attacker_payloads: rng.range(6, 24),
+            stable_leader: true,
+            ..Self::lan(4, seed, 2_000_000, 30)
+        }
+    }
+
+    /// A member is down for longer than the others keep records, and one of them may misbehave
+    /// when it is asked for a snapshot.
+    #[must_use]
+    pub fn pruned(seed: u64) -> Self {
+        use Strategy as S;
+        let mut rng = Rng::new(seed);
+        let n = rng.pick(&[4, 4, 4, 5, 7]);
+        let strategies: &[S] = rng.pick(&[
+            &[][..],
+            &[S::OldSnapshots],
+            &[S::OldSnapshots, S::FeignPruning],
+            &[S::OldSnapshots, S::FeignPruning],
+            &[S::FreshSnapshots],
+            &[S::ForgeSnapshots],
+        ]);
+        let mut scenario = Self::with_absence(n, seed, rng.range(2, n as u64 - 1) as usize);
+        if let Some(absence) = &mut scenario.absence {
+            absence.from = rng.below(300_000);
+            absence.max_replay = rng.pick(&[None, None, Some(16)]);
+        }
+        if !strategies.is_empty() {
+            let attacker = NodeId(rng.pick(&[0, 1, 1, 1]));
+            scenario.attackers.insert(attacker, strategies.iter().copied().collect());
+        }
+        scenario
+    }
+
+    /// A LAN whose member `node` stops early and returns when the others have pruned. A snapshot is
+    /// served after 61 s, so the chain idles for that long, which costs few events.
+    #[must_use]
+    pub fn with_absence(n: usize, seed: u64, node: usize) -> Self {
+        Self {
+            parameters: Parameters { checkpoint_interval: 4, window: 16, ..Parameters::default() },
+            lull: 1_500_000..64_000_000,
+            absence: Some(Absence { node, from: 200_000, until: 64_400_000, max_replay: None }),
+            payload_bytes: 100,
+            ..Self::lan(n, seed, 64_500_000, 80)
+        }
     }
 
     /// How many may be faulty.

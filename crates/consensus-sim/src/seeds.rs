@@ -52,6 +52,7 @@ impl Summary {
                 total.sequences += report.sequences;
                 total.views += report.views;
                 total.epochs += report.epochs;
+                total.snapshots += report.snapshots;
                 for (fault, count) in report.faults {
                     *total.faults.entry(fault).or_default() += count;
                 }
@@ -62,10 +63,11 @@ impl Summary {
 
     /// Prints it.
     pub fn print(&self) {
-        let Report { events, crashes, sequences, views, epochs, faults, .. } = &self.total;
+        let Report { events, crashes, sequences, views, epochs, snapshots, faults, .. } =
+            &self.total;
         println!(
             "{events} events, {sequences} sequences, {views} view changes, {epochs} epochs, \
-             {crashes} stops and crashes"
+             {snapshots} snapshots, {crashes} stops and crashes"
         );
         println!("faults injected: {}", list(faults));
         println!("seeds with attackers who follow: {}", list(&self.attacks));
@@ -91,6 +93,12 @@ pub fn replay_command(seed: u64) -> String {
 /// Runs seeds `base..base + count`, and goes on after failures, up to ten of them.
 #[must_use]
 pub fn run(base: u64, count: u64, threads: usize) -> Summary {
+    run_every(1, base, count, threads)
+}
+
+/// Like [`run`], with seeds that are `step` apart. Rare scenarios recur at fixed distances.
+#[must_use]
+pub fn run_every(step: u64, base: u64, count: u64, threads: usize) -> Summary {
     let began = Instant::now();
     let next = AtomicU64::new(base);
     let enough = AtomicBool::new(false);
@@ -99,8 +107,8 @@ pub fn run(base: u64, count: u64, threads: usize) -> Summary {
         for _ in 0..threads.max(1) {
             scope.spawn(|| {
                 loop {
-                    let seed = next.fetch_add(1, Ordering::Relaxed);
-                    if seed >= base + count || enough.load(Ordering::Relaxed) {
+                    let seed = next.fetch_add(step, Ordering::Relaxed);
+                    if seed >= base + count * step || enough.load(Ordering::Relaxed) {
                         return;
                     }
                     let (scenario, result) = run_one(seed);

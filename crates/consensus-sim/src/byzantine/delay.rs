@@ -40,6 +40,24 @@ impl Attacker {
         }
     }
 
+    /// Whether a follower is denied a message, so that it depends on the leader for this lane.
+    pub(super) fn bypasses(
+        &self,
+        situation: &Situation<'_>,
+        to: NodeId,
+        message: &Message,
+    ) -> bool {
+        let is_needed = match message {
+            Message::Vertex(vertex) | Message::Fetched(vertex) => vertex.header.author == self.own,
+            Message::Vote(_) => true,
+            // Its engine seals nothing before a quorum has responded to this.
+            Message::Recall => return false,
+            _ => false,
+        };
+        (self.does(Strategy::AllToLeader) || (self.does(Strategy::LaneToLeader) && is_needed))
+            && ![to, self.own].contains(&situation.leader())
+    }
+
     /// Whether this member is starved: the leader, which then lacks the data for its proposal, and
     /// one more.
     fn is_starved(&self, situation: &Situation<'_>, to: NodeId) -> bool {

@@ -116,6 +116,14 @@ strategies! {
     FreshSnapshots,
     /// Leads whoever looks for a snapshot to the newest epoch, of which no member has one.
     PastSnapshots,
+    /// Serves the oldest snapshot above the requested sequence, and no records.
+    OldSnapshots,
+    /// Claims to have pruned exactly the record that it is asked for.
+    FeignPruning,
+    /// Sends its vertices to the current leader alone, and no votes, unless it leads.
+    LaneToLeader,
+    /// Sends nothing to any member but the current leader, unless it leads.
+    AllToLeader,
 }
 
 impl Strategy {
@@ -139,6 +147,10 @@ impl Strategy {
                 | Self::ForgeSnapshots
                 | Self::FreshSnapshots
                 | Self::PastSnapshots
+                | Self::OldSnapshots
+                | Self::FeignPruning
+                | Self::LaneToLeader
+                | Self::AllToLeader
         )
     }
 }
@@ -271,6 +283,13 @@ impl Attacker {
             Message::FetchSnapshot { epoch, .. } if self.does(Strategy::PastSnapshots) => {
                 disk.way(*epoch, disk.epoch())
             }
+            Message::FetchSnapshot { epoch, above } if self.does(Strategy::OldSnapshots) => {
+                disk.oldest_snapshot(*epoch, *above).unwrap_or_default()
+            }
+            Message::FetchRecords { from, .. } if self.does(Strategy::FeignPruning) => {
+                vec![Message::Begins { first: from.next() }]
+            }
+            Message::FetchRecords { .. } if self.does(Strategy::OldSnapshots) => Vec::new(),
             _ => disk.answer(request),
         }
     }
@@ -323,6 +342,7 @@ impl Attacker {
     ) -> Vec<(u64, Message)> {
         if self.silent_turns > 0
             || (self.does(Strategy::Selective) && self.other_face.contains(&to))
+            || self.bypasses(situation, to, &message)
         {
             return Vec::new();
         }

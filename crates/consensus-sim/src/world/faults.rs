@@ -3,7 +3,7 @@
 use super::{Broken, Event, World};
 use crate::{
     disk::Disk,
-    network::{Filter, Pair},
+    network::{Filter, MEGABIT, Pair},
     scenario::{Broken as BrokenDriver, Fault},
 };
 use cretoai_consensus::engine::Input;
@@ -15,7 +15,7 @@ pub(super) struct Undo {
     cut: Vec<Pair>,
     slow: Vec<Pair>,
     filter: Option<Filter>,
-    /// The machine that is paused, full, slow or out of time.
+    /// The machine that is paused, full, slow, short of bandwidth or out of time.
     machine: Option<usize>,
 }
 
@@ -47,6 +47,11 @@ impl World {
                 undo.slow = self.pairs_of(victim, true, true);
                 let micros = self.rng.range(5_000, 60_000);
                 undo.slow.iter().for_each(|pair| self.network.slow(*pair, micros));
+            }
+            Fault::NarrowUplink => {
+                let megabits = self.rng.pick(&[10, 20, 100]);
+                self.network.limit_uplink(victim, Some(megabits * MEGABIT));
+                undo.machine = Some(victim);
             }
             Fault::OneDecides | Fault::OnePrepares => {
                 let phase = if fault == Fault::OneDecides { Phase::Commit } else { Phase::Prepare };
@@ -104,6 +109,7 @@ impl World {
                 machine.skew_ms = self.rng.below(self.scenario.skew_ms.max(1)) as i64
             }
             Fault::SlowDisk => machine.slow_disk = 0,
+            Fault::NarrowUplink => self.network.limit_uplink(victim, None),
             Fault::WriteError | Fault::FullDisk => {
                 machine.full = false;
                 return self.start(victim);
@@ -231,6 +237,15 @@ impl World {
         let own = machine.own;
         self.admin.replace(own);
         self.note(|| format!("node {own} has lost its volume"));
+        self.start(node)
+    }
+
+    /// The other honest nodes prune all that they may, and an absent machine starts again.
+    pub(super) fn return_to_pruned_chain(&mut self, node: usize) -> Result<(), Broken> {
+        self.note(|| format!("the others have pruned, and machine {node} returns"));
+        let others = self.machines.iter_mut().filter(|m| m.index != node && m.is_honest());
+        others.for_each(|machine| machine.disk.prune());
+        self.machines[node].off = false;
         self.start(node)
     }
 

@@ -28,7 +28,9 @@ use cretoai_consensus::{
     Message,
     engine::{Input, Role},
 };
-use cretoai_types::{Epoch, Genesis, Hash, NodeId, Payload, Sequence, View, encode};
+use cretoai_types::{
+    Epoch, Genesis, Hash, MAX_PAYLOAD_DATA, NodeId, Payload, Sequence, View, encode,
+};
 use std::{
     cmp::Ordering,
     collections::{BTreeMap, BTreeSet, BinaryHeap},
@@ -59,11 +61,14 @@ enum Event {
     Flushed { node: usize, life: u64 },
     Start(usize),
     Submit(usize),
+    SubmitFull(usize),
     Fault(usize),
     FaultEnds(usize),
     Flap { node: usize, until: u64 },
     Restart(usize),
     Backup,
+    Leave(usize),
+    Return(usize),
     Admin,
     Calm,
 }
@@ -122,6 +127,8 @@ pub struct Report {
     pub views: u64,
     /// Reconfigurations.
     pub epochs: u64,
+    /// Snapshots that honest nodes installed.
+    pub snapshots: u64,
     /// Microseconds from healing to all being final.
     pub recovery: u64,
     /// The longest time that a client waited for a final payload, or for the end of its payload's
@@ -245,6 +252,14 @@ impl World {
         {
             let at = self.rng.below(trouble.max(1));
             self.schedule(at, Event::Backup);
+        }
+        if let Some(absence) = self.scenario.absence {
+            self.machines[absence.node].limits.replayed = absence.max_replay;
+            self.schedule(absence.from, Event::Leave(absence.node));
+            self.schedule(absence.until, Event::Return(absence.node));
+        }
+        for (node, rate) in &self.scenario.uplinks {
+            self.network.limit_uplink(*node, Some(*rate));
         }
         let admin = self.rng.below(trouble / 2 + 1);
         self.schedule(admin, Event::Admin);
@@ -470,11 +485,18 @@ impl World {
             Event::Flushed { node, life } => self.flushed(node, life),
             Event::Start(node) => self.start(node),
             Event::Submit(client) => self.submit(client),
+            Event::SubmitFull(node) => self.submit_sized(node, MAX_PAYLOAD_DATA),
             Event::Fault(index) => self.fault(index),
             Event::FaultEnds(index) => self.fault_ends(index),
             Event::Flap { node, until } => self.flap(node, until),
             Event::Restart(node) => self.restart(node),
             Event::Backup => self.back_up(),
+            Event::Leave(node) => {
+                self.stop(node, true);
+                self.machines[node].off = true;
+                Ok(())
+            }
+            Event::Return(node) => self.return_to_pruned_chain(node),
             Event::Admin => self.administer(),
             Event::Calm => self.calm_down(),
         }
@@ -482,6 +504,9 @@ impl World {
 
     /// Ends all faults: everything works, and every stopped machine starts.
     fn calm_down(&mut self) -> Result<(), Broken> {
+        if self.scenario.stable_leader && self.view() > View(0) {
+            return Err(format!("blame: view {} was entered under a correct leader", self.view()));
+        }
         self.note(|| "calm: no more faults".into());
         self.calm = true;
         self.network.weather =

@@ -9,7 +9,8 @@ use crate::{
 };
 use cretoai_consensus::engine::{Engine, Execution, Input, Role};
 use cretoai_types::{
-    Hash, Member, NodeId, Outcome, Payload, Ready, SignedReconfig, Signer, Topic, Validators,
+    Hash, MAX_PAYLOAD_DATA, Member, NodeId, Outcome, Payload, Ready, SignedReconfig, Signer, Topic,
+    Validators,
 };
 use std::{collections::HashMap, sync::Arc};
 
@@ -22,11 +23,15 @@ const NEARLY: u64 = 16;
 
 impl World {
     pub(super) fn plan_clients(&mut self) {
-        let trouble = self.scenario.trouble;
+        let (lull, full) = (self.scenario.lull.clone(), self.scenario.full_payloads);
+        let idle = lull.end - lull.start;
         for _ in 0..self.scenario.payloads {
-            let at = self.rng.below(trouble.max(1));
+            let at = self.rng.below((self.scenario.trouble - idle).max(1));
+            let at = if at < lull.start { at } else { at + idle };
             let big = self.scenario.payload_bytes > 100 && self.rng.chance(20);
-            let len = if big {
+            let len = if full > 0 && self.rng.chance(full) {
+                MAX_PAYLOAD_DATA as u64
+            } else if big {
                 self.rng.range(20_000, 128 * 1024)
             } else {
                 self.rng.range(1, self.scenario.payload_bytes)
@@ -45,6 +50,23 @@ impl World {
                 Payload { key, valid_until_ms: valid, topic, data: vec![key[0]; len as usize] },
             );
         }
+        for attacker in self.scenario.attackers.keys().copied().collect::<Vec<_>>() {
+            for _ in 0..self.scenario.attacker_payloads {
+                let at = self.rng.below(self.scenario.trouble.max(1));
+                self.schedule(at, Event::SubmitFull(self.machine_of(attacker)));
+            }
+        }
+    }
+
+    /// Submits a new payload of so many bytes at a chosen node, once.
+    ///
+    /// # Errors
+    /// The rule that is broken.
+    pub fn submit_sized(&mut self, node: usize, bytes: usize) -> Result<(), Broken> {
+        let mut key = [0xF; 16];
+        key[..8].copy_from_slice(&self.rng.next().to_le_bytes());
+        let valid_until_ms = BEGINNING_MS + self.now / 1000 + 30_000;
+        self.submit_now(node, Payload { key, valid_until_ms, topic: None, data: vec![1; bytes] })
     }
 
     /// Has a client submit something from a time on.

@@ -62,6 +62,18 @@ impl World {
             self.checks.may_sign(own, before, engine.role(), &turn.writes)?;
             if turn.writes.iter().any(|write| matches!(write, Write::Snapshot(_))) {
                 self.checks.started(own);
+                self.report.snapshots += 1;
+                machine.snapshots += 1;
+                // Each Byzantine member may supply one useless snapshot before a correct one is
+                // asked, and the chain may outrun that one.
+                if machine.snapshots > engine.validators().quorum().f + 2 {
+                    let count = machine.snapshots;
+                    return Err(format!(
+                        "snapshot: node {own} installed {count} without catching up"
+                    ));
+                }
+            } else if engine.executed() == self.checks.length() {
+                machine.snapshots = 0;
             }
             self.checks.bounds(own, engine.sizes(), engine.validators())?;
             let epoch = engine.epoch();
@@ -342,7 +354,9 @@ impl World {
         for (late, message) in messages {
             self.checks.names(&message);
             let delays = self.network.delays(&mut self.rng, (from, to), &message);
-            let leaves = self.now + late;
+            let Some(leaves) = self.network.leaves(from, self.now + late, &message) else {
+                continue;
+            };
             let arrivals: Vec<u64> = delays
                 .into_iter()
                 .map(|delay| self.network.arrives(to, leaves + delay, &message))
