@@ -14,6 +14,7 @@ use crate::{
     scenario::{self, Change, Fault, Planned, Scenario},
     scenes,
     seeds::text_of,
+    uplink::Setup,
     world::World,
 };
 use cretoai_types::{
@@ -144,6 +145,11 @@ impl Breakage {
             Self::Engine(Mutant::ForgersHeard) => return scenes::forged_votes(seed),
             Self::Engine(Mutant::FailuresRemembered) => return scenes::old_failures(seed),
             Self::Engine(Mutant::RenewedKeyUnmarked) => return scenes::renewed_key(seed),
+            Self::Engine(Mutant::AheadBytesUnbounded) => return Setup::flood(seed).check(),
+            Self::Engine(Mutant::PenaltyKeepsBytes | Mutant::RelayUnpaced) => {
+                return Setup::below_the_bound(seed).check();
+            }
+            Self::Engine(Mutant::RelayOff) => return Setup { seed, ..Setup::BAR }.check(),
             Self::Engine(Mutant::WayNeverLeft) => return scenes::past_snapshots(seed),
             Self::Engine(Mutant::FreshSnapshotTaken) => return scenes::fresh_snapshots(seed),
             Self::Engine(Mutant::NewestOutcomesWait) => {

@@ -146,7 +146,14 @@ pub fn starved_leader(seed: u64) -> Result<(), Broken> {
     world.run_until(200_000)?;
     let (to_leader, to_others) = ((AUTHOR, 0), [(AUTHOR, 1), (AUTHOR, 2)]);
     to_others.iter().for_each(|pair| world.network.cut(*pair));
-    submit_large(&mut world, AUTHOR, 0..34)?;
+    // One payload at a time keeps the vertices small enough to be named ahead.
+    for _ in 0..95 {
+        let (length, deadline) = (world.length(), world.now + 100_000);
+        world.submit_sized(AUTHOR, LARGE / 2)?;
+        while world.length() == length && world.now < deadline {
+            world.run_until(world.now + 1_000)?;
+        }
+    }
     to_others.iter().for_each(|pair| world.mend(*pair));
     world.network.cut(to_leader);
     submit_large(&mut world, AUTHOR, 34..78)?;

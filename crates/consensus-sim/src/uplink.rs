@@ -63,6 +63,18 @@ impl Setup {
         seconds: 12,
     };
 
+    /// More than the leader's uplink could relay.
+    #[must_use]
+    pub const fn flood(seed: u64) -> Self {
+        Self { seed, rate: 40, seconds: 4, ..Self::BAR }
+    }
+
+    /// Payloads that are just small enough to be named ahead.
+    #[must_use]
+    pub const fn below_the_bound(seed: u64) -> Self {
+        Self { seed, bytes: 60 << 10, rate: 16, seconds: 4, ..Self::BAR }
+    }
+
     /// Runs with an author that follows a strategy, or with a correct one.
     ///
     /// # Errors
@@ -106,7 +118,8 @@ impl Setup {
     /// # Errors
     /// The rule that is broken.
     pub fn check(self) -> Result<(), Broken> {
-        let correct = self.measure(None)?.decisions;
+        // At a higher rate the author's own payloads would drive most decisions.
+        let correct = Self { rate: Self::BAR.rate, ..self }.measure(None)?.decisions;
         for strategy in ATTACKS {
             let Figures { decisions, views, vertices } = self.measure(Some(strategy))?;
             if views > 0 {

@@ -7,6 +7,7 @@ use cretoai_consensus_sim::{
     byzantine::Strategy,
     scenario::Scenario,
     scenes,
+    uplink::Setup,
     world::{Report, World},
 };
 use cretoai_types::NodeId;
@@ -150,4 +151,13 @@ fn records_whose_vertices_everybody_deleted_keep_nobody_out() {
 #[test]
 fn a_liar_that_leads_past_all_snapshots_keeps_nobody_out() {
     scenes::past_snapshots(1).unwrap();
+}
+
+#[test]
+fn author_that_reaches_only_the_leader_costs_no_view_and_under_half_the_decisions() {
+    Setup::BAR.check().unwrap();
+    for seed in 0..2 {
+        Setup::flood(seed).check().unwrap();
+        Setup::below_the_bound(seed).check().unwrap();
+    }
 }

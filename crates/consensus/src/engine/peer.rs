@@ -1,6 +1,6 @@
 //! The state that this node keeps of another member of the epoch.
 
-use super::lanes::{gap::Gap, rate_limit::Intake};
+use super::lanes::{gap::Gap, rate_limit::Intake, relay::Relay};
 use crate::message::Status;
 use cretoai_types::{Height, Signature, Tip, ViewChange, ViewChangeHead, Vote};
 use std::{sync::Arc, time::Duration};
@@ -75,6 +75,7 @@ pub(super) struct Peer {
     /// The use that was made lately of the rates of its lane and of all else that it sends.
     pub(super) intake: Intake,
     pub(super) gap: Gap,
+    pub(super) relay: Relay,
     /// The end of its penalty for the proposals of this node that waited for its lane.
     pub(super) prompt_from: Duration,
     /// The head of its VIEW-CHANGE of the highest view, verified.
@@ -99,6 +100,7 @@ impl Peer {
             checkpoint: Standstill::default(),
             intake: Intake::default(),
             gap: Gap::default(),
+            relay: Relay::default(),
             prompt_from: Duration::ZERO,
             signed_view: None,
             newest_vote: None,

@@ -206,8 +206,14 @@ impl Engine {
         }
         let fills_gap =
             from == header.author && self.note_in_gap(now, from, header.height, fetched);
+        let author = self.position(header.author).and_then(|at| self.peers.members.get_mut(at));
+        let is_relayed =
+            fetched && author.is_some_and(|peer| peer.relay.responded(now.at, from, header.height));
+        // The other followers can now fetch the vertex from this node instead of the leader.
+        self.process.status_due |= is_relayed;
+        let is_requested = fills_gap || is_relayed;
         if fetched
-            && !fills_gap
+            && !is_requested
             && self.position(from).is_some()
             && let Some(position) = self.position(header.author)
         {
@@ -227,7 +233,7 @@ impl Engine {
         let sender = self.position(from).unwrap_or(position);
         // New vertices come as such. A flood in the form of answers would cost more than its share.
         let is_expected =
-            !fetched || fills_gap || is_named || self.epoch.catch_up.lacks_some(position);
+            !fetched || is_requested || is_named || self.epoch.catch_up.lacks_some(position);
         if held
             || !is_expected
             || header.height <= lane.decided().height
@@ -382,7 +388,7 @@ impl Engine {
             let (needed, forked) = (lane.needed(), lane.is_forked());
             let proposed = self.named(position, lane, false);
             let named = self.named(position, lane, true).max(proposed);
-            let claimed = self.claimed(position, lane);
+            let claimed = self.claimed(author, position, lane);
             let since = self.epoch.catch_up.lacks(position, claimed, held, now.at);
             let waited =
                 since.is_some_and(|since| now.at.saturating_sub(since) >= self.timing.patience);
@@ -421,10 +427,19 @@ impl Engine {
                     let up_to = Height(target.0.min(held.0 + self.epoch.catch_up.request()));
                     (Goal::Height(up_to), Message::FetchLane { author, above: held, up_to })
                 }
-                (None, None) => continue,
+                (None, None) => {
+                    if claimed.is_none() && !self.epoch.catch_up.has_records() {
+                        self.request_relay(now, author);
+                    }
+                    continue;
+                }
             };
             let leader_first = proposed.is_some() && proposed == target;
-            let holders = self.holders(author, position, goal, leader_first);
+            let mut holders = self.holders(author, position, goal, leader_first);
+            if self.is_relayed(now, position) {
+                // The author does not deliver, and the leader's uplink is the bottleneck.
+                holders.sort_by_key(|peer| (*peer == author, *peer == self.leader()));
+            }
             let catch_up = &mut self.epoch.catch_up;
             if let Some(peer) = catch_up.ask_for_lane(position, goal, is_named, &holders, now.at) {
                 self.send(Recipient::One(peer), message);
@@ -446,8 +461,9 @@ impl Engine {
     }
 
     /// The height up to which a weak quorum holds a lane, if this node lacks it. A vertex that
-    /// waits for its parent claims nothing: its author may have made it up.
-    fn claimed(&self, position: usize, lane: &Lane) -> Option<Height> {
+    /// waits for its parent claims nothing: its author may have made it up. What only the leader
+    /// can supply is left to `relay`.
+    fn claimed(&self, author: NodeId, position: usize, lane: &Lane) -> Option<Height> {
         let others = self.others();
         let mut claimed: Vec<Height> = others
             .filter_map(|peer| peer.acknowledged.get(position).map(|tip| tip.height))
@@ -455,7 +471,9 @@ impl Engine {
         claimed.sort_unstable_by(|a, b| b.cmp(a));
         let enough = self.quorum().w.min(self.epoch.validators.members.len() - 1);
         let claimed = enough.checked_sub(1).and_then(|i| claimed.get(i).copied());
-        claimed.filter(|height| *height > lane.tip().height)
+        let claimed = claimed.filter(|height| *height > lane.tip().height)?;
+        let most = self.held_by_followers(author, position).unwrap_or(claimed);
+        Some(claimed.min(most)).filter(|height| *height > lane.tip().height)
     }
 
     /// The members that may hold a missing part of a lane. If the leader proposed that part, it

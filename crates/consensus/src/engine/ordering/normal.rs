@@ -14,6 +14,13 @@ use cretoai_types::{
 };
 use std::time::Duration;
 
+/// The most that a leader may have to upload, to all followers together, for the part of another
+/// member's lane that it names ahead. At 20 Mbit/s this takes 52 ms, a fifth of T0.
+const MAX_AHEAD_BYTES: usize = 128 << 10;
+/// The same for a lane under penalty, which can make every decision wait for that much: the weak
+/// quorum that holds it may be just the leader and the author.
+const MAX_PENALIZED_BYTES: usize = 16 << 10;
+
 /// A lane that keeps a proposal waiting for this long gets the longest penalty.
 const LONG_WAIT: Duration = Duration::from_millis(250);
 /// The longest time for which a cut takes only the acknowledged vertices of a lane.
@@ -165,7 +172,8 @@ impl Engine {
     /// to the tip that a weak quorum has held for a while.
     fn proposable_tip(&self, now: Now, position: usize, lane: &Lane) -> Tip {
         let certain = self.acknowledged_by(position, lane, self.quorum().q).height;
-        let beyond = if self.is_prompt(now, position) {
+        let is_prompt = self.is_prompt(now, position);
+        let beyond = if is_prompt {
             lane.tip().height
         } else {
             let held = self.view.election.weakly_held(position);
@@ -173,8 +181,39 @@ impl Engine {
                 .map_or(certain, |held| held.height)
         };
         let most = certain.0.saturating_add(mutants::unacknowledged(MAX_UNACKNOWLEDGED));
+        let budget =
+            if rule!(PenaltyKeepsBytes, is_prompt) { MAX_AHEAD_BYTES } else { MAX_PENALIZED_BYTES };
+        let most = most.min(self.highest_to_serve(position, lane, certain, budget).0);
         let highest = beyond.0.min(most).max(certain.0);
         lane.highest_that_fits(Height(highest.min(lane.decided().height.0 + MAX_ADVANCE)))
+    }
+
+    /// The highest vertex above `certain` that this node could serve to all followers within `budget`
+    /// bytes, should the author have sent it to no one else.
+    fn highest_to_serve(
+        &self,
+        position: usize,
+        lane: &Lane,
+        certain: Height,
+        budget: usize,
+    ) -> Height {
+        if Some(position) == self.own_position() || mutant!(AheadBytesUnbounded) {
+            return lane.tip().height;
+        }
+        // A leader that lags in a lane cannot verify the acknowledgements above its tip, so
+        // `certain` stands still. The others have such vertices already, and they cost nothing.
+        let acknowledged = self.others().filter_map(|peer| peer.acknowledged.get(position));
+        let mut heights: Vec<Height> = acknowledged.map(|tip| tip.height).collect();
+        heights.sort_unstable_by(|a, b| b.cmp(a));
+        let spread = self.quorum().q.checked_sub(2).and_then(|others| heights.get(others));
+        let free = spread.map_or(certain, |spread| certain.max(lane.tip().height.min(*spread)));
+        let followers = self.epoch.lanes.len().saturating_sub(2);
+        let mut bytes = 0;
+        let fitting = lane.above(free).take_while(|vertex| {
+            bytes += vertex.body_bytes() * followers;
+            bytes <= budget
+        });
+        fitting.last().map_or(free, |vertex| vertex.header().height)
     }
 
     /// Whether no proposal of this node waited lately for this lane.
