@@ -394,6 +394,7 @@ impl Disk {
         recovered.proposal.clone_from(&content.proposed);
         recovered.votes =
             [&content.prepare, &content.commit].into_iter().flatten().cloned().collect();
+        recovered.has_records = !content.executions.is_empty();
         recovered.mark = content.mark;
         recovered.stale = content.stale;
         recovered.checkpoint.clone_from(&content.checkpoint);

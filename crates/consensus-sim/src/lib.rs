@@ -16,6 +16,7 @@
 //! | [`twins`] | every scenario of partitions with one node that runs twice |
 //! | [`outage`] | the time without a decision when the leader is killed |
 //! | [`joining`] | a node that joins an old chain at a snapshot |
+//! | [`pruning`] | a member that returns after the others have pruned |
 //! | [`uplink`] | an author that reaches only the leader, on narrow uplinks |
 //! | [`latency`] | the time that clients wait when nothing goes wrong |
 //! | `mutants` | the proof that the checks can fail (feature `mutants`) |
@@ -41,6 +42,7 @@ pub mod machine;
 pub mod mutants;
 pub mod network;
 pub mod outage;
+pub mod pruning;
 pub mod rng;
 pub mod scenario;
 pub mod scenes;

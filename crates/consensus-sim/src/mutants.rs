@@ -10,6 +10,7 @@ use crate::{
     joining::join,
     machine::BEGINNING_MS,
     network::Weather,
+    pruning,
     rng::Rng,
     scenario::{self, Change, Fault, Planned, Scenario},
     scenes,
@@ -150,6 +151,10 @@ impl Breakage {
                 return Setup::below_the_bound(seed).check();
             }
             Self::Engine(Mutant::RelayOff) => return Setup { seed, ..Setup::BAR }.check(),
+            Self::Engine(Mutant::PrunedSnapshotTaken) => return pruning::old_snapshot(seed),
+            Self::Engine(Mutant::SnapshotSourceRepeated) => return pruning::old_snapshots(seed),
+            Self::Engine(Mutant::HistoryDeleted) => return pruning::archive_node(seed),
+            Self::Engine(Mutant::PartialHistoryKept) => return pruning::empty_node(seed),
             Self::Engine(Mutant::WayNeverLeft) => return scenes::past_snapshots(seed),
             Self::Engine(Mutant::FreshSnapshotTaken) => return scenes::fresh_snapshots(seed),
             Self::Engine(Mutant::NewestOutcomesWait) => {

@@ -5,6 +5,7 @@
 
 use cretoai_consensus_sim::{
     byzantine::Strategy,
+    pruning,
     scenario::Scenario,
     scenes,
     uplink::Setup,
@@ -160,4 +161,14 @@ fn author_that_reaches_only_the_leader_costs_no_view_and_under_half_the_decision
         Setup::flood(seed).check().unwrap();
         Setup::below_the_bound(seed).check().unwrap();
     }
+}
+
+#[test]
+fn joining_node_passes_over_a_snapshot_whose_next_record_is_pruned() {
+    (0..2).for_each(|seed| pruning::old_snapshot(seed).unwrap());
+}
+
+#[test]
+fn joining_node_takes_at_most_one_old_snapshot_from_a_member() {
+    (0..2).for_each(|seed| pruning::old_snapshots(seed).unwrap());
 }

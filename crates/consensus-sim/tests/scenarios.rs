@@ -6,6 +6,7 @@ use cretoai_consensus::engine::Role;
 use cretoai_consensus_sim::{
     joining::{join, late},
     outage::{BAR, Outages},
+    pruning,
     scenario::{Change, Fault, Planned, Scenario},
     scenes,
     world::World,
@@ -255,4 +256,19 @@ fn a_rolling_restart_loses_nothing_and_changes_no_view_in_vain() {
         let world = finish(World::new(scenario));
         assert!(world.view().0 <= 6, "seed {seed}: {} views for four restarts", world.view());
     }
+}
+
+#[test]
+fn node_without_retention_keeps_its_records_until_a_snapshot_is_allowed() {
+    (0..4).for_each(|seed| pruning::archive_node(seed).unwrap());
+}
+
+#[test]
+fn node_without_retention_replays_from_the_one_member_that_has_not_pruned() {
+    pruning::two_archive_nodes(1).unwrap();
+}
+
+#[test]
+fn empty_node_without_retention_joins_after_a_partial_replay() {
+    pruning::empty_node(1).unwrap();
 }

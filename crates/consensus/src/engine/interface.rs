@@ -81,6 +81,9 @@ pub struct Limits {
     /// from the snapshot and holds no older record. Without this limit a node replays everything
     /// that others still have.
     pub replayed: Option<u64>,
+    /// The node deletes no record by itself: if the others have pruned the next one, it waits
+    /// instead of joining from a snapshot. `replayed` overrides this.
+    pub keeps_history: bool,
 }
 
 /// The rates of a lane are above what an honest author reaches. The specification asks for 10,000
@@ -96,6 +99,7 @@ impl Default for Limits {
             lane_payloads: 40_000,
             lane_bytes: 64 << 20,
             replayed: None,
+            keeps_history: false,
         }
     }
 }
@@ -184,6 +188,8 @@ pub struct Recovered {
     /// The time of the snapshot at which the records of this store begin, in Unix milliseconds, if
     /// they do not begin with the chain.
     pub joined_ms: Option<u64>,
+    /// Whether the store holds a record, of this chain or of one that it continues.
+    pub has_records: bool,
 }
 
 /// An executed sequence and its proof, as they are read back.
@@ -236,6 +242,7 @@ impl Recovered {
             recent: Vec::new(),
             left_behind: Vec::new(),
             joined_ms: None,
+            has_records: false,
         }
     }
 }

@@ -55,7 +55,7 @@ use signing_state::{OwnKey, SigningState};
 use state::{Chain, EpochState, Peers, Pool, Process, Proven, Sealing, Signing, ViewState};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 pub use stop::Stop;
-use sync::catch_up::CatchUp;
+use sync::{catch_up::CatchUp, snapshot::Joining};
 use views::election::Election;
 pub use views::election::Reason;
 use views::rtt::RoundTrips;
@@ -122,7 +122,7 @@ impl Engine {
             timing: config.timing,
             round_trips: RoundTrips::default(),
             random: Random::new(config.seed),
-            process: Process::default(),
+            process: Process { joining: Joining::new(recovered.has_records), ..Process::default() },
             signing: Signing {
                 state: SigningState::at_start(recovered.stale),
                 mark,

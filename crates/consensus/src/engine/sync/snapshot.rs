@@ -14,6 +14,9 @@
 //! quorum, too few are left that can, and all wait for ever. A node therefore begins at a state
 //! that is too new to judge from only where the records that it lacks are pruned.
 //!
+//! A snapshot replaces all older records. A node that is to keep its history therefore takes none
+//! until an operator allows it.
+//!
 //! The rule: a node that begins at a snapshot does what it would do after a restart on the store
 //! that it then has. So it asks the others what it signed before it signs anything.
 
@@ -54,6 +57,10 @@ pub(in crate::engine) struct Joining {
     outcomes: Asking,
     learnt: Option<Learnt>,
     reports: OutcomeReports,
+    /// Whether a record was executed since the start or the last snapshot.
+    has_executed: bool,
+    /// Whether the store had records at the start, or this node has caught up since.
+    has_history: bool,
 }
 
 /// An epoch whose validators are proven, though this node did not execute the records before it.
@@ -91,6 +98,10 @@ struct OutcomeReports {
 }
 
 impl Joining {
+    pub(in crate::engine) fn new(has_history: bool) -> Self {
+        Self { has_history, ..Self::default() }
+    }
+
     /// Whether a member says that it keeps later records only.
     pub(in crate::engine) fn has_deleted(&self, member: NodeId, sequence: Sequence) -> bool {
         self.begins.get(&member).is_some_and(|first| *first > sequence)
@@ -143,10 +154,11 @@ impl Engine {
     /// Asks the members in turn for a snapshot, while one would spare this node many records or
     /// nobody has the next record any more.
     pub(in crate::engine) fn look_for_snapshot(&mut self, now: Now) {
+        self.note_history(now);
         let others = self.other_members();
         let first_round = self.is_first_round();
         let is_allowed = self.config.limits.replayed.is_some() && self.left_behind().is_some();
-        if !self.is_far_behind() && !self.has_to_join() && !is_allowed {
+        if !self.is_far_behind() && !self.may_join() && !is_allowed {
             // Members may now and then claim to be far ahead. Start another search for a snapshot
             // only after this node was up to date. Otherwise such claims would always keep it from
             // asking for records.
@@ -213,7 +225,55 @@ impl Engine {
     /// Whether so many members keep no record that this node could execute next that one of them is
     /// honest.
     fn has_to_join(&self) -> bool {
-        self.later_beginnings().count() >= self.one_is_honest()
+        self.pruned_before().is_some()
+    }
+
+    /// The first record that w members keep at the earliest, if that is later than the next one
+    /// here. At least one correct member has pruned everything before it.
+    fn pruned_before(&self) -> Option<Sequence> {
+        let mut firsts: Vec<Sequence> = self.later_beginnings().collect();
+        firsts.sort_unstable_by(|a, b| b.cmp(a));
+        firsts.get(self.one_is_honest() - 1).copied()
+    }
+
+    /// Whether this node has to join from a snapshot, and may give up its records for that.
+    fn may_join(&self) -> bool {
+        self.has_to_join() && !self.guards_history()
+    }
+
+    fn guards_history(&self) -> bool {
+        let limits = &self.config.limits;
+        limits.keeps_history
+            && limits.replayed.is_none()
+            && self.process.joining.has_history
+            && !mutant!(HistoryDeleted)
+    }
+
+    /// Records count as history once this node has caught up with them. A Byzantine member could
+    /// otherwise keep an empty node out by serving it the first records of a pruned chain.
+    fn note_history(&mut self, now: Now) {
+        let joining = &mut self.process.joining;
+        joining.has_executed |= !self.turn.executions.is_empty();
+        if joining.has_history || !joining.has_executed {
+            return;
+        }
+        let state = &self.chain.state;
+        let is_recent = state.time_ms.saturating_add(REMEMBERED_MS) >= now.wall_ms;
+        let level = self.peers.reported.values().filter(|other| **other <= state.sequence).count();
+        let is_level = level >= (self.quorum().q - 1).max(1);
+        self.process.joining.has_history = rule!(PartialHistoryKept, is_recent || is_level);
+    }
+
+    /// The first record that w members keep, if this node lacks older ones and takes no snapshot
+    /// because that would delete its history. It still replays from any member that has them.
+    #[must_use]
+    pub fn join_blocked(&self) -> Option<Sequence> {
+        self.pruned_before().filter(|_| self.guards_history())
+    }
+
+    /// Changes `Limits::keeps_history` while the engine runs.
+    pub const fn keep_history(&mut self, keeps: bool) {
+        self.config.limits.keeps_history = keeps;
     }
 
     /// The first record that members keep, if this node lacks older ones, and hears too few members
@@ -288,7 +348,7 @@ impl Engine {
         let validators = self.trusted();
         let state = &snapshot.certificate.state;
         let least = match self.config.limits.replayed {
-            _ if self.has_to_join() => 0,
+            _ if self.may_join() => 0,
             Some(most) if is_old_enough(&snapshot, now) => most,
             _ => return,
         };
@@ -297,6 +357,12 @@ impl Engine {
             || state.sequence.0 <= self.chain.state.sequence.0.saturating_add(least)
         {
             return;
+        }
+        // A snapshot whose next record is pruned leads nowhere, so the next member is asked. This
+        // holds for one round only: the claims behind it need not leave any snapshot to take.
+        let is_pruned = self.pruned_before().is_some_and(|first| first.0 - 1 > state.sequence.0);
+        if is_pruned && self.is_first_round() && !mutant!(PrunedSnapshotTaken) {
+            return self.process.joining.snapshots.leave(from);
         }
         if snapshot.verify(self.config.chain_id, &validators, &*self.config.verifier).is_err() {
             self.process.joining.snapshots.leave(from);
@@ -372,13 +438,19 @@ impl Engine {
             recent: Vec::new(),
             left_behind,
             joined_ms: Some(state.time_ms),
+            has_records: false,
             state,
         };
         self.persist(Write::Snapshot(Arc::new(snapshot)));
         if stale {
             self.persist(Write::Stale);
         }
+        let asked = self.process.joining.snapshots.last;
         self.restart(recovered);
+        // If this snapshot turns out to be too old, the next one comes from another member.
+        if !mutant!(SnapshotSourceRepeated) {
+            self.process.joining.snapshots.last = asked;
+        }
         // The members were asked.
         self.process.joining.vain = self.epoch.validators.members.len();
         if later {
