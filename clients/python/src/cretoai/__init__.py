@@ -4,6 +4,7 @@
 """
 
 from .client import Client, OtherHistory, Refused, Unreachable
+from .proof import fetch_proof, notarize, verify_proof
 from .receipt import InvalidReceipt, Receipt, payload_id, verify
 
 __all__ = [
@@ -13,6 +14,9 @@ __all__ = [
     "Receipt",
     "Refused",
     "Unreachable",
+    "fetch_proof",
+    "notarize",
     "payload_id",
     "verify",
+    "verify_proof",
 ]

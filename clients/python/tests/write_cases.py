@@ -1,0 +1,188 @@
+"""Writes `clients/vectors/cases`: `PYTHONPATH=src python tests/write_cases.py`.
+
+Signatures are randomised, so a run replaces every file. The lines of an accepted case come from
+the Python verifier and are checked for a phrase here; review them in the diff of `index.json`.
+"""
+
+import base64
+import gzip
+import hashlib
+import json
+from pathlib import Path
+
+from builder import TIME_MS, Chain, End
+
+from cretoai import verify, verify_proof
+
+CASES = Path(__file__).parents[2] / "vectors" / "cases"
+DATA = b"The parties agree.\n"
+index: dict[str, dict[str, object]] = {}
+
+
+def save(name: str, content: bytes | str) -> str:
+    (CASES / name).write_bytes(content.encode() if isinstance(content, str) else content)
+    return name
+
+
+def accept(name: str, phrase: str, file: str, genesis: str = "chain.genesis", **more: str) -> None:
+    def read(name: str) -> bytes:
+        return (CASES / name).read_bytes()
+
+    pin, epochs = more.get("pin"), read(more["epochs"]) if "epochs" in more else None
+    if "data" in more:
+        result = verify_proof(read(file), read(genesis), read(more["data"]), pin=pin, epochs=epochs)
+    else:
+        result = verify(read(file), read(genesis), pin=pin, epochs=epochs)
+    assert phrase in result.report, (name, result.report)
+    says = result.report.split("\n")
+    index[name] = {"file": file, "genesis": genesis, **more, "says": says, "final": result.is_final}
+
+
+def refuse(name: str, cause: str, file: str, genesis: str = "chain.genesis", **more: str) -> None:
+    index[name] = {"file": file, "genesis": genesis, **more, "refuses": cause}
+
+
+def outcomes(chain: Chain) -> None:
+    expired = save("expired.receipt", chain.prove(outcome=2).receipt)
+    accept("expired copy", "expired: not final", expired)
+    topic = "\U0001fae8\U0001fae9\u202e\u00a0\ue000\U000e0041\u0301"
+    shown = "\U0001fae8\U0001fae9\\u{202e}\\u{a0}\\u{e000}\\u{e0041}\u0301"
+    accept("topic of new Unicode", shown, save("topic.receipt", chain.prove(topic=topic).receipt))
+
+
+def epochs(chain: Chain) -> None:
+    """The genuine history has the validators 0, 1 and 2 in turn, and ends epochs at 10 and 20."""
+    ends = [End(10, [0], [1]), End(20, [1], [2])]
+    pin = chain.pin(2, [2])
+    old = save("epoch-0.receipt", chain.prove().receipt)
+    new = save("epoch-2.receipt", chain.prove(25, [2], ends).receipt)
+    steps = save("chain.epochs", chain.epochs(ends[:1]))
+    forged = save("past-end.receipt", chain.prove(31).receipt)
+    fake = [End(8, [0], [7]), End(9, [7], [7]), End(10, [7], [7])]
+    fork = save("fork.receipt", chain.prove(31, [7], fake).receipt)
+    accept("epoch 0", f"signed by 1 of 1 validators of epoch 0, pin {chain.pin(0, [0])}", old)
+    accept("pinned epoch", pin, new, pin=pin)
+    accept("later than the pin", pin, new, pin=chain.pin(1, [1]))
+    accept("earlier than the pin", "closed epoch 0; to rule out", old, pin=pin)
+    accept("within a closed epoch", "its end, sequence 10", old, pin=pin, epochs=new)
+    last = save("last.receipt", chain.prove(by="last").receipt)
+    accept("checkpoint that closes the epoch", "closed epoch 0", last)
+    refuse("past the end, by a receipt", "31 is past the end of epoch 0", forged, epochs=new)
+    refuse("past the end, by a list", "31 is past the end of epoch 0", forged, epochs=steps)
+    other = save("other-end.receipt", chain.prove(10).receipt)
+    refuse("another last record", "conflicting epoch chains", other, epochs=steps)
+    refuse("fork against the pin", f"but the pin is {pin}", fork, pin=pin)
+    refuse("longer fork", "conflicting epoch chains", fork, epochs=new)
+    refuse("longer fork as the epochs", "conflicting epoch chains", new, epochs=fork)
+    refuse("epochs against the pin", "but the pin is", old, pin=pin, epochs=fork)
+    for name, cause, signed in [
+        ("before-start", "10 is before epoch 1", chain.prove(10, [1], ends[:1])),
+        ("ends-descend", "ends at sequence 9", chain.prove(25, [2], [ends[0], End(9, [1], [2])])),
+        ("no-members", "in order of their ids", chain.prove(7, [], [End(3, [0], [])])),
+        ("unordered", "in order of their ids", chain.prove(7, [1, 2], [End(3, [0], [2, 1])])),
+        ("one-id-twice", "in order of their ids", chain.prove(7, [1], [End(3, [0], [1, 1])])),
+    ]:
+        refuse(name.replace("-", " "), cause, save(f"{name}.receipt", signed.receipt))
+    once = Chain(origin=chain.origin(100))
+    save("once.genesis", once.genesis)
+    save("twice.genesis", Chain(origin=once.origin(200)).genesis)
+    save("early.genesis", Chain(origin=chain.origin(6)).genesis)
+    restored = save("before-restore.receipt", once.prove(100).receipt)
+    refuse("before a restored chain", "100 is before epoch 0", restored, "once.genesis")
+
+
+def proofs(chain: Chain) -> None:
+    data, other = save("data.txt", DATA), save("other.txt", DATA.replace(b".", b"?"))
+    signed = chain.prove(data=DATA, by="commit")
+    digest = f"sha256:{hashlib.sha256(DATA).hexdigest()}".encode()
+    whole = save("bytes.proof", signed.proof())
+    notarized = save("digest.proof", chain.prove(data=digest, topic="contracts").proof())
+    accept("proof of bytes", "recorded at 2026-09-21T14:13:21.234Z", whole, data=data)
+    accept("proof of a digest", "the digest of the given data", notarized, data=data)
+    accept("proof without data", "no data was compared", whole)
+    timeless = save("timeless.proof", signed.proof(timed=False))
+    accept("proof without a time", "does not include the record's time", timeless, data=data)
+    refuse("other bytes", "the data is not that of payload", whole, data=other)
+    refuse("other digest", "the data is not that of payload", notarized, data=other)
+    refuse("data with a plain receipt", "a plain receipt lacks", "epoch-0.receipt", data=data)
+    times = [time.to_bytes(8, "little") for time in (TIME_MS, TIME_MS - 1)]
+    earlier = save("other-time.proof", signed.proof().replace(times[0], times[1], 1))
+    refuse("other time", "its time is not that of the record", earlier)
+    expired = save("expired.proof", chain.prove(data=DATA, outcome=2).proof())
+    refuse("proof of an expired copy", "not show that the payload executed", expired, data=data)
+    refuse("proof cut short", "cut short", save("cut.proof", signed.proof()[:200]))
+    refuse("later proof version", "version 2", save("version-2.proof", b"creto proof\2 and more"))
+
+
+def geneses(chain: Chain) -> None:
+    receipt = "epoch-0.receipt"
+    unsigned = save("unsigned.genesis", Chain(signed=[]).genesis)
+    refuse("unsigned genesis", "signatures of the chain's admins", receipt, unsigned)
+    two = save("two.genesis", Chain([0, 1]).genesis)
+    refuse("genesis of two", "1 or 3 to 31 validators", receipt, two)
+    value = base64.b64encode(chain.genesis).decode()
+    rest = "kind: ConfigMap\nmetadata:\n  name: prod-genesis\n"
+    manifest = f"apiVersion: v1\nbinaryData:\n  genesis: {value}\n{rest}"
+    lines = "".join(f"    {value[at : at + 76]}\n" for at in range(0, len(value), 76))
+    block = f"apiVersion: v1\nbinaryData:\n  genesis: |-\n{lines}{rest}"
+    document = {"apiVersion": "v1", "binaryData": {"genesis": value}, "kind": "ConfigMap"}
+    for name, content in {
+        "genesis.yaml": manifest.encode(),
+        "genesis.json": json.dumps(document).encode(),
+        "genesis-utf-16.yaml": manifest.replace("\n", "\r\n").encode("utf-16"),
+        "genesis-block.yaml": block.replace("\n", "\r\n").encode("utf-8-sig"),
+    }.items():
+        accept(f"ConfigMap {name}", "executed", receipt, save(name, content))
+    refuse("other ConfigMap", "without binaryData.genesis", receipt, save("other.yaml", rest))
+    refuse("cut ConfigMap", "cut short", receipt, save("cut.yaml", manifest[:301]))
+    several = "".join(manifest.replace(value, letter * 64) for letter in "AB")
+    refuse("two ConfigMaps", "several chains", receipt, save("several.yaml", several))
+    refuse("genesis as the receipt", "it is a genesis", "chain.genesis")
+    refuse("ConfigMap as the receipt", "it is YAML", "genesis.yaml")
+    refuse("receipt as the genesis", "it is a receipt", receipt, receipt)
+    refuse("proof as the genesis", "it is a proof file", receipt, "bytes.proof")
+
+
+def wrong_files() -> None:
+    receipt = (CASES / "epoch-0.receipt").read_bytes()
+    start = receipt[:300]
+    problem = {"status": 404, "detail": 'payload "9" is not ready'}
+    for name, cause, content in [
+        ("problem.json", r'error response: "payload \"9\" is not ready"', json.dumps(problem)),
+        ("status.json", "it is JSON", '{"id": "aa"}'),
+        ("sign-in.html", "it is HTML", "\n<!doctype html><title>Sign in</title>\n"),
+        ("headers.txt", "HTTP response with its headers", "HTTP/1.1 200 OK\r\n\r\n"),
+        ("words.txt", "it is text", "404 page not found\n"),
+        ("base64.txt", "it is Base64", base64.encodebytes(start)),
+        ("hex.txt", "it is hexadecimal", start.hex()),
+        ("utf-16.bin", "it is UTF-16", start.decode("latin-1").encode("utf-16")),
+        ("bom.bin", "byte order mark", b"\xef\xbb\xbf" + start),
+        ("replaced.bin", "decoded as UTF-8", start.decode(errors="replace")),
+        ("crlf.bin", "converted to CRLF", receipt.replace(b"\n", b"\r\n")),
+        ("gzip.bin", "compressed", gzip.compress(start)),
+        ("binary.bin", "binary data of another format", b"\x7b\0\1" + start),
+        ("version-2.bin", "version 2", b"\2" + start[1:]),
+        ("zeros.bin", "only zero bytes", bytes(100)),
+        ("empty.bin", "it is empty", b""),
+    ]:
+        refuse(f"{name} as the receipt", cause, save(name, content))
+        refuse(f"{name} as the genesis", cause, "epoch-0.receipt", name)
+    refuse("trailing newline", "a line break follows", save("newline.receipt", receipt + b"\n"))
+    refuse("extra bytes", "3 extra bytes", save("extra.receipt", receipt + b"abc"))
+    refuse("receipt cut short", "cut short", save("cut.receipt", start))
+    cut = save("cut.genesis", (CASES / "chain.genesis").read_bytes()[:300])
+    refuse("genesis cut short", "cut short", "epoch-0.receipt", cut)
+
+
+def main() -> None:
+    CASES.mkdir(exist_ok=True)
+    chain = Chain()
+    save("chain.genesis", chain.genesis)
+    for write in (outcomes, epochs, proofs, geneses):
+        write(chain)
+    wrong_files()
+    save("index.json", json.dumps(index, indent=1) + "\n")
+
+
+if __name__ == "__main__":
+    main()
