@@ -1,34 +1,33 @@
 /**
- * Verifies receipts: proofs of a payload's outcome for anybody who has the chain's genesis.
+ * Verifies receipts and proof files offline.
  *
- * The rule: only the genesis is believed. It leads to the validators of each epoch. A quorum of
- * them signed a chain hash, which covers the record, and the record covers the outcome. Verifying
- * needs no server, no clock and no network. `docs/reference/receipts.md` specifies the bytes.
+ * The genesis leads to the validators of each epoch. A quorum of them signed a chain hash, which
+ * covers the record, and the record covers the outcome. The keys of a closed epoch can still sign,
+ * so a pin or newer epochs narrow what they can claim. `docs/receipts.md` specifies the bytes.
  *
  * @module
  */
 
-import { blake3 } from "@noble/hashes/blake3.js";
-import { bytesToHex, concatBytes, hexToBytes, utf8ToBytes } from "@noble/hashes/utils.js";
-import { ml_dsa87 } from "@noble/post-quantum/ml-dsa.js";
+import { bytesToHex, hexToBytes, utf8ToBytes } from "@noble/hashes/utils.js";
+import { proposalDigest } from "./certificates.js";
+import { InvalidReceipt, Reader, asBytes, equal, quoted, refuse, tagged, u64 } from "./encoding.js";
+import { EpochChain, parsePin, readSteps } from "./epochs.js";
+import { decodeGenesis, decodeReceipt, decodes } from "./files.js";
+import { hashPayload, merkleRoot } from "./formats.js";
+import { verifyGenesis } from "./genesis.js";
 
-const VERSION = 1;
-const KEY_BYTES = 2592;
-const SIGNATURE_BYTES = 4627;
-const MAX_TOPIC_BYTES = 64;
-const MAX_SIBLINGS = 32;
+export { InvalidReceipt, quoted };
+
+/** @import { RawProof, RawReceipt } from "./formats.js" */
+/** @import { Genesis } from "./genesis.js" */
+
 // The records of two checkpoint intervals.
 const MAX_FOLLOWING = 2048;
-const COMMIT = 2;
-const OUTCOMES = /** @type {const} */ (["executed", "duplicate", "expired", "early", "crowded"]);
-
-/** The receipt proves nothing. The message says why. */
-export class InvalidReceipt extends Error {
-  name = "InvalidReceipt";
-}
+// The start of the year 9999. Later times are not printed as dates.
+const LAST_DATE_MS = 253_370_764_800_000n;
 
 /**
- * The statement of a verified receipt.
+ * The statement of a verified receipt. `JSON.stringify` writes its sequences as numbers.
  *
  * @typedef {object} Receipt
  * @property {string} chainId The id of the chain, 64 hexadecimal digits.
@@ -36,420 +35,76 @@ export class InvalidReceipt extends Error {
  * @property {number} index The payload's position in that sequence, from 0.
  * @property {string} payload The payload's id, 64 hexadecimal digits.
  * @property {string | undefined} topic The payload's topic.
- * @property {typeof OUTCOMES[number]} outcome The payload's outcome.
+ * @property {"executed" | "duplicate" | "expired" | "early" | "crowded"} outcome Its outcome.
  * @property {bigint | undefined} executedAt For a duplicate, the earlier sequence that executed it.
- * @property {boolean} isFinal Whether no later decision can change the outcome.
+ * @property {boolean} isFinal Whether the payload executed. Other outcomes are those of one copy.
  * @property {string} text The statement in one sentence.
+ * @property {number} epoch The epoch whose validators signed.
+ * @property {string} pin That epoch and the hash of its validators, as `EPOCH:HASH`.
+ * @property {number} signers The number of validators that signed.
+ * @property {number} validators The number of validators in the epoch.
+ * @property {boolean} isEpochClosed Whether the epoch is known to have ended, so that only retired
+ *   keys vouch for the record.
+ * @property {number | undefined} timeMs The record's Unix time, if a proof file has it.
+ * @property {"bytes" | "digest" | undefined} dataMatch After `verifyProof`: whether the payload is
+ *   the data or its digest.
+ * @property {string} report All lines that `cretoai verify` prints.
  */
 
 /**
- * The validators of one epoch.
+ * What to check a receipt against, besides the genesis. With `pin`, as `EPOCH:HASH`, other
+ * validators in that epoch are refused. `epochs` is a newer receipt or proof file, or the result of
+ * `Client.epochs()`; with it, a record past the end of its epoch is refused.
  *
- * @typedef {object} Validators
- * @property {bigint} epoch
- * @property {Map<number, Uint8Array>} keys
- * @property {boolean} toleratesLies
- * @property {Uint8Array} hash
+ * @typedef {{ pin?: string, epochs?: Uint8Array }} VerifyOptions
  */
 
-/** @typedef {{ voter: number, signature: Uint8Array }[]} Signatures */
-
 /**
- * @param {string} why
- * @returns {never}
- */
-function refuse(why) {
-  throw new InvalidReceipt(why);
-}
-
-/** Reads canonical borsh. Every read is checked against the end of the bytes. */
-class Reader {
-  /** @param {Uint8Array} data */
-  constructor(data) {
-    this.data = data;
-    this.view = new DataView(data.buffer, data.byteOffset, data.byteLength);
-    this.at = 0;
-  }
-
-  /** @param {number} count */
-  skip(count) {
-    const start = this.at;
-    if (start + count > this.data.length) refuse("the bytes are cut short");
-    this.at += count;
-    return start;
-  }
-
-  /** @param {number} count */
-  take(count) {
-    const start = this.skip(count);
-    return this.data.subarray(start, start + count);
-  }
-
-  u8() {
-    return this.view.getUint8(this.skip(1));
-  }
-
-  u32() {
-    return this.view.getUint32(this.skip(4), true);
-  }
-
-  u64() {
-    return this.view.getBigUint64(this.skip(8), true);
-  }
-
-  /** @param {number} count */
-  tag(count) {
-    const tag = this.u8();
-    return tag < count ? tag : refuse(`the tag ${tag} has no meaning`);
-  }
-
-  hash() {
-    return this.take(32);
-  }
-
-  text() {
-    const bytes = this.take(this.u32());
-    try {
-      return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes);
-    } catch {
-      return refuse("a text is not UTF-8");
-    }
-  }
-
-  /**
-   * @template T
-   * @param {() => T} read
-   * @returns {T | undefined}
-   */
-  option(read) {
-    return this.tag(2) ? read() : undefined;
-  }
-
-  /**
-   * @template T
-   * @param {() => T} read
-   */
-  list(read) {
-    const count = this.u32();
-    /** @type {T[]} */
-    const items = [];
-    while (items.length < count) items.push(read());
-    return items;
-  }
-
-  /**
-   * Reads a value, and returns its bytes with it, because hashes cover those.
-   *
-   * @template T
-   * @param {() => T} read
-   * @returns {[T, Uint8Array]}
-   */
-  withBytes(read) {
-    const start = this.at;
-    const value = read();
-    return [value, this.data.subarray(start, this.at)];
-  }
-
-  end() {
-    if (this.at !== this.data.length) refuse("there are bytes after the end");
-  }
-}
-
-/**
- * The BLAKE3 hash of the parts, within the domain of a tag.
- *
- * @param {string} tag
- * @param {...Uint8Array} parts
- */
-function tagged(tag, ...parts) {
-  return blake3(concatBytes(...parts), { context: utf8ToBytes(tag) });
-}
-
-/** @param {bigint} number */
-function u64(number) {
-  const bytes = new Uint8Array(8);
-  new DataView(bytes.buffer).setBigUint64(0, number, true);
-  return bytes;
-}
-
-/** @param {number} number */
-function u32(number) {
-  return u64(BigInt(number)).subarray(0, 4);
-}
-
-/**
- * @param {Uint8Array | undefined} a
- * @param {Uint8Array | undefined} b
- */
-function equal(a, b) {
-  return a?.length === b?.length && (a?.every((byte, at) => byte === b?.[at]) ?? true);
-}
-
-/** @param {Reader} reader */
-function readAdmins(reader) {
-  reader.u8();
-  reader.list(() => reader.skip(KEY_BYTES));
-}
-
-/**
- * @param {Reader} reader
- * @returns {Validators}
- */
-function readValidators(reader) {
-  const [fields, bytes] = reader.withBytes(() => {
-    const epoch = reader.u64();
-    const members = reader.list(() => {
-      const node = reader.u32();
-      reader.text();
-      const key = reader.take(KEY_BYTES);
-      reader.u64();
-      return /** @type {const} */ ([node, key]);
-    });
-    reader.u32();
-    readAdmins(reader);
-    const toleratesLies = reader.tag(2) === 0;
-    reader.skip(5 * 8 + 4 + 4);
-    return { epoch, keys: new Map(members), toleratesLies };
-  });
-  return { ...fields, hash: tagged("creto validators v1", bytes) };
-}
-
-/**
- * The chain id of a genesis file, and the validators of epoch 0.
- *
- * The signatures of its admins are not verified: whoever hands in the genesis is trusted, and the
- * chain id covers all of it.
- *
- * @param {Uint8Array} data
- * @returns {{ chainId: Uint8Array, validators: Validators }}
- */
-function readGenesis(data) {
-  const reader = new Reader(data);
-  const [fields, bytes] = reader.withBytes(() => {
-    const version = reader.u8();
-    if (version !== VERSION) {
-      refuse(`the genesis has version ${version}, and this program reads version ${VERSION}`);
-    }
-    reader.text();
-    readAdmins(reader);
-    const keys = reader.list(() => {
-      reader.text();
-      const key = reader.take(KEY_BYTES);
-      reader.skip(SIGNATURE_BYTES);
-      return key;
-    });
-    const toleratesLies = reader.tag(2) === 0;
-    reader.skip(5 * 8 + 4 + 8);
-    reader.option(() => {
-      reader.hash();
-      readCheckpoint(reader);
-      reader.u64();
-    });
-    return { keys: new Map(keys.entries()), toleratesLies };
-  });
-  reader.list(() => reader.skip(1 + SIGNATURE_BYTES));
-  reader.end();
-  const chainId = tagged("creto genesis v1", bytes);
-  return { chainId, validators: { epoch: 0n, ...fields, hash: new Uint8Array() } };
-}
-
-/**
- * @param {Reader} reader
- * @returns {Signatures}
- */
-function readSignatures(reader) {
-  return reader.list(() => ({ voter: reader.u32(), signature: reader.take(SIGNATURE_BYTES) }));
-}
-
-/**
- * Verifies the signatures of a quorum of distinct members over the content `signed`.
- *
- * @param {Signatures} votes
- * @param {Validators} validators
- * @param {Uint8Array} chainId
- * @param {string} tag
- * @param {(voter: number) => Uint8Array} signed
- */
-function verifyQuorum(votes, { epoch, keys, toleratesLies }, chainId, tag, signed) {
-  const count = keys.size;
-  const quorum = toleratesLies
-    ? count - Math.floor((count - 1) / 3)
-    : Math.floor(count / 2) + 1;
-  let previous = -1;
-  for (const { voter } of votes) {
-    if (voter <= previous || !keys.has(voter)) previous = Infinity;
-    else previous = voter;
-  }
-  if (previous === Infinity || votes.length < quorum) {
-    refuse("the certificate is not signed by a quorum of distinct members");
-  }
-  for (const { voter, signature } of votes) {
-    const content = tagged(tag, chainId, u64(epoch), signed(voter));
-    const message = concatBytes(utf8ToBytes("creto signature v1"), content);
-    const key = keys.get(voter) ?? refuse(`voter ${voter} is no member`);
-    if (!isSigned(signature, message, key)) {
-      refuse(`the signature of voter ${voter} does not verify`);
-    }
-  }
-}
-
-/**
- * @param {Uint8Array} signature
- * @param {Uint8Array} message
- * @param {Uint8Array} key
- */
-function isSigned(signature, message, key) {
-  try {
-    return ml_dsa87.verify(signature, message, key);
-  } catch {
-    return false;
-  }
-}
-
-/**
- * A quorum's signatures over the state after a sequence.
- *
- * @param {Reader} reader
- */
-function readCheckpoint(reader) {
-  const [state, bytes] = reader.withBytes(() => {
-    const [epoch, sequence, chainHash] = [reader.u64(), reader.u64(), reader.hash()];
-    reader.list(() => reader.skip(8 + 32));
-    reader.hash();
-    return { epoch, sequence, chainHash, successor: reader.option(() => reader.hash()) };
-  });
-  const signatures = readSignatures(reader);
-  return {
-    ...state,
-    /**
-     * @param {Validators} validators
-     * @param {Uint8Array} chainId
-     */
-    verify(validators, chainId) {
-      if (state.epoch !== validators.epoch) refuse("the certificate is of another epoch");
-      verifyQuorum(signatures, validators, chainId, "creto checkpoint v1", () => bytes);
-    },
-    /**
-     * @param {bigint} last
-     * @param {Uint8Array} chainHash
-     */
-    covers: (last, chainHash) => state.sequence === last && equal(state.chainHash, chainHash),
-  };
-}
-
-/**
- * The decision of the next proposal, which names the chain hash before it.
- *
- * @param {Reader} reader
- */
-function readCommit(reader) {
-  const [next, proposal] = reader.withBytes(() => {
-    const [sequence, previous] = [reader.u64(), reader.hash()];
-    reader.skip(8 + 8);
-    reader.list(() => reader.skip(8 + 32));
-    return { sequence, previous };
-  });
-  // A vote covers these fields, and then its voter.
-  const [certificate, ballot] = reader.withBytes(() => {
-    const [epoch, phase] = [reader.u64(), reader.tag(3)];
-    reader.u64();
-    return { epoch, phase, sequence: reader.u64(), digest: reader.hash() };
-  });
-  const votes = readSignatures(reader);
-  return {
-    /**
-     * @param {Validators} validators
-     * @param {Uint8Array} chainId
-     */
-    verify(validators, chainId) {
-      if (certificate.epoch !== validators.epoch) refuse("the certificate is of another epoch");
-      const signed = (/** @type {number} */ voter) => concatBytes(ballot, u32(voter));
-      verifyQuorum(votes, validators, chainId, "creto vote v1", signed);
-    },
-    /**
-     * @param {bigint} last
-     * @param {Uint8Array} chainHash
-     * @param {Validators} validators
-     * @param {Uint8Array} chainId
-     */
-    covers(last, chainHash, validators, chainId) {
-      const digest = tagged("creto proposal v1", chainId, u64(validators.epoch), proposal);
-      return (
-        certificate.phase === COMMIT &&
-        next.sequence === last + 1n &&
-        certificate.sequence === next.sequence &&
-        equal(next.previous, chainHash) &&
-        equal(certificate.digest, digest)
-      );
-    },
-  };
-}
-
-/** @param {Reader} reader */
-function readLeaf(reader) {
-  const index = reader.u32();
-  const topic = reader.option(() => reader.text());
-  const size = topic === undefined ? 1 : utf8ToBytes(topic).length;
-  if (size === 0 || size > MAX_TOPIC_BYTES || /\p{Cc}/u.test(topic ?? "")) {
-    refuse("the topic is not one");
-  }
-  const payload = reader.hash();
-  const outcome = OUTCOMES[reader.tag(OUTCOMES.length)] ?? refuse("the outcome is unknown");
-  const executedAt = outcome === "duplicate" ? reader.u64() : undefined;
-  return { index, topic, payload, outcome, executedAt };
-}
-
-/**
- * The root to which a path leads. A node without a neighbour moves up unchanged.
- *
- * @param {Uint8Array} leaf
- * @param {number} index
- * @param {number} leaves
- * @param {Uint8Array[]} siblings
- */
-function merkleRoot(leaf, index, leaves, siblings) {
-  if (index >= leaves || siblings.length > MAX_SIBLINGS) refuse("the path does not fit its tree");
-  let [node, at, width, used] = [leaf, index, leaves, 0];
-  while (width > 1) {
-    const isRight = at % 2 === 1;
-    if (isRight || at + 1 < width) {
-      const sibling = siblings[used] ?? refuse("the path is too short");
-      used += 1;
-      node = tagged("creto merkle node v1", ...(isRight ? [sibling, node] : [node, sibling]));
-    }
-    [at, width] = [Math.floor(at / 2), Math.ceil(width / 2)];
-  }
-  if (used !== siblings.length) refuse("the path is too long");
-  return tagged("creto merkle root v1", u64(BigInt(leaves)), node);
-}
-
-/**
- * A topic in quotes. Whoever chose it cannot make it look like more of the sentence.
- *
- * @param {string} topic
- */
-export function quoted(topic) {
-  const escaped = topic.replace(/["\\]/g, "\\$&");
-  const hidden = /(?! )[\p{C}\p{Z}]/gu;
-  return `"${escaped.replace(hidden, (char) => `\\u{${char.codePointAt(0)?.toString(16)}}`)}"`;
-}
-
-/**
- * @param {Omit<Receipt, "text">} receipt
+ * @param {Omit<Receipt, "text" | "report">} receipt
  */
 function describe(receipt) {
   const what = {
     executed: "executed",
     duplicate: `had executed at sequence ${receipt.executedAt} and was ordered once more`,
-    expired: "was ordered too late and expired: final",
+    expired: "was ordered too late and expired: not final",
     early: "was ordered too early: not final",
     crowded: "found no room: not final",
   }[receipt.outcome];
   const topic = receipt.topic === undefined ? "" : ` of topic ${quoted(receipt.topic)}`;
+  const late = "; this copy came too late, and an earlier one may have executed";
   return (
     `payload ${receipt.payload}${topic} ${what}, at sequence ${receipt.sequence}, ` +
-    `position ${receipt.index}, of chain ${receipt.chainId}`
+    `position ${receipt.index}, of chain ${receipt.chainId}` +
+    (receipt.outcome === "expired" ? late : "")
   );
+}
+
+/**
+ * The line about a proof file's time.
+ *
+ * @param {bigint | undefined} timeMs
+ */
+function describeTime(timeMs) {
+  if (timeMs === undefined) return "the proof file does not include the record's time";
+  const date =
+    timeMs < LAST_DATE_MS ? new Date(Number(timeMs)).toISOString() : `${timeMs} ms after 1970`;
+  return (
+    `recorded at ${date} in chain time, which is at most 1 s ahead of and 10 s behind a correct ` +
+    "validator's clock"
+  );
+}
+
+/**
+ * A statement's fields, with each bigint as a number, or as a string if no number holds it.
+ *
+ * @this {Receipt}
+ */
+function toJSON() {
+  const plain = (/** @type {unknown} */ value) => {
+    if (typeof value !== "bigint") return value;
+    return value <= Number.MAX_SAFE_INTEGER ? Number(value) : `${value}`;
+  };
+  return Object.fromEntries(Object.entries(this).map(([name, value]) => [name, plain(value)]));
 }
 
 /**
@@ -462,69 +117,121 @@ function describe(receipt) {
  */
 export function payloadId(chainId, { idempotencyKey, validUntil, topic, data }) {
   const bytes = Uint8Array.from(atob(data ?? ""), (char) => char.charCodeAt(0));
-  const text = utf8ToBytes(topic ?? "");
-  const filed = text.length ? [Uint8Array.of(1), u32(text.length), text] : [Uint8Array.of(0)];
-  const key = hexToBytes(idempotencyKey ?? "");
-  const parts = [hexToBytes(chainId), key, u64(BigInt(validUntil ?? 0)), ...filed];
-  return bytesToHex(tagged("creto payload v2", ...parts, u32(bytes.length), bytes));
+  const naming = { key: hexToBytes(idempotencyKey ?? ""), validUntil: BigInt(validUntil ?? 0) };
+  return bytesToHex(hashPayload(hexToBytes(chainId), naming, topic, bytes));
 }
 
 /**
- * Verifies a receipt against the genesis file of its chain, and returns its statement.
+ * The genesis that was verified last. Most programs use one, and it has several signatures.
  *
- * @param {Uint8Array} receipt
- * @param {Uint8Array} genesis
+ * @type {{ file: Uint8Array, genesis: Genesis } | undefined}
+ */
+let cached;
+
+/** @param {Uint8Array} data */
+function verifiedGenesis(data) {
+  if (!cached || !equal(cached.file, data)) {
+    const file = data.slice();
+    const genesis = decodeGenesis(file);
+    verifyGenesis(genesis);
+    cached = { file, genesis };
+  }
+  return cached.genesis;
+}
+
+/**
+ * The sequence of each record in a receipt, and the chain hash after it.
+ *
+ * @param {RawReceipt} receipt
+ */
+function chainHashes({ sequence: first, previous, record, following }) {
+  if (first + BigInt(following.length) >= 1n << 64n) refuse("the sequence is too high");
+  let chainHash = previous;
+  return [record, ...following].map((link, nth) => {
+    const sequence = first + BigInt(nth);
+    chainHash = tagged("creto record v2", chainHash, u64(sequence), link);
+    return { sequence, chainHash };
+  });
+}
+
+/**
+ * Verifies what a file proves by itself.
+ *
+ * @param {{ receipt: RawReceipt, proposal?: RawProof["proposal"], key?: Uint8Array }} file
+ * @param {Genesis} genesis
+ */
+function verifySignatures({ receipt, proposal, key }, genesis) {
+  const { chainId, leaf, path, record, certificate } = receipt;
+  if (!equal(chainId, genesis.chainId)) {
+    const [found, expected] = [chainId, genesis.chainId].map(bytesToHex);
+    refuse(`it is from chain ${found}, but the genesis is that of chain ${expected}`);
+  }
+  const leafHash = tagged("creto outcome v1", receipt.leafBytes);
+  const root = merkleRoot(leafHash, path.index, path.leaves, path.siblings);
+  const isInRecord = path.index === leaf.index && equal(root, record.subarray(64));
+  if (!isInRecord || receipt.following.length > MAX_FOLLOWING) {
+    refuse("the record does not contain this outcome");
+  }
+  const records = chainHashes(receipt);
+  const epochs = new EpochChain(genesis, receipt.steps);
+  const [validators, last] = [epochs.newest, records.at(-1)];
+  if (!last || !certificate.covers(last.sequence, last.chainHash, validators, chainId)) {
+    refuse("the certificate covers other records");
+  }
+  certificate.verify(validators, chainId);
+  epochs.checkRecords(receipt.steps.length, records, certificate.sequence);
+  const digest = proposal && proposalDigest(chainId, validators.epoch, proposal.bytes);
+  if (digest && !equal(digest, record.subarray(0, 32))) {
+    refuse("its time is not that of the record");
+  }
+  const isFinal = leaf.outcome === "executed" || leaf.outcome === "duplicate";
+  if (key && !isFinal) refuse("its receipt does not show that the payload executed");
+  return { epochs, records, isFinal };
+}
+
+/**
+ * The epochs in a receipt, a proof file, or a response of `GET /v1/epochs`.
+ *
+ * @param {Uint8Array} data
+ * @param {Genesis} genesis
+ */
+function verifyEpochs(data, genesis) {
+  try {
+    if (decodes(data, readSteps)) return new EpochChain(genesis, readSteps(new Reader(data)));
+    return verifySignatures(decodeReceipt(data), genesis).epochs;
+  } catch (error) {
+    if (error instanceof InvalidReceipt) refuse(`epochs: ${error.message}`);
+    throw error;
+  }
+}
+
+/**
+ * Verifies a receipt or a proof file, and returns its statement.
+ *
+ * @param {Uint8Array | ArrayBuffer} receipt
+ * @param {Uint8Array | ArrayBuffer | string} genesis The file, or its ConfigMap's YAML or JSON.
+ * @param {VerifyOptions} [options]
  * @returns {Receipt}
  * @throws {InvalidReceipt} The first thing that is wrong.
  */
-export function verify(receipt, genesis) {
-  const expected = readGenesis(genesis);
-  let { validators } = expected;
-  const reader = new Reader(receipt);
-  const version = reader.u8();
-  if (version !== VERSION) {
-    refuse(`the receipt has version ${version}, and this program reads version ${VERSION}`);
+export function verify(receipt, genesis, options) {
+  const pin = options?.pin == null ? undefined : parsePin(options.pin);
+  const anchor = verifiedGenesis(
+    typeof genesis === "string" ? utf8ToBytes(genesis) : asBytes(genesis, "genesis"),
+  );
+  const file = decodeReceipt(asBytes(receipt, "receipt"));
+  const { chainId, steps, sequence, leaf, certificate } = file.receipt;
+  const { epochs: own, records, isFinal } = verifySignatures(file, anchor);
+  const epoch = steps.length;
+  let known = own;
+  if (options?.epochs != null) {
+    known = own.merged(verifyEpochs(asBytes(options.epochs, "epochs"), anchor));
+    known.checkRecords(epoch, records, certificate.sequence);
   }
-  const chainId = reader.hash();
-  if (!equal(chainId, expected.chainId)) {
-    refuse(`the receipt is of chain ${bytesToHex(chainId)}, and the genesis of another one`);
-  }
-  const epochs = reader.list(() => ({
-    checkpoint: readCheckpoint(reader),
-    successors: readValidators(reader),
-  }));
-  const sequence = reader.u64();
-  const [leaf, leafBytes] = reader.withBytes(() => readLeaf(reader));
-  const [index, leaves, siblings] = [reader.u32(), reader.u32(), reader.list(() => reader.hash())];
-  let chainHash = reader.hash();
-  const record = reader.take(3 * 32);
-  const following = reader.list(() => reader.take(3 * 32));
-  const proof = reader.tag(2) ? readCheckpoint(reader) : readCommit(reader);
-  reader.end();
-
-  const root = merkleRoot(tagged("creto outcome v1", leafBytes), index, leaves, siblings);
-  const isInRecord = index === leaf.index && equal(root, record.subarray(64));
-  if (!isInRecord || following.length > MAX_FOLLOWING) {
-    refuse("the record does not contain this outcome");
-  }
-  const last = sequence + BigInt(following.length);
-  if (last >= 1n << 64n) refuse("the sequence is too high");
-  [record, ...following].forEach((link, nth) => {
-    chainHash = tagged("creto record v2", chainHash, u64(sequence + BigInt(nth)), link);
-  });
-
-  for (const { checkpoint, successors } of epochs) {
-    const isNext = successors.epoch === validators.epoch + 1n;
-    if (!isNext || !equal(checkpoint.successor, successors.hash)) {
-      refuse(`the end of epoch ${validators.epoch} names other validators for the next one`);
-    }
-    checkpoint.verify(validators, chainId);
-    validators = successors;
-  }
-  if (!proof.covers(last, chainHash, validators, chainId)) {
-    refuse("the certificate covers other records");
-  }
-  proof.verify(validators, chainId);
+  if (pin) known.checkPin(pin);
+  const end = known.ends[epoch];
+  const isLast = "successor" in certificate && certificate.successor !== undefined;
+  const timeMs = "key" in file ? file.proposal?.timeMs : undefined;
   const statement = {
     chainId: bytesToHex(chainId),
     sequence,
@@ -533,7 +240,25 @@ export function verify(receipt, genesis) {
     topic: leaf.topic,
     outcome: leaf.outcome,
     executedAt: leaf.executedAt,
-    isFinal: leaf.outcome !== "early" && leaf.outcome !== "crowded",
+    isFinal,
+    epoch,
+    pin: `${epoch}:${bytesToHex(own.newest.hash)}`,
+    signers: certificate.signers,
+    validators: own.newest.keys.size,
+    isEpochClosed: isLast || end !== undefined || (pin !== undefined && pin.epoch > epoch),
+    timeMs: timeMs === undefined ? undefined : Number(timeMs),
+    dataMatch: undefined,
   };
-  return { ...statement, text: describe(statement) };
+  const text = describe(statement);
+  const signed = `signed by ${statement.signers} of ${statement.validators} validators`;
+  const lines = [text, `${signed} of epoch ${epoch}, pin ${statement.pin}`];
+  if (statement.isEpochClosed) {
+    const limit = end
+      ? `the record is not past its end, sequence ${end.sequence}`
+      : "to rule out a record past its end, supply newer epochs";
+    lines.push(`warning: this rests only on the keys of closed epoch ${epoch}; ${limit}`);
+  }
+  if ("key" in file) lines.push(describeTime(timeMs), "no data was compared with the payload");
+  const result = { ...statement, text, report: lines.join("\n") };
+  return Object.defineProperty(result, "toJSON", { value: toJSON });
 }

@@ -1,10 +1,4 @@
 /**
- * A topic in quotes. Whoever chose it cannot make it look like more of the sentence.
- *
- * @param {string} topic
- */
-export function quoted(topic: string): string;
-/**
  * The id of a payload, from its bytes. With it a client notices a server that returns other bytes
  * than those that a receipt is about.
  *
@@ -14,19 +8,17 @@ export function quoted(topic: string): string;
  */
 export function payloadId(chainId: string, { idempotencyKey, validUntil, topic, data }: import("./api.js").components["schemas"]["PayloadStatus"]): string;
 /**
- * Verifies a receipt against the genesis file of its chain, and returns its statement.
+ * Verifies a receipt or a proof file, and returns its statement.
  *
- * @param {Uint8Array} receipt
- * @param {Uint8Array} genesis
+ * @param {Uint8Array | ArrayBuffer} receipt
+ * @param {Uint8Array | ArrayBuffer | string} genesis The file, or its ConfigMap's YAML or JSON.
+ * @param {VerifyOptions} [options]
  * @returns {Receipt}
  * @throws {InvalidReceipt} The first thing that is wrong.
  */
-export function verify(receipt: Uint8Array, genesis: Uint8Array): Receipt;
-/** The receipt proves nothing. The message says why. */
-export class InvalidReceipt extends Error {
-}
+export function verify(receipt: Uint8Array | ArrayBuffer, genesis: Uint8Array | ArrayBuffer | string, options?: VerifyOptions): Receipt;
 /**
- * The statement of a verified receipt.
+ * The statement of a verified receipt. `JSON.stringify` writes its sequences as numbers.
  */
 export type Receipt = {
     /**
@@ -50,34 +42,65 @@ export type Receipt = {
      */
     topic: string | undefined;
     /**
-     * The payload's outcome.
+     * Its outcome.
      */
-    outcome: (typeof OUTCOMES)[number];
+    outcome: "executed" | "duplicate" | "expired" | "early" | "crowded";
     /**
      * For a duplicate, the earlier sequence that executed it.
      */
     executedAt: bigint | undefined;
     /**
-     * Whether no later decision can change the outcome.
+     * Whether the payload executed. Other outcomes are those of one copy.
      */
     isFinal: boolean;
     /**
      * The statement in one sentence.
      */
     text: string;
+    /**
+     * The epoch whose validators signed.
+     */
+    epoch: number;
+    /**
+     * That epoch and the hash of its validators, as `EPOCH:HASH`.
+     */
+    pin: string;
+    /**
+     * The number of validators that signed.
+     */
+    signers: number;
+    /**
+     * The number of validators in the epoch.
+     */
+    validators: number;
+    /**
+     * Whether the epoch is known to have ended, so that only retired
+     * keys vouch for the record.
+     */
+    isEpochClosed: boolean;
+    /**
+     * The record's Unix time, if a proof file has it.
+     */
+    timeMs: number | undefined;
+    /**
+     * After `verifyProof`: whether the payload is
+     * the data or its digest.
+     */
+    dataMatch: "bytes" | "digest" | undefined;
+    /**
+     * All lines that `cretoai verify` prints.
+     */
+    report: string;
 };
 /**
- * The validators of one epoch.
+ * What to check a receipt against, besides the genesis. With `pin`, as `EPOCH:HASH`, other
+ * validators in that epoch are refused. `epochs` is a newer receipt or proof file, or the result of
+ * `Client.epochs()`; with it, a record past the end of its epoch is refused.
  */
-export type Validators = {
-    epoch: bigint;
-    keys: Map<number, Uint8Array>;
-    toleratesLies: boolean;
-    hash: Uint8Array;
+export type VerifyOptions = {
+    pin?: string;
+    epochs?: Uint8Array;
 };
-export type Signatures = {
-    voter: number;
-    signature: Uint8Array;
-}[];
-declare const OUTCOMES: readonly ["executed", "duplicate", "expired", "early", "crowded"];
-export {};
+import { InvalidReceipt } from "./encoding.js";
+import { quoted } from "./encoding.js";
+export { InvalidReceipt, quoted };

@@ -13,7 +13,7 @@ const INDEX: &str = include_str!("../page/index.html");
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 
 /// The files that the page loads: path, content type and content.
-const FILES: [(&str, &str, &str); 8] = [
+const FILES: [(&str, &str, &str); 14] = [
     ("/page/style.css", "text/css; charset=utf-8", include_str!("../page/style.css")),
     ("/page/icon.svg", "image/svg+xml", include_str!("../page/icon.svg")),
     ("/page/page.js", SCRIPT, include_str!("../page/page.js")),
@@ -22,6 +22,16 @@ const FILES: [(&str, &str, &str); 8] = [
     ("/page/noble.js", SCRIPT, include_str!("../page/noble.js")),
     ("/page/client.js", SCRIPT, include_str!("../../../clients/typescript/src/client.js")),
     ("/page/receipt.js", SCRIPT, include_str!("../../../clients/typescript/src/receipt.js")),
+    (
+        "/page/certificates.js",
+        SCRIPT,
+        include_str!("../../../clients/typescript/src/certificates.js"),
+    ),
+    ("/page/encoding.js", SCRIPT, include_str!("../../../clients/typescript/src/encoding.js")),
+    ("/page/epochs.js", SCRIPT, include_str!("../../../clients/typescript/src/epochs.js")),
+    ("/page/files.js", SCRIPT, include_str!("../../../clients/typescript/src/files.js")),
+    ("/page/formats.js", SCRIPT, include_str!("../../../clients/typescript/src/formats.js")),
+    ("/page/genesis.js", SCRIPT, include_str!("../../../clients/typescript/src/genesis.js")),
 ];
 
 /// The page may load its own files, ask its own server, and nothing else. The only script within

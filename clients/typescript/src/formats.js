@@ -1,0 +1,101 @@
+/**
+ * The formats of receipts and proof files. Nothing here verifies a signature.
+ *
+ * @module
+ */
+
+import { utf8ToBytes } from "@noble/hashes/utils.js";
+import { readCheckpoint, readCommit, readProposal } from "./certificates.js";
+import { equal, refuse, tagged, u32, u64 } from "./encoding.js";
+import { readSteps } from "./epochs.js";
+
+/** @import { Reader } from "./encoding.js" */
+/** @typedef {ReturnType<typeof readReceipt>} RawReceipt */
+/** @typedef {ReturnType<typeof readProof>} RawProof */
+
+export const PROOF_MAGIC = utf8ToBytes("creto proof");
+const MAX_TOPIC_BYTES = 64;
+const MAX_SIBLINGS = 32;
+const OUTCOMES = /** @type {const} */ (["executed", "duplicate", "expired", "early", "crowded"]);
+
+/** @param {Reader} reader */
+export function readReceipt(reader) {
+  reader.version();
+  const [chainId, steps, sequence] = [reader.hash(), readSteps(reader), reader.u64()];
+  const [leaf, leafBytes] = reader.withBytes(() => readLeaf(reader));
+  const [index, leaves, siblings] = [reader.u32(), reader.u32(), reader.list(() => reader.hash())];
+  const [previous, record] = [reader.hash(), reader.take(3 * 32)];
+  const following = reader.list(() => reader.take(3 * 32));
+  const certificate = reader.tag(2) ? readCheckpoint(reader) : readCommit(reader);
+  const path = { index, leaves, siblings };
+  return {
+    chainId, steps, sequence, leaf, leafBytes, path, previous, record, following, certificate,
+  };
+}
+
+/** @param {Reader} reader */
+export function readProof(reader) {
+  if (!equal(reader.take(PROOF_MAGIC.length), PROOF_MAGIC)) {
+    refuse("it does not start as a proof file does");
+  }
+  reader.version();
+  return {
+    key: reader.take(16),
+    validUntil: reader.u64(),
+    proposal: reader.option(() => readProposal(reader)),
+    receipt: readReceipt(reader),
+  };
+}
+
+/**
+ * The id of a payload.
+ *
+ * @param {Uint8Array} chainId
+ * @param {{ key: Uint8Array, validUntil: bigint }} naming
+ * @param {string | null | undefined} topic
+ * @param {Uint8Array} data
+ */
+export function hashPayload(chainId, { key, validUntil }, topic, data) {
+  const text = utf8ToBytes(topic ?? "");
+  const filed = text.length ? [Uint8Array.of(1), u32(text.length), text] : [Uint8Array.of(0)];
+  const parts = [chainId, key, u64(validUntil), ...filed];
+  return tagged("creto payload v2", ...parts, u32(data.length), data);
+}
+
+/** @param {Reader} reader */
+function readLeaf(reader) {
+  const index = reader.u32();
+  const topic = reader.option(() => reader.text());
+  const size = topic === undefined ? 1 : utf8ToBytes(topic).length;
+  if (size === 0 || size > MAX_TOPIC_BYTES || /\p{Cc}/u.test(topic ?? "")) {
+    refuse("the topic is not one");
+  }
+  const payload = reader.hash();
+  const outcome = OUTCOMES[reader.tag(OUTCOMES.length)] ?? refuse("the outcome is unknown");
+  const executedAt = outcome === "duplicate" ? reader.u64() : undefined;
+  return { index, topic, payload, outcome, executedAt };
+}
+
+/**
+ * The root to which a path leads. A node without a neighbour moves up unchanged.
+ *
+ * @param {Uint8Array} leaf
+ * @param {number} index
+ * @param {number} leaves
+ * @param {Uint8Array[]} siblings
+ */
+export function merkleRoot(leaf, index, leaves, siblings) {
+  if (index >= leaves || siblings.length > MAX_SIBLINGS) refuse("the path does not fit its tree");
+  let [node, at, width, used] = [leaf, index, leaves, 0];
+  while (width > 1) {
+    const isRight = at % 2 === 1;
+    if (isRight || at + 1 < width) {
+      const sibling = siblings[used] ?? refuse("the path is too short");
+      used += 1;
+      node = tagged("creto merkle node v1", ...(isRight ? [sibling, node] : [node, sibling]));
+    }
+    [at, width] = [Math.floor(at / 2), Math.ceil(width / 2)];
+  }
+  if (used !== siblings.length) refuse("the path is too long");
+  return tagged("creto merkle root v1", u64(BigInt(leaves)), node);
+}

@@ -1,0 +1,180 @@
+/**
+ * Proof files, which tie a receipt to a document and to a time.
+ *
+ * @module
+ */
+
+import { sha256 } from "@noble/hashes/sha2.js";
+import { bytesToHex, concatBytes, hexToBytes, utf8ToBytes } from "@noble/hashes/utils.js";
+import { proposalDigest } from "./certificates.js";
+import { Refused } from "./client.js";
+import { VERSION, asBytes, equal, refuse, u32, u64 } from "./encoding.js";
+import { decodeReceipt } from "./files.js";
+import { PROOF_MAGIC, hashPayload } from "./formats.js";
+import { payloadId, verify } from "./receipt.js";
+
+/** @import { Client } from "./client.js" */
+/** @import { RawReceipt } from "./formats.js" */
+/** @import { Receipt, VerifyOptions } from "./receipt.js" */
+
+/**
+ * A document: its bytes, a `Blob` or `File`, or a stream of bytes such as `fs.createReadStream`.
+ *
+ * @typedef {Uint8Array | ArrayBuffer | Blob | AsyncIterable<Uint8Array>} Data
+ */
+
+const MAX_PAYLOAD = 128 * 1024;
+// The most views that are tried for a proposal's origin view: at least a year of one epoch.
+const MAX_VIEWS = 1 << 20;
+
+/** @param {Data} data */
+async function* chunks(data) {
+  if (data instanceof Blob) {
+    for (let at = 0; at < data.size; at += 1 << 20) {
+      yield await data.slice(at, at + (1 << 20)).arrayBuffer();
+    }
+  } else if (typeof data === "object" && data !== null && Symbol.asyncIterator in data) {
+    yield* data;
+  } else {
+    yield data;
+  }
+}
+
+/**
+ * A document's bytes if they fit a payload, and its digest. Streams take constant memory.
+ *
+ * @param {Data} data
+ */
+async function readDocument(data) {
+  const [hasher, head] = [sha256.create(), new Uint8Array(MAX_PAYLOAD)];
+  let size = 0;
+  for await (const chunk of chunks(data)) {
+    const bytes = asBytes(chunk, "data");
+    hasher.update(bytes);
+    if (size + bytes.length <= MAX_PAYLOAD) head.set(bytes, size);
+    size += bytes.length;
+  }
+  const whole = size <= MAX_PAYLOAD ? head.subarray(0, size) : undefined;
+  return { whole, digest: `sha256:${bytesToHex(hasher.digest())}` };
+}
+
+/**
+ * Verifies a proof file as `verify` does, and that its payload is `data` or its digest.
+ *
+ * @param {Uint8Array | ArrayBuffer} proof
+ * @param {Uint8Array | ArrayBuffer | string} genesis
+ * @param {Data} data
+ * @param {VerifyOptions} [options]
+ * @returns {Promise<Receipt>} Rejects with `InvalidReceipt` for the first thing that is wrong.
+ */
+export async function verifyProof(proof, genesis, data, options) {
+  const { whole, digest } = await readDocument(data);
+  const verified = verify(proof, genesis, options);
+  const file = decodeReceipt(asBytes(proof, "proof"));
+  if (!("key" in file)) {
+    refuse(
+      "a plain receipt lacks the key and validity that tie data to a payload id; " +
+        "use the proof file from `fetchProof`",
+    );
+  }
+  const { chainId, leaf } = file.receipt;
+  const isPayload = (/** @type {Uint8Array} */ bytes) =>
+    equal(hashPayload(chainId, file, leaf.topic, bytes), leaf.payload);
+  const isWhole = whole !== undefined && isPayload(whole);
+  if (!isWhole && !isPayload(utf8ToBytes(digest))) {
+    refuse(
+      `the data is not that of payload ${verified.payload}; the data or the proof file was changed`,
+    );
+  }
+  const line = `the payload is ${isWhole ? "" : "the digest of "}the given data, ${digest}`;
+  verified.dataMatch = isWhole ? "bytes" : "digest";
+  verified.report = verified.report.split("\n").with(-1, line).join("\n");
+  return verified;
+}
+
+/**
+ * Builds the proof file of an executed payload. Check it with `verifyProof`. If the server cannot
+ * prove the record's time, the file leaves it out, and its `timeMs` is undefined.
+ *
+ * @param {Client} client
+ * @param {string} id
+ * @returns {Promise<Uint8Array>}
+ */
+export async function fetchProof(client, id) {
+  const [status, bytes] = [await client.payload(id), await client.receipt(id)];
+  const { receipt } = decodeReceipt(bytes);
+  const found = bytesToHex(receipt.leaf.payload);
+  if (found !== id.trim().toLowerCase()) {
+    refuse(`the server sent the receipt of payload ${found}, not of ${id}`);
+  }
+  if (receipt.leaf.outcome !== "executed" && receipt.leaf.outcome !== "duplicate") {
+    refuse("its receipt does not show that the payload executed");
+  }
+  if (payloadId(bytesToHex(receipt.chainId), status) !== found) {
+    refuse(`the server did not send payload ${found}`);
+  }
+  const proposal = await fetchProposal(client, receipt).catch((error) => {
+    if (!(error instanceof Refused)) throw error;
+    return undefined;
+  });
+  const naming = [hexToBytes(status.idempotencyKey ?? ""), u64(BigInt(status.validUntil ?? 0))];
+  const time = proposal ? [Uint8Array.of(1), proposal] : [Uint8Array.of(0)];
+  return concatBytes(PROOF_MAGIC, Uint8Array.of(VERSION), ...naming, ...time, bytes);
+}
+
+/**
+ * Reconstructs the proposal of a receipt's record. The API has all of its fields but the origin
+ * view, which is searched until the digest matches.
+ *
+ * @param {Client} client
+ * @param {RawReceipt} receipt
+ */
+async function fetchProposal(client, { chainId, steps, sequence, previous, record, certificate }) {
+  const { timeMs, lanes = [] } = await client.record(Number(sequence));
+  let start = 0n;
+  if ("next" in certificate) {
+    start = certificate.next.view;
+  } else {
+    const status = await client.status();
+    const isCurrent = status.chainId === bytesToHex(chainId) && status.epoch === steps.length;
+    if (isCurrent) start = BigInt(status.view);
+  }
+  const later = "next" in certificate ? certificate.next.tips : certificate.tips;
+  const authors = [...(steps.at(-1)?.successors.keys ?? later).keys()];
+  const tips = [];
+  for (const [lane, author] of authors.entries()) {
+    const [height, tip] = [lanes[lane] ?? 0, later[lane]];
+    // The certificate has the tip of an idle lane, whose vertex retention may have deleted.
+    let id = tip?.height === BigInt(height) ? tip.id : undefined;
+    id ??= height ? hexToBytes((await client.vertex(author, height)).id) : new Uint8Array(32);
+    tips.push(u64(BigInt(height)), id);
+  }
+  const before = concatBytes(u64(sequence), previous, u64(BigInt(timeMs)));
+  const after = concatBytes(u32(authors.length), ...tips);
+  // A lagging server may report an earlier view than the record's, so search in both directions.
+  for (let distance = 0n, tried = 0; tried < MAX_VIEWS; distance += 1n) {
+    for (const view of [start - distance, start + distance + 1n].filter((view) => view >= 0n)) {
+      const proposal = concatBytes(before, u64(view), after);
+      const digest = proposalDigest(chainId, BigInt(steps.length), proposal);
+      if (equal(digest, record.subarray(0, 32))) return proposal;
+      tried += 1;
+      // A long search must not block the event loop.
+      if (tried % 2048 === 0) await new Promise((resolve) => setTimeout(resolve));
+    }
+  }
+  return undefined;
+}
+
+/**
+ * Records the SHA-256 digest of a document of any size, and returns its proof file.
+ *
+ * @param {Client} client
+ * @param {Data} data
+ * @param {{ topic?: string }} [options]
+ * @returns {Promise<Uint8Array>}
+ */
+export async function notarize(client, data, options = {}) {
+  const { digest } = await readDocument(data);
+  const { id } = await client.submit(digest, options);
+  return fetchProof(client, id);
+}

@@ -1,0 +1,91 @@
+/**
+ * @param {string} why
+ * @returns {never}
+ */
+export function refuse(why: string): never;
+/**
+ * The BLAKE3 hash of the parts, within the domain of a tag.
+ *
+ * @param {string} tag
+ * @param {...Uint8Array} parts
+ * @returns {Uint8Array}
+ */
+export function tagged(tag: string, ...parts: Uint8Array[]): Uint8Array;
+/**
+ * @param {bigint} number
+ * @returns {Uint8Array}
+ */
+export function u64(number: bigint): Uint8Array;
+/**
+ * @param {number} number
+ * @returns {Uint8Array}
+ */
+export function u32(number: number): Uint8Array;
+/**
+ * @param {Uint8Array | undefined} a
+ * @param {Uint8Array | undefined} b
+ */
+export function equal(a: Uint8Array | undefined, b: Uint8Array | undefined): boolean;
+/**
+ * A topic in quotes. Whoever chose it cannot make it look like more of the sentence.
+ *
+ * @param {string} topic
+ */
+export function quoted(topic: string): string;
+/**
+ * A view of binary input. Anything else is a mistake of the caller, and not an invalid receipt.
+ *
+ * @param {unknown} value
+ * @param {string} name
+ * @returns {Uint8Array}
+ */
+export function asBytes(value: unknown, name: string): Uint8Array;
+export const VERSION: 1;
+/** The receipt proves nothing. The message says why. */
+export class InvalidReceipt extends Error {
+}
+/** Reads canonical borsh. Every read is checked against the end of the bytes. */
+export class Reader {
+    /** @param {Uint8Array} data */
+    constructor(data: Uint8Array);
+    /** @type {Uint8Array} */
+    data: Uint8Array;
+    /** @type {DataView} */
+    view: DataView;
+    at: number;
+    /** @param {number} count */
+    skip(count: number): number;
+    /**
+     * @param {number} count
+     * @returns {Uint8Array}
+     */
+    take(count: number): Uint8Array;
+    u8(): number;
+    u32(): number;
+    u64(): bigint;
+    /** @param {number} count */
+    tag(count: number): number;
+    /** @returns {Uint8Array} */
+    hash(): Uint8Array;
+    text(): string;
+    /**
+     * @template T
+     * @param {() => T} read
+     * @returns {T | undefined}
+     */
+    option<T>(read: () => T): T | undefined;
+    /**
+     * @template T
+     * @param {() => T} read
+     */
+    list<T>(read: () => T): T[];
+    /**
+     * Reads a value, and returns its bytes with it, because hashes cover those.
+     *
+     * @template T
+     * @param {() => T} read
+     * @returns {[T, Uint8Array]}
+     */
+    withBytes<T>(read: () => T): [T, Uint8Array];
+    version(): void;
+}

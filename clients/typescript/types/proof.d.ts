@@ -1,0 +1,37 @@
+/**
+ * Verifies a proof file as `verify` does, and that its payload is `data` or its digest.
+ *
+ * @param {Uint8Array | ArrayBuffer} proof
+ * @param {Uint8Array | ArrayBuffer | string} genesis
+ * @param {Data} data
+ * @param {VerifyOptions} [options]
+ * @returns {Promise<Receipt>} Rejects with `InvalidReceipt` for the first thing that is wrong.
+ */
+export function verifyProof(proof: Uint8Array | ArrayBuffer, genesis: Uint8Array | ArrayBuffer | string, data: Data, options?: VerifyOptions): Promise<Receipt>;
+/**
+ * Builds the proof file of an executed payload. Check it with `verifyProof`. If the server cannot
+ * prove the record's time, the file leaves it out, and its `timeMs` is undefined.
+ *
+ * @param {Client} client
+ * @param {string} id
+ * @returns {Promise<Uint8Array>}
+ */
+export function fetchProof(client: Client, id: string): Promise<Uint8Array>;
+/**
+ * Records the SHA-256 digest of a document of any size, and returns its proof file.
+ *
+ * @param {Client} client
+ * @param {Data} data
+ * @param {{ topic?: string }} [options]
+ * @returns {Promise<Uint8Array>}
+ */
+export function notarize(client: Client, data: Data, options?: {
+    topic?: string;
+}): Promise<Uint8Array>;
+/**
+ * A document: its bytes, a `Blob` or `File`, or a stream of bytes such as `fs.createReadStream`.
+ */
+export type Data = Uint8Array | ArrayBuffer | Blob | AsyncIterable<Uint8Array>;
+import type { VerifyOptions } from "./receipt.js";
+import type { Receipt } from "./receipt.js";
+import type { Client } from "./client.js";
