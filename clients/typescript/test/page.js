@@ -62,6 +62,16 @@ try {
     await again.click();
     await receipt.getByText("Verified by this browser").waitFor();
   }
+  const pin = page.getByLabel("Trusted epoch");
+  const pins = [
+    [`0:${"0".repeat(64)}`, "but the pin is"],
+    [/pin (0:\w{64})/.exec(proven)[1], "validators of epoch 0, pin"],
+  ];
+  for (const [value, verdict] of pins) {
+    await pin.fill(value);
+    await pin.blur();
+    await receipt.getByText(verdict).waitFor();
+  }
   const body = Buffer.from(await ledger.receipt(newest.id));
   body[body.length - 1] ^= 1;
   await page.route("**/v1/receipts/*", (route) => route.fulfill({ body }));

@@ -51,9 +51,11 @@ async function prove(ledger, id, payload, isNewest) {
   try {
     const receipt = await ledger.receipt(id);
     const trusted = chosen ?? (genesis ??= await ledger.genesis());
+    // They show whether the receipt's epoch has closed. A token may not be allowed to read them.
+    const epochs = await ledger.epochs().catch(() => undefined);
     if (!isNewest()) return;
     const began = performance.now();
-    const proven = verify(receipt, trusted);
+    const proven = verify(receipt, trusted, { pin: at("pin").value.trim() || undefined, epochs });
     const isOurs =
       proven.payload === id &&
       proven.outcome === payload.outcome &&
@@ -62,11 +64,12 @@ async function prove(ledger, id, payload, isNewest) {
       (!payload.data || payloadId(proven.chainId, payload) === id);
     if (!isOurs) throw new InvalidReceipt("it is about another payload than the one shown here");
     const took = Math.max(1, Math.round(performance.now() - began));
-    judge("good", `Verified by this browser in ${took} ms`, `A quorum signed: ${proven.text}`);
+    const mood = proven.isFinal && !proven.isEpochClosed ? "good" : "waits";
+    judge(mood, `Verified by this browser in ${took} ms`, proven.report);
   } catch (error) {
     if (!isNewest()) return;
     const isFalse = error instanceof InvalidReceipt;
-    judge("bad", isFalse ? "This receipt proves nothing" : "No receipt", error.message);
+    judge("bad", isFalse ? "This receipt proves nothing" : "Not verified", error.message);
   }
 }
 
@@ -101,6 +104,8 @@ export async function show(ledger, id) {
     at("complaint").textContent = error instanceof Refused ? error.message : `${error}`;
   }
 }
+
+at("pin").addEventListener("change", () => at("search").requestSubmit());
 
 /** Verifies against a genesis that the reader chose, from now on. */
 export async function choose(ledger, file) {
