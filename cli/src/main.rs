@@ -2,6 +2,10 @@
 //! receipts. It speaks to port 8080 of a gateway, of a node, or of a Service before several nodes.
 
 mod bench;
+mod files;
+mod known_epochs;
+mod notarize;
+mod prover;
 mod receipt;
 mod settings;
 mod signed_points;
@@ -111,9 +115,11 @@ enum Verb {
         #[arg(long)]
         count: Option<u64>,
     },
-    /// Saves the receipt of a payload, which `verify` reads.
+    /// Saves the receipt of a payload and a proof file, which `verify` reads.
     Receipt(receipt::Options),
-    /// Verifies a receipt without any server, and prints its statement.
+    /// Records the SHA-256 digests of files, and saves a proof file beside each.
+    Notarize(notarize::Options),
+    /// Verifies a receipt or a proof file offline, and prints what it proves.
     Verify(verify::Options),
     /// Prints the status of one node and of its quorum.
     Status,
@@ -246,6 +252,9 @@ async fn run(arguments: &Arguments) -> Result<()> {
         }
         Verb::Receipt(options) => {
             receipt::run(&client, options, arguments.home().as_deref(), json).await?;
+        }
+        Verb::Notarize(options) => {
+            notarize::run(&client, options, arguments.home().as_deref(), json).await?;
         }
         Verb::Status => status(client.get("/v1/status").await?, json)?,
         Verb::Bench(load) => bench::run(&client, load, VALID, json).await?,

@@ -1,10 +1,16 @@
-//! `cretoai receipt`: saves the receipt of a payload.
+//! `cretoai receipt`: saves the receipt of a payload, and a proof file beside it.
+//!
+//! The receipt file holds the server's bytes, which every released verifier reads. Nothing is
+//! written before they are known to be the receipt of the requested payload.
 
-use crate::{about, print, signed_points};
-use anyhow::{Context, Result};
+use crate::{
+    files, print,
+    prover::{Prover, build_proof, fetch_receipt},
+};
+use anyhow::{Context, Result, bail, ensure};
 use cretoai_client::Client;
-use cretoai_control::keys::MlDsa87;
-use cretoai_types::{Receipt, SignedGenesis};
+use cretoai_types::{EpochPin, Receipt};
+use cretoai_verify::{Proof, read_file};
 use serde_json::json;
 use std::path::{Path, PathBuf};
 
@@ -12,9 +18,15 @@ use std::path::{Path, PathBuf};
 pub(crate) struct Options {
     /// The payload's id.
     id: String,
-    /// The file to write. The default is ID.receipt.
+    /// The receipt file to write. The default is ID.receipt.
     #[arg(long)]
     file: Option<PathBuf>,
+    /// The proof file to write. The default is the receipt's name with the extension .proof.
+    #[arg(long, value_name = "FILE")]
+    proof: Option<PathBuf>,
+    /// A trusted epoch and the hash of its validators, which the server must prove.
+    #[arg(long, value_name = "EPOCH:HASH")]
+    pin: Option<EpochPin>,
 }
 
 pub(crate) async fn run(
@@ -23,71 +35,66 @@ pub(crate) async fn run(
     home: Option<&Path>,
     json: bool,
 ) -> Result<()> {
-    let Options { id, file } = options;
-    let bytes = about(client, "receipts", id, false).await?.success()?.body;
+    let Options { id, file, proof, pin } = options;
     let file = file.clone().unwrap_or_else(|| format!("{id}.receipt").into());
-    std::fs::write(&file, &bytes).with_context(|| format!("writing {}", file.display()))?;
-    let name = file.display().to_string();
-    let text = if json { json!({ "file": name }).to_string() } else { name };
-    print(format!("{text}\n").as_bytes())?;
-    match verified(client, &bytes).await {
-        Ok(Some(verified)) => signed_points::note(home, &verified),
-        Ok(None) => {}
-        Err(error) => signed_points::not_kept(&error),
+    ensure!(proof.as_ref() != Some(&file), "--proof and --file must name different files");
+    let receipt = fetch_receipt(client, id).await?;
+    check(client, &receipt, home, *pin).await?;
+    files::write(&file, &receipt.encode())?;
+    let is_stream = file.starts_with("/dev") || file.starts_with("/proc");
+    let saved = match proof {
+        Some(path) => save_proof(client, receipt, path).await.map(|()| Some(path.clone()))?,
+        None if is_stream && !file.starts_with("/dev/shm") => None,
+        None => {
+            let path = Proof::path_beside(&file);
+            let saved = save_proof(client, receipt, &path).await;
+            saved.inspect_err(|error| eprintln!("cretoai: warning: {error:#}")).ok().map(|()| path)
+        }
+    };
+    let (name, proof) = (file.display().to_string(), saved.map(|path| path.display().to_string()));
+    // Scripts read the receipt's name from standard output, so the proof's is not added there.
+    if let Some(proof) = proof.as_ref().filter(|_| !json) {
+        eprintln!("cretoai: also saved {proof}, which `cretoai verify --data` needs");
     }
+    let text = if json { json!({ "file": name, "proof": proof }).to_string() } else { name };
+    print(format!("{text}\n").as_bytes())
+}
+
+/// Fails if the receipt is false. Without a pin, one that cannot be checked only causes a warning:
+/// a restored chain serves receipts of its predecessor, but not that chain's genesis.
+async fn check(
+    client: &Client,
+    receipt: &Receipt,
+    home: Option<&Path>,
+    pin: Option<EpochPin>,
+) -> Result<()> {
+    let why = match Prover::new(client, home, pin).await {
+        Ok(prover) if prover.genesis.chain_id() == receipt.chain_id => {
+            let verified = prover.verify(receipt).await;
+            return verified.map(drop).context("the server's receipt proves nothing");
+        }
+        Ok(prover) if prover.genesis.origin.is_none() => {
+            bail!("the server sent a receipt of another chain, {}", receipt.chain_id)
+        }
+        Ok(_) => format!("it needs the genesis of chain {}, before the restore", receipt.chain_id),
+        Err(error) => format!("{error:#}"),
+    };
+    ensure!(pin.is_none(), "cannot check the receipt against --pin: {why}");
+    eprintln!("cretoai: warning: the receipt was not verified: {why}");
     Ok(())
 }
 
-/// Verifies the receipt with the genesis that the server sends. A lying server could send a genesis
-/// of its own, so this only establishes the signed point that servers of this chain must have.
-async fn verified(client: &Client, receipt: &[u8]) -> Result<Option<Receipt>> {
-    let genesis = client.get("/v1/genesis").await?.success()?.body;
-    let signed = SignedGenesis::decode(&genesis).ok();
-    let signed = signed.filter(|signed| signed.verify(&MlDsa87).is_ok());
-    let decoded = Receipt::decode(receipt).ok();
-    Ok(signed.zip(decoded).and_then(|(signed, receipt)| {
-        receipt.verify(&signed.genesis, &MlDsa87).is_ok().then_some(receipt)
-    }))
-}
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-
-    use crate::{Arguments, run};
-    use clap::Parser;
-    use tokio::{
-        io::{AsyncReadExt, AsyncWriteExt},
-        net::TcpListener,
-    };
-
-    #[tokio::test]
-    async fn a_receipt_is_saved_even_if_the_server_is_behind_and_gives_no_genesis() {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let server = format!("http://{}", listener.local_addr().unwrap());
-        tokio::spawn(async move {
-            for round in 0.. {
-                let (mut stream, _) = listener.accept().await.unwrap();
-                let mut request = [0; 4096];
-                let size = stream.read(&mut request).await.unwrap();
-                let answer = if round == 0 {
-                    "HTTP/1.1 404 Not Found\r\nconnection: close\r\n\r\n{\"type\":\"\",\"title\":\"\",\
-                     \"status\":404,\"detail\":\"\",\"code\":\"unknown_payload\"}"
-                } else if request[..size].starts_with(b"GET /v1/receipts/a ") {
-                    "HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 5\r\n\r\nproof"
-                } else {
-                    "HTTP/1.1 404 Not Found\r\nconnection: close\r\ncontent-length: 0\r\n\r\n"
-                };
-                stream.write_all(answer.as_bytes()).await.unwrap();
-            }
-        });
-        let folder = tempfile::tempdir().unwrap();
-        let (home, file) = (folder.path().join("home"), folder.path().join("a.receipt"));
-        let flags = [("--server", server.as_str()), ("--home", home.to_str().unwrap())];
-        let flags = flags.into_iter().flat_map(|(flag, value)| [flag, value]);
-        let verb = ["receipt", "a", "--file", file.to_str().unwrap()];
-        let arguments = Arguments::parse_from(["cretoai"].into_iter().chain(flags).chain(verb));
-        run(&arguments).await.unwrap();
-        assert_eq!(std::fs::read(&file).unwrap(), b"proof");
+async fn save_proof(client: &Client, receipt: Receipt, path: &Path) -> Result<()> {
+    let not_saved = || format!("saved the receipt, but not {}", path.display());
+    ensure!(receipt.is_final(), "{}: this copy of the payload did not execute", not_saved());
+    let proof = build_proof(client, receipt).await.with_context(not_saved)?;
+    if path.metadata().is_ok_and(|old| old.is_file() && old.len() > 0) {
+        let old = Proof::decode(&read_file(path)?);
+        let old = old.with_context(|| format!("{}, which already exists", not_saved()))?;
+        let is_same = old.receipt.leaf.payload == proof.receipt.leaf.payload;
+        if is_same && old.proposal.is_some() && proof.proposal.is_none() {
+            return Ok(());
+        }
     }
+    files::write(path, &proof.encode())
 }

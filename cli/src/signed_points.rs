@@ -1,78 +1,78 @@
 //! A file with the newest signed point of each chain, as verified receipts proved it. Each line has
-//! a chain id, a sequence and a chain hash.
+//! a chain id, a sequence, a chain hash and, since 0.2.0, the epoch that signed.
 
+use crate::{files, known_epochs};
 use anyhow::{Context, Result};
 use cretoai_client::SignedPoint;
-use cretoai_types::{Receipt, Sequence};
+use cretoai_types::{Epoch, Sequence};
+use cretoai_verify::Verified;
 use std::{fs, io::ErrorKind, path::Path};
 
 /// The name of the file in the CLI's directory.
 const FILE: &str = "checkpoints";
 
+type Line = (SignedPoint, Option<Epoch>);
+
 /// The signed points that servers must have.
 pub(crate) fn of_home(home: Option<&Path>) -> Result<Vec<SignedPoint>> {
-    home.map_or(Ok(Vec::new()), |home| read(&home.join(FILE)))
+    let lines = home.map_or(Ok(Vec::new()), read)?;
+    Ok(lines.into_iter().map(|(point, _)| point).collect())
 }
 
-/// Stores the signed point that a verified receipt proves. A failure only causes a warning,
-/// because the receipt itself is valid.
-pub(crate) fn note(home: Option<&Path>, verified: &Receipt) {
-    let Some(home) = home else { return };
-    if let Err(error) = keep(&home.join(FILE), SignedPoint::of(verified)) {
-        not_kept(&error);
+/// Stores the signed point of a receipt, unless only retired keys vouch for it. A failure only
+/// causes a warning, because the receipt itself is valid.
+pub(crate) fn note(home: Option<&Path>, verified: &Verified) {
+    let Some(home) = home.filter(|_| !verified.is_epoch_closed()) else { return };
+    let receipt = verified.receipt();
+    if let Err(error) = keep(home, SignedPoint::of(receipt), receipt.epoch()) {
+        eprintln!("cretoai: warning: cannot store the receipt's checkpoint: {error:#}");
     }
 }
 
-/// Warns that later runs will not check servers against this receipt.
-pub(crate) fn not_kept(error: &anyhow::Error) {
-    eprintln!("cretoai: cannot note how far this receipt proves the chain: {error:#}");
-}
-
-fn parse(line: &str) -> Option<SignedPoint> {
+fn parse(line: &str) -> Option<Line> {
     let mut words = line.split(' ');
-    Some(SignedPoint {
+    let point = SignedPoint {
         chain_id: words.next()?.parse().ok()?,
         sequence: Sequence(words.next()?.parse().ok()?),
         chain_hash: words.next()?.parse().ok()?,
-    })
+    };
+    Some((point, words.next().and_then(|epoch| epoch.parse().ok()).map(Epoch)))
 }
 
-/// Reads the file. A file that does not exist counts as empty.
-pub(crate) fn read(file: &Path) -> Result<Vec<SignedPoint>> {
-    let text = match fs::read_to_string(file) {
+/// Reads the file, without the points that epochs verified since have shown to be forged. A file
+/// that does not exist counts as empty.
+fn read(home: &Path) -> Result<Vec<Line>> {
+    let file = home.join(FILE);
+    let text = match fs::read_to_string(&file) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
         text => text.with_context(|| format!("reading {}", file.display()))?,
     };
-    text.lines()
-        .map(|line| {
-            parse(line).with_context(|| {
-                format!("{} is damaged at {line:?}; remove the file", file.display())
-            })
+    let damaged = |line| format!("{} is damaged at {line:?}; remove the file", file.display());
+    let lines = text.lines().map(|line| parse(line).with_context(|| damaged(line)));
+    let mut lines = lines.collect::<Result<Vec<Line>>>()?;
+    lines.retain(|(point, epoch)| {
+        let known = epoch.zip(known_epochs::of_chain(home, point.chain_id));
+        known.is_none_or(|(epoch, known)| {
+            known.check_record(epoch, point.sequence, point.chain_hash).is_ok()
         })
-        .collect()
+    });
+    Ok(lines)
 }
 
 /// Writes a point into the file, unless the file has a newer one of the same chain.
-pub(crate) fn keep(file: &Path, new: SignedPoint) -> Result<()> {
-    let mut all = read(file)?;
-    let is_known = |old: &SignedPoint| old.chain_id == new.chain_id && old.sequence >= new.sequence;
-    if all.iter().any(is_known) {
+fn keep(home: &Path, new: SignedPoint, epoch: Epoch) -> Result<()> {
+    let mut all = read(home)?;
+    if all.iter().any(|(old, _)| old.chain_id == new.chain_id && old.sequence >= new.sequence) {
         return Ok(());
     }
-    all.retain(|old| old.chain_id != new.chain_id);
-    all.push(new);
+    all.retain(|(old, _)| old.chain_id != new.chain_id);
+    all.push((new, Some(epoch)));
     let mut text = String::new();
-    for SignedPoint { chain_id, sequence, chain_hash } in &all {
-        text += &format!("{chain_id} {sequence} {chain_hash}\n");
+    for (SignedPoint { chain_id, sequence, chain_hash }, epoch) in &all {
+        let epoch = epoch.map_or_else(String::new, |epoch| format!(" {epoch}"));
+        text += &format!("{chain_id} {sequence} {chain_hash}{epoch}\n");
     }
-    let writing = || format!("writing {}", file.display());
-    if let Some(folder) = file.parent() {
-        fs::create_dir_all(folder).with_context(writing)?;
-    }
-    // Each process writes a file of its own and then renames it. So no reader sees half a file.
-    let whole = file.with_extension(std::process::id().to_string());
-    fs::write(&whole, text).with_context(writing)?;
-    fs::rename(&whole, file).with_context(writing)
+    files::write_state(&home.join(FILE), text.as_bytes())
 }
 
 #[cfg(test)]
@@ -84,19 +84,22 @@ mod tests {
 
     #[test]
     fn the_newest_place_of_each_chain_is_kept() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = folder.path().join("new").join("checkpoints");
+        let directory = tempfile::tempdir().unwrap();
+        let home = directory.path().join("new");
         let place = |chain: u8, sequence: u64| SignedPoint {
             chain_id: Hash([chain; 32]),
             sequence: Sequence(sequence),
             chain_hash: Hash([sequence as u8; 32]),
         };
-        assert_eq!(read(&file).unwrap(), []);
+        assert_eq!(of_home(Some(&home)).unwrap(), []);
         for new in [place(1, 5), place(2, 3), place(1, 4), place(2, 9)] {
-            keep(&file, new).unwrap();
+            keep(&home, new, Epoch(0)).unwrap();
         }
-        assert_eq!(read(&file).unwrap(), [place(1, 5), place(2, 9)]);
-        fs::write(&file, "half a li").unwrap();
-        assert!(read(&file).unwrap_err().to_string().contains("half a li"));
+        assert_eq!(of_home(Some(&home)).unwrap(), [place(1, 5), place(2, 9)]);
+        let without_epoch = format!("{} 5 {}\n", Hash([1; 32]), Hash([5; 32]));
+        fs::write(home.join(FILE), without_epoch).unwrap();
+        assert_eq!(of_home(Some(&home)).unwrap(), [place(1, 5)]);
+        fs::write(home.join(FILE), "half a li").unwrap();
+        assert!(read(&home).unwrap_err().to_string().contains("half a li"));
     }
 }

@@ -1,38 +1,45 @@
-//! `cretoai verify`: checks a receipt offline.
+//! `cretoai verify`: checks a receipt or a proof file offline.
 
-use crate::{LARGEST_FILE, print, read, signed_points};
+use crate::{
+    known_epochs::{self, Source},
+    print, signed_points,
+};
 use anyhow::{Context, Result};
 use cretoai_client::api::{OutcomeWord, executed_at};
-use cretoai_control::keys::MlDsa87;
-use cretoai_types::{Receipt, SignedGenesis, Topic};
+use cretoai_types::Topic;
+use cretoai_verify::{Match, Report, Restored, read_genesis};
 use serde_json::json;
 use std::path::{Path, PathBuf};
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
-    /// The receipt.
+    /// The receipt or proof file.
     receipt: PathBuf,
-    /// The genesis of the chain that the file must belong to.
-    #[arg(long)]
+    /// The chain's genesis, or the YAML or JSON of its ConfigMap.
+    #[arg(long, value_name = "FILE")]
     genesis: PathBuf,
+    #[command(flatten)]
+    checks: cretoai_verify::Options,
 }
 
 pub(crate) fn run(options: &Options, home: Option<&Path>, json: bool) -> Result<()> {
-    let verified = verify(&options.receipt, &options.genesis)?;
-    signed_points::note(home, &verified);
-    let text = if json {
-        statement(&verified)
-    } else {
-        format!("{verified}\na quorum of the chain's validators signed it")
-    };
-    print(format!("{text}\n").as_bytes())
+    let Options { receipt, genesis, checks } = options;
+    let mut report = checks.verify(receipt, &read_genesis(genesis)?)?;
+    report.verified = known_epochs::check(home, report.verified, checks.pin, Source::File)
+        .with_context(|| format!("{} proves nothing", receipt.display()))?;
+    // Without a pin the file may be forged, and its point would lock out every correct server.
+    if checks.pin.is_some() {
+        signed_points::note(home, &report.verified);
+    }
+    let text = if json { format!("{}\n", statement(&report)) } else { report.to_string() };
+    print(text.as_bytes())
 }
 
-/// The statement of a verified receipt, as JSON, with the names that the clients in other languages
-/// have.
-fn statement(receipt: &Receipt) -> String {
+/// The report as JSON, with the field names of the JavaScript client.
+fn statement(Report { verified, restored }: &Report) -> serde_json::Value {
+    let receipt = verified.receipt();
     let leaf = &receipt.leaf;
-    let statement = json!({
+    json!({
         "chainId": receipt.chain_id.to_string(),
         "sequence": receipt.sequence.0,
         "index": leaf.index,
@@ -40,18 +47,20 @@ fn statement(receipt: &Receipt) -> String {
         "topic": leaf.topic.as_ref().map(Topic::as_str),
         "outcome": OutcomeWord::from(leaf.outcome),
         "executedAt": executed_at(leaf.outcome),
-    });
-    statement.to_string()
-}
-
-fn verify(receipt: &Path, genesis: &Path) -> Result<Receipt> {
-    let signed = SignedGenesis::decode(&read(genesis, LARGEST_FILE)?)
-        .with_context(|| format!("{} is not a genesis", genesis.display()))?;
-    signed
-        .verify(&MlDsa87)
-        .with_context(|| format!("the genesis {} does not verify", genesis.display()))?;
-    let proves_nothing = || format!("{} proves nothing", receipt.display());
-    let decoded = Receipt::decode(&read(receipt, LARGEST_FILE)?).with_context(proves_nothing)?;
-    decoded.verify(&signed.genesis, &MlDsa87).with_context(proves_nothing)?;
-    Ok(decoded)
+        "isFinal": receipt.is_final(),
+        "epoch": receipt.epoch().0,
+        "pin": verified.pin().to_string(),
+        "signers": receipt.signers(),
+        "validators": verified.validators(),
+        "isEpochClosed": verified.is_epoch_closed(),
+        "timeMs": verified.time_ms(),
+        "dataMatch": verified.data().map(|how| match how {
+            Match::Bytes => "bytes",
+            Match::Digest => "digest",
+        }),
+        "keptBy": match restored {
+            Some(Restored::Kept { chain }) => Some(chain.to_string()),
+            _ => None,
+        },
+    })
 }

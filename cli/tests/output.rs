@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, missing_docs)]
 
 use cretoai_client::api::NodeStatus;
+use cretoai_types::EpochPin;
 use rustls::{
     ServerConfig, ServerConnection,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject},
@@ -41,6 +42,7 @@ fn a_verified_receipt_is_told_to_programs_as_well() {
         .arg(folder.path())
         .output();
     let told: serde_json::Value = serde_json::from_slice(&verified.unwrap().stdout).unwrap();
+    let genesis = cretoai_verify::read_genesis(vector("4.genesis").as_ref()).unwrap();
     let expected = serde_json::json!({
         "chainId": "e36af676023e1d819f8c54c321fd8c8004ea40745de50f82a5a1481fd8b5d5c0",
         "sequence": 7,
@@ -49,6 +51,15 @@ fn a_verified_receipt_is_told_to_programs_as_well() {
         "topic": "übung",
         "outcome": "duplicate",
         "executedAt": 3,
+        "isFinal": true,
+        "epoch": 0,
+        "pin": EpochPin::of(&genesis.validators()).to_string(),
+        "signers": 3,
+        "validators": 4,
+        "isEpochClosed": false,
+        "timeMs": null,
+        "dataMatch": null,
+        "keptBy": null,
     });
     assert_eq!(told, expected);
 }

@@ -1,0 +1,97 @@
+//! The epochs that earlier runs verified: one file for each chain, in the CLI's directory.
+//!
+//! Every receipt is checked against them. Retired keys can forge epochs too, so the file keeps
+//! epochs that a server or a pin confirmed apart from those that only a file showed. A conflict is
+//! an error unless the new side has more authority: a pin outranks all, a server outranks files.
+
+use crate::files;
+use anyhow::{Result, anyhow};
+use cretoai_types::{EpochChain, EpochPin, Hash, decode, encode};
+use cretoai_verify::Verified;
+use std::{
+    fs,
+    io::ErrorKind,
+    path::{Path, PathBuf},
+};
+
+/// Where a receipt came from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Source {
+    /// From anybody.
+    File,
+    /// From a server that the user configured.
+    Server,
+}
+
+/// The confirmed epochs, and all known epochs, which extend them.
+type Stored = (Option<EpochChain>, Option<EpochChain>);
+
+fn path(home: &Path, chain_id: Hash) -> PathBuf {
+    home.join("epochs").join(chain_id.to_string())
+}
+
+fn load(file: &Path) -> Stored {
+    let stored = match fs::read(file) {
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+            return Stored::default();
+        }
+        Err(error) => Err(error.to_string()),
+        Ok(bytes) => decode(&bytes).map_err(|_| "the file is damaged".to_owned()),
+    };
+    stored.unwrap_or_else(|why| {
+        eprintln!("cretoai: warning: ignoring the epochs in {}: {why}", file.display());
+        Stored::default()
+    })
+}
+
+/// All known epochs of a chain.
+pub(crate) fn of_chain(home: &Path, chain_id: Hash) -> Option<EpochChain> {
+    load(&path(home, chain_id)).1
+}
+
+/// Checks a receipt against the known epochs, and stores its own if it passes.
+pub(crate) fn check(
+    home: Option<&Path>,
+    verified: Verified,
+    pin: Option<EpochPin>,
+    source: Source,
+) -> Result<Verified> {
+    let Some(home) = home else { return Ok(verified) };
+    let new = verified.epochs().clone();
+    let file = path(home, new.chain_id());
+    let stored = load(&file);
+    let satisfies_pin = |chain: &EpochChain| pin.is_some_and(|pin| chain.check_pin(pin).is_ok());
+    let retain = |old: &Option<EpochChain>, is_outranked: bool| {
+        old.clone().filter(|old| {
+            let is_outranked = is_outranked || (satisfies_pin(&new) && !satisfies_pin(old));
+            !is_outranked || new.clone().merge(old).is_ok()
+        })
+    };
+    let mut confirmed = retain(&stored.0, false);
+    let known = retain(&stored.1, source == Source::Server);
+    let verified = confirmed.iter().chain(&known).try_fold(verified, Verified::with_epochs);
+    let verified = verified.map_err(|error| {
+        anyhow!(
+            "{error} (earlier runs stored epochs in {}; to replace forged ones, verify a current \
+             receipt with the --pin that the chain's operators publish)",
+            file.display()
+        )
+    })?;
+    if known != stored.1 {
+        eprintln!("cretoai: warning: replaced conflicting epochs in {}", file.display());
+    }
+    // Epochs that stop short of the pin may be forged, and add nothing to it.
+    if pin.is_some() && !satisfies_pin(&new) {
+        return Ok(verified);
+    }
+    if source == Source::Server || pin == Some(new.newest()) {
+        confirmed.get_or_insert_with(|| new.clone()).merge(&new)?;
+    }
+    let updated = (confirmed, Some(verified.epochs().clone()));
+    if updated != stored
+        && let Err(error) = files::write_state(&file, &encode(&updated))
+    {
+        eprintln!("cretoai: warning: cannot store the verified epochs: {error:#}");
+    }
+    Ok(verified)
+}

@@ -1,0 +1,155 @@
+//! The flags and the steps that all `verify` commands share.
+
+use crate::{
+    Document, Error, FileError, Proof, Restored, Verified, follow_restores, verify_epochs,
+    verify_genesis,
+};
+use cretoai_types::{EpochPin, Genesis, MAX_RECEIPT, PROOF_MAGIC};
+use std::{
+    fmt,
+    fs::File,
+    io::{self, Read},
+    path::{Path, PathBuf},
+};
+
+/// The size limit of a file: that of a receipt, and room for the rest of a proof file.
+const LARGEST: u64 = MAX_RECEIPT as u64 + 4096;
+
+/// What to check a receipt or proof file against, besides the genesis.
+#[derive(clap::Args, Clone, Debug, Default)]
+#[group(id = "receipt-checks")]
+#[non_exhaustive]
+pub struct Options {
+    /// The file that was submitted or notarized; - is standard input. Needs a proof file.
+    #[arg(long, visible_alias = "payload", value_name = "FILE")]
+    pub data: Option<PathBuf>,
+    /// A trusted epoch and the hash of its validators. Any history with other validators in that
+    /// epoch is refused.
+    #[arg(long, value_name = "EPOCH:HASH")]
+    pub pin: Option<EpochPin>,
+    /// A newer receipt or proof file, or a response of GET /v1/epochs. A record past the end of
+    /// its epoch is refused.
+    #[arg(long, value_name = "FILE")]
+    pub epochs: Option<PathBuf>,
+    /// The genesis of a chain that was restored from this one; fails unless the payload is part of
+    /// that chain. Repeat it for each restore.
+    #[arg(long, value_name = "FILE")]
+    pub restored: Vec<PathBuf>,
+}
+
+/// The result of a `verify` command. It displays as the command's output.
+#[derive(Clone, Debug)]
+pub struct Report {
+    /// What the file proves.
+    pub verified: Verified,
+    /// The restored chain that keeps the record, if one was named.
+    pub restored: Option<Restored>,
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "{}", self.verified)?;
+        self.restored.iter().try_for_each(|restored| writeln!(f, "{restored}"))
+    }
+}
+
+impl Options {
+    /// Verifies a receipt or proof file.
+    ///
+    /// # Errors
+    /// The first file that is unreadable or wrong.
+    pub fn verify(&self, file: &Path, genesis: &Genesis) -> Result<Report, FileError> {
+        let mut bytes = read_file(file)?;
+        if self.data.is_some() {
+            bytes = proof_beside(file, &bytes).unwrap_or(bytes);
+        }
+        let invalid = |error: Error| error.of(file);
+        let mut verified = Verified::new(&bytes, genesis).map_err(invalid)?;
+        if let Some(path) = &self.epochs {
+            let known =
+                verify_epochs(&read_file(path)?, genesis).map_err(|error| error.of(path))?;
+            verified = verified.with_epochs(&known).map_err(invalid)?;
+        }
+        verified = verified.with_pin(self.pin).map_err(invalid)?;
+        if let Some(path) = &self.data {
+            let document = open(path).and_then(Document::read).map_err(unreadable(path))?;
+            verified = verified.with_data(&document).map_err(invalid)?;
+        }
+        let restored: Result<Vec<_>, _> = self.restored.iter().map(|p| read_genesis(p)).collect();
+        match follow_restores(verified.receipt(), &restored?) {
+            restored @ (None | Some(Restored::Kept { .. })) => Ok(Report { verified, restored }),
+            Some(restored) => Err(FileError::NotKept { report: format!("{verified}\n"), restored }),
+        }
+    }
+}
+
+impl Proof {
+    /// The name of the proof file beside a receipt: `.proof` replaces `.receipt`, or is appended.
+    #[must_use]
+    pub fn path_beside(receipt: &Path) -> PathBuf {
+        if receipt.extension().is_some_and(|extension| extension == "receipt") {
+            receipt.with_extension("proof")
+        } else {
+            receipt.with_added_extension("proof")
+        }
+    }
+}
+
+/// The proof file beside a plain receipt, if it wraps exactly that receipt.
+fn proof_beside(path: &Path, receipt: &[u8]) -> Option<Vec<u8>> {
+    if receipt.starts_with(PROOF_MAGIC) {
+        return None;
+    }
+    let bytes = read_file(&Proof::path_beside(path)).ok()?;
+    (Proof::decode(&bytes).ok()?.receipt.encode() == receipt).then_some(bytes)
+}
+
+/// Reads and verifies a genesis file, or the YAML or JSON of its ConfigMap.
+///
+/// # Errors
+/// When the file is unreadable, is something else, or does not verify.
+pub fn read_genesis(path: &Path) -> Result<Genesis, FileError> {
+    Ok(verify_genesis(&read_file(path)?).map_err(|error| error.of(path))?.genesis)
+}
+
+/// Reads a receipt, a proof file or a genesis. `-` is standard input.
+///
+/// # Errors
+/// When the file is unreadable or larger than any of these.
+pub fn read_file(path: &Path) -> Result<Vec<u8>, FileError> {
+    let mut bytes = Vec::new();
+    let read = open(path).and_then(|file| file.take(LARGEST + 1).read_to_end(&mut bytes));
+    let size = read.map_err(unreadable(path))? as u64;
+    let limit = if bytes.starts_with(PROOF_MAGIC) { LARGEST } else { MAX_RECEIPT as u64 };
+    if size > limit {
+        let why = format!("it has more than {limit} bytes; no receipt or genesis is that large");
+        return Err(unreadable(path)(io::Error::new(io::ErrorKind::FileTooLarge, why)));
+    }
+    Ok(bytes)
+}
+
+fn open(path: &Path) -> io::Result<Box<dyn Read>> {
+    Ok(if path == Path::new("-") { Box::new(io::stdin()) } else { Box::new(File::open(path)?) })
+}
+
+fn unreadable(path: &Path) -> impl FnOnce(io::Error) -> FileError {
+    move |error| FileError::Read { path: path.to_owned(), error }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    #[test]
+    fn file_is_read_up_to_the_size_of_the_largest_receipt() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let read_back = |bytes: u64| {
+            file.as_file().set_len(bytes).unwrap();
+            read_file(file.path()).map(|read| read.len() as u64).ok()
+        };
+        assert_eq!(read_back(64 << 20), Some(64 << 20));
+        assert_eq!(read_back((64 << 20) + 1), None);
+    }
+}

@@ -1,0 +1,80 @@
+//! Why a file proves nothing. Each message includes its cause, so no error has a source.
+
+use cretoai_types::{EpochError, GenesisError, Hash, PinError, ReceiptError};
+use std::{io, path::PathBuf};
+
+/// Why verification failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// The bytes are not a genesis.
+    #[error("it is not a genesis: {0}")]
+    NotAGenesis(String),
+    /// The genesis breaks a rule or lacks signatures.
+    #[error("the genesis does not verify: {0}")]
+    Genesis(GenesisError),
+    /// The receipt is malformed or false.
+    #[error(transparent)]
+    Receipt(#[from] ReceiptError),
+    /// The bytes are not a proof file.
+    #[error("it is not a valid proof file: {0}")]
+    NotAProof(String),
+    /// The proposal in a proof file is not that of the receipt's record.
+    #[error("its time is not that of the record")]
+    Time,
+    /// A proof file wraps the receipt of a copy that did not execute.
+    #[error("its receipt does not show that the payload executed")]
+    NotExecuted,
+    /// The receipt contradicts known epochs.
+    #[error(transparent)]
+    Epochs(#[from] EpochError),
+    /// The epochs contradict the pin.
+    #[error(transparent)]
+    Pin(#[from] PinError),
+    /// Data cannot be compared with a plain receipt.
+    #[error(
+        "a plain receipt lacks the key and validity that tie data to a payload id; use the proof \
+         file that `cretoai receipt` saves beside it"
+    )]
+    NoProof,
+    /// The data does not hash to the payload's id.
+    #[error("the data is not that of payload {0}; the data or the proof file was changed")]
+    OtherData(Hash),
+}
+
+/// A failure of a `verify` command, with the file that caused it.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum FileError {
+    /// The file cannot be read.
+    #[error("reading {}: {error}", path.display())]
+    Read {
+        /// The file.
+        path: PathBuf,
+        /// The cause.
+        error: io::Error,
+    },
+    /// The file does not verify.
+    #[error("{} proves nothing: {error}", path.display())]
+    Invalid {
+        /// The file.
+        path: PathBuf,
+        /// The cause.
+        error: Error,
+    },
+    /// The receipt is valid, but not known to be part of the restored chain.
+    #[error("{report}but {restored}")]
+    NotKept {
+        /// What the receipt proves, with a final line break.
+        report: String,
+        /// What is known about the restored chain.
+        restored: crate::Restored,
+    },
+}
+
+impl Error {
+    /// Names the file that caused the error.
+    pub fn of(self, path: impl Into<PathBuf>) -> FileError {
+        FileError::Invalid { path: path.into(), error: self }
+    }
+}

@@ -1,0 +1,21 @@
+//! Offline verification of receipts and proof files. `cretoai verify`, `cretoai-node verify
+//! receipt` and `kubectl creto verify` all run [`Options::verify`] and print its [`Report`].
+//!
+//! A result claims only what the signatures prove. `docs/receipts.md` specifies the formats and the
+//! rules, and `clients/vectors` holds the cases on which the verifiers of all languages agree.
+
+mod command;
+mod document;
+mod error;
+mod genesis;
+mod proof;
+mod restore;
+mod verified;
+
+pub use command::{Options, Report, read_file, read_genesis};
+pub use document::{Document, Match};
+pub use error::{Error, FileError};
+pub use genesis::{decode_genesis, verify_genesis};
+pub use proof::Proof;
+pub use restore::{Restored, follow_restores};
+pub use verified::{Verified, verify_epochs};

@@ -1,0 +1,219 @@
+//! A verified receipt or proof file, and the further checks that narrow what it leaves open.
+
+use crate::{Document, Error, Match, Proof};
+use cretoai_control::keys::MlDsa87;
+use cretoai_types::{
+    Domain, EpochChain, EpochPin, EpochStep, Genesis, PROOF_MAGIC, PinError, Receipt, ReceiptProof,
+    decode,
+};
+use jiff::Timestamp;
+use std::fmt;
+
+/// The start of the year 9999, in Unix milliseconds. Later times are not printed as dates.
+const LAST_DATE_MS: u64 = 253_370_764_800_000;
+
+#[derive(Clone, Debug)]
+enum File {
+    Receipt(Receipt),
+    Proof(Proof),
+}
+
+impl File {
+    fn decode(bytes: &[u8]) -> Result<Self, Error> {
+        if bytes.starts_with(PROOF_MAGIC) {
+            Proof::decode(bytes).map(Self::Proof)
+        } else {
+            Ok(Self::Receipt(Receipt::decode(bytes)?))
+        }
+    }
+
+    const fn receipt(&self) -> &Receipt {
+        match self {
+            Self::Receipt(receipt) | Self::Proof(Proof { receipt, .. }) => receipt,
+        }
+    }
+}
+
+/// What a receipt or proof file proves. It displays as the lines that `verify` prints.
+#[derive(Clone, Debug)]
+pub struct Verified {
+    file: File,
+    /// The receipt's epoch.
+    epoch: EpochPin,
+    /// The number of validators in that epoch.
+    validators: usize,
+    /// The receipt's epochs and all that were added.
+    epochs: EpochChain,
+    trusted: Option<EpochPin>,
+    /// How the payload holds the compared document, and that document's digest.
+    data: Option<(Match, String)>,
+}
+
+/// Verifies the epochs in a receipt, a proof file, or a response of `GET /v1/epochs`.
+///
+/// # Errors
+/// When the bytes are none of these, or their epochs do not follow from the genesis.
+pub fn verify_epochs(bytes: &[u8], genesis: &Genesis) -> Result<EpochChain, Error> {
+    if let Ok(steps) = decode::<Vec<EpochStep>>(bytes) {
+        return Ok(EpochChain::verify(genesis, &steps, &MlDsa87)?);
+    }
+    Ok(Verified::new(bytes, genesis)?.epochs)
+}
+
+impl Verified {
+    /// Verifies a receipt or a proof file against a genesis.
+    ///
+    /// # Errors
+    /// The first thing that is wrong.
+    pub fn new(bytes: &[u8], genesis: &Genesis) -> Result<Self, Error> {
+        let file = File::decode(bytes)?;
+        let receipt = file.receipt();
+        receipt.verify(genesis, &MlDsa87)?;
+        if let File::Proof(proof) = &file {
+            let domain = Domain { chain_id: receipt.chain_id, epoch: receipt.epoch() };
+            if proof.proposal.as_ref().is_some_and(|p| p.digest(&domain) != receipt.record.digest) {
+                return Err(Error::Time);
+            }
+            if !receipt.is_final() {
+                return Err(Error::NotExecuted);
+            }
+        }
+        let epochs = EpochChain::from_verified(genesis, &receipt.epochs);
+        let validators = receipt.validators(genesis).members.len();
+        Ok(Self { epoch: epochs.newest(), validators, epochs, file, trusted: None, data: None })
+    }
+
+    /// Checks the receipt against epochs that are known from elsewhere.
+    ///
+    /// # Errors
+    /// When they conflict with the epochs so far or with the pin, or the record is outside its
+    /// epoch.
+    pub fn with_epochs(mut self, known: &EpochChain) -> Result<Self, Error> {
+        self.epochs.merge(known)?;
+        self.receipt().check_epochs(&self.epochs)?;
+        let pin = self.trusted;
+        self.with_pin(pin)
+    }
+
+    /// Checks the epochs against a pin. A receipt of an earlier epoch stays valid, since a pin
+    /// cannot tell it from a forged one, but it is then [closed](Self::is_epoch_closed).
+    ///
+    /// # Errors
+    /// When the pinned epoch has other validators.
+    pub fn with_pin(self, pin: Option<EpochPin>) -> Result<Self, Error> {
+        match pin.map(|pin| self.epochs.check_pin(pin)) {
+            None | Some(Ok(()) | Err(PinError::Behind { .. })) => Ok(Self { trusted: pin, ..self }),
+            Some(Err(error)) => Err(error.into()),
+        }
+    }
+
+    /// Checks that the payload is a document or its digest.
+    ///
+    /// # Errors
+    /// [`Error::OtherData`], or [`Error::NoProof`] for a plain receipt.
+    pub fn with_data(self, document: &Document) -> Result<Self, Error> {
+        let proof = self.proof().ok_or(Error::NoProof)?;
+        let how = proof.matches(document).ok_or(Error::OtherData(proof.receipt.leaf.payload))?;
+        Ok(Self { data: Some((how, document.digest().to_owned())), ..self })
+    }
+
+    /// The receipt.
+    #[must_use]
+    pub const fn receipt(&self) -> &Receipt {
+        self.file.receipt()
+    }
+
+    /// The proof file, unless a plain receipt was verified.
+    #[must_use]
+    pub const fn proof(&self) -> Option<&Proof> {
+        match &self.file {
+            File::Proof(proof) => Some(proof),
+            File::Receipt(_) => None,
+        }
+    }
+
+    /// The pin of the receipt's epoch.
+    #[must_use]
+    pub const fn pin(&self) -> EpochPin {
+        self.epoch
+    }
+
+    /// The number of validators in the receipt's epoch.
+    #[must_use]
+    pub const fn validators(&self) -> usize {
+        self.validators
+    }
+
+    /// All epochs that were verified or added.
+    #[must_use]
+    pub const fn epochs(&self) -> &EpochChain {
+        &self.epochs
+    }
+
+    /// Whether the receipt's epoch is known to have ended, so that only retired keys vouch for it.
+    #[must_use]
+    pub fn is_epoch_closed(&self) -> bool {
+        let is_last_checkpoint = matches!(
+            &self.receipt().proof,
+            ReceiptProof::Checkpoint(certificate) if certificate.state.successor.is_some()
+        );
+        let newest = self.trusted.into_iter().chain([self.epochs.newest()]);
+        is_last_checkpoint || newest.map(|pin| pin.epoch).max() > Some(self.epoch.epoch)
+    }
+
+    /// The record's time in Unix milliseconds, if a proof file has it.
+    #[must_use]
+    pub fn time_ms(&self) -> Option<u64> {
+        Some(self.proof()?.proposal.as_ref()?.time_ms)
+    }
+
+    /// How the payload holds the document, if one was compared.
+    #[must_use]
+    pub fn data(&self) -> Option<Match> {
+        self.data.as_ref().map(|(how, _)| *how)
+    }
+}
+
+/// A time in RFC 3339.
+fn date(time_ms: u64) -> String {
+    let time = i64::try_from(time_ms).ok().filter(|_| time_ms < LAST_DATE_MS);
+    time.and_then(|ms| Timestamp::from_millisecond(ms).ok())
+        .map_or_else(|| format!("{time_ms} ms after 1970"), |time| format!("{time:.3}"))
+}
+
+impl fmt::Display for Verified {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (receipt, pin, epoch) = (self.receipt(), self.epoch, self.epoch.epoch);
+        let (signers, validators) = (receipt.signers(), self.validators);
+        write!(f, "{receipt}")?;
+        write!(f, "\nsigned by {signers} of {validators} validators of epoch {epoch}, pin {pin}")?;
+        if self.is_epoch_closed() {
+            write!(f, "\nwarning: this rests only on the keys of closed epoch {epoch}; ")?;
+            match self.epochs.end(epoch) {
+                Some(end) => {
+                    write!(f, "the record is not past its end, sequence {}", end.sequence)?
+                }
+                None => write!(f, "to rule out a record past its end, supply newer epochs")?,
+            }
+        }
+        if self.proof().is_none() {
+            return Ok(());
+        }
+        match self.time_ms() {
+            Some(time_ms) => write!(
+                f,
+                "\nrecorded at {} in chain time, which is at most 1 s ahead of and 10 s behind a \
+                 correct validator's clock",
+                date(time_ms)
+            )?,
+            None => write!(f, "\nthe proof file does not include the record's time")?,
+        }
+        match &self.data {
+            Some((Match::Bytes, digest)) => write!(f, "\nthe payload is the given data, {digest}"),
+            Some((Match::Digest, digest)) => {
+                write!(f, "\nthe payload is the digest of the given data, {digest}")
+            }
+            None => write!(f, "\nno data was compared with the payload"),
+        }
+    }
+}
