@@ -175,6 +175,9 @@ pub enum Error {
         /// Why.
         why: String,
     },
+    /// A receipt, a proof file or a genesis does not verify.
+    #[error(transparent)]
+    Verification(#[from] cretoai_verify::FileError),
     /// A file cannot be written or read.
     #[error("{}: {source}", path.display())]
     File {

@@ -8,49 +8,51 @@ use crate::{
     error::Error,
 };
 use cretoai_backup::file;
-use cretoai_control::keys::MlDsa87;
-use cretoai_types::{Hash, MAX_RECEIPT, Receipt, SignedGenesis};
+use cretoai_types::Hash;
+use cretoai_verify::{Options, read_genesis, verify_genesis};
 use k8s_openapi::api::core::v1::ConfigMap;
-use std::{
-    fs::File,
-    io::Read,
-    path::{Path, PathBuf},
-};
-
-/// The most that a receipt or a genesis may have. A genesis of 31 members has 230 KiB.
-const LARGEST: u64 = MAX_RECEIPT as u64;
+use std::path::PathBuf;
 
 /// The file to verify, and the chain that it must be of.
 #[derive(clap::Args, Clone, Debug)]
 pub struct Verify {
-    /// A receipt, or the file of a backup (.tar.zst, .tar.gz) that cretoai-backup exported.
+    /// A receipt, a proof file, or the file of a backup (.tar.zst, .tar.gz) that cretoai-backup exported.
     pub file: PathBuf,
-    /// The genesis of the chain that the file must belong to.
+    /// The chain's genesis, or the YAML or JSON of its ConfigMap.
     #[arg(long, value_name = "FILE")]
     pub genesis: Option<PathBuf>,
     /// The id of that chain, which is enough for a backup.
     #[arg(long, value_name = "ID", conflicts_with = "genesis")]
     pub chain_id: Option<Hash>,
-    /// The CretoCluster whose genesis is taken. This asks the API server, and believes it.
+    /// The CretoCluster whose genesis is taken. This trusts the API server.
     #[arg(long, value_name = "NAME", conflicts_with_all = ["genesis", "chain_id"])]
     pub cluster: Option<String>,
+    /// Further checks.
+    #[command(flatten)]
+    pub checks: Options,
 }
 
 /// Says what the file proves.
 pub async fn verify(access: &Access, wanted: &Verify) -> Result<String, Error> {
     let path = &wanted.file;
     let genesis = match (&wanted.genesis, &wanted.cluster) {
-        (Some(file), _) => Some(genesis(file, &read(file)?)?),
+        (Some(file), _) => Some(read_genesis(file)?),
         (None, Some(cluster)) => {
             let scope = access.connect().await?;
-            Some(genesis(Path::new(cluster), &of_cluster(&scope, cluster).await?)?)
+            let signed = verify_genesis(&of_cluster(&scope, cluster).await?);
+            Some(signed.map_err(|error| error.of(cluster))?.genesis)
         }
         (None, None) => None,
     };
     let unproven = |why: String| Error::Unproven { path: path.clone(), why };
     let name = path.to_string_lossy();
     Ok(if [".tar.zst", ".tar.gz", ".tgz"].iter().any(|end| name.ends_with(end)) {
-        let chain = genesis.as_ref().map(|signed| signed.genesis.chain_id()).or(wanted.chain_id);
+        let Options { data, pin, epochs, restored, .. } = &wanted.checks;
+        if data.is_some() || pin.is_some() || epochs.is_some() || !restored.is_empty() {
+            let why = "--data, --pin, --epochs and --restored apply to receipts, not to backups";
+            return Err(unproven(why.into()));
+        }
+        let chain = genesis.as_ref().map(|genesis| genesis.chain_id()).or(wanted.chain_id);
         let chain = chain.ok_or(Error::NoChain("--chain-id, --genesis or --cluster"))?;
         let verified = file::verify(path, chain).map_err(|error| unproven(error.to_string()))?;
         format!(
@@ -59,19 +61,9 @@ pub async fn verify(access: &Access, wanted: &Verify) -> Result<String, Error> {
             verified.id, verified.payloads, verified.sequence, verified.chain_id
         )
     } else {
-        let signed = genesis.ok_or(Error::NoChain("--genesis or --cluster"))?;
-        let receipt = Receipt::decode(&read(path)?).map_err(|error| unproven(error.to_string()))?;
-        let holds = receipt.verify(&signed.genesis, &MlDsa87);
-        holds.map_err(|error| unproven(error.to_string()))?;
-        format!("{receipt}\na quorum of the chain's validators signed it\n")
+        let genesis = genesis.ok_or(Error::NoChain("--genesis or --cluster"))?;
+        wanted.checks.verify(path, &genesis)?.to_string()
     })
-}
-
-fn genesis(name: &Path, encoded: &[u8]) -> Result<SignedGenesis, Error> {
-    let wrong = |why: String| Error::Unproven { path: name.into(), why };
-    let signed = SignedGenesis::decode(encoded).map_err(|error| wrong(error.to_string()))?;
-    signed.verify(&MlDsa87).map_err(|error| wrong(error.to_string()))?;
-    Ok(signed)
 }
 
 /// The genesis of a living chain, as its CretoCluster keeps it.
@@ -84,33 +76,4 @@ pub async fn of_cluster(scope: &Scope, cluster: &str) -> Result<Vec<u8>, Error> 
         path: name.into(),
         why: "it has no key `genesis`; name the genesis with --genesis".into(),
     })
-}
-
-fn read(path: &Path) -> Result<Vec<u8>, Error> {
-    let mut bytes = Vec::new();
-    let file = File::open(path).map_err(Error::file(path))?;
-    file.take(LARGEST + 1).read_to_end(&mut bytes).map_err(Error::file(path))?;
-    if bytes.len() as u64 > LARGEST {
-        let why = format!("it has more than {LARGEST} bytes, so it is neither receipt nor genesis");
-        return Err(Error::Unproven { path: path.into(), why });
-    }
-    Ok(bytes)
-}
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-
-    use super::*;
-
-    #[test]
-    fn a_file_as_large_as_the_largest_receipt_is_read() {
-        let file = tempfile::NamedTempFile::new().unwrap();
-        let read_back = |bytes: u64| {
-            file.as_file().set_len(bytes).unwrap();
-            read(file.path()).map(|read| read.len() as u64).ok()
-        };
-        assert_eq!(read_back(64 << 20), Some(64 << 20), "a server may give such a receipt");
-        assert_eq!(read_back((64 << 20) + 1), None);
-    }
 }

@@ -18,7 +18,8 @@ use clap::{Args, Parser, Subcommand};
 use cretoai_client::{API_PORT, LARGEST_ANSWER, api::EvidenceItem};
 use cretoai_control::{api::encode_base64, keys::MlDsa87};
 use cretoai_serve::{logging, raise_file_limit};
-use cretoai_types::{Genesis, Hash, Receipt, SignedGenesis};
+use cretoai_types::{Genesis, Hash};
+use cretoai_verify::{decode_genesis, read_genesis};
 use db::DbArguments;
 use dev::DevArguments;
 use init::InitArguments;
@@ -183,17 +184,16 @@ pub enum VerifyCommand {
         #[arg(long, value_name = "FILE")]
         genesis: Option<PathBuf>,
     },
-    /// Verify a file from GET /v1/receipts/{id}, and print the payload's outcome.
+    /// Verify a receipt or a proof file, and print what it proves.
     Receipt {
         /// The file.
         file: PathBuf,
-        /// The chain's genesis.
+        /// The chain's genesis, or the YAML or JSON of its ConfigMap.
         #[arg(long, value_name = "FILE")]
         genesis: PathBuf,
-        /// The genesis of a chain that was restored from this one. With it, also say whether the
-        /// payload is still part of that chain's history.
-        #[arg(long, value_name = "FILE")]
-        restored: Option<PathBuf>,
+        /// Further checks.
+        #[command(flatten)]
+        checks: cretoai_verify::Options,
     },
 }
 
@@ -224,8 +224,8 @@ pub fn main() -> anyhow::Result<()> {
         Command::Verify { command: VerifyCommand::Evidence { file, genesis } } => {
             verify_evidence(&file, genesis.as_deref())
         }
-        Command::Verify { command: VerifyCommand::Receipt { file, genesis, restored } } => {
-            verify_receipt(&file, &genesis, restored.as_deref())
+        Command::Verify { command: VerifyCommand::Receipt { file, genesis, checks } } => {
+            print(&checks.verify(&file, &read_genesis(&genesis)?)?.to_string())
         }
         Command::Db(arguments) => {
             log("warn")?;
@@ -346,8 +346,7 @@ fn verify_evidence(file: &Path, genesis: Option<&Path>) -> anyhow::Result<()> {
     let proven = evidence_file::verify(&item, &MlDsa87)?;
     let told = match genesis {
         Some(path) => {
-            let genesis = SignedGenesis::decode(&read(path)?)
-                .with_context(|| format!("{} is not a genesis", path.display()))?;
+            let genesis = decode_genesis(&read(path)?).map_err(|error| error.of(path))?;
             proven.check_genesis(&genesis, &MlDsa87)?;
             "the genesis names this key for this validator\n"
         }
@@ -356,38 +355,6 @@ fn verify_evidence(file: &Path, genesis: Option<&Path>) -> anyhow::Result<()> {
         }
     };
     print(&format!("{}{told}", proven.told()))
-}
-
-/// Reads a genesis that its admins signed.
-fn read_signed(path: &Path) -> anyhow::Result<Genesis> {
-    let signed = SignedGenesis::decode(&read(path)?)
-        .with_context(|| format!("{} is not a genesis", path.display()))?;
-    signed
-        .verify(&MlDsa87)
-        .with_context(|| format!("the genesis {} does not verify", path.display()))?;
-    Ok(signed.genesis)
-}
-
-fn verify_receipt(file: &Path, genesis: &Path, restored: Option<&Path>) -> anyhow::Result<()> {
-    let genesis = read_signed(genesis)?;
-    let proves_nothing = || format!("{} proves nothing", file.display());
-    let receipt = Receipt::decode(&read(file)?).with_context(proves_nothing)?;
-    receipt.verify(&genesis, &MlDsa87).with_context(proves_nothing)?;
-    let mut told = format!("{receipt}\na quorum of the chain's validators signed it\n");
-    if let Some(restored) = restored {
-        let later = read_signed(restored)?;
-        if !receipt.is_kept_by(&later) {
-            bail!(
-                "{told}but it is not part of chain {}, which continues from sequence {} of chain \
-                 {}",
-                later.chain_id(),
-                later.opening(),
-                later.origin.as_ref().map_or_else(|| "(none)".into(), |o| o.chain_id.to_string())
-            );
-        }
-        told += &format!("chain {} continues that history\n", later.chain_id());
-    }
-    print(&told)
 }
 
 /// Exit 0 if the metrics port answers 200.
