@@ -13,7 +13,7 @@ use serde::Deserialize;
 /// The tolerated difference between the provider's clock and ours, in seconds.
 const LEEWAY: u64 = 30;
 
-/// The members of a JWK (RFC 7517) that verification needs. Others are ignored, whatever their type.
+/// The members of a JWK (RFC 7517) that verification needs. Others may have any type.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Jwk {

@@ -61,8 +61,8 @@ impl QuorumBackend {
                 }
                 let payload = told.payload()?;
                 let own = payload.id(self.chain.id);
-                // A payload from before a restore keeps its id, which covers the old chain's id. Its
-                // bytes are believed if enough nodes give the same ones.
+                // A payload from before a restore keeps its id, which covers the old chain's id.
+                // Its bytes are accepted if `w` nodes return the same ones.
                 if own != id && place.sequence > self.chain.genesis.opening() {
                     return None;
                 }
