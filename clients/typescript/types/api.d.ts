@@ -12,10 +12,10 @@ export interface paths {
             cookie?: never;
         };
         /**
-         * Lists the ends of epochs, in order.
-         * @description Each end is a certificate of the epoch's validators, with the validators of the next epoch. The
-         *     answer is the canonical borsh of a list of `EpochStep`, as in a receipt. The list is empty while
-         *     the epoch goes on.
+         * Lists the epoch-change certificates, in order.
+         * @description Each is signed by the epoch's validators, and names the validators of the next epoch. The body is
+         *     the canonical borsh of a list of `EpochStep`, as in a receipt. The list is empty until the epoch
+         *     has ended.
          */
         get: operations["list_epochs"];
         put?: never;
@@ -69,7 +69,7 @@ export interface paths {
         };
         /**
          * The genesis file of the chain, with which receipts are verified.
-         * @description A client that takes the genesis from a server believes that server. The chain id is the hash of
+         * @description A client that takes the genesis from a server trusts that server. The chain id is the hash of
          *     the genesis, so the client may compare it with the one that the chain's operators name.
          */
         get: operations["genesis"];
@@ -95,7 +95,7 @@ export interface paths {
          * @description 200 says that the payload executed, by this or an earlier submission (`duplicate`). 202 says
          *     that the server accepted it and that it may still execute until its `validUntil`. A node that
          *     stops gives up payloads that it has not sealed yet. Send the same bytes with the same key and
-         *     time again until the answer is 200 or 410: they execute at most once.
+         *     time again until the status is 200 or 410: they execute at most once.
          */
         post: operations["submit"];
         delete?: never;
@@ -113,8 +113,8 @@ export interface paths {
         };
         /**
          * Looks a payload up by its id.
-         * @description The answer to an executed payload never changes. It is the bytes, with their place in headers,
-         *     or JSON for a client that prefers it.
+         * @description The response for an executed payload never changes. It is the bytes, with their position in
+         *     headers, or JSON for a client that prefers it.
          */
         get: operations["look_up"];
         put?: never;
@@ -136,9 +136,9 @@ export interface paths {
         put?: never;
         /**
          * Submits 1 to 256 payloads, and waits for their outcomes.
-         * @description Each payload has its own answer, in the order of the request: the one that `POST /v1/payloads`
-         *     would have given. Some payloads may execute although others are refused. A server that takes
-         *     none now answers 503 to the whole request.
+         * @description Each payload has its own result, in the order of the request: the response that
+         *     `POST /v1/payloads` would have given. Some payloads may execute although others are rejected. A
+         *     server that accepts none now responds with 503 to the whole request.
          */
         post: operations["submit_batch"];
         delete?: never;
@@ -154,7 +154,7 @@ export interface paths {
             path?: never;
             cookie?: never;
         };
-        /** Returns the proof of a payload's outcome, as a file for `cretoai-node verify receipt`. */
+        /** Returns the proof of a payload's outcome, as a file for `cretoai verify`. */
         get: operations["receipt"];
         put?: never;
         post?: never;
@@ -174,7 +174,7 @@ export interface paths {
         /**
          * Lists records in order.
          * @description A page holds only records that the server has executed. They are equal on all nodes. A page that
-         *     is shorter than its limit need not be the last one: go on from `next`.
+         *     is shorter than its limit need not be the last one: continue from `next`.
          */
         get: operations["list"];
         put?: never;
@@ -233,7 +233,7 @@ export interface paths {
          *     next decision first gives the id of the last one alone. With `topic`, records without such a
          *     payload are passed over. At the end of the chain, the id of the last one comes alone. An event
          *     `end` is the last one of a stream that the server ends. Its data give the reason, and the
-         *     sequence from which to go on, here or at another server. A slow reader is slowed. The stream of
+         *     sequence from which to resume, here or at another server. A slow reader is slowed. The stream of
          *     a reader that takes nothing for 30 s ends, and after 60 s its connection is closed.
          */
         get: operations["follow"];
@@ -298,12 +298,21 @@ export interface components {
             /** @description The validator's name. */
             name: string;
         };
-        /** @description Several payloads. */
+        /**
+         * @description Several payloads.
+         * @example {
+         *       "payloads": [
+         *         {
+         *           "data": "aGVsbG8="
+         *         }
+         *       ]
+         *     }
+         */
         Batch: {
             /** @description 1 to 256 payloads. */
             payloads: components["schemas"]["BatchedPayload"][];
         };
-        /** @description The answer to one payload of a batch. */
+        /** @description The result for one payload of a batch. */
         BatchAnswer: {
             payload?: components["schemas"]["PayloadStatus"] | null;
             problem?: components["schemas"]["Problem"] | null;
@@ -313,12 +322,17 @@ export interface components {
              */
             status: number;
         };
-        /** @description The answers to a batch. */
+        /** @description The results of a batch. */
         BatchAnswers: {
             /** @description One for each payload, in the order of the request. */
             answers: components["schemas"]["BatchAnswer"][];
         };
-        /** @description A payload as JSON, alone or in a batch. */
+        /**
+         * @description A payload as JSON, alone or in a batch.
+         * @example {
+         *       "data": "aGVsbG8="
+         *     }
+         */
         BatchedPayload: {
             /** @description Its bytes in Base64. */
             data: string;
@@ -332,10 +346,7 @@ export interface components {
              */
             validUntil?: number | null;
         };
-        /**
-         * @description The answer to `GET /v1/evidence/{number}`: one proof that a validator broke a rule. It verifies
-         *     without anything else.
-         */
+        /** @description One proof that a validator broke a rule. It verifies without anything else. */
         EvidenceItem: {
             /** @description The validator that committed the offence. */
             accused: components["schemas"]["Accused"];
@@ -350,7 +361,7 @@ export interface components {
             evidence: string;
             /**
              * Format: int64
-             * @description The height of contradicting vertices.
+             * @description The height of conflicting vertices.
              */
             height?: number | null;
             /** @description The kind of offence, a fixed word. */
@@ -367,19 +378,16 @@ export interface components {
             sequence: number;
             /**
              * Format: int64
-             * @description The view of contradicting votes.
+             * @description The view of conflicting votes.
              */
             view?: number | null;
             /**
              * Format: int64
-             * @description The sequence of contradicting votes.
+             * @description The sequence of conflicting votes.
              */
             votedSequence?: number | null;
         };
-        /**
-         * @description The answer to `GET /v1/evidence?from=NUMBER`: the evidence that counted against validators,
-         *     oldest first.
-         */
+        /** @description A page of the evidence that counted against validators, oldest first. */
         EvidenceList: {
             /** @description The chain id, 64 hex digits. */
             chainId: string;
@@ -584,7 +592,10 @@ export interface components {
             executedAt?: number | null;
             /** @description The payload's id, 64 hexadecimal digits. */
             id: string;
-            /** @description The key that is part of the id, 32 hexadecimal digits. */
+            /**
+             * @description The key that is part of the id, 32 hexadecimal digits. A key that was submitted in another
+             *     form is shown in this one, and a retry may send either.
+             */
             idempotencyKey?: string | null;
             /**
              * Format: int32
@@ -787,7 +798,7 @@ export interface operations {
     list_epochs: {
         parameters: {
             query?: {
-                /** @description The first epoch whose end is in the answer. The default is 0, the oldest. */
+                /** @description The first epoch whose end is in the response. The default is 0, the oldest. */
                 from?: number;
             };
             header?: never;
@@ -796,17 +807,17 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description The ends of epochs, as many as fit into 512 KiB */
+            /** @description The certificates, as many as fit into 512 KiB */
             200: {
                 headers: {
                     ETag?: string;
                     [name: string]: unknown;
                 };
                 content: {
-                    "application/octet-stream": number[];
+                    "application/octet-stream": string;
                 };
             };
-            /** @description The client already has the answer */
+            /** @description Not modified */
             304: {
                 headers: {
                     [name: string]: unknown;
@@ -846,7 +857,7 @@ export interface operations {
     list_evidence: {
         parameters: {
             query?: {
-                /** @description The number of the first piece of evidence in the answer. The default is 0, the oldest. */
+                /** @description The number of the first piece of evidence in the page. The default is 0, the oldest. */
                 from?: number;
             };
             header?: never;
@@ -926,7 +937,7 @@ export interface operations {
                     "application/json": components["schemas"]["EvidenceItem"];
                 };
             };
-            /** @description The client already has the answer */
+            /** @description Not modified */
             304: {
                 headers: {
                     [name: string]: unknown;
@@ -989,10 +1000,10 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content: {
-                    "application/octet-stream": number[];
+                    "application/octet-stream": string;
                 };
             };
-            /** @description The client already has the answer */
+            /** @description Not modified */
             304: {
                 headers: {
                     [name: string]: unknown;
@@ -1014,13 +1025,13 @@ export interface operations {
     submit: {
         parameters: {
             query?: {
-                /** @description How long the answer may wait for the outcome, in milliseconds. With 0 it comes at once. */
+                /** @description How long to wait for the outcome, in milliseconds. With 0 the response comes at once. */
                 wait?: number;
                 /** @description The topic of the payload. It is part of the payload's id, so send the same in every retry. */
                 topic?: string;
             };
             header?: {
-                /** @description 16 random bytes in hexadecimal, a part of the payload's id. Send them with Valid-Until, and the same in every retry. */
+                /** @description A UUID or any other short string, a part of the payload's id. Send it with Valid-Until, and both unchanged in every retry. */
                 "Idempotency-Key"?: string | null;
                 /** @description The end of the payload's validity, Unix milliseconds, 1 to 45 s ahead. It is a part of the payload's id, so send the same in every retry. */
                 "Valid-Until"?: number | null;
@@ -1028,11 +1039,11 @@ export interface operations {
             path?: never;
             cookie?: never;
         };
-        /** @description 1 to 131072 bytes, or JSON with them and with all that names the payload */
+        /** @description 1 to 131072 bytes, or JSON with them, the topic, the key and the time */
         requestBody: {
             content: {
-                "application/octet-stream": number[];
                 "application/json": components["schemas"]["BatchedPayload"];
+                "application/octet-stream": string;
             };
         };
         responses: {
@@ -1048,7 +1059,7 @@ export interface operations {
             /** @description The payload was accepted and may still execute */
             202: {
                 headers: {
-                    /** @description The path that shows its outcome */
+                    /** @description The path that shows its outcome, after the request's X-Forwarded-Prefix */
                     Location?: string;
                     [name: string]: unknown;
                 };
@@ -1146,11 +1157,11 @@ export interface operations {
         parameters: {
             query?: never;
             header?: {
-                /** @description The ETag of the answer that the client already has */
+                /** @description The ETag of the response that the client already has */
                 "If-None-Match"?: string | null;
             };
             path: {
-                /** @description The payload's id, from the answer to its submission */
+                /** @description The payload's id, from the response to its submission */
                 id: string;
             };
             cookie?: never;
@@ -1169,7 +1180,7 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content: {
-                    "application/octet-stream": number[];
+                    "application/octet-stream": string;
                     "application/json": components["schemas"]["PayloadStatus"];
                 };
             };
@@ -1182,7 +1193,7 @@ export interface operations {
                     "application/json": components["schemas"]["PayloadStatus"];
                 };
             };
-            /** @description The client already has the answer */
+            /** @description Not modified */
             304: {
                 headers: {
                     [name: string]: unknown;
@@ -1242,10 +1253,17 @@ export interface operations {
     submit_batch: {
         parameters: {
             query?: {
-                /** @description How long the answer may wait for the outcomes, in milliseconds. With 0 it comes at once. */
+                /** @description How long to wait for the outcomes, in milliseconds. With 0 the response comes at once. */
                 wait?: number;
+                /** @description The topic of the payloads that have none of their own. */
+                topic?: string;
             };
-            header?: never;
+            header?: {
+                /** @description A UUID or any other short string, for the payloads that have no key of their own. Send it with Valid-Until. A retry of the batch executes nothing twice, and equal payloads within it stay separate. */
+                "Idempotency-Key"?: string | null;
+                /** @description The end of validity of the payloads that have none of their own, Unix milliseconds, 1 to 45 s ahead. Send the same in every retry. */
+                "Valid-Until"?: number | null;
+            };
             path?: never;
             cookie?: never;
         };
@@ -1256,7 +1274,7 @@ export interface operations {
             };
         };
         responses: {
-            /** @description An answer for each payload */
+            /** @description A result for each payload */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -1318,7 +1336,7 @@ export interface operations {
             query?: never;
             header?: never;
             path: {
-                /** @description The payload's id, from the answer to its submission */
+                /** @description The payload's id, from the response to its submission */
                 id: string;
             };
             cookie?: never;
@@ -1333,10 +1351,10 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content: {
-                    "application/octet-stream": number[];
+                    "application/octet-stream": string;
                 };
             };
-            /** @description The client already has the answer */
+            /** @description Not modified */
             304: {
                 headers: {
                     [name: string]: unknown;
@@ -1388,13 +1406,13 @@ export interface operations {
             query?: {
                 /** @description The first sequence. The default is 1, the oldest. */
                 from?: number;
-                /** @description Leaves out the records before this time, Unix milliseconds. */
+                /** @description Leaves out the records before this time, Unix milliseconds. RFC 3339 is accepted too. */
                 time?: number;
                 /** @description Leaves out the records before this vertex: its validator's id and its height, such as 2/77. */
                 vertex?: string;
                 /** @description Lists only records with payloads of this topic, and of their payloads only these. */
                 topic?: string;
-                /** @description The most records in the answer. The default is 256. */
+                /** @description The most records in the page. The default is 256. */
                 limit?: number;
             };
             header?: never;
@@ -1413,7 +1431,7 @@ export interface operations {
                     "application/json": components["schemas"]["RecordPage"];
                 };
             };
-            /** @description The client already has the answer */
+            /** @description Not modified */
             304: {
                 headers: {
                     [name: string]: unknown;
@@ -1465,7 +1483,10 @@ export interface operations {
             query?: never;
             header?: never;
             path: {
-                /** @description The sequence of the decision, from 1 */
+                /**
+                 * @description The sequence of the decision, from 1
+                 * @example 1
+                 */
                 sequence: string;
             };
             cookie?: never;
@@ -1482,7 +1503,7 @@ export interface operations {
                     "application/json": components["schemas"]["RecordView"];
                 };
             };
-            /** @description The client already has the answer */
+            /** @description Not modified */
             304: {
                 headers: {
                     [name: string]: unknown;
@@ -1650,9 +1671,15 @@ export interface operations {
             query?: never;
             header?: never;
             path: {
-                /** @description The id of the validator that sealed it */
+                /**
+                 * @description The id of the validator that sealed it
+                 * @example 0
+                 */
                 author: string;
-                /** @description Its height in the lane of this validator, from 1 */
+                /**
+                 * @description Its height in the lane of this validator, from 1
+                 * @example 1
+                 */
                 height: string;
             };
             cookie?: never;
@@ -1669,7 +1696,7 @@ export interface operations {
                     "application/json": components["schemas"]["VertexView"];
                 };
             };
-            /** @description The client already has the answer */
+            /** @description Not modified */
             304: {
                 headers: {
                     [name: string]: unknown;

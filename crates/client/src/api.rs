@@ -130,7 +130,8 @@ pub struct PayloadStatus {
     /// The time from the arrival of a submission to its outcome, in milliseconds.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub latency_ms: Option<f64>,
-    /// The key that is part of the id, 32 hexadecimal digits.
+    /// The key that is part of the id, 32 hexadecimal digits. A key that was submitted in another
+    /// form is shown in this one, and a retry may send either.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub idempotency_key: Option<String>,
     /// The end of the payload's validity, Unix milliseconds.
@@ -241,6 +242,7 @@ impl PayloadStatus {
 /// Several payloads.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "openapi", schema(example = json!({"payloads": [{"data": "aGVsbG8="}]})))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Batch {
     /// 1 to 256 payloads.
@@ -251,6 +253,7 @@ pub struct Batch {
 /// A payload as JSON, alone or in a batch.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "openapi", schema(example = json!({"data": "aGVsbG8="})))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct BatchedPayload {
     /// Its bytes in Base64.
@@ -266,7 +269,7 @@ pub struct BatchedPayload {
     pub valid_until: Option<u64>,
 }
 
-/// The answers to a batch.
+/// The results of a batch.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "camelCase")]
@@ -275,7 +278,7 @@ pub struct BatchAnswers {
     pub answers: Vec<BatchAnswer>,
 }
 
-/// The answer to one payload of a batch.
+/// The result for one payload of a batch.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "camelCase")]
@@ -401,8 +404,7 @@ pub struct ValidatorView {
     pub key_fingerprint: String,
 }
 
-/// The answer to `GET /v1/evidence?from=NUMBER`: the evidence that counted against validators,
-/// oldest first.
+/// A page of the evidence that counted against validators, oldest first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "camelCase")]
@@ -418,8 +420,7 @@ pub struct EvidenceList {
     pub next: Option<u64>,
 }
 
-/// The answer to `GET /v1/evidence/{number}`: one proof that a validator broke a rule. It verifies
-/// without anything else.
+/// One proof that a validator broke a rule. It verifies without anything else.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "camelCase")]
@@ -436,13 +437,13 @@ pub struct EvidenceItem {
     pub accused: Accused,
     /// The kind of offence, a fixed word.
     pub kind: String,
-    /// The view of contradicting votes.
+    /// The view of conflicting votes.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub view: Option<u64>,
-    /// The sequence of contradicting votes.
+    /// The sequence of conflicting votes.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub voted_sequence: Option<u64>,
-    /// The height of contradicting vertices.
+    /// The height of conflicting vertices.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub height: Option<u64>,
     /// The two signed objects: base64 of the canonical encoding of `Evidence`.

@@ -20,9 +20,11 @@ const LAG = 400;
 const SHOWN = 12;
 const MEASURED_MS = 10_000;
 
+/** The directory of the page, which a reverse proxy may have put under a prefix. */
+const server = new URL(".", location.origin + location.pathname).href;
 const score = new Score(at("score"));
 const latencies = [];
-let ledger = new Client(location.origin, { token: sessionStorage.token });
+let ledger = new Client(server, { token: sessionStorage.token });
 let heard = 0;
 let newest = 0;
 /** The newest records with payloads. */
@@ -48,7 +50,7 @@ function say(mood, text) {
 function complain(error) {
   // A token that may only submit gives way to another one.
   at("token").hidden = !(error instanceof Refused && [401, 403].includes(error.problem.status));
-  say("bad", error instanceof Refused ? error.problem.detail : "This server does not answer");
+  say("bad", error instanceof Refused ? error.problem.detail : "This server does not respond");
 }
 
 function element(name, text, fields = {}) {
@@ -122,8 +124,8 @@ function showRecords() {
   at("no-records").hidden = shown.length > 0;
   const items = shown.map((record) => {
     const item = element("li", "");
-    const time = new Date(record.timeMs);
-    const clock = `${time.toLocaleTimeString("en-GB")}.${String(time % 1_000).padStart(3, "0")}`;
+    const dateTime = new Date(record.timeMs).toISOString();
+    const time = element("time", `${dateTime.slice(11, -1)} UTC`, { dateTime, title: dateTime });
     const ids = element("span", "", { className: "ids" });
     const links = record.payloads.slice(0, 2).map(({ id }) =>
       element("a", `${id.slice(0, 10)}…`, { href: `#${id}`, title: id }),
@@ -131,7 +133,7 @@ function showRecords() {
     ids.append(...links);
     const more = record.payloads.length - links.length;
     if (more > 0) ids.append(element("small", `and ${more} more`));
-    item.append(element("b", record.sequence.toLocaleString("en")), element("time", clock), ids);
+    item.append(element("b", record.sequence.toLocaleString("en")), time, ids);
     return item;
   });
   const focused = document.activeElement?.hash;
@@ -201,7 +203,7 @@ at("genesis").addEventListener("change", (event) => choose(ledger, event.target.
 at("token").addEventListener("submit", (event) => {
   event.preventDefault();
   sessionStorage.token = at("token-text").value.trim();
-  ledger = new Client(location.origin, { token: sessionStorage.token });
+  ledger = new Client(server, { token: sessionStorage.token });
 });
 addEventListener("hashchange", open);
 setInterval(() => {

@@ -5,7 +5,7 @@
  */
 
 import { Refused } from "./client.js";
-import { InvalidReceipt, payloadId, verify } from "./receipt.js";
+import { InvalidReceipt, payloadId, quoted, verify } from "./receipt.js";
 
 const at = (id) => document.getElementById(id);
 const LARGEST_SHOWN = 4_096;
@@ -14,12 +14,17 @@ let genesis;
 let chosen;
 let newest = 0;
 
+const size = (count) => `${count} ${count === 1 ? "byte" : "bytes"}`;
+const utc = (ms) => new Date(ms).toISOString().replace("T", " ").replace("Z", " UTC");
+
 /** The bytes as text, or in hexadecimal if they are none. */
 function readable(bytes) {
   const part = bytes.subarray(0, LARGEST_SHOWN);
-  const rest = bytes.length > part.length ? `\n… ${bytes.length - part.length} more bytes` : "";
+  const rest = bytes.length > part.length ? `\n… ${size(bytes.length - part.length)} more` : "";
   const text = new TextDecoder().decode(part, { stream: true });
-  if (!/[\0-\x08\x0b\x0c\x0e-\x1f\ufffd]/.test(text)) return text + rest;
+  const escape = (mark) => `\\u{${mark.codePointAt(0).toString(16)}}`;
+  const ordered = text.replace(/\p{Bidi_Control}/gu, escape);
+  if (!/[\0-\x08\x0b\x0c\x0e-\x1f\ufffd]/.test(text)) return ordered + rest;
   return Array.from(part, (byte) => byte.toString(16).padStart(2, "0")).join(" ") + rest;
 }
 
@@ -88,9 +93,10 @@ export async function show(ledger, id) {
     showFacts({
       Outcome: payload.outcome ?? "not ordered yet",
       Record: isOrdered ? `${payload.sequence}, position ${payload.index}` : undefined,
-      Time: isOrdered ? new Date(payload.timeMs).toLocaleString() : undefined,
-      Topic: payload.topic,
-      Size: payload.data && `${bytes.length} bytes`,
+      Time: isOrdered ? utc(payload.timeMs) : undefined,
+      // Quoting escapes the characters that would reorder or hide a part of the topic.
+      Topic: payload.topic && quoted(payload.topic),
+      Size: payload.data && size(bytes.length),
     });
     at("data").hidden = !payload.data;
     at("data").textContent = readable(bytes);

@@ -4,11 +4,13 @@
 //! many. Each payload becomes final, or is refused, by itself.
 
 use crate::{
-    ApiError, Tally, Topics,
+    ApiError, Tally, Topics, json,
+    naming::BatchDefaults,
     openapi::Refusal,
     parameters::bad_query,
     payloads::{BATCH, check_content_type, read_body},
     request::{Api, of},
+    spelling::{SUBMIT, check_spelling},
     submit::Settled,
 };
 use axum::{
@@ -38,24 +40,36 @@ pub(crate) fn documented() -> OpenApiRouter<Arc<Api>> {
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 struct BatchQuery {
-    /// How long the answer may wait for the outcomes, in milliseconds. With 0 it comes at once.
+    /// How long to wait for the outcomes, in milliseconds. With 0 the response comes at once.
     #[param(value_type = Option<u64>, maximum = 60_000)]
     wait: Option<String>,
+    /// The topic of the payloads that have none of their own.
+    #[param(min_length = 1, max_length = 64)]
+    topic: Option<String>,
 }
 
 /// Submits 1 to 256 payloads, and waits for their outcomes.
 ///
-/// Each payload has its own answer, in the order of the request: the one that `POST /v1/payloads`
-/// would have given. Some payloads may execute although others are refused. A server that takes
-/// none now answers 503 to the whole request.
+/// Each payload has its own result, in the order of the request: the response that
+/// `POST /v1/payloads` would have given. Some payloads may execute although others are rejected. A
+/// server that accepts none now responds with 503 to the whole request.
 #[utoipa::path(
     post,
     path = "/v1/payloads:batch",
     tag = "payloads",
-    params(BatchQuery),
+    params(
+        BatchQuery,
+        ("Idempotency-Key" = Option<String>, Header, min_length = 1, max_length = 255,
+            description = "A UUID or any other short string, for the payloads that have no key of \
+                their own. Send it with Valid-Until. A retry of the batch executes nothing twice, \
+                and equal payloads within it stay separate."),
+        ("Valid-Until" = Option<u64>, Header,
+            description = "The end of validity of the payloads that have none of their own, Unix \
+                milliseconds, 1 to 45 s ahead. Send the same in every retry."),
+    ),
     request_body(content = Batch, content_type = "application/json", description = "At most 4 MiB"),
     responses(
-        (status = 200, description = "An answer for each payload", body = BatchAnswers),
+        (status = 200, description = "A result for each payload", body = BatchAnswers),
         Refusal<400>, Refusal<408>, Refusal<413>, Refusal<415>, Refusal<503>,
     )
 )]
@@ -70,14 +84,17 @@ async fn submit_batch(
     let (caller, topics) = (of(caller), topics.as_deref());
     let answers = async {
         let Query(query) = query.map_err(bad_query)?;
+        check_spelling(request.uri(), SUBMIT)?;
         // A server that takes nothing says so before it reads the body.
-        api.ledger.time_ms()?;
+        let now_ms = api.ledger.time_ms()?;
         let wait = api.wait(query.wait.as_deref())?;
-        let batch = read(&api, caller, request).await?;
+        let defaults = BatchDefaults::read(query.topic, request.headers(), now_ms)?;
+        let mut batch = read(&api, caller, request).await?;
         if let Some(Extension(Tally(count))) = tally {
             count(batch.payloads.len() - 1);
         }
         let now_ms = api.ledger.time_ms()?;
+        defaults.apply(&mut batch.payloads, now_ms)?;
         let settled = api.settle_all(caller, batch.payloads, topics, now_ms, wait).await;
         let answers = settled.into_iter().map(|settled| told(&api, settled)).collect();
         Ok(BatchAnswers { answers })
@@ -112,8 +129,8 @@ async fn read(api: &Api, caller: Caller, request: Request) -> Result<Batch, ApiE
              says",
         )
     };
-    let batch: Batch = serde_json::from_slice(&bytes)
-        .map_err(|error| bad(format!("the body is not a batch: {error}")))?;
+    let batch: Batch =
+        json::object(&bytes).map_err(|why| bad(format!("the body is not a batch: {why}")))?;
     match batch.payloads.len() {
         1..=MOST => Ok(batch),
         count => Err(bad(format!("the batch has {count} payloads"))),

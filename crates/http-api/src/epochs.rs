@@ -4,14 +4,15 @@
 use crate::{
     ApiError,
     caching::tagged,
-    openapi::Refusal,
+    openapi::{Binary, Refusal},
     parameters::{LARGEST, bad_query, number},
     request::Api,
+    spelling::{PAGED, check_spelling},
 };
 use axum::{
     Extension, Json,
     extract::{Query, State, rejection::QueryRejection},
-    http::{HeaderValue, header},
+    http::{HeaderValue, Uri, header},
     response::{IntoResponse, Response},
 };
 use cretoai_client::api::{ValidatorList, ValidatorView};
@@ -33,14 +34,14 @@ pub(crate) fn documented() -> OpenApiRouter<Arc<Api>> {
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 struct EpochsQuery {
-    /// The first epoch whose end is in the answer. The default is 0, the oldest.
+    /// The first epoch whose end is in the response. The default is 0, the oldest.
     #[param(value_type = Option<u64>)]
     from: Option<String>,
 }
 
 /// The genesis file of the chain, with which receipts are verified.
 ///
-/// A client that takes the genesis from a server believes that server. The chain id is the hash of
+/// A client that takes the genesis from a server trusts that server. The chain id is the hash of
 /// the genesis, so the client may compare it with the one that the chain's operators name.
 #[utoipa::path(
     get,
@@ -48,9 +49,9 @@ struct EpochsQuery {
     tag = "records",
     responses(
         (status = 200, description = "The signed genesis",
-            body = Vec<u8>, content_type = "application/octet-stream",
+            body = inline(Binary), content_type = "application/octet-stream",
             headers(("ETag" = String))),
-        (status = 304, description = "The client already has the answer"),
+        (status = 304, description = "Not modified"),
         Refusal<503>,
     )
 )]
@@ -63,30 +64,32 @@ async fn genesis(
     Ok((kind, tagged(&genesis), api.held(caller, genesis)?).into_response())
 }
 
-/// Lists the ends of epochs, in order.
+/// Lists the epoch-change certificates, in order.
 ///
-/// Each end is a certificate of the epoch's validators, with the validators of the next epoch. The
-/// answer is the canonical borsh of a list of `EpochStep`, as in a receipt. The list is empty while
-/// the epoch goes on.
+/// Each is signed by the epoch's validators, and names the validators of the next epoch. The body
+/// is the canonical borsh of a list of `EpochStep`, as in a receipt. The list is empty until the
+/// epoch has ended.
 #[utoipa::path(
     get,
     path = "/v1/epochs",
     tag = "records",
     params(EpochsQuery),
     responses(
-        (status = 200, description = "The ends of epochs, as many as fit into 512 KiB",
-            body = Vec<u8>, content_type = "application/octet-stream",
+        (status = 200, description = "The certificates, as many as fit into 512 KiB",
+            body = inline(Binary), content_type = "application/octet-stream",
             headers(("ETag" = String))),
-        (status = 304, description = "The client already has the answer"),
+        (status = 304, description = "Not modified"),
         Refusal<400>, Refusal<500>, Refusal<503>,
     )
 )]
 async fn list_epochs(
     State(api): State<Arc<Api>>,
+    uri: Uri,
     query: Result<Query<EpochsQuery>, QueryRejection>,
     caller: Option<Extension<Caller>>,
 ) -> Result<Response, ApiError> {
     let Query(query) = query.map_err(bad_query)?;
+    check_spelling(&uri, PAGED)?;
     let from = query.from.map_or(Ok(0), |text| number("from", &text, 0..=LARGEST))?;
     let steps = encode(&api.ledger.epochs(Epoch(from)).await?);
     let kind = [(header::CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"))];

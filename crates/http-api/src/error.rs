@@ -12,6 +12,9 @@ use axum::{
 use cretoai_client::api::Problem;
 use cretoai_types::{Hash, Sequence};
 
+const ASK_ELSEWHERE: &str =
+    "check the id; for an older payload, ask a server that holds older records";
+
 /// An answer that is not a success.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ApiError {
@@ -119,7 +122,7 @@ impl ApiError {
         let detail = format!("this server has no payload {id}, neither ordered nor pending");
         Self::new(StatusCode::NOT_FOUND, "unknown_payload", detail)
             .field("id")
-            .fix("check the id, or ask the server that answered the submission, or ask again later")
+            .fix("check the id, or ask the server that accepted the submission, or retry later")
             .retry_after_ms(1_000)
     }
 
@@ -127,7 +130,17 @@ impl ApiError {
     #[must_use]
     pub fn for_want_of_records(mut self, first: Sequence) -> Self {
         self.detail = format!("{}; records before {first} are pruned here", self.detail);
-        self
+        self.fix(ASK_ELSEWHERE)
+    }
+
+    /// Says that this server joined a restored chain, and never had its first records.
+    pub(crate) fn without_chain_start(mut self, first: Sequence) -> Self {
+        self.detail = format!(
+            "{}; it does not hold the start of the chain, so the payload may be in a record before \
+             {first}",
+            self.detail
+        );
+        self.fix(ASK_ELSEWHERE)
     }
 
     /// The record is older than all that this server keeps.

@@ -6,6 +6,7 @@ use crate::{
     openapi::Refusal,
     parameters::{LARGEST, bad_path, bad_query, number},
     request::Api,
+    spelling::{PAGED, check_spelling},
 };
 use axum::{
     Extension,
@@ -13,7 +14,7 @@ use axum::{
         Path, Query, State,
         rejection::{PathRejection, QueryRejection},
     },
-    http::{HeaderMap, HeaderValue, StatusCode, header},
+    http::{HeaderMap, HeaderValue, StatusCode, Uri, header},
     response::{IntoResponse, Response},
 };
 use cretoai_client::api::{EvidenceItem, EvidenceList};
@@ -34,7 +35,7 @@ pub(crate) fn documented() -> OpenApiRouter<Arc<Api>> {
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 struct EvidenceQuery {
-    /// The number of the first piece of evidence in the answer. The default is 0, the oldest.
+    /// The number of the first piece of evidence in the page. The default is 0, the oldest.
     #[param(value_type = Option<u64>)]
     from: Option<String>,
 }
@@ -52,10 +53,12 @@ struct EvidenceQuery {
 )]
 async fn list_evidence(
     State(api): State<Arc<Api>>,
+    uri: Uri,
     query: Result<Query<EvidenceQuery>, QueryRejection>,
     caller: Option<Extension<Caller>>,
 ) -> Result<Response, ApiError> {
     let Query(query) = query.map_err(bad_query)?;
+    check_spelling(&uri, PAGED)?;
     let first = query.from.map_or(Ok(0), |text| number("from", &text, 0..=LARGEST))?;
     let first = usize::try_from(first).unwrap_or(usize::MAX);
     api.json(caller, &api.ledger.evidence(first, PAGE).await?)
@@ -70,7 +73,7 @@ async fn list_evidence(
     responses(
         (status = 200, description = "The evidence, which verifies without anything else",
             body = EvidenceItem, headers(("ETag" = String))),
-        (status = 304, description = "The client already has the answer"),
+        (status = 304, description = "Not modified"),
         Refusal<400>, Refusal<404>, Refusal<500>, Refusal<503>,
     )
 )]

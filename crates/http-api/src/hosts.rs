@@ -53,7 +53,7 @@ impl Hosts {
             return Ok(());
         }
         let name: String = name.chars().take(80).collect();
-        let detail = format!("only this machine reaches this port, and {name:?} is not its name");
+        let detail = format!("Host {name:?} is not allowed on a loopback listener");
         Err(ApiError::new(StatusCode::MISDIRECTED_REQUEST, "foreign_host", detail)
             .field("Host")
             .fix(format!(

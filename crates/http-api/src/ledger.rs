@@ -13,8 +13,8 @@ use tokio::sync::watch;
 /// An answer that may take a while.
 pub type Answer<'a, T> = BoxFuture<'a, Result<T, ApiError>>;
 
-/// The ledger, as port 8080 serves it.
-pub trait Ledger: Send + Sync + 'static {
+/// What the API serves from: a node's store, or the nodes behind a gateway.
+pub trait ApiBackend: Send + Sync + 'static {
     /// The time by which a payload that arrives now will be judged, Unix milliseconds. It is never
     /// before the newest record.
     ///
@@ -100,8 +100,9 @@ pub trait Ledger: Send + Sync + 'static {
     /// The answer about a payload that is not here.
     fn unknown_payload(&self, id: &Hash) -> ApiError {
         let unknown = ApiError::unknown_payload(id);
-        match self.pruned() {
-            Ok(Some(first)) => unknown.for_want_of_records(first),
+        match (self.pruned(), self.first()) {
+            (Ok(Some(first)), _) => unknown.for_want_of_records(first),
+            (_, Ok(first)) if first > Sequence(1) => unknown.without_chain_start(first),
             _ => unknown,
         }
     }

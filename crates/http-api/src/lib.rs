@@ -1,6 +1,6 @@
 //! Port 8080 for its servers: paths, checks of requests, refusals, streams and the OpenAPI
 //! document. A node serves it from its own store, and a gateway from the equal answers of several
-//! nodes. The two differ in their [`Ledger`] alone.
+//! nodes. The two differ in their [`ApiBackend`] alone.
 //!
 //! The rules: 200 means that a payload executed, 202 that it may still execute, 410 that it never
 //! will. Every other answer is a problem document. The answer to an executed payload never changes.
@@ -12,9 +12,11 @@ mod epochs;
 mod error;
 mod evidence;
 mod hosts;
+mod json;
 mod layer;
 mod ledger;
 mod lookup;
+mod naming;
 mod openapi;
 mod outcomes;
 mod page;
@@ -23,14 +25,18 @@ mod payloads;
 mod records;
 mod request;
 mod router;
+mod spelling;
 mod streams;
 mod submit;
 
 pub use error::ApiError;
 pub use hosts::Hosts;
 pub use layer::Layered;
+/// The former name of [`ApiBackend`].
+pub use ledger::ApiBackend as Ledger;
 pub use ledger::{
-    Answer, EPOCHS_BYTES, Ledger, Lookup, PAGE_PAYLOADS, Progress, Rights, Submitted, Tally, Topics,
+    Answer, ApiBackend, EPOCHS_BYTES, Lookup, PAGE_PAYLOADS, Progress, Rights, Submitted, Tally,
+    Topics,
 };
 pub use openapi::Description;
 pub use request::unix_ms;

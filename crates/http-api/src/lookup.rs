@@ -4,7 +4,7 @@ use crate::{
     ApiError, Lookup, Topics,
     caching::{FOR_EVER, tagged, wants_json},
     ledger::allowed,
-    openapi::Refusal,
+    openapi::{Binary, Refusal},
     outcomes::{OUTCOME, early_before, expired, place_headers},
     parameters::{bad_path, payload_id},
     request::Api,
@@ -38,28 +38,28 @@ async fn recorded_topic(api: &Api, id: &Hash, place: &Place) -> Result<Option<St
 
 /// Looks a payload up by its id.
 ///
-/// The answer to an executed payload never changes. It is the bytes, with their place in headers,
-/// or JSON for a client that prefers it.
+/// The response for an executed payload never changes. It is the bytes, with their position in
+/// headers, or JSON for a client that prefers it.
 #[utoipa::path(
     get,
     path = "/v1/payloads/{id}",
     tag = "payloads",
     params(
         ("id" = String, Path, pattern = "^[0-9a-fA-F]{64}$",
-            description = "The payload's id, from the answer to its submission"),
+            description = "The payload's id, from the response to its submission"),
         ("If-None-Match" = Option<String>, Header,
-            description = "The ETag of the answer that the client already has"),
+            description = "The ETag of the response that the client already has"),
     ),
     responses(
         (status = 200, description = "The payload executed", content(
-            (Vec<u8> = "application/octet-stream"),
+            (inline(Binary) = "application/octet-stream"),
             (PayloadStatus = "application/json"),
         ), headers(
             ("X-Creto-Outcome" = String), ("X-Creto-Sequence" = u64), ("X-Creto-Index" = u64),
             ("X-Creto-Chain-Hash" = String), ("X-Creto-Time-Ms" = u64), ("ETag" = String),
         )),
         (status = 202, description = "The payload may still execute", body = PayloadStatus),
-        (status = 304, description = "The client already has the answer"),
+        (status = 304, description = "Not modified"),
         Refusal<400>, Refusal<404>, Refusal<410>, Refusal<500>, Refusal<503>,
     )
 )]
@@ -125,20 +125,20 @@ async fn look_up(
     Ok((head, api.held(caller, data)?).into_response())
 }
 
-/// Returns the proof of a payload's outcome, as a file for `cretoai-node verify receipt`.
+/// Returns the proof of a payload's outcome, as a file for `cretoai verify`.
 #[utoipa::path(
     get,
     path = "/v1/receipts/{id}",
     tag = "payloads",
     params(
         ("id" = String, Path, pattern = "^[0-9a-fA-F]{64}$",
-            description = "The payload's id, from the answer to its submission"),
+            description = "The payload's id, from the response to its submission"),
     ),
     responses(
         (status = 200, description = "The receipt, which verifies with the chain's genesis alone",
-            body = Vec<u8>, content_type = "application/octet-stream",
+            body = inline(Binary), content_type = "application/octet-stream",
             headers(("Content-Disposition" = String), ("ETag" = String))),
-        (status = 304, description = "The client already has the answer"),
+        (status = 304, description = "Not modified"),
         Refusal<400>, Refusal<404>, Refusal<500>, Refusal<503>,
     )
 )]

@@ -14,9 +14,10 @@ use axum::{
 use cretoai_client::api::Problem;
 use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
 use utoipa::{
-    IntoResponses, OpenApi, PartialSchema,
+    IntoResponses, OpenApi, PartialSchema, ToSchema,
     openapi::{
         Content, Header, OpenApi as Written, Ref, RefOr, Response as Documented, ResponseBuilder,
+        schema::{KnownFormat, ObjectBuilder, Schema, SchemaFormat, Type},
         security::{Http, HttpAuthScheme, SecurityRequirement, SecurityScheme},
     },
 };
@@ -28,9 +29,11 @@ use utoipa_swagger_ui::Config;
     info(
         title = "CretoAI node",
         description = "Submits payloads to the ledger and looks them up. 200 means that a payload \
-            executed. Refusals are problem documents (RFC 9457).",
+            executed. Errors are problem documents (RFC 9457).",
         license(name = "Apache-2.0", identifier = "Apache-2.0"),
     ),
+    // Relative to the document, so that a path prefix is kept.
+    servers((url = ".")),
     tags(
         (name = "payloads", description = "Bytes that execute at most once"),
         (name = "records", description = "The chain in order"),
@@ -40,6 +43,18 @@ use utoipa_swagger_ui::Config;
     components(schemas(Problem)),
 )]
 struct Document;
+
+/// The schema of a body of raw bytes.
+pub(crate) struct Binary;
+
+impl PartialSchema for Binary {
+    fn schema() -> RefOr<Schema> {
+        let format = SchemaFormat::KnownFormat(KnownFormat::Binary);
+        ObjectBuilder::new().schema_type(Type::String).format(Some(format)).into()
+    }
+}
+
+impl ToSchema for Binary {}
 
 /// A refusal that a path may answer with: a problem document. Each status has one description for
 /// all paths.
@@ -123,7 +138,7 @@ pub(crate) fn with_documents<S: Clone + Send + Sync + 'static>(
     let tag = tagged(&text);
     // Without this setting the page would send the address of the document to a validator
     // elsewhere.
-    let config = Arc::new(Config::from("/openapi.json").validator_url("none"));
+    let config = Arc::new(Config::from("../openapi.json").validator_url("none").use_base_layout());
     let page = move |path: String| {
         let config = Arc::clone(&config);
         async move { swagger(&path, config) }
@@ -134,7 +149,7 @@ pub(crate) fn with_documents<S: Clone + Send + Sync + 'static>(
             "/openapi.json",
             get(async move || ([(header::CONTENT_TYPE, "application/json")], tag, text)),
         )
-        .route("/docs", get(async || Redirect::permanent("/docs/")))
+        .route("/docs", get(async || Redirect::permanent("docs/")))
         .route("/docs/", get(move || index(String::new())))
         .route(
             "/docs/{*file}",

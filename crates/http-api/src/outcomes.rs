@@ -2,7 +2,7 @@
 //!
 //! The rule: each answer says how to submit the same bytes again so that they execute at most once.
 
-use crate::{ApiError, payloads::MIN_AHEAD_MS, request::unix_ms};
+use crate::{ApiError, naming::MIN_AHEAD_MS, request::unix_ms};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use cretoai_client::{
     Naming,
@@ -26,7 +26,7 @@ pub(crate) fn not_kept(id: &Hash, naming: Naming) -> ApiError {
     let detail = format!("payload {id} was given up, and no decision is known to have executed it");
     let mut fix = again(naming);
     if unix_ms() + MIN_AHEAD_MS > naming.valid_until_ms {
-        fix += "; if the answer says that they did not, submit them under a new Idempotency-Key";
+        fix += "; if the response says that they did not, submit them under a new Idempotency-Key";
     }
     ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "not_kept", detail)
         .fix(fix)
@@ -99,7 +99,7 @@ pub(crate) fn expired(id: &Hash, place: &Place) -> ApiError {
 pub(crate) fn early(id: &Hash, naming: Naming) -> ApiError {
     let detail = format!(
         "payload {id} was ordered too early and did not execute: Valid-Until: {} is more than 60 s \
-         after the chain's time, so the clock of the node that took it in is ahead of the others'",
+         after the chain's time, so the clock of the node that accepted it is ahead of the others'",
         naming.valid_until_ms
     );
     ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "early", detail)

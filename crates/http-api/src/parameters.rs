@@ -3,7 +3,7 @@
 //! The rule: a refusal names the parameter, shows a bounded part of its value, and says what to
 //! send instead.
 
-use crate::{ApiError, Topics, ledger::allowed};
+use crate::{ApiError, Topics, json::abridged, ledger::allowed};
 use axum::{
     extract::rejection::{PathRejection, QueryRejection},
     http::StatusCode,
@@ -16,14 +16,14 @@ use std::ops::RangeInclusive;
 pub(crate) const LARGEST: u64 = i64::MAX.unsigned_abs();
 
 pub(crate) fn bad_query(rejection: QueryRejection) -> ApiError {
-    let detail = format!("the query cannot be read: {}", rejection.body_text());
+    let detail = format!("the query cannot be read: {}", abridged(&rejection.body_text()));
     ApiError::new(StatusCode::BAD_REQUEST, "bad_query", detail)
         .field("query")
         .fix("send each parameter of /openapi.json at most once, percent-encoded")
 }
 
 pub(crate) fn bad_path(rejection: PathRejection) -> ApiError {
-    let detail = format!("the path cannot be read: {}", rejection.body_text());
+    let detail = format!("the path cannot be read: {}", abridged(&rejection.body_text()));
     ApiError::new(StatusCode::BAD_REQUEST, "bad_path", detail)
         .field("path")
         .fix("percent-encode UTF-8 in the path")
@@ -54,6 +54,30 @@ pub(crate) fn number(
     })
 }
 
+/// Unix milliseconds, given as such or in RFC 3339. The error completes a sentence about the text.
+pub(crate) fn timestamp(text: &str) -> Result<u64, &'static str> {
+    // As milliseconds these are in early 1970; as seconds they are the years 2001 to 2286.
+    const SECONDS: std::ops::Range<u64> = 1_000_000_000..10_000_000_000;
+    match text.parse() {
+        Ok(number) if SECONDS.contains(&number) => Err("looks like seconds, not milliseconds"),
+        Ok(number) if number <= LARGEST => Ok(number),
+        // A query turns the unescaped plus sign of an offset into a space.
+        _ => (text.parse().or_else(|_| text.replace(' ', "+").parse()).ok())
+            .and_then(|time: jiff::Timestamp| u64::try_from(time.as_millisecond()).ok())
+            .ok_or("is neither Unix milliseconds nor an RFC 3339 time with a zone"),
+    }
+}
+
+/// The parameter `time`.
+pub(crate) fn time(text: &str) -> Result<u64, ApiError> {
+    timestamp(text).map_err(|why| {
+        let shown: String = text.chars().take(80).collect();
+        ApiError::new(StatusCode::BAD_REQUEST, "bad_parameter", format!("time={shown:?} {why}"))
+            .field("time")
+            .fix("send Unix milliseconds, such as 1767225600000, or 2026-01-01T00:00:00Z")
+    })
+}
+
 /// A sequence, if the client names one. Sequence 0 is the genesis, which is no record.
 pub(crate) fn sequence(
     field: &'static str,
@@ -76,7 +100,7 @@ pub(crate) fn vertex(text: &str) -> Result<(NodeId, Height), ApiError> {
 }
 
 /// A topic, if the client names one.
-fn topic(text: Option<&str>) -> Result<Option<Topic>, ApiError> {
+pub(crate) fn topic(text: Option<&str>) -> Result<Option<Topic>, ApiError> {
     let read = |text: &str| {
         let most = Topic::MAX_BYTES;
         let wanted = format!("a topic: 1 to {most} bytes of UTF-8 without control characters");
@@ -130,8 +154,8 @@ fn forbidden_topic(detail: String) -> ApiError {
 /// The id of a payload.
 pub(crate) fn payload_id(text: &str) -> Result<Hash, ApiError> {
     text.parse().map_err(|e| {
-        ApiError::new(StatusCode::BAD_REQUEST, "bad_id", format!("{e}"))
+        ApiError::new(StatusCode::BAD_REQUEST, "bad_id", abridged(&format!("{e}")))
             .field("id")
-            .fix("use the id in the answer to the submission: 64 hexadecimal digits")
+            .fix("use the id from the response to the submission: 64 hexadecimal digits")
     })
 }

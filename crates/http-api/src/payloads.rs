@@ -1,41 +1,24 @@
-//! The checks that a submitted payload passes before it reaches the ledger.
-//!
-//! The rule of validity (protocol, "Clients"): a client that names a payload (`Idempotency-Key`)
-//! also says until when it may execute (`Valid-Until`), because both are part of its id. A client
-//! that names neither is given both. A named payload may be a retry, so its name passes even if its
-//! time is over: the ledger knows whether an earlier submission was in time.
+//! The checks that a request body passes: its type, its size and its speed.
 
 use crate::ApiError;
 use axum::{
     body::{Body, Bytes},
-    http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header},
+    http::{HeaderMap, HeaderValue, StatusCode, header},
 };
-use cretoai_client::Naming;
 use cretoai_serve::Charge;
 use cretoai_types::MAX_PAYLOAD_DATA;
 use http_body_util::BodyExt;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-/// The longest time ahead for `Valid-Until`: less than the chain's window, so that no payload is
-/// ordered too early.
-pub(crate) const MAX_AHEAD_MS: u64 = 45_000;
-/// The shortest time ahead for `Valid-Until`: a payload with less would most likely be ordered too
-/// late.
-pub(crate) const MIN_AHEAD_MS: u64 = 1_000;
-/// The validity that the API gives to a payload without `Valid-Until`.
-pub(crate) const DEFAULT_AHEAD_MS: u64 = 30_000;
 /// How long a small body may take to arrive.
 const BODY_LIMIT: Duration = Duration::from_secs(10);
 /// The bytes that a link takes in a millisecond over which the largest body arrives in time. The
-/// largest batch then takes less than [`MAX_AHEAD_MS`], so its payloads may still execute.
+/// largest batch then takes less than the longest validity, so its payloads may still execute.
 const LINK: u64 = 100;
 /// In each such span at least [`LEAST`] bytes of a body must arrive, or the rest of it.
 const SPAN: Duration = Duration::from_secs(2);
 const LEAST: usize = 4 * 1024;
-
-const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
-const VALID_UNTIL: HeaderName = HeaderName::from_static("valid-until");
 
 /// The required form of a request's body.
 pub(crate) struct Form {
@@ -60,75 +43,6 @@ pub(crate) const JSON: Form =
 /// Several payloads.
 pub(crate) const BATCH: Form =
     Form { what: "a batch", content_type: "application/json", most: 4 << 20 };
-
-/// Reads the two headers; `now_ms` is the time by which the payload will be judged. A header that
-/// comes twice has both values (RFC 9110, 5.3), and two values name no payload.
-pub(crate) fn naming(headers: &HeaderMap, now_ms: u64) -> Result<Naming, ApiError> {
-    let text = |name: &HeaderName| {
-        let values = headers.get_all(name).iter();
-        let values: Vec<_> =
-            values.map(|value| String::from_utf8_lossy(value.as_bytes())).collect();
-        (!values.is_empty()).then(|| values.join(", "))
-    };
-    named(text(&IDEMPOTENCY_KEY), text(&VALID_UNTIL), now_ms)
-}
-
-/// The header that names a payload, if there is one.
-pub(crate) fn naming_header(headers: &HeaderMap) -> Option<&'static str> {
-    let names = [(IDEMPOTENCY_KEY, "Idempotency-Key"), (VALID_UNTIL, "Valid-Until")];
-    names.into_iter().find_map(|(name, field)| headers.contains_key(name).then_some(field))
-}
-
-/// Checks the key and the time that a client gave, or makes them if it gave neither.
-pub(crate) fn named(
-    key: Option<String>,
-    until: Option<String>,
-    now_ms: u64,
-) -> Result<Naming, ApiError> {
-    let example = now_ms + DEFAULT_AHEAD_MS;
-    let short = |text: String| text.chars().take(80).collect::<String>();
-    let (key, valid_until) = (key.map(short), until.map(short));
-    let bad = |field, detail: String| {
-        ApiError::new(StatusCode::BAD_REQUEST, "bad_header", detail).field(field)
-    };
-    let until = |text: String, may_be_a_retry: bool| {
-        let refuse = |why: &str| {
-            bad("Valid-Until", format!("Valid-Until: {text} {why}")).fix(format!(
-                "send Unix milliseconds, 1 to 45 s ahead, such as {example}; by the validators' \
-                 clocks it is {now_ms}, so correct your clock if it shows another time"
-            ))
-        };
-        let ms: u64 = text.parse().map_err(|_| refuse("is not a number"))?;
-        if ms <= now_ms && !may_be_a_retry {
-            return Err(refuse("has passed, so the payload could never execute"));
-        }
-        if ms < now_ms + MIN_AHEAD_MS && !may_be_a_retry {
-            return Err(refuse("is less than 1 s ahead, too soon to be ordered in time"));
-        }
-        if ms > now_ms + MAX_AHEAD_MS {
-            return Err(refuse("is more than 45 s ahead"));
-        }
-        Ok(ms)
-    };
-    match (key, valid_until) {
-        (None, None) => Ok(Naming { key: rand::random(), valid_until_ms: example }),
-        (None, Some(ms)) => Ok(Naming { key: rand::random(), valid_until_ms: until(ms, false)? }),
-        (Some(_), None) => {
-            let why = "Idempotency-Key needs Valid-Until beside it, because both are part of the \
-                payload's id";
-            Err(bad("Valid-Until", why.into())
-                .fix(format!("send Valid-Until: {example}, and the same value with every retry")))
-        }
-        (Some(key), Some(ms)) => {
-            let bytes = hex::decode(&key).ok().and_then(|bytes| bytes.try_into().ok());
-            let key = bytes.ok_or_else(|| {
-                let why = format!("Idempotency-Key: {key} is not 32 hexadecimal digits");
-                bad("Idempotency-Key", why).fix("send 16 random bytes in hexadecimal")
-            })?;
-            Ok(Naming { key, valid_until_ms: until(ms, true)? })
-        }
-    }
-}
 
 fn content_type(headers: &HeaderMap) -> &str {
     headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default()
@@ -251,6 +165,7 @@ pub(crate) async fn read_body(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::naming::MAX_AHEAD_MS;
     use cretoai_client::api::Problem;
 
     #[test]

@@ -11,8 +11,9 @@ use crate::{
     caching::tagged,
     ledger::allowed,
     openapi::Refusal,
-    parameters::{LARGEST, bad_path, bad_query, number, readable_topic, sequence, vertex},
+    parameters::{LARGEST, bad_path, bad_query, number, readable_topic, sequence, time, vertex},
     request::{Api, of},
+    spelling::{RECORDS, STREAM, check_spelling},
     streams::Place,
 };
 use axum::{
@@ -22,7 +23,7 @@ use axum::{
         Path, Query, State,
         rejection::{PathRejection, QueryRejection},
     },
-    http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header},
+    http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri, header},
     response::{IntoResponse, Response},
 };
 use cretoai_client::api::{RecordPage, RecordView, VertexView};
@@ -74,7 +75,7 @@ struct ListQuery {
     /// The first sequence. The default is 1, the oldest.
     #[param(value_type = Option<u64>, minimum = 1)]
     from: Option<String>,
-    /// Leaves out the records before this time, Unix milliseconds.
+    /// Leaves out the records before this time, Unix milliseconds. RFC 3339 is accepted too.
     #[param(value_type = Option<u64>, minimum = 0)]
     time: Option<String>,
     /// Leaves out the records before this vertex: its validator's id and its height, such as 2/77.
@@ -83,7 +84,7 @@ struct ListQuery {
     /// Lists only records with payloads of this topic, and of their payloads only these.
     #[param(min_length = 1, max_length = 64)]
     topic: Option<String>,
-    /// The most records in the answer. The default is 256.
+    /// The most records in the page. The default is 256.
     #[param(value_type = Option<u64>, minimum = 1, maximum = 256)]
     limit: Option<String>,
 }
@@ -124,7 +125,7 @@ fn is_kept(api: &Api, field: &'static str, from: Option<Sequence>) -> Result<(),
 /// Lists records in order.
 ///
 /// A page holds only records that the server has executed. They are equal on all nodes. A page that
-/// is shorter than its limit need not be the last one: go on from `next`.
+/// is shorter than its limit need not be the last one: continue from `next`.
 #[utoipa::path(
     get,
     path = "/v1/records",
@@ -133,17 +134,19 @@ fn is_kept(api: &Api, field: &'static str, from: Option<Sequence>) -> Result<(),
     responses(
         (status = 200, description = "At most 256 records, and the next sequence",
             body = RecordPage, headers(("ETag" = String))),
-        (status = 304, description = "The client already has the answer"),
+        (status = 304, description = "Not modified"),
         Refusal<400>, Refusal<404>, Refusal<500>, Refusal<503>,
     )
 )]
 async fn list(
     State(api): State<Arc<Api>>,
+    uri: Uri,
     query: Result<Query<ListQuery>, QueryRejection>,
     caller: Option<Extension<Caller>>,
     topics: Option<Extension<Topics>>,
 ) -> Result<Response, ApiError> {
     let Query(query) = query.map_err(bad_query)?;
+    check_spelling(&uri, RECORDS)?;
     let from = sequence("from", query.from.as_deref())?;
     let topic = readable_topic(query.topic.as_deref(), topics.as_deref())?;
     let first = api.ledger.first()?;
@@ -151,8 +154,8 @@ async fn list(
     let limit = query.limit.map_or(Ok(PAGE), |text| number("limit", &text, 1..=PAGE))?;
     let is_oldest = from.is_none() && query.time.is_none() && query.vertex.is_none();
     let mut start = from.unwrap_or(Sequence(1)).max(first);
-    if let Some(time) = query.time {
-        let time_ms = number("time", &time, 0..=LARGEST)?;
+    if let Some(text) = &query.time {
+        let time_ms = time(text)?;
         start = api.ledger.first_since(start, time_ms).await?;
         // Records before the oldest one that is here by now may be meant, too.
         let from = from.unwrap_or(Sequence(1));
@@ -197,12 +200,12 @@ fn with_tag(
     path = "/v1/records/{sequence}",
     tag = "records",
     params(
-        ("sequence" = String, Path, pattern = "^[1-9][0-9]{0,17}$",
+        ("sequence" = String, Path, pattern = "^[1-9][0-9]{0,17}$", example = "1",
             description = "The sequence of the decision, from 1"),
     ),
     responses(
         (status = 200, description = "The record", body = RecordView, headers(("ETag" = String))),
-        (status = 304, description = "The client already has the answer"),
+        (status = 304, description = "Not modified"),
         Refusal<400>, Refusal<404>, Refusal<500>, Refusal<503>,
     )
 )]
@@ -237,15 +240,15 @@ async fn one_record(
     path = "/v1/vertices/{author}/{height}",
     tag = "records",
     params(
-        ("author" = String, Path, pattern = "^[0-9]{1,9}$",
+        ("author" = String, Path, pattern = "^[0-9]{1,9}$", example = "0",
             description = "The id of the validator that sealed it"),
-        ("height" = String, Path, pattern = "^[1-9][0-9]{0,17}$",
+        ("height" = String, Path, pattern = "^[1-9][0-9]{0,17}$", example = "1",
             description = "Its height in the lane of this validator, from 1"),
     ),
     responses(
         (status = 200, description = "The vertex, with the outcomes of its payloads",
             body = VertexView, headers(("ETag" = String))),
-        (status = 304, description = "The client already has the answer"),
+        (status = 304, description = "Not modified"),
         Refusal<400>, Refusal<404>, Refusal<500>, Refusal<503>,
     )
 )]
@@ -283,7 +286,7 @@ async fn one_vertex(
 /// next decision first gives the id of the last one alone. With `topic`, records without such a
 /// payload are passed over. At the end of the chain, the id of the last one comes alone. An event
 /// `end` is the last one of a stream that the server ends. Its data give the reason, and the
-/// sequence from which to go on, here or at another server. A slow reader is slowed. The stream of
+/// sequence from which to resume, here or at another server. A slow reader is slowed. The stream of
 /// a reader that takes nothing for 30 s ends, and after 60 s its connection is closed.
 #[utoipa::path(
     get,
@@ -302,6 +305,7 @@ async fn one_vertex(
 )]
 async fn follow(
     State(api): State<Arc<Api>>,
+    uri: Uri,
     query: Result<Query<FollowQuery>, QueryRejection>,
     caller: Option<Extension<Caller>>,
     topics: Option<Extension<Topics>>,
@@ -309,6 +313,7 @@ async fn follow(
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let Query(query) = query.map_err(bad_query)?;
+    check_spelling(&uri, STREAM)?;
     let last = headers.get(LAST_EVENT_ID).map(|value| String::from_utf8_lossy(value.as_bytes()));
     let last = last.map(|text| number("Last-Event-ID", &text, 0..=LARGEST)).transpose()?;
     let after = last.map(|last| Sequence(last).next());

@@ -1,6 +1,6 @@
 //! The state of port 8080 that all paths share, and the caller of a request.
 
-use crate::{ApiError, Ledger, parameters::number, streams::Streams};
+use crate::{ApiBackend, ApiError, parameters::number, streams::Streams};
 use axum::{
     Extension,
     body::Body,
@@ -28,7 +28,7 @@ const ANSWERING: usize = LARGEST_ANSWER;
 
 /// The state of port 8080.
 pub(crate) struct Api {
-    pub(crate) ledger: Arc<dyn Ledger>,
+    pub(crate) ledger: Arc<dyn ApiBackend>,
     default_wait_ms: u64,
     pub(crate) receiving: Arc<Budget>,
     pub(crate) waiting: Arc<Budget>,
@@ -37,7 +37,7 @@ pub(crate) struct Api {
 }
 
 impl Api {
-    pub(crate) fn new(ledger: Arc<dyn Ledger>, default_wait_ms: u64) -> Self {
+    pub(crate) fn new(ledger: Arc<dyn ApiBackend>, default_wait_ms: u64) -> Self {
         Self {
             ledger,
             default_wait_ms: default_wait_ms.min(MAX_WAIT_MS),

@@ -1,7 +1,7 @@
 //! The router of port 8080: all paths together, with their document.
 
 use crate::{
-    ApiError, Description, Layered, Ledger, batch, caching::marked, epochs, evidence, lookup,
+    ApiBackend, ApiError, Description, Layered, batch, caching::marked, epochs, evidence, lookup,
     openapi, page, records, request::Api, submit,
 };
 use axum::{Json, extract::State};
@@ -16,7 +16,11 @@ const PATHS: &str = "POST /v1/payloads, POST /v1/payloads:batch, GET /v1/payload
 
 /// The router of port 8080. `default_wait_ms` is how long a submission waits for its outcome unless
 /// it says otherwise.
-pub fn router(ledger: Arc<dyn Ledger>, default_wait_ms: u64, description: Description) -> Layered {
+pub fn router(
+    ledger: Arc<dyn ApiBackend>,
+    default_wait_ms: u64,
+    description: Description,
+) -> Layered {
     let paths = OpenApiRouter::new()
         .merge(submit::documented())
         .merge(batch::documented())

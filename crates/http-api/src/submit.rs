@@ -1,14 +1,14 @@
 //! Submitting a payload, and waiting for its outcome.
 
 use crate::{
-    ApiError, Lookup, Progress, Submitted, Topics,
-    openapi::Refusal,
+    ApiError, Lookup, Progress, Submitted, Topics, json,
+    naming::{named, naming, naming_header},
+    openapi::{Binary, Refusal},
     outcomes::{early, expired, late, maybe_pruned, not_kept, undecided},
     parameters::{bad_query, permitted_topic},
-    payloads::{
-        JSON, PAYLOAD, check_content_type, has_type_of, named, naming, naming_header, read_body,
-    },
+    payloads::{JSON, PAYLOAD, check_content_type, has_type_of, read_body},
     request::{Api, of},
+    spelling::{SUBMIT, check_spelling},
 };
 use axum::{
     Extension, Json,
@@ -21,14 +21,10 @@ use cretoai_client::{
     Naming,
     api::{BatchedPayload, PayloadStatus, Place},
 };
-use cretoai_control::api::decode_base64;
 use cretoai_serve::{Caller, Charge};
-use cretoai_types::{
-    Hash, MAX_PAYLOAD_DATA, Outcome, Payload, Sequence, Topic, VALIDITY_WINDOW_MS,
-};
+use cretoai_types::{Hash, Outcome, Payload, Sequence, Topic, VALIDITY_WINDOW_MS};
 use futures::future::join_all;
 use serde::Deserialize;
-use serde_json::Value;
 use std::{
     sync::Arc,
     time::{Duration, Instant},
@@ -47,7 +43,7 @@ pub(crate) fn documented() -> OpenApiRouter<Arc<Api>> {
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 struct SubmitQuery {
-    /// How long the answer may wait for the outcome, in milliseconds. With 0 it comes at once.
+    /// How long to wait for the outcome, in milliseconds. With 0 the response comes at once.
     #[param(value_type = Option<u64>, maximum = 60_000)]
     wait: Option<String>,
     /// The topic of the payload. It is part of the payload's id, so send the same in every retry.
@@ -100,14 +96,12 @@ impl Api {
         };
         let topic = query.topic.as_ref().map(|_| "topic");
         if let Some(field) = topic.or_else(|| naming_header(&headers)) {
-            return Err(bad(field, format!("{field} stands outside of the JSON")));
+            return Err(bad(field, format!("{field} must be inside the JSON body")));
         }
         let mut charge = self.receiving.charge(caller);
         let text = read_body(&JSON, &headers, body, &mut charge).await?;
-        // An array is no payload, although it could be read as one.
-        let object = serde_json::from_slice(&text).map(Value::Object);
-        let one = object.and_then(serde_json::from_value);
-        let one = one.map_err(|error| bad("data", format!("the body is no payload: {error}")))?;
+        let one = json::object(&text);
+        let one = one.map_err(|why| bad("data", format!("the body is not a payload: {why}")))?;
         drop((charge, headers, text));
         let now_ms = self.ledger.time_ms()?;
         let (topic, naming, data) = unpacked(one, topics, now_ms)?;
@@ -288,16 +282,8 @@ fn unpacked(
 ) -> Result<(Option<Topic>, Naming, Vec<u8>), ApiError> {
     let topic = permitted_topic(one.topic.as_deref(), topics)?;
     let until = one.valid_until.map(|ms| ms.to_string());
-    let naming = named(one.idempotency_key, until, now_ms)?;
-    let data = decode_base64(&one.data);
-    let data = data.filter(|data| (1..=MAX_PAYLOAD_DATA).contains(&data.len()));
-    let data = data.ok_or_else(|| {
-        let detail = format!("data is not Base64 of 1 to {MAX_PAYLOAD_DATA} bytes");
-        ApiError::new(StatusCode::BAD_REQUEST, "bad_data", detail)
-            .field("data")
-            .fix("encode the payload's bytes in Base64 with padding")
-    })?;
-    Ok((topic, naming, data))
+    let naming = named(one.idempotency_key.as_deref(), until.as_deref(), now_ms)?;
+    Ok((topic, naming, json::data(&one.data)?))
 }
 
 /// The payload of a client that waits for its outcome, if there is room for one more. It takes
@@ -320,34 +306,49 @@ fn repeated(place: Place) -> Place {
     Place { outcome: Outcome::Duplicate { executed_at: place.sequence }, ..place }
 }
 
+/// The path prefix that a reverse proxy removed. Anything that could name another host is ignored.
+fn forwarded_prefix(headers: &HeaderMap) -> String {
+    let is_path = |prefix: &&str| {
+        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/-._~%".contains(&byte);
+        prefix.starts_with('/') && !prefix.starts_with("//") && prefix.bytes().all(is_plain)
+    };
+    let prefix = headers.get("x-forwarded-prefix").and_then(|value| value.to_str().ok());
+    let prefix = prefix.filter(|prefix| prefix.len() <= 256).filter(is_path);
+    prefix.unwrap_or_default().trim_end_matches('/').to_owned()
+}
+
 /// Submits a payload, and waits for its outcome.
 ///
 /// 200 says that the payload executed, by this or an earlier submission (`duplicate`). 202 says
 /// that the server accepted it and that it may still execute until its `validUntil`. A node that
 /// stops gives up payloads that it has not sealed yet. Send the same bytes with the same key and
-/// time again until the answer is 200 or 410: they execute at most once.
+/// time again until the status is 200 or 410: they execute at most once.
 #[utoipa::path(
     post,
     path = "/v1/payloads",
     tag = "payloads",
     params(
         SubmitQuery,
-        ("Idempotency-Key" = Option<String>, Header, pattern = "^[0-9a-fA-F]{32}$",
-            description = "16 random bytes in hexadecimal, a part of the payload's id. Send them \
-                with Valid-Until, and the same in every retry."),
+        ("Idempotency-Key" = Option<String>, Header, min_length = 1, max_length = 255,
+            description = "A UUID or any other short string, a part of the payload's id. Send it \
+                with Valid-Until, and both unchanged in every retry."),
         ("Valid-Until" = Option<u64>, Header,
             description = "The end of the payload's validity, Unix milliseconds, 1 to 45 s ahead. \
                 It is a part of the payload's id, so send the same in every retry."),
     ),
     request_body(
-        content((Vec<u8> = "application/octet-stream"), (BatchedPayload = "application/json")),
-        description = "1 to 131072 bytes, or JSON with them and with all that names the payload",
+        content(
+            (inline(Binary) = "application/octet-stream"),
+            (BatchedPayload = "application/json"),
+        ),
+        description = "1 to 131072 bytes, or JSON with them, the topic, the key and the time",
     ),
     responses(
         (status = 200, description = "The payload executed", body = PayloadStatus),
         (status = 202, description = "The payload was accepted and may still execute",
             body = PayloadStatus,
-            headers(("Location" = String, description = "The path that shows its outcome"))),
+            headers(("Location" = String, description = "The path that shows its outcome, \
+                after the request's X-Forwarded-Prefix"))),
         Refusal<400>, Refusal<408>, Refusal<410>, Refusal<413>,
         Refusal<415>, Refusal<429>, Refusal<500>, Refusal<503>, Refusal<507>,
     )
@@ -361,12 +362,14 @@ async fn submit(
 ) -> Result<Response, ApiError> {
     let answer = async {
         let Query(query) = query.map_err(bad_query)?;
+        check_spelling(request.uri(), SUBMIT)?;
+        let prefix = forwarded_prefix(request.headers());
         let taken = api.take_in(&query, of(caller), topics.as_deref(), request);
         let (code, status) = taken.await?;
         if code != StatusCode::ACCEPTED {
             return Ok((code, Json(status)).into_response());
         }
-        let location = HeaderValue::from_str(&format!("/v1/payloads/{}", status.id));
+        let location = HeaderValue::from_str(&format!("{prefix}/v1/payloads/{}", status.id));
         let location = location.map_err(|e| ApiError::internal(e.to_string()))?;
         Ok((code, [(header::LOCATION, location)], Json(status)).into_response())
     };

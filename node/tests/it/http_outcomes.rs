@@ -384,7 +384,7 @@ async fn the_served_openapi_document_is_the_one_in_the_docs() {
 async fn swagger_ui_is_served_by_the_node_itself() {
     let ports = ports(Some(Arc::new(Fake::default()))).await;
     let moved = get(ports.clients, "/docs", "").await;
-    assert_eq!((moved.status, moved.header("location").as_deref()), (308, Some("/docs/")));
+    assert_eq!((moved.status, moved.header("location").as_deref()), (308, Some("docs/")));
     let page = get(ports.clients, "/docs/", "").await;
     let text = String::from_utf8_lossy(&page.body).into_owned();
     assert!(page.status == 200 && text.contains("swagger-ui"), "{text}");
@@ -424,8 +424,9 @@ async fn the_page_needs_no_other_host_and_all_of_its_files_are_served() {
         let text = String::from_utf8_lossy(&file.body).into_owned();
         let code = text.lines().filter(|line| !line.trim_start().starts_with(['*', '/']));
         for quoted in code.flat_map(|line| line.split('"')) {
-            let named = quoted.strip_prefix("./").map(|name| format!("/page/{name}"));
-            let named = named.unwrap_or_else(|| quoted.to_owned());
+            let directory = if path == "/" { "/" } else { "/page/" };
+            let Some(name) = quoted.strip_prefix("./") else { continue };
+            let named = format!("{directory}{name}");
             if named.starts_with("/page/") && !files.contains(&named) {
                 files.push(named);
             }

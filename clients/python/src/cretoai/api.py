@@ -50,8 +50,7 @@ class BatchedPayload(TypedDict):
 
 class EvidenceItem(TypedDict):
     """
-    The answer to `GET /v1/evidence/{number}`: one proof that a validator broke a rule. It verifies
-    without anything else.
+    One proof that a validator broke a rule. It verifies without anything else.
     """
 
     accused: Accused
@@ -72,7 +71,7 @@ class EvidenceItem(TypedDict):
     """
     height: NotRequired[int | None]
     """
-    The height of contradicting vertices.
+    The height of conflicting vertices.
     """
     kind: str
     """
@@ -88,18 +87,17 @@ class EvidenceItem(TypedDict):
     """
     view: NotRequired[int | None]
     """
-    The view of contradicting votes.
+    The view of conflicting votes.
     """
     votedSequence: NotRequired[int | None]
     """
-    The sequence of contradicting votes.
+    The sequence of conflicting votes.
     """
 
 
 class EvidenceList(TypedDict):
     """
-    The answer to `GET /v1/evidence?from=NUMBER`: the evidence that counted against validators,
-    oldest first.
+    A page of the evidence that counted against validators, oldest first.
     """
 
     chainId: str
@@ -214,7 +212,8 @@ class PayloadStatus(TypedDict):
     """
     idempotencyKey: NotRequired[str | None]
     """
-    The key that is part of the id, 32 hexadecimal digits.
+    The key that is part of the id, 32 hexadecimal digits. A key that was submitted in another
+    form is shown in this one, and a retry may send either.
     """
     index: NotRequired[int | None]
     """
@@ -377,7 +376,7 @@ class Batch(TypedDict):
 
 class BatchAnswer(TypedDict):
     """
-    The answer to one payload of a batch.
+    The result for one payload of a batch.
     """
 
     payload: NotRequired[PayloadStatus | None]
@@ -390,7 +389,7 @@ class BatchAnswer(TypedDict):
 
 class BatchAnswers(TypedDict):
     """
-    The answers to a batch.
+    The results of a batch.
     """
 
     answers: list[BatchAnswer]

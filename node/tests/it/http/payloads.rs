@@ -80,7 +80,11 @@ async fn bad_payloads_are_refused_each_with_its_status_and_nothing_is_taken_in()
     )
     .await;
     expect(
-        &format!("{OCTETS}Idempotency-Key: zz\r\nValid-Until: {}\r\n", now + 9_000),
+        &format!(
+            "{OCTETS}Idempotency-Key: {}\r\nValid-Until: {}\r\n",
+            "z".repeat(256),
+            now + 9_000
+        ),
         b"x",
         400,
         "bad_header",

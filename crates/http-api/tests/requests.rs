@@ -1,0 +1,313 @@
+//! The router against a backend that records what it is given.
+
+#![allow(clippy::unwrap_used, missing_docs)]
+
+use axum::{
+    body::Body,
+    http::{HeaderMap, Request},
+};
+use cretoai_client::api::{EvidenceList, NodeStatus, RecordPage, VertexView};
+use cretoai_control::api::encode_base64;
+use cretoai_http_api::{
+    Answer, ApiBackend, ApiError, Description, Lookup, Progress, Submitted, router,
+};
+use cretoai_types::{
+    Epoch, EpochStep, Hash, Height, MAX_PAYLOAD_DATA, NodeId, Payload, Receipt, Sequence, Topic,
+};
+use futures::{FutureExt, future::ready};
+use http_body_util::BodyExt;
+use serde_json::{Value, json};
+use std::{
+    collections::HashSet,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+use tokio::sync::watch;
+
+const NOW: u64 = 1_767_225_600_000;
+const UNTIL: (&str, &str) = ("valid-until", "1767225620000");
+const JSON: (&str, &str) = ("content-type", "application/json");
+const OCTETS: (&str, &str) = ("content-type", "application/octet-stream");
+const BATCH: &str = "/v1/payloads:batch";
+
+#[derive(Default)]
+struct Backend {
+    submitted: Mutex<Vec<Payload>>,
+    /// Records that precede the first one here.
+    missing: u64,
+}
+
+fn ok<'a, T: Send + 'a>(value: T) -> Answer<'a, T> {
+    ready(Ok(value)).boxed()
+}
+
+impl ApiBackend for Backend {
+    fn time_ms(&self) -> Result<u64, ApiError> {
+        Ok(NOW)
+    }
+    fn is_too_late(&self, _: Payload) -> Answer<'_, bool> {
+        ok(true)
+    }
+    fn submit(&self, payload: Payload, _: Duration) -> Answer<'_, Submitted> {
+        let id = payload.id(Hash::ZERO);
+        self.submitted.lock().unwrap().push(payload);
+        ok(Submitted { id, progress: Progress::Pending })
+    }
+    fn lookup(&self, _: Hash) -> Answer<'_, Option<Lookup>> {
+        ok(None)
+    }
+    fn receipt(&self, id: Hash) -> Answer<'_, Box<Receipt>> {
+        ready(Err(self.unknown_payload(&id))).boxed()
+    }
+    fn records(&self, from: Sequence, _: usize, _: Option<Topic>) -> Answer<'_, RecordPage> {
+        ok(RecordPage { records: Vec::new(), next: from.0, newest: None })
+    }
+    /// One record each millisecond.
+    fn first_since(&self, _: Sequence, time_ms: u64) -> Answer<'_, Sequence> {
+        ok(Sequence(time_ms))
+    }
+    fn ordered(&self, _: NodeId, _: Height) -> Answer<'_, Sequence> {
+        ok(Sequence(1))
+    }
+    fn vertex(&self, _: NodeId, _: Height) -> Answer<'_, Option<VertexView>> {
+        ok(None)
+    }
+    fn genesis(&self) -> Result<Vec<u8>, ApiError> {
+        Ok(Vec::new())
+    }
+    fn epochs(&self, _: Epoch) -> Answer<'_, Vec<EpochStep>> {
+        ok(Vec::new())
+    }
+    fn first(&self) -> Result<Sequence, ApiError> {
+        Ok(Sequence(self.missing + 1))
+    }
+    fn newest(&self) -> Result<watch::Receiver<Option<Sequence>>, ApiError> {
+        Ok(watch::channel(None).1)
+    }
+    fn evidence(&self, _: usize, _: usize) -> Answer<'_, EvidenceList> {
+        ok(EvidenceList { chain_id: String::new(), total: 0, items: Vec::new(), next: None })
+    }
+    fn status(&self) -> NodeStatus {
+        NodeStatus::default()
+    }
+}
+
+struct Reply {
+    status: u16,
+    headers: HeaderMap,
+    text: String,
+    json: Value,
+}
+
+impl Reply {
+    fn ids(&self) -> Vec<String> {
+        let id = |one: &Value| one["payload"]["id"].as_str().unwrap().to_owned();
+        self.json["answers"].as_array().unwrap().iter().map(id).collect()
+    }
+
+    #[track_caller]
+    fn assert_error(&self, status: u16, words: &str) {
+        assert!(self.status == status && self.text.contains(words), "{words}: {}", self.text);
+    }
+}
+
+#[derive(Default)]
+struct Api(Arc<Backend>);
+
+impl Api {
+    async fn send(&self, request: Request<Body>) -> Reply {
+        let description = Description { title: "CretoAI node", tokens: false, rates: false };
+        let (head, body) =
+            router(self.0.clone(), 0, description).answer(request).await.into_parts();
+        let text = String::from_utf8_lossy(&body.collect().await.unwrap().to_bytes()).into_owned();
+        let json = serde_json::from_str(&text).unwrap_or_default();
+        Reply { status: head.status.as_u16(), headers: head.headers, text, json }
+    }
+
+    async fn get(&self, path: &str) -> Reply {
+        self.send(Request::get(path).body(Body::empty()).unwrap()).await
+    }
+
+    async fn post(&self, path: &str, headers: &[(&str, &str)], body: impl Into<Body>) -> Reply {
+        let request = headers.iter().fold(Request::post(path), |all, one| all.header(one.0, one.1));
+        self.send(request.body(body.into()).unwrap()).await
+    }
+
+    fn submitted(&self) -> Vec<Payload> {
+        self.0.submitted.lock().unwrap().clone()
+    }
+}
+
+fn batch(data: &[&str]) -> String {
+    let payloads: Vec<Value> = data.iter().map(|data| json!({ "data": data })).collect();
+    json!({ "payloads": payloads }).to_string()
+}
+
+#[tokio::test]
+async fn batch_retry_keeps_ids_and_equal_payloads_stay_separate() {
+    let api = Api::default();
+    let headers = [JSON, UNTIL, ("idempotency-key", "import 7")];
+    let first = api.post(BATCH, &headers, batch(&["YQ==", "YQ==", "Yg==", "YQ=="])).await.ids();
+    assert_eq!(first.iter().collect::<HashSet<_>>().len(), 4);
+    let retry = api.post(BATCH, &headers, batch(&["YQ==", "YQ==", "Yg==", "YQ=="])).await.ids();
+    assert_eq!(retry, first);
+    assert_eq!(api.post(BATCH, &headers, batch(&["Yg=="])).await.ids(), first[2..3]);
+    let alone = api.post("/v1/payloads", &[OCTETS, UNTIL, headers[2]], "b").await;
+    assert_eq!(alone.json["id"], first[2]);
+    let other = [JSON, UNTIL, ("idempotency-key", "import 8")];
+    assert!(!first.contains(&api.post(BATCH, &other, batch(&["Yg=="])).await.ids()[0]));
+}
+
+/// The clients in other languages derive the same keys.
+#[tokio::test]
+async fn batch_keys_follow_the_documented_derivation() {
+    let api = Api::default();
+    api.post(BATCH, &[JSON, UNTIL, ("idempotency-key", "abc")], batch(&["YQ==", "YQ=="])).await;
+    let keys: Vec<String> = api.submitted().iter().map(|one| hex::encode(one.key)).collect();
+    assert_eq!(keys, ["6437b3ac38465133ffb63b75273a8db5", "47b1ba3f45c4c234d71acd047b6a26d9"]);
+}
+
+#[tokio::test]
+async fn payload_fields_override_the_batch_defaults() {
+    let api = Api::default();
+    let own = json!({"data": "YQ==", "topic": "own", "idempotencyKey": "07".repeat(16),
+        "validUntil": NOW + 5_000});
+    let body = json!({"payloads": [{"data": "YQ=="}, own]}).to_string();
+    api.post("/v1/payloads:batch?topic=orders", &[JSON, UNTIL, ("idempotency-key", "k")], body)
+        .await;
+    let [plain, own] = api.submitted().try_into().unwrap();
+    assert_eq!((plain.topic.unwrap().as_str(), plain.valid_until_ms), ("orders", NOW + 20_000));
+    assert_eq!((own.topic.unwrap().as_str(), own.valid_until_ms), ("own", NOW + 5_000));
+    assert_eq!(own.key, [7; 16]);
+}
+
+#[tokio::test]
+async fn unusable_key_time_or_topic_rejects_the_whole_request() {
+    let api = Api::default();
+    let key = ("idempotency-key", "k");
+    for (query, headers, words) in [
+        ("", vec![key], "needs Valid-Until"),
+        ("", vec![key, key, UNTIL], "not one value"),
+        ("", vec![("idempotency-key", ""), UNTIL], "1 to 255"),
+        ("", vec![key, ("valid-until", "1767225620")], "seconds"),
+        ("", vec![("valid-until", "1767225720000")], "45 s"),
+        ("?topic=", vec![], "a topic"),
+    ] {
+        for (path, kind) in [(BATCH, JSON), ("/v1/payloads", OCTETS)] {
+            let headers = [&headers[..], &[kind]].concat();
+            let reply = api.post(&format!("{path}{query}"), &headers, batch(&["YQ=="])).await;
+            reply.assert_error(400, words);
+        }
+    }
+    assert_eq!(api.submitted(), []);
+}
+
+#[tokio::test]
+async fn string_key_and_the_key_in_the_response_give_one_id() {
+    let api = Api::default();
+    let first =
+        api.post("/v1/payloads", &[OCTETS, UNTIL, ("idempotency-key", "café 1")], "a").await;
+    for key in [json!("café 1"), first.json["idempotencyKey"].clone()] {
+        let body = json!({"data": "YQ==", "idempotencyKey": key, "validUntil": NOW + 20_000});
+        let again = api.post("/v1/payloads", &[JSON], body.to_string()).await;
+        assert_eq!((again.status, &again.json["id"]), (202, &first.json["id"]));
+    }
+}
+
+#[tokio::test]
+async fn misspelt_parameter_is_rejected_and_unrelated_one_is_ignored() {
+    let api = Api::default();
+    for (path, kind) in [(BATCH, JSON), ("/v1/payloads", OCTETS)] {
+        for name in ["topics", "Topic", "topic%5B%5D", "topci", "idempotency_key", "validUntil"] {
+            let reply = api.post(&format!("{path}?{name}=a"), &[kind], batch(&["YQ=="])).await;
+            reply.assert_error(400, name);
+        }
+    }
+    assert_eq!(api.submitted(), []);
+    for path in
+        ["records?start=4", "records?From=4", "stream?time=4", "evidence?start=1", "epochs?form=1"]
+    {
+        api.get(&format!("/v1/{path}")).await.assert_error(400, "?from=");
+    }
+    let extra = "_=1&t=2&timestamp=3&utm_source=a&key=b&to=c&trace";
+    assert_eq!(api.post(&format!("/v1/payloads?{extra}"), &[OCTETS], "a").await.status, 202);
+    assert_eq!(api.get(&format!("/v1/records?{extra}&from=4&start=4")).await.json["next"], 4);
+}
+
+#[tokio::test]
+async fn bad_data_names_its_cause() {
+    let large = encode_base64(&vec![0; MAX_PAYLOAD_DATA + 1]);
+    let cases = [
+        ("YWFh\nYWFh", 400, "line break"),
+        ("-_-_", 400, "URL-safe"),
+        ("YQ", 400, "lacks its = padding"),
+        ("", 400, "empty"),
+        (large.as_str(), 413, "131073"),
+    ];
+    let reply = Api::default().post(BATCH, &[JSON], batch(&cases.map(|case| case.0))).await;
+    for (nth, (_, status, words)) in cases.into_iter().enumerate() {
+        let result = &reply.json["answers"][nth];
+        assert!(result["status"] == status && result.to_string().contains(words), "{result}");
+    }
+}
+
+#[tokio::test]
+async fn json_body_may_have_a_bom_and_errors_are_bounded() {
+    let api = Api::default();
+    for (path, body) in [(BATCH, batch(&["YQ=="])), ("/v1/payloads", r#"{"data":"YQ=="}"#.into())] {
+        let marked = format!("\u{feff}{body}\r\n");
+        let utf16: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        assert!(api.post(path, &[JSON], marked).await.status < 300);
+        api.post(path, &[JSON], utf16).await.assert_error(400, "UTF-16");
+        let reply = api.post(path, &[JSON], format!("{{\"{}\":1}}", "é".repeat(99_999))).await;
+        assert!(reply.status == 400 && reply.text.len() < 1_000);
+    }
+    let twice = r#"{"data":"YQ==","data":"Yg=="}"#;
+    api.post("/v1/payloads", &[JSON], twice).await.assert_error(400, "duplicate");
+    assert_eq!(api.submitted().len(), 2);
+}
+
+#[tokio::test]
+async fn time_takes_milliseconds_or_rfc_3339_but_not_seconds() {
+    let api = Api::default();
+    for time in ["1767225600000", "2026-01-01T00:00:00Z", "2026-01-01T01:00:00+01:00"] {
+        assert_eq!(api.get(&format!("/v1/records?time={time}")).await.json["next"], NOW, "{time}");
+    }
+    api.get("/v1/records?time=1767225600").await.assert_error(400, "looks like seconds");
+    api.get("/v1/records?time=2026-01-01").await.assert_error(400, "Unix milliseconds");
+}
+
+#[tokio::test]
+async fn unknown_payload_mentions_a_missing_chain_start() {
+    let path = format!("/v1/payloads/{}", Hash::ZERO);
+    let joined = Api(Arc::new(Backend { missing: 458, ..Backend::default() }));
+    joined.get(&path).await.assert_error(404, "before 459");
+    assert!(!Api::default().get(&path).await.text.contains("before"));
+}
+
+#[tokio::test]
+async fn links_keep_a_path_prefix() {
+    let api = Api::default();
+    for (prefix, begins) in [("/ledger/", "/ledger/v1/"), ("//other.test", "/v1/"), ("", "/v1/")] {
+        let reply = api.post("/v1/payloads", &[OCTETS, ("x-forwarded-prefix", prefix)], "a").await;
+        assert!(reply.headers["location"].to_str().unwrap().starts_with(begins), "{prefix}");
+    }
+    let page = api.get("/").await.text;
+    assert!(!page.contains("=\"/") && !page.contains(": \"/"), "{page}");
+    assert_eq!(api.get("/docs").await.headers["location"], "docs/");
+    assert!(api.get("/docs/swagger-initializer.js").await.text.contains("\"../openapi.json\""));
+    assert_eq!(api.get("/openapi.json").await.json["servers"], json!([{"url": "."}]));
+}
+
+#[tokio::test]
+async fn documented_examples_are_accepted_and_bytes_are_binary() {
+    let api = Api::default();
+    let document = api.get("/openapi.json").await.json;
+    for (path, schema) in [(BATCH, "Batch"), ("/v1/payloads", "BatchedPayload")] {
+        let example = &document["components"]["schemas"][schema]["example"];
+        api.post(path, &[JSON], example.to_string()).await;
+    }
+    assert_eq!(api.submitted().len(), 2);
+    let genesis = &document["paths"]["/v1/genesis"]["get"]["responses"]["200"]["content"];
+    assert_eq!(genesis[OCTETS.1]["schema"], json!({"type": "string", "format": "binary"}));
+}
