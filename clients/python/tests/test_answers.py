@@ -13,6 +13,9 @@ import pytest
 from cretoai import Client, OtherHistory, Refused, Unreachable
 from cretoai.client import ANSWER, SILENCE, SLOW, VALID
 
+EVENTS = {"content-type": "text/event-stream"}
+OCTETS = {"content-type": "application/octet-stream"}
+
 
 def client(answer: Callable[[httpx.Request], httpx.Response]) -> Client:
     ledger = Client("http://nobody")
@@ -50,12 +53,15 @@ def test_a_topic_that_could_end_a_line_breaks_no_stream() -> None:
     record = {"sequence": 7, "payloads": [{"topic": "a\u2028b"}]}
     data = json.dumps(record, ensure_ascii=False)
     event = f"id: 7\nevent: record\ndata: {data}\n\n"
-    with client(lambda _: httpx.Response(200, text=event)) as ledger:
+    with client(lambda _: httpx.Response(200, text=event, headers=EVENTS)) as ledger:
         assert next(ledger.stream(start=7)) == record
 
 
 def test_an_id_leads_to_no_other_path() -> None:
-    with client(lambda request: httpx.Response(200, content=request.url.raw_path)) as ledger:
+    def answer(request: httpx.Request) -> httpx.Response:
+        return httpx.Response(200, content=request.url.raw_path, headers=OCTETS)
+
+    with client(answer) as ledger:
         assert ledger.receipt("../status") == b"/v1/receipts/..%2Fstatus"
 
 
@@ -69,11 +75,11 @@ def test_a_list_without_a_beginning_begins_where_the_server_does() -> None:
 
 def test_a_list_is_narrowed_by_what_the_caller_names() -> None:
     def answer(request: httpx.Request) -> httpx.Response:
-        return httpx.Response(200, json=dict(request.url.params))
+        return httpx.Response(200, json={"records": dict(request.url.params)})
 
     with client(answer) as ledger:
         page = ledger.records(topic="a&b", time=0, vertex="2/77")
-    assert page == {"limit": "256", "topic": "a&b", "time": "0", "vertex": "2/77"}
+    assert page["records"] == {"limit": "256", "topic": "a&b", "time": "0", "vertex": "2/77"}
 
 
 def test_a_payload_goes_elsewhere_when_a_disk_is_full_or_a_body_came_too_slowly() -> None:
@@ -243,7 +249,7 @@ def test_a_stream_goes_on_after_its_last_record_unless_that_is_another_one_now()
 
     streams = [event(7, "a"), event(7, "a") + event(8, "b"), event(8, "c") + event(9, "d")]
     read = []
-    with client(lambda _: httpx.Response(200, text=streams.pop(0))) as ledger:
+    with client(lambda _: httpx.Response(200, text=streams.pop(0), headers=EVENTS)) as ledger:
         with pytest.raises(OtherHistory, match="record 8"):
             for record in ledger.stream(start=7):
                 read.append(record["sequence"])
@@ -262,7 +268,7 @@ def test_a_stream_begins_elsewhere_when_a_server_gives_no_answer_and_may_then_pa
     def serve(server: socket.socket) -> None:
         with server.accept()[0] as connection:
             connection.recv(4096)
-            connection.sendall(b"HTTP/1.1 200 OK\r\n\r\n")
+            connection.sendall(b"HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\n\r\n")
             time.sleep(limit * 2)
             connection.sendall(b'id: 7\nevent: record\ndata: {"sequence": 7}\n\n')
 
@@ -284,7 +290,7 @@ def test_a_payload_and_its_receipt_are_waited_for_at_a_server_that_is_a_moment_b
     def answer(_: httpx.Request) -> httpx.Response:
         if code := codes.pop(0) if codes else "":
             return httpx.Response(404, json={"code": code, "detail": "not here"})
-        return httpx.Response(200, json={"status": "final"})
+        return httpx.Response(200, json={"status": "final"}, headers=OCTETS)
 
     with client(answer) as ledger:
         assert json.loads(ledger.receipt("aa")) == {"status": "final"}

@@ -3,16 +3,19 @@
 `Client` speaks the HTTP API of a node or a gateway. `verify` checks a receipt without any server.
 """
 
-from .client import Client, OtherHistory, Refused, Unreachable
+from .async_client import AsyncClient
+from .client import Client, OtherHistory, Refused, UnexpectedResponse, Unreachable
 from .proof import fetch_proof, notarize, verify_proof
 from .receipt import InvalidReceipt, Receipt, payload_id, verify
 
 __all__ = [
+    "AsyncClient",
     "Client",
     "InvalidReceipt",
     "OtherHistory",
     "Receipt",
     "Refused",
+    "UnexpectedResponse",
     "Unreachable",
     "fetch_proof",
     "notarize",

@@ -1,0 +1,378 @@
+"""The API's calls and their retries, without I/O, for the blocking and the asynchronous client.
+
+A call is a generator. It yields a `Request` and is sent the response or the transport error, or it
+yields seconds to sleep.
+"""
+
+import json
+import time
+from collections.abc import Callable, Generator, Iterable, Iterator
+from dataclasses import dataclass
+from typing import Any, TypeVar, cast
+from urllib.parse import quote
+
+import httpx
+
+from . import _arguments as arguments
+from ._responses import (
+    OtherHistory,
+    Parser,
+    Refused,
+    Unreachable,
+    document,
+    events,
+    is_passing,
+    lines,
+    media_type,
+    problem_of,
+    redacted,
+    retry_after,
+    unexpected,
+)
+from .api import BatchAnswer, BatchedPayload, PayloadStatus, RecordView
+
+# Seconds.
+CONNECT = 1.0
+# A server that is cut off from the others accepts payloads, and none of them becomes final.
+WAIT = 0.5
+ANSWER = 4.0
+PAUSE = 0.2
+VALID = 30.0
+PATIENCE = 15.0
+# A server may be behind the one that called a payload final.
+BEHIND = 2.0
+# A server sends something on a stream every ten seconds, even if nothing is new.
+SILENCE = 25.0
+# The longest `Retry-After` of a rate limit that a submission or a stream waits for.
+LONGEST_WAIT = 60.0
+# Bytes that a slow link takes in a second.
+SLOW = 32_000
+# These judge a payload. Any other refusal, such as that of a token that expired between two tries,
+# does not say whether an earlier try executed.
+JUDGEMENTS = (400, 410, 413, 415)
+
+PAYLOAD_STATUS = document("status", lambda status: status in ("final", "pending"))
+
+
+@dataclass
+class Request:
+    """The arguments of `httpx.Client.request`."""
+
+    method: str
+    url: str
+    options: dict[str, Any]
+
+
+T = TypeVar("T")
+Outcome = httpx.Response | httpx.RequestError | None
+Call = Generator[Request | float, Outcome, T]
+
+
+def deadline(valid_until: int) -> float:
+    """A time in Unix milliseconds, on the monotonic clock."""
+    return time.monotonic() + valid_until / 1000 - time.time()
+
+
+def default_validity() -> int:
+    """The `Valid-Until` of a payload that is first sent now."""
+    return int((time.time() + VALID) * 1000)
+
+
+def upload(content: bytes, headers: dict[str, str], topic: str | None = None) -> dict[str, Any]:
+    """The options of a submission."""
+    return {
+        "params": {"wait": str(int(WAIT * 1000))} | ({} if topic is None else {"topic": topic}),
+        "headers": headers,
+        "content": content,
+        "timeout": httpx.Timeout(ANSWER + len(content) / SLOW, connect=CONNECT),
+    }
+
+
+class Rotation:
+    """The servers in the order in which one call tries them. Calls share none of this state."""
+
+    def __init__(self, servers: list[str], first: int) -> None:
+        self.servers = servers
+        self.at = first % len(servers)
+        self.ready = [0.0] * len(servers)
+
+    @property
+    def server(self) -> str:
+        """The server of the next attempt."""
+        return self.servers[self.at]
+
+    def advance(self, backoff: float) -> float:
+        """Rests the current server, turns to the next one, and returns how long to wait for it."""
+        now, count = time.monotonic(), len(self.servers)
+        self.ready[self.at] = now + max(backoff, PAUSE)
+        order = [(self.at + step) % count for step in range(1, count + 1)]
+        self.at = min(order, key=self.ready.__getitem__)
+        return max(0.0, self.ready[self.at] - now)
+
+    def __str__(self) -> str:
+        return ", ".join(map(redacted, self.servers))
+
+
+class Calls:
+    """The servers of a client, and the calls to them."""
+
+    def __init__(self, servers: Iterable[str]) -> None:
+        self.servers = [arguments.base(server) for server in servers]
+        if not self.servers:
+            raise ValueError("name at least one server, such as http://prod-api:8080")
+        # The server that a new call tries first. Threads may race for it without harm.
+        self.first = 0
+
+    def _submit(
+        self, data: object, topic: object, idempotency_key: object, valid_until: object
+    ) -> Call[PayloadStatus]:
+        key = arguments.hex_key("idempotency_key", idempotency_key)
+        until = arguments.milliseconds("valid_until", valid_until)
+        if key is not None and until is None:
+            raise ValueError("pass valid_until with idempotency_key, the same two in every retry")
+        key = key or arguments.random_key()
+        headers = {"Content-Type": "application/octet-stream", "Idempotency-Key": key}
+        options = upload(arguments.payload_bytes(data), headers, arguments.text("topic", topic))
+
+        def stamp() -> float:
+            stamped = default_validity() if until is None else until
+            headers["Valid-Until"] = str(stamped)
+            return deadline(stamped)
+
+        request = Request("POST", "/v1/payloads", options)
+        restamp = stamp if until is None else None
+        try:
+            return cast(
+                PayloadStatus, (yield from self._ask(request, PAYLOAD_STATUS, stamp(), restamp))
+            )
+        except (Refused, Unreachable) as error:
+            if isinstance(error, Unreachable) or error.problem["status"] not in JUDGEMENTS:
+                # Under another key the same bytes might execute twice.
+                error.add_note(
+                    f"submit the same bytes again with idempotency_key={key!r} and "
+                    f"valid_until={headers['Valid-Until']}: they execute at most once"
+                )
+            raise
+
+    def _submit_batch(
+        self,
+        payloads: Iterable[BatchedPayload],
+        topic: object,
+        idempotency_key: object,
+        valid_until: object,
+    ) -> Call[list[BatchAnswer]]:
+        default_topic = arguments.text("topic", topic)
+        key = arguments.hex_key("idempotency_key", idempotency_key)
+        until = arguments.milliseconds("valid_until", valid_until)
+        if key is not None and until is None:
+            raise ValueError("pass valid_until with idempotency_key, the same two in every retry")
+        results: list[BatchAnswer] = []
+        for part in arguments.parts(arguments.batch(payloads, default_topic, key, until)):
+            results += yield from self._submit_part(part, default_topic)
+        return results
+
+    def _submit_part(
+        self, payloads: list[BatchedPayload], topic: str | None
+    ) -> Call[list[BatchAnswer]]:
+        """Submits payloads that one request takes. Their validity begins only now."""
+        unstamped = [payload for payload in payloads if payload.get("validUntil") is None]
+        for payload in payloads:
+            if payload.get("idempotencyKey") is None:
+                payload["idempotencyKey"] = arguments.random_key()
+        newest: dict[int, BatchAnswer] = {}
+        left = list(range(len(payloads)))
+        request = Request("POST", "/v1/payloads:batch", {})
+
+        def encode() -> float:
+            batch = [arguments.on_wire(payloads[index], topic) for index in left]
+            content = json.dumps({"payloads": batch}).encode()
+            request.options = upload(content, {"Content-Type": "application/json"})
+            return deadline(max((payload["validUntil"] or 0 for payload in batch), default=0))
+
+        def stamp() -> float:
+            until = default_validity()
+            for payload in unstamped:
+                payload["validUntil"] = until
+            return encode()
+
+        def is_complete(results: object) -> bool:
+            return isinstance(results, list) and len(results) == len(left)
+
+        parse = document("answers", is_complete)
+        end, restamp = stamp(), stamp if unstamped else None
+        while True:
+            try:
+                body = yield from self._ask(request, parse, end, restamp, accepted=bool(newest))
+            except (Refused, Unreachable):
+                if not newest:
+                    raise
+                break
+            results = dict(zip(left, body["answers"], strict=True))
+            for index, one in results.items():
+                # A server that accepted a payload says more than one that is unavailable now.
+                if not is_passing(one["status"]) or newest.get(index, one)["status"] != 202:
+                    newest[index] = one
+            left = [
+                index
+                for index, one in results.items()
+                if one["status"] == 202 or is_passing(one["status"])
+            ]
+            end, restamp = encode(), None
+            if not left or time.monotonic() >= end:
+                break
+            self.first += 1
+            yield PAUSE
+        return [newest[index] for index in range(len(payloads))]
+
+    def _about(self, what: str, id: str, parse: Parser[T]) -> Call[T]:
+        """What a server knows about a payload, even if it learns that only now."""
+        path = f"/v1/{what}/{quote(id, safe='')}"
+        begin = time.monotonic()
+        limits = {"receipt_not_ready": PATIENCE, "unknown_payload": BEHIND}
+        while True:
+            try:
+                return (yield from self._get(path, parse))
+            except Refused as refused:
+                if time.monotonic() >= begin + limits.get(refused.problem["code"], 0):
+                    raise
+            # Another server may hold older or newer records.
+            self.first += 1
+            yield PAUSE
+
+    def _get(self, path: str, parse: Parser[T], start: int | None = None, **query: Any) -> Call[T]:
+        arguments.text("topic", query.get("topic"))
+        params = {name: one for name, one in (query | {"from": start}).items() if one is not None}
+        options = {"params": params, "headers": {"Accept": "application/json"}}
+        return self._ask(Request("GET", path, options), parse, time.monotonic() + PATIENCE)
+
+    def _ask(
+        self,
+        request: Request,
+        parse: Parser[T],
+        end: float,
+        restamp: Callable[[], float] | None = None,
+        *,
+        accepted: bool = False,
+    ) -> Call[T]:
+        """Tries one server after the other until a response will not change, or until `end`.
+
+        Each server is tried once, even if that takes longer. While a rate limit has stopped every
+        attempt, no payload can have executed, so `restamp` may renew their validity. A submission
+        waits out a rate limit beyond `end` if it can be restamped or was `accepted`.
+        """
+        rotation = Rotation(self.servers, self.first)
+        pending: list[T] = []
+        failure: Refused | Unreachable | None = None
+        foreign: set[str] = set()
+        tries, restamped = 0, end
+        while True:
+            server = rotation.server
+            response = yield Request(request.method, server + request.url, request.options)
+            backoff, limited = 0.0, False
+            if not isinstance(response, httpx.Response):
+                if not isinstance(failure, Refused):
+                    failure = Unreachable(f"no server of {rotation} responds: {response}")
+                    failure.__cause__ = response
+            elif response.is_success:
+                try:
+                    result = parse(response)
+                except ValueError:
+                    foreign.add(server)
+                    failure = unexpected(server, response)
+                else:
+                    if request.method == "GET" or response.status_code != 202:
+                        self.first = rotation.at
+                        return result
+                    pending, accepted = [result], True
+            else:
+                failure = Refused(problem_of(response))
+                if not is_passing(response.status_code):
+                    raise failure
+                backoff = retry_after(response)
+                limited = response.status_code == 429 and failure.problem["code"] == "rate_limited"
+            if not limited:
+                end, restamp = restamped, None
+            tries += 1
+            delay, now = rotation.advance(backoff), time.monotonic()
+            self.first = rotation.at
+            is_worth_it = limited and delay <= LONGEST_WAIT and (accepted or restamp is not None)
+            if (
+                foreign.issuperset(self.servers)
+                or (now >= end and tries >= len(self.servers))
+                or (delay > 2 * PAUSE and now + delay > end and not is_worth_it)
+            ):
+                break
+            yield delay
+            if restamp is not None:
+                restamped = restamp()
+        # A server that accepted a payload says more than one that is unavailable now.
+        if failure is None or pending:
+            return pending[0]
+        raise failure
+
+
+class Follower:
+    """The position of a stream, across its connections."""
+
+    def __init__(self, calls: Calls, start: int, topic: str | None) -> None:
+        self.rotation = Rotation(calls.servers, calls.first)
+        self.next, self.topic = start, arguments.text("topic", topic)
+        self.last: RecordView | None = None
+        self.heard = time.monotonic()
+        self.foreign: set[str] = set()
+        self.response: httpx.Response | None = None
+        self.text = ""
+        self.is_open = False
+
+    def request(self) -> tuple[str, dict[str, str]]:
+        """The URL and the query of the next connection."""
+        self.response, self.text, self.is_open = None, "", False
+        # The last record comes once more, to be compared.
+        again = self.last is not None and self.last["sequence"] == self.next - 1
+        topic = {} if self.topic is None else {"topic": self.topic}
+        return f"{self.rotation.server}/v1/stream", {"from": str(self.next - again)} | topic
+
+    def begin(self, response: httpx.Response) -> None:
+        """Takes a response. The body of an error must have been read."""
+        self.response = response
+        self.is_open = response.is_success and media_type(response) == "text/event-stream"
+        if not response.is_success and not is_passing(response.status_code):
+            raise Refused(problem_of(response))
+        # The timeout for the headers is not the one for the pause between events.
+        response.request.extensions["timeout"]["read"] = SILENCE
+
+    def feed(self, text: str) -> Iterator[RecordView]:
+        """The new records that this part of the body completes."""
+        whole, end, self.text = (self.text + text).rpartition("\n\n")
+        for name, id, data in events(lines(iter([whole + end]))):
+            if name == "end" or not id.isdecimal():
+                continue
+            self.next = int(id) + 1
+            if not data:
+                continue
+            record = cast(RecordView, json.loads(data))
+            if self.last is None or record["sequence"] != self.last["sequence"]:
+                self.last = record
+                yield record
+            elif record["chainHash"] != self.last["chainHash"]:
+                raise OtherHistory(
+                    f"record {self.next - 1} is another one than before; begin again with a "
+                    "record that you know"
+                )
+
+    def backoff(self) -> float:
+        """The seconds until the next connection, after one has ended or failed."""
+        response, server, now = self.response, self.rotation.server, time.monotonic()
+        if self.is_open:
+            self.heard = now
+            self.foreign.clear()
+        elif response is not None and response.is_success:
+            self.foreign.add(server)
+            if self.foreign.issuperset(self.rotation.servers):
+                raise unexpected(server, response)
+        delay = self.rotation.advance(0.0 if response is None else retry_after(response))
+        if response is not None and delay > LONGEST_WAIT:
+            raise Refused(problem_of(response))
+        if now > self.heard + PATIENCE:
+            raise Unreachable(f"no server of {self.rotation} opens a stream")
+        return max(delay, PAUSE)

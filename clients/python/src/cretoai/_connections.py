@@ -1,0 +1,53 @@
+"""The settings of a client's connections: CAs, proxies and the token."""
+
+import os
+import ssl
+from collections.abc import Iterable
+from contextlib import suppress
+from ipaddress import ip_address, ip_network
+from typing import Any
+from urllib.request import getproxies
+
+import httpx
+
+from ._arguments import authorization
+from ._calls import ANSWER, CONNECT
+
+Verify = ssl.SSLContext | str | os.PathLike[str] | None
+
+
+def authorities() -> ssl.SSLContext:
+    """TLS with the system's CAs, such as a company's, and those that httpx brings."""
+    context = httpx.create_ssl_context()
+    context.load_default_certs()
+    return context
+
+
+def is_direct(host: str) -> bool:
+    """Whether a host bypasses proxies although httpx would use one.
+
+    These are loopback hosts, and addresses in a network of `NO_PROXY`.
+    """
+    try:
+        address = ip_address(host)
+    except ValueError:
+        return host.rpartition(".")[2] == "localhost"
+    for entry in getproxies().get("no", "").split(","):
+        with suppress(ValueError):
+            if address in ip_network(entry.strip(), strict=False):
+                return True
+    return address.is_loopback
+
+
+def settings(servers: Iterable[str], token: object, verify: Verify) -> dict[str, Any]:
+    """The arguments of `httpx.Client` and `httpx.AsyncClient`."""
+    if isinstance(verify, str | os.PathLike):
+        trusted: dict[str, Any] = {"capath" if os.path.isdir(verify) else "cafile": verify}
+        verify = ssl.create_default_context(**trusted)
+    urls = map(httpx.URL, servers)
+    return {
+        "headers": {} if callable(token) else authorization(token),
+        "timeout": httpx.Timeout(ANSWER, connect=CONNECT),
+        "verify": verify or authorities(),
+        "mounts": {f"all://{url.netloc.decode()}": None for url in urls if is_direct(url.host)},
+    }

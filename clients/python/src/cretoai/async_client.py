@@ -1,0 +1,183 @@
+"""The HTTP API for asyncio. Cancelling a task ends its request or stream at once."""
+
+import asyncio
+import inspect
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable
+from contextlib import suppress
+from types import TracebackType
+from typing import Self, TypeVar, cast
+from uuid import UUID
+
+import httpx
+
+from ._arguments import authorization
+from ._calls import PAYLOAD_STATUS, Call, Calls, Follower, Outcome, Request
+from ._connections import Verify, settings
+from ._responses import document, evidence_bytes, octets
+from .api import (
+    BatchAnswer,
+    BatchedPayload,
+    EvidenceList,
+    NodeStatus,
+    PayloadStatus,
+    RecordPage,
+    RecordView,
+    ValidatorList,
+    VertexView,
+)
+
+T = TypeVar("T")
+
+
+class AsyncClient(Calls):
+    """As `Client`, for one event loop. The `token` function may be asynchronous."""
+
+    def __init__(
+        self,
+        *servers: str,
+        token: str | Callable[[], str | Awaitable[str]] | None = None,
+        verify: Verify = None,
+    ) -> None:
+        super().__init__(servers)
+        self._token = token
+        self.http = httpx.AsyncClient(**settings(self.servers, token, verify))
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, _: TracebackType | None
+    ) -> None:
+        await self.aclose()
+
+    async def aclose(self) -> None:
+        """Closes all connections."""
+        await self.http.aclose()
+
+    async def submit(
+        self,
+        data: bytes | bytearray | memoryview | str,
+        *,
+        topic: str | None = None,
+        idempotency_key: str | UUID | None = None,
+        valid_until: int | None = None,
+    ) -> PayloadStatus:
+        """As `Client.submit`."""
+        return await self._run(self._submit(data, topic, idempotency_key, valid_until))
+
+    async def submit_batch(
+        self,
+        payloads: Iterable[BatchedPayload],
+        *,
+        topic: str | None = None,
+        idempotency_key: str | UUID | None = None,
+        valid_until: int | None = None,
+    ) -> list[BatchAnswer]:
+        """As `Client.submit_batch`."""
+        return await self._run(self._submit_batch(payloads, topic, idempotency_key, valid_until))
+
+    async def payload(self, id: str) -> PayloadStatus:
+        """As `Client.payload`."""
+        return cast(PayloadStatus, await self._run(self._about("payloads", id, PAYLOAD_STATUS)))
+
+    async def receipt(self, id: str) -> bytes:
+        """As `Client.receipt`."""
+        return await self._run(self._about("receipts", id, octets))
+
+    async def genesis(self) -> bytes:
+        """As `Client.genesis`."""
+        return await self._run(self._get("/v1/genesis", octets))
+
+    async def records(
+        self,
+        start: int | None = None,
+        limit: int = 256,
+        *,
+        topic: str | None = None,
+        time: int | None = None,
+        vertex: str | None = None,
+    ) -> RecordPage:
+        """As `Client.records`."""
+        query = {"limit": limit, "topic": topic, "time": time, "vertex": vertex}
+        call = self._get("/v1/records", document("records"), start, **query)
+        return cast(RecordPage, await self._run(call))
+
+    async def record(self, sequence: int) -> RecordView:
+        """As `Client.record`."""
+        call = self._get(f"/v1/records/{sequence}", document("chainHash"))
+        return cast(RecordView, await self._run(call))
+
+    async def vertex(self, author: int, height: int) -> VertexView:
+        """As `Client.vertex`."""
+        call = self._get(f"/v1/vertices/{author}/{height}", document("height"))
+        return cast(VertexView, await self._run(call))
+
+    async def validators(self) -> ValidatorList:
+        """As `Client.validators`."""
+        call = self._get("/v1/validators", document("validators"))
+        return cast(ValidatorList, await self._run(call))
+
+    async def evidence(self, start: int = 0) -> EvidenceList:
+        """As `Client.evidence`."""
+        call = self._get("/v1/evidence", document("chainId"), start)
+        return cast(EvidenceList, await self._run(call))
+
+    async def evidence_file(self, number: int) -> bytes:
+        """As `Client.evidence_file`."""
+        return await self._run(self._get(f"/v1/evidence/{number}", evidence_bytes))
+
+    async def epochs(self, start: int = 0) -> bytes:
+        """As `Client.epochs`."""
+        return await self._run(self._get("/v1/epochs", octets, start))
+
+    async def status(self) -> NodeStatus:
+        """As `Client.status`."""
+        call = self._get("/v1/status", document("keyFingerprint"))
+        return cast(NodeStatus, await self._run(call))
+
+    async def stream(
+        self, start: int | None = None, topic: str | None = None
+    ) -> AsyncGenerator[RecordView, None]:
+        """As `Client.stream`."""
+        if start is None:
+            start = (await self.status())["sequence"] + 1
+        follower = Follower(self, start, topic)
+        while True:
+            url, params = follower.request()
+            headers = await self._authorization()
+            with suppress(httpx.RequestError):
+                async with self.http.stream("GET", url, params=params, headers=headers) as response:
+                    if not response.is_success:
+                        await response.aread()
+                    follower.begin(response)
+                    if follower.is_open:
+                        async for text in response.aiter_text():
+                            for record in follower.feed(text):
+                                yield record
+            await asyncio.sleep(follower.backoff())
+            if self.http.is_closed:
+                return
+
+    async def _authorization(self) -> dict[str, str]:
+        if not callable(self._token):
+            return {}
+        token = self._token()
+        return authorization(await token if inspect.isawaitable(token) else token)
+
+    async def _run(self, call: Call[T]) -> T:
+        outcome: Outcome = None
+        while True:
+            try:
+                step = call.send(outcome)
+            except StopIteration as done:
+                return cast(T, done.value)
+            if not isinstance(step, Request):
+                outcome = None
+                await asyncio.sleep(step)
+                continue
+            headers = step.options["headers"] | await self._authorization()
+            options = step.options | {"headers": headers}
+            try:
+                outcome = await self.http.request(step.method, step.url, **options)
+            except httpx.RequestError as error:
+                outcome = error
