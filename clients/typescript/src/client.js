@@ -1,15 +1,48 @@
 /**
  * The HTTP API of a node or a gateway.
  *
- * The rule of retrying is that of all clients of the project: a server that gives no answer in time
- * gives way to the next one, and so does a server that cannot answer now, or with which a payload
- * is not final after half a second. Every try of a submission has the same bytes, the same
- * `Idempotency-Key` and the same `Valid-Until`, so the payload executes at most once.
+ * The retry policy is that of all clients of the project: a request moves to the next server if one
+ * does not respond in time, is unavailable, or has not finalized a payload after half a second.
+ * Every attempt of a submission that can have arrived has the same bytes, `Idempotency-Key` and
+ * `Valid-Until`, so the payload executes at most once.
  *
  * @module
  */
 
+import { concatBytes } from "@noble/hashes/utils.js";
+import {
+  batch,
+  checkedOptions,
+  naming,
+  onWire,
+  parts,
+  payloadBytes,
+  randomKey,
+  text,
+} from "./arguments.js";
+import { events, json, octets, payloadStatus } from "./bodies.js";
+import { PAUSE, Rotation, bearer, parseServer } from "./servers.js";
+import {
+  Refused,
+  Unreachable,
+  Watchdog,
+  abortable,
+  chunks,
+  defaultFetch,
+  exchange,
+  isPassing,
+  mediaType,
+  pause,
+  refusal,
+  retryAfter,
+  unexpected,
+} from "./transport.js";
+
+export { Refused, UnexpectedResponse, Unreachable } from "./transport.js";
+
 /** @import { components } from "./api.js" */
+/** @import { Parser } from "./bodies.js" */
+/** @import { Server } from "./servers.js" */
 /** @typedef {components["schemas"]["PayloadStatus"]} PayloadStatus */
 /** @typedef {components["schemas"]["BatchedPayload"]} BatchedPayload */
 /** @typedef {components["schemas"]["BatchAnswer"]} BatchAnswer */
@@ -20,6 +53,14 @@
 /** @typedef {components["schemas"]["EvidenceList"]} EvidenceList */
 /** @typedef {components["schemas"]["NodeStatus"]} NodeStatus */
 /** @typedef {components["schemas"]["Problem"]} Problem */
+/** @typedef {{ signal?: AbortSignal }} Abortable */
+/**
+ * @typedef {Abortable & {
+ *   topic?: string | null,
+ *   idempotencyKey?: string | null,
+ *   validUntil?: number | null,
+ * }} SubmitOptions
+ */
 
 // Milliseconds.
 // A server that the others do not hear takes payloads in, and none of them becomes final.
@@ -28,38 +69,19 @@ const WAIT = 500;
 // first, because the next one may be there.
 const FIRST_ANSWER = 1_500;
 const ANSWER = 4_000;
-const PAUSE = 200;
 // Bytes that a slow link takes in a millisecond.
 const SLOW = 32;
 const VALID = 30_000;
-// Base64 characters in a request. A slow link takes them while their payloads are valid.
-const PART = 512_000;
-// Payloads that a server takes in a request.
-const MOST = 256;
 const PATIENCE = 15_000;
 // A server may be behind the one that called a payload final.
 const BEHIND = 2_000;
 // A server sends something on a stream every ten seconds, even if nothing is new.
 const SILENCE = 25_000;
+// The longest `Retry-After` of a rate limit that a submission or a stream waits for.
+const LONGEST_WAIT = 60_000;
 // These judge a payload. Any other refusal, such as that of a token that expired between two tries,
 // does not say whether an earlier try executed.
 const JUDGEMENTS = [400, 410, 413, 415];
-
-/** No server answered in time. */
-export class Unreachable extends Error {
-  name = "Unreachable";
-}
-
-/** A server refused the request. The message says what is wrong and what to do. */
-export class Refused extends Error {
-  name = "Refused";
-
-  /** @param {Problem} problem */
-  constructor(problem) {
-    super(problem.detail + (problem.fix ? `; ${problem.fix}` : ""));
-    this.problem = problem;
-  }
-}
 
 /** The chain that a stream followed was restored from a backup, or a server rolled back. */
 export class OtherHistory extends Error {
@@ -72,122 +94,53 @@ export class OtherHistory extends Error {
 }
 
 /**
- * Whether another server, or the same one a moment later, may answer differently.
- *
- * @param {{ status: number }} answer
+ * @typedef {Abortable & {
+ *   path: string,
+ *   query: Record<string, unknown>,
+ *   method?: string,
+ *   headers?: Record<string, string>,
+ *   body?: Uint8Array<ArrayBuffer>,
+ * }} Call
  */
-function isPassing({ status }) {
-  return status === 408 || status === 429 || status >= 500;
-}
 
 /**
- * The refusal in an answer. Something before the server may have sent other text than a problem
- * document.
- *
- * @param {Response} answer
+ * @param {Response} response
+ * @param {Watchdog} watchdog
  */
-async function refusal(answer) {
-  const { status } = answer;
-  const detail = `the answer has status ${status}`;
-  const unknown = { type: "", title: "", status, code: "", detail };
-  const text = await answer.text();
-  try {
-    return new Refused({ ...unknown, ...JSON.parse(text) });
-  } catch {
-    return new Refused(unknown);
-  }
-}
-
-/** @param {number} milliseconds */
-function pause(milliseconds) {
-  return new Promise((resolve) => setTimeout(resolve, milliseconds));
-}
-
-/**
- * A whole answer. It has to begin within `limit`. A server that then sends nothing for `ANSWER` is
- * given up. A large request or answer may take longer over a slow link.
- *
- * @param {URL} url
- * @param {RequestInit & { body?: Uint8Array<ArrayBuffer> }} request
- * @param {number} limit
- */
-async function whole(url, request, limit) {
-  const silent = new AbortController();
-  const listen = (/** @type {number} */ time) =>
-    setTimeout(() => silent.abort(new Error("it went silent")), time);
-  let timer = listen(limit + (request.body?.length ?? 0) / SLOW);
-  try {
-    const answer = await fetch(url, { ...request, signal: silent.signal });
-    clearTimeout(timer);
-    timer = listen(ANSWER);
-    const heard = new TransformStream({
-      transform(part, controller) {
-        clearTimeout(timer);
-        timer = listen(ANSWER);
-        controller.enqueue(part);
-      },
-    });
-    const body = new Response(answer.body?.pipeThrough(heard));
-    return new Response(await body.arrayBuffer(), answer);
-  } finally {
-    clearTimeout(timer);
-  }
-}
-
-/** 16 random bytes in hexadecimal. Browsers have `crypto.randomUUID` only for pages with TLS. */
-function randomKey() {
-  const bytes = crypto.getRandomValues(new Uint8Array(16));
-  return Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join("");
-}
-
-/**
- * The payloads of a batch, as they go into requests.
- *
- * @param {BatchedPayload[]} payloads
- */
-function* parts(payloads) {
-  /** @type {BatchedPayload[]} */
-  let part = [];
-  let size = 0;
-  for (const payload of payloads) {
-    size += payload.data.length;
-    if (part.length && (size > PART || part.length === MOST)) {
-      yield part;
-      part = [];
-      size = payload.data.length;
-    }
-    part.push(payload);
-  }
-  yield part;
+async function readAll(response, watchdog) {
+  const parts = [];
+  for await (const chunk of chunks(response, watchdog, ANSWER)) parts.push(chunk);
+  return concatBytes(...parts);
 }
 
 /** A client of one chain. */
 export class Client {
+  /** @type {Server[]} */
   #servers;
-  #headers;
+  #token;
+  #fetch;
   #first = 0;
 
   /**
-   * @param {string | string[]} servers Base addresses, such as `http://prod-api:8080`.
-   * @param {{ token?: string }} [options]
+   * @param {string | URL | (string | URL)[]} servers Base URLs, such as `http://prod-api:8080`.
+   * @param {{
+   *   token?: string | (() => string | Promise<string>),
+   *   fetch?: (url: URL, request: RequestInit) => Promise<Response>,
+   * }} [options] A `token` function is called for each request. `fetch` replaces the default one,
+   *   for example to present a client certificate.
    */
-  constructor(servers, { token } = {}) {
-    this.#servers = [servers].flat().map((server) => server.replace(/\/+$/, ""));
+  constructor(servers, options) {
+    const { token, fetch = defaultFetch } = checkedOptions(options);
+    this.#servers = [servers].flat().map(parseServer);
     if (!this.#servers.length) {
       throw new TypeError("name at least one server, such as http://prod-api:8080");
     }
-    const wrong = this.#servers.find((server) => !/^https?:\/\/./.test(server));
-    if (wrong !== undefined) {
-      throw new TypeError(
-        `"${wrong}" is not the address of a server; write one like http://prod-api:8080`,
-      );
+    const hasToken = typeof token === "function" || bearer(token);
+    if (hasToken && this.#servers.some(({ basic }) => basic)) {
+      throw new TypeError("a URL's password and a token both need the Authorization header");
     }
-    const shown = token?.trim() ?? "";
-    // Otherwise each request would fail with an error that quotes the token.
-    if (!/^[ -~]*$/.test(shown)) {
-      throw new TypeError("a header cannot carry this token; a token is one line of ASCII");
-    }
-    this.#headers = shown ? { Authorization: `Bearer ${shown}` } : undefined;
+    this.#token = token;
+    this.#fetch = fetch;
   }
 
   /**
@@ -198,102 +151,116 @@ export class Client {
    * are part of the payload's id, so a key needs its time beside it. If no server can say what
    * became of the payload, the message of the error names them.
    *
-   * @param {Uint8Array | string} data
-   * @param {{ topic?: string, idempotencyKey?: string, validUntil?: number }} [options]
+   * The key is a UUID or any other short string. An aborted submission may still execute.
+   *
+   * @param {Uint8Array | ArrayBuffer | string} data
+   * @param {SubmitOptions} [options]
    * @returns {Promise<PayloadStatus>}
    */
-  async submit(data, { topic, idempotencyKey, validUntil } = {}) {
-    if (idempotencyKey !== undefined && validUntil === undefined) {
-      throw new TypeError("pass validUntil with idempotencyKey, the same two in every retry");
-    }
-    const until = validUntil ?? Date.now() + VALID;
+  async submit(data, options) {
+    const { topic, idempotencyKey, validUntil } = naming(checkedOptions(options));
     const key = idempotencyKey ?? randomKey();
-    const headers = {
-      "Content-Type": "application/octet-stream",
-      "Idempotency-Key": key,
-      "Valid-Until": String(until),
+    /** @type {Record<string, string>} */
+    const headers = { "Content-Type": "application/octet-stream", "Idempotency-Key": key };
+    const stamp = () => {
+      const until = validUntil ?? Date.now() + VALID;
+      headers["Valid-Until"] = String(until);
+      return until;
     };
-    const body = typeof data === "string" ? new TextEncoder().encode(data) : new Uint8Array(data);
-    const query = { wait: WAIT, topic };
-    const request = { method: "POST", headers, body };
+    const request = { method: "POST", headers, body: payloadBytes(data), signal: options?.signal };
+    const call = { path: "/v1/payloads", query: { wait: WAIT, topic }, ...request };
+    const restamp = validUntil === undefined ? stamp : undefined;
     try {
-      const answer = await this.#ask("/v1/payloads", query, request, until);
-      return await answer.json();
+      return await this.#ask(call, payloadStatus, stamp(), restamp);
     } catch (error) {
       if (
         error instanceof Unreachable ||
         (error instanceof Refused && !JUDGEMENTS.includes(error.problem.status))
       ) {
-        // Under another name the same bytes might execute twice.
+        // Under another key the same bytes might execute twice.
         error.message +=
-          `; submit the same bytes again with idempotencyKey ${key} and validUntil ${until}: ` +
-          "they execute at most once";
+          `; submit the same bytes again with idempotencyKey ${key} and validUntil ` +
+          `${headers["Valid-Until"]}: they execute at most once`;
       }
       throw error;
     }
   }
 
   /**
-   * Submits payloads as `submit` does. The answers are in their order.
+   * Submits payloads as `submit` does. The results are in their order.
    *
-   * `data` has the bytes of a payload in Base64. Each answer has the state of its `payload`, or the
-   * `problem` for which that one was refused. The payloads get an `idempotencyKey` and a
-   * `validUntil` here if they have none. So pass the same array again to go on with payloads that
-   * are pending, or after an error: they execute at most once.
+   * `data` has the bytes of a payload in Base64. Each result has the state of its `payload`, or the
+   * `problem` for which that one was refused. The options apply to the payloads that lack their own
+   * values. Equal payloads stay separate.
    *
-   * @param {BatchedPayload[]} payloads
+   * To resume pending payloads, or after an error, repeat the call with the same array: they
+   * execute at most once. For that, without the option `idempotencyKey`, each payload gets an
+   * `idempotencyKey` and a `validUntil` here, and an object that is in the array more than once is
+   * replaced there by copies.
+   *
+   * @param {Iterable<BatchedPayload>} payloads
+   * @param {SubmitOptions} [options]
    * @returns {Promise<BatchAnswer[]>}
    */
-  async submitBatch(payloads) {
-    for (const payload of payloads) {
-      if (payload.idempotencyKey != null && payload.validUntil == null) {
-        throw new TypeError("give validUntil with idempotencyKey, the same two in every retry");
-      }
-    }
+  async submitBatch(payloads, options) {
+    const defaults = naming(checkedOptions(options));
     /** @type {BatchAnswer[]} */
-    const answers = [];
-    for (const part of parts(payloads)) answers.push(...(await this.#submitPart(part)));
-    return answers;
+    const results = [];
+    for (const part of [...parts(batch(payloads, defaults))]) {
+      results.push(...(await this.#submitPart(part, defaults.topic, options?.signal)));
+    }
+    return results;
   }
 
   /**
-   * Submits payloads that one request takes. Their time begins only now.
+   * Submits payloads that one request takes. Their validity begins only now.
    *
    * @param {BatchedPayload[]} payloads
+   * @param {string | undefined} topic
+   * @param {AbortSignal} [signal]
    * @returns {Promise<BatchAnswer[]>}
    */
-  async #submitPart(payloads) {
-    let end = 0;
-    for (const payload of payloads) {
-      payload.validUntil ??= Date.now() + VALID;
-      payload.idempotencyKey ??= randomKey();
-      end = Math.max(end, payload.validUntil);
-    }
+  async #submitPart(payloads, topic, signal) {
+    const unstamped = payloads.filter((payload) => payload.validUntil == null);
+    for (const payload of payloads) payload.idempotencyKey ??= randomKey();
     /** @type {Map<BatchedPayload, BatchAnswer>} */
     const newest = new Map();
     let left = payloads;
-    for (;;) {
-      const body = new TextEncoder().encode(JSON.stringify({ payloads: left }));
-      const request = { method: "POST", headers: { "Content-Type": "application/json" }, body };
+    const request = { method: "POST", headers: { "Content-Type": "application/json" }, signal };
+    /** @type {Call} */
+    const call = { path: "/v1/payloads:batch", query: { wait: WAIT }, ...request };
+    const encode = () => {
+      const sent = left.map((payload) => onWire(payload, topic));
+      call.body = new TextEncoder().encode(JSON.stringify({ payloads: sent }));
+      return Math.max(0, ...sent.map(({ validUntil }) => validUntil ?? 0));
+    };
+    const stamp = () => {
+      for (const payload of unstamped) payload.validUntil = Date.now() + VALID;
+      return encode();
+    };
+    const parse = json("answers", (all) => Array.isArray(all) && all.length === left.length);
+    for (let end = stamp(); ; ) {
       /** @type {BatchAnswer[]} */
       let answers;
       try {
-        const answer = await this.#ask("/v1/payloads:batch", { wait: WAIT }, request, end);
-        ({ answers } = await answer.json());
+        const restamp = unstamped.length && !newest.size ? stamp : undefined;
+        ({ answers } = await this.#ask(call, parse, end, restamp, newest.size > 0));
       } catch (error) {
-        if (!newest.size) throw error;
+        const isFromServers = error instanceof Refused || error instanceof Unreachable;
+        if (!newest.size || !isFromServers) throw error;
         break;
       }
-      left = left.filter((payload, place) => {
-        const answer = /** @type {BatchAnswer} */ (answers[place]);
+      left = left.filter((payload, index) => {
+        const answer = /** @type {BatchAnswer} */ (answers[index]);
         const passes = isPassing(answer);
-        // A server that took a payload in says more than one that cannot answer now.
+        // A server that accepted a payload says more than one that is unavailable now.
         if (!passes || newest.get(payload)?.status !== 202) newest.set(payload, answer);
         return passes || answer.status === 202;
       });
+      end = encode();
       if (!left.length || Date.now() >= end) break;
       this.#first += 1;
-      await pause(PAUSE);
+      await pause(PAUSE, signal);
     }
     return payloads.map((payload) => /** @type {BatchAnswer} */ (newest.get(payload)));
   }
@@ -302,33 +269,32 @@ export class Client {
    * The state of a payload. An executed one has its bytes in `data`, in Base64.
    *
    * @param {string} id
+   * @param {Abortable} [options]
    * @returns {Promise<PayloadStatus>}
    */
-  async payload(id) {
-    const request = { headers: { Accept: "application/json" } };
-    const answer = await this.#about(`/v1/payloads/${encodeURIComponent(id)}`, request);
-    return answer.json();
+  async payload(id, options) {
+    return this.#about(`/v1/payloads/${encodeURIComponent(id)}`, payloadStatus, options);
   }
 
   /**
    * The receipt of a payload, for `verify`. It exists a moment after the payload is final.
    *
    * @param {string} id
+   * @param {Abortable} [options]
    * @returns {Promise<Uint8Array>}
    */
-  async receipt(id) {
-    const answer = await this.#about(`/v1/receipts/${encodeURIComponent(id)}`);
-    return new Uint8Array(await answer.arrayBuffer());
+  async receipt(id, options) {
+    return this.#about(`/v1/receipts/${encodeURIComponent(id)}`, octets, options);
   }
 
   /**
-   * The genesis of the chain, for `verify`. Whoever believes it believes this server. Compare the
+   * The genesis of the chain, for `verify`. Trusting it means trusting this server. Compare the
    * chain id with the one that the chain's operators name.
    *
    * @returns {Promise<Uint8Array>}
    */
   genesis() {
-    return this.#bytes("/v1/genesis");
+    return this.#get("/v1/genesis", octets);
   }
 
   /**
@@ -337,7 +303,7 @@ export class Client {
    * With `topic` it gives only records with such payloads. `time`, in Unix milliseconds, and
    * `vertex`, such as `2/77`, leave out the records before them.
    *
-   * @param {{
+   * @param {Abortable & {
    *   from?: number,
    *   limit?: number,
    *   topic?: string,
@@ -346,8 +312,8 @@ export class Client {
    * }} [options]
    * @returns {Promise<RecordPage>}
    */
-  records(options = {}) {
-    return this.#json("/v1/records", options);
+  async records(options = {}) {
+    return this.#get("/v1/records", json("records"), checkedOptions(options));
   }
 
   /**
@@ -357,7 +323,7 @@ export class Client {
    * @returns {Promise<RecordView>}
    */
   record(sequence) {
-    return this.#json(`/v1/records/${sequence}`);
+    return this.#get(`/v1/records/${sequence}`, json("chainHash"));
   }
 
   /**
@@ -368,7 +334,7 @@ export class Client {
    * @returns {Promise<VertexView>}
    */
   vertex(author, height) {
-    return this.#json(`/v1/vertices/${author}/${height}`);
+    return this.#get(`/v1/vertices/${author}/${height}`, json("height"));
   }
 
   /**
@@ -377,17 +343,17 @@ export class Client {
    * @returns {Promise<ValidatorList>}
    */
   validators() {
-    return this.#json("/v1/validators");
+    return this.#get("/v1/validators", json("validators"));
   }
 
   /**
    * The evidence that the chain counted against its validators, the oldest first.
    *
-   * @param {{ from?: number }} [options]
+   * @param {Abortable & { from?: number }} [options]
    * @returns {Promise<EvidenceList>}
    */
-  evidence(options = {}) {
-    return this.#json("/v1/evidence", options);
+  async evidence(options = {}) {
+    return this.#get("/v1/evidence", json("chainId"), checkedOptions(options));
   }
 
   /**
@@ -397,50 +363,99 @@ export class Client {
    * @returns {Promise<Uint8Array>}
    */
   evidenceFile(number) {
-    return this.#bytes(`/v1/evidence/${number}`);
+    const parse = json("accused");
+    return this.#get(`/v1/evidence/${number}`, (body, type) => parse(body, type) && body);
   }
 
   /**
-   * The ends of epochs from `from` on, in the encoding that receipts have them in.
+   * The epoch-change certificates from `from` on, encoded as in a receipt.
    *
-   * @param {{ from?: number }} [options]
+   * @param {Abortable & { from?: number }} [options]
    * @returns {Promise<Uint8Array>}
    */
-  epochs(options = {}) {
-    return this.#bytes("/v1/epochs", options);
+  async epochs(options = {}) {
+    return this.#get("/v1/epochs", octets, checkedOptions(options));
   }
 
   /**
    * The status that one server reports. No other server confirms it.
    *
+   * @param {Abortable} [options]
    * @returns {Promise<NodeStatus>}
    */
-  status() {
-    return this.#json("/v1/status");
+  status(options) {
+    return this.#get("/v1/status", json("keyFingerprint"), { signal: options?.signal });
   }
 
   /**
-   * Follows the chain: every record once and in order, without an end.
+   * Follows the chain: every record once and in order.
    *
    * Without `from` it begins with the next decision. With `topic` it gives only records with such
    * payloads. A broken stream continues after its last record, at the next server. If the chain has
-   * another record there by then, it throws `OtherHistory`.
+   * another record there by then, it throws `OtherHistory`. `return()` ends it at once, and so does
+   * `signal`, by throwing its reason.
    *
-   * @param {{ from?: number, topic?: string }} [options]
+   * @param {Abortable & { from?: number, topic?: string }} [options]
    * @returns {AsyncGenerator<RecordView, never, void>}
    */
-  async *stream({ from, topic } = {}) {
-    let next = from ?? (await this.status()).sequence + 1;
+  stream(options) {
+    const returned = new AbortController();
+    const records = this.#follow(options, returned.signal);
+    // A generator would run `return` only after the record that a pending `next` waits for.
+    const finish = records.return.bind(records);
+    records.return = (value) => {
+      returned.abort();
+      return finish(value);
+    };
+    return /** @type {AsyncGenerator<RecordView, never, void>} */ (records);
+  }
+
+  /**
+   * @param {(Abortable & { from?: number, topic?: string }) | undefined} options
+   * @param {AbortSignal} returned
+   */
+  async *#follow(options, returned) {
+    const { from, topic, signal } = checkedOptions(options);
+    const stop = new Watchdog(signal);
+    returned.addEventListener("abort", () => stop.close());
+    try {
+      const start = from ?? (await this.status({ signal: stop.signal })).sequence + 1;
+      yield* this.#records(start, text("topic", topic), stop.signal);
+    } catch (error) {
+      if (!returned.aborted) throw error;
+    } finally {
+      stop.close();
+    }
+  }
+
+  /**
+   * @param {number} next
+   * @param {string | undefined} topic
+   * @param {AbortSignal} signal
+   */
+  async *#records(next, topic, signal) {
+    const rotation = new Rotation(this.#servers, this.#first);
+    const foreign = new Set();
     let heard = Date.now();
     /** @type {RecordView | undefined} */
     let last;
     for (;;) {
-      let opened = false;
+      const { server } = rotation;
+      // The last record comes once more, to be compared.
+      const query = { from: last?.sequence === next - 1 ? next - 1 : next, topic };
+      const send = await this.#prepare(server, { path: "/v1/stream", query, signal });
+      const watchdog = new Watchdog(signal);
+      let [opened, backoff] = [false, 0];
+      /** @type {unknown} */
+      let cause;
       try {
-        // The last record comes once more, to be compared.
-        const start = last?.sequence === next - 1 ? next - 1 : next;
-        const events = this.#events({ from: start, topic }, () => (opened = true));
-        for await (const { event, id, data } of events) {
+        const response = await send(watchdog, ANSWER);
+        backoff = retryAfter(response);
+        if (!response.ok) throw refusal(response, await readAll(response, watchdog));
+        if (mediaType(response) !== "text/event-stream") throw unexpected(server.base, response);
+        opened = true;
+        for await (const { event, id, data } of events(chunks(response, watchdog, SILENCE))) {
+          signal.throwIfAborted();
           if (event === "end") break;
           next = Number(id) + 1;
           if (!data) continue;
@@ -454,15 +469,24 @@ export class Client {
           }
         }
       } catch (error) {
-        if (error instanceof Refused || error instanceof OtherHistory) throw error;
+        signal.throwIfAborted();
+        if (error instanceof OtherHistory) throw error;
+        if (error instanceof Refused && !isPassing(error.problem)) throw error;
+        if (error instanceof Unreachable) foreign.add(server);
+        cause = error;
+      } finally {
+        watchdog.close();
       }
       if (opened) {
         heard = Date.now();
-      } else if (Date.now() > heard + PATIENCE) {
-        throw new Unreachable(`no server of ${this.#servers.join(", ")} opens a stream`);
+        foreign.clear();
       }
-      this.#first += 1;
-      await pause(PAUSE);
+      const delay = rotation.advance(backoff);
+      if (cause && (foreign.size === this.#servers.length || delay > LONGEST_WAIT)) throw cause;
+      if (Date.now() > heard + PATIENCE) {
+        throw new Unreachable(`no server of ${rotation} opens a stream`, { cause });
+      }
+      await pause(Math.max(delay, PAUSE), signal);
     }
   }
 
@@ -470,143 +494,118 @@ export class Client {
    * What a server knows about a payload, even if it learns that only now.
    *
    * @param {string} path
-   * @param {{ headers?: Record<string, string> }} [request]
+   * @param {Parser} parse
+   * @param {Abortable} [options]
    */
-  async #about(path, request) {
-    const begin = Date.now();
+  async #about(path, parse, options) {
+    const [begin, signal] = [Date.now(), options?.signal];
     for (;;) {
       try {
-        return await this.#ask(path, {}, request);
+        return await this.#get(path, parse, { signal });
       } catch (error) {
         const code = error instanceof Refused ? error.problem.code : "";
         const limits = new Map([["receipt_not_ready", PATIENCE], ["unknown_payload", BEHIND]]);
         if (Date.now() >= begin + (limits.get(code) ?? 0)) throw error;
       }
-      await pause(PAUSE);
-    }
-  }
-
-  #server() {
-    return this.#servers[this.#first % this.#servers.length] ?? "";
-  }
-
-  /**
-   * @param {string} path
-   * @param {Record<string, string | number | undefined>} query
-   */
-  #url(path, query) {
-    const url = new URL(this.#server() + path);
-    for (const [name, value] of Object.entries(query)) {
-      if (value !== undefined) url.searchParams.set(name, String(value));
-    }
-    return url;
-  }
-
-  /**
-   * The events of one stream. A server that does not begin it in time, or sends nothing for too
-   * long, is given up.
-   *
-   * @param {{ from: number, topic?: string | undefined }} query
-   * @param {() => void} opened
-   */
-  async *#events(query, opened) {
-    const silent = new AbortController();
-    const listen = (/** @type {number} */ limit) =>
-      setTimeout(() => silent.abort(new Error("it went silent")), limit);
-    let timer = listen(ANSWER);
-    try {
-      const options = { headers: this.#headers, signal: silent.signal };
-      const answer = await fetch(this.#url("/v1/stream", query), options);
-      if (isPassing(answer)) return;
-      if (!answer.ok || !answer.body) throw await refusal(answer);
-      opened();
-      clearTimeout(timer);
-      timer = listen(SILENCE);
-      let text = "";
-      const decoder = new TextDecoder();
-      // Not every browser can iterate over a body.
-      const reader = answer.body.getReader();
-      for (;;) {
-        const { done, value } = await reader.read();
-        if (done) return;
-        clearTimeout(timer);
-        timer = listen(SILENCE);
-        text += decoder.decode(value, { stream: true });
-        const events = text.split("\n\n");
-        text = events.pop() ?? "";
-        for (const event of events) {
-          // A regular expression would also end a line at U+2028, which a topic may have.
-          const lines = event.split("\n");
-          const field = (/** @type {string} */ name) =>
-            lines.find((line) => line.startsWith(`${name}: `))?.slice(name.length + 2) ?? "";
-          const fields = { event: field("event"), id: field("id"), data: field("data") };
-          if (fields.event || fields.id) yield fields;
-        }
-      }
-    } finally {
-      clearTimeout(timer);
-      silent.abort();
-    }
-  }
-
-  /**
-   * @param {string} path
-   * @param {Record<string, string | number | undefined>} [query]
-   */
-  async #json(path, query) {
-    const answer = await this.#ask(path, query, { headers: { Accept: "application/json" } });
-    return answer.json();
-  }
-
-  /**
-   * @param {string} path
-   * @param {Record<string, string | number | undefined>} [query]
-   */
-  async #bytes(path, query) {
-    const answer = await this.#ask(path, query);
-    return new Uint8Array(await answer.arrayBuffer());
-  }
-
-  /**
-   * Tries one server after the other until an answer will not change, or until `end`. Each server
-   * is asked once, even if that takes longer.
-   *
-   * @param {string} path
-   * @param {Record<string, string | number | undefined>} query
-   * @param {{
-   *   method?: string,
-   *   headers?: Record<string, string>,
-   *   body?: Uint8Array<ArrayBuffer>,
-   * }} request
-   * @param {number} end
-   * @returns {Promise<Response>}
-   */
-  async #ask(path, query = {}, request = {}, end = Date.now() + PATIENCE) {
-    const headers = { ...this.#headers, ...request.headers };
-    /** @type {Response | undefined} */
-    let newest;
-    /** @type {unknown} */
-    let why;
-    for (let tries = 1; ; tries += 1) {
-      const limit = tries > this.#servers.length ? ANSWER : FIRST_ANSWER;
-      try {
-        // The body is read now, because this may stay the newest answer.
-        const answer = await whole(this.#url(path, query), { ...request, headers }, limit);
-        const passes = isPassing(answer);
-        // A server that took a payload in says more than one that cannot answer now.
-        if (!newest?.ok || !passes) newest = answer;
-        if (!passes && !(request.method === "POST" && answer.status === 202)) break;
-      } catch (error) {
-        why = error;
-      }
+      // Another server may hold older or newer records.
       this.#first += 1;
-      if (Date.now() >= end && tries >= this.#servers.length) break;
-      if (tries % this.#servers.length === 0) await pause(PAUSE);
+      await pause(PAUSE, signal);
     }
-    if (!newest) {
-      throw new Unreachable(`no server of ${this.#servers.join(", ")} answers`, { cause: why });
+  }
+
+  /**
+   * @param {string} path
+   * @param {Parser} parse
+   * @param {Abortable & Record<string, unknown>} [options]
+   */
+  #get(path, parse, { signal, ...query } = {}) {
+    text("topic", query.topic);
+    const call = { path, query, headers: { Accept: "application/json" }, signal };
+    return this.#ask(call, parse, Date.now() + PATIENCE);
+  }
+
+  /**
+   * Gets the token for one attempt, and returns the function that makes it. An error of the token
+   * function is thus not taken for one of the network.
+   *
+   * @param {Server} server
+   * @param {Call} call
+   */
+  async #prepare(server, { path, query, method, headers, body, signal }) {
+    signal?.throwIfAborted();
+    const token = typeof this.#token === "function" ? this.#token() : this.#token;
+    const authorization = bearer(await abortable(token, signal)) ?? server.basic;
+    if (authorization) headers = { ...headers, Authorization: authorization };
+    const url = new URL(server.base + path);
+    for (const [name, value] of Object.entries(query)) {
+      if (value !== undefined && value !== null) url.searchParams.set(name, String(value));
     }
-    if (!newest.ok) throw await refusal(newest);
-    return newest;
+    return (/** @type {Watchdog} */ watchdog, /** @type {number} */ limit) => {
+      watchdog.allow(limit + (body?.length ?? 0) / SLOW);
+      return exchange(this.#fetch, url, { method, headers, body, signal: watchdog.signal });
+    };
+  }
+
+  /**
+   * Tries one server after the other until a response will not change, or until `end`.
+   *
+   * Each server is tried once, even if that takes longer. While a rate limit has stopped every
+   * attempt, no payload can have executed, so `restamp` may renew their validity. A submission
+   * waits out a rate limit beyond `end` if it can be restamped or was `accepted`.
+   *
+   * @param {Call} call
+   * @param {Parser} parse
+   * @param {number} end
+   * @param {() => number} [restamp]
+   * @returns {Promise<any>}
+   */
+  async #ask(call, parse, end, restamp, accepted = false) {
+    const rotation = new Rotation(this.#servers, this.#first);
+    const count = this.#servers.length;
+    const foreign = new Set();
+    let restamped = end;
+    let pending, failure;
+    for (let tries = 1; ; tries += 1) {
+      const { server } = rotation;
+      const send = await this.#prepare(server, call);
+      const watchdog = new Watchdog(call.signal);
+      let [backoff, limited] = [0, false];
+      try {
+        const response = await send(watchdog, tries > count ? ANSWER : FIRST_ANSWER);
+        const body = await readAll(response, watchdog);
+        backoff = retryAfter(response);
+        if (!response.ok) throw refusal(response, body);
+        const result = parse(body, mediaType(response));
+        if (result === undefined) throw unexpected(server.base, response);
+        this.#first = rotation.at;
+        if (call.method !== "POST" || response.status !== 202) return result;
+        [pending, accepted] = [result, true];
+      } catch (error) {
+        call.signal?.throwIfAborted();
+        if (error instanceof Refused) {
+          if (!isPassing(error.problem)) throw error;
+          limited = error.problem.status === 429 && error.problem.code === "rate_limited";
+          failure = error;
+        } else if (error instanceof Unreachable) {
+          foreign.add(server);
+          failure = error;
+        } else if (!(failure instanceof Refused)) {
+          failure = new Unreachable(`no server of ${rotation} responds`, { cause: error });
+        }
+      } finally {
+        watchdog.close();
+      }
+      if (!limited) [end, restamp] = [restamped, undefined];
+      const [delay, now] = [rotation.advance(backoff), Date.now()];
+      this.#first = rotation.at;
+      const isWorthIt = limited && delay <= LONGEST_WAIT && (accepted || restamp);
+      if (foreign.size === count || (now >= end && tries >= count)) break;
+      if (delay > 2 * PAUSE && now + delay > end && !isWorthIt) break;
+      if (delay) await pause(delay, call.signal);
+      if (restamp) restamped = restamp();
+    }
+    // A server that accepted a payload says more than one that is unavailable now.
+    if (pending) return pending;
+    throw failure;
   }
 }

@@ -7,6 +7,6 @@
  * @module
  */
 
-export { Client, OtherHistory, Refused, Unreachable } from "./client.js";
+export { Client, OtherHistory, Refused, UnexpectedResponse, Unreachable } from "./client.js";
 export { fetchProof, notarize, verifyProof } from "./proof.js";
 export { InvalidReceipt, payloadId, verify } from "./receipt.js";

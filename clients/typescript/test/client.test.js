@@ -65,6 +65,9 @@ test("a refusal says what to do", { skip }, async () => {
   });
 });
 
+const EVENTS = { "content-type": "text/event-stream" };
+const OCTETS = { "content-type": "application/octet-stream" };
+
 /** A client of a server that answers in this way, and its address, until `use` is done. */
 async function withServer(answer, use) {
   const server = createServer(answer).listen(0, "127.0.0.1");
@@ -93,7 +96,7 @@ test("an address or a token without meaning is refused at once", () => {
 test("a topic that could end a line breaks no stream", { timeout: 10_000 }, async () => {
   const record = { sequence: 7, payloads: [{ topic: "a\u2028b" }] };
   const event = `id: 7\nevent: record\ndata: ${JSON.stringify(record)}\n\n`;
-  await withServer((_, answer) => answer.end(event), async (ledger) => {
+  await withServer((_, answer) => answer.writeHead(200, EVENTS).end(event), async (ledger) => {
     for await (const read of ledger.stream({ from: 7 })) {
       assert.deepEqual(read, record);
       break;
@@ -289,7 +292,8 @@ test("a stream goes on after its last record, unless that is another one now", a
   const event = (sequence, chainHash) =>
     `id: ${sequence}\nevent: record\ndata: ${JSON.stringify({ sequence, chainHash })}\n\n`;
   const streams = [event(7, "a"), event(7, "a") + event(8, "b"), event(8, "c") + event(9, "d")];
-  await withServer((_, answer) => answer.end(streams.shift()), async (ledger) => {
+  const next = (_, answer) => answer.writeHead(200, EVENTS).end(streams.shift());
+  await withServer(next, async (ledger) => {
     const read = [];
     const follow = async () => {
       for await (const { sequence } of ledger.stream({ from: 7 })) read.push(sequence);
@@ -302,7 +306,8 @@ test("a stream goes on after its last record, unless that is another one now", a
 test("a stream begins elsewhere when a server gives no answer", { timeout: 15_000 }, async () => {
   const event = 'id: 7\nevent: record\ndata: {"sequence":7}\n\n';
   await withServer(() => {}, async (_, silent) => {
-    await withServer((_, answer) => answer.end(event), async (_, address) => {
+    const stream = (_, answer) => answer.writeHead(200, EVENTS).end(event);
+    await withServer(stream, async (_, address) => {
       for await (const { sequence } of new Client([silent, address]).stream({ from: 7 })) {
         assert.equal(sequence, 7);
         break;
@@ -316,11 +321,11 @@ test("a payload and its receipt are waited for at a server that is a moment behi
   const next = (_, answer) => {
     const code = codes.shift();
     if (code) answer.writeHead(404).end(JSON.stringify({ code, detail: "not here" }));
-    else answer.end('"found"');
+    else answer.writeHead(200, OCTETS).end('{"status":"final"}');
   };
   await withServer(next, async (ledger) => {
-    assert.equal(new TextDecoder().decode(await ledger.receipt("aa")), '"found"');
-    assert.equal(await ledger.payload("aa"), "found");
+    assert.equal(new TextDecoder().decode(await ledger.receipt("aa")), '{"status":"final"}');
+    assert.deepEqual(await ledger.payload("aa"), { status: "final" });
   });
 });
 
@@ -339,6 +344,7 @@ test("a large payload takes its time over a slow link, and is sent once", async 
 
 test("a large answer takes its time over a slow link", async () => {
   const drip = async (_, answer) => {
+    answer.writeHead(200, OCTETS);
     for (const part of ["a", "b", "c"]) {
       answer.write(part);
       await new Promise((resolve) => setTimeout(resolve, 1_600));

@@ -1,20 +1,3 @@
-/** No server answered in time. */
-export class Unreachable extends Error {
-}
-/** A server refused the request. The message says what is wrong and what to do. */
-export class Refused extends Error {
-    /** @param {Problem} problem */
-    constructor(problem: Problem);
-    problem: {
-        code: string;
-        detail: string;
-        field?: string | null;
-        fix?: string | null;
-        status: number;
-        title: string;
-        type: string;
-    };
-}
 /** The chain that a stream followed was restored from a backup, or a server rolled back. */
 export class OtherHistory extends Error {
     /** @param {number} sequence */
@@ -23,11 +6,16 @@ export class OtherHistory extends Error {
 /** A client of one chain. */
 export class Client {
     /**
-     * @param {string | string[]} servers Base addresses, such as `http://prod-api:8080`.
-     * @param {{ token?: string }} [options]
+     * @param {string | URL | (string | URL)[]} servers Base URLs, such as `http://prod-api:8080`.
+     * @param {{
+     *   token?: string | (() => string | Promise<string>),
+     *   fetch?: (url: URL, request: RequestInit) => Promise<Response>,
+     * }} [options] A `token` function is called for each request. `fetch` replaces the default one,
+     *   for example to present a client certificate.
      */
-    constructor(servers: string | string[], { token }?: {
-        token?: string;
+    constructor(servers: string | URL | (string | URL)[], options?: {
+        token?: string | (() => string | Promise<string>);
+        fetch?: (url: URL, request: RequestInit) => Promise<Response>;
     });
     /**
      * Submits a payload until it is final, or until it can no longer execute.
@@ -37,43 +25,48 @@ export class Client {
      * are part of the payload's id, so a key needs its time beside it. If no server can say what
      * became of the payload, the message of the error names them.
      *
-     * @param {Uint8Array | string} data
-     * @param {{ topic?: string, idempotencyKey?: string, validUntil?: number }} [options]
+     * The key is a UUID or any other short string. An aborted submission may still execute.
+     *
+     * @param {Uint8Array | ArrayBuffer | string} data
+     * @param {SubmitOptions} [options]
      * @returns {Promise<PayloadStatus>}
      */
-    submit(data: Uint8Array | string, { topic, idempotencyKey, validUntil }?: {
-        topic?: string;
-        idempotencyKey?: string;
-        validUntil?: number;
-    }): Promise<PayloadStatus>;
+    submit(data: Uint8Array | ArrayBuffer | string, options?: SubmitOptions): Promise<PayloadStatus>;
     /**
-     * Submits payloads as `submit` does. The answers are in their order.
+     * Submits payloads as `submit` does. The results are in their order.
      *
-     * `data` has the bytes of a payload in Base64. Each answer has the state of its `payload`, or the
-     * `problem` for which that one was refused. The payloads get an `idempotencyKey` and a
-     * `validUntil` here if they have none. So pass the same array again to go on with payloads that
-     * are pending, or after an error: they execute at most once.
+     * `data` has the bytes of a payload in Base64. Each result has the state of its `payload`, or the
+     * `problem` for which that one was refused. The options apply to the payloads that lack their own
+     * values. Equal payloads stay separate.
      *
-     * @param {BatchedPayload[]} payloads
+     * To resume pending payloads, or after an error, repeat the call with the same array: they
+     * execute at most once. For that, without the option `idempotencyKey`, each payload gets an
+     * `idempotencyKey` and a `validUntil` here, and an object that is in the array more than once is
+     * replaced there by copies.
+     *
+     * @param {Iterable<BatchedPayload>} payloads
+     * @param {SubmitOptions} [options]
      * @returns {Promise<BatchAnswer[]>}
      */
-    submitBatch(payloads: BatchedPayload[]): Promise<BatchAnswer[]>;
+    submitBatch(payloads: Iterable<BatchedPayload>, options?: SubmitOptions): Promise<BatchAnswer[]>;
     /**
      * The state of a payload. An executed one has its bytes in `data`, in Base64.
      *
      * @param {string} id
+     * @param {Abortable} [options]
      * @returns {Promise<PayloadStatus>}
      */
-    payload(id: string): Promise<PayloadStatus>;
+    payload(id: string, options?: Abortable): Promise<PayloadStatus>;
     /**
      * The receipt of a payload, for `verify`. It exists a moment after the payload is final.
      *
      * @param {string} id
+     * @param {Abortable} [options]
      * @returns {Promise<Uint8Array>}
      */
-    receipt(id: string): Promise<Uint8Array>;
+    receipt(id: string, options?: Abortable): Promise<Uint8Array>;
     /**
-     * The genesis of the chain, for `verify`. Whoever believes it believes this server. Compare the
+     * The genesis of the chain, for `verify`. Trusting it means trusting this server. Compare the
      * chain id with the one that the chain's operators name.
      *
      * @returns {Promise<Uint8Array>}
@@ -85,7 +78,7 @@ export class Client {
      * With `topic` it gives only records with such payloads. `time`, in Unix milliseconds, and
      * `vertex`, such as `2/77`, leave out the records before them.
      *
-     * @param {{
+     * @param {Abortable & {
      *   from?: number,
      *   limit?: number,
      *   topic?: string,
@@ -94,7 +87,7 @@ export class Client {
      * }} [options]
      * @returns {Promise<RecordPage>}
      */
-    records(options?: {
+    records(options?: Abortable & {
         from?: number;
         limit?: number;
         topic?: string;
@@ -125,10 +118,10 @@ export class Client {
     /**
      * The evidence that the chain counted against its validators, the oldest first.
      *
-     * @param {{ from?: number }} [options]
+     * @param {Abortable & { from?: number }} [options]
      * @returns {Promise<EvidenceList>}
      */
-    evidence(options?: {
+    evidence(options?: Abortable & {
         from?: number;
     }): Promise<EvidenceList>;
     /**
@@ -139,36 +132,45 @@ export class Client {
      */
     evidenceFile(number: number): Promise<Uint8Array>;
     /**
-     * The ends of epochs from `from` on, in the encoding that receipts have them in.
+     * The epoch-change certificates from `from` on, encoded as in a receipt.
      *
-     * @param {{ from?: number }} [options]
+     * @param {Abortable & { from?: number }} [options]
      * @returns {Promise<Uint8Array>}
      */
-    epochs(options?: {
+    epochs(options?: Abortable & {
         from?: number;
     }): Promise<Uint8Array>;
     /**
      * The status that one server reports. No other server confirms it.
      *
+     * @param {Abortable} [options]
      * @returns {Promise<NodeStatus>}
      */
-    status(): Promise<NodeStatus>;
+    status(options?: Abortable): Promise<NodeStatus>;
     /**
-     * Follows the chain: every record once and in order, without an end.
+     * Follows the chain: every record once and in order.
      *
      * Without `from` it begins with the next decision. With `topic` it gives only records with such
      * payloads. A broken stream continues after its last record, at the next server. If the chain has
-     * another record there by then, it throws `OtherHistory`.
+     * another record there by then, it throws `OtherHistory`. `return()` ends it at once, and so does
+     * `signal`, by throwing its reason.
      *
-     * @param {{ from?: number, topic?: string }} [options]
+     * @param {Abortable & { from?: number, topic?: string }} [options]
      * @returns {AsyncGenerator<RecordView, never, void>}
      */
-    stream({ from, topic }?: {
+    stream(options?: Abortable & {
         from?: number;
         topic?: string;
     }): AsyncGenerator<RecordView, never, void>;
     #private;
 }
+export type Call = Abortable & {
+    path: string;
+    query: Record<string, unknown>;
+    method?: string;
+    headers?: Record<string, string>;
+    body?: Uint8Array<ArrayBuffer>;
+};
 export type PayloadStatus = components["schemas"]["PayloadStatus"];
 export type BatchedPayload = components["schemas"]["BatchedPayload"];
 export type BatchAnswer = components["schemas"]["BatchAnswer"];
@@ -179,4 +181,13 @@ export type ValidatorList = components["schemas"]["ValidatorList"];
 export type EvidenceList = components["schemas"]["EvidenceList"];
 export type NodeStatus = components["schemas"]["NodeStatus"];
 export type Problem = components["schemas"]["Problem"];
+export type Abortable = {
+    signal?: AbortSignal;
+};
+export type SubmitOptions = Abortable & {
+    topic?: string | null;
+    idempotencyKey?: string | null;
+    validUntil?: number | null;
+};
 import type { components } from "./api.js";
+export { Refused, UnexpectedResponse, Unreachable } from "./transport.js";

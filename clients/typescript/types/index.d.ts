@@ -1,3 +1,3 @@
-export { Client, OtherHistory, Refused, Unreachable } from "./client.js";
+export { Client, OtherHistory, Refused, UnexpectedResponse, Unreachable } from "./client.js";
 export { fetchProof, notarize, verifyProof } from "./proof.js";
 export { InvalidReceipt, payloadId, verify } from "./receipt.js";

@@ -13,13 +13,17 @@ const INDEX: &str = include_str!("../page/index.html");
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 
 /// The files that the page loads: path, content type and content.
-const FILES: [(&str, &str, &str); 14] = [
+const FILES: [(&str, &str, &str); 18] = [
     ("/page/style.css", "text/css; charset=utf-8", include_str!("../page/style.css")),
     ("/page/icon.svg", "image/svg+xml", include_str!("../page/icon.svg")),
     ("/page/page.js", SCRIPT, include_str!("../page/page.js")),
     ("/page/payload.js", SCRIPT, include_str!("../page/payload.js")),
     ("/page/score.js", SCRIPT, include_str!("../page/score.js")),
     ("/page/noble.js", SCRIPT, include_str!("../page/noble.js")),
+    ("/page/arguments.js", SCRIPT, include_str!("../../../clients/typescript/src/arguments.js")),
+    ("/page/bodies.js", SCRIPT, include_str!("../../../clients/typescript/src/bodies.js")),
+    ("/page/servers.js", SCRIPT, include_str!("../../../clients/typescript/src/servers.js")),
+    ("/page/transport.js", SCRIPT, include_str!("../../../clients/typescript/src/transport.js")),
     ("/page/client.js", SCRIPT, include_str!("../../../clients/typescript/src/client.js")),
     ("/page/receipt.js", SCRIPT, include_str!("../../../clients/typescript/src/receipt.js")),
     (

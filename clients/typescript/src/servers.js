@@ -1,0 +1,82 @@
+/**
+ * A client's servers: their URLs, their credentials, and the order in which they are tried.
+ *
+ * @module
+ */
+
+import { text } from "./arguments.js";
+import { redacted } from "./transport.js";
+
+/** @typedef {{ base: string, basic?: string }} Server */
+
+/** The least time between two attempts at one server, in milliseconds. */
+export const PAUSE = 200;
+
+/**
+ * A base URL. Its user and password become a header, because `fetch` rejects and prints them.
+ *
+ * @param {string | URL} address
+ * @returns {Server}
+ */
+export function parseServer(address) {
+  const given = String(address).trim();
+  if (!/^https?:\/\/[^/?#]+(\/[^?#@]*)?$/.test(given) || !URL.canParse(given)) {
+    throw new TypeError(
+      `"${redacted(given)}" is not the address of a server; use a URL such as http://prod-api:8080`,
+    );
+  }
+  const { origin, pathname, username, password } = new URL(given);
+  const pair = `${username}:${password}`.replace(/%([0-9a-f]{2})/gi, (_, digits) =>
+    String.fromCharCode(parseInt(digits, 16)),
+  );
+  const basic = pair === ":" ? undefined : `Basic ${btoa(pair)}`;
+  return { base: origin + pathname.replace(/\/+$/, ""), basic };
+}
+
+/** @param {unknown} token */
+export function bearer(token) {
+  const trimmed = text("token", token)?.trim() ?? "";
+  // Otherwise each request would fail with an error that quotes the token.
+  if (!/^[ -~]*$/.test(trimmed)) {
+    throw new TypeError("a header cannot carry this token; a token is one line of ASCII");
+  }
+  return trimmed ? `Bearer ${trimmed}` : undefined;
+}
+
+/** The servers in the order in which one call tries them. Calls share none of this state. */
+export class Rotation {
+  #servers;
+  #ready;
+
+  /**
+   * @param {Server[]} servers
+   * @param {number} first
+   */
+  constructor(servers, first) {
+    this.#servers = servers;
+    this.#ready = servers.map(() => 0);
+    this.at = first % servers.length;
+  }
+
+  get server() {
+    return /** @type {Server} */ (this.#servers[this.at]);
+  }
+
+  /**
+   * Rests the current server, turns to the next one, and returns how long to wait for it.
+   *
+   * @param {number} backoff
+   */
+  advance(backoff) {
+    const now = Date.now();
+    this.#ready[this.at] = now + Math.max(backoff, PAUSE);
+    const earliest = Math.min(...this.#ready);
+    do this.at = (this.at + 1) % this.#ready.length;
+    while (this.#ready[this.at] !== earliest);
+    return Math.max(0, earliest - now);
+  }
+
+  toString() {
+    return this.#servers.map(({ base }) => base).join(", ");
+  }
+}
