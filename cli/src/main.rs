@@ -2,6 +2,7 @@
 //! receipts. It speaks to port 8080 of a gateway, of a node, or of a Service before several nodes.
 
 mod bench;
+mod connection;
 mod files;
 mod known_epochs;
 mod notarize;
@@ -11,16 +12,15 @@ mod settings;
 mod signed_points;
 mod verify;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow, bail};
 use clap::{CommandFactory, Parser, Subcommand, ValueEnum};
 use clap_complete::aot::{Shell, generate};
 use cretoai_client::{
-    Answer, Client, Credentials, Error, LARGEST_ANSWER, Naming, Submission,
+    Answer, Client, Error, LARGEST_ANSWER, Naming, Submission,
     api::{NodeStatus, PayloadStatus, RecordView},
-    encoded,
+    encoded, idempotency_key,
 };
 use cretoai_types::quoted;
-use settings::Settings;
 use std::{
     io::{Read, Write},
     path::{Path, PathBuf},
@@ -44,21 +44,13 @@ const LARGEST_PAYLOAD: u64 = 128 << 10;
     about = "Submits payloads to a CretoAI ledger, reads and follows it, and verifies receipts"
 )]
 struct Arguments {
-    /// Address of a node or of a Service; several are tried in turn. The default is the server of
-    /// config.toml, and without it http://127.0.0.1:8080.
-    #[arg(long, short, global = true, env = "CRETO_SERVER", value_delimiter = ',')]
-    server: Vec<String>,
-    /// The bearer token that a gateway asks for.
-    #[arg(long, global = true, env = "CRETO_TOKEN", hide_env_values = true)]
-    token: Option<String>,
-    /// PEM certificates of the trusted authorities. They replace those of the system.
-    #[arg(long, global = true, env = "CRETO_CA", value_name = "FILE")]
-    ca: Option<PathBuf>,
-    /// The folder of this program's settings (config.toml, with a server and a token) and of the
-    /// signed points that verified receipts proved. The default is ~/.config/cretoai.
-    #[arg(long, global = true, env = "CRETO_HOME", value_name = "FOLDER")]
+    #[command(flatten)]
+    connection: connection::Flags,
+    /// The directory of config.toml, and of what verified receipts have proved about each chain.
+    /// The default is ~/.config/cretoai.
+    #[arg(long, global = true, env = "CRETO_HOME", value_name = "DIR")]
     home: Option<PathBuf>,
-    /// The format of answers.
+    /// The output format.
     #[arg(long, short, global = true, value_enum, default_value_t = Output::Human)]
     output: Output,
     #[command(subcommand)]
@@ -88,7 +80,7 @@ enum Verb {
         /// The topic under which it is filed.
         #[arg(long)]
         topic: Option<String>,
-        /// Its idempotency key, 32 hexadecimal digits. The default is a random one.
+        /// Its idempotency key, a UUID or any other short string. The default is a random one.
         #[arg(long, requires = "valid_until")]
         key: Option<Key>,
         /// The time until which it may execute, Unix milliseconds. The default is 30 s from now.
@@ -98,7 +90,7 @@ enum Verb {
         #[arg(long)]
         no_wait: bool,
     },
-    /// Writes a payload's bytes to standard output. With -o json, its place comes with them.
+    /// Writes a payload's bytes to standard output. With -o json, its position comes with them.
     Get {
         /// The payload's id.
         id: String,
@@ -125,7 +117,7 @@ enum Verb {
     Status,
     /// Submits payloads at a constant rate, and prints how soon they are final.
     Bench(bench::Load),
-    /// Prints the script with which a shell completes verbs and flags.
+    /// Prints the script with which a shell completes commands and flags.
     Completion {
         /// The shell.
         shell: Shell,
@@ -140,8 +132,7 @@ impl std::str::FromStr for Key {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let bytes = hex::decode(text).ok().and_then(|bytes| bytes.try_into().ok());
-        bytes.map(Self).ok_or("it has 32 hexadecimal digits")
+        idempotency_key(text).map(Self).ok_or("use 1 to 255 bytes without control characters")
     }
 }
 
@@ -160,10 +151,17 @@ async fn main() -> ExitCode {
 }
 
 /// The end of the sentence about an error: the option that may help.
-const fn advice(error: &Error) -> &'static str {
+fn advice(error: &Error) -> &'static str {
     match error {
         Error::Untrusted { .. } => {
-            "; if an authority of your own signed it, name that authority's certificate with --ca"
+            "; for a private CA or a self-signed certificate, pass it with --ca"
+        }
+        Error::Address(_) | Error::NoServer => " (--server)",
+        Error::Authorities(_) => " (--ca)",
+        Error::Key(_) | Error::Plain(_) => " (--cert, --cert-key)",
+        Error::Refused { status, .. } if *status == 401 => {
+            "; pass --token, --token-file or --cert (the token in config.toml is sent only to the \
+             servers named there)"
         }
         _ => "",
     }
@@ -186,14 +184,11 @@ async fn run(arguments: &Arguments) -> Result<()> {
         }
         _ => {}
     }
-    let authorities = arguments.ca.as_ref().map(|file| read(file, LARGEST_FILE)).transpose()?;
-    let settings = arguments.home().map(|home| Settings::read(&home.join("config.toml")));
-    let settings = settings.transpose()?.unwrap_or_default();
-    let (servers, token) = settings.complete(&arguments.server, arguments.token.as_deref());
-    let client = Client::new(&servers, &Credentials { token, authorities })
-        .context("--server")?
+    let client = arguments
+        .connection
+        .client(arguments.home().as_deref())?
         .expecting(signed_points::of_home(arguments.home().as_deref())?)
-        .telling(|error| eprintln!("cretoai: waits for a server: {error}{}", advice(error)));
+        .telling(|error| eprintln!("cretoai: waiting for a server: {error}{}", advice(error)));
     match &arguments.verb {
         Verb::Submit { file, topic, key, valid_until, no_wait } => {
             let data = read(file, LARGEST_PAYLOAD)?.into();
@@ -203,9 +198,10 @@ async fn run(arguments: &Arguments) -> Result<()> {
             let submission = Submission { data, topic: topic.clone(), naming };
             let limit = naming.time_left().max(ANSWER);
             let told = client.submit(&submission, !no_wait, limit).await.map_err(|error| {
-                let may_execute = may_execute(&client, &error);
-                let error = anyhow::Error::from(error);
-                if may_execute { error.context(again(naming)) } else { error }
+                if may_execute(&client, &error) {
+                    return anyhow!("{error}{}; to retry, {}", advice(&error), again(naming));
+                }
+                error.into()
             })?;
             let printed = submitted(&told, json);
             // This failure counts even if nobody reads the output.
@@ -218,11 +214,11 @@ async fn run(arguments: &Arguments) -> Result<()> {
             let answer = about(&client, "payloads", id, json).await?.success()?;
             let is_pending = answer.status == 202;
             let printed = if json {
-                line(&answer)
+                line::<PayloadStatus>(answer)
             } else if is_pending {
                 Ok(())
             } else {
-                print(&answer.body)
+                print(&answer.octets()?)
             };
             // This failure counts even if nobody reads the output.
             if is_pending {
@@ -239,7 +235,7 @@ async fn run(arguments: &Arguments) -> Result<()> {
             if let Some(from) = from {
                 let newest = client.get("/v1/status").await?.json::<NodeStatus>()?.sequence;
                 if from.saturating_sub(newest) > 1 {
-                    eprintln!("cretoai: the chain ends at record {newest}; waits for {from}");
+                    eprintln!("cretoai: the chain ends at record {newest}; waiting for {from}");
                 }
             }
             let take = |data: &str| {
@@ -291,8 +287,9 @@ fn submitted(told: &PayloadStatus, json: bool) -> Result<()> {
     print(format!("{text}\n").as_bytes())
 }
 
-/// Prints an answer's JSON on its own line.
-fn line(answer: &Answer) -> Result<()> {
+/// Prints a response's JSON on its own line, if it is a `T`.
+fn line<T: serde::de::DeserializeOwned>(answer: Answer) -> Result<()> {
+    answer.clone().json::<T>()?;
     print(&[&answer.body[..], b"\n"].concat())
 }
 
@@ -325,6 +322,7 @@ async fn about(client: &Client, what: &str, id: &str, json: bool) -> Result<Answ
         if !is_behind && code != "receipt_not_ready" {
             return Ok(answer);
         }
+        client.prefer_next_server();
         tokio::time::sleep(Duration::from_millis(500)).await;
     }
     bail!("payload {id} has no receipt yet; it exists after the next decision, so ask again later")
@@ -332,14 +330,14 @@ async fn about(client: &Client, what: &str, id: &str, json: bool) -> Result<Answ
 
 fn status(answer: Answer, json: bool) -> Result<()> {
     if json {
-        return line(&answer.success()?);
+        return line::<NodeStatus>(answer);
     }
     let status: NodeStatus = answer.json()?;
     let quorum = status.quorum.as_ref().map_or_else(
         || "no quorum is known".to_owned(),
         |quorum| {
             format!(
-                "a decision needs {} of {} validators, and {} may lie or fail",
+                "a decision needs {} of {} validators, and {} may be faulty",
                 quorum.required, quorum.members, quorum.fault_tolerance
             )
         },
@@ -354,7 +352,7 @@ fn status(answer: Answer, json: bool) -> Result<()> {
             status.sequence,
             status.view,
             status.epoch,
-            status.leader.as_deref().unwrap_or("nobody that it knows"),
+            status.leader.as_deref().unwrap_or("an unknown node"),
         )
         .as_bytes(),
     )
@@ -399,7 +397,8 @@ mod tests {
         let unknown = "404 Not Found\r\nconnection: close\r\n\r\n{\"type\":\"\",\"title\":\"\",\
             \"status\":404,\"detail\":\"\",\"code\":\"unknown_payload\"}";
         tokio::spawn(async move {
-            for answer in [unknown, "200 OK\r\nconnection: close\r\n\r\nhello"] {
+            let found = "200 OK\r\ncontent-type: application/octet-stream\r\n\r\nhello";
+            for answer in [unknown, found] {
                 let (mut stream, _) = listener.accept().await.unwrap();
                 assert_ne!(stream.read(&mut [0; 4096]).await.unwrap(), 0);
                 stream.write_all(format!("HTTP/1.1 {answer}").as_bytes()).await.unwrap();

@@ -4,6 +4,7 @@
 //! own server alone.
 
 use anyhow::{Context, Result, ensure};
+use cretoai_client::decode_text;
 use serde::Deserialize;
 use std::{fs, io::ErrorKind, os::unix::fs::PermissionsExt, path::Path};
 
@@ -24,10 +25,11 @@ impl Settings {
     /// Reads the file. A file that does not exist counts as empty.
     pub(crate) fn read(file: &Path) -> Result<Self> {
         let reading = || format!("reading {}", file.display());
-        let text = match fs::read_to_string(file) {
+        let bytes = match fs::read(file) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Self::default()),
-            text => text.with_context(reading)?,
+            bytes => bytes.with_context(reading)?,
         };
+        let text = decode_text(&bytes).context("save it as UTF-8").with_context(reading)?;
         // The full error would print the wrong line, which may hold the token.
         let settings: Self = toml::from_str(&text)
             .map_err(|error| anyhow::Error::msg(error.message().to_owned()))
@@ -48,12 +50,26 @@ impl Settings {
         server: &[String],
         token: Option<&str>,
     ) -> (Vec<String>, Option<String>) {
-        let own = self.server.as_deref().unwrap_or(SERVER);
-        let own: Vec<String> = own.split(',').map(|server| server.trim().to_owned()).collect();
-        let servers = if server.is_empty() { own.clone() } else { server.to_vec() };
-        let kept = self.token.filter(|_| servers == own);
+        let own = urls(self.server.as_deref().unwrap_or(SERVER).split(','));
+        let given = urls(server.iter().map(String::as_str));
+        let is_own = |url: &String| own.iter().any(|own| normalized(own) == normalized(url));
+        let kept = self.token.filter(|_| given.iter().all(is_own));
+        let servers = if given.is_empty() { own } else { given };
         (servers, token.map(str::to_owned).or(kept))
     }
+}
+
+fn urls<'a>(list: impl Iterator<Item = &'a str>) -> Vec<String> {
+    list.map(str::trim).filter(|url| !url.is_empty()).map(str::to_owned).collect()
+}
+
+/// A base URL without the spellings that make no difference: case, default port, trailing slash.
+fn normalized(url: &str) -> (String, &str) {
+    let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
+    let (host, prefix) = rest.split_once('/').unwrap_or((rest, ""));
+    let default_port = if scheme.eq_ignore_ascii_case("https") { ":443" } else { ":80" };
+    let host = host.strip_suffix(default_port).unwrap_or(host);
+    (format!("{scheme}://{host}").to_ascii_lowercase(), prefix.trim_end_matches('/'))
 }
 
 #[cfg(test)]
@@ -92,6 +108,10 @@ mod tests {
         let other = vec!["http://c".to_owned()];
         assert_eq!(told(&[], None), (own.clone(), Some("secret".into())));
         assert_eq!(told(&own, None), (own.clone(), Some("secret".into())));
+        assert!(told(&["HTTP://B:80/".to_owned()], None).1.is_some());
+        for near in ["https://a", "http://a/b", "http://a:8080"] {
+            assert_eq!(told(&["http://a".to_owned(), near.to_owned()], None).1, None, "{near}");
+        }
         assert_eq!(told(&other, None), (other.clone(), None));
         assert_eq!(told(&other, Some("typed")), (other, Some("typed".into())));
         let nothing = Settings::default().complete(&[], None);

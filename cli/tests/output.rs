@@ -182,7 +182,7 @@ fn told(server: &str, verb: &[&str]) -> String {
 fn a_user_hears_what_the_program_waits_for() {
     let nobody = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let told = told(&format!("http://{nobody}"), &["status"]);
-    assert!(told.contains("waits for") && told.contains(&nobody.to_string()), "{told}");
+    assert!(told.contains("waiting for") && told.contains(&nobody.to_string()), "{told}");
 }
 
 #[test]

@@ -246,6 +246,11 @@ impl Client {
         Self { tell, ..self }
     }
 
+    /// Makes the next request start at another server, which may hold older or newer records.
+    pub fn prefer_next_server(&self) {
+        self.first.fetch_add(1, Ordering::Relaxed);
+    }
+
     /// Tells of a failure in a wait that began at `since`.
     fn failed(&self, since: Instant, error: &Error) {
         if since.elapsed() >= QUIET && !self.has_told.swap(true, Ordering::Relaxed) {
