@@ -4,6 +4,7 @@
  * @module
  */
 
+import { bytesToHex } from "@noble/hashes/utils.js";
 import { Refused } from "./client.js";
 import { InvalidReceipt, payloadId, quoted, verify } from "./receipt.js";
 
@@ -57,10 +58,15 @@ async function prove(ledger, id, payload, isNewest) {
     const receipt = await ledger.receipt(id);
     const trusted = chosen ?? (genesis ??= await ledger.genesis());
     // They show whether the receipt's epoch has closed. A token may not be allowed to read them.
-    const epochs = await ledger.epochs().catch(() => undefined);
+    const [status, epochs] = await Promise.all([ledger.status(), ledger.epochs()]).catch(() => []);
     if (!isNewest()) return;
     const began = performance.now();
-    const proven = verify(receipt, trusted, { pin: at("pin").value.trim() || undefined, epochs });
+    // A restored chain also serves receipts of its predecessor, which had other epochs.
+    const chainId = bytesToHex(receipt.subarray(1, 33));
+    const proven = verify(receipt, trusted, {
+      pin: at("pin").value.trim() || undefined,
+      epochs: status?.chainId === chainId ? epochs : undefined,
+    });
     const isOurs =
       proven.payload === id &&
       proven.outcome === payload.outcome &&
