@@ -13,9 +13,9 @@ export interface paths {
         };
         /**
          * Lists the epoch-change certificates, in order.
-         * @description Each is signed by the epoch's validators, and names the validators of the next epoch. The body is
-         *     the canonical borsh of a list of `EpochStep`, as in a receipt. The list is empty until the epoch
-         *     has ended.
+         * @description Each is signed by the epoch's validators, and names the validators of the next epoch. The body
+         *     is the canonical borsh of a list of `EpochStep`, as in a receipt. The list is empty until the
+         *     epoch has ended.
          */
         get: operations["list_epochs"];
         put?: never;
