@@ -8,9 +8,11 @@
 
 mod assemble;
 mod envelope;
+mod view;
 
 pub use assemble::{Assembler, MissingPart};
 pub use envelope::{Content, Entry, Metadata, Part, Stored, is_reserved, read};
+pub use view::{Cursor, EntryPage, EntryView, IntakeResult};
 
 use aws_lc_rs::{digest, hmac};
 

@@ -1,0 +1,145 @@
+//! The JSON of the intake and search routes.
+
+use crate::{Content, Stored, read, sha256};
+use base64::{Engine, engine::general_purpose::STANDARD};
+use cretoai_types::Hash;
+use serde::{Deserialize, Serialize};
+use std::{collections::BTreeMap, fmt, str::FromStr};
+
+/// The position of a payload in the ledger. Its text, `SEQUENCE-INDEX`, is the cursor of searches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Cursor {
+    /// The sequence of the record.
+    pub sequence: u64,
+    /// The position in the record, from 0.
+    pub index: u32,
+}
+
+impl fmt::Display for Cursor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.sequence, self.index)
+    }
+}
+
+impl FromStr for Cursor {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let parse = |(sequence, index): (&str, &str)| {
+            Some(Self { sequence: sequence.parse().ok()?, index: index.parse().ok()? })
+        };
+        text.split_once('-').and_then(parse).ok_or("is not a cursor, such as 1042-7")
+    }
+}
+
+/// The result of an intake request. All its events are final.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct IntakeResult {
+    /// The number of entries that the request added.
+    pub entries: u64,
+}
+
+/// An entry, or a raw payload with a topic. A raw payload has no `sender`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "camelCase")]
+pub struct EntryView {
+    /// The id of its payload.
+    pub id: String,
+    /// The sequence of its record.
+    pub sequence: u64,
+    /// Its position in that record, from 0.
+    pub index: u32,
+    /// The time of that record, Unix milliseconds.
+    pub time_ms: u64,
+    /// Its topic.
+    pub topic: String,
+    /// The authenticated caller, according to the server that accepted the event.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub sender: Option<String>,
+    /// What the event is about; its HMAC if the topic stores digests only.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub subject: Option<String>,
+    /// The media type of the event.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub content_type: Option<String>,
+    /// The attributes of a CloudEvent that was sent in binary mode.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub attributes: Option<BTreeMap<String, String>>,
+    /// SHA-256 of the event, hexadecimal.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub sha256: Option<String>,
+    /// HMAC-SHA-256 of the event, if the topic stores digests only.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub hmac_sha256: Option<String>,
+    /// The size of the event, in bytes.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub size: Option<u64>,
+    /// The number of parts of a large event. `GET /v1/entries/{id}` returns its bytes.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub parts: Option<u64>,
+    /// The event in Base64, unless it is stored in parts or as a digest.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub data: Option<String>,
+}
+
+impl EntryView {
+    /// The view of an executed payload. A part has none.
+    #[must_use]
+    pub fn new(id: &Hash, at: Cursor, time_ms: u64, topic: &str, payload: &[u8]) -> Option<Self> {
+        let (id, topic, Cursor { sequence, index }) = (id.to_string(), topic.to_owned(), at);
+        let mut view = Self { id, sequence, index, time_ms, topic, ..Self::default() };
+        let entry = match read(payload) {
+            Some(Stored::Entry(entry)) => entry,
+            Some(Stored::Part(_)) => return None,
+            None => return Some(view.with_data(sha256(payload), payload)),
+        };
+        view.sender = Some(entry.metadata.sender);
+        view.subject = entry.metadata.subject;
+        view.content_type = Some(entry.metadata.content_type);
+        view.attributes = Some(entry.metadata.attributes).filter(|all| !all.is_empty());
+        Some(match entry.content {
+            Content::Inline(event) => view.with_data(entry.digest, &event),
+            Content::Withheld => Self { hmac_sha256: Some(entry.digest), ..view },
+            Content::Parts { size, ids } => {
+                let (size, parts) = (Some(size as u64), Some(ids.len() as u64));
+                Self { sha256: Some(entry.digest), size, parts, ..view }
+            }
+        })
+    }
+
+    fn with_data(self, digest: String, data: &[u8]) -> Self {
+        let (size, data) = (Some(data.len() as u64), Some(STANDARD.encode(data)));
+        Self { sha256: Some(digest), size, data, ..self }
+    }
+
+    /// Its position in the ledger.
+    #[must_use]
+    pub const fn cursor(&self) -> Cursor {
+        Cursor { sequence: self.sequence, index: self.index }
+    }
+
+    /// The bytes of `data`.
+    #[must_use]
+    pub fn event(&self) -> Option<Vec<u8>> {
+        STANDARD.decode(self.data.as_ref()?).ok()
+    }
+}
+
+/// A page of search results.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct EntryPage {
+    /// The entries, in the requested order.
+    pub entries: Vec<EntryView>,
+    /// The `cursor` of the next page. Only its absence ends a search, a short page does not.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub next: Option<String>,
+    /// The first sequence that the search covers.
+    pub from: u64,
+    /// The last sequence that the search covers.
+    pub to: u64,
+    /// False if the search reaches back to records that this server does not hold.
+    pub complete: bool,
+}
