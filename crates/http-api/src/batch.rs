@@ -4,7 +4,7 @@
 //! many. Each payload becomes final, or is refused, by itself.
 
 use crate::{
-    ApiError, Tally, Topics, json,
+    ApiError, Tally, json,
     naming::BatchDefaults,
     openapi::Refusal,
     parameters::bad_query,
@@ -12,6 +12,7 @@ use crate::{
     request::{Api, of},
     spelling::{SUBMIT, check_spelling},
     submit::Settled,
+    writer::Writer,
 };
 use axum::{
     Extension, Json,
@@ -77,11 +78,11 @@ async fn submit_batch(
     State(api): State<Arc<Api>>,
     query: Result<Query<BatchQuery>, QueryRejection>,
     caller: Option<Extension<Caller>>,
-    topics: Option<Extension<Topics>>,
+    writer: Writer,
     tally: Option<Extension<Tally>>,
     request: Request,
 ) -> Result<Json<BatchAnswers>, ApiError> {
-    let (caller, topics) = (of(caller), topics.as_deref());
+    let caller = of(caller);
     let answers = async {
         let Query(query) = query.map_err(bad_query)?;
         check_spelling(request.uri(), SUBMIT)?;
@@ -95,7 +96,7 @@ async fn submit_batch(
         }
         let now_ms = api.ledger.time_ms()?;
         defaults.apply(&mut batch.payloads, now_ms)?;
-        let settled = api.settle_all(caller, batch.payloads, topics, now_ms, wait).await;
+        let settled = api.settle_all(caller, batch.payloads, &writer, now_ms, wait).await;
         let answers = settled.into_iter().map(|settled| told(&api, settled)).collect();
         Ok(BatchAnswers { answers })
     };

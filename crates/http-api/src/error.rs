@@ -39,6 +39,23 @@ impl ApiError {
         self.status
     }
 
+    /// The stable word for programs.
+    #[must_use]
+    pub const fn code(&self) -> &'static str {
+        self.code
+    }
+
+    /// Turns a temporary failure into 503 with `Retry-After`, which all log shippers retry.
+    #[must_use]
+    pub fn retryable(mut self) -> Self {
+        if !self.status.is_server_error() && !matches!(self.status.as_u16(), 408 | 429) {
+            return self;
+        }
+        self.status = StatusCode::SERVICE_UNAVAILABLE;
+        let has_delay = self.headers.iter().any(|(name, _)| *name == header::RETRY_AFTER);
+        if has_delay { self } else { self.retry_after_ms(1_000) }
+    }
+
     /// Says what to do, as an imperative.
     #[must_use]
     pub fn fix(mut self, fix: impl Into<String>) -> Self {

@@ -1,7 +1,8 @@
 //! The interface of port 8080 to the ledger behind it.
 
-use crate::ApiError;
+use crate::{ApiError, Found, Search, commit::resubmit_until_final};
 use cretoai_client::api::{EvidenceList, NodeStatus, Place, RecordPage, VertexView};
+use cretoai_intake::Rules;
 use cretoai_types::{Epoch, EpochStep, Hash, Height, NodeId, Payload, Receipt, Sequence, Topic};
 use futures::{
     FutureExt,
@@ -33,6 +34,26 @@ pub trait ApiBackend: Send + Sync + 'static {
     /// answers have the order of the payloads.
     fn submit_all(&self, payloads: Vec<Payload>, wait: Duration) -> Vec<Answer<'_, Submitted>> {
         payloads.into_iter().map(|payload| self.submit(payload, wait)).collect()
+    }
+
+    /// Submits entries in order, and returns their ids once all have executed. Fails after `timeout`.
+    fn commit<'a>(&'a self, payloads: &'a [Payload], timeout: Duration) -> Answer<'a, Vec<Hash>> {
+        resubmit_until_final(self, payloads, timeout).boxed()
+    }
+
+    /// The topics that are reserved for the intake.
+    fn intake_rules(&self) -> Option<Rules> {
+        None
+    }
+
+    /// Whether a gateway may write its entries here, with the header [`crate::RELAYED`].
+    fn accepts_relayed_entries(&self) -> bool {
+        false
+    }
+
+    /// Searches the whole range of a search, or fails.
+    fn search(&self, _search: Search) -> Answer<'_, Found> {
+        ready(Err(ApiError::not_ready("this server has no search index"))).boxed()
     }
 
     /// The bytes of memory that a payload takes here beside its own while its client waits.

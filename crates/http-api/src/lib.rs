@@ -8,10 +8,13 @@
 
 mod batch;
 mod caching;
+mod commit;
+mod entry_stream;
 mod epochs;
 mod error;
 mod evidence;
 mod hosts;
+mod intake;
 mod json;
 mod layer;
 mod ledger;
@@ -25,12 +28,16 @@ mod payloads;
 mod records;
 mod request;
 mod router;
+mod search;
 mod spelling;
 mod streams;
 mod submit;
+mod writer;
 
+pub use commit::not_final;
 pub use error::ApiError;
 pub use hosts::Hosts;
+pub use intake::Sender;
 pub use layer::Layered;
 /// The former name of [`ApiBackend`].
 pub use ledger::ApiBackend as Ledger;
@@ -41,3 +48,5 @@ pub use ledger::{
 pub use openapi::Description;
 pub use request::unix_ms;
 pub use router::router;
+pub use search::{Found, Search};
+pub use writer::RELAYED;

@@ -37,6 +37,7 @@ use utoipa_swagger_ui::Config;
     tags(
         (name = "payloads", description = "Bytes that execute at most once"),
         (name = "records", description = "The chain in order"),
+        (name = "entries", description = "Events from log shippers, and searching them"),
         (name = "evidence", description = "Proofs that a validator broke a rule"),
         (name = "status", description = "The status that one server reports"),
     ),

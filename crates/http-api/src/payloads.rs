@@ -43,6 +43,9 @@ pub(crate) const JSON: Form =
 /// Several payloads.
 pub(crate) const BATCH: Form =
     Form { what: "a batch", content_type: "application/json", most: 4 << 20 };
+/// The events of a log shipper, in any of the intake's types.
+pub(crate) const INTAKE: Form =
+    Form { what: "a request", content_type: "*/*", most: cretoai_intake::MAX_BODY_BYTES };
 
 fn content_type(headers: &HeaderMap) -> &str {
     headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default()

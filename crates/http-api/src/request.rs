@@ -1,6 +1,6 @@
 //! The state of port 8080 that all paths share, and the caller of a request.
 
-use crate::{ApiBackend, ApiError, parameters::number, streams::Streams};
+use crate::{ApiBackend, ApiError, intake::Capacity, parameters::number, streams::Streams};
 use axum::{
     Extension,
     body::Body,
@@ -34,6 +34,7 @@ pub(crate) struct Api {
     pub(crate) waiting: Arc<Budget>,
     pub(crate) answering: Arc<Budget>,
     pub(crate) streams: Arc<Streams>,
+    pub(crate) intake: Capacity,
 }
 
 impl Api {
@@ -45,6 +46,7 @@ impl Api {
             waiting: Budget::new(WAITING),
             answering: Budget::new(ANSWERING),
             streams: Arc::default(),
+            intake: Capacity::default(),
         }
     }
 

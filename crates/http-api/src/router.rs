@@ -1,8 +1,8 @@
 //! The router of port 8080: all paths together, with their document.
 
 use crate::{
-    ApiBackend, ApiError, Description, Layered, batch, caching::marked, epochs, evidence, lookup,
-    openapi, page, records, request::Api, submit,
+    ApiBackend, ApiError, Description, Layered, batch, caching::marked, entry_stream, epochs,
+    evidence, intake, lookup, openapi, page, records, request::Api, search, submit,
 };
 use axum::{Json, extract::State};
 use cretoai_client::api::NodeStatus;
@@ -12,6 +12,7 @@ use utoipa_axum::{router::OpenApiRouter, routes};
 const PATHS: &str = "POST /v1/payloads, POST /v1/payloads:batch, GET /v1/payloads/{id}, GET \
     /v1/receipts/{id}, GET /v1/records, GET /v1/records/{sequence}, GET /v1/stream, GET \
     /v1/vertices/{author}/{height}, GET /v1/evidence, GET /v1/evidence/{number}, GET /v1/genesis, \
+    POST /v1/intake/{topic}, GET /v1/entries, GET /v1/entries/{id}, GET /v1/stream/entries, \
     GET /v1/epochs, GET /v1/validators, GET /v1/status, GET /openapi.json, GET /docs and GET /";
 
 /// The router of port 8080. `default_wait_ms` is how long a submission waits for its outcome unless
@@ -26,6 +27,9 @@ pub fn router(
         .merge(batch::documented())
         .merge(lookup::documented())
         .merge(records::documented())
+        .merge(intake::documented())
+        .merge(search::documented())
+        .merge(entry_stream::documented())
         .merge(evidence::documented())
         .merge(epochs::documented())
         .routes(routes!(status));

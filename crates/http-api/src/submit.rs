@@ -1,7 +1,7 @@
 //! Submitting a payload, and waiting for its outcome.
 
 use crate::{
-    ApiError, Lookup, Progress, Submitted, Topics, json,
+    ApiError, Lookup, Progress, Submitted, json,
     naming::{named, naming, naming_header},
     openapi::{Binary, Refusal},
     outcomes::{early, expired, late, maybe_pruned, not_kept, undecided},
@@ -9,6 +9,7 @@ use crate::{
     payloads::{JSON, PAYLOAD, check_content_type, has_type_of, read_body},
     request::{Api, of},
     spelling::{SUBMIT, check_spelling},
+    writer::Writer,
 };
 use axum::{
     Extension, Json,
@@ -56,23 +57,24 @@ impl Api {
         &self,
         query: &SubmitQuery,
         caller: Caller,
-        topics: Option<&Topics>,
+        writer: &Writer,
         request: Request,
     ) -> Settled {
         let now_ms = self.ledger.time_ms()?;
         let (Parts { headers, .. }, body) = request.into_parts();
         if has_type_of(&headers, &JSON) {
-            return self.take_in_json(query, caller, topics, headers, body).await;
+            return self.take_in_json(query, caller, writer, headers, body).await;
         }
         check_content_type(&headers, &PAYLOAD)?;
         let wait = self.wait(query.wait.as_deref())?;
-        let topic = permitted_topic(query.topic.as_deref(), topics)?;
+        let topic = permitted_topic(query.topic.as_deref(), writer.topics.as_ref())?;
         let naming = naming(&headers, now_ms)?;
         let mut charge = self.receiving.charge(caller);
         let data = read_body(&PAYLOAD, &headers, body, &mut charge).await?;
         // The headers are part of the buffer that the connection read them into. The next request,
         // of whichever client, gets it while this client waits.
         drop((charge, headers));
+        writer.check(topic.as_ref(), &data)?;
         // The body may have taken seconds.
         let now_ms = self.ledger.time_ms()?;
         self.settle(caller, topic, naming, data.into(), now_ms, wait).await
@@ -83,7 +85,7 @@ impl Api {
         &self,
         query: &SubmitQuery,
         caller: Caller,
-        topics: Option<&Topics>,
+        writer: &Writer,
         headers: HeaderMap,
         body: Body,
     ) -> Settled {
@@ -104,7 +106,7 @@ impl Api {
         let one = one.map_err(|why| bad("data", format!("the body is not a payload: {why}")))?;
         drop((charge, headers, text));
         let now_ms = self.ledger.time_ms()?;
-        let (topic, naming, data) = unpacked(one, topics, now_ms)?;
+        let (topic, naming, data) = unpacked(one, writer, now_ms)?;
         self.settle(caller, topic, naming, data, now_ms, wait).await
     }
 
@@ -113,7 +115,7 @@ impl Api {
         &self,
         caller: Caller,
         batch: Vec<BatchedPayload>,
-        topics: Option<&Topics>,
+        writer: &Writer,
         now_ms: u64,
         wait: Duration,
     ) -> Vec<Settled> {
@@ -122,7 +124,7 @@ impl Api {
         let mut in_time = Vec::with_capacity(batch.len());
         // The ledger gets the payloads that may be in time, and only their names stay here.
         let take = |one: BatchedPayload| -> Result<(Naming, Option<Payload>), ApiError> {
-            let (topic, naming, data) = unpacked(one, topics, now_ms)?;
+            let (topic, naming, data) = unpacked(one, writer, now_ms)?;
             let payload = held(&mut charge, overhead, topic, naming, data)?;
             if naming.valid_until_ms <= now_ms {
                 return Ok((naming, Some(payload)));
@@ -277,13 +279,15 @@ impl Api {
 /// Reads a payload that came as JSON: its topic, its name and its bytes.
 fn unpacked(
     one: BatchedPayload,
-    topics: Option<&Topics>,
+    writer: &Writer,
     now_ms: u64,
 ) -> Result<(Option<Topic>, Naming, Vec<u8>), ApiError> {
-    let topic = permitted_topic(one.topic.as_deref(), topics)?;
+    let topic = permitted_topic(one.topic.as_deref(), writer.topics.as_ref())?;
     let until = one.valid_until.map(|ms| ms.to_string());
     let naming = named(one.idempotency_key.as_deref(), until.as_deref(), now_ms)?;
-    Ok((topic, naming, json::data(&one.data)?))
+    let data = json::data(&one.data)?;
+    writer.check(topic.as_ref(), &data)?;
+    Ok((topic, naming, data))
 }
 
 /// The payload of a client that waits for its outcome, if there is room for one more. It takes
@@ -357,14 +361,14 @@ async fn submit(
     State(api): State<Arc<Api>>,
     query: Result<Query<SubmitQuery>, QueryRejection>,
     caller: Option<Extension<Caller>>,
-    topics: Option<Extension<Topics>>,
+    writer: Writer,
     request: Request,
 ) -> Result<Response, ApiError> {
     let answer = async {
         let Query(query) = query.map_err(bad_query)?;
         check_spelling(request.uri(), SUBMIT)?;
         let prefix = forwarded_prefix(request.headers());
-        let taken = api.take_in(&query, of(caller), topics.as_deref(), request);
+        let taken = api.take_in(&query, of(caller), &writer, request);
         let (code, status) = taken.await?;
         if code != StatusCode::ACCEPTED {
             return Ok((code, Json(status)).into_response());
