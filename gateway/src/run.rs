@@ -29,6 +29,7 @@ use axum::body::Body;
 use clap::Parser;
 use cretoai_control::keys::{MlDsa87, SecretKey};
 use cretoai_http_api::{Description, Hosts, Layered, router};
+use cretoai_intake::IntakeArguments;
 use cretoai_serve::{Arriving, Limits, Listener, Watch};
 use cretoai_types::{EpochPin, SignedGenesis};
 use hyper::Request;
@@ -129,6 +130,12 @@ pub struct Arguments {
     /// The name of this gateway in its responses.
     #[arg(long, env = "POD_NAME", default_value = "gateway")]
     pub name: String,
+    /// Log every API request with its caller, URI and status.
+    #[arg(long, env = "CRETO_ACCESS_LOG")]
+    pub access_log: bool,
+    /// The rules of intake topics.
+    #[command(flatten)]
+    pub intake: IntakeArguments,
 }
 
 /// Counts the connections of a port.
@@ -211,6 +218,7 @@ pub async fn run_until(
     stop: impl Future<Output = ()>,
 ) -> Result<()> {
     let cors = Cors::new(&arguments.cors_origins).context("--cors-origin")?;
+    let rules = arguments.intake.rules().map_err(anyhow::Error::msg)?;
     let genesis = &arguments.genesis;
     let bytes =
         std::fs::read(genesis).with_context(|| format!("--genesis {}", genesis.display()))?;
@@ -264,7 +272,7 @@ pub async fn run_until(
     let bound = Listening { clients: clients.local_addr()?, metrics: probes_port.local_addr()? };
 
     let backend =
-        QuorumBackend::new(Arc::clone(&chain), Arc::clone(&metrics), arguments.name, bytes);
+        QuorumBackend::new(Arc::clone(&chain), Arc::clone(&metrics), arguments.name, bytes, rules);
     let rates = (arguments.requests_per_second > 0)
         .then(|| Arc::new(Rates::new(arguments.requests_per_second)));
     let description =
@@ -276,6 +284,7 @@ pub async fn run_until(
         keys,
         rates,
         cors,
+        access_log: arguments.access_log,
         log_throttle: LogThrottle::default(),
         metrics: Arc::clone(&metrics),
         stopping: Arc::clone(&stopping),

@@ -1,6 +1,7 @@
 //! The checks of port 8080: what each caller may do, and how often.
 
 use super::{
+    access_log::Access,
     cors::Cors,
     oidc::Keys,
     principal::{Holder, Role},
@@ -15,7 +16,7 @@ use axum::{
     http::{HeaderValue, Method, StatusCode, header},
     response::{IntoResponse, Response},
 };
-use cretoai_http_api::{ApiError, Layered, Rights, Tally};
+use cretoai_http_api::{ApiError, Layered, Rights, Sender, Tally};
 use cretoai_serve::{Caller, PeerCertificate};
 use std::{
     net::{IpAddr, Ipv4Addr},
@@ -37,6 +38,7 @@ pub(crate) struct Guard {
     pub(crate) keys: Arc<Keys>,
     pub(crate) rates: Option<Arc<Rates>>,
     pub(crate) cors: Option<Cors>,
+    pub(crate) access_log: bool,
     pub(crate) log_throttle: LogThrottle,
     pub(crate) metrics: Arc<Metrics>,
     /// Whether the gateway was told to stop.
@@ -138,6 +140,9 @@ impl Guard {
     fn admit(self: &Arc<Self>, request: &mut Request) -> Result<(), ApiError> {
         let shown = Shown::of(request);
         let holder = shown.as_ref().map(|shown| self.holder(shown));
+        if let Some(Ok(holder)) = &holder {
+            request.extensions_mut().insert(Sender(Arc::clone(&holder.name)));
+        }
         let who = match &holder {
             Some(Ok(holder)) => RateKey::Holder(Arc::clone(&holder.name)),
             // A caller with a wrong token is counted like one without a token.
@@ -181,20 +186,35 @@ impl Guard {
     }
 }
 
+async fn admit_and_serve(guard: &Arc<Guard>, api: Layered, mut request: Request) -> Response {
+    let client = address(&request).into();
+    let admitted = guard.admit(&mut request);
+    let access = guard.access_log.then(|| Access::of(&request, client)).flatten();
+    let response = match admitted {
+        Ok(()) => client::serve(address(&request), api, request).await,
+        Err(error) => {
+            let is_intake = request.uri().path().starts_with("/v1/intake/");
+            let error = if is_intake { error.retryable() } else { error };
+            error
+                .header(header::CACHE_CONTROL, HeaderValue::from_static("no-store"))
+                .into_response()
+        }
+    };
+    if let Some(access) = access {
+        access.log(response.status());
+    }
+    response
+}
+
 /// The layer around the router.
-pub(crate) async fn guard(guard: Arc<Guard>, api: Layered, mut request: Request) -> Response {
+pub(crate) async fn guard(guard: Arc<Guard>, api: Layered, request: Request) -> Response {
     let began = Instant::now();
     let origin = guard.cors.as_ref().map(|cors| cors.allowed_origin(&request));
     let preflight = guard.cors.as_ref().and_then(|cors| cors.preflight(&request));
     let is_status = request.method() == Method::GET && request.uri().path() == "/v1/status";
     let mut response = match preflight {
         Some(response) => response,
-        None => match guard.admit(&mut request) {
-            Ok(()) => client::serve(address(&request), api, request).await,
-            Err(error) => error
-                .header(header::CACHE_CONTROL, HeaderValue::from_static("no-store"))
-                .into_response(),
-        },
+        None => admit_and_serve(&guard, api, request).await,
     };
     if is_status {
         response = guard.with_warnings(response).await;

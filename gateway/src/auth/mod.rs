@@ -1,5 +1,6 @@
 //! Authentication, authorization and rate limits of the client port.
 
+mod access_log;
 pub(crate) mod certificates;
 mod claims;
 pub(crate) mod cors;

@@ -9,15 +9,17 @@
 //! | the receipt of a payload that executed in this epoch | the gateway verified it |
 //! | any other receipt | the same, and `w` nodes name the same outcome |
 //! | what came before a restore | `w` nodes give the same answer, because the ids are the old chain's |
-//! | records, vertices, evidence | `w` nodes give the same answer |
+//! | records, vertices, evidence, searches | `w` nodes give the same answer |
 
 use super::{follower::Chain, members::Node, read::older_nodes, submit::submission};
 use crate::{client, metrics::Metrics};
 use cretoai_client::api::{EvidenceList, NodeStatus, RecordPage, VertexView};
 use cretoai_control::api::{PeerStatus, QuorumStatus, Role};
 use cretoai_http_api::{
-    Answer, ApiError, EPOCHS_BYTES, Ledger, Lookup, PAGE_PAYLOADS, Progress, Submitted,
+    Answer, ApiError, EPOCHS_BYTES, Found, Ledger, Lookup, PAGE_PAYLOADS, Progress, Search,
+    Submitted,
 };
+use cretoai_intake::Rules;
 use cretoai_types::{
     Epoch, EpochStep, Hash, Height, NodeId, Origin, Payload, Receipt, Sequence, Topic,
 };
@@ -48,6 +50,7 @@ pub(crate) struct QuorumBackend {
     pub(super) metrics: Arc<Metrics>,
     name: String,
     genesis: Vec<u8>,
+    rules: Rules,
     turn: AtomicUsize,
     /// The first sequence that the latest unsuccessful lookup covered at `w` nodes.
     pub(super) searched_since: AtomicU64,
@@ -60,9 +63,10 @@ impl QuorumBackend {
         metrics: Arc<Metrics>,
         name: String,
         genesis: Vec<u8>,
+        rules: Rules,
     ) -> Self {
         let turn = AtomicUsize::new(0);
-        Self { chain, metrics, name, genesis, turn, searched_since: AtomicU64::new(1) }
+        Self { chain, metrics, name, genesis, rules, turn, searched_since: AtomicU64::new(1) }
     }
 
     /// The nodes in the order in which this request asks them. The next one begins elsewhere.
@@ -119,6 +123,18 @@ impl Ledger for QuorumBackend {
             Ok(Submitted { id, progress })
         }
         .boxed()
+    }
+
+    fn commit<'a>(&'a self, payloads: &'a [Payload], timeout: Duration) -> Answer<'a, Vec<Hash>> {
+        self.commit_entries(payloads, timeout).boxed()
+    }
+
+    fn intake_rules(&self) -> Option<Rules> {
+        Some(self.rules.clone())
+    }
+
+    fn search(&self, search: Search) -> Answer<'_, Found> {
+        self.find_entries(search).boxed()
     }
 
     fn overhead(&self) -> usize {

@@ -6,6 +6,7 @@
 pub(crate) mod agreement;
 pub(crate) mod backend;
 pub(crate) mod clock;
+mod entries;
 pub(crate) mod epochs;
 pub(crate) mod follower;
 mod lookup;

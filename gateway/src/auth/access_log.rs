@@ -1,0 +1,31 @@
+//! The access log: who requested what, and with which result.
+
+use axum::{
+    extract::Request,
+    http::{Method, StatusCode, Uri},
+};
+use cretoai_http_api::Sender;
+use std::{net::IpAddr, sync::Arc};
+
+/// A request to the API that is logged once its status is known.
+pub(crate) struct Access {
+    /// The authenticated caller, also of a request that is then refused.
+    caller: Option<Arc<str>>,
+    client: IpAddr,
+    method: Method,
+    uri: Uri,
+}
+
+impl Access {
+    pub(crate) fn of(request: &Request, client: IpAddr) -> Option<Self> {
+        let (method, uri) = (request.method().clone(), request.uri().clone());
+        let caller = request.extensions().get::<Sender>().map(|sender| Arc::clone(&sender.0));
+        uri.path().starts_with("/v1/").then_some(Self { caller, client, method, uri })
+    }
+
+    pub(crate) fn log(self, status: StatusCode) {
+        let Self { caller, client, method, uri } = self;
+        let (caller, status) = (caller.as_deref().unwrap_or("-"), status.as_u16());
+        tracing::info!(caller, %client, %method, %uri, status, "access");
+    }
+}

@@ -1,0 +1,146 @@
+//! Entries at the gateway: batched submission, and quorum reads of searches.
+
+use super::{backend::QuorumBackend, members::Node};
+use axum::{
+    body::Bytes,
+    http::{Request, StatusCode, header},
+};
+use cretoai_client::api::{Batch, BatchAnswers, BatchedPayload, Problem};
+use cretoai_control::api::encode_base64;
+use cretoai_entry::EntryPage;
+use cretoai_http_api::{ApiError, Found, RELAYED, Search, not_final};
+use cretoai_types::{Hash, Outcome, Payload};
+use futures::future::try_join_all;
+use std::{
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    time::Duration,
+};
+use tokio::time::{sleep, timeout};
+
+/// The most payloads in a batch.
+const BATCH: usize = 256;
+/// The size of the largest response to a batch, in bytes.
+const RESPONSE_BYTES: usize = 1 << 20;
+/// How long a node has to accept a batch, and then to get it ordered, before the next node gets it.
+const HEDGE: Duration = Duration::from_secs(1);
+const BACKOFF: Duration = Duration::from_millis(50);
+
+/// Why a node did not accept a batch.
+enum Refused {
+    /// It is busy or slow, and may accept the batch soon.
+    Busy,
+    /// It accepts no payloads.
+    Unavailable(String),
+}
+
+fn refused(problem: &Problem) -> Refused {
+    if problem.status == StatusCode::TOO_MANY_REQUESTS.as_u16() || problem.code == "overloaded" {
+        return Refused::Busy;
+    }
+    Refused::Unavailable(problem.detail.clone())
+}
+
+fn batch_request(payloads: &[&Payload]) -> Option<Request<Bytes>> {
+    let batched = |payload: &&Payload| BatchedPayload {
+        data: encode_base64(&payload.data),
+        topic: payload.topic.clone().map(String::from),
+        idempotency_key: Some(hex::encode(payload.key)),
+        valid_until: Some(payload.valid_until_ms),
+    };
+    let body = serde_json::to_vec(&Batch { payloads: payloads.iter().map(batched).collect() });
+    let request = Request::post("/v1/payloads:batch?wait=0")
+        .header(header::CONTENT_TYPE, "application/json")
+        .header(RELAYED, "1");
+    request.body(body.ok()?.into()).ok()
+}
+
+/// Sends payloads to one node, one batch after the other, so that its lane keeps their order.
+async fn relay(node: &Node, payloads: &[&Payload]) -> Result<(), Refused> {
+    for batch in payloads.chunks(BATCH) {
+        let request = batch_request(batch).ok_or(Refused::Busy)?;
+        let _permit = node.submissions.acquire().await;
+        let response = match node.server.exchange(request, RESPONSE_BYTES, HEDGE).await {
+            Ok(response) => response,
+            Err(error) if error.may_have_arrived() => return Err(Refused::Busy),
+            Err(error) => return Err(Refused::Unavailable(error.to_string())),
+        };
+        if let Some(problem) = response.problem() {
+            return Err(refused(&problem));
+        }
+        let results: BatchAnswers =
+            response.json().map_err(|e| Refused::Unavailable(e.to_string()))?;
+        if let Some(problem) = results.answers.iter().find_map(|result| result.problem.as_ref()) {
+            return Err(refused(problem));
+        }
+    }
+    Ok(())
+}
+
+impl QuorumBackend {
+    /// Submits entries, and returns their ids once `w` nodes report that all of them executed. A
+    /// node's response only decides where they are sent next.
+    pub(super) async fn commit_entries(
+        &self,
+        payloads: &[Payload],
+        limit: Duration,
+    ) -> Result<Vec<Hash>, ApiError> {
+        let executed: Vec<AtomicBool> = payloads.iter().map(|_| AtomicBool::new(false)).collect();
+        let mut outcomes = Vec::with_capacity(payloads.len());
+        for (payload, executed) in payloads.iter().zip(&executed) {
+            let id = payload.id(self.chain.id);
+            let expected = self.chain.expect(&id);
+            let mut expected = expected
+                .ok_or_else(|| ApiError::not_ready("this gateway does not follow the chain yet"))?;
+            outcomes.push(async move {
+                let outcome = expected.place().await.outcome;
+                executed.store(true, Relaxed);
+                let is_final = matches!(outcome, Outcome::Executed | Outcome::Duplicate { .. });
+                is_final.then_some(id).ok_or_else(not_final)
+            });
+        }
+        tokio::select! {
+            biased;
+            ids = timeout(limit, try_join_all(outcomes)) => ids.map_err(|_| not_final())?,
+            error = self.relay_in_turn(payloads, &executed) => Err(error),
+        }
+    }
+
+    /// Sends what has not executed to one node after the other. Ends only if all are unavailable.
+    async fn relay_in_turn(&self, payloads: &[Payload], executed: &[AtomicBool]) -> ApiError {
+        let (nodes, mut unavailable) = (self.nodes(), 0);
+        for (attempt, node) in nodes.iter().cycle().enumerate() {
+            let mut pending = Vec::new();
+            for (payload, executed) in payloads.iter().zip(executed) {
+                pending.extend((!executed.load(Relaxed)).then_some(payload));
+            }
+            if attempt > 0 {
+                self.metrics.repeated.inc_by(pending.len() as u64);
+            }
+            let pause = match relay(node, &pending).await {
+                Ok(()) => HEDGE,
+                Err(Refused::Busy) => BACKOFF,
+                Err(Refused::Unavailable(why)) => {
+                    unavailable += 1;
+                    if unavailable < nodes.len() {
+                        continue;
+                    }
+                    let detail = format!("no node accepts payloads now; last error: {why}");
+                    return ApiError::not_ready(&detail);
+                }
+            };
+            unavailable = 0;
+            sleep(pause).await;
+        }
+        ApiError::not_ready("this gateway knows no nodes")
+    }
+
+    /// The page that `w` nodes return identically, each after searching the whole range.
+    pub(super) async fn find_entries(&self, search: Search) -> Result<Found, ApiError> {
+        let covering = |page: EntryPage, _| {
+            (page.complete && (page.from, page.to) == (search.from, search.to)).then_some(page)
+        };
+        let EntryPage { entries, next, .. } = self.read(&search.path(), covering).await?;
+        let next = next.as_deref().map(str::parse).transpose().map_err(ApiError::internal)?;
+        Ok(Found { entries, next })
+    }
+}
