@@ -12,6 +12,7 @@ pub mod metrics;
 pub mod process;
 pub mod run;
 pub mod runtime;
+pub mod search;
 pub mod storage;
 mod sync;
 pub mod transport;

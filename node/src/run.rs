@@ -27,10 +27,12 @@ use crate::{
         handle::{GenesisStore, Runtime},
         safety::task_or_stop,
     },
+    search::SearchIndex,
     transport::Datagrams,
 };
 use anyhow::Context;
 use cretoai_http_api::{Hosts, Layered};
+use cretoai_intake::Rules;
 use cretoai_types::SignedGenesis;
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{
@@ -93,6 +95,16 @@ pub const KILLED: &str = "killed";
 pub async fn run_until<R: Runtime>(
     config: Config,
     options: Options,
+    stop: impl Future<Output = &'static str>,
+) -> anyhow::Result<()> {
+    run_with_intake::<R>(config, options, Rules::default(), stop).await
+}
+
+/// As [`run_until`], with the topics that `dev` reserves for the intake.
+pub(crate) async fn run_with_intake<R: Runtime>(
+    config: Config,
+    options: Options,
+    rules: Rules,
     stop: impl Future<Output = &'static str>,
 ) -> anyhow::Result<()> {
     if ATTACKS {
@@ -187,10 +199,13 @@ pub async fn run_until<R: Runtime>(
     let mut ports = JoinSet::new();
     let probes_router = probes::router(Arc::clone(&server), &config.metrics);
     let wait_ms = config.consensus.finality_timeout_ms.saturating_mul(10);
+    let index = SearchIndex::new(&config.node.data_dir);
+    let api =
+        client_api::router_with(Arc::clone(&server), wait_ms, rules, Some(Arc::clone(&index)));
     for (whom, port, router) in [
         ("metrics and probes", probes_port, Layered::from(probes_router)),
         ("the operator", control_port, control::router(Arc::clone(&server)).into()),
-        ("clients", client_port, client_api::router(Arc::clone(&server), wait_ms)),
+        ("clients", client_port, api),
     ] {
         let served = port.serve(router, Arc::clone(&metrics), closing.clone());
         ports.spawn(task_or_stop(whom, served));
@@ -227,8 +242,10 @@ pub async fn run_until<R: Runtime>(
             None
         }
     };
+    let mut indexing = JoinSet::new();
     if let Some(node) = &node {
         server.set_ledger(node.clone());
+        indexing.spawn(Arc::clone(&index).follow(node.clone()));
         tracing::info!(chain_id = %server.chain_id().unwrap_or_default(), "serving");
         let reason = stop.await;
         let grace_ms = options.stop_grace.as_millis();
@@ -240,6 +257,8 @@ pub async fn run_until<R: Runtime>(
     }
     close.send_replace(true);
     while ports.join_next().await.is_some() {}
+    indexing.shutdown().await;
+    tokio::task::spawn_blocking(move || index.close()).await?;
     if let Some(node) = node {
         R::stop(node).await;
     }

@@ -11,12 +11,13 @@ use super::{
 use crate::{
     config::Config,
     http::{ServeError, server_state::Identification},
-    run::{KILLED, Options, run_until, shut_down},
+    run::{KILLED, Options, run_with_intake, shut_down},
     runtime::NodeRuntime,
 };
 use anyhow::{Context, bail};
 use clap::Args;
 use cretoai_client::{API_PORT, Client, Credentials, api::NodeStatus};
+use cretoai_intake::{IntakeArguments, Rules};
 use cretoai_types::{FaultModel, SignedGenesis};
 use std::{
     net::{IpAddr, Ipv4Addr, SocketAddr},
@@ -56,6 +57,9 @@ pub struct DevArguments {
     /// address.
     #[arg(long = "allowed-host", value_name = "NAME")]
     pub allowed_hosts: Vec<String>,
+    /// The rules of intake topics.
+    #[command(flatten)]
+    pub intake: IntakeArguments,
 }
 
 /// Runs the nodes until SIGINT or SIGTERM.
@@ -64,6 +68,7 @@ pub struct DevArguments {
 /// When no chain can be made, or a node does not start.
 pub fn run(arguments: &DevArguments) -> anyhow::Result<()> {
     let began = Instant::now();
+    let rules = arguments.intake.rules().map_err(anyhow::Error::msg)?;
     let temporary = match arguments.folder {
         Some(_) => None,
         None => Some(
@@ -100,7 +105,8 @@ pub fn run(arguments: &DevArguments) -> anyhow::Result<()> {
         .build()
         .context("starting the runtime")?;
     let hosts = &arguments.allowed_hosts;
-    let ended = runtime.block_on(run_all(folder, &genesis, hosts, temporary.is_some(), began));
+    let ended =
+        runtime.block_on(run_all(folder, &genesis, hosts, &rules, temporary.is_some(), began));
     shut_down(runtime);
     ended
 }
@@ -122,6 +128,7 @@ async fn run_all(
     folder: &Path,
     genesis: &SignedGenesis,
     allowed_hosts: &[String],
+    rules: &Rules,
     temporary: bool,
     began: Instant,
 ) -> anyhow::Result<()> {
@@ -138,7 +145,15 @@ async fn run_all(
         let kill = Arc::new(Notify::new());
         places.push(Place { name, clients, metrics, kill: Arc::clone(&kill) });
         let (genesis, hosts) = (genesis.clone(), allowed_hosts.to_vec());
-        running.spawn(supervise(config, genesis, clients, hosts, stop.subscribe(), kill));
+        running.spawn(supervise(
+            config,
+            genesis,
+            clients,
+            hosts,
+            rules.clone(),
+            stop.subscribe(),
+            kill,
+        ));
     }
     let ended = tokio::select! {
         first = running.join_next() => match first {
@@ -168,6 +183,7 @@ async fn supervise(
     genesis: SignedGenesis,
     clients: SocketAddr,
     allowed_hosts: Vec<String>,
+    rules: Rules,
     mut stop: watch::Receiver<bool>,
     kill: Arc<Notify>,
 ) -> anyhow::Result<()> {
@@ -195,7 +211,8 @@ async fn supervise(
                 () = kill.notified() => KILLED,
             }
         };
-        let ended = run_until::<NodeRuntime>(config.clone(), options, stopped).await;
+        let ended =
+            run_with_intake::<NodeRuntime>(config.clone(), options, rules.clone(), stopped).await;
         ended.with_context(|| name.clone())?;
         if *stop.borrow() {
             return Ok(());

@@ -7,6 +7,7 @@ use super::{
 };
 use crate::{
     runtime::handle::{self, SubmitError, SubmitTicket, Unreadable},
+    search::SearchIndex,
     storage::{Decided, Receipted},
 };
 use cretoai_client::api::{
@@ -14,9 +15,10 @@ use cretoai_client::api::{
     executed_at,
 };
 use cretoai_http_api::{
-    Answer, Description, EPOCHS_BYTES, Layered, Ledger, Lookup, PAGE_PAYLOADS, Progress, Submitted,
-    router as serve,
+    Answer, Description, EPOCHS_BYTES, Found, Layered, Ledger, Lookup, PAGE_PAYLOADS, Progress,
+    Search, Submitted, router as serve,
 };
+use cretoai_intake::Rules;
 use cretoai_types::{
     Epoch, EpochStep, Hash, Height, NodeId, OutcomeLeaf, Payload, Receipt, Sequence, Topic,
 };
@@ -38,7 +40,18 @@ const DECISION_WAIT: Duration = Duration::from_secs(1);
 /// The router of port 8080. `default_wait_ms` is how long a submission waits for its outcome unless
 /// it says otherwise.
 pub fn router(server: Arc<ServerState>, default_wait_ms: u64) -> Layered {
-    let own = LocalBackend { server: Arc::clone(&server), permits: Permits::new(LOOKUPS) };
+    router_with(server, default_wait_ms, Rules::default(), None)
+}
+
+/// As [`router`], with rules for the intake and an index for searches.
+pub fn router_with(
+    server: Arc<ServerState>,
+    default_wait_ms: u64,
+    rules: Rules,
+    index: Option<Arc<SearchIndex>>,
+) -> Layered {
+    let permits = Permits::new(LOOKUPS);
+    let own = LocalBackend { server: Arc::clone(&server), permits, rules, index };
     let description = Description { title: "CretoAI node", tokens: false, rates: false };
     let api = serve(Arc::new(own), default_wait_ms, description);
     api.within(move |api, request| door::guard(Arc::clone(&server), api, request))
@@ -48,6 +61,8 @@ pub fn router(server: Arc<ServerState>, default_wait_ms: u64) -> Layered {
 struct LocalBackend {
     server: Arc<ServerState>,
     permits: Arc<Permits>,
+    rules: Rules,
+    index: Option<Arc<SearchIndex>>,
 }
 
 impl LocalBackend {
@@ -174,6 +189,25 @@ impl Ledger for LocalBackend {
             }
         };
         tickets.into_iter().map(|ticket| self.outcome(ticket, wait).boxed()).collect()
+    }
+
+    fn intake_rules(&self) -> Option<Rules> {
+        Some(self.rules.clone())
+    }
+
+    fn accepts_relayed_entries(&self) -> bool {
+        true
+    }
+
+    fn search(&self, search: Search) -> Answer<'_, Found> {
+        async move {
+            let index = self.index.clone();
+            let index =
+                index.ok_or_else(|| ApiError::not_ready("this node has no search index"))?;
+            index.catch_up(&search).await;
+            self.read(move |ledger| Ok(index.search(&ledger, &search))).await?
+        }
+        .boxed()
     }
 
     fn count_refusal(&self) {

@@ -10,6 +10,7 @@ use crate::{
 };
 use cretoai_client::api::{EvidenceList, NodeStatus};
 use cretoai_control::keys::SecretKey;
+use cretoai_entry::EntryView;
 use cretoai_serve::Caller;
 use cretoai_types::{
     Epoch, EpochStep, Hash, Height, NodeId, Origin, Payload, PublicKey, Ready, Sequence,
@@ -66,6 +67,24 @@ pub trait NodeHandle: Send + Sync + 'static {
         sequence: Sequence,
         topic: Option<&Topic>,
     ) -> Result<Option<Decided>, Unreadable>;
+
+    /// As [`crate::storage::Storage::entries`].
+    ///
+    /// # Errors
+    /// [`Unreadable`].
+    fn entries(
+        &self,
+        _sequence: Sequence,
+        _wanted: Option<&[u32]>,
+        _each: &mut dyn FnMut(EntryView),
+    ) -> Result<Option<Hash>, Unreadable> {
+        Ok(None)
+    }
+
+    /// Whether the free space of the disk is below its reserve.
+    fn is_low_on_space(&self) -> bool {
+        false
+    }
 
     /// The time of that decision, Unix milliseconds. Reads no vertex.
     ///

@@ -16,6 +16,7 @@
 
 mod archive;
 mod background;
+mod entries;
 mod error;
 mod evidence;
 mod fetch;

@@ -14,6 +14,7 @@ mod http;
 mod http_limits;
 mod http_outcomes;
 mod init;
+mod intake;
 mod largest;
 mod memory;
 mod migration;

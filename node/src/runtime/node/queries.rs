@@ -14,6 +14,7 @@ use crate::{
 use bytes::Bytes;
 use cretoai_client::api::{EvidenceList, NodeStatus};
 use cretoai_consensus::Message;
+use cretoai_entry::EntryView;
 use cretoai_serve::Caller;
 use cretoai_types::{
     Epoch, EpochStep, Hash, Height, NodeId, Origin, Payload, PublicKey, Ready, Sequence,
@@ -140,6 +141,19 @@ impl NodeHandle for Node {
         topic: Option<&Topic>,
     ) -> Result<Option<Decided>, Unreadable> {
         Ok(self.store.storage().decided(self.facts.chain_id, sequence, topic)?)
+    }
+
+    fn entries(
+        &self,
+        sequence: Sequence,
+        wanted: Option<&[u32]>,
+        each: &mut dyn FnMut(EntryView),
+    ) -> Result<Option<Hash>, Unreadable> {
+        Ok(self.store.storage().entries(self.facts.chain_id, sequence, wanted, each)?)
+    }
+
+    fn is_low_on_space(&self) -> bool {
+        self.vitals.shortage().is_some()
     }
 
     fn time_of(&self, sequence: Sequence) -> Result<Option<u64>, Unreadable> {

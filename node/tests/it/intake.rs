@@ -1,0 +1,275 @@
+//! The intake and search on four real nodes behind a real gateway.
+
+use crate::cluster::{Addresses, Running, addresses, all_ready, birth, start, until};
+use clap::Parser;
+use cretoai_client::{Answer, Credentials, Server};
+use cretoai_control::{api::encode_base64, client::ControlClient, keys::SecretKey};
+use cretoai_entry::{EntryPage, EntryView, Metadata, salted, sha256};
+use hyper::Request;
+use serde_json::{Value, json};
+use std::{net::SocketAddr, time::Duration};
+use tempfile::TempDir;
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
+    sync::oneshot,
+};
+
+const SALT: &str = "a salt of sufficient length";
+const TEXT: (&str, &str) = ("content-type", "text/plain");
+const JSON: (&str, &str) = ("content-type", "application/json");
+const OCTETS: (&str, &str) = ("content-type", "application/octet-stream");
+const RELAYED: (&str, &str) = ("x-creto-relayed-entries", "1");
+
+struct Cluster {
+    gateway: SocketAddr,
+    all: Vec<Addresses>,
+    running: Vec<Running>,
+    admin: SecretKey,
+    volume: TempDir,
+}
+
+/// A caller of one server. Its name is its token.
+struct Caller(Server);
+
+impl Caller {
+    fn new(at: SocketAddr, name: &str) -> Self {
+        let credentials = Credentials { token: Some(name.to_owned()), ..Credentials::default() };
+        Self(Server::new(&format!("http://{at}"), &credentials).unwrap())
+    }
+
+    async fn try_post(&self, path: &str, headers: &[(&str, &str)], body: &[u8]) -> Answer {
+        let request = headers.iter().fold(Request::post(path), |it, (k, v)| it.header(*k, *v));
+        let request = request.body(body.to_vec().into()).unwrap();
+        self.0.call(request, Duration::from_secs(60)).await.unwrap()
+    }
+
+    async fn ingest(&self, path: &str, headers: &[(&str, &str)], body: &[u8]) {
+        self.try_post(&format!("/v1/intake/{path}"), headers, body).await.success().unwrap();
+    }
+
+    async fn get(&self, path: &str) -> Answer {
+        until(path, async || {
+            let response = self.0.get(path, Duration::from_secs(60)).await.ok();
+            response.filter(|response| response.status != 503)
+        })
+        .await
+    }
+
+    async fn search(&self, query: &str) -> Vec<EntryView> {
+        let (mut entries, mut cursor) = (Vec::new(), String::new());
+        loop {
+            let path = format!("/v1/entries?{query}{cursor}");
+            let page: EntryPage = self.get(&path).await.json().unwrap();
+            assert!(page.complete);
+            entries.extend(page.entries);
+            let Some(next) = page.next else { return entries };
+            cursor = format!("&cursor={next}");
+        }
+    }
+
+    async fn only(&self, query: &str) -> EntryView {
+        let mut entries = self.search(query).await;
+        assert_eq!(entries.len(), 1, "{query}");
+        entries.remove(0)
+    }
+
+    async fn texts(&self, query: &str) -> Vec<String> {
+        let text = |entry: EntryView| String::from_utf8(entry.event().unwrap()).unwrap();
+        self.search(query).await.into_iter().map(text).collect()
+    }
+}
+
+fn code(response: &Answer) -> (u16, String) {
+    (response.status.as_u16(), response.problem().map(|it| it.code).unwrap_or_default())
+}
+
+async fn cluster() -> Cluster {
+    let (volume, all) = (tempfile::tempdir().unwrap(), addresses(4));
+    let admin = SecretKey::from_seed(&[42; 32]).unwrap();
+    let control = ControlClient::new(&admin).unwrap();
+    let running = (0..4).map(|n| start(n, volume.path(), &all, &admin)).collect();
+    let (signed, keys) = birth(&control, &all, &admin).await;
+    all_ready(&control, &all, &keys).await;
+
+    let token = |name: &str, topics: &str| {
+        let digest = sha256(name.as_bytes());
+        format!("[[token]]\nname='{name}'\nsha256='{digest}'\nroles=['submit','read']\n{topics}\n")
+    };
+    let (genesis, tokens) = (volume.path().join("genesis"), volume.path().join("tokens"));
+    std::fs::write(&genesis, signed.encode()).unwrap();
+    std::fs::write(&tokens, token("root", "") + &token("shop", "topics=['orders']")).unwrap();
+    let mut flags = vec![
+        "cretoai-api".to_owned(),
+        format!("--genesis={}", genesis.display()),
+        format!("--tokens={}", tokens.display()),
+        "--listen=127.0.0.1:0".into(),
+        "--metrics-listen=127.0.0.1:0".into(),
+        "--intake-subject=orders=/order".into(),
+        "--intake-digest-topic=people".into(),
+        format!("--intake-salt={SALT}"),
+    ];
+    for (member, own) in signed.genesis.members.iter().zip(&all) {
+        flags.push(format!("--node={}=http://{}", member.name, own.clients));
+    }
+    let (bound, listening) = oneshot::channel();
+    tokio::spawn(cretoai_gateway::run_until(
+        cretoai_gateway::Arguments::parse_from(flags),
+        move |at| bound.send(at.clients).unwrap(),
+        std::future::pending(),
+    ));
+    let gateway = listening.await.unwrap();
+    Caller::new(gateway, "root").search("").await;
+    Cluster { gateway, all, running, admin, volume }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn events_come_back_unchanged_and_are_found_within_topic_rights() {
+    let cluster = cluster().await;
+    let [root, shop] = ["root", "shop"].map(|name| Caller::new(cluster.gateway, name));
+    let orders = [r#"{"order": 17}"#, r#"{"order": 18}"#, r#"{"order": 17}"#];
+    shop.ingest(
+        "orders",
+        &[("content-type", "application/x-ndjson")],
+        orders.join("\n").as_bytes(),
+    )
+    .await;
+    let lines: Vec<String> = (0..1_100).map(|n| format!("line {n}")).collect();
+    root.ingest("syslog?subject=17&timeout=30s", &[TEXT], lines.join("\n").as_bytes()).await;
+
+    assert_eq!(root.texts("topic=orders&limit=2").await, orders);
+    assert_eq!(root.texts("sender=shop&subject=17").await, [orders[0]; 2]);
+    assert_eq!(root.texts(&format!("sha256={}", sha256(b"line 7"))).await, ["line 7"]);
+    let mut oldest_first = root.texts("topic=syslog&limit=1000").await;
+    let mut newest_first = root.texts("topic=syslog&order=desc&limit=300").await;
+    newest_first.reverse();
+    assert_eq!(newest_first, oldest_first);
+    oldest_first.sort_by_key(|line| line[5..].parse::<u32>().unwrap());
+    assert_eq!(oldest_first, lines);
+    let first_line = root.search("topic=syslog&limit=1000").await.remove(0);
+    assert_eq!(root.texts(&format!("until={}", first_line.time_ms)).await, orders);
+    assert!(root.texts("since=2126-01-01T00:00:00%2B01:00").await.is_empty());
+    assert_eq!(code(&root.get("/v1/entries?subjekt=17").await), (400, "bad_query".into()));
+
+    assert_eq!(shop.texts("").await, orders);
+    assert_eq!(shop.texts("subject=17").await.len(), 2);
+    for path in ["/v1/entries?topic=syslog", "/v1/stream/entries?topic=syslog"] {
+        assert_eq!(shop.get(path).await.status, 403);
+    }
+    assert_eq!(shop.get(&format!("/v1/entries/{}", first_line.id)).await.status, 404);
+    assert_eq!(shop.try_post("/v1/intake/syslog", &[TEXT], b"x").await.status, 403);
+
+    let mut stream = TcpStream::connect(cluster.gateway).await.unwrap();
+    let head = "GET /v1/stream/entries?from=1 HTTP/1.1\r\nHost: localhost\r\n\
+                Authorization: Bearer shop\r\n\r\n";
+    stream.write_all(head.as_bytes()).await.unwrap();
+    shop.ingest("orders", &[TEXT], b"the last one").await;
+    let mut seen = Vec::new();
+    while !String::from_utf8_lossy(&seen).contains(&encode_base64(b"the last one")) {
+        assert_ne!(stream.read_buf(&mut seen).await.unwrap(), 0);
+    }
+    assert_eq!(String::from_utf8_lossy(&seen).matches("event: entry").count(), 4);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn large_binary_and_personal_events_are_stored_by_their_rules() {
+    let cluster = cluster().await;
+    let root = Caller::new(cluster.gateway, "root");
+    let large: Vec<u8> = (0..2_500_000_u32).map(|n| (n % 251) as u8).collect();
+    let cloudevent = [
+        ("content-type", "application/pdf"),
+        ("ce-specversion", "1.0"),
+        ("ce-id", "1"),
+        ("ce-source", "/shop"),
+        ("ce-type", "signed"),
+        ("ce-subject", "contract%20%C3%A4"),
+    ];
+    root.ingest("files", &cloudevent, &large).await;
+    let entry = root.only("topic=files").await;
+    assert_eq!(
+        (entry.subject.as_deref(), entry.sha256),
+        (Some("contract ä"), Some(sha256(&large)))
+    );
+    assert_eq!(entry.attributes.unwrap()["source"], "/shop");
+    assert!(root.get(&format!("/v1/entries/{}", entry.id)).await.body == large);
+
+    root.ingest("people", &[TEXT], b"born 1970").await;
+    let digest = salted(SALT.as_bytes(), b"born 1970");
+    let entry = root.only(&format!("sha256={digest}")).await;
+    assert_eq!((entry.data, entry.sha256), (None, None));
+    let response = root.get(&format!("/v1/entries/{}", entry.id)).await;
+    assert_eq!(code(&response), (404, "digest_only".into()));
+
+    let node = Caller::new(cluster.all[0].clients, "none");
+    node.ingest("direct", &[JSON], b"[1, 1]").await;
+    let entries = node.search("topic=direct&sender=anonymous").await;
+    assert_eq!(entries.len(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn raw_write_cannot_imitate_an_entry_and_a_bad_request_stores_nothing() {
+    let cluster = cluster().await;
+    let root = Caller::new(cluster.gateway, "root");
+    let node = Caller::new(cluster.all[0].clients, "none");
+    let metadata = Metadata { sender: "shop".into(), ..Metadata::default() };
+    let forged = metadata.inline(b"paid").unwrap();
+    let one = json!({ "data": encode_base64(&forged), "topic": "any" });
+    let batch = json!({ "payloads": [one] }).to_string();
+    let reserved = (400, "reserved_envelope".to_owned());
+    for (server, extra) in [(&root, RELAYED), (&node, ("accept", "*/*"))] {
+        let path = "/v1/payloads?topic=any";
+        assert_eq!(code(&server.try_post(path, &[OCTETS, extra], &forged).await), reserved);
+        let response =
+            server.try_post("/v1/payloads", &[JSON, extra], one.to_string().as_bytes()).await;
+        assert_eq!(code(&response), reserved);
+        let response =
+            server.try_post("/v1/payloads:batch", &[JSON, extra], batch.as_bytes()).await;
+        let results: Value = response.json().unwrap();
+        assert_eq!(results["answers"][0]["problem"]["code"], "reserved_envelope");
+    }
+    let response = root.try_post("/v1/payloads?topic=orders", &[OCTETS], b"raw").await;
+    assert_eq!(code(&response), (400, "reserved_topic".into()));
+
+    let many = "x\n".repeat(250_001);
+    for (headers, body, expected) in [
+        (&[JSON][..], &b"{}\n{"[..], (400, "bad_events")),
+        (&[TEXT], many.as_bytes(), (413, "too_many_events")),
+        (&[TEXT, ("content-encoding", "br")], b"x", (415, "content_type")),
+        (&[("content-type", "application/msgpack")], b"x", (415, "content_type")),
+    ] {
+        let (status, word) = code(&root.try_post("/v1/intake/any", headers, body).await);
+        assert_eq!((status, word.as_str()), expected);
+    }
+    root.try_post("/v1/payloads?topic=any", &[OCTETS], b"raw").await.success().unwrap();
+    let raw = root.only("").await;
+    assert_eq!((raw.sender, raw.sha256), (None, Some(sha256(b"raw"))));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn without_a_quorum_the_intake_responds_503_and_a_deleted_index_is_rebuilt() {
+    let mut cluster = cluster().await;
+    let root = Caller::new(cluster.gateway, "root");
+    root.ingest("log", &[TEXT], b"before").await;
+    for node in cluster.running.split_off(2) {
+        node.stop().await;
+    }
+    for server in [&root, &Caller::new(cluster.all[0].clients, "none")] {
+        let response = server.try_post("/v1/intake/lost", &[TEXT], b"during").await;
+        assert_eq!((response.status.as_u16(), response.header("retry-after")), (503, Some("1")));
+    }
+
+    let volume = cluster.volume.path();
+    let nodes = std::fs::read_dir(volume).unwrap().map(|entry| entry.unwrap().path());
+    let mut indexes: Vec<_> =
+        nodes.map(|node| node.join("search-index")).filter(|index| index.exists()).collect();
+    indexes.sort();
+    std::fs::remove_dir_all(&indexes[3]).unwrap();
+    cluster.running.extend((2..4).map(|n| start(n, volume, &cluster.all, &cluster.admin)));
+    until("a quorum", async || {
+        (root.try_post("/v1/intake/later", &[TEXT], b"after").await.status == 200).then_some(())
+    })
+    .await;
+    let restarted = Caller::new(cluster.all[3].clients, "none");
+    until("the restarted node", async || restarted.texts("topic=later").await.pop()).await;
+    assert_eq!(restarted.texts("topic=log").await, ["before"]);
+}
