@@ -5,9 +5,11 @@ mod bench;
 mod connection;
 mod files;
 mod known_epochs;
+mod lines;
 mod notarize;
 mod prover;
 mod receipt;
+mod search;
 mod settings;
 mod signed_points;
 mod verify;
@@ -89,6 +91,12 @@ enum Verb {
         /// Returns as soon as a node has accepted the payload.
         #[arg(long)]
         no_wait: bool,
+        /// Stores each line as an entry of the topic, with its sender. Empty lines are skipped.
+        #[arg(long, requires = "topic", conflicts_with_all = ["key", "valid_until", "no_wait"])]
+        lines: bool,
+        /// The subject of the lines that name none.
+        #[arg(long, requires = "lines")]
+        subject: Option<String>,
     },
     /// Writes a payload's bytes to standard output. With -o json, its position comes with them.
     Get {
@@ -106,7 +114,15 @@ enum Verb {
         /// Ends after this many records.
         #[arg(long)]
         count: Option<u64>,
+        /// Prints entries with their events instead of records; --count then counts entries. The
+        /// filters below imply it.
+        #[arg(long)]
+        entries: bool,
+        #[command(flatten)]
+        filter: search::Filter,
     },
+    /// Finds entries by topic, time, subject, sender or SHA-256. With -o json, prints JSON Lines.
+    Search(search::Options),
     /// Saves the receipt of a payload and a proof file, which `verify` reads.
     Receipt(receipt::Options),
     /// Records the SHA-256 digests of files, and saves a proof file beside each.
@@ -190,7 +206,10 @@ async fn run(arguments: &Arguments) -> Result<()> {
         .expecting(signed_points::of_home(arguments.home().as_deref())?)
         .telling(|error| eprintln!("cretoai: waiting for a server: {error}{}", advice(error)));
     match &arguments.verb {
-        Verb::Submit { file, topic, key, valid_until, no_wait } => {
+        Verb::Submit { file, topic: Some(topic), lines: true, subject, .. } => {
+            lines::run(&client, file, topic, subject.as_deref(), json).await?;
+        }
+        Verb::Submit { file, topic, key, valid_until, no_wait, .. } => {
             let data = read(file, LARGEST_PAYLOAD)?.into();
             let mut naming = Naming::valid_for(VALID);
             naming.valid_until_ms = valid_until.unwrap_or(naming.valid_until_ms);
@@ -226,7 +245,12 @@ async fn run(arguments: &Arguments) -> Result<()> {
             }
             printed?;
         }
-        Verb::Tail { from, topic, count } => {
+        Verb::Search(options) => search::run(&client, options, json).await?,
+        Verb::Tail { from, topic, count, entries, filter } if *entries || !filter.is_empty() => {
+            let count = count.unwrap_or(u64::MAX);
+            search::follow(&client, filter, topic.as_ref(), *from, count, json).await?;
+        }
+        Verb::Tail { from, topic, count, .. } => {
             let mut left = count.unwrap_or(u64::MAX);
             if left == 0 {
                 return Ok(());

@@ -296,7 +296,8 @@ impl Client {
             return std::future::pending().await;
         }
         self.meet(at, server).await?;
-        let response = server.begin(request.clone(), ANSWER + sending(request)).await?;
+        let response =
+            server.begin(request.clone(), ANSWER.max(self.again) + sending(request)).await?;
         if is_passing(response.status()) {
             backoff.note(at, response.headers());
         }
@@ -385,6 +386,17 @@ impl Client {
     /// No server answers.
     pub async fn get_json(&self, path: &str) -> Result<Answer, Error> {
         self.call(&request(Method::GET, path, &JSON, Bytes::new())?, self.patience, |_| false).await
+    }
+
+    /// Posts a body that is not idempotent, such as one for the intake. It goes to the next server
+    /// only after a failure, never while a response is outstanding.
+    ///
+    /// # Errors
+    /// No server responds.
+    pub async fn post(&self, path: &str, content_type: &str, body: Bytes) -> Result<Answer, Error> {
+        let request = request(Method::POST, path, &[(CONTENT_TYPE, content_type)], body)?;
+        let limit = self.patience + sending(&request);
+        Self { again: limit, ..self.clone() }.call(&request, limit, |_| false).await
     }
 
     /// Submits a payload until its outcome is known or `limit` is over; then it is pending. With

@@ -1,0 +1,152 @@
+//! `cretoai submit --lines`: each line of a file or a pipe becomes an entry.
+
+use crate::print;
+use anyhow::{Context, Result, ensure};
+use cretoai_client::{Client, decode_text, encoded};
+use cretoai_entry::IntakeResult;
+use serde::de::IgnoredAny;
+use std::{
+    fs::File,
+    io::{self, BufRead, BufReader, Read},
+    path::Path,
+};
+use tokio::sync::mpsc;
+
+const MAX_LINE_BYTES: usize = 16 << 20;
+const BATCH_LINES: usize = 1_000;
+const BATCH_BYTES: usize = 1 << 20;
+const JSON_LINES: &str = "application/x-ndjson";
+
+/// Consecutive lines of one media type.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Batch {
+    content_type: &'static str,
+    body: Vec<u8>,
+    /// The number of its last line in the input.
+    last: usize,
+}
+
+fn content_type(line: &[u8]) -> &'static str {
+    let is_object = line.trim_ascii_start().starts_with(b"{")
+        && str::from_utf8(line).is_ok_and(|text| serde_json::from_str::<IgnoredAny>(text).is_ok());
+    if is_object { JSON_LINES } else { "text/plain" }
+}
+
+/// Cuts the input into batches, until `send` returns false. A batch also ends where the input
+/// pauses, so that a line from a pipe does not wait for the next one.
+fn batches(input: Box<dyn Read>, mut send: impl FnMut(Batch) -> bool) -> Result<()> {
+    let mut input = BufReader::with_capacity(BATCH_BYTES, input);
+    if matches!(input.fill_buf()?, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) {
+        let mut bytes = Vec::new();
+        input.read_to_end(&mut bytes)?;
+        let text = decode_text(&bytes).context("the input is invalid UTF-16")?.into_owned();
+        input = BufReader::with_capacity(BATCH_BYTES, Box::new(io::Cursor::new(text)));
+    } else if input.buffer().starts_with(b"\xef\xbb\xbf") {
+        input.consume(3);
+    }
+    let (mut batch, mut count) = (Batch::default(), 0);
+    for number in 1.. {
+        let mut line = Vec::new();
+        if input.by_ref().take(MAX_LINE_BYTES as u64 + 1).read_until(b'\n', &mut line)? == 0 {
+            break;
+        }
+        ensure!(line.len() <= MAX_LINE_BYTES, "line {number} exceeds {MAX_LINE_BYTES} bytes");
+        if !matches!(line.as_slice(), b"\n" | b"\r\n") {
+            let content_type = content_type(&line);
+            if count > 0 && content_type != batch.content_type {
+                count = 0;
+                if !send(std::mem::take(&mut batch)) {
+                    break;
+                }
+            }
+            batch.body.extend(line);
+            (batch.content_type, batch.last, count) = (content_type, number, count + 1);
+        }
+        if count == BATCH_LINES || (count > 0 && !input.buffer().contains(&b'\n')) {
+            count = 0;
+            if !send(std::mem::take(&mut batch)) {
+                break;
+            }
+        }
+    }
+    Ok(())
+}
+
+pub(crate) async fn run(
+    client: &Client,
+    file: &Path,
+    topic: &str,
+    subject: Option<&str>,
+    json: bool,
+) -> Result<()> {
+    let subject = subject.map(|subject| format!("?subject={}", encoded(subject)));
+    let path = format!("/v1/intake/{}{}", encoded(topic), subject.unwrap_or_default());
+    let reading = format!("reading {}", file.display());
+    let input: Box<dyn Read + Send> = if file == Path::new("-") {
+        Box::new(io::stdin())
+    } else {
+        Box::new(File::open(file).context(reading.clone())?)
+    };
+    let (sender, mut receiver) = mpsc::channel(1);
+    // Not a blocking task: the runtime would wait for a read of the standard input when it ends.
+    std::thread::spawn(move || {
+        if let Err(error) = batches(input, |batch| sender.blocking_send(Ok(batch)).is_ok()) {
+            drop(sender.blocking_send(Err(error.context(reading))));
+        }
+    });
+    let (mut entries, mut last) = (0, 0);
+    while let Some(batch) = receiver.recv().await {
+        let stored = async {
+            let Batch { content_type, body, last } = batch?;
+            let result: IntakeResult =
+                client.post(&path, content_type, body.into()).await?.json()?;
+            anyhow::Ok((entries + result.entries, last))
+        };
+        let stored = stored.await;
+        (entries, last) = stored.with_context(|| match last {
+            0 => "no line is known to be final".to_owned(),
+            _ => format!("lines 1 to {last} are final; resume at line {}", last + 1),
+        })?;
+    }
+    let text = match entries {
+        _ if json => serde_json::to_string(&IntakeResult { entries })?,
+        1 => "1 entry is final".to_owned(),
+        _ => format!("{entries} entries are final"),
+    };
+    print(format!("{text}\n").as_bytes())
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    fn cut(input: Vec<u8>) -> Vec<(&'static str, String, usize)> {
+        let mut all = Vec::new();
+        let keep = |batch: Batch| {
+            all.push((batch.content_type, String::from_utf8(batch.body).unwrap(), batch.last));
+            true
+        };
+        batches(Box::new(io::Cursor::new(input)), keep).unwrap();
+        all
+    }
+
+    #[test]
+    fn lines_are_batched_by_type_in_any_unicode_encoding() {
+        let text = "\u{feff}{}\r\n\r\n{\"a\":1}\r\n{ä\r\nlast";
+        let expected = [
+            (JSON_LINES, "{}\r\n{\"a\":1}\r\n".to_owned(), 3),
+            ("text/plain", "{ä\r\n".to_owned(), 4),
+            ("text/plain", "last".to_owned(), 5),
+        ];
+        assert_eq!(cut(text.into()), expected);
+        assert_eq!(cut(text.encode_utf16().flat_map(u16::to_le_bytes).collect()), expected);
+    }
+
+    #[test]
+    fn long_input_is_cut_into_full_batches() {
+        let lasts: Vec<usize> = cut("x\n".repeat(2_001).into()).iter().map(|it| it.2).collect();
+        assert_eq!(lasts, [1_000, 2_000, 2_001]);
+    }
+}
