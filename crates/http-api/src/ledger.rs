@@ -36,7 +36,7 @@ pub trait ApiBackend: Send + Sync + 'static {
         payloads.into_iter().map(|payload| self.submit(payload, wait)).collect()
     }
 
-    /// Submits entries in order, and returns their ids once all have executed. Fails after `timeout`.
+    /// Submits entries in order, and returns their ids once all executed. Fails after `timeout`.
     fn commit<'a>(&'a self, payloads: &'a [Payload], timeout: Duration) -> Answer<'a, Vec<Hash>> {
         resubmit_until_final(self, payloads, timeout).boxed()
     }

@@ -146,7 +146,7 @@ pub(crate) fn cursor(field: &'static str, text: &str) -> Result<Cursor, ApiError
 }
 
 impl Filter {
-    /// Reads a query. An unknown parameter is an error, because a dropped filter changes the result.
+    /// Reads a query. An unknown parameter is an error: a dropped filter changes the result.
     pub(crate) fn parse(
         uri: &Uri,
         others: &mut [(&str, &mut Option<String>)],

@@ -1,4 +1,4 @@
-//! OTLP logs. Each log record becomes an export request of its own, in the encoding of the original:
+//! OTLP logs. Each log record becomes an export request of its own, in the original encoding:
 //! its resource, its scope and the record, each with the bytes that were sent.
 //!
 //! The request is walked field by field. Decoding it whole would drop unknown fields, and could

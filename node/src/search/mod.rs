@@ -2,7 +2,7 @@
 //!
 //! The index is derived from the records, in the background, and lives in a directory of its own.
 //! A release that does not know it leaves it alone, and the next start catches up. It can be
-//! deleted while the node is stopped, and is rebuilt if it is damaged or belongs to another history.
+//! deleted while the node is stopped, and is rebuilt if it is damaged or from another history.
 //!
 //! Invariant: a search is served only if the index covers its whole range.
 
