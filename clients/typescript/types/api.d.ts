@@ -4,6 +4,44 @@
  */
 
 export interface paths {
+    "/v1/entries": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Searches entries, and raw payloads that have a topic.
+         * @description Repeat the request with `next` as `cursor` until a page has none. A server whose index does not
+         *     cover the range yet responds with 503.
+         */
+        get: operations["search_entries"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/entries/{id}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Returns the event of an entry as it was sent, reassembled if it is stored in parts. */
+        get: operations["get_entry"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/epochs": {
         parameters: {
             query?: never;
@@ -75,6 +113,49 @@ export interface paths {
         get: operations["genesis"];
         put?: never;
         post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/intake/{topic}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Stores each event of the request as an entry.
+         * @description 200 says that all events are final. After a 503, send the request again; some events may then be
+         *     stored twice. A request has at most 20 MiB, 32 MiB after decompression (gzip or zstd), 250,000
+         *     events, and JSON nested 100 levels deep. With `ce-*` headers, the body is the data of one
+         *     CloudEvent.
+         */
+        post: operations["intake"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/intake/{topic}/v1/logs": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Stores each record of an OTLP/HTTP logs export as an entry.
+         * @description Use `/v1/intake/{topic}` as the OTLP endpoint. The guarantees and limits are those of that path.
+         */
+        post: operations["intake_otlp_logs"];
         delete?: never;
         options?: never;
         head?: never;
@@ -245,6 +326,28 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/stream/entries": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Follows entries: server-sent events, one for each entry, in order.
+         * @description An event `entry` has an `EntryView` as its data and a cursor as its id, so a client that
+         *     reconnects with `Last-Event-ID` gets every entry once. Without `from` or a cursor, the stream
+         *     begins with the next decision. An event `end` gives the reason why the server ends the stream.
+         */
+        get: operations["follow_entries"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/validators": {
         parameters: {
             query?: never;
@@ -346,6 +449,73 @@ export interface components {
              */
             validUntil?: number | null;
         };
+        /** @description A page of search results. */
+        EntryPage: {
+            /** @description False if the search reaches back to records that this server does not hold. */
+            complete: boolean;
+            /** @description The entries, in the requested order. */
+            entries: components["schemas"]["EntryView"][];
+            /**
+             * Format: int64
+             * @description The first sequence that the search covers.
+             */
+            from: number;
+            /** @description The `cursor` of the next page. Only its absence ends a search, a short page does not. */
+            next?: string | null;
+            /**
+             * Format: int64
+             * @description The last sequence that the search covers.
+             */
+            to: number;
+        };
+        /** @description An entry, or a raw payload with a topic. A raw payload has no `sender`. */
+        EntryView: {
+            /** @description The attributes of a CloudEvent that was sent in binary mode. */
+            attributes?: {
+                [key: string]: string;
+            } | null;
+            /** @description The media type of the event. */
+            contentType?: string | null;
+            /** @description The event in Base64, unless it is stored in parts or as a digest. */
+            data?: string | null;
+            /** @description HMAC-SHA-256 of the event, if the topic stores digests only. */
+            hmacSha256?: string | null;
+            /** @description The id of its payload. */
+            id: string;
+            /**
+             * Format: int32
+             * @description Its position in that record, from 0.
+             */
+            index: number;
+            /**
+             * Format: int64
+             * @description The number of parts of a large event. `GET /v1/entries/{id}` returns its bytes.
+             */
+            parts?: number | null;
+            /** @description The authenticated caller, according to the server that accepted the event. */
+            sender?: string | null;
+            /**
+             * Format: int64
+             * @description The sequence of its record.
+             */
+            sequence: number;
+            /** @description SHA-256 of the event, hexadecimal. */
+            sha256?: string | null;
+            /**
+             * Format: int64
+             * @description The size of the event, in bytes.
+             */
+            size?: number | null;
+            /** @description What the event is about; its HMAC if the topic stores digests only. */
+            subject?: string | null;
+            /**
+             * Format: int64
+             * @description The time of that record, Unix milliseconds.
+             */
+            timeMs: number;
+            /** @description Its topic. */
+            topic: string;
+        };
         /** @description One proof that a validator broke a rule. It verifies without anything else. */
         EvidenceItem: {
             /** @description The validator that committed the offence. */
@@ -409,6 +579,14 @@ export interface components {
          * @enum {string}
          */
         Finality: "final" | "pending";
+        /** @description The result of an intake request. All its events are final. */
+        IntakeResult: {
+            /**
+             * Format: int64
+             * @description The number of entries that the request added.
+             */
+            entries: number;
+        };
         /** @description A member as the chain knows it. It is equal on all honest nodes at the same sequence. */
         MemberStatus: {
             /** @description Whether the member is banned: its turns to lead and its lane are passed over. */
@@ -795,6 +973,154 @@ export interface components {
 }
 export type $defs = Record<string, never>;
 export interface operations {
+    search_entries: {
+        parameters: {
+            query?: {
+                /** @description Only this topic. Repeat it for several. The default is every topic that the caller may read. */
+                topic?: string;
+                /** @description Only this subject. */
+                subject?: string;
+                /** @description Only this sender. */
+                sender?: string;
+                /** @description Only events with this SHA-256, or with this HMAC in a topic that stores digests only. */
+                sha256?: string;
+                /** @description The first sequence. */
+                from?: number;
+                /** @description Continues after this position: the `next` of a page, or `SEQUENCE-INDEX` of an entry. */
+                cursor?: string;
+                /**
+                 * @description Only entries from this time on: RFC 3339, or Unix milliseconds.
+                 * @example 2026-01-01T00:00:00Z
+                 */
+                since?: string;
+                /**
+                 * @description Only entries before this time: RFC 3339, or Unix milliseconds.
+                 * @example 2126-01-01T00:00:00Z
+                 */
+                until?: string;
+                /** @description The last sequence. */
+                to?: number;
+                /** @description `asc` for the oldest first, the default; `desc` for the newest first. */
+                order?: string;
+                /** @description The most entries in the page. The default is 100. */
+                limit?: number;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of entries */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["EntryPage"];
+                };
+            };
+            /** @description A header, a parameter or the body is wrong */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The server does not have it, or not yet */
+            404: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The server failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The server is not ready, overloaded, or about to stop */
+            503: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    get_entry: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description The id of the entry */
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The event */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/octet-stream": string;
+                };
+            };
+            /** @description A header, a parameter or the body is wrong */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The server does not have it, or not yet */
+            404: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The server failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The server is not ready, overloaded, or about to stop */
+            503: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
     list_epochs: {
         parameters: {
             query?: {
@@ -1009,6 +1335,174 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content?: never;
+            };
+            /** @description The server is not ready, overloaded, or about to stop */
+            503: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    intake: {
+        parameters: {
+            query?: {
+                /** @description The subject of the events that name none. */
+                subject?: string;
+            };
+            header?: never;
+            path: {
+                /**
+                 * @description The topic of the entries
+                 * @example audit
+                 */
+                topic: string;
+            };
+            cookie?: never;
+        };
+        /** @description JSON (an event, an array or a Kubernetes EventList), lines, a CloudEvent, or the bytes of one event */
+        requestBody: {
+            content: {
+                "application/cloudevents+json": Record<string, never>;
+                "application/json": unknown;
+                "application/octet-stream": string;
+                "application/x-ndjson": string;
+                "text/plain": string;
+            };
+        };
+        responses: {
+            /** @description All events are final */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["IntakeResult"];
+                };
+            };
+            /** @description A header, a parameter or the body is wrong */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The server does not have it, or not yet */
+            404: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The body is too large */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The body has another content type */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The server is not ready, overloaded, or about to stop */
+            503: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    intake_otlp_logs: {
+        parameters: {
+            query?: {
+                /** @description The subject of the events that name none. */
+                subject?: string;
+            };
+            header?: never;
+            path: {
+                /**
+                 * @description The topic of the entries
+                 * @example audit
+                 */
+                topic: string;
+            };
+            cookie?: never;
+        };
+        /** @description An ExportLogsServiceRequest */
+        requestBody: {
+            content: {
+                "application/json": Record<string, never>;
+                "application/x-protobuf": string;
+            };
+        };
+        responses: {
+            /** @description All records are final: an empty ExportLogsServiceResponse */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/x-protobuf": string;
+                    "application/json": Record<string, never>;
+                };
+            };
+            /** @description A header, a parameter or the body is wrong */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The server does not have it, or not yet */
+            404: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The body is too large */
+            413: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The body has another content type */
+            415: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
             };
             /** @description The server is not ready, overloaded, or about to stop */
             503: {
@@ -1581,6 +2075,71 @@ export interface operations {
             header?: {
                 /** @description The sequence of the client's last event. The stream begins after it. */
                 "Last-Event-ID"?: number | null;
+            };
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The stream */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "text/event-stream": string;
+                };
+            };
+            /** @description A header, a parameter or the body is wrong */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The server does not have it, or not yet */
+            404: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The server is not ready, overloaded, or about to stop */
+            503: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    follow_entries: {
+        parameters: {
+            query?: {
+                /** @description Only this topic. Repeat it for several. The default is every topic that the caller may read. */
+                topic?: string;
+                /** @description Only this subject. */
+                subject?: string;
+                /** @description Only this sender. */
+                sender?: string;
+                /** @description Only events with this SHA-256, or with this HMAC in a topic that stores digests only. */
+                sha256?: string;
+                /** @description The first sequence. */
+                from?: number;
+                /** @description Continues after this position: the `next` of a page, or `SEQUENCE-INDEX` of an entry. */
+                cursor?: string;
+            };
+            header?: {
+                /** @description Takes the place of `cursor` */
+                "Last-Event-ID"?: string | null;
             };
             path?: never;
             cookie?: never;

@@ -48,6 +48,69 @@ class BatchedPayload(TypedDict):
     """
 
 
+class EntryView(TypedDict):
+    """
+    An entry, or a raw payload with a topic. A raw payload has no `sender`.
+    """
+
+    attributes: NotRequired[dict[str, str]]
+    """
+    The attributes of a CloudEvent that was sent in binary mode.
+    """
+    contentType: NotRequired[str | None]
+    """
+    The media type of the event.
+    """
+    data: NotRequired[str | None]
+    """
+    The event in Base64, unless it is stored in parts or as a digest.
+    """
+    hmacSha256: NotRequired[str | None]
+    """
+    HMAC-SHA-256 of the event, if the topic stores digests only.
+    """
+    id: str
+    """
+    The id of its payload.
+    """
+    index: int
+    """
+    Its position in that record, from 0.
+    """
+    parts: NotRequired[int | None]
+    """
+    The number of parts of a large event. `GET /v1/entries/{id}` returns its bytes.
+    """
+    sender: NotRequired[str | None]
+    """
+    The authenticated caller, according to the server that accepted the event.
+    """
+    sequence: int
+    """
+    The sequence of its record.
+    """
+    sha256: NotRequired[str | None]
+    """
+    SHA-256 of the event, hexadecimal.
+    """
+    size: NotRequired[int | None]
+    """
+    The size of the event, in bytes.
+    """
+    subject: NotRequired[str | None]
+    """
+    What the event is about; its HMAC if the topic stores digests only.
+    """
+    timeMs: int
+    """
+    The time of that record, Unix milliseconds.
+    """
+    topic: str
+    """
+    Its topic.
+    """
+
+
 class EvidenceItem(TypedDict):
     """
     One proof that a validator broke a rule. It verifies without anything else.
@@ -122,6 +185,17 @@ Finality: TypeAlias = Literal["final", "pending"]
 """
 Whether a payload executed.
 """
+
+
+class IntakeResult(TypedDict):
+    """
+    The result of an intake request. All its events are final.
+    """
+
+    entries: int
+    """
+    The number of entries that the request added.
+    """
 
 
 class MemberStatus(TypedDict):
@@ -396,6 +470,18 @@ class BatchAnswers(TypedDict):
     """
     One for each payload, in the order of the request.
     """
+
+
+EntryPage = TypedDict(
+    "EntryPage",
+    {
+        "complete": bool,
+        "entries": list[EntryView],
+        "from": int,
+        "next": NotRequired[str | None],
+        "to": int,
+    },
+)
 
 
 class NodeStatus(TypedDict):
