@@ -30,10 +30,8 @@ impl Settings {
             bytes => bytes.with_context(reading)?,
         };
         let text = decode_text(&bytes).context("save it as UTF-8").with_context(reading)?;
-        // The full error would print the wrong line, which may hold the token.
-        let settings: Self = toml::from_str(&text)
-            .map_err(|error| anyhow::Error::msg(error.message().to_owned()))
-            .with_context(reading)?;
+        let settings: Self =
+            toml::from_str(&text).map_err(|error| located(&text, &error)).with_context(reading)?;
         let mode = fs::metadata(file).with_context(reading)?.permissions().mode();
         ensure!(
             settings.token.is_none() || mode & OTHERS_READ == 0,
@@ -57,6 +55,17 @@ impl Settings {
         let servers = if given.is_empty() { own } else { given };
         (servers, token.map(str::to_owned).or(kept))
     }
+}
+
+/// A parser's error with its line number. Its own form would print the line, and so the token.
+fn located(text: &str, error: &toml::de::Error) -> anyhow::Error {
+    let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
+    let index = before.matches('\n').count();
+    let line = text.lines().nth(index).unwrap_or_default();
+    let hint = line.chars().find(|c| !c.is_ascii()).map_or_else(String::new, |c| {
+        format!("; the line has U+{:04X}, so retype it with plain spaces and quotes", u32::from(c))
+    });
+    anyhow::anyhow!("line {}: {}{hint}", index + 1, error.message())
 }
 
 fn urls<'a>(list: impl Iterator<Item = &'a str>) -> Vec<String> {
@@ -96,6 +105,8 @@ mod tests {
         }
         let error = format!("{:#}", write("token = secret", 0o600).unwrap_err());
         assert!(!error.contains("secret"), "{error}");
+        let error = format!("{:#}", write("\r\ntoken = “secret”", 0o600).unwrap_err());
+        assert!(error.contains("line 2") && error.contains("U+201C"), "{error}");
     }
 
     #[test]
