@@ -119,6 +119,16 @@ pub struct Arguments {
     /// payloads.
     #[arg(long, env = "CRETO_REQUESTS_PER_SECOND", default_value_t = 0)]
     pub requests_per_second: u32,
+    /// The prefix length of the IPv6 networks that count as one client address in all limits. Use
+    /// 128 where many clients share a /64, as pods do.
+    #[arg(long, env = "CRETO_IPV6_PREFIX", default_value_t = Limits::IPV6_PREFIX)]
+    #[arg(value_name = "BITS", value_parser = clap::value_parser!(u8).range(1..=128))]
+    pub ipv6_prefix: u8,
+    /// How many milliseconds an idle client connection stays open. It must exceed the idle timeout
+    /// of a load balancer in front, which is 600 s on Google Cloud.
+    #[arg(long, env = "CRETO_IDLE_TIMEOUT_MS", default_value_t = 75_000)]
+    #[arg(value_parser = clap::value_parser!(u64).range(1_000..=86_400_000))]
+    pub idle_timeout_ms: u64,
     /// How many milliseconds a submission waits for its outcome, unless the request sets another
     /// time.
     #[arg(long, env = "CRETO_WAIT_MS", default_value_t = 5_000)]
@@ -258,7 +268,12 @@ pub async fn run_until(
         tasks.spawn(Arc::clone(tokens).follow(Arc::clone(&metrics)));
         tasks.spawn(renew(Arc::clone(&keys), Arc::clone(tokens), Arc::clone(&metrics)));
     }
-    let limits = Limits { drain: DRAIN, ..Limits::new(CLIENTS) };
+    let limits = Limits {
+        drain: DRAIN,
+        head: Duration::from_millis(arguments.idle_timeout_ms),
+        ipv6_prefix: arguments.ipv6_prefix,
+        ..Limits::new(CLIENTS)
+    };
     let mut clients = Listener::bind(arguments.listen, "--listen", limits).await?;
     if let Some((certificate, key)) = arguments.tls_certificate.zip(arguments.tls_key) {
         let certificate = Kept::open("certificate", vec![certificate, key], tls::parse)

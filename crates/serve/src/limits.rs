@@ -7,8 +7,10 @@ use std::time::Duration;
 pub struct Limits {
     /// Connections at a time, all addresses together.
     pub places: usize,
-    /// Connections at a time of one address (IPv6: of one /64).
+    /// Connections at a time of one address (IPv6: of one network).
     pub share: usize,
+    /// The prefix length of the IPv6 networks that count as one address.
+    pub ipv6_prefix: u8,
     /// How long a new connection keeps its place without a request.
     pub grace: Duration,
     /// Whether a connection may carry more than one request.
@@ -48,12 +50,16 @@ pub struct Limits {
 }
 
 impl Limits {
+    /// The default IPv6 prefix length: a host usually has a whole /64.
+    pub const IPV6_PREFIX: u8 = 64;
+
     /// Bounds for this many connections; a quarter of them for one address.
     #[must_use]
     pub const fn new(places: usize) -> Self {
         Self {
             places,
             share: if places < 4 { 1 } else { places / 4 },
+            ipv6_prefix: Self::IPV6_PREFIX,
             grace: Duration::from_millis(100),
             keep_alive: true,
             // Load balancers use an idle connection again for up to a minute.

@@ -20,20 +20,26 @@ const TURN: Duration = Duration::from_millis(5);
 /// processor if each asked every few milliseconds.
 const BETWEEN: Duration = Duration::from_micros(80);
 
-/// The address that a connection is counted under: an IPv4 address or an IPv6 /64. A request
+/// The address that a connection is counted under: an IPv4 address or an IPv6 network. A request
 /// carries its caller in its extensions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Caller(IpAddr);
 
-impl From<IpAddr> for Caller {
-    fn from(address: IpAddr) -> Self {
+impl Caller {
+    fn with_prefix(address: IpAddr, ipv6_prefix: u8) -> Self {
         Self(match address.to_canonical() {
             IpAddr::V6(v6) => {
-                let [a, b, c, d, ..] = v6.segments();
-                IpAddr::V6(Ipv6Addr::new(a, b, c, d, 0, 0, 0, 0))
+                let host_bits = u128::MAX.checked_shr(ipv6_prefix.into()).unwrap_or(0);
+                IpAddr::V6(Ipv6Addr::from_bits(v6.to_bits() & !host_bits))
             }
             v4 => v4,
         })
+    }
+}
+
+impl From<IpAddr> for Caller {
+    fn from(address: IpAddr) -> Self {
+        Self::with_prefix(address, Limits::IPV6_PREFIX)
     }
 }
 
@@ -205,7 +211,7 @@ impl Places {
     }
 
     pub(crate) fn take(self: &Arc<Self>, address: IpAddr) -> Taken {
-        let caller = Caller::from(address);
+        let caller = Caller::with_prefix(address, self.limits.ipv6_prefix);
         let mut table = self.table();
         let held = table.by_caller.get(&caller).map_or(0, BTreeMap::len);
         if held >= self.limits.share && !table.evict(self.limits.grace, Some(caller)) {
@@ -403,6 +409,18 @@ mod tests {
         assert_eq!(longest, Some(BETWEEN * 4_000), "no two ask at the same time");
         // All others have got their turn or gone, and this one has waited for long.
         assert_eq!(table.pause(began + PATIENCE), TURN);
+    }
+
+    #[test]
+    fn longer_ipv6_prefix_gives_hosts_their_own_share() {
+        for (ipv6_prefix, seats) in [(64, 1), (80, 2), (128, 3)] {
+            let grace = Duration::from_secs(3_600);
+            let places = Places::new(Limits { share: 1, ipv6_prefix, grace, ..Limits::new(8) });
+            let taken = [[0, 1], [0, 2], [1, 1]].map(|[host, pod]| {
+                places.take(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, host, 0, 0, pod).into())
+            });
+            assert_eq!(taken.iter().filter(|one| matches!(one, Taken::Seat(_))).count(), seats);
+        }
     }
 
     #[test]
