@@ -12,7 +12,9 @@ use super::{
     signatures::{Believing, Readers},
 };
 use crate::{
-    config::trusted_checkpoint::TrustedCheckpoint, storage::Storage, transport::Transport,
+    config::{Config, trusted_checkpoint::TrustedCheckpoint},
+    storage::Storage,
+    transport::Transport,
 };
 use cretoai_consensus::{
     MAX_RECORDS, Message,
@@ -27,6 +29,7 @@ use std::{
     thread::JoinHandle,
     time::{Duration, Instant},
 };
+use tokio::sync::watch;
 
 /// The most events that one turn takes in. More of them would only delay its votes.
 const MAX_EVENTS: usize = 512;
@@ -64,6 +67,8 @@ pub(super) struct EngineThread {
     pub(super) node: Arc<Node>,
     pub(super) vitals: Arc<Vitals>,
     pub(super) trusted: Option<TrustedCheckpoint>,
+    /// The configuration in force. Retention may be reloaded.
+    pub(super) config: watch::Receiver<Config>,
     pub(super) began: Instant,
 }
 
@@ -92,6 +97,7 @@ impl EngineThread {
             let wait = wake.saturating_sub(self.began.elapsed()).min(SIGN_OF_LIFE);
             let first = self.events.wait(wait, held);
             let turn_began = Instant::now();
+            self.engine.keep_history(!self.config.borrow().storage.retention.is_on());
             let executed = self.engine.executed();
             let now = self.now();
             let mut taken = 0;

@@ -231,7 +231,7 @@ impl Runtime for NodeRuntime {
             recent,
             Arc::clone(&vitals),
         );
-        tokio::spawn(follow(Arc::downgrade(&node), config.clone(), running));
+        tokio::spawn(follow(Arc::downgrade(&node), config.clone(), running.clone()));
         let thread = EngineThread {
             engine,
             verifier,
@@ -243,6 +243,7 @@ impl Runtime for NodeRuntime {
             node: Arc::clone(&node),
             vitals,
             trusted: config.consensus.trusted_checkpoint,
+            config: running,
             began: Instant::now(),
         };
         node.runs_on(Threads { engine: thread.spawn()?, serving, requests, watch });

@@ -96,6 +96,9 @@ pub(super) struct Snapshot {
     finality_ms: VecDeque<f64>,
     /// The first record that others keep, if this node lacks older ones and too few tell it.
     left_behind: Option<Sequence>,
+    /// The first record that w members keep, if this node lacks older ones and may not delete its
+    /// own for a snapshot.
+    join_blocked: Option<Sequence>,
 }
 
 /// The conduct of every member after the newest decision.
@@ -134,6 +137,7 @@ impl Snapshot {
             clock_is_off: false,
             finality_ms: VecDeque::new(),
             left_behind: engine.left_behind(),
+            join_blocked: None,
             validators,
         }
     }
@@ -170,6 +174,12 @@ impl Snapshot {
         self.stable = engine.stable();
         self.sizes = engine.sizes();
         self.left_behind = engine.left_behind();
+        let was_blocked = std::mem::replace(&mut self.join_blocked, engine.join_blocked());
+        if was_blocked.is_none()
+            && let Some(reason) = self.blocked_join()
+        {
+            tracing::warn!("{reason}");
+        }
         judged
     }
 
@@ -290,6 +300,9 @@ impl Snapshot {
     /// otherwise make every node look unready.
     pub(super) fn hindrance(&self, node: &NodeFacts) -> Option<String> {
         let Quorum { n, q, w, .. } = self.validators.quorum();
+        if self.join_blocked.is_some() && self.role != engine::Role::Stale {
+            return self.blocked_join();
+        }
         match self.role {
             engine::Role::Learner => {
                 let (epoch, key) = (self.epoch(), node.key.fingerprint());
@@ -359,6 +372,18 @@ impl Snapshot {
              by default), in packets of 1248 bytes",
             silent.join(", ")
         )
+    }
+
+    /// Why this node does not join from a snapshot although it needs one, and how to allow it.
+    fn blocked_join(&self) -> Option<String> {
+        let (first, next) = (self.join_blocked?, self.sequence.next());
+        Some(format!(
+            "this node needs record {next}, but other validators have pruned the records before \
+             {first}; it has no retention limit, so it keeps its own records and does not join \
+             from a snapshot, which would delete them; unless another validator still has record \
+             {next}, copy this node's volume if you need its records, then set storage.max_replay \
+             to 1 and restart it (docs/how-to/retention.md, \"Rejoin from a snapshot\")"
+        ))
     }
 
     /// What a person can do for a node that lacks records which nobody that it hears has.
@@ -522,6 +547,7 @@ mod tests {
             clock_is_off: false,
             finality_ms: VecDeque::new(),
             left_behind: None,
+            join_blocked: None,
             validators: Arc::new(validators),
         };
         for id in 1..4 {

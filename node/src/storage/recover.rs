@@ -57,6 +57,7 @@ impl Storage {
             [self.get(CONSENSUS, PREPARE)?, self.get(CONSENSUS, COMMIT)?];
         recovered.votes = votes.into_iter().flatten().collect();
         recovered.joined_ms = self.base()?.and_then(|base| base.joined_ms);
+        recovered.has_records = self.first()? <= recovered.state.sequence;
         recovered.mark = self.mark()?.unwrap_or_default();
         recovered.stale = self.get::<()>(CONSENSUS, STALE)?.is_some();
         recovered.checkpoint = self.own_checkpoint()?;

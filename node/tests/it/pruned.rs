@@ -203,23 +203,30 @@ fn retention_deletes_old_records_and_leaves_what_a_joining_node_needs() {
 /// A chain of ten minutes ago in the volumes of the first three of four members. The fourth has
 /// nothing but its key. Returns the keys, the genesis and the oldest payload.
 pub(crate) fn inherited(volume: &Path) -> (Vec<SecretKey>, SignedGenesis, Payload) {
+    inherited_by(3, volume)
+}
+
+/// The same with so many volumes. The fourth ends after the record of the oldest payload.
+fn inherited_by(volumes: usize, volume: &Path) -> (Vec<SecretKey>, SignedGenesis, Payload) {
     let home = |n: usize| volume.join(format!("node-{n}"));
     let keys: Vec<SecretKey> =
         (0..4).map(|n| SecretKey::create(home(n).join("keys/identity.key")).unwrap()).collect();
     let began = now_ms() - 600_000;
     let mut cluster = Cluster::beginning_at(began, keys.iter().map(|key| *key.seed()).collect());
-    cluster.validators[3].down = true;
+    cluster.validators[3].down = volumes < 4;
     let large = |valid_s: u64| {
         let data = (0..8_192).map(|_| rand::random()).collect();
         Payload { valid_until_ms: began + valid_s * 1_000, data, ..payload(0, 0) }
     };
     let oldest = large(40);
-    decide(&mut cluster, [oldest.clone()].into_iter().chain((1..330).map(|_| large(40))));
+    decide(&mut cluster, [oldest.clone()].into_iter());
+    cluster.validators[3].down = true;
+    decide(&mut cluster, (1..330).map(|_| large(40)));
     cluster.at += Duration::from_secs(35);
     decide(&mut cluster, (0..70).map(|_| large(80)));
     let Cluster { validators, folder, genesis, .. } = cluster;
     let signed = SignedGenesis::sign(genesis, &[&admin()]);
-    for (n, validator) in validators.into_iter().enumerate().take(3) {
+    for (n, validator) in validators.into_iter().enumerate().take(volumes) {
         let owner = keys[n].public_key().fingerprint();
         validator.storage.put_genesis(&signed, owner).unwrap();
         drop(validator);
@@ -291,4 +298,42 @@ async fn an_empty_member_and_a_new_node_join_others_that_deleted_the_beginning()
     let (status, told) = http(all[3].clients, &format!("GET /v1/payloads/{id}"), b"").await;
     let told = String::from_utf8(told).unwrap();
     assert!(status == 404 && told.contains("before 385 are pruned"), "{told}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn node_without_retention_keeps_its_records_until_a_snapshot_is_allowed() {
+    let volume = tempfile::tempdir().unwrap();
+    let (_, signed, oldest) = inherited_by(4, volume.path());
+    let (all, control) = (addresses(4), process::admin());
+    let start = |n, storage| start_member(n, volume.path(), &all, &control, storage);
+    let status = async |n: usize| {
+        let body = http(all[n].clients, "GET /v1/status", b"").await.1;
+        serde_json::from_slice::<serde_json::Value>(&body).unwrap_or_default()
+    };
+    let pruning: Vec<Process> = (0..3).map(|n| start(n, "retention_mb = 1")).collect();
+    for process in &pruning {
+        process.ready().await;
+    }
+    // With a record of today the snapshot is old enough to be served.
+    assert_eq!(http(all[0].clients, "POST /v1/payloads?wait=20000", b"today").await.0, 200);
+    for n in 0..3 {
+        soon("pruning", async || (status(n).await["first"] == 257).then_some(())).await;
+    }
+
+    let archive = start(3, "");
+    let waiting = soon("the request for an operator", async || {
+        tokio::net::TcpStream::connect(all[3].clients).await.ok()?;
+        let status = status(3).await;
+        status["waitingFor"].as_str()?.contains("before 257").then_some(status)
+    })
+    .await;
+    assert_eq!((&waiting["ready"], &waiting["first"]), (&false.into(), &1.into()), "{waiting}");
+    assert!(waiting["waitingFor"].as_str().unwrap().contains("storage.max_replay"), "{waiting}");
+    let read = format!("GET /v1/payloads/{}", oldest.id(signed.genesis.chain_id()));
+    assert_eq!(http(all[3].clients, &read, b"").await, (200, oldest.data));
+
+    drop(archive);
+    let allowed = start(3, "max_replay = 1");
+    allowed.ready().await;
+    soon("the snapshot", async || (status(3).await["first"] == 385).then_some(())).await;
 }
