@@ -185,9 +185,12 @@ impl Breakage {
             Self::Engine(Mutant::WeakQuorumTooSmall) => {
                 busy(seed, 3, &[], &[Fault::Pause, Fault::Isolate, Fault::SlowDisk], &[])
             }
-            Self::Engine(Mutant::AheadUnbounded) => {
-                busy(seed, 4, &[], &[Fault::Split, Fault::PartialCut, Fault::Split], &[])
-            }
+            // Many small vertices, so that the bound on bytes does not stand in for this one.
+            Self::Engine(Mutant::AheadUnbounded) => Scenario {
+                payloads: 200,
+                payload_bytes: 100,
+                ..busy(seed, 4, &[], &[Fault::Split, Fault::PartialCut, Fault::Split], &[])
+            },
             Self::Engine(
                 Mutant::SnapshotUncertified
                 | Mutant::SnapshotStateUnchecked
