@@ -188,8 +188,8 @@ impl Engine {
         lane.highest_that_fits(Height(highest.min(lane.decided().height.0 + MAX_ADVANCE)))
     }
 
-    /// The highest vertex above `certain` that this node could serve to all followers within `budget`
-    /// bytes, should the author have sent it to no one else.
+    /// The highest vertex above `certain` that this node could serve to all followers within
+    /// `budget` bytes, should the author have sent it to no one else.
     fn highest_to_serve(
         &self,
         position: usize,
