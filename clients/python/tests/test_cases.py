@@ -9,7 +9,6 @@ from typing import Any, cast
 
 import pytest
 from builder import KEY, TIME_MS, VALID_UNTIL, Chain, tips
-
 from cretoai import Client, InvalidReceipt, Receipt, fetch_proof, notarize, verify, verify_proof
 from cretoai.receipt import decode
 

@@ -13,7 +13,6 @@ from typing import Any
 
 import pytest
 from builder import PARAMETERS, TIME_MS, Chain, End
-
 from cretoai import InvalidReceipt, verify
 
 NODE, JS = os.environ.get("CRETO_NODE", ""), os.environ.get("CRETO_JS", "")

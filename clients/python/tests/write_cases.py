@@ -11,7 +11,6 @@ import json
 from pathlib import Path
 
 from builder import TIME_MS, Chain, End
-
 from cretoai import verify, verify_proof
 
 CASES = Path(__file__).parents[2] / "vectors" / "cases"
