@@ -3,8 +3,8 @@
 use crate::ArchiveError;
 use borsh::{BorshDeserialize, BorshSerialize};
 use cretoai_types::{
-    CertificateError, CheckpointCertificate, Domain, EpochStep, Hash, Sequence, SignedGenesis,
-    Validators, Verifier,
+    CertificateError, CheckpointCertificate, CheckpointState, Domain, Epoch, EpochStep, Hash,
+    Sequence, SignedGenesis, Validators, Verifier,
 };
 
 /// The proof of the records of one chain.
@@ -42,6 +42,42 @@ pub struct Era {
 }
 
 impl ChainProof {
+    /// The hash of the validators of `epoch`, if the newest checkpoint is of that epoch or a later
+    /// one. An epoch that is only announced does not count: its predecessor alone vouches for it.
+    #[must_use]
+    pub fn signing_validators(&self, epoch: Epoch) -> Option<Hash> {
+        let first = self.genesis.genesis.validators();
+        if epoch == first.epoch {
+            return Some(first.hash());
+        }
+        self.checkpoint.as_ref()?;
+        let mut later = self.epochs.iter().map(|step| &step.validators);
+        later.find(|validators| validators.epoch == epoch).map(Validators::hash)
+    }
+
+    /// The first epoch in which the certificates of two proofs of one chain contradict each other:
+    /// they sign different states at one sequence, or one continues past the other's epoch end.
+    #[must_use]
+    pub fn conflict(&self, other: &Self) -> Option<Epoch> {
+        let outlives = |one: &CheckpointState, end: &CheckpointState| {
+            end.successor.is_some() && one.sequence > end.sequence
+        };
+        let mut pairs = self.states().zip(other.states());
+        let conflict = pairs.find(|(one, other)| {
+            let differ = (one.chain_hash, one.successor) != (other.chain_hash, other.successor);
+            (one.sequence == other.sequence && differ)
+                || outlives(one, other)
+                || outlives(other, one)
+        });
+        conflict.map(|(state, _)| state.epoch)
+    }
+
+    /// The last certified state of each epoch, in order.
+    fn states(&self) -> impl Iterator<Item = &CheckpointState> {
+        let ends = self.epochs.iter().map(|step| &step.certificate);
+        ends.chain(&self.checkpoint).map(|certificate| &certificate.state)
+    }
+
     /// The eras of this chain.
     fn eras(&self, verifier: &dyn Verifier) -> Result<Vec<Era>, ArchiveError> {
         let genesis = &self.genesis.genesis;

@@ -1,48 +1,46 @@
 //! The bucket that holds the backups.
 
 use crate::{
-    BackupError, http,
+    BackupError,
+    environment::Environment,
+    http::Connector,
     key::{BackupKey, VARIABLE},
     repository::Repository,
+    stores,
 };
 use clap::Args;
 use cretoai_types::Hash;
-use object_store::{
-    ObjectStore, RetryConfig,
-    aws::{AmazonS3Builder, Checksum, S3ConditionalPut},
-};
+use object_store::ObjectStore;
 use std::{path::PathBuf, sync::Arc, time::Duration};
 
 /// How long a failed request is repeated. The largest object has time for a second try.
 pub const RETRY: Duration = Duration::from_secs(240);
 /// How long the server may take to answer, besides the time for the bytes.
 pub const PATIENCE: Duration = Duration::from_secs(30);
-/// More than fit into that time: a server that restarts refuses many requests in a row.
-const RETRIES: usize = 50;
 
-/// The address of an S3 bucket, and the credentials for it.
+/// The address of a bucket, and static S3 credentials.
 #[derive(Args, Clone)]
 pub struct Bucket {
-    /// The bucket.
+    /// The bucket: NAME for S3, gs://NAME for Google Cloud Storage, az://CONTAINER for Azure Blob
+    /// Storage.
     #[arg(long, env = "CRETO_BACKUP_BUCKET", value_name = "NAME")]
     pub bucket: String,
-    /// The beginning of all objects' names, so that several installations can share a bucket.
+    /// Prefix of all object names, so that several installations can share a bucket.
     #[arg(long, env = "CRETO_BACKUP_PREFIX", value_name = "PATH", default_value = "")]
     pub prefix: String,
-    /// The address of the S3 server; without it, that of AWS for the region.
+    /// URL of the server. The default is the cloud's public endpoint.
     #[arg(long, env = "CRETO_BACKUP_ENDPOINT", value_name = "URL")]
     pub endpoint: Option<String>,
-    /// The region.
+    /// The S3 region.
     #[arg(long, env = "CRETO_BACKUP_REGION", value_name = "NAME", default_value = "us-east-1")]
     pub region: String,
-    /// Certificates (PEM) of the authority that the server's certificate is from; without it, those
-    /// of the system.
+    /// CA bundle (PEM) for the server's certificate. The default is the system's trust store.
     #[arg(long, env = "CRETO_BACKUP_CA", value_name = "FILE")]
     pub ca: Option<PathBuf>,
-    /// Put the bucket's name before the server's and not into the path.
+    /// Use virtual-hosted-style S3 requests instead of path-style ones.
     #[arg(long, env = "CRETO_BACKUP_VIRTUAL_HOSTED")]
     pub virtual_hosted: bool,
-    /// The key of AWS KMS with which the server encrypts; without it, as the bucket says.
+    /// AWS KMS key for server-side encryption. The default is the bucket's setting.
     #[arg(long, env = "CRETO_BACKUP_KMS_KEY", value_name = "ID")]
     pub kms_key: Option<String>,
     /// The access key. Credentials have no arguments, which other users of a machine could read.
@@ -79,29 +77,61 @@ impl std::fmt::Debug for Bucket {
 }
 
 impl Bucket {
-    /// The backups of `chain`.
+    /// The backups of `chain`, with the static credentials of this value.
     ///
     /// # Errors
-    /// [`BackupError::Settings`] if the settings make no bucket, or the key is none.
+    /// Those of [`Self::repository_with`].
     pub fn repository(&self, chain: Hash) -> Result<Repository, BackupError> {
-        let key = self.encryption_key.as_deref().map(BackupKey::read).transpose()?;
-        Ok(Repository::new(self.open()?, &self.bucket, &self.prefix, chain, key))
+        self.repository_with(chain, &Environment::default())
     }
 
-    /// The client.
+    /// The backups of `chain`. Credentials that this value lacks come from `environment`.
     ///
     /// # Errors
-    /// [`BackupError::Settings`] if the settings make none.
+    /// [`BackupError::Settings`] if the settings or the encryption key are invalid.
+    pub fn repository_with(
+        &self,
+        chain: Hash,
+        environment: &Environment,
+    ) -> Result<Repository, BackupError> {
+        let key = self.encryption_key.as_deref().map(BackupKey::read).transpose()?;
+        let (store, locks) = self.connect(environment)?;
+        Ok(Repository::new(store, &self.bucket, &self.prefix, chain, key).with_locks(locks))
+    }
+
+    /// The client, with the static credentials of this value.
+    ///
+    /// # Errors
+    /// Those of [`Self::open_with`].
     pub fn open(&self) -> Result<Arc<dyn ObjectStore>, BackupError> {
-        let access_key_id = credential(&self.access_key_id)?;
-        let secret_access_key = credential(&self.secret_access_key)?;
-        let session_token = self.session_token.as_deref().map(credential).transpose()?;
-        if access_key_id.is_empty() || secret_access_key.is_empty() {
-            return Err(BackupError::Settings(
-                "there are no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, in \
-                 Kubernetes by the Secret that credentialsSecret names"
-                    .to_owned(),
-            ));
+        self.open_with(&Environment::default())
+    }
+
+    /// The client. Credentials that this value lacks come from `environment`.
+    ///
+    /// # Errors
+    /// [`BackupError::Settings`] if the settings are invalid.
+    pub fn open_with(
+        &self,
+        environment: &Environment,
+    ) -> Result<Arc<dyn ObjectStore>, BackupError> {
+        Ok(self.connect(environment)?.0)
+    }
+
+    fn connect(&self, environment: &Environment) -> Result<stores::Opened, BackupError> {
+        let (scheme, name) = self.bucket.split_once("://").unwrap_or(("s3", &self.bucket));
+        let invalid = |fix: &str| {
+            Err(BackupError::Settings(format!("the bucket {:?} is invalid: {fix}", self.bucket)))
+        };
+        if let Some((name, prefix)) = name.trim_end_matches('/').split_once('/') {
+            return invalid(&format!("use the name {name:?}, and set the prefix to {prefix:?}"));
+        }
+        let name = name.trim_end_matches('/');
+        if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_graphic()) {
+            return invalid("a name is not empty and has no spaces");
+        }
+        if let Some(endpoint) = &self.endpoint {
+            check_endpoint(endpoint)?;
         }
         let ca = match &self.ca {
             None => None,
@@ -110,71 +140,30 @@ impl Bucket {
                 source,
             })?),
         };
-        let mut builder = AmazonS3Builder::new()
-            .with_bucket_name(&self.bucket)
-            .with_region(&self.region)
-            .with_access_key_id(access_key_id)
-            .with_secret_access_key(secret_access_key)
-            .with_virtual_hosted_style_request(self.virtual_hosted)
-            .with_conditional_put(S3ConditionalPut::ETagMatch)
-            // Not every server can delete several objects by one request.
-            .with_disable_bulk_delete(true)
-            .with_retry(RetryConfig {
-                max_retries: RETRIES,
-                retry_timeout: self.retry,
-                ..RetryConfig::default()
-            })
-            .with_http_connector(http::Connector::new(http::client(ca.as_deref())?, self.patience));
-        if let Some(endpoint) = &self.endpoint {
-            let plain = endpoint.starts_with("http://");
-            builder = builder.with_endpoint(self.address(endpoint)).with_allow_http(plain);
-        }
-        // A bucket of AWS that locks its objects takes none without a checksum. Some other servers
-        // take none with one.
-        if self.endpoint.as_ref().is_none_or(|endpoint| endpoint.contains(".amazonaws.com")) {
-            builder = builder.with_checksum_algorithm(Checksum::SHA256);
-        }
-        if let Some(key) = &self.kms_key {
-            builder = builder.with_sse_kms_encryption(key);
-        }
-        if let Some(token) = session_token {
-            builder = builder.with_token(token);
-        }
-        let store = builder.build().map_err(|error| BackupError::Settings(error.to_string()))?;
-        Ok(Arc::new(store))
-    }
-
-    /// The server's address, with the bucket's name in it if that does not go into the path. The S3
-    /// client uses such an address as it is.
-    fn address(&self, endpoint: &str) -> String {
-        let endpoint = endpoint.trim_end_matches('/');
-        // A bucket may have the name of a host, such as backups.example.com.
-        let is_named = |host: &str| {
-            let rest = host.strip_prefix(self.bucket.as_str());
-            rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(['.', ':']))
-        };
-        match endpoint.split_once("://") {
-            Some((scheme, host)) if self.virtual_hosted && !is_named(host) => {
-                format!("{scheme}://{}.{host}", self.bucket)
+        let connector = Connector::new(ca.as_deref(), self, environment)?;
+        match scheme {
+            "s3" => {
+                stores::s3(&Self { bucket: name.into(), ..self.clone() }, environment, connector)
             }
-            _ => endpoint.to_owned(),
+            "az" | "gs" if self.kms_key.is_some() => Err(BackupError::Settings(
+                "--kms-key applies only to S3; set the key on the bucket instead".to_owned(),
+            )),
+            "az" => stores::azure(self, name, environment, connector),
+            "gs" => stores::gcs(self, name, environment, connector),
+            _ => invalid("use NAME, gs://NAME or az://CONTAINER, and --endpoint for the server"),
         }
     }
 }
 
-/// One of the credentials, without the line feed at the end of a file that a Secret was made from.
-/// They are sent in headers, in which the client takes only visible characters, or panics.
-fn credential(text: &str) -> Result<&str, BackupError> {
-    let text = text.trim();
-    if text.bytes().all(|byte| byte.is_ascii_graphic()) {
-        Ok(text)
-    } else {
-        Err(BackupError::Settings(
-            "one of the credentials of the bucket has a space, a line feed or another character \
-             that no credential has"
-                .to_owned(),
-        ))
+/// `object_store` panics on an endpoint that is not a URL.
+fn check_endpoint(endpoint: &str) -> Result<(), BackupError> {
+    let uri = endpoint.parse::<http::Uri>().ok();
+    if uri.is_some_and(|uri| matches!(uri.scheme_str(), Some("http" | "https"))) {
+        return Ok(());
     }
+    Err(BackupError::Settings(format!(
+        "the endpoint {endpoint:?} is not a URL; use the form https://s3.example.com"
+    )))
 }
 
 #[cfg(test)]
@@ -235,6 +224,45 @@ mod tests {
         ] {
             let client = client(endpoint, false);
             assert!(client.contains(&format!("checksum: {checksum}")), "{client}");
+        }
+    }
+
+    #[test]
+    fn retries_are_limited_by_time_alone() {
+        let client = client(None, false);
+        let limits = format!("max_retries: {}, retry_timeout: 240s", usize::MAX);
+        assert!(client.contains(&limits), "{client}");
+    }
+
+    #[test]
+    fn invalid_bucket_or_endpoint_is_rejected_with_the_fix() {
+        let server = Some("https://s3.example.com");
+        for (name, endpoint, fix) in [
+            ("chains/sub", server, "prefix to \"sub\""),
+            ("s3://chains/a/b", server, "prefix to \"a/b\""),
+            ("my chains", server, "no spaces"),
+            ("ftp://chains", server, "gs://NAME"),
+            ("chains", Some("s3.example.com:9000"), "not a URL"),
+        ] {
+            let bucket = Bucket { bucket: name.into(), ..bucket(endpoint, false) };
+            let error = bucket.open().unwrap_err().to_string();
+            assert!(error.contains(fix), "{name}: {error}");
+        }
+    }
+
+    /// Opening a store sends no request.
+    #[test]
+    fn store_without_credentials_does_not_fall_back_to_instance_metadata() {
+        let environment = Environment::from_iter([("AZURE_STORAGE_ACCOUNT", "account")]);
+        for name in ["chains", "gs://chains", "az://chains"] {
+            let bucket = Bucket {
+                bucket: name.into(),
+                access_key_id: String::new(),
+                secret_access_key: String::new(),
+                ..bucket(None, false)
+            };
+            let error = bucket.open_with(&environment).unwrap_err().to_string();
+            assert!(error.contains(crate::environment::INSTANCE_METADATA), "{name}: {error}");
         }
     }
 

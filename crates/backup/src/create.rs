@@ -13,6 +13,7 @@ use crate::{
     repository::{Listed, Repository, age, note_of},
     verify::segments,
 };
+use async_trait::async_trait;
 use bytes::Bytes;
 use cretoai_archive::{ArchiveError, Frame, Frames, Lineage, Replay};
 use cretoai_control::{
@@ -20,7 +21,7 @@ use cretoai_control::{
     client::ControlError,
     keys::MlDsa87,
 };
-use cretoai_types::{Hash, Sequence, decode, encode};
+use cretoai_types::{EpochPin, Hash, Sequence, decode, encode};
 use futures::TryStreamExt;
 use jiff::Timestamp;
 use serde::Serialize;
@@ -45,6 +46,26 @@ const NOTES: Duration = Duration::from_secs(60);
 /// The seconds since its last note for which another backup goes on with an unfinished one. It is
 /// half of the time after which [`crate::prune`] removes that.
 const RESUMED: i64 = 3 * 86_400;
+
+/// The open archive of a node.
+#[async_trait]
+pub trait ArchiveSource: Sync {
+    /// The encoded [`Lineage`].
+    async fn lineage(&self) -> Result<Bytes, ControlError>;
+    /// The frames of one segment, starting at the record `from`.
+    async fn records(&self, from: u64) -> Result<Bytes, ControlError>;
+}
+
+#[async_trait]
+impl ArchiveSource for ArchiveClient {
+    async fn lineage(&self) -> Result<Bytes, ControlError> {
+        Self::lineage(self).await
+    }
+
+    async fn records(&self, from: u64) -> Result<Bytes, ControlError> {
+        Self::records(self, from).await
+    }
+}
 
 /// The chain and node that a backup is made of.
 #[derive(Clone, Debug)]
@@ -75,6 +96,12 @@ pub struct Created {
     pub size: u64,
     /// The bytes that were new.
     pub new_data: u64,
+    /// The epoch whose validators signed the end of the backup, as a pin.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub signed_by: Option<String>,
+    /// Problems with the bucket that did not prevent the backup.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// Uploads, each with the place of its segment, the object and whether that was new.
@@ -85,13 +112,14 @@ type Uploads = JoinSet<(usize, Result<(Object, bool), BackupError>)>;
 /// # Errors
 /// [`BackupError`]; then there is no backup, and the next one goes on with what was uploaded.
 pub async fn create(
-    node: &ArchiveClient,
+    node: &dyn ArchiveSource,
     repository: &Repository,
     subject: Subject,
 ) -> Result<Created, BackupError> {
     let encoded = tried(|| node.lineage()).await?;
     let lineage: Lineage =
         decode(&encoded).map_err(|error| BackupError::Archive(error.to_string()))?;
+    repository.trust().check_pin("the node's archive", &lineage)?;
     let mut known = awake(node, AWAKE, known(repository)).await?;
     let lineage = completed(repository, &known.lineages, lineage).await?;
     let certificates = Bytes::from(encode(&lineage));
@@ -111,26 +139,42 @@ pub async fn create(
     if is_pruned(&made)
         && let Some(rest) = known.rest.take()
     {
-        info!(sequence = rest.last, "the node deleted records of the last segment; keeps it");
+        info!(sequence = rest.last, "the node pruned records of the last segment; reusing it");
         known.segments.push(rest);
         made = records(node, repository, &lineage, &empty, &known).await;
+    }
+    let lost = known.lost.take();
+    if let Some(lost) = lost.as_ref().filter(|_| is_pruned(&made)) {
+        return Err(BackupError::Irreplaceable(lost.clone()));
     }
     let made = match made {
         // The newest backup is of a history that this node does not know.
         Err(BackupError::Archive(why)) if !known.segments.is_empty() => {
             warn!(why, "the node does not continue the newest backup; making a whole one");
-            let known = Known { segments: Vec::new(), rest: None, ..known };
+            (known.segments, known.rest) = (Vec::new(), None);
             records(node, repository, &lineage, &empty, &known).await?
         }
         made => made?,
     };
     let Made { mut manifest, new_data } = made;
+    let signed_by = lineage.0.last().and_then(|chain| {
+        let epoch = chain.checkpoint.as_ref()?.state.epoch;
+        Some(EpochPin { epoch, validators: chain.signing_validators(epoch)? }.to_string())
+    });
     let (lineage, new) = repository.put(certificates, known.doubt).await?;
     manifest.lineage = lineage;
     let id = repository.publish(&manifest).await?;
-    info!(id, sequence = manifest.sequence, "the backup is there");
+    info!(id, sequence = manifest.sequence, "backup created");
+    let mut warnings = Vec::from_iter(lost.map(|lost| format!("replaced a lost object: {lost}")));
+    if let Err(why) = repository.extend_locks(&id, &manifest).await {
+        warnings.push(format!(
+            "Object Lock was not extended on reused objects; allow s3:GetObjectRetention and \
+             s3:PutObjectRetention ({why})"
+        ));
+    }
+    warnings.iter().for_each(|warning| warn!("{warning}"));
     if let Err(error) = repository.remove_note(&note_of(&manifest.cluster)).await {
-        info!(%error, "what the backup noted on its way may stay for some days");
+        info!(%error, "cannot remove the resume marker; prune removes it later");
     }
     Ok(Created {
         id,
@@ -139,6 +183,8 @@ pub async fn create(
         payloads: manifest.payloads(),
         size: manifest.stored(),
         new_data: new_data + if new { lineage.stored } else { 0 },
+        signed_by,
+        warnings,
     })
 }
 
@@ -164,6 +210,8 @@ struct Known {
     lineages: Vec<Object>,
     /// Whether other objects may be damaged: the newest backup was not verified.
     doubt: bool,
+    /// The first missing, archived or damaged segment that has to be uploaded again.
+    lost: Option<String>,
 }
 
 async fn known(repository: &Repository) -> Result<Known, BackupError> {
@@ -191,23 +239,30 @@ async fn known(repository: &Repository) -> Result<Known, BackupError> {
     };
     let reach = |segments: &[Segment]| segments.last().map_or(0, |last| last.last);
     let lineages = [&newest, &verified].into_iter().flatten().map(|it| it.lineage).collect();
-    let mut known = Vec::<Segment>::new();
+    let (mut known, mut lost) = (Vec::<Segment>::new(), Vec::new());
     let unfinished = unfinished(repository).await?;
     // The ends of two backups are different objects. If that of the newest one is damaged, the other
     // may hold records that the node has deleted.
     for manifest in [newest, verified].into_iter().flatten().chain(unfinished) {
-        let there = manifest.segments.into_iter().take_while(is_there);
-        let mut segments: Vec<Segment> = there.collect();
+        let mut segments = manifest.segments;
+        let mut usable = segments.iter().take_while(|segment| is_there(segment)).count();
+        let absent = segments.get(usable).filter(|segment| segment.object.key == key);
+        let mut error = absent.map(|segment| repository.missing(&segment.object));
         if doubt {
-            let sound = sound(repository, &segments, &known).await?;
-            segments.truncate(sound);
+            let present = segments.get(..usable).unwrap_or_default();
+            let (sound, damage) = sound(repository, present, &known).await?;
+            (usable, error) = (sound, damage.or(error));
         }
+        lost.extend(segments.get(usable).map(|segment| segment.last).zip(error));
+        segments.truncate(usable);
         if reach(&segments) > reach(&known) {
             known = segments;
         }
     }
+    let lost = lost.into_iter().find(|(last, _)| *last > reach(&known));
+    let lost = lost.map(|(_, error)| error.to_string());
     let rest = known.pop_if(|last| last.object.bytes < SEGMENT as u64);
-    Ok(Known { count: known.len(), segments: known, rest, lineages, doubt })
+    Ok(Known { count: known.len(), segments: known, rest, lineages, doubt, lost })
 }
 
 /// The unfinished backups with which a new one can still go on.
@@ -219,8 +274,8 @@ async fn unfinished(repository: &Repository) -> Result<Vec<Manifest>, BackupErro
         }
         match repository.noted(&name).await {
             Ok(manifest) => unfinished.push(manifest),
-            Err(error @ (BackupError::Damaged { .. } | BackupError::Missing(_))) => {
-                warn!(%error, "does not go on with that unfinished backup");
+            Err(error) if error.is_lost() => {
+                warn!(%error, "cannot resume an unfinished backup");
             }
             Err(error) => return Err(error),
         }
@@ -240,8 +295,8 @@ async fn completed(
     }
     for object in backups {
         let content = match repository.get(object).await {
-            Err(error @ (BackupError::Damaged { .. } | BackupError::Missing(_))) => {
-                warn!(%error, "looks for the chains before this one in another backup");
+            Err(error) if error.is_lost() => {
+                warn!(%error, "cannot read earlier chains' certificates; trying another backup");
                 continue;
             }
             content => content?,
@@ -255,22 +310,19 @@ async fn completed(
     Ok(lineage)
 }
 
-/// The number of segments before the first one that is damaged. Those in `known` are not.
+/// The number of segments before the first lost one, and its error. Those in `known` are intact.
 async fn sound(
     repository: &Repository,
     all: &[Segment],
     known: &[Segment],
-) -> Result<usize, BackupError> {
+) -> Result<(usize, Option<BackupError>), BackupError> {
     let mut sound = all.iter().zip(known).take_while(|(one, other)| one == other).count();
     let mut segments = pin!(segments(repository, all.get(sound..).unwrap_or_default()));
     loop {
         match segments.try_next().await {
             Ok(Some(_)) => sound += 1,
-            Ok(None) => return Ok(sound),
-            Err(error @ (BackupError::Damaged { .. } | BackupError::Missing(_))) => {
-                warn!(%error, "writes the newest backup again from here on");
-                return Ok(sound);
-            }
+            Ok(None) => return Ok((sound, None)),
+            Err(error) if error.is_lost() => return Ok((sound, Some(error))),
             Err(error) => return Err(error),
         }
     }
@@ -303,14 +355,14 @@ impl Note {
         unfinished.segments.truncate(segments);
         match repository.note(&unfinished).await {
             Ok(()) => self.segments = segments,
-            Err(error) => warn!(%error, "a backup that breaks off now goes on further back"),
+            Err(error) => warn!(%error, "cannot write the resume marker"),
         }
         self.written = Some(Instant::now());
     }
 }
 
 async fn records(
-    node: &ArchiveClient,
+    node: &dyn ArchiveSource,
     repository: &Repository,
     lineage: &Lineage,
     empty: &Manifest,
@@ -327,7 +379,7 @@ async fn records(
     manifest.segments.extend(reached);
     if let Some(last) = manifest.segments.last() {
         replay = replay.after(Sequence(last.last), last.chain_hash, last.payloads);
-        info!(sequence = last.last, "goes on after the segments that are there");
+        info!(sequence = last.last, "resuming after the existing segments");
     }
     if replay.sequence() == end.0 && replay.chain_hash() != end.1 {
         return Err(wrong(format!("the newest backup has another record {}", end.0)));
@@ -384,7 +436,7 @@ async fn records(
 
 /// Reads the segment after the record `last`, if that is not the archive's `end`.
 async fn segment_after(
-    node: &ArchiveClient,
+    node: &dyn ArchiveSource,
     last: Sequence,
     end: Sequence,
 ) -> Result<Option<Bytes>, BackupError> {
@@ -409,7 +461,7 @@ async fn landed(uploads: &mut Uploads, segments: &mut [Segment]) -> Result<u64, 
 
 /// Does `work`, and asks the node for something after each `pause`, because it closes an archive
 /// that nobody reads.
-async fn awake<T>(node: &ArchiveClient, pause: Duration, work: impl Future<Output = T>) -> T {
+async fn awake<T>(node: &dyn ArchiveSource, pause: Duration, work: impl Future<Output = T>) -> T {
     let mut work = pin!(work);
     loop {
         if let Ok(done) = tokio::time::timeout(pause, &mut work).await {
@@ -434,7 +486,7 @@ where
                 return Err(error.into());
             }
             Err(error) if tries >= TRIES => return Err(error.into()),
-            Err(error) => warn!(%error, "asks the node again"),
+            Err(error) => warn!(%error, "request to the node failed; retrying"),
         }
         tokio::time::sleep(WAIT * tries).await;
         tries += 1;

@@ -6,6 +6,7 @@ use crate::{
 };
 use cretoai_archive::ArchiveError;
 use cretoai_control::client::ControlError;
+use cretoai_types::EpochPin;
 
 /// An error of a backup.
 #[derive(Debug, thiserror::Error)]
@@ -25,14 +26,50 @@ pub enum BackupError {
     },
     /// An object is not there.
     #[error(
-        "{0} is not in the bucket: the backup is incomplete, or the bucket, prefix or chain id is \
-         wrong"
+        "{0} is not in the bucket: a lifecycle rule or a user deleted it, or the bucket, prefix or \
+         chain ID is wrong"
     )]
     Missing(String),
+    /// An object is in a storage class that cannot be read directly.
+    #[error(
+        "{0} is in an archive storage class: restore it there, and exclude this prefix from the \
+         bucket's lifecycle rules"
+    )]
+    Archived(String),
+    /// An object is lost, and the node has pruned its records.
+    #[error(
+        "the node has pruned the records needed to replace a lost object; recover it from an \
+         object version or with `cretoai-backup import`, or use a node with all records ({0})"
+    )]
+    Irreplaceable(String),
+    /// Two backups hold different histories of one chain.
+    #[error(
+        "backups {one} and {other} conflict: {why}. One of them is a fork, for example signed with \
+         old keys. Identify the real chain with --pin or --confirmed (in a restore, \
+         recovery.chainHash), or remove the fork with `cretoai-backup delete`"
+    )]
+    Conflict {
+        /// The backup that was asked for.
+        one: String,
+        /// The backup that contradicts it.
+        other: String,
+        /// Where they differ.
+        why: String,
+    },
+    /// The certificates do not pass through the pinned epoch.
+    #[error("{what} does not satisfy the pin {pin}: {why}")]
+    Pin {
+        /// The backup or archive.
+        what: String,
+        /// The pin.
+        pin: EpochPin,
+        /// The mismatch, and the fix.
+        why: String,
+    },
     /// The backup is encrypted with another key than the given one.
     #[error(
-        "the backup is encrypted with key {needed}, and {}; give {} the key that it was made with, \
-         in Kubernetes by the Secret that encryptionSecret names",
+        "the backup is encrypted with key {needed}, and {}; set {} to the key that it was made with, \
+         in Kubernetes in the Secret that encryptionSecret names",
         .given.map_or_else(|| "no key is given".to_owned(), |id| format!("key {id} is given")),
         VARIABLE
     )]
@@ -93,4 +130,12 @@ pub enum BackupError {
     /// The Kubernetes API refused.
     #[error("{0}")]
     Kubernetes(String),
+}
+
+impl BackupError {
+    /// Whether an object is missing, archived or damaged, so that only a new upload helps.
+    #[must_use]
+    pub const fn is_lost(&self) -> bool {
+        matches!(self, Self::Missing(_) | Self::Archived(_) | Self::Damaged { .. })
+    }
 }

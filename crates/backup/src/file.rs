@@ -148,6 +148,10 @@ pub async fn export(repository: &Repository, id: &str, path: &Path) -> Result<u6
         return Err(wrong(io::ErrorKind::AlreadyExists.into()));
     }
     let manifest = repository.manifest(id).await?;
+    if repository.trust().pin.is_some() {
+        let lineage = crate::verify::lineage(repository, id, &manifest).await?;
+        repository.trust().check_pin(&format!("backup {id}"), &lineage)?;
+    }
     // The file gets its name when it is whole. Before that it goes with this value.
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
     let part = NamedTempFile::new_in(folder.unwrap_or(Path::new("."))).map_err(&wrong)?;

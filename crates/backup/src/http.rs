@@ -1,22 +1,20 @@
-//! HTTP for the S3 client: HTTP/1.1 over rustls, with the certificate authority of the user's
-//! choice.
+//! The HTTP client behind `object_store`: HTTP/1.1 over rustls, with proxies and a custom CA.
 //!
-//! An answer is read whole before it counts, so that a connection that is cut within it is one more
-//! reason to try again. Nothing is read of an object that is larger than it can be. Every request
-//! may be repeated, because an object's name stands for its content.
+//! A response is read completely before it counts, so a connection that breaks within the body is
+//! retried too. An object larger than its limit is not read. Every request may be repeated, because
+//! an object's name determines its content.
 
-use crate::BackupError;
-use ::http::StatusCode;
+use crate::{BackupError, bucket::Bucket, environment::Environment};
+use ::http::{HeaderValue, Method, Response, StatusCode, Uri, header::PROXY_AUTHORIZATION};
 use async_trait::async_trait;
+use base64::{Engine, prelude::BASE64_STANDARD};
 use bytes::Bytes;
+use cretoai_client::{Proxies, tls_config};
 use futures::TryFutureExt;
 use http_body_util::{BodyExt, Limited};
 use hyper::body::Body;
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::{
-    client::legacy::{Client, connect::HttpConnector as Tcp},
-    rt::TokioExecutor,
-};
+use hyper_util::{client::legacy::Client, rt::TokioExecutor};
+use md5::{Digest, Md5};
 use object_store::{
     ClientOptions,
     client::{
@@ -24,12 +22,16 @@ use object_store::{
         HttpResponse, HttpResponseBody, HttpService,
     },
 };
-use rustls::{
-    ClientConfig, RootCertStore,
-    crypto::aws_lc_rs::default_provider,
-    pki_types::{CertificateDer, pem::PemObject},
+use std::{
+    error::Error,
+    io,
+    net::IpAddr,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
 };
-use std::{io, sync::Arc, time::Duration};
 
 /// How long a connection may take to open.
 const CONNECT: Duration = Duration::from_secs(5);
@@ -44,60 +46,86 @@ const MAX_ANSWER: u64 = 16 << 20;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Most(pub(crate) u64);
 
-/// The way to a server.
-pub(crate) type Https = Client<HttpsConnector<Tcp>, HttpRequestBody>;
+/// An HTTP client.
+pub(crate) type Https = Client<cretoai_client::Connector, HttpRequestBody>;
 
-/// Makes HTTP clients for the S3 client.
+/// Sends the requests of one store, including those for its tokens.
 #[derive(Clone, Debug)]
 pub(crate) struct Connector {
-    client: Https,
-    /// How long the server may take to answer, besides the time for the bytes.
+    /// For the store itself.
+    store: Https,
+    /// For other hosts, such as a token service. The store's CA does not apply to them.
+    public: Https,
+    /// For the cloud's agents on this machine, which no proxy can reach.
+    local: Https,
+    proxies: Proxies,
+    /// The host of the store's endpoint, if one is set.
+    host: Option<String>,
+    /// Whether the server has asked for a checksum.
+    needs_md5: Arc<AtomicBool>,
+    /// The time that the server may take to respond, in addition to the transfer.
     patience: Duration,
 }
 
-/// A client that trusts the authorities in `ca` alone, or those of the system without it.
-pub(crate) fn client(ca: Option<&[u8]>) -> Result<Https, BackupError> {
-    let wrong = |why: String| BackupError::Settings(format!("the certificate authority: {why}"));
-    let provider = Arc::new(default_provider());
-    let config = match ca {
-        None => {
-            let builder = HttpsConnectorBuilder::new()
-                .with_provider_and_native_roots(provider)
-                .map_err(|error| wrong(format!("those of the system cannot be read: {error}")))?;
-            return Ok(Client::builder(TokioExecutor::new())
-                .build(builder.https_or_http().enable_http1().wrap_connector(tcp())));
-        }
-        Some(pem) => {
-            let mut roots = RootCertStore::empty();
-            for certificate in CertificateDer::pem_slice_iter(pem) {
-                let certificate = certificate.map_err(|error| wrong(error.to_string()))?;
-                roots.add(certificate).map_err(|error| wrong(error.to_string()))?;
-            }
-            if roots.is_empty() {
-                return Err(wrong("it holds no certificate in PEM form".to_owned()));
-            }
-            ClientConfig::builder_with_provider(provider)
-                .with_safe_default_protocol_versions()
-                .map_err(|error| wrong(error.to_string()))?
-                .with_root_certificates(roots)
-                .with_no_client_auth()
-        }
-    };
-    let builder = HttpsConnectorBuilder::new().with_tls_config(config);
-    Ok(Client::builder(TokioExecutor::new())
-        .build(builder.https_or_http().enable_http1().wrap_connector(tcp())))
+/// A client that trusts only the certificates in `ca`, or the system's CAs without it.
+pub(crate) fn client(ca: Option<&[u8]>, proxies: Proxies) -> Result<Https, BackupError> {
+    let tls = tls_config(ca, None).map_err(|error| BackupError::Settings(error.to_string()))?;
+    let connector = cretoai_client::Connector::new(tls, proxies, CONNECT);
+    Ok(Client::builder(TokioExecutor::new()).build(connector))
 }
 
-fn tcp() -> Tcp {
-    let mut tcp = Tcp::new();
-    tcp.set_connect_timeout(Some(CONNECT));
-    tcp.enforce_http(false);
-    tcp
+/// The value of the `Content-MD5` header.
+pub(crate) fn content_md5(body: &[u8]) -> String {
+    BASE64_STANDARD.encode(Md5::digest(body))
+}
+
+/// Whether `host` is a metadata service or the EKS Pod Identity agent.
+fn is_cloud_agent(host: &str) -> bool {
+    match host.trim_matches(['[', ']']).parse() {
+        Ok(IpAddr::V4(address)) => address.is_link_local(),
+        Ok(IpAddr::V6(address)) => matches!(address.segments(), [0xfd00, 0xec2, ..]),
+        Err(_) => host == "metadata.google.internal",
+    }
+}
+
+/// Retries everything except a rejected certificate, which stays rejected.
+fn transport_error(error: hyper_util::client::legacy::Error) -> HttpError {
+    let mut causes = std::iter::successors(error.source(), |cause| (*cause).source());
+    let is_final = causes.any(|cause| cause.to_string().contains("invalid peer certificate"));
+    HttpError::new(if is_final { HttpErrorKind::Unknown } else { REPEATED }, error)
 }
 
 impl Connector {
-    pub(crate) const fn new(client: Https, patience: Duration) -> Self {
-        Self { client, patience }
+    pub(crate) fn new(
+        ca: Option<&[u8]>,
+        bucket: &Bucket,
+        environment: &Environment,
+    ) -> Result<Self, BackupError> {
+        let proxies = Proxies::from_variables(|name| environment.get(name).map(str::to_owned));
+        let store = client(ca, proxies.clone())?;
+        let endpoint = bucket.endpoint.as_ref().and_then(|endpoint| endpoint.parse::<Uri>().ok());
+        Ok(Self {
+            public: if ca.is_some() { client(None, proxies.clone())? } else { store.clone() },
+            local: client(ca, Proxies::default())?,
+            store,
+            proxies,
+            host: endpoint.and_then(|uri| uri.host().map(str::to_lowercase)),
+            needs_md5: Arc::default(),
+            patience: bucket.patience,
+        })
+    }
+
+    /// Selects the client for a request, and adds the proxy's credentials if it needs them.
+    fn route(&self, request: &mut HttpRequest) -> &Https {
+        let host = request.uri().host().unwrap_or_default().to_lowercase();
+        if is_cloud_agent(&host) {
+            return &self.local;
+        }
+        if let Some(credentials) = self.proxies.authorization(request.uri()) {
+            request.headers_mut().insert(PROXY_AUTHORIZATION, credentials);
+        }
+        let is_store = |own: &String| host == *own || host.ends_with(&format!(".{own}"));
+        if self.host.as_ref().is_none_or(is_store) { &self.store } else { &self.public }
     }
 
     /// Waits no longer than it takes to send or receive so many bytes.
@@ -112,21 +140,11 @@ impl Connector {
             Err(HttpError::new(REPEATED, io::Error::new(io::ErrorKind::TimedOut, why)))
         })
     }
-}
 
-impl HttpConnector for Connector {
-    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
-        Ok(HttpClient::new(self.clone()))
-    }
-}
-
-#[async_trait]
-impl HttpService for Connector {
-    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+    async fn exchange(&self, mut request: HttpRequest) -> Result<Response<Bytes>, HttpError> {
         let sent = request.body().content_length() as u64;
         let most = request.extensions().get::<Most>().copied();
-        let response = self.client.request(request);
-        let response = response.map_err(|error| HttpError::new(REPEATED, error));
+        let response = self.route(&mut request).request(request).map_err(transport_error);
         let (mut head, body) = self.in_time(sent, response).await?.into_parts();
         // The S3 client repeats a request after any status from 500 on, and a server that lacks a
         // function lacks it the next time, too.
@@ -138,12 +156,60 @@ impl HttpService for Connector {
         let most = most.filter(|_| head.status.is_success());
         if most.is_some_and(|Most(most)| length > most) {
             // The caller sees the length in the head, and refuses the object.
-            return Ok(HttpResponse::from_parts(head, HttpResponseBody::from(Bytes::new())));
+            return Ok(Response::from_parts(head, Bytes::new()));
         }
         let most = most.map_or(MAX_ANSWER, |Most(most)| most);
         let body = Limited::new(body, usize::try_from(most).unwrap_or(usize::MAX)).collect();
         let body = body.map_err(|error| HttpError::new_boxed(REPEATED, error));
         let body = self.in_time(length, body).await?.to_bytes();
-        Ok(HttpResponse::from_parts(head, HttpResponseBody::from(body)))
+        Ok(Response::from_parts(head, body))
+    }
+}
+
+impl HttpConnector for Connector {
+    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(self.clone()))
+    }
+}
+
+#[async_trait]
+impl HttpService for Connector {
+    /// Buckets with Object Lock reject an upload without a checksum. Such an upload is repeated with
+    /// `Content-MD5`, which later uploads then carry from the start.
+    async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let is_upload = request.method() == Method::PUT;
+        if !is_upload || !self.needs_md5.load(Ordering::Relaxed) {
+            let response = self.exchange(request.clone()).await?;
+            if !is_upload || !asks_for_checksum(&response) {
+                return Ok(response.map(HttpResponseBody::from));
+            }
+            self.needs_md5.store(true, Ordering::Relaxed);
+        }
+        let body = request.body().clone().collect().await?.to_bytes();
+        let checksum = HeaderValue::from_str(&content_md5(&body));
+        let checksum = checksum.map_err(|error| HttpError::new(HttpErrorKind::Unknown, error))?;
+        request.headers_mut().insert("content-md5", checksum);
+        Ok(self.exchange(request).await?.map(HttpResponseBody::from))
+    }
+}
+
+fn asks_for_checksum(response: &Response<Bytes>) -> bool {
+    let text = String::from_utf8_lossy(response.body()).to_lowercase();
+    response.status() == StatusCode::BAD_REQUEST
+        && ["md5", "checksum"].iter().any(|word| text.contains(word))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_link_local_cloud_agents_bypass_the_proxy() {
+        for host in ["169.254.170.23", "[fd00:ec2::23]", "metadata.google.internal"] {
+            assert!(is_cloud_agent(host), "{host}");
+        }
+        for host in ["10.0.0.1", "[fd00::1]", "sts.eu-west-1.amazonaws.com"] {
+            assert!(!is_cloud_agent(host), "{host}");
+        }
     }
 }

@@ -1,8 +1,10 @@
-//! Backups of CretoAI chains in S3 buckets.
+//! Backups of CretoAI chains in S3, Azure Blob Storage and Google Cloud Storage.
 //!
 //! | module | what it does |
 //! |---|---|
 //! | [`bucket`] | where backups are: endpoint, credentials, certificate authority |
+//! | [`environment`] | the variables that hold a store's credentials |
+//! | [`history`] | detects forks among backups, and resolves `latest` |
 //! | [`key`] | the key that encrypts backups, if one does |
 //! | [`repository`] | what is there: objects named by their content, and manifests |
 //! | [`create`] | reads a node's archive and uploads what the bucket lacks |
@@ -16,12 +18,16 @@
 //! breaks off before leaves objects with which the next backup goes on, and none that looks whole.
 //! Nothing that is read is believed: neither the node, nor the bucket, nor the file.
 
+mod advice;
 pub mod bucket;
 pub mod create;
+pub mod environment;
 mod error;
 pub mod file;
+pub mod history;
 mod http;
 pub mod key;
+mod lock;
 pub mod manifest;
 mod pack;
 pub mod point;
@@ -29,6 +35,7 @@ pub mod prune;
 pub mod repository;
 pub mod request;
 pub mod restore;
+mod stores;
 pub mod verify;
 
 pub use error::BackupError;

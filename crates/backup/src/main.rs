@@ -5,17 +5,19 @@ use clap::{Args, Parser, Subcommand};
 use cretoai_backup::{
     bucket::Bucket,
     create::{self, Subject},
+    environment::Environment,
     file,
+    history::{Trust, resolve},
     point::Point,
-    prune::{Retention, prune},
+    prune::{Retention, Tracked, prune_tracked},
     repository::Repository,
     request::{SERVICE_ACCOUNT, request},
     restore::restore,
-    verify::verify,
+    verify::verify_within,
 };
 use cretoai_control::{archive::ArchiveClient, keys::SecretKey};
 use cretoai_serve::logging;
-use cretoai_types::Hash;
+use cretoai_types::{EpochPin, Hash};
 use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 use std::{
@@ -25,13 +27,19 @@ use std::{
     process::ExitCode,
 };
 
-/// Backups of CretoAI chains in S3 buckets. Credentials come from AWS_ACCESS_KEY_ID and
-/// AWS_SECRET_ACCESS_KEY. With CRETO_BACKUP_KEY, 64 hexadecimal digits, backups are encrypted
-/// before the bucket gets them.
+/// Creates, verifies, prunes and restores backups of CretoAI chains in S3, Azure Blob Storage and
+/// Google Cloud Storage.
+///
+/// Credentials come from the environment. S3: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, web
+/// identity or EKS Pod Identity. Azure: AZURE_STORAGE_ACCOUNT with AZURE_STORAGE_KEY,
+/// AZURE_STORAGE_SAS_TOKEN or workload identity. Google: GOOGLE_SERVICE_ACCOUNT_KEY or
+/// GOOGLE_APPLICATION_CREDENTIALS. The instance metadata service is used only with
+/// CRETO_BACKUP_INSTANCE_METADATA=true. With CRETO_BACKUP_KEY, 64 hexadecimal digits, backups are
+/// encrypted before the upload.
 #[derive(Parser)]
 #[command(version)]
 struct Arguments {
-    /// Write the result, or what went wrong, into this file, and the result into the log.
+    /// Write the result or error to this file, and the result to the log.
     #[arg(long, global = true, value_name = "FILE")]
     result: Option<PathBuf>,
     #[command(subcommand)]
@@ -47,14 +55,20 @@ enum Command {
     Verify(VerifyArguments),
     /// Restore a backup into nodes that have no chain yet.
     Restore(RestoreArguments),
-    /// Remove old backups of all clusters, at most 32 at a time. The newest verified one always
-    /// stays.
+    /// Remove old backups, at most 32 per run. Each cluster is counted separately and keeps its
+    /// newest verified backup.
     Prune {
         #[command(flatten)]
         place: Place,
         #[command(flatten)]
         keep: Keep,
     },
+    /// Exempt a backup from retention.
+    Hold(Named),
+    /// Subject a held backup to retention again.
+    Release(Named),
+    /// Remove one backup, such as a fork. The next prune removes its unused objects.
+    Delete(Named),
     /// List the backups.
     List {
         #[command(flatten)]
@@ -68,7 +82,7 @@ enum Command {
     Export {
         #[command(flatten)]
         place: Place,
-        /// The backup.
+        /// The backup ID, or `latest` for the verified backup with the most records.
         id: String,
         /// The file.
         file: PathBuf,
@@ -106,12 +120,41 @@ struct Place {
     /// take it from the bucket.
     #[arg(long, env = "CRETO_CHAIN_ID", value_name = "ID")]
     chain_id: Hash,
+    /// Accept only backups signed in this epoch or a later one. Keys of earlier epochs then cannot
+    /// forge a backup.
+    #[arg(long, env = "CRETO_BACKUP_PIN", value_name = "EPOCH:HASH")]
+    pin: Option<EpochPin>,
+    /// A chain hash confirmed by the live validators. A backup that ends there overrules conflicting
+    /// backups.
+    #[arg(long, env = "CRETO_BACKUP_CONFIRMED", value_name = "HASH")]
+    confirmed: Option<Hash>,
 }
 
 impl Place {
     fn open(&self) -> Result<Repository> {
-        Ok(self.bucket.repository(self.chain_id)?)
+        let trust = Trust { pin: self.pin, confirmed: self.confirmed };
+        Ok(repository(&self.bucket, self.chain_id)?.with_trust(trust))
     }
+
+    /// The repository, and `id` with `latest` resolved.
+    async fn find(&self, id: &str) -> Result<(Repository, String)> {
+        let repository = self.open()?;
+        let id = resolve(&repository, id).await?;
+        Ok((repository, id))
+    }
+}
+
+fn repository(bucket: &Bucket, chain: Hash) -> Result<Repository> {
+    Ok(bucket.repository_with(chain, &Environment::of_process())?)
+}
+
+/// One backup.
+#[derive(Args)]
+struct Named {
+    #[command(flatten)]
+    place: Place,
+    /// The backup ID.
+    id: String,
 }
 
 #[derive(Args)]
@@ -136,7 +179,7 @@ struct CreateArguments {
     /// The name of the cluster, whose backups are counted together.
     #[arg(long, default_value = "")]
     cluster: String,
-    /// The name of the node, for people.
+    /// The node name to record in the manifest.
     #[arg(long, default_value = "")]
     node_name: String,
 }
@@ -145,7 +188,7 @@ struct CreateArguments {
 struct RestoreArguments {
     #[command(flatten)]
     place: Place,
-    /// The backup.
+    /// The backup ID, or `latest` for the verified backup with the most records.
     id: String,
     /// The chain hash at which it must end.
     #[arg(long, value_name = "HASH")]
@@ -185,11 +228,15 @@ fn key(path: &Path) -> Result<SecretKey> {
 struct VerifyArguments {
     #[command(flatten)]
     place: Place,
-    /// The backup.
+    /// The backup ID, or `latest` for the verified backup with the most records.
     id: String,
     /// The chain hash at which it must end.
     #[arg(long, value_name = "HASH")]
     chain_hash: Option<Hash>,
+    /// Replay only new records, and re-read each older object once in this period, such as 168h. The
+    /// default replays everything.
+    #[arg(long, env = "CRETO_BACKUP_REREAD_WITHIN", value_name = "DURATION")]
+    reread_within: Option<SignedDuration>,
     /// Then remove the backups of the same cluster that --keep and --max-age do not keep.
     #[arg(long)]
     prune: bool,
@@ -204,6 +251,9 @@ struct VerifyArguments {
         hide = true
     )]
     listed: Vec<String>,
+    /// Backups that the operator exempts from retention.
+    #[arg(long, env = "CRETO_BACKUPS_HELD", value_delimiter = ',', hide = true)]
+    held: Vec<String>,
     #[command(flatten)]
     keep: Keep,
 }
@@ -246,42 +296,85 @@ async fn run(command: Command) -> Result<Value> {
             if let Err(error) = node.close().await {
                 tracing::warn!(%error, "the node's archive stays open for ten minutes");
             }
-            json!(created?)
+            let mut result = json!(created?);
+            // Tells the operator which variables this image understands.
+            result["version"] = json!(env!("CARGO_PKG_VERSION"));
+            result
         }
-        Command::Verify(VerifyArguments { place, id, chain_hash, prune: prunes, listed, keep }) => {
-            let repository = place.open()?;
-            let mut result = json!(verify(&repository, &id, chain_hash).await?);
+        Command::Verify(arguments) => {
+            let VerifyArguments {
+                place,
+                id,
+                chain_hash,
+                reread_within,
+                prune: prunes,
+                listed,
+                held,
+                keep,
+            } = arguments;
+            let (repository, id) = place.find(&id).await?;
+            let period = reread_within.unwrap_or_default();
+            let mut result = json!(verify_within(&repository, &id, chain_hash, period).await?);
             if prunes {
                 // The backup is verified, even if the bucket lets nobody remove the old ones.
-                let pruned = prune(&repository, keep.retention(), Some(&id), &listed).await;
+                let tracked = Tracked { listed: &listed, held: &held };
+                let pruned = prune_tracked(&repository, keep.retention(), Some(&id), tracked).await;
                 result["pruned"] = json!(pruned);
             }
             result
         }
         Command::Restore(arguments) => {
-            let RestoreArguments { place, id, chain_hash, sequence, time, nodes, writer } =
+            let RestoreArguments { mut place, id, chain_hash, sequence, time, nodes, writer } =
                 arguments;
+            place.confirmed = place.confirmed.or(chain_hash);
             let key = key(&writer)?;
             let client = |(address, node)| ArchiveClient::new(key.clone(), address, node);
             let nodes = nodes.into_iter().map(client).collect();
             let point = sequence.map(Point::Sequence).or(time.map(Point::Time));
-            json!(restore(&place.open()?, &id, chain_hash, point, nodes).await?)
+            let (repository, id) = place.find(&id).await?;
+            json!(restore(&repository, &id, chain_hash, point, nodes).await?)
         }
         Command::Prune { place, keep } => {
-            let pruned = prune(&place.open()?, keep.retention(), None, &[]).await;
+            let pruned =
+                prune_tracked(&place.open()?, keep.retention(), None, Tracked::default()).await;
             if let Some(why) = &pruned.failure {
                 bail!("{} backups were removed, and then: {why}", pruned.backups.len());
             }
             json!(pruned)
         }
+        Command::Hold(Named { place, id }) => {
+            let (repository, id) = place.find(&id).await?;
+            repository.hold(&id).await?;
+            json!({ "id": id, "held": true })
+        }
+        Command::Release(Named { place, id }) => {
+            let (repository, id) = place.find(&id).await?;
+            if !repository.held().await?.contains(&id) {
+                bail!("backup {id} is not held; `cretoai-backup list` shows which are");
+            }
+            repository.release(&id).await?;
+            json!({ "id": id, "held": false })
+        }
+        Command::Delete(Named { place, id }) => {
+            let repository = place.open()?;
+            if !repository.backups().await?.iter().any(|backup| backup.id == id) {
+                bail!("there is no backup {id}; name an ID from `cretoai-backup list`");
+            }
+            if repository.held().await?.contains(&id) {
+                bail!("backup {id} is held; run `cretoai-backup release` first");
+            }
+            repository.withdraw(&id).await?;
+            json!({ "id": id, "deleted": true })
+        }
         Command::List { bucket, chain_id } => list(&bucket, chain_id).await?,
         Command::Export { place, id, file } => {
-            let bytes = file::export(&place.open()?, &id, &file).await?;
+            let (repository, id) = place.find(&id).await?;
+            let bytes = file::export(&repository, &id, &file).await?;
             json!({ "id": id, "file": file, "bytes": bytes })
         }
         Command::Import { bucket, file } => {
             let (_, manifest) = file::inspect(&file)?;
-            let id = file::import(&bucket.repository(manifest.chain_id)?, &file).await?;
+            let id = file::import(&repository(&bucket, manifest.chain_id)?, &file).await?;
             json!({ "id": id, "chainId": manifest.chain_id.to_string() })
         }
         Command::Request { cluster, name, job } => {
@@ -295,11 +388,16 @@ async fn run(command: Command) -> Result<Value> {
 async fn list(bucket: &Bucket, chain: Option<Hash>) -> Result<Value> {
     let chains = match chain {
         Some(chain) => vec![chain],
-        None => Repository::chains(&*bucket.open()?, &bucket.bucket, &bucket.prefix).await?,
+        None => {
+            let store = bucket.open_with(&Environment::of_process())?;
+            Repository::chains(&*store, &bucket.bucket, &bucket.prefix).await?
+        }
     };
     let mut all = Vec::new();
     for chain in chains {
-        for backup in bucket.repository(chain)?.backups().await? {
+        let repository = repository(bucket, chain)?;
+        let held = repository.held().await?;
+        for (backup, missing) in repository.inventory().await? {
             all.push(match backup.manifest {
                 Ok(manifest) => json!({
                     "id": backup.id,
@@ -309,7 +407,11 @@ async fn list(bucket: &Bucket, chain: Option<Hash>) -> Result<Value> {
                     "payloads": manifest.payloads,
                     "size": manifest.stored,
                     "key": manifest.key,
-                    "verified": backup.verified,
+                    "chainHash": manifest.chain_hash.to_string(),
+                    "madeAt": manifest.made_at,
+                    "verified": backup.verified && missing.is_none(),
+                    "missing": missing,
+                    "held": held.contains(&backup.id),
                 }),
                 Err(error) => {
                     json!({ "id": backup.id, "chainId": chain.to_string(), "error": error })

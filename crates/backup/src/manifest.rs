@@ -112,6 +112,8 @@ pub struct Summary {
     pub made_at: Timestamp,
     /// The last sequence.
     pub sequence: u64,
+    /// The chain hash after that sequence.
+    pub chain_hash: Hash,
     /// The number of payloads.
     pub payloads: u64,
     /// The bytes that it takes in the bucket, shared with others or not.
@@ -128,6 +130,7 @@ impl Manifest {
             cluster: self.cluster.clone(),
             made_at: self.made_at,
             sequence: self.sequence,
+            chain_hash: self.chain_hash,
             payloads: self.payloads(),
             stored: self.stored(),
             key: self.lineage.key,

@@ -1,17 +1,20 @@
 //! Removes old backups.
 //!
-//! The rule: only verified backups count. The newest verified one always stays, and so do all newer
-//! ones, the one that was verified just now, and the one that goes furthest. An object goes when no
-//! manifest names it any more, unless an unfinished backup has it and may still go on.
+//! Invariant: a backup is removed only if a verified backup of the same cluster stays that contains
+//! all its records, so a fork never displaces the real chain. Each cluster has its own count, in
+//! which only verified backups take part. The newest verified one, all newer ones, the longest one
+//! and held ones always stay, as does a backup whose manifest cannot be read. An object is removed
+//! once no manifest and no unfinished backup names it.
 
 use crate::{
     BackupError,
+    history::{self, Records},
     manifest::Manifest,
     repository::{Listed, Repository, age},
 };
 use jiff::{SignedDuration, Timestamp};
 use serde::Serialize;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The time for which an object that nothing names may belong to an unfinished backup, which notes
 /// what it has now and then.
@@ -22,7 +25,8 @@ const UNFINISHED: SignedDuration = SignedDuration::from_hours(24 * 6);
 /// operator has to learn of every removed backup.
 const AT_A_TIME: usize = 32;
 /// The most characters of an error, for the same reason.
-const MAX_FAILURE: usize = 600;
+const MAX_FAILURE: usize = 500;
+const MAX_WARNING: usize = 250;
 
 /// The number and age of the backups that are kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,6 +48,20 @@ pub struct Pruned {
     /// The reason why the rest was not removed, if there is a rest.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub failure: Option<String>,
+    /// The first thing that was kept on purpose, and why.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub warning: Option<String>,
+}
+
+impl Pruned {
+    fn fail(&mut self, error: &BackupError) {
+        self.failure.get_or_insert_with(|| error.to_string().chars().take(MAX_FAILURE).collect());
+    }
+
+    fn warn(&mut self, warning: &str) {
+        tracing::warn!("{warning}");
+        self.warning.get_or_insert_with(|| warning.chars().take(MAX_WARNING).collect());
+    }
 }
 
 /// The cluster that a backup is of, if its manifest can be read.
@@ -51,11 +69,53 @@ fn cluster(backup: &Listed) -> Option<&str> {
     backup.manifest.as_ref().ok().map(|manifest| manifest.cluster.as_str())
 }
 
-/// The ids of the backups that may go now. `backups` come in the order of their age, the oldest
-/// first. The one that was `verified` just now stays: the clock with which it was made may be behind
-/// that of the last one. The one that goes furthest stays: a newer one may be of a node that was
-/// behind. Backups of other clusters than its own stay, too: the owners of a chain may share a
-/// bucket, and each has a retention of its own.
+/// What retention decides for the backups of one cluster.
+struct Plan<'a> {
+    /// The backup that was verified just now, or else the newest verified one.
+    anchor: &'a str,
+    /// The verified backup with the most records. A newer one may be from a lagging node.
+    longest: &'a str,
+    /// The backups that retention does not keep, oldest first.
+    outdated: Vec<&'a str>,
+}
+
+/// One plan for each cluster, or only for that of the backup that was `verified` just now.
+fn plans<'a>(
+    backups: &'a [Listed],
+    retention: Retention,
+    verified: Option<&str>,
+    now: Timestamp,
+) -> Vec<Plan<'a>> {
+    let selected = backups.iter().filter(|backup| verified.is_none_or(|id| backup.id == id));
+    let clusters: BTreeSet<&str> = selected.filter_map(cluster).collect();
+    let plan = |name: &str| {
+        let own = backups.iter().filter(|backup| cluster(backup) == Some(name));
+        let own: Vec<_> = own.filter_map(|it| Some((it, it.manifest.as_ref().ok()?))).collect();
+        let good = || own.iter().filter(|(backup, _)| backup.verified);
+        let newest = good().next_back()?.0.id.as_str();
+        let longest = good().max_by_key(|(_, summary)| summary.sequence)?.0.id.as_str();
+        // The clock of the backup that was verified just now may have been behind.
+        let anchor = good().find(|(backup, _)| Some(backup.id.as_str()) == verified);
+        let anchor = anchor.map_or(newest, |(backup, _)| backup.id.as_str());
+        let (mut counted, mut outdated) = (0, Vec::new());
+        for (backup, summary) in own.iter().rev().skip_while(|(backup, _)| backup.id != newest) {
+            counted += usize::from(backup.verified);
+            let too_many = retention.count.is_some_and(|count| counted > count);
+            let age = now.duration_since(summary.made_at);
+            let too_old = retention.max_age.is_some_and(|max_age| age > max_age);
+            let stays = [newest, anchor, longest].contains(&backup.id.as_str());
+            if !stays && (too_many || too_old || !backup.verified) {
+                outdated.push(backup.id.as_str());
+            }
+        }
+        outdated.reverse();
+        Some(Plan { anchor, longest, outdated })
+    };
+    clusters.into_iter().filter_map(plan).collect()
+}
+
+/// The IDs of the backups that `retention` does not keep. `backups` are ordered oldest first. With
+/// `verified`, only backups of that backup's cluster are considered.
 #[must_use]
 pub fn outdated(
     backups: &[Listed],
@@ -63,52 +123,84 @@ pub fn outdated(
     verified: Option<&str>,
     now: Timestamp,
 ) -> Vec<String> {
-    let made_at = |backup: &Listed| backup.manifest.as_ref().ok().map(|it| it.made_at);
-    let good = |backup: &&Listed| backup.verified && backup.manifest.is_ok();
-    let own = backups.iter().find(|backup| Some(backup.id.as_str()) == verified).and_then(cluster);
-    let is_own = |backup: &&Listed| {
-        own.is_none_or(|own| cluster(backup).is_none_or(|cluster| cluster == own))
-    };
-    let newest_first = || backups.iter().rev().filter(is_own);
-    let Some(newest) = newest_first().find(good) else { return Vec::new() };
-    let end = |backup: &&Listed| backup.manifest.as_ref().map_or(0, |manifest| manifest.sequence);
-    let furthest = backups.iter().filter(is_own).filter(good).max_by_key(end);
-    let mut counted = 0;
-    let mut outdated = Vec::new();
-    for backup in newest_first().skip_while(|backup| backup.id != newest.id) {
-        let stays = backup.id == newest.id
-            || Some(backup.id.as_str()) == verified
-            || furthest.is_some_and(|furthest| backup.id == furthest.id);
-        if good(&backup) {
-            counted += 1;
-        }
-        let too_many = retention.count.is_some_and(|count| counted > count);
-        let too_old = made_at(backup)
-            .zip(retention.max_age)
-            .is_some_and(|(made_at, age)| now.duration_since(made_at) > age);
-        // An unverified backup is worth nothing once there is a newer one that was verified.
-        if !stays && (too_many || too_old || !good(&backup)) {
-            outdated.push(backup.id.clone());
-        }
-    }
-    outdated.reverse();
-    outdated.truncate(AT_A_TIME);
-    outdated
+    let plans = plans(backups, retention, verified, now);
+    let ids: BTreeSet<&str> = plans.into_iter().flat_map(|plan| plan.outdated).collect();
+    ids.into_iter().take(AT_A_TIME).map(str::to_owned).collect()
 }
 
-/// Removes backups that `retention` does not keep, and not the one that was `verified` just now. The
-/// next call removes the rest. A failure is part of the result, because what was removed before it
-/// is gone. `listed` are the backups that somebody believes to be there: an earlier call may have
-/// removed some of them and ended before it told.
+/// The outdated backups of a plan whose records remain in a backup that stays.
+async fn contained<'a>(
+    repository: &Repository,
+    plan: &Plan<'a>,
+    backups: &[Listed],
+    pruned: &mut Pruned,
+) -> Result<Vec<&'a str>, BackupError> {
+    let anchor = repository.manifest(plan.anchor).await?;
+    let trust = repository.trust();
+    match history::check(repository, plan.anchor, &anchor, backups).await {
+        // Pruning works without the encryption key. `verify`, which needs it, compared the histories.
+        Err(BackupError::Key { .. }) if trust.pin.is_none() => {
+            pruned.warn("histories were not compared: the backups' encryption key is not set");
+            let is_verified = |id: &&str| backups.iter().any(|it| it.id == *id && it.verified);
+            return Ok(plan.outdated.iter().copied().filter(is_verified).collect());
+        }
+        checked => checked?,
+    }
+    let is_trusted = trust.supports(&anchor);
+    let witness_id = if is_trusted { plan.anchor } else { plan.longest };
+    let mut witness = (witness_id, repository.manifest(witness_id).await?);
+    if repository.key_of(&witness.1.lineage).is_err() {
+        witness = (plan.anchor, anchor);
+    }
+    let (witness, mut records) = (witness.0, Records::new(repository, &witness.1));
+    records.check(witness, plan.anchor).await?;
+    let mut contained = Vec::new();
+    for id in &plan.outdated {
+        match records.check(witness, id).await {
+            Ok(true) => contained.push(*id),
+            Err(error) if !is_trusted || !matches!(error, BackupError::Conflict { .. }) => {
+                return Err(error);
+            }
+            _ => pruned.warn(&format!("kept backup {id}: backup {witness} does not contain it")),
+        }
+        if contained.len() == AT_A_TIME {
+            break;
+        }
+    }
+    Ok(contained)
+}
+
+/// The backups that the caller tracks.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Tracked<'a> {
+    /// Those that it believes to exist. The result names the ones that are gone: an earlier call may
+    /// have removed them and crashed before it reported that.
+    pub listed: &'a [String],
+    /// Those that are exempt from retention, in addition to the ones held in the bucket.
+    pub held: &'a [String],
+}
+
+/// [`prune_tracked`] for a caller that holds no backups.
 pub async fn prune(
     repository: &Repository,
     retention: Retention,
     verified: Option<&str>,
     listed: &[String],
 ) -> Pruned {
+    prune_tracked(repository, retention, verified, Tracked { listed, held: &[] }).await
+}
+
+/// Removes backups that `retention` does not keep, but not the one that was `verified` just now. The
+/// next call removes the rest. A failure is part of the result, because earlier removals stand.
+pub async fn prune_tracked(
+    repository: &Repository,
+    retention: Retention,
+    verified: Option<&str>,
+    tracked: Tracked<'_>,
+) -> Pruned {
     let (mut pruned, now) = (Pruned::default(), Timestamp::now());
-    if let Err(error) = remove(repository, retention, verified, listed, now, &mut pruned).await {
-        pruned.failure = Some(error.to_string().chars().take(MAX_FAILURE).collect());
+    if let Err(error) = remove(repository, retention, verified, tracked, now, &mut pruned).await {
+        pruned.fail(&error);
     }
     pruned
 }
@@ -117,7 +209,7 @@ async fn remove(
     repository: &Repository,
     retention: Retention,
     verified: Option<&str>,
-    listed: &[String],
+    tracked: Tracked<'_>,
     now: Timestamp,
     pruned: &mut Pruned,
 ) -> Result<(), BackupError> {
@@ -136,32 +228,46 @@ async fn remove(
         match repository.noted(&name).await {
             Ok(unfinished) => count(&unfinished),
             Err(BackupError::Missing(_)) => {}
-            Err(BackupError::Damaged { .. }) => all_known = false,
+            Err(error) if error.is_lost() => all_known = false,
             Err(error) => return Err(error),
         }
     }
     let backups = repository.look_through(|manifest, _| count(&manifest)).await?;
     let is_there = |id: &String| backups.iter().any(|backup| backup.id == *id);
-    for id in listed.iter().filter(|id| !is_there(id)).take(AT_A_TIME) {
+    for id in tracked.listed.iter().filter(|id| !is_there(id)).take(AT_A_TIME) {
         if matches!(repository.manifest(id).await, Err(BackupError::Missing(_))) {
             pruned.backups.push(id.clone());
         }
     }
-    let mut outdated = outdated(&backups, retention, verified, now);
-    outdated.truncate(AT_A_TIME.saturating_sub(pruned.backups.len()));
-    let (gone, kept): (Vec<_>, Vec<_>) =
-        backups.into_iter().partition(|backup| outdated.contains(&backup.id));
-    for Listed { id, manifest, .. } in gone {
-        // The objects of an unreadable manifest were not counted.
-        let manifest = if manifest.is_ok() { repository.manifest(&id).await.ok() } else { None };
-        repository.withdraw(&id).await?;
-        pruned.backups.push(id);
-        for object in manifest.iter().flat_map(Manifest::objects) {
-            named.entry(object.name()).and_modify(|count| *count -= 1);
+    let mut held = repository.held().await?;
+    held.extend(tracked.held.iter().cloned());
+    let counts = |backup: &&Listed| !held.contains(&backup.id) || Some(&*backup.id) == verified;
+    let counted: Vec<Listed> = backups.iter().filter(counts).cloned().collect();
+    let mut gone = BTreeSet::new();
+    for plan in plans(&counted, retention, verified, now) {
+        if !plan.outdated.is_empty() {
+            match contained(repository, &plan, &backups, pruned).await {
+                Ok(ids) => gone.extend(ids),
+                Err(error) => pruned.fail(&error),
+            }
         }
     }
-    if !all_known || kept.iter().any(|backup| backup.manifest.is_err()) {
-        // A manifest cannot be read, so the objects that it names are unknown.
+    for id in gone.into_iter().take(AT_A_TIME.saturating_sub(pruned.backups.len())) {
+        let manifest = repository.manifest(id).await.ok();
+        repository.withdraw(id).await?;
+        pruned.backups.push(id.to_owned());
+        for object in manifest.iter().flat_map(Manifest::objects) {
+            named.entry(object.name()).and_modify(|count| *count = count.saturating_sub(1));
+        }
+    }
+    if let Some(Listed { id, .. }) = backups.iter().find(|backup| backup.manifest.is_err()) {
+        pruned.warn(&format!(
+            "unused objects were kept: the manifest of backup {id} cannot be read; upgrade, or \
+             remove it with `cretoai-backup delete`"
+        ));
+        return Ok(());
+    }
+    if !all_known {
         return Ok(());
     }
     for (name, found) in repository.objects().await? {
@@ -201,12 +307,18 @@ mod tests {
         }
     }
 
+    async fn no_certificates(bucket: &Repository) -> Object {
+        let lineage = cretoai_types::encode(&cretoai_archive::Lineage(Vec::new()));
+        bucket.put(lineage.into(), false).await.unwrap().0
+    }
+
     fn backup(day: i64, verified: bool) -> Listed {
         let made_at = Timestamp::from_second(day * 86_400).unwrap();
         let manifest = Summary {
             cluster: String::new(),
             made_at,
             sequence: 0,
+            chain_hash: Hash::ZERO,
             payloads: 0,
             stored: 0,
             key: None,
@@ -278,8 +390,7 @@ mod tests {
         let now = Timestamp::from_second(10 * 86_400).unwrap();
         assert_eq!(outdated(&backups, retention, Some("004"), now), ["001"]);
         assert_eq!(outdated(&backups, retention, Some("005"), now), ["002", "003"]);
-        // A person who names no backup means all of them.
-        assert_eq!(outdated(&backups, retention, None, now), ["001", "002", "003", "004"]);
+        assert_eq!(outdated(&backups, retention, None, now), ["001", "002", "003"]);
     }
 
     #[tokio::test]
@@ -301,23 +412,20 @@ mod tests {
             objects.push(bucket.put(content.into(), false).await.unwrap().0);
         }
         for (day, own) in [(1, objects[0]), (2, objects[2])] {
-            let mut manifest = manifest(day, own);
-            let object = objects[1];
-            manifest.segments.push(Segment {
-                object,
-                last: 1,
-                chain_hash: Hash::ZERO,
-                payloads: 1,
-            });
+            let mut manifest = manifest(day, no_certificates(&bucket).await);
+            let segment = |object| Segment { object, last: 1, chain_hash: Hash::ZERO, payloads: 1 };
+            manifest.segments.extend([objects[1], own].map(segment));
             let id = bucket.publish(&manifest).await.unwrap();
             bucket.mark_verified(&id).await.unwrap();
         }
         let (mut pruned, now) = (Pruned::default(), Timestamp::now());
         let retention = Retention { count: Some(1), max_age: None };
-        remove(&bucket, retention, None, &[], now + DAY * 2, &mut pruned).await.unwrap();
+        remove(&bucket, retention, None, Tracked::default(), now + DAY * 2, &mut pruned)
+            .await
+            .unwrap();
         assert_eq!((pruned.backups.len(), pruned.objects), (1, 2));
         let left = bucket.objects().await.unwrap();
-        assert_eq!(left.len(), 2);
+        assert_eq!(left.len(), 3, "with the certificates");
         assert!(objects[1..3].iter().all(|object| left.contains_key(&object.name())));
     }
 
@@ -326,7 +434,7 @@ mod tests {
         let bucket = Repository::new(Arc::new(InMemory::new()), "bucket", "", Hash::ZERO, None);
         let mut ids = Vec::new();
         for day in 1..=3 {
-            let (object, _) = bucket.put(format!("of day {day}").into(), false).await.unwrap();
+            let object = no_certificates(&bucket).await;
             let id = bucket.publish(&manifest(day, object)).await.unwrap();
             bucket.mark_verified(&id).await.unwrap();
             ids.push(id);
@@ -347,7 +455,7 @@ mod tests {
         let retention = Retention { count: None, max_age: None };
         for (days, objects) in [(5, 0), (7, 1)] {
             let (mut pruned, now) = (Pruned::default(), Timestamp::now() + DAY * days);
-            remove(&bucket, retention, None, &[], now, &mut pruned).await.unwrap();
+            remove(&bucket, retention, None, Tracked::default(), now, &mut pruned).await.unwrap();
             assert_eq!(pruned.objects, objects, "after {days} days");
         }
         assert!(bucket.notes().await.unwrap().is_empty());
@@ -363,6 +471,7 @@ mod tests {
             backups: vec![id.to_owned(); AT_A_TIME],
             objects: 9_999,
             failure: Some("\"".repeat(MAX_FAILURE)),
+            warning: Some("w".repeat(MAX_WARNING)),
         };
         // The facts about the verified backup come before it.
         let result = format!("{:#}", serde_json::json!({ "pruned": pruned }));

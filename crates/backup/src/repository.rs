@@ -5,13 +5,17 @@
 //! PREFIX/CHAIN/objects/HASH.KEY   the same, encrypted with the key that has this id
 //! PREFIX/CHAIN/backups/ID.json    a manifest, never encrypted
 //! PREFIX/CHAIN/verified/ID        there once the backup was verified
+//! PREFIX/CHAIN/held/ID            there while the backup is exempt from retention
 //! PREFIX/CHAIN/unfinished/NAME    the segments that a cluster's unfinished backup has
 //! ```
 
 use crate::{
     BackupError,
+    advice::{failed, reason},
+    history::Trust,
     http::Most,
     key::{ADDED, BackupKey, KeyId},
+    lock::Locks,
     manifest::{Manifest, Object, Summary},
     pack::{most_packed, pack, unpack},
 };
@@ -56,6 +60,8 @@ pub struct Repository {
     root: Path,
     bucket: String,
     key: Option<BackupKey>,
+    trust: Trust,
+    locks: Option<Arc<Locks>>,
 }
 
 impl Repository {
@@ -70,7 +76,31 @@ impl Repository {
         key: Option<BackupKey>,
     ) -> Self {
         let root = Path::from(format!("{prefix}/{chain}"));
-        Self { store, root, bucket: bucket.to_owned(), key }
+        Self { store, root, bucket: bucket.to_owned(), key, trust: Trust::default(), locks: None }
+    }
+
+    /// Sets what is known about the chain from outside the bucket.
+    #[must_use]
+    pub fn with_trust(self, trust: Trust) -> Self {
+        Self { trust, ..self }
+    }
+
+    pub(crate) fn with_locks(self, locks: Option<Locks>) -> Self {
+        Self { locks: locks.map(Arc::new), ..self }
+    }
+
+    pub(crate) const fn trust(&self) -> Trust {
+        self.trust
+    }
+
+    /// The bucket, prefix and chain, for messages.
+    pub(crate) fn location(&self) -> String {
+        self.shown(&self.root)
+    }
+
+    /// The error for an object that a listing lacks.
+    pub(crate) fn missing(&self, object: &Object) -> BackupError {
+        BackupError::Missing(self.shown(&self.object(&object.name())))
     }
 
     /// The chains that have backups below `prefix`.
@@ -119,6 +149,10 @@ impl Repository {
         self.root.clone().join("verified").join(id)
     }
 
+    fn hold_path(&self, id: &str) -> Path {
+        self.root.clone().join("held").join(id)
+    }
+
     fn note_path(&self, name: &str) -> Path {
         self.root.clone().join("unfinished").join(name)
     }
@@ -128,8 +162,14 @@ impl Repository {
     }
 
     fn failed(&self, action: &'static str, path: &Path, error: &Error) -> BackupError {
+        let says = |codes: [&str; 2]| codes.iter().any(|code| reason(error).contains(code));
         match error {
-            Error::NotFound { .. } => BackupError::Missing(self.shown(path)),
+            Error::NotFound { .. } if !says(["NoSuchBucket", "ContainerNotFound"]) => {
+                BackupError::Missing(self.shown(path))
+            }
+            _ if says(["InvalidObjectState", "BlobArchived"]) => {
+                BackupError::Archived(self.shown(path))
+            }
             _ => failed(action, self.shown(path), error),
         }
     }
@@ -147,7 +187,8 @@ impl Repository {
             Ok(found) if is_fresh(&found) && !doubt => {
                 return Ok((Object { stored: found.size, ..object }, false));
             }
-            Ok(_) | Err(Error::NotFound { .. }) => {}
+            // Ceph responds with 403 for a missing object if listing is limited to a prefix.
+            Ok(_) | Err(Error::NotFound { .. } | Error::PermissionDenied { .. }) => {}
             Err(error) => return Err(self.failed("looking for", &path, &error)),
         }
         let packed = tokio::task::spawn_blocking(move || {
@@ -332,7 +373,27 @@ impl Repository {
         self.look_through(|_, _| {}).await
     }
 
-    /// The same, and gives each manifest to `look`, with whether that backup was verified. There is
+    /// All backups, oldest first, each with the name of its first missing object.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn inventory(&self) -> Result<Vec<(Listed, Option<String>)>, BackupError> {
+        let (objects, mut missing) = (self.objects().await?, Vec::new());
+        let look = |manifest: Manifest, _| {
+            let mut names = manifest.objects().map(Object::name);
+            missing.push(names.find(|name| !objects.contains_key(name)));
+        };
+        let backups = self.look_through(look).await?;
+        // `look` saw the readable manifests, in the same order.
+        let mut missing = missing.into_iter();
+        let pair = |backup: Listed| {
+            let missing = backup.manifest.as_ref().ok().and_then(|_| missing.next()?);
+            (backup, missing)
+        };
+        Ok(backups.into_iter().map(pair).collect())
+    }
+
+    /// Like [`Self::backups`], and gives each manifest to `look`, with whether that backup was verified. There is
     /// one in memory at a time, unless `look` keeps it.
     pub(crate) async fn look_through(
         &self,
@@ -353,9 +414,7 @@ impl Repository {
                     look(manifest, verified);
                     Ok(summary)
                 }
-                Err(error @ (BackupError::Damaged { .. } | BackupError::Missing(_))) => {
-                    Err(error.to_string())
-                }
+                Err(error) if error.is_lost() => Err(error.to_string()),
                 Err(error) => return Err(error),
             };
             backups.push(Listed { id: id.to_owned(), manifest, verified });
@@ -374,6 +433,45 @@ impl Repository {
         let written = self.store.put(&path, now.into_bytes().into()).await;
         written.map_err(|error| self.failed("writing", &path, &error))?;
         Ok(())
+    }
+
+    /// Records that a backup no longer verifies.
+    pub(crate) async fn unmark_verified(&self, id: &str) -> Result<(), BackupError> {
+        self.remove(&self.verified_path(id)).await
+    }
+
+    /// Exempts a backup from retention.
+    ///
+    /// # Errors
+    /// Those of [`Self::manifest`].
+    pub async fn hold(&self, id: &str) -> Result<(), BackupError> {
+        self.manifest(id).await?;
+        let path = self.hold_path(id);
+        let written = self.store.put(&path, Timestamp::now().to_string().into()).await;
+        written.map(drop).map_err(|error| self.failed("writing", &path, &error))
+    }
+
+    /// Subjects a backup to retention again.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn release(&self, id: &str) -> Result<(), BackupError> {
+        self.remove(&self.hold_path(id)).await
+    }
+
+    /// The IDs of the backups that are exempt from retention.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn held(&self) -> Result<BTreeSet<String>, BackupError> {
+        Ok(self.list("held").await?.into_iter().map(|(id, _)| id).collect())
+    }
+
+    /// Under S3 Object Lock, locks the objects of a backup for as long as its manifest.
+    pub(crate) async fn extend_locks(&self, id: &str, manifest: &Manifest) -> Result<(), String> {
+        let Some(locks) = &self.locks else { return Ok(()) };
+        let objects = manifest.objects().map(|object| self.object(&object.name())).collect();
+        locks.extend(&self.manifest_path(id), objects).await
     }
 
     /// Removes a backup: its manifest first, so that it never looks whole. Its objects stay.
@@ -423,103 +521,11 @@ where
 {
     for _ in 1..READS {
         match read().await {
-            Err(BackupError::Damaged { object, why }) => warn!(object, why, "reads it again"),
+            Err(BackupError::Damaged { object, why }) => {
+                warn!(object, why, "object looks damaged; retrying")
+            }
             ended => return ended,
         }
     }
     read().await
-}
-
-/// The words of servers on their bad days, and what they mean. The S3 client has no kinds for most
-/// of them.
-const ADVICE: [(&[&str], &str); 9] = [
-    (
-        &["certificate not valid for name", "dns error"],
-        "no server is found by this name, or its certificate is for another one; the endpoint is \
-         the server's own address and not the bucket's, and virtualHosted puts the bucket's name \
-         before it",
-    ),
-    (
-        &["invalid peer certificate"],
-        "the server's certificate is not accepted; name the authority that signed it, in \
-         Kubernetes by the ConfigMap that caConfigMap names",
-    ),
-    (
-        &["client error (Connect)"],
-        "the server cannot be reached; check the endpoint, and that the server runs",
-    ),
-    (
-        &["ExpiredToken", "TokenRefreshRequired"],
-        "the credentials have expired; renew them, in Kubernetes in their Secret",
-    ),
-    (
-        &["QuotaExceeded", "StorageFull", "507 Insufficient Storage"],
-        "the bucket is full; make room in it, or keep fewer backups",
-    ),
-    (
-        &["RequestTimeTooSkewed"],
-        "the clocks of this machine and of the server differ; set both by NTP",
-    ),
-    (
-        &["NoSuchBucket"],
-        "there is no such bucket; make it, correct its name, or change virtualHosted if the server \
-         looks for the name in another place",
-    ),
-    (
-        &["403 Forbidden", "401 Unauthorized"],
-        "the server refuses the credentials; check them and what they allow",
-    ),
-    (
-        &["500 Internal", "502 Bad", "503 Service", "504 Gateway", "SlowDown"],
-        "the server has failed for minutes; look at its state, and then at its room",
-    ),
-];
-
-/// An error with its causes.
-fn reason(error: &Error) -> String {
-    let mut why = error.to_string();
-    let mut source = std::error::Error::source(error);
-    while let Some(cause) = source {
-        let text = cause.to_string();
-        if !why.contains(&text) {
-            why = format!("{why}: {text}");
-        }
-        source = cause.source();
-    }
-    why
-}
-
-/// An error with its causes, and with advice before them, because a status has room for the
-/// beginning.
-fn failed(action: &'static str, object: String, error: &Error) -> BackupError {
-    let mut why = reason(error);
-    let fits = |(words, _): &&(&[&str], &str)| words.iter().any(|word| why.contains(word));
-    if let Some((_, advice)) = ADVICE.iter().find(fits) {
-        why = format!("{advice} ({why})");
-    }
-    BackupError::Bucket { action, object, why }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_name_that_leads_to_no_server_is_told_with_what_an_endpoint_is() {
-        for (why, words) in [
-            (
-                "client error (Connect): invalid peer certificate: certificate not valid for name \
-                 \"chains.backups.example.com\"",
-                "the server's own address and not the bucket's",
-            ),
-            ("client error (Connect): dns error: Name or service not known", "virtualHosted"),
-            ("404 Not Found: NoSuchBucket", "virtualHosted"),
-            ("client error (Connect): invalid peer certificate: UnknownIssuer", "caConfigMap"),
-            ("client error (Connect): tcp connect error", "that the server runs"),
-        ] {
-            let error = Error::Generic { store: "S3", source: why.into() };
-            let told = failed("writing", "chains/a".into(), &error).to_string();
-            assert!(told.contains(words) && told.contains(why), "{told}");
-        }
-    }
 }

@@ -2,6 +2,7 @@
 
 use crate::{BackupError, http};
 use ::http::{Method, Request, StatusCode, header};
+use cretoai_client::Proxies;
 use http_body_util::{BodyExt, Limited};
 use object_store::client::HttpRequestBody;
 use serde_json::{Value, json};
@@ -36,7 +37,7 @@ pub async fn request(
     };
     let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).trim().to_owned();
     let (token, namespace) = (text(file("token")?), text(file("namespace")?));
-    let client = http::client(Some(&file("ca.crt")?))?;
+    let client = http::client(Some(&file("ca.crt")?), Proxies::default())?;
     let uri = format!("{API}/apis/cretoai.io/v1alpha1/namespaces/{namespace}/cretobackups");
     let create = async |name: String| create(&client, &uri, &token, cluster, &name).await;
     under_free_name(name, job, create).await
@@ -91,7 +92,7 @@ async fn create(
     };
     let answer = tokio::time::timeout(LIMIT, exchange).await;
     let (status, body) = answer.map_err(|_| {
-        wrong(format!("the API server did not answer within {} s", LIMIT.as_secs()))
+        wrong(format!("the API server did not respond within {} s", LIMIT.as_secs()))
     })??;
     if status.is_success() || status == StatusCode::CONFLICT {
         return Ok(status.is_success());
@@ -99,7 +100,7 @@ async fn create(
     let message = serde_json::from_slice::<Value>(&body).ok();
     let message = message.as_ref().and_then(|value| value.get("message")?.as_str());
     Err(wrong(format!(
-        "the API server answered {status}: {}",
+        "the API server responded with {status}: {}",
         message.unwrap_or("no reason given")
     )))
 }

@@ -6,6 +6,7 @@
 
 use crate::{
     BackupError,
+    history::{self, Trust},
     manifest::Manifest,
     point::{Mark, Point, Search},
     repository::Repository,
@@ -23,7 +24,7 @@ use std::{
         atomic::{AtomicU64, Ordering},
     },
 };
-use tracing::info;
+use tracing::{info, warn};
 
 /// A node, and the last record that it has.
 struct Place {
@@ -45,6 +46,18 @@ pub async fn restore(
 ) -> Result<Verified, BackupError> {
     let manifest = repository.manifest(id).await?;
     expect(id, &manifest, expected)?;
+    let backups = match repository.backups().await {
+        // Credentials for a restore may allow reading alone.
+        Err(BackupError::Bucket { why, .. }) if why.contains("403 Forbidden") => {
+            warn!(why, "cannot list the bucket, so conflicting backups go unnoticed");
+            Vec::new()
+        }
+        backups => backups?,
+    };
+    // Naming the chain hash selects one history.
+    let trust = repository.trust();
+    let trusting = Trust { confirmed: expected.or(trust.confirmed), ..trust };
+    history::check(&repository.clone().with_trust(trusting), id, &manifest, &backups).await?;
     let lineage = repository.get(&manifest.lineage).await?;
     has_checkpoint(id, &decode_lineage(id, &manifest, &lineage)?)?;
     let Some(point) = point else {

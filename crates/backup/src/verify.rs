@@ -1,21 +1,24 @@
 //! Verifies a backup: downloads all of it, recomputes every hash, and replays the chain's records
 //! up to the checkpoint that a quorum signed. That needs the chain id and no key.
+//!
+//! An incremental verification replays only what no verified backup has, and re-reads a share of the
+//! older objects. Invariant: consecutive verifications read every object once per period.
 
 use crate::{
-    BackupError,
+    BackupError, history,
     manifest::{Manifest, Object, Segment},
     point::Mark,
-    repository::Repository,
+    repository::{Listed, Repository},
 };
 use bytes::Bytes;
 use cretoai_archive::{ArchiveError, Frames, Lineage, Replay};
 use cretoai_control::keys::MlDsa87;
 use cretoai_types::{Hash, Sequence, decode};
 use futures::{Stream, StreamExt, TryStreamExt, stream};
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use serde::Serialize;
 use std::sync::Arc;
-use tracing::info;
+use tracing::{info, warn};
 
 /// Objects that are downloaded ahead.
 const AHEAD: usize = 2;
@@ -94,6 +97,11 @@ impl<'a> Check<'a> {
                  with {}",
                 segment.last, segment.payloads
             );
+            return Err(damaged(self.id, &segment.object, why));
+        }
+        // An incremental verification resumes from this hash.
+        if self.replay.chain_hash() != segment.chain_hash {
+            let why = format!("the manifest has another chain hash for sequence {sequence}");
             return Err(damaged(self.id, &segment.object, why));
         }
         info!(sequence, of = self.manifest.sequence, "verified");
@@ -193,11 +201,100 @@ pub async fn verify(
     id: &str,
     expected: Option<Hash>,
 ) -> Result<Verified, BackupError> {
+    verify_within(repository, id, expected, SignedDuration::ZERO).await
+}
+
+/// Like [`verify`], but re-reads segments that an earlier backup verified only once per `period`.
+/// Their presence is still checked. A period of zero replays everything.
+///
+/// # Errors
+/// [`BackupError`], with the name of the object that is wrong.
+pub async fn verify_within(
+    repository: &Repository,
+    id: &str,
+    expected: Option<Hash>,
+    period: SignedDuration,
+) -> Result<Verified, BackupError> {
     let manifest = repository.manifest(id).await?;
     expect(id, &manifest, expected)?;
-    let verified = read(repository, id, &manifest, |_, _| async { Ok(()) }).await?;
-    repository.mark_verified(id).await?;
-    Ok(verified)
+    let backups = repository.backups().await?;
+    let verified = async {
+        history::check(repository, id, &manifest, &backups).await?;
+        match base(repository, id, &manifest, &backups, period).await? {
+            Some(base) => incremental(repository, id, &manifest, &base, period).await,
+            None => read(repository, id, &manifest, |_, _| async { Ok(()) }).await,
+        }
+    };
+    let verified = verified.await;
+    match &verified {
+        Ok(_) => repository.mark_verified(id).await?,
+        Err(error) if error.is_lost() => {
+            if let Err(error) = repository.unmark_verified(id).await {
+                warn!(%error, "the broken backup is still marked as verified");
+            }
+        }
+        Err(_) => {}
+    }
+    verified
+}
+
+/// The newest verified backup that precedes `manifest` and has the same key.
+async fn base(
+    repository: &Repository,
+    id: &str,
+    manifest: &Manifest,
+    backups: &[Listed],
+    period: SignedDuration,
+) -> Result<Option<Manifest>, BackupError> {
+    let base = backups.iter().rfind(|backup| {
+        let same_key = backup.manifest.as_ref().is_ok_and(|it| it.key == manifest.lineage.key);
+        backup.verified && same_key && backup.id.as_str() < id
+    });
+    match base.filter(|_| period.as_secs() > 0) {
+        Some(base) => repository.manifest(&base.id).await.map(Some),
+        None => Ok(None),
+    }
+}
+
+/// Whether the time to re-read an object falls between `since` and `now`. The object's hash selects
+/// that time within each period, which spreads the reads evenly without any stored state.
+fn is_due(object: &Object, since: Timestamp, now: Timestamp, period: SignedDuration) -> bool {
+    let [a, b, c, d, ..] = object.hash.0;
+    let phase = i64::from(u32::from_le_bytes([a, b, c, d]));
+    let round = |time: Timestamp| (time.as_second() - phase).checked_div_euclid(period.as_secs());
+    since > now || round(since) != round(now)
+}
+
+async fn incremental(
+    repository: &Repository,
+    id: &str,
+    manifest: &Manifest,
+    base: &Manifest,
+    period: SignedDuration,
+) -> Result<Verified, BackupError> {
+    let same = |(one, other): &(&Segment, &Segment)| one == other;
+    let shared = manifest.segments.iter().zip(&base.segments).take_while(same).count();
+    // The last segment is always replayed: it ties the records to the certificate.
+    let (old, new) =
+        manifest.segments.split_at(shared.min(manifest.segments.len().saturating_sub(1)));
+    let (listed, now) = (repository.objects().await?, Timestamp::now());
+    let due = old.iter().filter(|Segment { object, .. }| {
+        let is_listed = listed.get(&object.name()).is_some_and(|it| it.size == object.stored);
+        !is_listed || is_due(object, base.made_at, now, period)
+    });
+    let due: Vec<Segment> = due.copied().collect();
+    info!(new = new.len(), old = old.len(), reread = due.len(), "verifying incrementally");
+    // Reading checks the content against its hash, and that content was replayed before.
+    segments(repository, &due).try_for_each(|_| async { Ok(()) }).await?;
+    let mut check = Check::begin(id, manifest, &lineage(repository, id, manifest).await?)?;
+    if let Some(last) = old.last() {
+        check.replay = check.replay.after(Sequence(last.last), last.chain_hash, last.payloads);
+    }
+    let mut segments = std::pin::pin!(segments(repository, new));
+    while let Some((segment, content)) = segments.try_next().await? {
+        check.take(&segment, &content, |_| ())?;
+    }
+    check.finish()
 }
 
 /// Checks that a backup ends at a chain hash that is known from elsewhere.
@@ -213,5 +310,28 @@ pub(crate) fn expect(
             object: format!("the manifest of backup {id}"),
             why: format!("it ends at chain hash {found}, not {expected}"),
         }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nightly_runs_reread_each_object_once_per_period_in_even_shares() {
+        let night = |day: i32| Timestamp::UNIX_EPOCH + SignedDuration::from_hours(24) * (500 + day);
+        let week = SignedDuration::from_hours(7 * 24);
+        let mut reads = [0; 7];
+        for number in 0..700_u32 {
+            let hash = Hash::of_bytes(&number.to_le_bytes());
+            let object = Object { hash, bytes: 1, stored: 1, key: None };
+            let due = |day: &i32| is_due(&object, night(*day), night(day + 1), week);
+            let days: Vec<i32> = (0..7).filter(due).collect();
+            assert_eq!(days.len(), 1, "object {number}");
+            reads[days[0] as usize] += 1;
+            assert!(is_due(&object, night(0), night(7), week), "after a week without a backup");
+            assert!(is_due(&object, night(1), night(0), week), "after the clock went back");
+        }
+        assert!(reads.iter().all(|count| (70..130).contains(count)), "{reads:?}");
     }
 }

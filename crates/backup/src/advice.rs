@@ -1,0 +1,100 @@
+//! Turns the errors of object stores into messages with a fix.
+
+use crate::BackupError;
+use object_store::Error;
+
+/// Fragments of error messages, and the advice for each. `object_store` has no variants for most.
+const ADVICE: [(&[&str], &str); 11] = [
+    (
+        &["certificate not valid for name", "dns error", "failed to lookup address"],
+        "the host name does not resolve or does not match the certificate; the endpoint is the \
+         server's own address and not the bucket's, and virtualHosted prepends the bucket name",
+    ),
+    (
+        &["invalid peer certificate"],
+        "the server's certificate is not trusted; pass its CA with --ca, in Kubernetes with \
+         caConfigMap",
+    ),
+    (
+        &["client error (Connect)"],
+        "the server cannot be reached; check the endpoint, HTTPS_PROXY, and that the server runs",
+    ),
+    (
+        &["ExpiredToken", "TokenRefreshRequired"],
+        "the credentials have expired; renew them, in Kubernetes in their Secret",
+    ),
+    (
+        &["InvalidIdentityToken", "AssumeRoleWithWebIdentity", "AADSTS"],
+        "the workload identity was rejected; check that the role trusts this ServiceAccount",
+    ),
+    (
+        &["QuotaExceeded", "StorageFull", "507 Insufficient Storage"],
+        "the bucket is full; raise its quota, or keep fewer backups",
+    ),
+    (&["RequestTimeTooSkewed"], "this machine's clock differs from the server's; enable NTP"),
+    (
+        &["NoSuchBucket", "ContainerNotFound"],
+        "the bucket does not exist; create it, correct its name, or toggle virtualHosted",
+    ),
+    (
+        &["NoSuchKey"],
+        "the server took the bucket for an object; remove the bucket from the endpoint, and put \
+         any path into prefix",
+    ),
+    (
+        &["403 Forbidden", "401 Unauthorized"],
+        "the server refuses the credentials; check them and their permissions",
+    ),
+    (
+        &["500 Internal", "502 Bad", "503 Service", "504 Gateway", "SlowDown"],
+        "the server has failed for minutes; check its health and free space",
+    ),
+];
+
+/// An error with its causes.
+pub(crate) fn reason(error: &Error) -> String {
+    let mut why = error.to_string();
+    let mut source = std::error::Error::source(error);
+    while let Some(cause) = source {
+        let text = cause.to_string();
+        if !why.contains(&text) {
+            why = format!("{why}: {text}");
+        }
+        source = cause.source();
+    }
+    why
+}
+
+/// Puts the advice first: status messages are truncated.
+pub(crate) fn failed(action: &'static str, object: String, error: &Error) -> BackupError {
+    let mut why = reason(error);
+    let fits = |(words, _): &&(&[&str], &str)| words.iter().any(|word| why.contains(word));
+    if let Some((_, advice)) = ADVICE.iter().find(fits) {
+        why = format!("{advice} ({why})");
+    }
+    BackupError::Bucket { action, object, why }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_that_leads_to_no_server_is_told_with_what_an_endpoint_is() {
+        for (why, words) in [
+            (
+                "client error (Connect): invalid peer certificate: certificate not valid for name \
+                 \"chains.backups.example.com\"",
+                "the server's own address and not the bucket's",
+            ),
+            ("client error (Connect): dns error: Name or service not known", "virtualHosted"),
+            ("404 Not Found: NoSuchBucket", "virtualHosted"),
+            ("client error (Connect): invalid peer certificate: UnknownIssuer", "caConfigMap"),
+            ("client error (Connect): tcp connect error", "that the server runs"),
+        ] {
+            let error = Error::Generic { store: "S3", source: why.into() };
+            let told = failed("writing", "chains/a".into(), &error).to_string();
+            assert!(told.contains(words) && told.contains(why), "{told}");
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! Buckets that expire, archive or lock objects, and the cost of verifying an old chain.
+
+use crate::{bucket, chain::Chain, mock::Mock};
+use cretoai_backup::{
+    BackupError,
+    repository::Repository,
+    verify::{verify, verify_within},
+};
+use jiff::SignedDuration;
+
+/// So long that no object is due for re-reading.
+const NEVER: SignedDuration = SignedDuration::from_secs(1 << 50);
+
+/// A chain with a verified backup, and the name of that backup's first segment.
+async fn backed_up(records: u64) -> (Mock, Chain, Repository, String) {
+    let (mock, mut chain) = (Mock::start("access-key").await, Chain::new());
+    let repository = bucket("chains", &mock.url).repository(chain.id).unwrap();
+    let id = chain.grow(records, 0).verified_backup(&repository, "prod").await;
+    let first = repository.manifest(&id).await.unwrap().segments[0].object.name();
+    (mock, chain, repository, first)
+}
+
+#[tokio::test]
+async fn expired_segment_is_named_and_uploaded_again() {
+    let (_mock, chain, repository, first) = backed_up(6).await;
+    repository.remove_object(&first).await.unwrap();
+    let made = chain.backup(&repository, "prod").await.unwrap();
+    assert!(made.warnings[0].contains(&first), "{made:?}");
+    verify(&repository, &made.id, None).await.unwrap();
+    assert_eq!(chain.backup(&repository, "prod").await.unwrap().warnings, [""; 0]);
+}
+
+#[tokio::test]
+async fn expired_segment_that_the_node_pruned_is_named_in_the_error() {
+    let (_mock, mut chain, repository, first) = backed_up(6).await;
+    repository.remove_object(&first).await.unwrap();
+    chain.first = 5;
+    let error = chain.backup(&repository, "prod").await.unwrap_err();
+    assert!(matches!(&error, BackupError::Irreplaceable(why) if why.contains(&first)), "{error}");
+}
+
+#[tokio::test]
+async fn archived_objects_fail_verification_and_are_uploaded_again() {
+    let (mock, chain, repository, first) = backed_up(6).await;
+    let old = repository.backups().await.unwrap().remove(0).id;
+    let keys = mock.state().objects.keys().cloned().collect::<Vec<_>>();
+    mock.state().archived.extend(keys.into_iter().filter(|key| key.contains("/objects/")));
+    let error = verify(&repository, &old, None).await.unwrap_err();
+    assert!(matches!(error, BackupError::Archived(_)), "{error}");
+    assert!(!repository.backups().await.unwrap()[0].verified);
+    let made = chain.backup(&repository, "prod").await.unwrap();
+    assert!(made.warnings[0].contains(&first), "{made:?}");
+    verify(&repository, &made.id, None).await.unwrap();
+}
+
+#[tokio::test]
+async fn server_that_requires_checksums_and_hides_missing_objects_takes_backups() {
+    let (mock, mut chain) = (Mock::start("access-key").await, Chain::new());
+    mock.state().requires_md5 = true;
+    mock.state().hides_missing = true;
+    let repository = bucket("chains", &mock.url).repository(chain.id).unwrap();
+    let id = chain.grow(3, 0).backup(&repository, "prod").await.unwrap().id;
+    assert_eq!(verify(&repository, &id, None).await.unwrap().payloads, 3);
+}
+
+#[tokio::test]
+async fn lock_that_cannot_be_extended_is_a_warning() {
+    let (mock, chain, repository, _) = backed_up(3).await;
+    mock.state().locks_manifests = true;
+    let made = chain.backup(&repository, "prod").await.unwrap();
+    assert!(made.warnings[0].contains("s3:PutObjectRetention"), "{made:?}");
+}
+
+#[tokio::test]
+async fn incremental_verification_reads_the_same_for_a_short_and_a_long_chain() {
+    let mut reads = Vec::new();
+    for records in [4, 60] {
+        let (mock, mut chain, repository, _) = backed_up(records).await;
+        let id = chain.grow(4, 0).backup(&repository, "prod").await.unwrap().id;
+        mock.state().object_reads = 0;
+        let verified = verify_within(&repository, &id, None, NEVER).await.unwrap();
+        reads.push(mock.state().object_reads);
+        assert_eq!(verified, verify(&repository, &id, None).await.unwrap());
+    }
+    assert_eq!(reads[0], reads[1]);
+}
+
+#[tokio::test]
+async fn incremental_verification_finds_missing_at_once_and_damaged_within_the_period() {
+    let (mock, mut chain, repository, first) = backed_up(8).await;
+    let id = chain.grow(2, 0).backup(&repository, "prod").await.unwrap().id;
+    let key = format!("some/team a/{}/objects/{first}", chain.id);
+    let size = mock.state().objects.remove(&key).unwrap().len();
+    let error = verify_within(&repository, &id, None, NEVER).await.unwrap_err();
+    assert!(matches!(error, BackupError::Missing(_)), "{error}");
+    mock.state().objects.insert(key, vec![0; size].into());
+    // The backups date from about a minute ago.
+    let elapsed = SignedDuration::from_secs(30);
+    let error = verify_within(&repository, &id, None, elapsed).await.unwrap_err();
+    assert!(matches!(error, BackupError::Damaged { .. }), "{error}");
+}

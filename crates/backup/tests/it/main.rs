@@ -1,0 +1,90 @@
+//! Backups of synthetic chains, in memory, on a mock server and on real object stores.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+
+mod chain;
+mod forks;
+mod identity;
+mod lifecycle;
+mod mock;
+mod network;
+mod retention;
+#[cfg(feature = "external-tools")]
+mod servers;
+
+use chain::Chain;
+use cretoai_backup::{
+    bucket::{Bucket, PATIENCE},
+    history::resolve,
+    prune::{Retention, prune},
+    repository::Repository,
+    restore::restore,
+    verify::verify,
+};
+use object_store::memory::InMemory;
+use std::{sync::Arc, time::Duration};
+
+const KEEP_ONE: Retention = Retention { count: Some(1), max_age: None };
+
+fn in_memory(chain: &Chain) -> Repository {
+    Repository::new(Arc::new(InMemory::new()), "bucket", "", chain.id, None)
+}
+
+fn bucket(name: &str, endpoint: &str) -> Bucket {
+    Bucket {
+        bucket: name.into(),
+        prefix: "some/team a".into(),
+        endpoint: Some(endpoint.into()),
+        region: "us-east-1".into(),
+        ca: None,
+        virtual_hosted: false,
+        kms_key: None,
+        access_key_id: "access-key".into(),
+        secret_access_key: "secret-key".into(),
+        session_token: None,
+        encryption_key: None,
+        retry: Duration::from_secs(5),
+        patience: PATIENCE,
+    }
+}
+
+async fn ids(repository: &Repository) -> Vec<String> {
+    repository.backups().await.unwrap().into_iter().map(|backup| backup.id).collect()
+}
+
+/// Runs the binary with only these variables. Returns its output, or its error.
+async fn run(arguments: &[&str], variables: &[(&str, &str)]) -> Result<String, String> {
+    let output = tokio::process::Command::new(env!("CARGO_BIN_EXE_cretoai-backup"))
+        .args(arguments)
+        .env_clear()
+        .envs(variables.iter().copied())
+        .kill_on_drop(true)
+        .output()
+        .await
+        .unwrap();
+    let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
+    if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
+}
+
+/// Creates, verifies, holds, prunes and reads back backups of a new [`Chain`].
+async fn exercise(repository: &Repository) {
+    let mut chain = Chain::new();
+    let mut made = Vec::new();
+    for _ in 0..3 {
+        made.push(chain.grow(3, 0).verified_backup(repository, "prod").await);
+    }
+    let manifest = repository.manifest(&made[2]).await.unwrap();
+    assert_eq!(repository.publish(&manifest).await.unwrap(), made[2], "a repeated write");
+    repository.hold(&made[0]).await.unwrap();
+    let pruned = prune(repository, KEEP_ONE, Some(&made[2]), &[]).await;
+    assert_eq!((pruned.backups, pruned.failure), (vec![made.remove(1)], None));
+    assert_eq!(ids(repository).await, made);
+    let latest = resolve(repository, "latest").await.unwrap();
+    let restored = restore(repository, &latest, None, None, Vec::new()).await.unwrap();
+    assert_eq!((restored.sequence, restored.payloads), (9, 9));
+
+    let lost = manifest.segments[1].object.name();
+    repository.remove_object(&lost).await.unwrap();
+    let error = verify(repository, &latest, None).await.unwrap_err();
+    assert!(error.is_lost() && error.to_string().contains(&lost), "{error}");
+    chain.verified_backup(repository, "prod").await;
+}

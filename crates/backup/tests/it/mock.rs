@@ -1,0 +1,220 @@
+//! A loopback server with the subset of the S3 and Google Cloud Storage XML APIs that backups use,
+//! and with the token endpoints of the three clouds. It rejects every other request.
+
+use base64::{Engine, prelude::BASE64_STANDARD};
+use bytes::Bytes;
+use http::{Request, Response, request::Parts};
+use http_body_util::{BodyExt, Full};
+use hyper::{body::Incoming, server::conn::http1, service::service_fn};
+use hyper_util::rt::TokioIo;
+use md5::{Digest, Md5};
+use percent_encoding::percent_decode_str;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::{Arc, Mutex, MutexGuard},
+};
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    net::TcpListener,
+};
+
+/// The token in a pod's projected volume.
+pub const POD_TOKEN: &str = "projected-token";
+/// The credential that the token endpoints issue.
+pub const ISSUED: &str = "issued-credential";
+/// Keys per page of a listing.
+const PAGE: usize = 5;
+
+#[derive(Default)]
+pub struct State {
+    /// What the `Authorization` header must contain.
+    credential: &'static str,
+    pub objects: BTreeMap<String, Bytes>,
+    pub archived: BTreeSet<String>,
+    pub requires_md5: bool,
+    /// Respond to HEAD of a missing object with 403, as Ceph does.
+    pub hides_missing: bool,
+    /// Report a lock on manifests, and refuse to set any.
+    pub locks_manifests: bool,
+    pub object_reads: usize,
+}
+
+#[derive(Clone)]
+pub struct Mock {
+    pub url: String,
+    state: Arc<Mutex<State>>,
+}
+
+impl Mock {
+    /// Serves the bucket `chains` to requests whose `Authorization` contains `credential`.
+    pub async fn start(credential: &'static str) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let mock = Self { url, state: Arc::new(State { credential, ..State::default() }.into()) };
+        let server = mock.clone();
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                stream.set_nodelay(true).unwrap();
+                tokio::spawn(server.clone().serve(stream));
+            }
+        });
+        mock
+    }
+
+    pub fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap()
+    }
+
+    pub async fn serve(self, stream: impl AsyncRead + AsyncWrite + Unpin) -> hyper::Result<()> {
+        let service = service_fn(|request: Request<Incoming>| {
+            let mock = self.clone();
+            async move {
+                let (head, body) = request.into_parts();
+                let body = body.collect().await?.to_bytes();
+                let response =
+                    token(&head, &body).unwrap_or_else(|| mock.state().store(&head, body));
+                Ok::<_, hyper::Error>(response.map(Full::new))
+            }
+        });
+        http1::Builder::new().serve_connection(TokioIo::new(stream), service).await
+    }
+}
+
+fn respond(status: u16, body: impl Into<Bytes>) -> Response<Bytes> {
+    let body = body.into();
+    let response = Response::builder()
+        .status(status)
+        .header("content-length", body.len())
+        .header("etag", "\"1\"")
+        .header("last-modified", "Wed, 01 Jan 2025 00:00:00 GMT");
+    response.body(body).unwrap()
+}
+
+fn error(status: u16, code: &str) -> Response<Bytes> {
+    respond(status, format!("<Error><Code>{code}</Code></Error>"))
+}
+
+fn header<'a>(head: &'a Parts, name: &str) -> &'a str {
+    head.headers.get(name).map_or("", |value| value.to_str().unwrap())
+}
+
+fn decoded(text: &str) -> String {
+    percent_decode_str(text).decode_utf8().unwrap().into_owned()
+}
+
+fn parameters(form: &str) -> BTreeMap<&str, String> {
+    let pairs = form.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
+    pairs.map(|(name, value)| (name, decoded(&value.replace('+', " ")))).collect()
+}
+
+/// Responds to a request for credentials, if it is one.
+fn token(head: &Parts, body: &[u8]) -> Option<Response<Bytes>> {
+    let expiry = "2100-01-01T00:00:00Z";
+    let aws = serde_json::json!({
+        "AccessKeyId": ISSUED, "SecretAccessKey": "s", "Token": "t", "Expiration": expiry,
+    });
+    let oauth = serde_json::json!({
+        "access_token": ISSUED, "expires_in": 3600, "expires_on": "4102444800",
+    });
+    let has = |form: &str, name: &str, value: &str| {
+        parameters(form).get(name).is_some_and(|found| found == value)
+    };
+    let (query, form) = (head.uri.query().unwrap_or_default(), String::from_utf8_lossy(body));
+    let has_session = header(head, "x-aws-ec2-metadata-token") == "session";
+    let (is_valid, body) = match head.uri.path() {
+        "/sts" => (
+            has(query, "WebIdentityToken", POD_TOKEN) && has(query, "RoleArn", "arn:role"),
+            format!(
+                "<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentityResult><Credentials>\
+                 <AccessKeyId>{ISSUED}</AccessKeyId><SecretAccessKey>s</SecretAccessKey>\
+                 <SessionToken>t</SessionToken><Expiration>{expiry}</Expiration></Credentials>\
+                 </AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>"
+            ),
+        ),
+        "/pod-identity" => (header(head, "authorization") == POD_TOKEN, aws.to_string()),
+        "/latest/api/token" => (head.method == "PUT", "session".to_owned()),
+        "/latest/meta-data/iam/security-credentials/" => (has_session, "role".to_owned()),
+        "/latest/meta-data/iam/security-credentials/role" => (has_session, aws.to_string()),
+        "/tenant/oauth2/v2.0/token" => (
+            has(&form, "client_assertion", POD_TOKEN) || has(&form, "client_secret", "secret"),
+            oauth.to_string(),
+        ),
+        "/managed-identity" => (header(head, "metadata") == "true", oauth.to_string()),
+        "/computeMetadata/v1/instance/service-accounts/default/token" => {
+            (header(head, "metadata-flavor") == "Google", oauth.to_string())
+        }
+        _ => return None,
+    };
+    Some(if is_valid { respond(200, body) } else { error(400, "InvalidIdentityToken") })
+}
+
+impl State {
+    fn store(&mut self, head: &Parts, body: Bytes) -> Response<Bytes> {
+        let query = head.uri.query().unwrap_or_default();
+        if !header(head, "authorization").contains(self.credential)
+            && !query.contains(self.credential)
+        {
+            return error(403, "AccessDenied");
+        }
+        let path = decoded(head.uri.path());
+        let Some(key) = path.strip_prefix("/chains") else { return error(404, "NoSuchBucket") };
+        let (key, parameters) = (key.trim_start_matches('/'), parameters(query));
+        let exclusive = header(head, "if-none-match") == "*"
+            || header(head, "x-goog-if-generation-match") == "0";
+        let md5 = BASE64_STANDARD.encode(Md5::digest(&body));
+        match (head.method.as_str(), self.objects.get(key).cloned()) {
+            ("GET", _) if parameters.contains_key("list-type") => self.list(&parameters),
+            ("GET", _) if parameters.contains_key("restype") => {
+                respond(200, "<EnumerationResults><Blobs/></EnumerationResults>")
+            }
+            _ if !query.is_empty() || key.is_empty() => error(403, "AccessDenied"),
+            ("PUT", _) if self.requires_md5 && header(head, "content-md5") != md5 => {
+                error(400, "MissingContentMD5")
+            }
+            ("PUT", Some(_)) if exclusive => error(412, "PreconditionFailed"),
+            ("PUT", _) => {
+                self.archived.remove(key);
+                self.objects.insert(key.to_owned(), body);
+                respond(200, "")
+            }
+            ("HEAD", None) if self.hides_missing => error(403, "AccessDenied"),
+            ("GET" | "HEAD" | "DELETE", None) => error(404, "NoSuchKey"),
+            ("GET", _) if self.archived.contains(key) => error(403, "InvalidObjectState"),
+            ("GET" | "HEAD", Some(content)) => {
+                self.object_reads += usize::from(head.method == "GET" && key.contains("/objects/"));
+                let mut response = respond(200, content);
+                if self.locks_manifests && key.contains("/backups/") {
+                    let (headers, until) = (response.headers_mut(), "2100-01-01T00:00:00Z");
+                    headers.insert("x-amz-object-lock-mode", "COMPLIANCE".parse().unwrap());
+                    headers.insert("x-amz-object-lock-retain-until-date", until.parse().unwrap());
+                }
+                response
+            }
+            ("DELETE", _) => {
+                self.objects.remove(key);
+                respond(204, "")
+            }
+            _ => error(405, "MethodNotAllowed"),
+        }
+    }
+
+    fn list(&self, parameters: &BTreeMap<&str, String>) -> Response<Bytes> {
+        let parameter = |name| parameters.get(name).map_or("", String::as_str);
+        let (prefix, after) = (parameter("prefix"), parameter("continuation-token"));
+        let matches =
+            |(key, _): &(&String, &Bytes)| key.starts_with(prefix) && key.as_str() > after;
+        let page: Vec<_> = self.objects.iter().filter(matches).take(PAGE).collect();
+        let mut xml = String::from("<ListBucketResult>");
+        for (key, content) in &page {
+            xml += &format!(
+                "<Contents><Key>{key}</Key><Size>{}</Size>\
+                 <LastModified>2025-01-01T00:00:00Z</LastModified></Contents>",
+                content.len()
+            );
+        }
+        if let Some((last, _)) = page.get(PAGE - 1) {
+            xml += &format!("<NextContinuationToken>{last}</NextContinuationToken>");
+        }
+        respond(200, xml + "</ListBucketResult>")
+    }
+}

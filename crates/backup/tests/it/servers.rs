@@ -1,0 +1,132 @@
+//! The backup cycle on real servers, each started on loopback: SeaweedFS, MinIO and Azurite.
+
+use crate::{bucket, chain::Chain, exercise};
+use base64::{Engine, prelude::BASE64_STANDARD};
+use cretoai_backup::{environment::Environment, repository::Repository};
+use http::{Request, response::Parts};
+use hyper_util::{client::legacy::Client, rt::TokioExecutor};
+use jiff::Timestamp;
+use md5::{Digest, Md5};
+use object_store::{
+    aws::{AwsAuthorizer, AwsCredential},
+    azure::{AzureAccessKey, AzureAuthorizer, AzureCredential},
+    client::{HttpRequest, HttpRequestBody},
+};
+use std::{net::TcpListener, process::Stdio, time::Duration};
+use tempfile::TempDir;
+use tokio::process::{Child, Command};
+
+fn free_ports<const N: usize>() -> [u16; N] {
+    let listeners = [(); N].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+    listeners.map(|listener| listener.local_addr().unwrap().port())
+}
+
+/// Starts a server in a temporary directory.
+fn start(command: &mut Command) -> (Child, TempDir) {
+    let directory = tempfile::tempdir().unwrap();
+    command.current_dir(&directory).env("HOME", directory.path()).kill_on_drop(true);
+    let child = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn();
+    let program = command.as_std().get_program().display();
+    (child.unwrap_or_else(|error| panic!("{program}: {error}; run `make tools`")), directory)
+}
+
+async fn until(what: &str, is_done: impl AsyncFn() -> bool) {
+    for _ in 0..600 {
+        if is_done().await {
+            return;
+        }
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+    panic!("timed out waiting for {what}");
+}
+
+/// The response, if the request succeeds.
+async fn send(request: HttpRequest) -> Option<Parts> {
+    let response = Client::builder(TokioExecutor::new()).build_http().request(request).await;
+    Some(response.ok()?.into_parts().0).filter(|head| head.status.is_success())
+}
+
+async fn s3_request(request: http::request::Builder, body: &'static str) -> Option<Parts> {
+    let request = request.header("content-md5", BASE64_STANDARD.encode(Md5::digest(body)));
+    let mut request = request.body(HttpRequestBody::from(body.to_owned())).unwrap();
+    let (key_id, secret_key) = ("access-key".into(), "secret-key".into());
+    let credential = AwsCredential { key_id, secret_key, token: None };
+    AwsAuthorizer::new(&credential, "s3", "us-east-1").try_authorize(&mut request, None).unwrap();
+    send(request).await
+}
+
+#[tokio::test]
+async fn seaweedfs_passes_the_backup_cycle() {
+    let ports = free_ports::<10>();
+    let mut weed =
+        Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../scripts/lib/s3-server"));
+    weed.args(["127.0.0.1", ".", "chains"])
+        .args(ports.map(|port| port.to_string()))
+        .envs([("AWS_ACCESS_KEY_ID", "access-key"), ("AWS_SECRET_ACCESS_KEY", "secret-key")]);
+    let _server = start(&mut weed);
+    let bucket = bucket("chains", &format!("http://127.0.0.1:{}", ports[0]));
+    let repository = bucket.repository(Chain::new().id).unwrap();
+    until("SeaweedFS", async || repository.backups().await.is_ok()).await;
+    exercise(&repository).await;
+}
+
+#[tokio::test]
+async fn minio_with_object_lock_locks_reused_objects_for_the_full_period() {
+    let [port] = free_ports();
+    let _server = start(
+        Command::new("minio")
+            .args(["server", "data", "--address", &format!("127.0.0.1:{port}")])
+            .envs([("MINIO_ROOT_USER", "access-key"), ("MINIO_ROOT_PASSWORD", "secret-key")])
+            .envs([("MINIO_UPDATE", "off"), ("MINIO_BROWSER", "off"), ("MINIO_CI_CD", "on")]),
+    );
+    let endpoint = format!("http://127.0.0.1:{port}");
+    let url = format!("{endpoint}/chains");
+    let create = || Request::put(&url).header("x-amz-bucket-object-lock-enabled", "true");
+    until("MinIO", async || s3_request(create(), "").await.is_some()).await;
+    let rule = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule>\
+        <DefaultRetention><Mode>COMPLIANCE</Mode><Days>30</Days></DefaultRetention></Rule>\
+        </ObjectLockConfiguration>";
+    s3_request(Request::put(format!("{url}?object-lock")), rule).await.unwrap();
+    let chain_id = Chain::new().id;
+    let repository = bucket("chains", &endpoint).repository(chain_id).unwrap();
+    exercise(&repository).await;
+
+    let locked_until = async |name: String| -> Timestamp {
+        let request = Request::head(format!("{url}/some/team%20a/{chain_id}/{name}"));
+        let head = s3_request(request, "").await.unwrap();
+        head.headers["x-amz-object-lock-retain-until-date"].to_str().unwrap().parse().unwrap()
+    };
+    let newest = repository.backups().await.unwrap().pop().unwrap().id;
+    let end = locked_until(format!("backups/{newest}.json")).await;
+    for object in repository.manifest(&newest).await.unwrap().objects() {
+        assert!(locked_until(format!("objects/{}", object.name())).await >= end);
+    }
+}
+
+#[tokio::test]
+async fn azurite_passes_the_backup_cycle() {
+    let ([port], key) = (free_ports(), BASE64_STANDARD.encode("account key"));
+    let _server = start(
+        Command::new("azurite-blob")
+            .args(["--blobHost", "127.0.0.1", "--blobPort", &port.to_string()])
+            .args(["--inMemoryPersistence", "--disableTelemetry", "--silent"])
+            .env("AZURITE_ACCOUNTS", format!("creto:{key}")),
+    );
+    let endpoint = format!("http://127.0.0.1:{port}/creto");
+    let credential = AzureCredential::AccessKey(AzureAccessKey::try_new(&key).unwrap());
+    until("Azurite", async || {
+        let request = Request::put(format!("{endpoint}/chains?restype=container"));
+        let mut request = request.body(HttpRequestBody::empty()).unwrap();
+        AzureAuthorizer::new(&credential, "creto").try_authorize(&mut request).unwrap();
+        send(request).await.is_some()
+    })
+    .await;
+    let environment =
+        Environment::from_iter([("AZURE_STORAGE_ACCOUNT", "creto"), ("AZURE_STORAGE_KEY", &key)]);
+    let open = |name: &str| -> Repository {
+        bucket(name, &endpoint).repository_with(Chain::new().id, &environment).unwrap()
+    };
+    exercise(&open("az://chains")).await;
+    let error = open("az://absent").backups().await.unwrap_err().to_string();
+    assert!(error.contains("does not exist"), "{error}");
+}
