@@ -1,11 +1,19 @@
 //! Backups: `CretoCluster.spec.backup`, and the kind `CretoBackup`.
 
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
+use crate::destination::{Destination, s3_bucket_rule, s3_endpoint_rule};
+use k8s_openapi::apimachinery::pkg::{
+    api::resource::Quantity,
+    apis::meta::v1::{Condition, Time},
+};
 use kube::{CustomResource, KubeSchema};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+/// Annotation on a CretoBackup. While it is "true", retention does not remove the backup.
+pub const HOLD_ANNOTATION: &str = "cretoai.io/hold";
 
 /// Backups of the chain: where they go, when they are made, and which are kept.
-#[derive(KubeSchema, Clone, Debug, Deserialize, Serialize, PartialEq, Eq)]
+#[derive(KubeSchema, Clone, Debug, Deserialize, Serialize, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Backup {
     /// When backups are made, in the form of cron, such as "0 2 * * *". Without it they are made
@@ -21,81 +29,80 @@ pub struct Backup {
     /// Whether the schedule is suspended.
     #[serde(default)]
     pub suspend: bool,
-    /// Place of the backups.
+    /// Location of the backups.
+    #[x_kube(validation = s3_bucket_rule())]
+    #[x_kube(validation = s3_endpoint_rule())]
     pub destination: Destination,
     /// Backups that are kept.
     #[serde(default)]
     pub retention: Retention,
+    /// Each verification replays the new records and re-reads a share of the older objects, so that
+    /// all are read within this many days. 0 replays the whole backup every time. The default is 7.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0, max = 365))]
+    pub reread_within_days: Option<i32>,
+    /// CPU and memory of each pod that schedules, uploads, verifies or restores a backup. The
+    /// default is small requests with the limits of a node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub resources: Option<BackupResources>,
+    /// Additional environment variables, such as HTTPS_PROXY, for the pods that access the bucket.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 32))]
+    pub env: Vec<BackupVariable>,
 }
 
-/// Place of backups.
+/// CPU and memory of a backup pod.
+#[derive(KubeSchema, Clone, Debug, Deserialize, Serialize, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct BackupResources {
+    /// Amounts that the scheduler reserves.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(extend("maxProperties" = 16))]
+    pub requests: BTreeMap<String, Quantity>,
+    /// Amounts that the pod may use at most. Allow at least 256Mi of memory.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[schemars(extend("maxProperties" = 16))]
+    pub limits: BTreeMap<String, Quantity>,
+}
+
+/// An environment variable of a backup pod.
 #[derive(KubeSchema, Clone, Debug, Deserialize, Serialize, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
-pub struct Destination {
-    /// A bucket of an S3 server.
-    pub s3: S3,
-    /// Name of a Secret of this namespace whose key CRETO_BACKUP_KEY has 64 hexadecimal digits.
-    /// Backups are encrypted with them before the bucket gets them. Whoever loses the key loses the
-    /// backups. By default backups are not encrypted.
+#[x_kube(validation = Rule::new("!has(self.value) || !has(self.valueFrom)")
+    .message("set either value or valueFrom"))]
+pub struct BackupVariable {
+    /// Name of the variable.
+    #[schemars(length(min = 1, max = 128))]
+    #[x_kube(validation = Rule::new(
+        "!self.startsWith('CRETO_BACKUP') && self != 'CRETO_CHAIN_ID'"
+    ).message("the operator sets this variable; use the fields of spec.backup instead"))]
+    pub name: String,
+    /// Value of the variable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(min = 1, max = 253))]
-    pub encryption_secret: Option<String>,
+    #[schemars(length(max = 4096))]
+    pub value: Option<String>,
+    /// Source of the value.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub value_from: Option<VariableSource>,
 }
 
-/// A bucket of an S3 server.
+/// Source of a variable's value.
 #[derive(KubeSchema, Clone, Debug, Deserialize, Serialize, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
-pub struct S3 {
-    /// Name of the bucket, which must exist.
-    #[schemars(length(min = 3, max = 63))]
-    pub bucket: String,
-    /// Beginning of the names of all objects, so that several installations can share a bucket.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(min = 1, max = 200))]
-    pub prefix: Option<String>,
-    /// Address of the server, such as "https://minio.storage.svc:9000". The default is that of AWS
-    /// for the region.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 300))]
-    #[x_kube(validation = Rule::new("self.startsWith('https://') || self.startsWith('http://')")
-        .message("an endpoint begins with https:// (or http:// inside of the cluster); add it"))]
-    pub endpoint: Option<String>,
-    /// Region of the bucket.
-    #[serde(default = "default_region")]
-    #[schemars(length(min = 1, max = 64))]
-    pub region: String,
-    /// Name of a Secret of this namespace with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and
-    /// AWS_SESSION_TOKEN where the credentials are temporary.
-    #[schemars(length(min = 1, max = 253))]
-    pub credentials_secret: String,
-    /// Name of a ConfigMap of this namespace whose key "ca.crt" holds the certificate authority of
-    /// the server. The default is the authorities that the image trusts.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(min = 1, max = 253))]
-    pub ca_config_map: Option<String>,
-    /// Whether the bucket's name goes before the server's and not into the path.
-    #[serde(default)]
-    pub virtual_hosted: bool,
-    /// Id or alias of the AWS KMS key with which the server encrypts what it stores. By default it
-    /// does as the bucket says.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(min = 1, max = 2048))]
-    pub kms_key_id: Option<String>,
+pub struct VariableSource {
+    /// A key of a Secret in this namespace.
+    pub secret_key_ref: SecretKeyRef,
 }
 
-impl S3 {
-    /// The bucket and the prefix, with the server if it is not AWS.
-    #[must_use]
-    pub fn place(&self) -> String {
-        let server = self.endpoint.as_deref().map(|endpoint| endpoint.trim_end_matches('/'));
-        let path = [Some(self.bucket.as_str()), self.prefix.as_deref()];
-        let path = path.into_iter().flatten().collect::<Vec<_>>().join("/");
-        format!("{}/{path}", server.unwrap_or("s3:/"))
-    }
-}
-
-fn default_region() -> String {
-    "us-east-1".to_string()
+/// A key of a Secret.
+#[derive(KubeSchema, Clone, Debug, Deserialize, Serialize, PartialEq, Eq)]
+pub struct SecretKeyRef {
+    /// Name of the Secret.
+    #[schemars(length(min = 1, max = 253))]
+    pub name: String,
+    /// Key in the Secret.
+    #[schemars(length(min = 1, max = 253))]
+    pub key: String,
 }
 
 /// Backups that are kept. Only verified ones count, and the newest verified one always stays.
@@ -164,7 +171,7 @@ pub struct Recovery {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub backup: Option<String>,
-    /// Id of a backup in the bucket.
+    /// ID of a backup in the bucket, or "latest" for the verified one with the most records.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 63))]
     pub id: Option<String>,
@@ -172,8 +179,16 @@ pub struct Recovery {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 64, max = 64))]
     pub chain_id: Option<String>,
-    /// Place of the backup. The default is `spec.backup.destination`.
+    /// Chain hash at which the backup `id` must end, from a source that you trust. It selects the
+    /// real chain if the bucket also holds a fork.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 64, max = 64))]
+    pub chain_hash: Option<String>,
+    /// Location of the backup. The default is that of the CretoBackup, or else
+    /// `spec.backup.destination`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[x_kube(validation = s3_bucket_rule())]
+    #[x_kube(validation = s3_endpoint_rule())]
     pub destination: Option<Destination>,
     /// Sequence up to which the chain is restored: up to the last checkpoint that is not after it,
     /// as `status.restored` says. The default is all of the backup.
@@ -220,7 +235,7 @@ pub struct Recovery {
         name = "Verified",
         type_ = "date",
         json_path = ".status.verifiedAt",
-        description = "Time since all of it was downloaded and replayed"
+        description = "Time since the backup was verified"
     ),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
     printcolumn(name = "Id", type_ = "string", json_path = ".status.id", priority = 1),
@@ -254,9 +269,12 @@ pub struct CretoBackupStatus {
     /// Id of the backup in the bucket. With the chain id it is all that a restore needs.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub id: Option<String>,
-    /// Place of the backup, such as "s3://chains/prod".
+    /// Location of the backup, such as "s3://chains/prod".
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub place: Option<String>,
+    /// The destination to which the backup was uploaded. A restore reads from it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub destination: Option<Destination>,
     /// Id of the chain, 64 hexadecimal digits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub chain_id: Option<String>,
@@ -275,23 +293,26 @@ pub struct CretoBackupStatus {
     /// Bytes of it that the bucket lacked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub new_bytes: Option<i64>,
-    /// Time at which the first node was asked.
+    /// Time at which the first attempt started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub started_at: Option<Time>,
     /// Time at which the backup was in the bucket.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub uploaded_at: Option<Time>,
-    /// Time at which all of it had been downloaded again and replayed up to a quorum's certificate.
+    /// Time at which the backup was verified against a quorum's certificate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verified_at: Option<Time>,
-    /// Nodes that gave no backup, and why.
+    /// Time since which the backup cannot proceed. `message` has the cause.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub blocked_since: Option<Time>,
+    /// Failed attempts, with their nodes and causes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8))]
     pub failures: Vec<BackupFailure>,
     /// Progress of the backup, or the reason why it waits or failed, with the fix.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message: Option<String>,
-    /// Summary for people: the columns of `kubectl get`.
+    /// The columns of `kubectl get`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<BackupSummary>,
     /// Conditions Ready, Reconciling and Stalled, for tools that wait.
@@ -301,7 +322,29 @@ pub struct CretoBackupStatus {
     pub conditions: Vec<Condition>,
 }
 
-/// A node that gave no backup.
+impl CretoBackupStatus {
+    /// Whether the backup is in `destination`. One that records no location is assumed to be.
+    #[must_use]
+    pub fn is_in(&self, destination: &Destination) -> bool {
+        let place = destination.place();
+        self.place
+            .as_ref()
+            .is_none_or(|own| own.trim_end_matches('/') == place.trim_end_matches('/'))
+    }
+
+    /// The destination from which to restore this backup. `present` supplies current credentials if
+    /// it is the same location. `None` if only an earlier release's `place` names another one.
+    #[must_use]
+    pub fn source(&self, present: Option<&Destination>) -> Option<Destination> {
+        let Some(present) = present.filter(|present| self.is_in(present)) else {
+            return self.destination.clone();
+        };
+        let key = self.destination.as_ref().unwrap_or(present).encryption_secret.clone();
+        Some(Destination { encryption_secret: key, ..present.clone() })
+    }
+}
+
+/// A failed attempt.
 #[derive(KubeSchema, Clone, Debug, Default, Deserialize, Serialize, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct BackupFailure {
@@ -311,7 +354,7 @@ pub struct BackupFailure {
     pub message: String,
 }
 
-/// Summary of a backup for people.
+/// Human-readable summary of a backup.
 #[derive(KubeSchema, Clone, Debug, Default, Deserialize, Serialize, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct BackupSummary {
@@ -319,7 +362,7 @@ pub struct BackupSummary {
     pub size: String,
     /// Part of it that was new, such as "16.0 MiB".
     pub new_data: String,
-    /// Time from the first question to the end of the upload, such as "42s".
+    /// Duration of the upload, such as "42s".
     pub duration: String,
 }
 

@@ -9,6 +9,7 @@
 mod admin;
 mod backup;
 pub mod ceremony;
+mod destination;
 mod gateway;
 mod generate;
 mod members;
@@ -18,9 +19,11 @@ mod status;
 
 pub use admin::{Admin, AdminSigner};
 pub use backup::{
-    Backup, BackupFailure, BackupSummary, Bootstrap, CretoBackup, CretoBackupSpec,
-    CretoBackupStatus, Destination, LastBackup, Recovery, Restored, Retention, S3,
+    Backup, BackupFailure, BackupResources, BackupSummary, BackupVariable, Bootstrap, CretoBackup,
+    CretoBackupSpec, CretoBackupStatus, HOLD_ANNOTATION, LastBackup, Recovery, Restored, Retention,
+    SecretKeyRef, VariableSource,
 };
+pub use destination::{Azure, Destination, Gcs, S3, Store};
 pub use gateway::{
     Gateway, GatewayService, GatewayTls, GatewayTokens, ParentRef, Route, ServiceType,
     TrafficPolicy,

@@ -201,7 +201,7 @@ fn named_secrets(spec: &CretoClusterSpec) -> Vec<Option<&str>> {
     let tls = gateway.and_then(|api| Some(api.tls.as_ref()?.secret_name.as_str()));
     let tokens = gateway.and_then(|api| Some(api.tokens.as_ref()?.secret_name.as_str()));
     let place = spec.backup.as_ref().map(|backup| &backup.destination);
-    let bucket = place.map(|place| place.s3.credentials_secret.as_str());
+    let bucket = place.and_then(|place| place.store().credentials_secret);
     let backups = place.and_then(|place| place.encryption_secret.as_deref());
     let images = spec.pod_template.image_pull_secrets.iter().map(|name| Some(name.as_str()));
     let named = [tls, tokens, bucket, backups].into_iter().chain(images);

@@ -1,0 +1,228 @@
+//! Where backups are stored, and how their Jobs authenticate.
+
+use kube::KubeSchema;
+use serde::{Deserialize, Serialize};
+
+/// Location of backups: exactly one of `s3`, `azure` and `gcs`.
+#[derive(KubeSchema, Clone, Debug, Default, Deserialize, Serialize, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+#[x_kube(validation = Rule::new(
+    "(has(self.s3) ? 1 : 0) + (has(self.azure) ? 1 : 0) + (has(self.gcs) ? 1 : 0) == 1"
+).message("a destination needs exactly one of s3, azure and gcs"))]
+pub struct Destination {
+    /// A bucket of Amazon S3 or a compatible server.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub s3: Option<S3>,
+    /// A container of Azure Blob Storage. Needs a node image of 0.2.0 or later.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub azure: Option<Azure>,
+    /// A bucket of Google Cloud Storage. Needs a node image of 0.2.0 or later.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub gcs: Option<Gcs>,
+    /// Secret in this namespace whose key CRETO_BACKUP_KEY holds 64 hexadecimal digits. Backups are
+    /// encrypted with it before the upload, and cannot be read without it. By default they are not
+    /// encrypted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub encryption_secret: Option<String>,
+    /// ServiceAccount of the Jobs that access this destination, for workload identity. Its
+    /// Kubernetes API token is not mounted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub service_account_name: Option<String>,
+    /// Allows credentials from the cloud's metadata service: an EC2 instance role, an Azure managed
+    /// identity, or GKE Workload Identity. The default is false.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub instance_metadata: Option<bool>,
+}
+
+/// A bucket of Amazon S3 or a compatible server.
+#[derive(KubeSchema, Clone, Debug, Deserialize, Serialize, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct S3 {
+    /// Name of the bucket, which must exist.
+    #[schemars(length(min = 3, max = 63))]
+    pub bucket: String,
+    /// Prefix of all object names, so that several installations can share a bucket.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 200))]
+    pub prefix: Option<String>,
+    /// URL of the server, without the bucket, such as "https://minio.storage.svc:9000". The default
+    /// is the AWS endpoint of the region.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 300))]
+    #[x_kube(validation = endpoint_rule())]
+    pub endpoint: Option<String>,
+    /// Region of the bucket.
+    #[serde(default = "default_region")]
+    #[schemars(length(min = 1, max = 64))]
+    pub region: String,
+    /// Secret in this namespace with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally
+    /// AWS_SESSION_TOKEN. Omit it for IRSA or EKS Pod Identity.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub credentials_secret: Option<String>,
+    /// ConfigMap in this namespace whose key "ca.crt" holds the server's CA or its self-signed
+    /// certificate. The default is the image's trust store.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub ca_config_map: Option<String>,
+    /// Use virtual-hosted-style requests instead of path-style ones.
+    #[serde(default)]
+    pub virtual_hosted: bool,
+    /// ID or alias of the AWS KMS key for server-side encryption. The default is the bucket's
+    /// setting.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 2048))]
+    pub kms_key_id: Option<String>,
+}
+
+/// A container of Azure Blob Storage.
+#[derive(KubeSchema, Clone, Debug, Default, Deserialize, Serialize, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct Azure {
+    /// Name of the storage account.
+    #[schemars(length(min = 3, max = 24))]
+    #[x_kube(validation = Rule::new("self.matches('^[a-z0-9]+$')")
+        .message("account is the storage account's name alone: lower-case letters and digits"))]
+    pub account: String,
+    /// Name of the container, which must exist.
+    #[schemars(length(min = 3, max = 63))]
+    #[x_kube(validation = name_rule())]
+    pub container: String,
+    /// Prefix of all blob names, so that several installations can share a container.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 200))]
+    pub prefix: Option<String>,
+    /// URL of the account's blob service. The default is "https://ACCOUNT.blob.core.windows.net".
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 300))]
+    #[x_kube(validation = endpoint_rule())]
+    pub endpoint: Option<String>,
+    /// Secret in this namespace with AZURE_STORAGE_KEY, or AZURE_STORAGE_SAS_TOKEN, or
+    /// AZURE_TENANT_ID, AZURE_CLIENT_ID and AZURE_CLIENT_SECRET. Omit it for workload identity.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub credentials_secret: Option<String>,
+    /// ConfigMap in this namespace whose key "ca.crt" holds the server's CA.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub ca_config_map: Option<String>,
+}
+
+/// A bucket of Google Cloud Storage.
+#[derive(KubeSchema, Clone, Debug, Default, Deserialize, Serialize, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct Gcs {
+    /// Name of the bucket, which must exist.
+    #[schemars(length(min = 3, max = 222))]
+    #[x_kube(validation = name_rule())]
+    pub bucket: String,
+    /// Prefix of all object names, so that several installations can share a bucket.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 200))]
+    pub prefix: Option<String>,
+    /// URL of the XML API. The default is "https://storage.googleapis.com".
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 300))]
+    #[x_kube(validation = endpoint_rule())]
+    pub endpoint: Option<String>,
+    /// Secret in this namespace whose key GOOGLE_SERVICE_ACCOUNT_KEY holds a JSON key. For Workload
+    /// Identity, omit it and set `serviceAccountName` and `instanceMetadata`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub credentials_secret: Option<String>,
+    /// ConfigMap in this namespace whose key "ca.crt" holds the server's CA.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub ca_config_map: Option<String>,
+}
+
+fn default_region() -> String {
+    "us-east-1".to_string()
+}
+
+fn endpoint_rule() -> kube::core::Rule {
+    kube::core::Rule::new("self.startsWith('https://') || self.startsWith('http://')")
+        .message("an endpoint starts with https:// (or http:// inside the cluster); add it")
+}
+
+fn name_rule() -> kube::core::Rule {
+    kube::core::Rule::new("self.matches('^[a-z0-9._-]+$')")
+        .message("give the name alone, in lower case and without a scheme; a path goes into prefix")
+}
+
+/// A rule for the S3 settings of a destination. Earlier releases accepted what it rejects, so an
+/// unchanged destination passes.
+fn s3_rule(is_valid: &str, message: &str) -> kube::core::Rule {
+    let unchanged = "(oldSelf.hasValue() && oldSelf.value() == self)";
+    let rule = kube::core::Rule::new(format!("!has(self.s3) || {is_valid} || {unchanged}"));
+    rule.message(message).optional_old_self(true)
+}
+
+pub(crate) fn s3_bucket_rule() -> kube::core::Rule {
+    s3_rule(
+        "!self.s3.bucket.matches('[/ ]')",
+        "s3.bucket is the name alone, without s3:// or spaces; a path goes into s3.prefix",
+    )
+}
+
+pub(crate) fn s3_endpoint_rule() -> kube::core::Rule {
+    s3_rule(
+        "!has(self.s3.endpoint) || !self.s3.endpoint.matches('//[^/]+/[^/]') || \
+         !(self.s3.endpoint + '/').contains('/' + self.s3.bucket + '/')",
+        "s3.endpoint is the server's URL; remove the bucket from it, and put a path into s3.prefix",
+    )
+}
+
+/// The settings that all stores have.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Store<'a> {
+    /// The bucket as `cretoai-backup --bucket` takes it.
+    pub bucket: String,
+    /// The prefix of all object names.
+    pub prefix: Option<&'a str>,
+    /// The server's URL.
+    pub endpoint: Option<&'a str>,
+    /// The Secret with the credentials.
+    pub credentials_secret: Option<&'a str>,
+    /// The ConfigMap with the server's CA.
+    pub ca_config_map: Option<&'a str>,
+}
+
+impl Destination {
+    /// The settings of whichever store is set.
+    #[must_use]
+    pub fn store(&self) -> Store<'_> {
+        let (bucket, settings) = match (&self.s3, &self.azure, &self.gcs) {
+            (Some(S3 { bucket, prefix, endpoint, credentials_secret, ca_config_map, .. }), ..) => {
+                (bucket.clone(), [prefix, endpoint, credentials_secret, ca_config_map])
+            }
+            (_, Some(it), _) => (
+                format!("az://{}", it.container),
+                [&it.prefix, &it.endpoint, &it.credentials_secret, &it.ca_config_map],
+            ),
+            (.., Some(it)) => (
+                format!("gs://{}", it.bucket),
+                [&it.prefix, &it.endpoint, &it.credentials_secret, &it.ca_config_map],
+            ),
+            (None, None, None) => return Store::default(),
+        };
+        let [prefix, endpoint, credentials_secret, ca_config_map] = settings.map(Option::as_deref);
+        Store { bucket, prefix, endpoint, credentials_secret, ca_config_map }
+    }
+
+    /// The location as a URL, such as `s3://chains/prod`. It identifies the destination, whatever
+    /// its credentials are.
+    #[must_use]
+    pub fn place(&self) -> String {
+        let Store { bucket, prefix, endpoint, .. } = self.store();
+        let (server, name) = match (&self.s3, &self.azure, &self.gcs) {
+            (None, Some(azure), _) => (format!("az://{}", azure.account), &azure.container),
+            (None, None, Some(gcs)) => ("gs:/".to_owned(), &gcs.bucket),
+            _ => ("s3:/".to_owned(), &bucket),
+        };
+        let server = endpoint.map_or(server.as_str(), |endpoint| endpoint.trim_end_matches('/'));
+        [Some(server), Some(name), prefix].into_iter().flatten().collect::<Vec<_>>().join("/")
+    }
+}
