@@ -146,9 +146,9 @@ pub fn without_view(
         progressing,
         finding(condition::DEGRADED, "True"),
     ]);
-    // No backup is made for such a spec, and nobody notices that one is late.
-    let were_healthy = has(&previous.conditions, condition::BACKUP, "True");
-    findings.extend(were_healthy.then(|| finding(condition::BACKUP, "Unknown")));
+    // No backup is made for such a spec.
+    let has_backups = find(&previous.conditions, condition::BACKUP).is_some();
+    findings.extend(has_backups.then(|| finding(condition::BACKUP, "False")));
     status.conditions = conditions(&previous.conditions, findings, generation, now);
     let mut summary = previous.summary.clone().unwrap_or_default();
     // The other conditions are of an earlier generation, and one of them may say that it is paused.

@@ -253,7 +253,7 @@ fn backups_are_not_called_healthy_while_none_is_made() {
         find(&told.conditions, condition::BACKUP).map(|backups| backups.status.clone())
     };
     assert_eq!(told(&before), None);
-    for (known, then) in [("True", "Unknown"), ("False", "False")] {
+    for (known, then) in [("True", "False"), ("Unknown", "False"), ("False", "False")] {
         let (type_, status) = (condition::BACKUP.to_string(), known.to_string());
         before.conditions.retain(|one| one.type_ != condition::BACKUP);
         before.conditions.push(Condition { type_, status, ..before.conditions[0].clone() });
