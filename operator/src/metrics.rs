@@ -1,10 +1,10 @@
-//! The operator's own metrics. Labels come from fixed lists: no name of a cluster or pod ever
-//! becomes one.
+//! The operator's own metrics. Labels come from fixed lists, except that the backup gauges have one
+//! series for each cluster with `spec.backup`.
 
 use cretoai_serve::logging;
 use prometheus::{
-    Encoder, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, Opts, Registry,
-    TextEncoder,
+    Encoder, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, IntGaugeVec, Opts,
+    Registry, TextEncoder,
 };
 
 /// All metrics.
@@ -27,6 +27,10 @@ pub struct Metrics {
     pub watch_errors: IntCounter,
     /// CretoClusters whose backups fail or are late.
     pub backups_unhealthy: IntGauge,
+    /// The time of each cluster's newest verified backup.
+    pub backup_verified: IntGaugeVec,
+    /// The age at which that backup is overdue.
+    pub backup_max_age: IntGaugeVec,
     /// CretoClusters that wait for a person.
     pub clusters_stuck: IntGauge,
     log_lines_dropped: IntCounter,
@@ -69,6 +73,20 @@ impl Metrics {
                 "creto_operator_backups_unhealthy",
                 "CretoClusters whose newest backup failed, is late or was not verified",
             )?,
+            backup_verified: IntGaugeVec::new(
+                Opts::new(
+                    "creto_operator_last_verified_backup_timestamp_seconds",
+                    "Start time of the newest verified backup in the present destination, or 0",
+                ),
+                &["cluster_namespace", "cluster_name"],
+            )?,
+            backup_max_age: IntGaugeVec::new(
+                Opts::new(
+                    "creto_operator_backup_max_age_seconds",
+                    "Age of the newest verified backup at which the next scheduled one is overdue",
+                ),
+                &["cluster_namespace", "cluster_name"],
+            )?,
             clusters_stuck: IntGauge::new(
                 "creto_operator_clusters_stuck",
                 "CretoClusters with which the operator cannot go on by itself",
@@ -87,6 +105,8 @@ impl Metrics {
         metrics.registry.register(Box::new(metrics.clusters.clone()))?;
         metrics.registry.register(Box::new(metrics.watch_errors.clone()))?;
         metrics.registry.register(Box::new(metrics.backups_unhealthy.clone()))?;
+        metrics.registry.register(Box::new(metrics.backup_verified.clone()))?;
+        metrics.registry.register(Box::new(metrics.backup_max_age.clone()))?;
         metrics.registry.register(Box::new(metrics.clusters_stuck.clone()))?;
         metrics.registry.register(Box::new(metrics.log_lines_dropped.clone()))?;
         Ok(metrics)

@@ -18,6 +18,8 @@ pub struct Board(Mutex<HashMap<String, Seen>>);
 /// The newest observation of the backups of one cluster.
 #[derive(Debug)]
 pub(super) struct Seen {
+    /// Namespace and name.
+    pub(super) cluster: [String; 2],
     pub(super) generation: i64,
     pub(super) looked: Option<Instant>,
     /// Whether something was not done then, so that it has to be tried again.
@@ -31,6 +33,7 @@ impl Board {
         let mut board = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let now = Instant::now();
         let seen = board.entry(uid.to_owned()).or_insert_with(|| Seen {
+            cluster: Default::default(),
             generation: -1,
             looked: None,
             failed: false,
@@ -51,11 +54,27 @@ impl Board {
         self.of(uid, |seen| seen.looked = None);
     }
 
-    /// Counts the clusters that have backups at which a person should look.
+    /// Updates the metrics of backups.
     pub fn count(&self, metrics: &Metrics) {
         let mut board = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         board.retain(|_, seen| seen.asked.elapsed() < FORGET);
         let ill = board.values().filter(|seen| seen.health.as_ref().is_some_and(Health::is_ill));
         metrics.backups_unhealthy.set(i64::try_from(ill.count()).unwrap_or(i64::MAX));
+        metrics.backup_verified.reset();
+        metrics.backup_max_age.reset();
+        // A deleted cluster lingers here, and its successor of the same name overwrites it.
+        let mut clusters: Vec<&Seen> = board.values().collect();
+        clusters.sort_by_key(|seen| seen.asked);
+        for Seen { cluster, health, .. } in clusters {
+            let Some(health) = health.as_ref().filter(|it| it.finding.is_some()) else { continue };
+            let verified = health.last.as_ref().map_or(0, |backup| backup.time.0.as_second());
+            metrics.backup_verified.with_label_values(cluster).set(verified);
+            if let Some(deadline) = health.deadline {
+                metrics
+                    .backup_max_age
+                    .with_label_values(cluster)
+                    .set(deadline.as_second() - verified);
+            }
+        }
     }
 }

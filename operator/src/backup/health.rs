@@ -1,9 +1,9 @@
 //! The health of a cluster's backups, derived purely from the CretoBackups.
 //!
-//! The rule: only a verified backup of the present chain is one. A chain whose schedule rests or was
-//! never due is not called healthy, and not called ill.
+//! Invariant: health counts from the newest verified backup of the present chain in the present
+//! destination, whatever kept a later one from being made. Before the first one is due, it is Unknown.
 
-use super::phase::FAILED;
+use super::phase::{COMPLETED, FAILED, RUNNING, VERIFYING};
 use crate::cluster::status::{condition, since};
 use cretoai_crds::{Backup, CretoBackup, LastBackup};
 use k8s_openapi::{
@@ -11,8 +11,21 @@ use k8s_openapi::{
     jiff::{SignedDuration, Timestamp},
 };
 
-/// How long after its time a backup may be on its way.
-const IN_TIME: SignedDuration = SignedDuration::from_hours(6);
+/// How long after its scheduled time a backup may be missing. It covers a change to winter time.
+const GRACE: SignedDuration = SignedDuration::from_mins(90);
+/// The same while the cause is known, which lets a passing one clear.
+const GRACE_WITH_CAUSE: SignedDuration = SignedDuration::from_mins(5);
+/// The same while a backup is making progress.
+const GRACE_IN_PROGRESS: SignedDuration = SignedDuration::from_hours(6);
+
+/// The first scheduled backup after the newest verified one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Due {
+    /// Its time.
+    pub at: Timestamp,
+    /// What keeps the schedule from creating a CretoBackup, if that is known.
+    pub cause: Option<String>,
+}
 
 /// The health of a cluster's backups.
 #[derive(Clone, Debug, PartialEq)]
@@ -21,6 +34,8 @@ pub struct Health {
     pub last: Option<LastBackup>,
     /// Status, reason and message of the condition; nothing for a cluster without backups.
     pub finding: Option<(&'static str, &'static str, String)>,
+    /// The time after which the next backup is late, if there is a schedule.
+    pub deadline: Option<Timestamp>,
 }
 
 impl Health {
@@ -34,8 +49,17 @@ impl Health {
     /// server refuses.
     #[must_use]
     pub fn without(self, refusals: &[String]) -> Self {
-        let message = format!("not all that backups need is there: {}", refusals.join("; "));
+        let message = format!("cannot reconcile the backup resources: {}", refusals.join("; "));
         Self { finding: Some(("False", "ReconcileFailed", message)), ..self }
+    }
+
+    /// This health after a failure to observe the backups. It expires at its deadline.
+    #[must_use]
+    pub fn unobserved(self, error: &str, now: Timestamp) -> Self {
+        if self.deadline.is_some_and(|deadline| now > deadline) {
+            return self.without(&[error.to_owned()]);
+        }
+        self
     }
 
     /// The condition, which keeps the time of its last change.
@@ -84,53 +108,95 @@ fn is_foreign(backup: &CretoBackup, chain_id: Option<&str>) -> bool {
     of.is_some() && of != chain_id
 }
 
-/// Judges the `backups` of a cluster with the chain `chain_id`, of which some were `due` by these
-/// times.
+/// The newest verified backup of the chain in the present destination.
+#[must_use]
+pub fn newest_verified(
+    spec: Option<&Backup>,
+    chain_id: Option<&str>,
+    backups: &[CretoBackup],
+) -> Option<LastBackup> {
+    let is_here = |backup: &CretoBackup| {
+        spec.zip(backup.status.as_ref()).is_none_or(|(spec, it)| it.is_in(&spec.destination))
+    };
+    let ours = backups.iter().filter(|backup| !is_foreign(backup, chain_id) && is_here(backup));
+    ours.filter_map(verified).max_by_key(|backup| backup.time.0)
+}
+
+/// The time after which the backup that is `due` is late, and why it is not verified yet.
+fn lateness(due: &Due, unfinished: Option<&CretoBackup>) -> (Timestamp, String) {
+    let status = unfinished.and_then(|backup| backup.status.as_ref());
+    let name = unfinished.and_then(|backup| backup.metadata.name.as_deref());
+    let message = status.and_then(|status| status.message.as_deref());
+    let blocked = status.and_then(|status| status.blocked_since.as_ref());
+    let phase = unfinished.map(phase).unwrap_or_default();
+    let (from, grace, why) = match (name, blocked, &due.cause) {
+        (Some(name), Some(since), _) => {
+            let why = format!("backup {name} is blocked: {}", message.unwrap_or_default());
+            (due.at.max(since.0), GRACE_WITH_CAUSE, why)
+        }
+        (Some(name), ..) if phase == RUNNING || phase == VERIFYING => {
+            (due.at, GRACE_IN_PROGRESS, format!("backup {name} is still {phase}"))
+        }
+        (.., Some(cause)) => (due.at, GRACE_WITH_CAUSE, cause.clone()),
+        (Some(name), ..) => (due.at, GRACE, format!("backup {name} has not started")),
+        (None, ..) => {
+            let why = "no CretoBackup exists for it; check the Events of the CronJob, and that \
+                kube-controller-manager runs";
+            (due.at, GRACE, why.to_owned())
+        }
+    };
+    // A cause that keeps clearing and returning does not extend the longest grace.
+    let after = |time: Timestamp, grace| time.checked_add(grace).unwrap_or(Timestamp::MAX);
+    (after(from, grace).min(after(due.at, GRACE_IN_PROGRESS)), why)
+}
+
+/// Judges the `backups` of a cluster with the chain `chain_id`.
 #[must_use]
 pub fn judge(
     spec: Option<&Backup>,
     chain_id: Option<&str>,
     backups: &[CretoBackup],
-    due: impl IntoIterator<Item = Timestamp>,
+    due: Option<&Due>,
     now: Timestamp,
 ) -> Health {
-    let backups = || backups.iter().filter(move |backup| !is_foreign(backup, chain_id));
-    let last = backups().filter_map(verified).max_by_key(|backup| backup.time.0);
-    let Some(spec) = spec else { return Health { last, finding: None } };
-    let newest = backups().filter(|backup| phase(backup) == FAILED).max_by_key(|it| made(it));
-    let since = last.as_ref().map(|backup| backup.time.0);
-    let failed = newest.filter(|failed| made(failed) > since);
+    let last = newest_verified(spec, chain_id, backups);
+    let Some(spec) = spec else { return Health { last, finding: None, deadline: None } };
+    let ours = || backups.iter().filter(|backup| !is_foreign(backup, chain_id));
+    let failed = ours().filter(|backup| phase(backup) == FAILED).max_by_key(|it| made(it));
+    let failed = failed.filter(|failed| made(failed) > last.as_ref().map(|backup| backup.time.0));
+    let unfinished = ours().filter(|backup| {
+        backup.metadata.deletion_timestamp.is_none()
+            && ![COMPLETED, FAILED].contains(&phase(backup))
+    });
+    let unfinished = unfinished.min_by_key(|backup| made(backup));
+    let lateness = due.map(|due| (due.at, lateness(due, unfinished)));
+    let deadline = lateness.as_ref().map(|(_, (deadline, _))| *deadline);
     let newest_good = last.as_ref().map_or_else(
-        || "there is no verified one at all".to_owned(),
-        |backup| format!("the newest verified one, {}, is of {}", backup.name, backup.time.0),
+        || format!("{} has no verified backup", spec.destination.place()),
+        |backup| format!("the newest verified backup is {} from {}", backup.name, backup.time.0),
     );
-    let mut due = due.into_iter().filter(|due| since.is_none_or(|since| since < *due));
-    let late = due.find(|due| now.duration_since(*due) > IN_TIME);
     let finding = if let Some(failed) = failed {
         let name = failed.metadata.name.as_deref().unwrap_or_default();
         let status = failed.status.as_ref();
         let why = status.and_then(|status| status.message.as_deref()).unwrap_or("no reason given");
-        ("False", "BackupFailed", format!("backup {name} failed, and {newest_good}: {why}"))
-    } else if let Some(due) = late {
-        let message = format!(
-            "the backup that was due by {due} is not verified, and {newest_good}; see `kubectl get \
-             cretobackup`, and `kubectl describe cronjob` if there is none of that time"
-        );
-        ("False", "BackupLate", message)
-    } else if let Some(last) = &last {
-        let message = format!(
-            "backup {} up to sequence {} was downloaded again and replayed",
-            last.name, last.sequence
-        );
-        ("True", "BackupVerified", message)
+        ("False", "BackupFailed", format!("backup {name} failed: {why}; {newest_good}"))
+    } else if let Some((at, (_, why))) = lateness.filter(|(_, (deadline, _))| now > *deadline) {
+        // The cause comes first: the status column truncates.
+        ("False", "BackupLate", format!("{why}; a backup was due by {at}, and {newest_good}"))
+    } else if let Some(LastBackup { name, sequence, .. }) = &last {
+        ("True", "BackupVerified", format!("backup {name} is verified up to sequence {sequence}"))
+    } else if let Some(LastBackup { name, .. }) = newest_verified(None, chain_id, backups) {
+        let why =
+            format!("{newest_good}, and {name} is in an earlier destination; create a backup");
+        ("False", "DestinationChanged", why)
     } else if spec.schedule.is_none() || spec.suspend {
-        let message = "no schedule is at work, and no backup was made; create a CretoBackup, or \
-            set spec.backup.schedule";
+        let message = "no backup exists and no schedule is active; create a CretoBackup, or set \
+            spec.backup.schedule";
         ("Unknown", "NoSchedule", message.to_owned())
     } else {
-        ("Unknown", "NotDueYet", "the first backup was not due yet, or is on its way".to_owned())
+        ("Unknown", "NotDueYet", "the first backup is not due yet, or is in progress".to_owned())
     };
-    Health { last, finding: Some(finding) }
+    Health { last, finding: Some(finding), deadline }
 }
 
 #[cfg(test)]
@@ -138,29 +204,19 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
-    use cretoai_crds::{CretoBackupSpec, CretoBackupStatus, Destination, Retention, S3};
+    use cretoai_crds::{CretoBackupSpec, CretoBackupStatus};
     use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
     const CHAIN: Option<&str> = Some("c1");
 
     fn spec(schedule: Option<&str>) -> Backup {
-        let s3 = S3 {
-            bucket: "chain".into(),
-            prefix: None,
-            endpoint: None,
-            region: "us-east-1".into(),
-            credentials_secret: "s3".into(),
-            ca_config_map: None,
-            virtual_hosted: false,
-            kms_key_id: None,
-        };
-        Backup {
-            schedule: schedule.map(Into::into),
-            time_zone: None,
-            suspend: false,
-            destination: Destination { s3, encryption_secret: None },
-            retention: Retention::default(),
-        }
+        let destination = serde_json::json!({ "s3": { "bucket": "chain" } });
+        let spec = serde_json::json!({ "schedule": schedule, "destination": destination });
+        serde_json::from_value(spec).unwrap()
+    }
+
+    fn due(hour: i64) -> Due {
+        Due { at: at(hour), cause: None }
     }
 
     fn at(hour: i64) -> Timestamp {
@@ -195,12 +251,12 @@ mod tests {
     #[test]
     fn only_a_verified_backup_is_healthy() {
         let nightly = spec(Some("0 2 * * *"));
-        let judge = |backups: &[CretoBackup], due: Option<i64>, now: i64| {
-            super::judge(Some(&nightly), CHAIN, backups, due.map(at), at(now))
+        let judge = |backups: &[CretoBackup], hour: Option<i64>, now: i64| {
+            super::judge(Some(&nightly), CHAIN, backups, hour.map(due).as_ref(), at(now))
         };
         assert_eq!(reason(&judge(&[], None, 1)), ("Unknown", "NotDueYet"));
         assert_eq!(reason(&judge(&[backup(2, "Running")], Some(2), 3)), ("Unknown", "NotDueYet"));
-        let good = judge(&[backup(2, "Completed")], Some(2), 25);
+        let good = judge(&[backup(2, "Completed")], Some(26), 25);
         assert_eq!(reason(&good), ("True", "BackupVerified"));
         assert_eq!(good.last.unwrap().name, "b2");
         // In the bucket, and never verified.
@@ -211,14 +267,14 @@ mod tests {
     fn a_night_without_a_backup_is_told_and_the_last_good_one_is_named() {
         let nightly = spec(Some("0 2 * * *"));
         let old = backup(2, "Completed");
-        let late = judge(Some(&nightly), CHAIN, std::slice::from_ref(&old), Some(at(26)), at(33));
+        let late = judge(Some(&nightly), CHAIN, std::slice::from_ref(&old), Some(&due(26)), at(33));
         assert_eq!(reason(&late), ("False", "BackupLate"));
         assert!(late.is_ill() && late.finding.unwrap().2.contains("b2"));
         let failed = judge(
             Some(&nightly),
             CHAIN,
             &[backup(26, "Failed"), old.clone()],
-            Some(at(26)),
+            Some(&due(26)),
             at(27),
         );
         assert_eq!(reason(&failed), ("False", "BackupFailed"));
@@ -226,9 +282,30 @@ mod tests {
         // A later one makes up for it.
         let made_up = [backup(26, "Failed"), old, backup(27, "Completed")];
         assert_eq!(
-            reason(&judge(Some(&nightly), CHAIN, &made_up, Some(at(26)), at(33))),
+            reason(&judge(Some(&nightly), CHAIN, &made_up, Some(&due(50)), at(33))),
             ("True", "BackupVerified")
         );
+    }
+
+    #[test]
+    fn backup_in_an_earlier_destination_does_not_count() {
+        let mut old = [backup(2, "Completed")];
+        for (place, expected) in [
+            ("s3://chain", ("True", "BackupVerified")),
+            ("s3://old", ("False", "DestinationChanged")),
+        ] {
+            old[0].status.as_mut().unwrap().place = Some(place.into());
+            let health = judge(Some(&spec(None)), CHAIN, &old, None, at(3));
+            assert_eq!((reason(&health), health.last.is_some()), (expected, expected.0 == "True"));
+        }
+    }
+
+    #[test]
+    fn health_that_cannot_be_refreshed_expires_at_its_deadline() {
+        let backups = [backup(2, "Completed")];
+        let good = judge(Some(&spec(Some("0 2 * * *"))), CHAIN, &backups, Some(&due(26)), at(3));
+        assert!(!good.clone().unobserved("timeout", at(27)).is_ill());
+        assert!(good.unobserved("timeout", at(28)).is_ill());
     }
 
     #[test]

@@ -4,7 +4,11 @@
 //! of the cluster. The one that uploads also gets a key that was made for it, by which one node
 //! lets it read its archive.
 
-use super::{PROGRAM, labels};
+use super::{
+    PROGRAM,
+    environment::{CA_DIRECTORY, variables},
+    labels,
+};
 use crate::{
     cluster::validate::{Cluster, Settings},
     names::SEED_KEY,
@@ -24,8 +28,8 @@ use k8s_openapi::{
             PodFailurePolicyRule,
         },
         core::v1::{
-            ConfigMapVolumeSource, Container, EnvVar, EnvVarSource, PodSpec, PodTemplateSpec,
-            ResourceRequirements, Secret, SecretKeySelector, Volume,
+            ConfigMapVolumeSource, Container, PodSpec, PodTemplateSpec, ResourceRequirements,
+            Secret, Volume,
         },
     },
     apimachinery::pkg::{
@@ -47,18 +51,22 @@ pub const NODE: &str = "cretoai.io/node";
 pub const REACHES: &str = "cretoai.io/reaches";
 /// Annotation on the Jobs of a backup: its place, as in the spec.
 pub const PLACE: &str = "cretoai.io/place";
+/// Annotation on the Jobs of a backup: `spec.backup.resources` and `env`, if set.
+pub const SETTINGS: &str = "cretoai.io/settings";
+/// Annotation on a Job that uploads: what the live validators reported when the archive was opened.
+pub const WITNESS: &str = "cretoai.io/witness";
 /// Annotation on the Job of a restore: the backup, the point in it, and its place.
 pub const RESTORES: &str = "cretoai.io/restores";
 /// The argument by which a verification removes old backups at its end.
 pub(super) const PRUNE: &str = "--prune";
 /// The most characters of a label. The pods of a Job carry its name as one.
 const LONGEST: usize = 63;
-/// How long an upload or a verification may take.
-const LIMIT_SECONDS: i64 = 11 * 3600;
 /// How long the Jobs stay for people to look at.
 const KEPT_SECONDS: i32 = 24 * 3600;
-/// The variable with the key that encrypts backups, and its name in the Secret.
-const BACKUP_KEY: &str = "CRETO_BACKUP_KEY";
+/// The same for an upload. Its result is needed until the verification ends.
+const UPLOAD_KEPT_SECONDS: i32 = 7 * 24 * 3600;
+/// The default of `spec.backup.rereadWithinDays`.
+const REREAD_DAYS: i32 = 7;
 /// The variable with the time at which an archive was opened. The programs of earlier releases
 /// refuse an argument that they do not know.
 const OPENED_AT: &str = "CRETO_ARCHIVE_OPENED";
@@ -152,6 +160,17 @@ pub fn tell_listed(verification: &mut Job, ids: &[String]) {
     }
 }
 
+/// Passes a verification the chain hash that the live validators confirmed, if they did, and the
+/// backups that are exempt from retention.
+pub fn set_retention_inputs(verification: &mut Job, confirmed: Option<&str>, held: &[String]) {
+    if let Some(hash) = confirmed {
+        tell(verification, "CRETO_BACKUP_CONFIRMED", hash);
+    }
+    if !held.is_empty() {
+        tell(verification, "CRETO_BACKUPS_HELD", &held.join(","));
+    }
+}
+
 /// Sets a variable for the program of a Job.
 fn tell(job: &mut Job, name: &str, value: &str) {
     let pod = job.spec.iter_mut().filter_map(|spec| spec.template.spec.as_mut());
@@ -160,8 +179,12 @@ fn tell(job: &mut Job, name: &str, value: &str) {
     }
 }
 
-/// CPU and memory of a small container: these requests, and the limits of a node.
+/// `spec.backup.resources`, or else these requests with the limits of a node.
 pub(super) fn resources(cluster: &Cluster, cpu: &str, memory: &str) -> ResourceRequirements {
+    if let Some(own) = cluster.spec.backup.as_ref().and_then(|backup| backup.resources.as_ref()) {
+        let (requests, limits) = (filled(&own.requests), filled(&own.limits));
+        return ResourceRequirements { requests, limits, claims: None };
+    }
     let limits = &cluster.spec.resources.limits;
     // The API server refuses a request above its limit. Without one, the limit is requested.
     let fits = |(name, asked): &(&str, &str)| {
@@ -225,8 +248,11 @@ impl Frame<'_> {
             format!("--reader=/etc/key/{SEED_KEY}"),
         ];
         let mut job = self.job(&name, arguments, 0, Some(&name));
-        let annotations = [(NODE, source.pod.clone()), (PLACE, self.place())];
-        job.metadata.annotations = Some(annotations.map(|(key, of)| (key.to_string(), of)).into());
+        let annotations = job.metadata.annotations.get_or_insert_default();
+        annotations.insert(NODE.into(), source.pod.clone());
+        if let Some(spec) = &mut job.spec {
+            spec.ttl_seconds_after_finished = Some(UPLOAD_KEPT_SECONDS);
+        }
         job
     }
 
@@ -236,10 +262,27 @@ impl Frame<'_> {
         json!(self.destination).to_string()
     }
 
+    /// The pod settings of `spec.backup`, so that a Job with outdated ones can be replaced.
+    fn pod_settings(&self) -> Option<String> {
+        let backup = self.cluster.spec.backup.as_ref()?;
+        let is_set = backup.resources.is_some() || !backup.env.is_empty();
+        let settings = json!([backup.resources, backup.env]).to_string();
+        is_set.then(|| Hash::of_bytes(settings.as_bytes()).to_string())
+    }
+
+    /// Whether `job` was created for another destination or with other pod settings.
+    #[must_use]
+    pub fn is_outdated(&self, job: &Job) -> bool {
+        let annotation = |name| job.metadata.annotations.as_ref()?.get(name).cloned();
+        annotation(PLACE).is_some_and(|place| place != self.place())
+            || annotation(SETTINGS) != self.pod_settings()
+    }
+
     /// Tells a restore from one of another backup, up to another point, or from another place.
     #[must_use]
     pub fn restores(&self, what: &[String]) -> String {
-        format!("{} from {}", what.join(" "), self.place())
+        let settings = self.pod_settings().map(|hash| format!(" with {hash}")).unwrap_or_default();
+        format!("{} from {}{settings}", what.join(" "), self.place())
     }
 
     /// The Job that brings a backup into `nodes`. `what` are the arguments that name the backup,
@@ -273,21 +316,29 @@ impl Frame<'_> {
         arguments.push(id.to_owned());
         // It changes nothing that another try would not do, so it is tried again by itself.
         let mut job = self.job(&verify_name(self.name, number), arguments, 2, None);
-        job.metadata.annotations = Some([(PLACE.to_string(), self.place())].into());
+        let days = self.cluster.spec.backup.as_ref().and_then(|backup| backup.reread_within_days);
+        let hours = i64::from(days.unwrap_or(REREAD_DAYS)) * 24;
+        tell(&mut job, "CRETO_BACKUP_REREAD_WITHIN", &format!("{hours}h"));
         job
     }
 
     /// A Job of the program for backups. `key` names the Secret with the key that was made for it.
+    /// It has no deadline: the program times out each request, so it either progresses or fails.
     fn job(&self, name: &str, mut arguments: Vec<String>, retries: i32, key: Option<&str>) -> Job {
         let template = &self.cluster.spec.pod_template;
         arguments.push(format!("--result={RESULT}"));
-        let metadata = self.metadata(name);
+        let mut metadata = self.metadata(name);
+        let annotations = [(PLACE, Some(self.place())), (SETTINGS, self.pod_settings())];
+        let annotations = annotations.into_iter().filter_map(|(key, of)| Some((key.into(), of?)));
+        metadata.annotations = Some(annotations.collect());
+        let (destination, store) = (self.destination, self.destination.store());
+        let extra = self.cluster.spec.backup.as_ref().map_or(&[][..], |backup| &backup.env);
         let (mut volumes, mut mounts) = (Vec::new(), Vec::new());
-        if let Some(map) = &self.destination.s3.ca_config_map {
-            let map = ConfigMapVolumeSource { name: map.clone(), ..Default::default() };
+        if let Some(map) = store.ca_config_map {
+            let map = ConfigMapVolumeSource { name: map.into(), ..Default::default() };
             let volume = Volume { name: "ca".into(), config_map: Some(map), ..Volume::default() };
             volumes.push(volume);
-            mounts.push(read_only("ca", "/etc/ca"));
+            mounts.push(read_only("ca", CA_DIRECTORY));
         }
         if let Some(secret) = key {
             volumes.push(secret_volume("key", secret));
@@ -295,6 +346,7 @@ impl Frame<'_> {
         }
         let pod = PodSpec {
             restart_policy: Some("Never".into()),
+            service_account_name: destination.service_account_name.clone(),
             automount_service_account_token: Some(false),
             enable_service_links: Some(false),
             security_context: Some(pod_security(self.settings)),
@@ -308,7 +360,7 @@ impl Frame<'_> {
                 image_pull_policy: Some(self.cluster.spec.image_pull_policy.as_str().into()),
                 command: Some(vec![PROGRAM.into()]),
                 args: Some(arguments),
-                env: Some(self.environment()),
+                env: Some(variables(destination, self.chain_id, extra)),
                 resources: Some(resources(self.cluster, "100m", "128Mi")),
                 security_context: Some(container_security()),
                 volume_mounts: Some(mounts),
@@ -316,12 +368,15 @@ impl Frame<'_> {
             }],
             ..PodSpec::default()
         };
-        let labels = metadata.labels.clone().unwrap_or_default();
+        let mut labels = metadata.labels.clone().unwrap_or_default();
+        if destination.azure.is_some() && destination.service_account_name.is_some() {
+            // Azure's webhook injects the token only into pods with this label.
+            labels.insert("azure.workload.identity/use".into(), "true".into());
+        }
         Job {
             metadata,
             spec: Some(JobSpec {
                 backoff_limit: Some(retries),
-                active_deadline_seconds: Some(LIMIT_SECONDS),
                 pod_failure_policy: Some(failure_policy()),
                 ttl_seconds_after_finished: Some(KEPT_SECONDS),
                 template: PodTemplateSpec {
@@ -332,33 +387,5 @@ impl Frame<'_> {
             }),
             status: None,
         }
-    }
-
-    fn environment(&self) -> Vec<EnvVar> {
-        let Destination { s3, encryption_secret } = self.destination;
-        let secret = |name: &str, key: &str, optional: bool| {
-            let (name, key_name) = (name.into(), key.into());
-            let key_of = SecretKeySelector { name, key: key_name, optional: Some(optional) };
-            let source = EnvVarSource { secret_key_ref: Some(key_of), ..EnvVarSource::default() };
-            EnvVar { name: key.into(), value: None, value_from: Some(source) }
-        };
-        let credentials = [
-            secret(&s3.credentials_secret, "AWS_ACCESS_KEY_ID", false),
-            secret(&s3.credentials_secret, "AWS_SECRET_ACCESS_KEY", false),
-            secret(&s3.credentials_secret, "AWS_SESSION_TOKEN", true),
-        ];
-        let encryption = encryption_secret.iter().map(|name| secret(name, BACKUP_KEY, false));
-        let values = [
-            ("CRETO_CHAIN_ID", Some(self.chain_id)),
-            ("CRETO_BACKUP_BUCKET", Some(s3.bucket.as_str())),
-            ("CRETO_BACKUP_PREFIX", s3.prefix.as_deref()),
-            ("CRETO_BACKUP_ENDPOINT", s3.endpoint.as_deref()),
-            ("CRETO_BACKUP_REGION", Some(s3.region.as_str())),
-            ("CRETO_BACKUP_CA", s3.ca_config_map.as_ref().map(|_| "/etc/ca/ca.crt")),
-            ("CRETO_BACKUP_VIRTUAL_HOSTED", s3.virtual_hosted.then_some("true")),
-            ("CRETO_BACKUP_KMS_KEY", s3.kms_key_id.as_deref()),
-        ];
-        let values = values.into_iter().filter_map(|(name, value)| Some(variable(name, value?)));
-        credentials.into_iter().chain(encryption).chain(values).collect()
     }
 }

@@ -4,6 +4,9 @@
 //! |---|---|
 //! | [`schedule`] | the CronJob that creates CretoBackups, and its rights |
 //! | [`jobs`] | the two Jobs of a backup, and the Secret of the first |
+//! | `environment` | the variables of a Job |
+//! | `witness` | the live validators' evidence that a backup is of the real chain |
+//! | `missed` | why a schedule created no CretoBackup |
 //! | `runs` | the state of a Job, and why it does not go on |
 //! | [`progress`] | what comes next for a backup: pure |
 //! | [`phase`] | what a CretoBackup says of itself: pure |
@@ -18,8 +21,10 @@
 //! node that fails costs a try and not the backup.
 
 pub mod board;
+mod environment;
 pub mod health;
 pub mod jobs;
+mod missed;
 pub mod phase;
 pub mod progress;
 pub mod reconcile;
@@ -27,6 +32,7 @@ pub mod restore;
 mod runs;
 pub mod schedule;
 pub mod watch;
+mod witness;
 
 use crate::names::{MANAGER, Names};
 use std::collections::BTreeMap;

@@ -1,11 +1,12 @@
 //! One pass over one CretoBackup: look at its Jobs, decide, do one thing, say so.
 
 use super::{
-    jobs::{self, Frame, NODE, OF, PLACE, REACHES, Source},
+    jobs::{self, Frame, NODE, OF, PLACE, REACHES, Source, WITNESS},
     phase::{COMPLETED, FAILED, PENDING, RUNNING, VERIFYING, set_conditions},
     progress::{self, Created, MOST_TRIES, Next, Run, Upload},
     runs::{end, hindrance, is_gone, prunes, remove, run},
     watch,
+    witness::Witness,
 };
 use crate::{
     cluster::{
@@ -23,7 +24,9 @@ use cretoai_control::{
     client::ControlError,
     keys::{KeyError, SecretKey},
 };
-use cretoai_crds::{BackupSummary, CretoBackup, CretoBackupStatus, CretoCluster};
+use cretoai_crds::{
+    BackupSummary, CretoBackup, CretoBackupStatus, CretoCluster, Destination, HOLD_ANNOTATION,
+};
 use cretoai_types::{Hash, NotAHash};
 use k8s_openapi::{
     api::{
@@ -53,7 +56,7 @@ use tracing::{info, warn};
 
 /// How often a backup is looked at that is at work.
 const PACE: Duration = Duration::from_secs(10);
-/// How long a backup waits for a node that it can be read from, or for another backup.
+/// How long a backup may be blocked, or wait for another one.
 const PATIENCE: SignedDuration = SignedDuration::from_hours(6);
 /// Failed CretoBackups that stay to be looked at.
 const FAILED_KEPT: usize = 3;
@@ -101,9 +104,15 @@ async fn look(
         }
         ended => ended?,
     };
+    let is_blocked = matches!(ended, Ended::Waits(_) | Ended::Blocked(_));
+    let blocked_since = before.blocked_since.clone().unwrap_or_else(|| Time(Timestamp::now()));
     let waits = match ended {
         Ended::Goes => None,
-        Ended::Waits(why) => Some(why),
+        Ended::Blocked(why) => {
+            status.message = Some(why);
+            None
+        }
+        Ended::Waits(why) | Ended::Queued(why) => Some(why),
         Ended::Fails(why) => {
             (status.phase, status.message) = (Some(FAILED.into()), Some(why));
             None
@@ -119,6 +128,8 @@ async fn look(
             status.message = Some(why);
         }
     }
+    let has_failed = status.phase.as_deref() == Some(FAILED);
+    status.blocked_since = (is_blocked && !has_failed).then_some(blocked_since);
     set_conditions(&mut status, backup.metadata.generation, Timestamp::now());
     if status != before {
         pass.write(&before, &status).await?;
@@ -129,9 +140,7 @@ async fn look(
             context.news.tell(&pass.namespace, &backup.spec.cluster);
         }
     }
-    if status.phase.as_deref() == Some(FAILED)
-        && let Err(error) = pass.forget(&[]).await
-    {
+    if has_failed && let Err(error) = pass.forget(&[]).await {
         warn!(%error, "older failed CretoBackups stay until another one ends");
     }
     if status.phase.as_deref().is_some_and(|phase| phase == COMPLETED || phase == FAILED) {
@@ -146,7 +155,7 @@ pub fn on_error(
     error: &ReconcileError,
     _context: Arc<Context>,
 ) -> Action {
-    warn!(backup = backup.name_any(), %error, "pass failed");
+    warn!(backup = backup.name_any(), %error, "reconcile failed");
     Action::requeue(PACE)
 }
 
@@ -156,18 +165,31 @@ enum Ended {
     Goes,
     /// Something has to come first.
     Waits(String),
+    /// Another backup runs first.
+    Queued(String),
+    /// The backup has started and cannot proceed.
+    Blocked(String),
     /// There will be no backup.
     Fails(String),
 }
 
 /// Nothing is done for any backup of the cluster now. The Job of one that has begun goes on
 /// meanwhile, so that only one that has not begun gives up one day.
-fn halts(status: &mut CretoBackupStatus, why: String) -> Ended {
+fn halts(status: &CretoBackupStatus, why: String) -> Ended {
     if status.phase.as_deref().is_none_or(|phase| phase == PENDING) {
         return Ended::Waits(why);
     }
-    status.message = Some(why);
-    Ended::Goes
+    Ended::Blocked(why)
+}
+
+/// What the Jobs of a backup show.
+struct Attempts {
+    uploads: Vec<Upload>,
+    /// The active Job and what keeps its pod from running, if anything does.
+    blocked: Option<(Job, String)>,
+    /// The evidence for the newest upload, and its destination.
+    witness: Witness,
+    destination: Destination,
 }
 
 struct Pass<'a> {
@@ -218,7 +240,9 @@ impl Pass<'_> {
             return Ok(halts(status, format!("CretoCluster {name} is paused")));
         }
         let Some(chain_id) = cluster.status.chain_id.clone() else {
-            return Ok(Ended::Waits(format!("the chain of CretoCluster {name} is not born yet")));
+            return Ok(Ended::Waits(format!(
+                "the chain of CretoCluster {name} is not bootstrapped yet"
+            )));
         };
         if status.chain_id.as_ref().is_some_and(|before| *before != chain_id) {
             return Ok(Ended::Fails(format!(
@@ -227,7 +251,7 @@ impl Pass<'_> {
             )));
         }
         if let Some(other) = self.before_us(&cluster, since).await? {
-            return Ok(Ended::Waits(format!("backup {other} of this cluster comes first")));
+            return Ok(Ended::Queued(format!("backup {other} of this cluster comes first")));
         }
         status.chain_id = Some(chain_id.clone());
         let image = watch::image(self.context, &cluster);
@@ -241,51 +265,75 @@ impl Pass<'_> {
             name: &own_name,
             owner: jobs::owner(&own_name, self.backup.metadata.uid.as_deref().unwrap_or_default()),
         };
-        let Some((uploads, trouble)) = self.runs(&frame.place(), since).await? else {
+        let Some(attempts) = self.runs(&frame, since).await? else {
             return Ok(halts(status, "earlier Jobs of this name are not gone yet".into()));
         };
+        let Attempts { uploads, blocked, witness, destination } = attempts;
         status.failures = progress::failures(&uploads);
-        let place = target.destination.s3.place();
-        Ok(match progress::next(&uploads) {
-            Next::Upload { number } => self.upload(&frame, number, &uploads, status).await?,
+        match progress::next(&uploads) {
+            Next::Upload { number } => return self.upload(&frame, number, &uploads, status).await,
             Next::Uploads { node } => {
-                status.message = match trouble {
-                    Some(trouble) => Some(trouble),
-                    None => self.read_so_far(&cluster, &node).await?,
-                };
+                if blocked.is_none() {
+                    status.message = self.read_so_far(&cluster, &node).await.ok().flatten();
+                }
                 (status.phase, status.node) = (Some(RUNNING.into()), Some(node));
-                Ended::Goes
             }
             Next::Verify { number, node, created } => {
-                uploaded(status, node, &created, place);
+                uploaded(status, node, &created, destination);
                 let (id, chain_hash) = (&created.id, &created.chain_hash);
-                let may_prune = self.restoring().await?.is_none();
+                let backups = watch::of_cluster(&self.context.client, &cluster.names).await?;
+                let held = held(&backups);
+                let may_prune = self.against_pruning(&witness, &created, &held).await?.is_none();
                 let retention = may_prune.then_some(&target.retention);
                 let mut job = frame.verify(number, id, chain_hash, retention);
-                let backups = watch::of_cluster(&self.context.client, &cluster.names).await?;
                 jobs::tell_listed(&mut job, &listed(&backups, status));
-                self.begin(&job).await?
+                let is_confirmed = witness.verdict(&created) == Some(true);
+                jobs::set_retention_inputs(&mut job, is_confirmed.then_some(chain_hash), &held);
+                return Ok(self.begin(&job).await?);
             }
-            Next::Verifies { node, created } => {
-                uploaded(status, node, &created, place);
-                status.message = trouble;
-                Ended::Goes
-            }
+            Next::Verifies { node, created } => uploaded(status, node, &created, destination),
             Next::Complete { node, created, checked } => {
-                uploaded(status, node, &created, place);
+                uploaded(status, node, &created, destination);
+                let held = held(&watch::of_cluster(&self.context.client, &cluster.names).await?);
+                let kept = self.against_pruning(&witness, &created, &held).await?;
+                let kept =
+                    kept.map(|why| format!("the backup is verified; outdated ones stay {why}"));
                 status.phase = Some(COMPLETED.into());
                 status.verified_at = Some(Time(Timestamp::now()));
-                let restoring = self.restoring().await?.map(|name| {
-                    format!(
-                        "the backup is verified; outdated ones stay as long as CretoCluster {name} \
-                         is being restored"
-                    )
-                });
-                status.message = checked.pruned.trouble().or(restoring);
+                let notes = checked.pruned.trouble().or(kept).into_iter().chain(created.warnings);
+                let notes = notes.reduce(|all, next| format!("{all}; {next}"));
+                status.message = notes.as_deref().map(progress::shorten);
                 self.forget(&checked.pruned.backups).await?;
-                Ended::Goes
             }
-            Next::Fail(why) => Ended::Fails(why),
+            Next::Fail(why) => return Ok(Ended::Fails(why)),
+        }
+        let Some((job, why)) = blocked.filter(|_| status.verified_at.is_none()) else {
+            return Ok(Ended::Goes);
+        };
+        // Jobs have no deadline, and later backups wait for this one.
+        let blocked_since = status.blocked_since.as_ref().map(|since| since.0);
+        if blocked_since.is_some_and(|since| Timestamp::now().duration_since(since) > PATIENCE) {
+            remove(&self.api(), &job).await?;
+            return Ok(Ended::Fails(format!("blocked for {} hours: {why}", PATIENCE.as_hours())));
+        }
+        Ok(Ended::Blocked(why))
+    }
+
+    /// Why no backup may be pruned in favour of `created`, as the end of a sentence.
+    async fn against_pruning(
+        &self,
+        witness: &Witness,
+        created: &Created,
+        held: &[String],
+    ) -> Result<Option<String>, kube::Error> {
+        Ok(if let Some(name) = self.restoring().await? {
+            Some(format!("as long as CretoCluster {name} is being restored"))
+        } else if witness.verdict(created) != Some(true) {
+            Some("because the live validators did not confirm its chain hash".to_owned())
+        } else if !held.is_empty() && created.version.is_none() {
+            Some(format!("because this node image ignores {HOLD_ANNOTATION}; upgrade it"))
+        } else {
+            None
         })
     }
 
@@ -337,13 +385,12 @@ impl Pass<'_> {
     /// beginning. Nothing while a Job has to go first: one of an older CretoBackup of this name, one
     /// that verifies an upload whose own Job is gone, one that removed old backups and whose pod is
     /// gone before anybody heard which, one that would remove old backups during a restore, or one
-    /// that does not begin and is not for `place`. The spec may have named a Secret that does not
-    /// exist.
+    /// that does not begin and has outdated settings, such as a Secret that does not exist.
     async fn runs(
         &self,
-        place: &str,
+        frame: &Frame<'_>,
         since: &mut Option<Timestamp>,
-    ) -> Result<Option<(Vec<Upload>, Option<String>)>, kube::Error> {
+    ) -> Result<Option<Attempts>, kube::Error> {
         let name = self.backup.name_any();
         let ours = ListParams::default().labels(&format!("{OF}={}", jobs::label(&name)));
         let cluster = &self.backup.spec.cluster;
@@ -384,21 +431,28 @@ impl Pass<'_> {
             let check = verify(number).map(|job| run(job, &pods.items));
             let reaches = job.annotations().get(REACHES).and_then(|sequence| sequence.parse().ok());
             let run = progress::judged(run(job, &pods.items), reaches.unwrap_or_default());
+            let run = annotation::<Witness>(job, WITNESS).unwrap_or_default().judge(run);
             let is_lost = matches!(run, Run::Failed(_)) && is_gone(&node, job, &nodes.items);
             Upload { node, run, check, is_lost }
         });
-        let uploads: Vec<Upload> = tries.collect();
+        let newest = newest.and_then(upload);
+        let destination = newest.and_then(|job| annotation(job, PLACE));
+        let attempts = Attempts {
+            uploads: tries.collect(),
+            blocked: None,
+            witness: newest.and_then(|job| annotation(job, WITNESS)).unwrap_or_default(),
+            destination: destination.unwrap_or_else(|| frame.destination.clone()),
+        };
         let at_work = jobs.values().find(|job| run(job, &pods.items) == Run::Active);
-        let Some(job) = at_work else { return Ok(Some((uploads, None))) };
+        let Some(job) = at_work else { return Ok(Some(attempts)) };
         let why = hindrance(&self.context.client, &self.namespace, job, &pods.items).await;
-        let is_elsewhere = job.annotations().get(PLACE).is_some_and(|of| of != place);
         // It began before the restore that needs one of the old backups.
         let is_harmful = prunes(job) && self.restoring().await?.is_some();
-        if is_harmful || (why.is_some() && is_elsewhere) {
+        if is_harmful || (why.is_some() && frame.is_outdated(job)) {
             remove(&job_api, job).await?;
             return Ok(None);
         }
-        Ok(Some((uploads, why)))
+        Ok(Some(Attempts { blocked: why.map(|why| (job.clone(), why)), ..attempts }))
     }
 
     /// How far the Job is with the archive of `node`, if that node says.
@@ -454,6 +508,8 @@ impl Pass<'_> {
         let reaches = progress::checkpoint(&nodes, seen.view.quorum().w).max(last);
         let mut job = frame.upload(number, &source);
         job.annotations_mut().insert(REACHES.to_owned(), reaches.to_string());
+        let witness = self.witness(frame, &source, control).await?;
+        job.annotations_mut().insert(WITNESS.to_owned(), json!(witness).to_string());
         jobs::tell_opened(&mut job, opened_at);
         let begun = self.begin(&job).await?;
         if !matches!(begun, Ended::Goes) {
@@ -465,7 +521,28 @@ impl Pass<'_> {
         status.node = Some(source.pod);
         // The backup of an earlier try did not hold.
         (status.id, status.uploaded_at, status.place) = (None, None, None);
+        status.destination = None;
         Ok(Ended::Goes)
+    }
+
+    /// Asks the validators about the end of the archive that `source` has just opened.
+    async fn witness(
+        &self,
+        frame: &Frame<'_>,
+        source: &Source,
+        control: SecretKey,
+    ) -> Result<Witness, kube::Error> {
+        let Ok(key) = source.fingerprint() else { return Ok(Witness::default()) };
+        let read = ArchiveClient::new(control, source.address, key).progress().await.ok();
+        let Context { client, connector, memories, .. } = self.context;
+        let known = memories.epoch(&frame.cluster.uid);
+        let seen = observe(client, connector.as_ref(), frame.cluster.clone(), &known).await?;
+        let nodes = nodes(&seen);
+        let nodes = nodes.iter().map(|(_, status)| status);
+        let nodes: Vec<_> =
+            nodes.filter(|it| it.chain_id.as_deref() == Some(frame.chain_id)).collect();
+        let sizes = (seen.view.quorum().w, seen.view.pods.len());
+        Ok(Witness::new(&nodes, sizes, seen.view.epoch.as_deref(), read.map(|read| read.end)))
     }
 
     /// Creates a Job. None of this backup has its name, so one that has it is somebody else's.
@@ -696,14 +773,28 @@ fn listed(backups: &[CretoBackup], status: &CretoBackupStatus) -> Vec<String> {
     ids.into_iter().take(MOST_LISTED).cloned().collect()
 }
 
-fn uploaded(status: &mut CretoBackupStatus, node: String, created: &Created, place: String) {
+/// The IDs of the backups that are exempt from retention.
+fn held(backups: &[CretoBackup]) -> Vec<String> {
+    // Any value but "false" holds: a typo must not delete a backup.
+    let is_held = |backup: &&CretoBackup| {
+        backup.annotations().get(HOLD_ANNOTATION).is_some_and(|value| value != "false")
+    };
+    backups.iter().filter(is_held).filter_map(|backup| backup.status.as_ref()?.id.clone()).collect()
+}
+
+/// A Job's annotation that holds JSON.
+fn annotation<T: serde::de::DeserializeOwned>(job: &Job, name: &str) -> Option<T> {
+    serde_json::from_str(job.annotations().get(name)?).ok()
+}
+
+fn uploaded(status: &mut CretoBackupStatus, node: String, created: &Created, to: Destination) {
     let now = Timestamp::now();
     let end = status.uploaded_at.get_or_insert(Time(now)).0;
     let start = status.started_at.as_ref().map_or(end, |time| time.0);
     status.phase = Some(VERIFYING.into());
     status.node = Some(node);
     status.id = Some(created.id.clone());
-    status.place.get_or_insert(place);
+    (status.place, status.destination) = (Some(to.place()), Some(to));
     status.sequence = Some(created.sequence);
     status.chain_hash = Some(created.chain_hash.clone());
     status.payloads = Some(created.payloads);

@@ -92,6 +92,9 @@ pub(super) enum Waits {
     /// The spec names no bucket.
     #[error("neither spec.bootstrap.recovery.destination nor spec.backup says where the backup is")]
     NoDestination,
+    /// The CretoBackup is not in the spec's destination, and does not record its own.
+    #[error("the backup is in {0}; set spec.bootstrap.recovery.destination to that location")]
+    Elsewhere(String),
     /// The spec names no backup.
     #[error("spec.bootstrap.recovery names no backup")]
     NoBackup,
@@ -266,13 +269,14 @@ async fn target(
     cluster: &Cluster,
     recovery: &Recovery,
 ) -> Result<Target, Waits> {
-    let own = || cluster.spec.backup.as_ref().map(|backup| &backup.destination);
-    let destination = recovery.destination.as_ref().or_else(own);
-    let destination = destination.cloned().ok_or(Waits::NoDestination)?;
+    let own = cluster.spec.backup.as_ref().map(|backup| &backup.destination);
+    let named = recovery.destination.clone();
     let mut what = Vec::new();
     what.extend(recovery.sequence.map(|sequence| format!("--sequence={sequence}")));
     what.extend(recovery.time.as_ref().map(|time| format!("--time={}", time.0)));
     if let (Some(id), Some(chain_id)) = (&recovery.id, &recovery.chain_id) {
+        let destination = named.or_else(|| own.cloned()).ok_or(Waits::NoDestination)?;
+        what.extend(recovery.chain_hash.iter().map(|hash| format!("--chain-hash={hash}")));
         what.push(id.clone());
         return Ok(Target { what, chain_id: chain_id.parse()?, destination });
     }
@@ -281,8 +285,13 @@ async fn target(
         Api::namespaced(context.client.clone(), &cluster.names.namespace);
     let backup = backups.get_opt(name).await?;
     let status = backup.and_then(|backup| backup.status).unwrap_or_default();
+    let destination = named.or_else(|| status.source(own));
     match (status.id, status.chain_id, status.chain_hash, status.verified_at) {
         (Some(id), Some(chain_id), chain_hash, Some(_)) => {
+            let destination = destination.ok_or_else(|| match status.place {
+                Some(place) => Waits::Elsewhere(place),
+                None => Waits::NoDestination,
+            })?;
             what.extend(chain_hash.map(|hash| format!("--chain-hash={hash}")));
             what.push(id);
             Ok(Target { what, chain_id: chain_id.parse()?, destination })

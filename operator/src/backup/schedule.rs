@@ -5,7 +5,7 @@
 use super::{BACKUP, PROGRAM, jobs::resources, labels};
 use crate::{
     cluster::validate::{self, Cluster, Settings},
-    names::{CLUSTER, CONTROL_PORT, MANAGER},
+    names::{CLUSTER, CONTROL_PORT},
     resources::{
         Key, Kind,
         parts::{
@@ -34,9 +34,9 @@ use serde_json::{Value, json};
 /// misspelt when it was made, would otherwise stay, and no other Job begins beside it.
 const LIMIT_SECONDS: i64 = 1800;
 
-/// The operator has no table of time zones, and reads a schedule as UTC. In every zone its times
-/// have come so much later.
-const ANY_ZONE: SignedDuration = SignedDuration::from_hours(12);
+/// The UTC offsets of all time zones, in quarter hours. The zone in which a CronJob runs is not
+/// always known to the operator.
+const OFFSETS: std::ops::RangeInclusive<i64> = -48..=56;
 
 /// An object as it should be.
 pub struct Wanted {
@@ -113,30 +113,28 @@ pub fn objects(cluster: &Cluster, settings: &Settings, image: &str) -> Vec<Wante
     ]
 }
 
-/// The times by which backups were due, as their CronJob tells: when it began its last Job, and when
-/// it should have begun the next one. A quota or an admission policy may refuse its Jobs, and then
-/// only the second time tells of it. The same holds for a pause of the cluster that nobody ends. Only
-/// a schedule that `rests`, because the spec suspends it, has no next time.
+/// The time by which the first scheduled backup after the `verified` one is due, in any time zone.
+/// Without a verified backup it counts from the CronJob's creation. Later runs of the schedule never
+/// postpone it.
 #[must_use]
-pub fn due(cron_job: &DynamicObject, rests: bool) -> Vec<Timestamp> {
+pub fn due(cron_job: &DynamicObject, verified: Option<Timestamp>) -> Option<Timestamp> {
     let text = |pointer: &str| cron_job.data.pointer(pointer)?.as_str();
-    let last = text("/status/lastScheduleTime").and_then(|time| time.parse::<Timestamp>().ok());
-    // Times before the last change of the schedule are none of this one.
-    let writers = cron_job.metadata.managed_fields.iter().flatten();
-    let ours = writers.filter(|writer| writer.manager.as_deref() == Some(MANAGER));
-    let changed = ours.filter_map(|writer| writer.time.as_ref().map(|time| time.0)).max();
+    let since = verified.or(cron_job.metadata.creation_timestamp.as_ref().map(|time| time.0))?;
+    let started = text("/status/lastScheduleTime").and_then(|time| time.parse::<Timestamp>().ok());
     let next = || -> Option<Timestamp> {
-        let (since, schedule) = (last.max(changed)?, text("/spec/schedule")?);
-        // A CronJob takes pauses, too. They are the same in every zone.
-        if let Some(pause) = schedule.strip_prefix("@every ") {
-            return since.checked_add(pause.parse::<SignedDuration>().ok()?).ok();
+        let schedule = text("/spec/schedule")?.trim();
+        if let Some(interval) = schedule.strip_prefix("@every ") {
+            return since.checked_add(interval.parse::<SignedDuration>().ok()?).ok();
         }
-        let since = MakeTimestamp::from_millisecond(since.as_millisecond()).ok()?;
-        let next = validate::schedule(schedule).ok()?.find_next(since).ok()?;
-        let next = Timestamp::from_millisecond(next.timestamp().as_millisecond()).ok()?;
-        next.checked_add(ANY_ZONE).ok()
+        let schedule = validate::schedule(schedule).ok()?;
+        let in_zone = |quarters: i64| {
+            let offset = quarters * 15 * 60;
+            let local = MakeTimestamp::from_second(since.as_second() + offset).ok()?;
+            Some(schedule.find_next(local).ok()?.timestamp().as_second() - offset)
+        };
+        Timestamp::from_second(OFFSETS.filter_map(in_zone).max()?).ok()
     };
-    last.into_iter().chain(if rests { None } else { next() }).collect()
+    started.filter(|started| *started > since).into_iter().chain(next()).min()
 }
 
 /// Lets readers of the archive reach port 9000, as another policy does for the operator.
@@ -170,6 +168,7 @@ fn cron_job(
             field("JOB", "metadata.labels['batch.kubernetes.io/job-name']"),
             field("JOB_UID", "metadata.labels['batch.kubernetes.io/controller-uid']"),
         ]),
+        termination_message_policy: Some("FallbackToLogsOnError".into()),
         resources: Some(resources(cluster, "10m", "32Mi")),
         security_context: Some(container_security()),
         ..Container::default()

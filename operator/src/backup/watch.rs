@@ -6,8 +6,8 @@
 //! it said.
 
 use super::{
-    health::{Health, judge},
-    schedule,
+    health::{Due, Health, judge, newest_verified},
+    missed, schedule,
 };
 use crate::{
     cluster::{
@@ -51,6 +51,7 @@ pub async fn look(
         let due = seen.looked.is_none_or(|looked| looked.elapsed() >= pace)
             || seen.generation != cluster.generation;
         if due {
+            seen.cluster = [cluster.names.namespace.clone(), cluster.names.cluster.clone()];
             (seen.looked, seen.generation) = (Some(Instant::now()), cluster.generation);
         }
         due
@@ -63,8 +64,10 @@ pub async fn look(
             Ok(health) => board.of(&cluster.uid, |seen| seen.health = Some(health)),
             Err(error) => {
                 let (namespace, name) = (&cluster.names.namespace, &cluster.names.cluster);
-                warn!(namespace, cluster = name, %error, "cannot look after the backups; tries \
-                    again");
+                warn!(namespace, cluster = name, %error, "cannot reconcile backups; retrying");
+                let expire =
+                    |health: Health| health.unobserved(&error.to_string(), Timestamp::now());
+                board.of(&cluster.uid, |seen| seen.health = seen.health.take().map(expire));
             }
         }
     }
@@ -83,7 +86,7 @@ async fn refresh(
 ) -> Result<Health, StepError> {
     let client = &context.client;
     let image = image(context, cluster);
-    let (mut due, mut refusals, mut is_taken) = (Vec::new(), Vec::new(), false);
+    let (mut cron_job, mut refusals, mut is_taken) = (None, Vec::new(), false);
     let objects = schedule::objects(cluster, &context.settings, &image);
     let found = objects.iter().map(|wanted| read(client, cluster, &wanted.key));
     let (found, backups) = join(join_all(found), of_cluster(client, &cluster.names)).await;
@@ -99,8 +102,7 @@ async fn refresh(
         };
         match kept {
             Ok(Some(live)) if wanted.key.kind == Kind::CronJob && wanted.object.is_some() => {
-                let rests = cluster.spec.backup.as_ref().is_some_and(|backup| backup.suspend);
-                due = schedule::due(&live, rests);
+                cron_job = Some(live);
             }
             Ok(_) => {}
             Err(error) if wanted.object.is_some() && is_refusal(&error) => {
@@ -113,14 +115,33 @@ async fn refresh(
         }
     }
     let backups = backups.map_err(api_error("listing CretoBackups"))?;
-    let (spec, chain_id) = (cluster.spec.backup.as_ref(), cluster.status.chain_id.as_deref());
+    let spec = cluster.spec.backup.as_ref();
     let asked = spec.filter(|spec| !spec.suspend).and_then(|spec| spec.schedule.as_deref());
     // The API server takes such a schedule.
     if let Some(text) = asked.filter(|text| never_comes(text)) {
         refusals.push(format!("the time of spec.backup.schedule {text:?} never comes; correct it"));
     }
-    let health = judge(spec, chain_id, &backups, due, Timestamp::now());
+    let health = assess(client, cluster, cron_job.as_ref(), &backups, Timestamp::now()).await;
     Ok(if refusals.is_empty() { health } else { health.without(&refusals) })
+}
+
+/// Judges the backups, and looks for the cause if a scheduled one is missing.
+pub(super) async fn assess(
+    client: &Client,
+    cluster: &Cluster,
+    cron_job: Option<&DynamicObject>,
+    backups: &[CretoBackup],
+    now: Timestamp,
+) -> Health {
+    let (spec, chain_id) = (cluster.spec.backup.as_ref(), cluster.status.chain_id.as_deref());
+    let since = newest_verified(spec, chain_id, backups).map(|backup| backup.time.0);
+    let mut due = None;
+    if let Some((cron_job, at)) = cron_job.and_then(|job| Some((job, schedule::due(job, since)?))) {
+        let cause =
+            if now > at { missed::cause(client, cluster, cron_job, since).await } else { None };
+        due = Some(Due { at, cause });
+    }
+    judge(spec, chain_id, backups, due.as_ref(), now)
 }
 
 /// Whether the API server would refuse the same request again: a quota is used up, an admission

@@ -51,6 +51,22 @@ groups:
             verified.
           runbook_url: docs/runbooks/BackupUnhealthy.md
 
+      - alert: BackupOverdue
+        expr: |
+          max by (namespace, cluster_namespace, cluster_name) (
+            time() - creto_operator_last_verified_backup_timestamp_seconds
+              > creto_operator_backup_max_age_seconds
+          )
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} has no recent
+            verified backup'
+          description: Its newest verified backup in the present destination is older than its
+            schedule allows.
+          runbook_url: docs/runbooks/BackupOverdue.md
+
       - alert: OperatorWithoutLeader
         expr: max by (namespace) (creto_operator_leader) < 1
         for: 2m

@@ -156,6 +156,35 @@ tests:
                 nobody looks after them.'
               runbook_url: 'docs/runbooks/OperatorAbsent.md'
               summary: 'The operator is not there'
+  - name: one of two clusters has no verified backup within its schedule
+    interval: 1m
+    input_series:
+      - series: 'creto_operator_last_verified_backup_timestamp_seconds{namespace="sys",
+          cluster_namespace="apps", cluster_name="prod"}'
+        values: '60x40 2400x30'
+      - series: 'creto_operator_backup_max_age_seconds{namespace="sys", cluster_namespace="apps",
+          cluster_name="prod"}'
+        values: '600x70'
+      - series: 'creto_operator_last_verified_backup_timestamp_seconds{namespace="sys",
+          cluster_namespace="apps", cluster_name="unscheduled"}'
+        values: '0x70'
+    alert_rule_test:
+      - eval_time: 20m
+        alertname: BackupOverdue
+        exp_alerts: []
+      - eval_time: 35m
+        alertname: BackupOverdue
+        exp_alerts:
+          - exp_labels:
+              { severity: 'warning', namespace: 'sys', cluster_namespace: 'apps', cluster_name: 'prod' }
+            exp_annotations:
+              description: 'Its newest verified backup in the present destination is older than its
+                schedule allows.'
+              runbook_url: 'docs/runbooks/BackupOverdue.md'
+              summary: 'apps/prod has no recent verified backup'
+      - eval_time: 45m
+        alertname: BackupOverdue
+        exp_alerts: []
   - name: a backup fails, and the next one makes up for it
     interval: 1m
     input_series:

@@ -57,6 +57,15 @@ pub struct Created {
     pub size: i64,
     /// Those of them that were new.
     pub new_data: i64,
+    /// The epoch that signed its end, as a pin. Images before 0.2.0 report none of these fields.
+    #[serde(default)]
+    pub signed_by: Option<String>,
+    /// The version of the program.
+    #[serde(default)]
+    pub version: Option<String>,
+    /// Problems with the bucket that did not prevent the backup.
+    #[serde(default)]
+    pub warnings: Vec<String>,
 }
 
 /// The part of the result of `cretoai-backup verify` that matters here.
@@ -75,13 +84,15 @@ pub struct Removed {
     pub backups: Vec<String>,
     /// The reason why other outdated ones are still there.
     pub failure: Option<String>,
+    /// What was kept on purpose, and why.
+    pub warning: Option<String>,
 }
 
 impl Removed {
     /// A sentence for the status, if outdated backups stay.
     #[must_use]
     pub fn trouble(&self) -> Option<String> {
-        let why = self.failure.as_ref()?;
+        let why = self.failure.as_ref().or(self.warning.as_ref())?;
         Some(shorten(&format!("the backup is verified, but outdated ones were not removed: {why}")))
     }
 }
@@ -203,7 +214,7 @@ pub fn judged(run: Run, reaches: i64) -> Run {
     {
         return Run::Failed(format!(
             "backup {} ends at sequence {}, and the chain had reached {reaches} before; this node \
-             is behind the others, or lies",
+             is lagging or faulty",
             created.id, created.sequence
         ));
     }
@@ -240,7 +251,7 @@ pub fn choose(
     })
 }
 
-fn shorten(text: &str) -> String {
+pub(super) fn shorten(text: &str) -> String {
     let text = text.trim();
     if text.chars().count() <= MAX_MESSAGE {
         return text.to_owned();

@@ -1,13 +1,15 @@
 //! The objects of backups as they go to the API server, and what a cluster hears of a backup.
 #![allow(clippy::unwrap_used)]
 
+mod jobs;
+mod late;
 mod status;
 
 use super::{
     health,
     jobs::{
-        Frame, NODE, PLACE, REACHES, RESTORES, Source, label, owner, tell_opened, upload_name,
-        verify_name,
+        Frame, NODE, PLACE, REACHES, RESTORES, Source, WITNESS, label, owner, tell_opened,
+        upload_name, verify_name,
     },
     reconcile::{made_key, reconcile},
     restore::present,
@@ -113,58 +115,10 @@ async fn a_misspelt_image_ends_no_backups() {
 }
 
 #[test]
-fn a_cron_job_whose_jobs_are_refused_is_late() {
-    let due = |rests: bool, last: Option<&str>| {
-        let writer = |name: &str, time: &str| json!({ "manager": name, "time": time });
-        let writers = [
-            writer("creto-operator", "2026-05-04T12:00:00Z"),
-            writer("kube-controller-manager", "2026-05-09T02:00:00Z"),
-        ];
-        let job = json!({
-            "metadata": { "name": "prod-backup", "managedFields": writers },
-            "spec": { "schedule": "0 2 * * *" },
-            "status": { "lastScheduleTime": last },
-        });
-        let times = schedule::due(&serde_json::from_value(job).unwrap(), rests);
-        times.iter().map(ToString::to_string).collect::<Vec<_>>()
-    };
-    // 02:00 has come everywhere twelve hours after it came in UTC.
-    assert_eq!(due(false, None), ["2026-05-05T14:00:00Z"]);
-    let last = "2026-05-07T02:00:00Z";
-    assert_eq!(due(false, Some(last)), [last, "2026-05-08T14:00:00Z"]);
-    // The schedule was changed after its last time.
-    let last = "2026-05-01T02:00:00Z";
-    assert_eq!(due(false, Some(last)), [last, "2026-05-05T14:00:00Z"]);
-    assert_eq!(due(true, Some(last)), [last]);
-}
-
-#[test]
-fn backups_are_late_while_a_cluster_is_paused() {
+fn paused_cluster_suspends_its_cron_job() {
     let mut spec = spec();
     spec["paused"] = json!(true);
-    let mut job = object(spec, "CronJob").unwrap();
-    assert_eq!(job["spec"]["suspend"], true, "no backup is made meanwhile");
-    let writer = json!({ "manager": "creto-operator", "time": "2026-05-04T12:00:00Z" });
-    job["metadata"]["managedFields"] = json!([writer]);
-    let due = schedule::due(&serde_json::from_value(job).unwrap(), false);
-    assert_eq!(due.len(), 1);
-}
-
-#[test]
-fn a_schedule_in_a_word_is_late_like_any_other() {
-    let due = |schedule: &str| {
-        let writers = [json!({ "manager": "creto-operator", "time": "2026-05-04T12:00:00Z" })];
-        let job = json!({
-            "metadata": { "name": "prod-backup", "managedFields": writers },
-            "spec": { "schedule": schedule },
-        });
-        schedule::due(&serde_json::from_value(job).unwrap(), false)
-    };
-    let midnight = due("0 0 * * *");
-    assert_eq!(midnight.len(), 1);
-    for schedule in ["@daily", "@midnight", "0 0 ? * *", "@every 24h"] {
-        assert_eq!(due(schedule), midnight, "{schedule}");
-    }
+    assert_eq!(object(spec, "CronJob").unwrap()["spec"]["suspend"], true);
 }
 
 #[test]
@@ -490,7 +444,7 @@ async fn a_deleted_backup_is_no_last_one_although_the_cluster_has_backups_no_mor
     context.backups.of("uid-1", |seen| {
         seen.looked = Instant::now().checked_sub(Duration::from_secs(61));
         seen.generation = cluster.generation;
-        seen.health = Some(health::Health { last: Some(last), finding: None });
+        seen.health = Some(health::Health { last: Some(last), finding: None, deadline: None });
     });
     let answers = async {
         while let Some((request, answer)) = server.next_request().await {

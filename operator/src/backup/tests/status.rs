@@ -8,7 +8,10 @@ fn ended(name: &str, owner: &str, result: &str) -> (Value, Value) {
         "apiVersion": "cretoai.io/v1alpha1", "kind": "CretoBackup", "name": "tonight", "uid": owner,
     });
     let job = json!({
-        "metadata": { "name": name, "ownerReferences": [owner] },
+        "metadata": {
+            "name": name, "ownerReferences": [owner],
+            "annotations": { (WITNESS): r#"{"end":[9,"ff"]}"# },
+        },
         "status": { "conditions": [{ "type": "Complete", "status": "True" }] },
     });
     let state = json!({ "terminated": { "exitCode": 0, "message": result } });
@@ -417,4 +420,80 @@ async fn a_backup_that_is_being_deleted_holds_no_other_one_up() {
     };
     assert!(message(None).await.contains("backup stuck of this cluster comes first"));
     assert!(message(Some(made)).await.contains("exceeded quota"), "it is its turn");
+}
+
+/// The verification that the operator tries to create after an upload with this result and evidence.
+async fn verification(result: &str, witness: &str, others: &[Value]) -> Value {
+    let (mut job, pod) = ended("tonight-upload-0", "new", result);
+    job["metadata"]["annotations"][WITNESS] = json!(witness);
+    status_after(vec![(job, pod)], others).await
+}
+
+#[tokio::test]
+async fn only_a_backup_that_the_validators_confirmed_prunes() {
+    for (witness, prunes) in
+        [(r#"{"end":[9,"ff"]}"#, true), (r#"{"end":[8,"ff"]}"#, false), ("", false)]
+    {
+        let job = verification(CREATED, witness, &[]).await["message"].to_string();
+        assert!(job.contains("--chain-hash=ff"), "{job}");
+        assert_eq!(
+            (job.contains("--prune"), job.contains("_CONFIRMED")),
+            (prunes, prunes),
+            "{job}"
+        );
+    }
+    let fork = verification(CREATED, r#"{"end":[9,"ee"]}"#, &[]).await;
+    assert!(fork["failures"][0]["message"].as_str().unwrap().contains("is a fork"), "{fork}");
+    assert_eq!(fork["id"], Value::Null);
+}
+
+#[tokio::test]
+async fn held_backup_is_not_pruned_even_by_an_image_that_ignores_holds() {
+    let held = [json!({
+        "apiVersion": "cretoai.io/v1alpha1", "kind": "CretoBackup",
+        "metadata": { "name": "audit", "annotations": { "cretoai.io/hold": "true" } },
+        "spec": { "cluster": "prod" }, "status": { "phase": "Completed", "id": "audit-1" },
+    })];
+    let current = CREATED.replace('}', r#","version":"0.2.0"}"#);
+    for (result, prunes) in [(CREATED, false), (&current, true)] {
+        let status = verification(result, r#"{"end":[9,"ff"]}"#, &held).await;
+        let job = status["message"].as_str().unwrap();
+        assert!(job.contains(r#"{"name":"CRETO_BACKUPS_HELD","value":"audit-1"}"#), "{job}");
+        assert_eq!(job.contains("--prune"), prunes, "{job}");
+    }
+}
+
+#[tokio::test]
+async fn backup_records_the_destination_of_its_upload() {
+    let (mut job, pod) = ended("tonight-upload-0", "new", CREATED);
+    job["metadata"]["annotations"][PLACE] = json!(r#"{"gcs":{"bucket":"earlier"}}"#);
+    let status = status_after(vec![(job, pod), ended("tonight-verify-0", "new", "{}")], &[]).await;
+    assert_eq!(status["place"], "gs://earlier");
+    assert_eq!(status["destination"]["gcs"]["bucket"], "earlier");
+}
+
+#[tokio::test]
+async fn old_job_fails_only_if_it_has_been_blocked_for_hours() {
+    let ago = |hours: u64| Time(Timestamp::now() - Duration::from_secs(hours * 3600));
+    let waiting = json!({ "waiting": { "reason": "ImagePullBackOff" } });
+    let running = json!({ "running": {} });
+    for (state, hours, phase, is_blocked) in [
+        (&running, 7, "Running", false),
+        (&waiting, 1, "Running", true),
+        (&waiting, 7, "Failed", false),
+    ] {
+        let (mut job, mut pod) = ended("tonight-upload-0", "new", "");
+        job["status"] = Value::Null;
+        pod["status"]["containerStatuses"][1]["state"] = state.clone();
+        let status = status_with(vec![(job, pod)], &[], |_, backup| {
+            backup.metadata.creation_timestamp = Some(ago(100));
+            let (phase, blocked_since) = (Some("Running".into()), Some(ago(hours)));
+            backup.status = Some(CretoBackupStatus { phase, blocked_since, ..Default::default() });
+        })
+        .await;
+        assert_eq!(
+            (&status["phase"], status["blockedSince"].is_string()),
+            (&json!(phase), is_blocked)
+        );
+    }
 }

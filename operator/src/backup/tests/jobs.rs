@@ -1,0 +1,91 @@
+//! The identity, resources and environment of backup pods.
+
+use super::*;
+
+fn verification(backup: Value) -> Value {
+    let (cluster, settings) = (cluster(json!({ "replicas": 4, "backup": backup })), settings());
+    json!(frame(&cluster, &settings).verify(0, "id", "cc", None))
+}
+
+/// Each variable as `NAME=value`, or as `NAME<secret`.
+fn variables(job: &Value) -> Vec<String> {
+    let variables = job["spec"]["template"]["spec"]["containers"][0]["env"].as_array().unwrap();
+    let shown = |variable: &Value| {
+        let name = variable["name"].as_str().unwrap();
+        match variable["valueFrom"]["secretKeyRef"]["name"].as_str() {
+            Some(secret) => format!("{name}<{secret}"),
+            None => format!("{name}={}", variable["value"].as_str().unwrap()),
+        }
+    };
+    variables.iter().map(shown).collect()
+}
+
+#[test]
+fn each_store_gets_its_bucket_and_credentials() {
+    let azure = json!({ "account": "ledger", "container": "chains", "credentialsSecret": "s" });
+    for (destination, expected) in [
+        (
+            json!({ "azure": azure }),
+            [
+                "CRETO_BACKUP_BUCKET=az://chains",
+                "AZURE_STORAGE_ACCOUNT=ledger",
+                "AZURE_STORAGE_KEY<s",
+            ],
+        ),
+        (
+            json!({ "gcs": { "bucket": "chains", "prefix": "p", "credentialsSecret": "s" } }),
+            [
+                "CRETO_BACKUP_BUCKET=gs://chains",
+                "CRETO_BACKUP_PREFIX=p",
+                "GOOGLE_SERVICE_ACCOUNT_KEY<s",
+            ],
+        ),
+        (
+            json!({ "s3": { "bucket": "chains" }, "instanceMetadata": true }),
+            [
+                "CRETO_BACKUP_BUCKET=chains",
+                "CRETO_BACKUP_INSTANCE_METADATA=true",
+                "CRETO_BACKUP_REREAD_WITHIN=168h",
+            ],
+        ),
+    ] {
+        let found = variables(&verification(json!({ "destination": destination })));
+        assert!(expected.iter().all(|it| found.contains(&it.to_string())), "{found:?}");
+    }
+}
+
+#[test]
+fn workload_identity_needs_no_secret_and_no_instance_metadata() {
+    let azure = json!({ "account": "ledger", "container": "chains" });
+    let job =
+        verification(json!({ "destination": { "azure": azure, "serviceAccountName": "sa" } }));
+    let pod = &job["spec"]["template"];
+    assert_eq!(pod["spec"]["serviceAccountName"], "sa");
+    assert_eq!(pod["spec"]["automountServiceAccountToken"], false);
+    assert_eq!(pod["metadata"]["labels"]["azure.workload.identity/use"], "true");
+    assert!(variables(&job).iter().all(|it| !it.contains('<') && !it.contains("METADATA")));
+}
+
+#[test]
+fn resources_and_env_apply_and_outdate_earlier_jobs() {
+    let mut spec = spec();
+    let (before, settings) = (cluster(spec.clone()), settings());
+    let earlier = frame(&before, &settings).verify(0, "id", "cc", None);
+    let resources = json!({ "requests": { "memory": "64Mi" }, "limits": { "memory": "256Mi" } });
+    spec["backup"]["resources"] = resources.clone();
+    spec["backup"]["env"] = json!([
+        { "name": "HTTPS_PROXY", "valueFrom": { "secretKeyRef": { "name": "proxy", "key": "url" } } },
+        { "name": "NO_PROXY", "value": ".svc" },
+    ]);
+    let job = verification(spec["backup"].clone());
+    let cron_job = object(spec.clone(), "CronJob").unwrap();
+    for job in [&job, &cron_job["spec"]["jobTemplate"]] {
+        assert_eq!(job["spec"]["template"]["spec"]["containers"][0]["resources"], resources);
+    }
+    let found = variables(&job).join(" ");
+    assert!(found.contains("HTTPS_PROXY<proxy NO_PROXY=.svc"), "{found}");
+    assert_eq!(job["spec"].get("activeDeadlineSeconds"), None);
+    let after = cluster(spec);
+    assert!(frame(&after, &settings).is_outdated(&earlier));
+    assert!(!frame(&after, &settings).is_outdated(&serde_json::from_value(job).unwrap()));
+}

@@ -1,0 +1,142 @@
+//! Ways to keep a scheduled backup from happening, and what BackupHealthy says about each.
+
+use super::*;
+use crate::backup::watch::assess;
+use k8s_openapi::jiff::SignedDuration;
+
+const VERIFIED: &str = "2026-05-04T02:00:05Z";
+const SCHEDULED: &str = "2026-05-05T02:00:00Z";
+
+fn cron_job(schedule: &str, last_run: Option<&str>) -> kube::api::DynamicObject {
+    let metadata = json!({ "name": "prod-backup", "uid": "cron", "creationTimestamp": "2026-05-01T12:00:00Z" });
+    let (spec, status) = (json!({ "schedule": schedule }), json!({ "lastScheduleTime": last_run }));
+    serde_json::from_value(json!({ "metadata": metadata, "spec": spec, "status": status })).unwrap()
+}
+
+#[test]
+fn backup_is_due_one_period_after_the_newest_verified_one() {
+    let due = |schedule: &str, last_run: Option<&str>, verified: Option<&str>| {
+        let verified = verified.map(|time| time.parse().unwrap());
+        schedule::due(&cron_job(schedule, last_run), verified).unwrap().to_string()
+    };
+    for schedule in ["0 2 * * *", "@daily", "@midnight", "0 0 ? * *"] {
+        assert_eq!(due(schedule, None, Some(VERIFIED)), SCHEDULED, "{schedule}");
+    }
+    assert_eq!(due("@every 6h", None, Some(VERIFIED)), "2026-05-04T08:00:05Z");
+    assert_eq!(due("0 2 * * 1", None, Some(VERIFIED)), "2026-05-11T02:00:00Z");
+    assert_eq!(due("0 2 * * *", None, None), "2026-05-02T12:00:00Z");
+    let first_run = "2026-05-02T02:00:00Z";
+    assert_eq!(due("0 2 * * *", Some(first_run), None), first_run);
+    // Runs that make no backup do not postpone it.
+    assert_eq!(due("* * * * *", Some(SCHEDULED), Some(VERIFIED)), "2026-05-04T02:01:00Z");
+}
+
+/// What differs from a cluster whose schedule works.
+#[derive(Default)]
+struct Fault {
+    /// A JSON pointer into the spec, whose value becomes true.
+    switch: Option<&'static str>,
+    /// The status of the scheduled Job, of its pod, and of its CretoBackup.
+    job: Option<Value>,
+    pod: Option<Value>,
+    backup: Option<Value>,
+    /// The message of a FailedCreate Event.
+    refusal: Option<&'static str>,
+}
+
+async fn health(fault: &Fault, after: SignedDuration) -> health::Health {
+    let mut spec = spec();
+    (spec["paused"], spec["backup"]["suspend"]) = (json!(false), json!(false));
+    if let Some(pointer) = fault.switch {
+        *spec.pointer_mut(pointer).unwrap() = json!(true);
+    }
+    let cluster = cluster(spec);
+    let backup = |name: &str, time: &str, status: &Value| -> CretoBackup {
+        let metadata = json!({ "name": name, "creationTimestamp": time });
+        let backup =
+            json!({ "metadata": metadata, "spec": { "cluster": "prod" }, "status": status });
+        serde_json::from_value(backup).unwrap()
+    };
+    let good = json!({ "phase": "Completed", "id": "a", "sequence": 9, "verifiedAt": VERIFIED });
+    let mut backups = vec![backup("monday", VERIFIED, &good)];
+    backups.extend(fault.backup.iter().map(|status| backup("tuesday", SCHEDULED, status)));
+    let metadata = json!({
+        "name": "run", "uid": "job", "creationTimestamp": SCHEDULED, "labels": { (JOB): "run" },
+        "ownerReferences": [{ "apiVersion": "batch/v1", "kind": "CronJob", "name": "c", "uid": "cron" }],
+    });
+    let (context, mut server) = api_server();
+    let responses = async {
+        while let Some((request, response)) = server.next_request().await {
+            let object = |status: &Value| json!({ "metadata": metadata, "status": status });
+            let item = match request.uri().path().rsplit('/').next().unwrap() {
+                "jobs" => fault.job.as_ref().map(object),
+                "pods" => fault.pod.as_ref().map(object),
+                _ => fault.refusal.map(|why| json!({ "reason": "FailedCreate", "message": why })),
+            };
+            let list = json!({ "apiVersion": "v1", "kind": "List", "items": Vec::from_iter(item) });
+            response.send_response(Response::new(Body::from(list.to_string().into_bytes())));
+        }
+    };
+    let (cron_job, now) = (cron_job("0 2 * * *", None), SCHEDULED.parse::<Timestamp>().unwrap());
+    tokio::select! {
+        health = assess(&context.client, &cluster, Some(&cron_job), &backups, now + after) => health,
+        () = responses => unreachable!(),
+    }
+}
+
+#[tokio::test]
+async fn missed_backup_is_unhealthy_after_its_grace_and_names_the_cause() {
+    let none = Fault::default;
+    let pod = |status: Value| Fault { job: Some(json!({})), pod: Some(status), ..none() };
+    let container = |status: Value| pod(json!({ "containerStatuses": [status] }));
+    let backup = |status: Value| Fault { backup: Some(status), ..none() };
+    let blocked = |phase: &str, why: &str| {
+        backup(json!({ "phase": phase, "message": why, "blockedSince": SCHEDULED }))
+    };
+    let failed = json!({ "type": "Failed", "status": "True", "message": "deadline exceeded" });
+    let unscheduled = json!({ "type": "PodScheduled", "status": "False", "message": "0/3 nodes" });
+    let crashed = json!({ "terminated": { "exitCode": 1, "message": "no route to the API" } });
+    let no_image = json!({ "waiting": { "reason": "ImagePullBackOff" } });
+    for (fault, grace_minutes, cause) in [
+        (Fault { switch: Some("/paused"), ..none() }, 5, "spec.paused"),
+        (Fault { switch: Some("/backup/suspend"), ..none() }, 5, "spec.backup.suspend"),
+        (Fault { refusal: Some("quota count/jobs"), ..none() }, 5, "quota count/jobs"),
+        (
+            Fault { job: Some(json!({})), refusal: Some("minimum memory"), ..none() },
+            5,
+            "minimum memory",
+        ),
+        (Fault { job: Some(json!({ "conditions": [failed] })), ..none() }, 5, "deadline exceeded"),
+        (pod(json!({ "conditions": [unscheduled] })), 5, "0/3 nodes"),
+        (container(json!({ "state": no_image })), 5, "ImagePullBackOff"),
+        (container(json!({ "lastState": crashed })), 5, "no route to the API"),
+        (blocked("Pending", "no node votes"), 5, "no node votes"),
+        (blocked("Running", "no such Secret"), 5, "no such Secret"),
+        (backup(Value::Null), 90, "has not started"),
+        (none(), 90, "kube-controller-manager"),
+        (backup(json!({ "phase": "Verifying" })), 360, "still Verifying"),
+    ] {
+        let grace = SignedDuration::from_mins(grace_minutes);
+        assert!(!health(&fault, grace).await.is_ill(), "{cause}");
+        let late = health(&fault, grace + SignedDuration::from_secs(1)).await;
+        let (status, reason, message) = late.finding.unwrap();
+        assert_eq!((status, reason), ("False", "BackupLate"), "{cause}");
+        assert!(message.contains(cause) && message.contains("monday"), "{message}");
+    }
+}
+
+#[tokio::test]
+async fn metrics_have_each_clusters_newest_backup_and_its_age_limit() {
+    let (context, _server) = api_server();
+    let health = health(&Fault::default(), SignedDuration::ZERO).await;
+    context.backups.of("uid-1", |seen| {
+        (seen.cluster, seen.health) = (["apps".into(), "prod".into()], Some(health));
+    });
+    context.backups.count(&context.metrics);
+    let text = context.metrics.text().unwrap();
+    let labels = r#"{cluster_name="prod",cluster_namespace="apps"}"#;
+    let verified = VERIFIED.parse::<Timestamp>().unwrap().as_second();
+    let max_age = 24 * 3600 - 5 + 90 * 60;
+    assert!(text.contains(&format!("backup_timestamp_seconds{labels} {verified}\n")), "{text}");
+    assert!(text.contains(&format!("backup_max_age_seconds{labels} {max_age}\n")), "{text}");
+}
