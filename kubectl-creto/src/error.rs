@@ -136,6 +136,17 @@ pub enum Error {
         /// Why.
         why: String,
     },
+    /// A backup cannot proceed.
+    #[error(
+        "CretoBackup {name} is blocked: {why}; correct the Secret, quota or spec.backup field that \
+         this names, and the backup continues by itself"
+    )]
+    BackupBlocked {
+        /// Its name.
+        name: String,
+        /// The cause.
+        why: String,
+    },
     /// A backup takes longer than one wants to wait.
     #[error("CretoBackup {name} is {phase} and goes on; --timeout was too short to see its end")]
     BackupGoesOn {

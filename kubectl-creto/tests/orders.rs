@@ -111,6 +111,9 @@ impl Server {
                     "data": data,
                 })])
             }
+            _ if path.contains("/cretobackups/") && self.parts["backup"].is_object() => {
+                self.parts["backup"].clone()
+            }
             _ if path.contains("/cretobackups/") => json!({
                 "apiVersion": "cretoai.io/v1alpha1", "kind": "CretoBackup",
                 "metadata": { "name": "a-backup" }, "spec": { "cluster": "prod" },
@@ -629,6 +632,37 @@ async fn a_backup_is_a_resource_and_needs_a_place() {
     let recovery = &new["spec"]["bootstrap"]["recovery"];
     assert_eq!((&new["metadata"]["name"], &recovery["id"]), (&json!("new"), &json!("an-id")));
     assert_eq!(recovery["destination"]["s3"]["bucket"], "chains");
+}
+
+#[tokio::test]
+async fn restore_needs_only_the_bucket_and_the_chain_id() {
+    let world = whole().await;
+    let chain = "5a3c000000000000000000000000000000000000000000000000000000000001";
+    let restore = ["restore", "new", "--from", "latest", "--chain-id", chain];
+    assert!(world.refused(&restore).await.contains("--bucket"));
+    let location = ["--bucket", "az://ledger/chains/prod", "--service-account", "backups"];
+    world.done(&[&restore[..], &location, &["--storage-size", "50Gi"]].concat()).await;
+    let spec = &world.writes()[0].2["spec"];
+    assert_eq!((&spec["replicas"], &spec["storage"]["size"]), (&json!(4), &json!("50Gi")));
+    let azure = json!({ "account": "ledger", "container": "chains", "prefix": "prod" });
+    let destination = json!({ "azure": azure, "serviceAccountName": "backups" });
+    let recovery = json!({ "id": "latest", "chainId": chain, "destination": destination });
+    assert_eq!(spec["bootstrap"]["recovery"], recovery);
+}
+
+#[tokio::test]
+async fn wait_for_a_blocked_backup_reports_the_cause_and_not_the_timeout() {
+    let world = World::new(None, |parts| {
+        with_backups(parts);
+        let since = "2026-12-17T19:00:00Z";
+        parts["backup"] = json!({
+            "metadata": { "name": "b" }, "spec": { "cluster": "prod" },
+            "status": { "phase": "Running", "message": "no such Secret", "blockedSince": since },
+        });
+    })
+    .await;
+    let error = world.refused(&["backup", "prod", "--wait", "--timeout", "2s"]).await;
+    assert!(error.contains("blocked: no such Secret") && !error.contains("--timeout"), "{error}");
 }
 
 #[tokio::test]

@@ -18,7 +18,7 @@ const LOOK: Duration = Duration::from_secs(1);
 pub struct Backup {
     /// The CretoCluster.
     pub name: String,
-    /// Wait until the backup was downloaded again and verified.
+    /// Wait until the backup is verified.
     #[arg(long, conflicts_with = "dry_run")]
     pub wait: bool,
     /// How long to wait, such as 10m.
@@ -41,7 +41,7 @@ pub async fn backup(scope: &Scope, wanted: &Backup) -> Result<(), Error> {
     let api = scope.api::<CretoBackup>();
     let parameters = wanted.trial.post();
     let created = api.create(&parameters, &backup);
-    limited(&format!("making CretoBackup {name}"), created).await?;
+    limited(&format!("creating CretoBackup {name}"), created).await?;
     let watch = format!("kubectl get cretobackup {name}{} -w", scope.flags());
     wanted.trial.done(&format!("cretobackup/{name} created"), &watch)?;
     if wanted.wait { wait(scope, &name, wanted.timeout).await } else { Ok(()) }
@@ -63,9 +63,15 @@ async fn wait(scope: &Scope, name: &str, limit: SignedDuration) -> Result<(), Er
             Err(error) => return Err(error),
         };
         let phase = status.phase.unwrap_or_else(|| "Pending".into());
-        if phase != shown {
-            eprintln!("{name} is {phase}");
-            shown.clone_from(&phase);
+        // Progress messages change all the time; only causes and warnings are printed.
+        let is_notable = status.blocked_since.is_some() || phase == "Completed";
+        let state = match status.message.as_ref().filter(|_| is_notable) {
+            Some(why) => format!("{name} is {phase}: {why}"),
+            None => format!("{name} is {phase}"),
+        };
+        if state != shown {
+            eprintln!("{state}");
+            shown = state;
         }
         match phase.as_str() {
             "Completed" => return Ok(()),
@@ -74,7 +80,11 @@ async fn wait(scope: &Scope, name: &str, limit: SignedDuration) -> Result<(), Er
                 return Err(Error::BackupFailed { name: name.into(), why });
             }
             _ if Instant::now() >= end => {
-                return Err(Error::BackupGoesOn { name: name.into(), phase });
+                let name = name.to_owned();
+                return Err(match status.message.filter(|_| is_notable) {
+                    Some(why) => Error::BackupBlocked { name, why },
+                    None => Error::BackupGoesOn { name, phase },
+                });
             }
             _ => tokio::time::sleep(LOOK).await,
         }

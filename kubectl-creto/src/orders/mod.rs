@@ -7,6 +7,7 @@
 mod backup;
 mod ceremony;
 mod cost;
+mod destination;
 mod protocol;
 mod replace;
 mod restart;

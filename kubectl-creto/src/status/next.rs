@@ -31,6 +31,7 @@ pub(super) fn steps(seen: &Seen, account: &Account, word: &Word) -> Vec<Step> {
     steps.extend(members.filter_map(|member| about_member(seen, account, member)));
     let waits = account.waits.iter();
     steps.extend(waits.filter_map(|wait| about_reason(seen, account, &wait.reason)));
+    steps.extend(blocked_backup(seen));
     let mut unique: Vec<Step> = Vec::new();
     for step in steps {
         if unique.iter().all(|known| known.command != step.command) {
@@ -42,6 +43,16 @@ pub(super) fn steps(seen: &Seen, account: &Account, word: &Word) -> Vec<Step> {
         unique.push(rest(seen, account));
     }
     unique
+}
+
+/// A backup that cannot proceed, which BackupHealthy reports only once a scheduled one is late.
+fn blocked_backup(seen: &Seen) -> Option<Step> {
+    seen.backups.iter().flatten().find_map(|backup| {
+        let status = backup.status.as_ref().filter(|status| status.blocked_since.is_some())?;
+        let (name, why) = (backup.metadata.name.as_ref()?, status.message.as_ref()?);
+        let command = format!("kubectl describe cretobackup {name}{}", seen.flags);
+        Some(Step::new(command, format!("the backup continues once this is corrected: {why}")))
+    })
 }
 
 /// Without an operator nothing is repaired, so it comes first.
@@ -186,7 +197,11 @@ fn about_reason(seen: &Seen, account: &Account, reason: &str) -> Option<Step> {
             format!("kubectl creto report {name}{flags}"),
             "stop the clients first: validators contradict each other",
         ),
-        "BackupFailed" | "BackupLate" => Step::new(
+        "BackupLate" | "DestinationChanged" => Step::new(
+            format!("kubectl creto backup {name}{flags} --wait"),
+            "correct any cause named above, then make a backup now",
+        ),
+        "BackupFailed" => Step::new(
             format!("kubectl get cretobackup{flags} -o wide"),
             "MESSAGE says why no backup was made",
         ),

@@ -266,6 +266,17 @@ fn every_reason_to_wait_has_a_next_step() {
 }
 
 #[test]
+fn blocked_backup_is_a_next_step_with_its_cause() {
+    let status = json!({ "message": "no such Secret", "blockedSince": "2026-12-17T19:00:00Z" });
+    let spec = json!({ "cluster": "prod" });
+    let backup = json!({ "metadata": { "name": "now" }, "spec": spec, "status": status });
+    let seen = Seen { backups: Ok(vec![serde_json::from_value(backup).unwrap()]), ..whole() };
+    let account = account(&seen);
+    assert_eq!(commands(&account), ["kubectl describe cretobackup now -n team"]);
+    assert!(account.next[0].why.contains("no such Secret"));
+}
+
+#[test]
 fn a_higher_protocol_version_is_offered_while_nothing_else_is_to_do() {
     let mut seen = whole();
     seen.answers.values_mut().flatten().for_each(|node| node.protocol = Some(2));

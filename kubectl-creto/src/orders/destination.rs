@@ -1,0 +1,117 @@
+//! The flags that name a backup's location when no resource records it any more.
+
+use cretoai_crds::{Azure, Destination, Gcs, S3};
+
+/// A bucket, and the objects of this namespace that give access to it.
+#[derive(clap::Args, Clone, Debug, Default)]
+#[command(next_help_heading = "Location of the backup")]
+pub struct Location {
+    /// The bucket and prefix: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX or
+    /// az://ACCOUNT/CONTAINER/PREFIX.
+    #[arg(long, value_name = "URL", value_parser = bucket)]
+    pub bucket: Option<Destination>,
+    /// URL of the server. The default is the cloud's public endpoint.
+    #[arg(long, value_name = "URL", requires = "bucket")]
+    pub endpoint: Option<String>,
+    /// The S3 region.
+    #[arg(long, value_name = "NAME", requires = "bucket")]
+    pub region: Option<String>,
+    /// Use virtual-hosted-style S3 requests.
+    #[arg(long, requires = "bucket")]
+    pub virtual_hosted: bool,
+    /// The Secret with the store's credentials.
+    #[arg(long, value_name = "NAME", requires = "bucket")]
+    pub credentials_secret: Option<String>,
+    /// The ServiceAccount for workload identity.
+    #[arg(long, value_name = "NAME", requires = "bucket")]
+    pub service_account: Option<String>,
+    /// Allow credentials from the cloud's metadata service.
+    #[arg(long, requires = "bucket")]
+    pub instance_metadata: bool,
+    /// The ConfigMap with the server's CA.
+    #[arg(long, value_name = "NAME", requires = "bucket")]
+    pub ca_config_map: Option<String>,
+    /// The Secret with the key that encrypted the backup.
+    #[arg(long, value_name = "NAME", requires = "bucket")]
+    pub encryption_secret: Option<String>,
+}
+
+fn bucket(url: &str) -> Result<Destination, String> {
+    let split = |path: &str| {
+        let (name, rest) = path.split_once('/').unwrap_or((path, ""));
+        (name.to_owned(), Some(rest.trim_matches('/').to_owned()).filter(|rest| !rest.is_empty()))
+    };
+    let (scheme, path) = url.split_once("://").unwrap_or(("s3", url));
+    let mut destination = Destination::default();
+    match (scheme, split(path)) {
+        ("s3", (bucket, prefix)) => {
+            destination.s3 = Some(S3 {
+                bucket,
+                prefix,
+                endpoint: None,
+                region: "us-east-1".into(),
+                credentials_secret: None,
+                ca_config_map: None,
+                virtual_hosted: false,
+                kms_key_id: None,
+            });
+        }
+        ("gs", (bucket, prefix)) => {
+            destination.gcs = Some(Gcs { bucket, prefix, ..Gcs::default() })
+        }
+        ("az", (account, Some(rest))) => {
+            let (container, prefix) = split(&rest);
+            destination.azure = Some(Azure { account, container, prefix, ..Azure::default() });
+        }
+        _ => {
+            let forms = "s3://BUCKET, gs://BUCKET or az://ACCOUNT/CONTAINER";
+            return Err(format!("use {forms}, and --endpoint for the server's URL"));
+        }
+    }
+    Ok(destination)
+}
+
+impl Location {
+    /// The destination, if --bucket is given.
+    pub fn destination(&self) -> Option<Destination> {
+        let mut destination = self.bucket.clone()?;
+        let common =
+            || (self.endpoint.clone(), self.credentials_secret.clone(), self.ca_config_map.clone());
+        if let Some(s3) = &mut destination.s3 {
+            (s3.endpoint, s3.credentials_secret, s3.ca_config_map) = common();
+            s3.virtual_hosted = self.virtual_hosted;
+            if let Some(region) = &self.region {
+                s3.region.clone_from(region);
+            }
+        }
+        if let Some(azure) = &mut destination.azure {
+            (azure.endpoint, azure.credentials_secret, azure.ca_config_map) = common();
+        }
+        if let Some(gcs) = &mut destination.gcs {
+            (gcs.endpoint, gcs.credentials_secret, gcs.ca_config_map) = common();
+        }
+        Some(Destination {
+            encryption_secret: self.encryption_secret.clone(),
+            service_account_name: self.service_account.clone(),
+            instance_metadata: self.instance_metadata.then_some(true),
+            ..destination
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    #[test]
+    fn bucket_url_is_the_place_that_a_status_shows() {
+        for url in ["s3://b", "s3://b/p/q", "gs://b/p", "az://a/c", "az://a/c/p/q"] {
+            assert_eq!(bucket(&format!("{url}/")).unwrap().place(), url);
+        }
+        for url in ["https://s3.example.com/b", "az://container"] {
+            assert!(bucket(url).unwrap_err().contains("--endpoint"), "{url}");
+        }
+    }
+}
