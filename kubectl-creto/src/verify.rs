@@ -48,13 +48,14 @@ pub async fn verify(access: &Access, wanted: &Verify) -> Result<String, Error> {
     let name = path.to_string_lossy();
     Ok(if [".tar.zst", ".tar.gz", ".tgz"].iter().any(|end| name.ends_with(end)) {
         let Options { data, pin, epochs, restored, .. } = &wanted.checks;
-        if data.is_some() || pin.is_some() || epochs.is_some() || !restored.is_empty() {
-            let why = "--data, --pin, --epochs and --restored apply to receipts, not to backups";
+        if data.is_some() || epochs.is_some() || !restored.is_empty() {
+            let why = "--data, --epochs and --restored apply to receipts, not to backups";
             return Err(unproven(why.into()));
         }
         let chain = genesis.as_ref().map(|genesis| genesis.chain_id()).or(wanted.chain_id);
         let chain = chain.ok_or(Error::NoChain("--chain-id, --genesis or --cluster"))?;
-        let verified = file::verify(path, chain).map_err(|error| unproven(error.to_string()))?;
+        let verified =
+            file::verify_pinned(path, chain, *pin).map_err(|error| unproven(error.to_string()))?;
         format!(
             "backup {}: all {} payloads up to sequence {} of chain {}\na quorum of the chain's \
              validators signed where it ends\n",

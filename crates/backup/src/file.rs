@@ -3,12 +3,13 @@
 
 use crate::{
     BackupError,
+    history::Trust,
     manifest::{MAX_OBJECT, Manifest, Object},
     repository::Repository,
     verify::{Check, Verified, decode_lineage},
 };
 use bytes::Bytes;
-use cretoai_types::Hash;
+use cretoai_types::{EpochPin, Hash};
 use flate2::{Compression, read::MultiGzDecoder, write::GzEncoder};
 use std::{
     fs::File,
@@ -302,6 +303,18 @@ pub async fn import(repository: &Repository, path: &Path) -> Result<String, Back
 /// # Errors
 /// [`BackupError`], with what is wrong.
 pub fn verify(path: &Path, chain: Hash) -> Result<Verified, BackupError> {
+    verify_pinned(path, chain, None)
+}
+
+/// Like [`verify`]. With a `pin`, the backup must be signed in that epoch or a later one.
+///
+/// # Errors
+/// [`BackupError`], with what is wrong.
+pub fn verify_pinned(
+    path: &Path,
+    chain: Hash,
+    pin: Option<EpochPin>,
+) -> Result<Verified, BackupError> {
     let mut archive = tar::Archive::new(open(path)?);
     let mut entries = entries(path, &mut archive)?;
     let (id, manifest) = head(path, &mut entries)?;
@@ -319,6 +332,7 @@ pub fn verify(path: &Path, chain: Hash) -> Result<Verified, BackupError> {
         Ok(content)
     };
     let lineage = decode_lineage(&id, &manifest, &content(&manifest.lineage)?)?;
+    Trust { pin, confirmed: None }.check_pin(&format!("backup {id}"), &lineage)?;
     let mut check = Check::begin(&id, &manifest, &lineage)?;
     for segment in &manifest.segments {
         check.take(segment, &content(&segment.object)?, |_| ())?;

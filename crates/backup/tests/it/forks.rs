@@ -2,7 +2,7 @@
 
 use crate::{KEEP_ONE, chain::Chain, ids, in_memory};
 use cretoai_backup::{
-    BackupError,
+    BackupError, file,
     history::{Trust, resolve},
     prune::prune,
     repository::Repository,
@@ -88,6 +88,12 @@ async fn pin_selects_the_real_chain() {
     let pinned = repository.with_trust(Trust { pin: Some(real.pin()), confirmed: None });
     verify(&pinned, &real_id, None).await.unwrap();
     assert_eq!(resolve(&pinned, "latest").await.unwrap(), real_id);
+    let directory = tempfile::tempdir().unwrap();
+    for (id, is_real) in [(&real_id, true), (&fork_id, false)] {
+        let path = directory.path().join(format!("{id}.tar.zst"));
+        file::export(&pinned.clone().with_trust(Trust::default()), id, &path).await.unwrap();
+        assert_eq!(file::verify_pinned(&path, real.id, Some(real.pin())).is_ok(), is_real);
+    }
     let signed_by = real.backup(&pinned, "prod").await.unwrap().signed_by;
     assert_eq!(signed_by, Some(real.pin().to_string()));
     let mut other_validators = fork.clone();
