@@ -120,7 +120,7 @@ pub async fn create(
     let lineage: Lineage =
         decode(&encoded).map_err(|error| BackupError::Archive(error.to_string()))?;
     repository.trust().check_pin("the node's archive", &lineage)?;
-    let mut known = awake(node, AWAKE, known(repository)).await?;
+    let mut known = awake(node, AWAKE, known(repository, &lineage)).await?;
     let lineage = completed(repository, &known.lineages, lineage).await?;
     let certificates = Bytes::from(encode(&lineage));
     let (hash, bytes) = (Hash::of_bytes(&certificates), certificates.len() as u64);
@@ -214,22 +214,53 @@ struct Known {
     lost: Option<String>,
 }
 
-async fn known(repository: &Repository) -> Result<Known, BackupError> {
+/// The backups on which a new one may build.
+struct Bases {
+    newest: Option<Manifest>,
+    /// The verified one with the most records.
+    verified: Option<Manifest>,
+    all: Vec<Listed>,
+}
+
+/// Finds the bases among the backups whose certificates do not contradict the node's `lineage`.
+async fn bases(repository: &Repository, lineage: &Lineage) -> Result<Bases, BackupError> {
+    let mut forks = Vec::new();
+    loop {
+        let (mut newest, mut verified) = (None, None::<Manifest>);
+        let look = |manifest: Manifest, is_verified: bool| {
+            // The owners of a chain may share a bucket, and each may have a key of its own.
+            if manifest.lineage.key != repository.key_id() || forks.contains(&manifest.lineage) {
+                return;
+            }
+            // A newer one may be from a lagging node, and lack records that are pruned by now.
+            let is_further = |other: &Manifest| manifest.sequence >= other.sequence;
+            if is_verified && verified.as_ref().is_none_or(is_further) {
+                verified = Some(manifest.clone());
+            }
+            newest = Some(manifest);
+        };
+        let all = repository.look_through(look).await?;
+        let before = forks.len();
+        for manifest in newest.iter().chain(&verified) {
+            let theirs = match repository.get(&manifest.lineage).await {
+                Err(error) if error.is_lost() => continue,
+                encoded => decode::<Lineage>(&encoded?).ok(),
+            };
+            let chains = lineage.0.last().zip(theirs.as_ref().and_then(|it| it.0.last()));
+            if let Some(epoch) = chains.and_then(|(ours, theirs)| ours.conflict(theirs)) {
+                warn!(id = manifest.id(), %epoch, "this backup conflicts with the node's chain");
+                forks.push(manifest.lineage);
+            }
+        }
+        if forks.len() == before {
+            return Ok(Bases { newest, verified, all });
+        }
+    }
+}
+
+async fn known(repository: &Repository, lineage: &Lineage) -> Result<Known, BackupError> {
     let key = repository.key_id();
-    let (mut newest, mut verified) = (None, None::<Manifest>);
-    let look = |manifest: Manifest, is_verified: bool| {
-        // The owners of a chain may share a bucket, and each may have a key of its own.
-        if manifest.lineage.key != key {
-            return;
-        }
-        // Newer ones may be of a node that was behind, and lack what the nodes have deleted by now.
-        let is_further = |other: &Manifest| manifest.sequence >= other.sequence;
-        if is_verified && verified.as_ref().is_none_or(is_further) {
-            verified = Some(manifest.clone());
-        }
-        newest = Some(manifest);
-    };
-    let backups = repository.look_through(look).await?;
+    let Bases { newest, verified, all: backups } = bases(repository, lineage).await?;
     let may_be_ours =
         |backup: &&Listed| backup.manifest.as_ref().ok().is_none_or(|summary| summary.key == key);
     let doubt = backups.iter().rfind(may_be_ours).is_some_and(|newest| !newest.verified);
@@ -502,6 +533,10 @@ mod tests {
     use cretoai_control::keys::SecretKey;
     use object_store::{ObjectStoreExt, memory::InMemory, path::Path};
     use tokio::net::TcpListener;
+
+    async fn known(repository: &Repository) -> Result<Known, BackupError> {
+        super::known(repository, &Lineage(Vec::new())).await
+    }
 
     /// A backup of one segment.
     fn manifest(second: i64, object: Object) -> Manifest {

@@ -124,6 +124,16 @@ async fn confirmed_backup_prunes_its_own_history_and_keeps_the_fork() {
 }
 
 #[tokio::test]
+async fn node_that_pruned_continues_the_real_backup_and_not_a_longer_fork() {
+    let Forked { repository, mut real, fork_id, .. } =
+        forked(|real| real.rotate(2), |fork| fork.grow(9, 7)).await;
+    repository.mark_verified(&fork_id).await.unwrap();
+    real.grow(20, 0).first = 5;
+    let confirmed = repository.with_trust(Trust { pin: None, confirmed: Some(real.hash) });
+    real.verified_backup(&confirmed, "prod").await;
+}
+
+#[tokio::test]
 async fn backups_of_one_history_do_not_conflict_across_epochs() {
     let mut chain = Chain::new();
     let repository = in_memory(&chain);
