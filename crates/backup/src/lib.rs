@@ -35,6 +35,7 @@ pub mod prune;
 pub mod repository;
 pub mod request;
 pub mod restore;
+mod reuse;
 mod stores;
 pub mod verify;
 

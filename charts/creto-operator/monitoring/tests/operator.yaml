@@ -176,7 +176,10 @@ tests:
         alertname: BackupOverdue
         exp_alerts:
           - exp_labels:
-              { severity: 'warning', namespace: 'sys', cluster_namespace: 'apps', cluster_name: 'prod' }
+              severity: 'warning'
+              namespace: 'sys'
+              cluster_namespace: 'apps'
+              cluster_name: 'prod'
             exp_annotations:
               description: 'Its newest verified backup in the present destination is older than its
                 schedule allows.'

@@ -1,0 +1,158 @@
+//! Finds the segments in the bucket that a new backup can reuse.
+
+use crate::{
+    BackupError,
+    manifest::{Manifest, Object, Segment},
+    repository::{Listed, Repository, age},
+    verify::segments,
+};
+use cretoai_archive::Lineage;
+use cretoai_control::archive::SEGMENT;
+use cretoai_types::decode;
+use futures::TryStreamExt;
+use jiff::Timestamp;
+use std::pin::pin;
+use tracing::warn;
+
+/// The seconds since its last note for which another backup goes on with an unfinished one. It is
+/// half of the time after which [`crate::prune`] removes that.
+const RESUMED: i64 = 3 * 86_400;
+
+/// The content of the bucket before a new backup.
+pub(crate) struct Known {
+    /// The segments of the backup on which the new one builds. It has the key of new backups.
+    pub(crate) segments: Vec<Segment>,
+    /// The last one, if there is room in it. It is read again with the records that came since, as
+    /// long as the node has all of it. So many small backups do not make many small segments.
+    pub(crate) rest: Option<Segment>,
+    /// The number of segments without that one. A whole backup notes nothing before it has more,
+    /// because it may be of a node that lies.
+    pub(crate) count: usize,
+    /// The certificates of backups.
+    pub(crate) lineages: Vec<Object>,
+    /// Whether other objects may be damaged: the newest backup was not verified.
+    pub(crate) doubt: bool,
+    /// The first missing, archived or damaged segment that has to be uploaded again.
+    pub(crate) lost: Option<String>,
+}
+
+/// The backups on which a new one may build.
+struct Bases {
+    newest: Option<Manifest>,
+    /// The verified one with the most records.
+    verified: Option<Manifest>,
+    all: Vec<Listed>,
+}
+
+/// Finds the bases among the backups whose certificates do not contradict the node's `lineage`.
+async fn bases(repository: &Repository, lineage: &Lineage) -> Result<Bases, BackupError> {
+    let mut forks = Vec::new();
+    loop {
+        let (mut newest, mut verified) = (None, None::<Manifest>);
+        let look = |manifest: Manifest, is_verified: bool| {
+            // The owners of a chain may share a bucket, and each may have a key of its own.
+            if manifest.lineage.key != repository.key_id() || forks.contains(&manifest.lineage) {
+                return;
+            }
+            // A newer one may be from a lagging node, and lack records that are pruned by now.
+            let is_further = |other: &Manifest| manifest.sequence >= other.sequence;
+            if is_verified && verified.as_ref().is_none_or(is_further) {
+                verified = Some(manifest.clone());
+            }
+            newest = Some(manifest);
+        };
+        let all = repository.look_through(look).await?;
+        let before = forks.len();
+        for manifest in newest.iter().chain(&verified) {
+            let theirs = match repository.get(&manifest.lineage).await {
+                Err(error) if error.is_lost() => continue,
+                encoded => decode::<Lineage>(&encoded?).ok(),
+            };
+            let chains = lineage.0.last().zip(theirs.as_ref().and_then(|it| it.0.last()));
+            if let Some(epoch) = chains.and_then(|(ours, theirs)| ours.conflict(theirs)) {
+                warn!(id = manifest.id(), %epoch, "this backup conflicts with the node's chain");
+                forks.push(manifest.lineage);
+            }
+        }
+        if forks.len() == before {
+            return Ok(Bases { newest, verified, all });
+        }
+    }
+}
+
+pub(crate) async fn known(
+    repository: &Repository,
+    lineage: &Lineage,
+) -> Result<Known, BackupError> {
+    let key = repository.key_id();
+    let Bases { newest, verified, all: backups } = bases(repository, lineage).await?;
+    let may_be_ours =
+        |backup: &&Listed| backup.manifest.as_ref().ok().is_none_or(|summary| summary.key == key);
+    let doubt = backups.iter().rfind(may_be_ours).is_some_and(|newest| !newest.verified);
+    let objects = repository.objects().await?;
+    let is_there = |segment: &Segment| {
+        segment.object.key == key && objects.contains_key(&segment.object.name())
+    };
+    let reach = |segments: &[Segment]| segments.last().map_or(0, |last| last.last);
+    let lineages = [&newest, &verified].into_iter().flatten().map(|it| it.lineage).collect();
+    let (mut known, mut lost) = (Vec::<Segment>::new(), Vec::new());
+    let unfinished = unfinished(repository).await?;
+    // The ends of two backups are different objects. If that of the newest one is damaged, the other
+    // may hold records that the node has deleted.
+    for manifest in [newest, verified].into_iter().flatten().chain(unfinished) {
+        let mut segments = manifest.segments;
+        let mut usable = segments.iter().take_while(|segment| is_there(segment)).count();
+        let absent = segments.get(usable).filter(|segment| segment.object.key == key);
+        let mut error = absent.map(|segment| repository.missing(&segment.object));
+        if doubt {
+            let present = segments.get(..usable).unwrap_or_default();
+            let (sound, damage) = sound(repository, present, &known).await?;
+            (usable, error) = (sound, damage.or(error));
+        }
+        lost.extend(segments.get(usable).map(|segment| segment.last).zip(error));
+        segments.truncate(usable);
+        if reach(&segments) > reach(&known) {
+            known = segments;
+        }
+    }
+    let lost = lost.into_iter().find(|(last, _)| *last > reach(&known));
+    let lost = lost.map(|(_, error)| error.to_string());
+    let rest = known.pop_if(|last| last.object.bytes < SEGMENT as u64);
+    Ok(Known { count: known.len(), segments: known, rest, lineages, doubt, lost })
+}
+
+/// The unfinished backups with which a new one can still go on.
+async fn unfinished(repository: &Repository) -> Result<Vec<Manifest>, BackupError> {
+    let mut unfinished = Vec::new();
+    for (name, found) in repository.notes().await? {
+        if age(&found, Timestamp::now()) >= RESUMED {
+            continue;
+        }
+        match repository.noted(&name).await {
+            Ok(manifest) => unfinished.push(manifest),
+            Err(error) if error.is_lost() => {
+                warn!(%error, "cannot resume an unfinished backup");
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(unfinished)
+}
+
+/// The number of segments before the first lost one, and its error. Those in `known` are intact.
+async fn sound(
+    repository: &Repository,
+    all: &[Segment],
+    known: &[Segment],
+) -> Result<(usize, Option<BackupError>), BackupError> {
+    let mut sound = all.iter().zip(known).take_while(|(one, other)| one == other).count();
+    let mut segments = pin!(segments(repository, all.get(sound..).unwrap_or_default()));
+    loop {
+        match segments.try_next().await {
+            Ok(Some(_)) => sound += 1,
+            Ok(None) => return Ok((sound, None)),
+            Err(error) if error.is_lost() => return Ok((sound, Some(error))),
+            Err(error) => return Err(error),
+        }
+    }
+}
