@@ -1,8 +1,8 @@
 //! The environment variables from which a store takes its credentials.
 //!
 //! Invariant: a cloud's instance metadata service is contacted only if [`INSTANCE_METADATA`] asks
-//! for it. Without credentials `object_store` would fall back to it, and a backup would silently use
-//! the identity of the machine.
+//! for it. Without credentials `object_store` would fall back to it, and a backup would silently
+//! use the identity of the machine.
 
 use crate::BackupError;
 use std::collections::BTreeMap;
@@ -28,8 +28,8 @@ impl Environment {
         std::env::vars_os().map(|(name, value)| (text(name), text(value))).collect()
     }
 
-    /// A variable, unless it is blank. A Secret made from a file may add a byte order mark or a line
-    /// ending.
+    /// A variable, unless it is blank. A Secret made from a file may add a byte order mark or a
+    /// line ending.
     pub(crate) fn get(&self, name: &str) -> Option<&str> {
         self.0.get(name).map(|value| trimmed(value)).filter(|value| !value.is_empty())
     }

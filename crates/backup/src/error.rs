@@ -68,8 +68,8 @@ pub enum BackupError {
     },
     /// The backup is encrypted with another key than the given one.
     #[error(
-        "the backup is encrypted with key {needed}, and {}; set {} to the key that it was made with, \
-         in Kubernetes in the Secret that encryptionSecret names",
+        "the backup is encrypted with key {needed}, and {}; set {} to the key that it was made \
+         with, in Kubernetes in the Secret that encryptionSecret names",
         .given.map_or_else(|| "no key is given".to_owned(), |id| format!("key {id} is given")),
         VARIABLE
     )]

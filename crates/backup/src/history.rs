@@ -129,8 +129,8 @@ pub(crate) async fn check(
             earlier.push((summary.sequence, &backup.id));
         }
     }
-    // Certificates do not show a fork within an epoch; records do. Each verified backup was compared
-    // with its predecessors, so the newest and the longest stand for the rest.
+    // Certificates do not show a fork within an epoch; records do. Each verified backup was
+    // compared with its predecessors, so the newest and the longest stand for the rest.
     let mut compared = vec![earlier.last(), earlier.iter().max()];
     compared.dedup();
     let mut records = Records::new(repository, manifest);

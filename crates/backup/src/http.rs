@@ -174,8 +174,8 @@ impl HttpConnector for Connector {
 
 #[async_trait]
 impl HttpService for Connector {
-    /// Buckets with Object Lock reject an upload without a checksum. Such an upload is repeated with
-    /// `Content-MD5`, which later uploads then carry from the start.
+    /// Buckets with Object Lock reject an upload without a checksum. Such an upload is repeated
+    /// with `Content-MD5`, which later uploads then carry from the start.
     async fn call(&self, mut request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let is_upload = request.method() == Method::PUT;
         if !is_upload || !self.needs_md5.load(Ordering::Relaxed) {

@@ -124,8 +124,8 @@ struct Place {
     /// forge a backup.
     #[arg(long, env = "CRETO_BACKUP_PIN", value_name = "EPOCH:HASH")]
     pin: Option<EpochPin>,
-    /// A chain hash confirmed by the live validators. A backup that ends there overrules conflicting
-    /// backups.
+    /// A chain hash confirmed by the live validators. A backup that ends there overrules
+    /// conflicting backups.
     #[arg(long, env = "CRETO_BACKUP_CONFIRMED", value_name = "HASH")]
     confirmed: Option<Hash>,
 }
@@ -233,8 +233,8 @@ struct VerifyArguments {
     /// The chain hash at which it must end.
     #[arg(long, value_name = "HASH")]
     chain_hash: Option<Hash>,
-    /// Replay only new records, and re-read each older object once in this period, such as 168h. The
-    /// default replays everything.
+    /// Replay only new records, and re-read each older object once in this period, such as 168h.
+    /// The default replays everything.
     #[arg(long, env = "CRETO_BACKUP_REREAD_WITHIN", value_name = "DURATION")]
     reread_within: Option<SignedDuration>,
     /// Then remove the backups of the same cluster that --keep and --max-age do not keep.

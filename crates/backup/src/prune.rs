@@ -138,7 +138,8 @@ async fn contained<'a>(
     let anchor = repository.manifest(plan.anchor).await?;
     let trust = repository.trust();
     match history::check(repository, plan.anchor, &anchor, backups).await {
-        // Pruning works without the encryption key. `verify`, which needs it, compared the histories.
+        // Pruning works without the encryption key. `verify`, which needs it, compared the
+        // histories.
         Err(BackupError::Key { .. }) if trust.pin.is_none() => {
             pruned.warn("histories were not compared: the backups' encryption key is not set");
             let is_verified = |id: &&str| backups.iter().any(|it| it.id == *id && it.verified);
@@ -173,8 +174,8 @@ async fn contained<'a>(
 /// The backups that the caller tracks.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Tracked<'a> {
-    /// Those that it believes to exist. The result names the ones that are gone: an earlier call may
-    /// have removed them and crashed before it reported that.
+    /// Those that it believes to exist. The result names the ones that are gone: an earlier call
+    /// may have removed them and crashed before it reported that.
     pub listed: &'a [String],
     /// Those that are exempt from retention, in addition to the ones held in the bucket.
     pub held: &'a [String],
@@ -190,8 +191,8 @@ pub async fn prune(
     prune_tracked(repository, retention, verified, Tracked { listed, held: &[] }).await
 }
 
-/// Removes backups that `retention` does not keep, but not the one that was `verified` just now. The
-/// next call removes the rest. A failure is part of the result, because earlier removals stand.
+/// Removes backups that `retention` does not keep, but not the one that was `verified` just now.
+/// The next call removes the rest. A failure is part of the result, because earlier removals stand.
 pub async fn prune_tracked(
     repository: &Repository,
     retention: Retention,

@@ -393,8 +393,8 @@ impl Repository {
         Ok(backups.into_iter().map(pair).collect())
     }
 
-    /// Like [`Self::backups`], and gives each manifest to `look`, with whether that backup was verified. There is
-    /// one in memory at a time, unless `look` keeps it.
+    /// Like [`Self::backups`], and gives each manifest to `look`, with whether that backup was
+    /// verified. There is one in memory at a time, unless `look` keeps it.
     pub(crate) async fn look_through(
         &self,
         mut look: impl FnMut(Manifest, bool),

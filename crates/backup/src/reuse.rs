@@ -97,8 +97,8 @@ pub(crate) async fn known(
     let lineages = [&newest, &verified].into_iter().flatten().map(|it| it.lineage).collect();
     let (mut known, mut lost) = (Vec::<Segment>::new(), Vec::new());
     let unfinished = unfinished(repository).await?;
-    // The ends of two backups are different objects. If that of the newest one is damaged, the other
-    // may hold records that the node has deleted.
+    // The ends of two backups are different objects. If that of the newest one is damaged, the
+    // other may hold records that the node has deleted.
     for manifest in [newest, verified].into_iter().flatten().chain(unfinished) {
         let mut segments = manifest.segments;
         let mut usable = segments.iter().take_while(|segment| is_there(segment)).count();

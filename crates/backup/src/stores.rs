@@ -18,7 +18,8 @@ use std::{sync::Arc, time::Duration};
 /// A client, and for S3 its Object Lock API.
 pub(crate) type Opened = (Arc<dyn ObjectStore>, Option<Locks>);
 
-/// Retries end by time alone: the jittered backoff tends to shrink, so a count would end them early.
+/// Retries end by time alone: the jittered backoff tends to shrink, so a count would end them
+/// early.
 fn retry(bucket: &Bucket) -> RetryConfig {
     let init_backoff = Duration::from_millis(250);
     let backoff = BackoffConfig { init_backoff, ..BackoffConfig::default() };

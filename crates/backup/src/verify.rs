@@ -1,8 +1,8 @@
 //! Verifies a backup: downloads all of it, recomputes every hash, and replays the chain's records
 //! up to the checkpoint that a quorum signed. That needs the chain id and no key.
 //!
-//! An incremental verification replays only what no verified backup has, and re-reads a share of the
-//! older objects. Invariant: consecutive verifications read every object once per period.
+//! An incremental verification replays only what no verified backup has, and re-reads a share of
+//! the older objects. Invariant: consecutive verifications read every object once per period.
 
 use crate::{
     BackupError, history,

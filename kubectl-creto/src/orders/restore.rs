@@ -18,8 +18,8 @@ use kube::{ResourceExt, api::ListParams};
 pub struct Restore {
     /// The name of the new CretoCluster.
     pub new: String,
-    /// A CretoBackup in this namespace, or with --chain-id a backup ID in the bucket. `latest` is the
-    /// most recent verified one.
+    /// A CretoBackup in this namespace, or with --chain-id a backup ID in the bucket. `latest` is
+    /// the most recent verified one.
     #[arg(long, value_name = "BACKUP")]
     pub from: String,
     /// The ID of the backed-up chain. Take it from a receipt or your records, not from the bucket.
@@ -29,8 +29,8 @@ pub struct Restore {
     /// holds a fork.
     #[arg(long, value_name = "HASH", value_parser = hash, requires = "chain_id")]
     pub chain_hash: Option<String>,
-    /// The CretoCluster whose settings the new one inherits. The default is that of the CretoBackup,
-    /// or default settings if that cluster is gone.
+    /// The CretoCluster whose settings the new one inherits. The default is that of the
+    /// CretoBackup, or default settings if that cluster is gone.
     #[arg(long, value_name = "CLUSTER")]
     pub like: Option<String>,
     /// The number of validators. The default is inherited, or 4.
@@ -130,7 +130,8 @@ async fn verified(scope: &Scope, wanted: &Restore) -> Result<CretoBackup, Error>
     checked.map_err(|why| Error::NoBackup { name: name.into(), why })
 }
 
-/// Resolves a `name` that no CretoBackup has: `latest` is the most recent verified one of `cluster`.
+/// Resolves a `name` that no CretoBackup has: `latest` is the most recent verified one of
+/// `cluster`.
 fn select(all: Vec<CretoBackup>, name: &str, cluster: Option<&str>) -> Result<CretoBackup, String> {
     let names: Vec<String> = all.iter().map(ResourceExt::name_any).collect();
     let mut verified = all;

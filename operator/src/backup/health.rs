@@ -1,7 +1,8 @@
 //! The health of a cluster's backups, derived purely from the CretoBackups.
 //!
 //! Invariant: health counts from the newest verified backup of the present chain in the present
-//! destination, whatever kept a later one from being made. Before the first one is due, it is Unknown.
+//! destination, whatever kept a later one from being made. Before the first one is due, it is
+//! Unknown.
 
 use super::phase::{COMPLETED, FAILED, RUNNING, VERIFYING};
 use crate::cluster::status::{condition, since};

@@ -114,8 +114,8 @@ pub fn objects(cluster: &Cluster, settings: &Settings, image: &str) -> Vec<Wante
 }
 
 /// The time by which the first scheduled backup after the `verified` one is due, in any time zone.
-/// Without a verified backup it counts from the CronJob's creation. Later runs of the schedule never
-/// postpone it.
+/// Without a verified backup it counts from the CronJob's creation. Later runs of the schedule
+/// never postpone it.
 #[must_use]
 pub fn due(cron_job: &DynamicObject, verified: Option<Timestamp>) -> Option<Timestamp> {
     let text = |pointer: &str| cron_job.data.pointer(pointer)?.as_str();

@@ -1,7 +1,7 @@
 //! What the live validators say about the chain when an archive is opened.
 //!
-//! Keys of a closed epoch can sign a backup that verifies and is still a fork. Invariant: nothing is
-//! pruned for a backup unless `w` validators report its chain hash, or a quorum of the current
+//! Keys of a closed epoch can sign a backup that verifies and is still a fork. Invariant: nothing
+//! is pruned for a backup unless `w` validators report its chain hash, or a quorum of the current
 //! validators signed it.
 
 use super::progress::{Created, Run};

@@ -1,4 +1,5 @@
-//! A chain with one validator that serves its own archive. A clone that grows differently is a fork.
+//! A chain with one validator that serves its own archive. A clone that grows differently is a
+//! fork.
 
 use async_trait::async_trait;
 use bytes::Bytes;

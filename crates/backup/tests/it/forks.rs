@@ -36,7 +36,8 @@ async fn longer_forks() -> [Forked; 4] {
         forked(|real| real.rotate(2), |fork| fork.grow(9, 7)).await,
         // It ends the epoch with other validators, and has more epochs.
         forked(|real| real.rotate(2), |fork| fork.rotate(3).rotate(4).grow(3, 7)).await,
-        // It announces the real validators after other records, and ends their epoch with their key.
+        // It announces the real validators after other records, and ends their epoch with their
+        // key.
         forked(|real| real.rotate(2), |fork| fork.grow(1, 7).rotate(2).grow(3, 7)).await,
         // The real backup is from before the epoch ended.
         forked(|real| real.grow(1, 0), |fork| fork.grow(9, 7)).await,

@@ -73,8 +73,9 @@ fn resources_and_env_apply_and_outdate_earlier_jobs() {
     let earlier = frame(&before, &settings).verify(0, "id", "cc", None);
     let resources = json!({ "requests": { "memory": "64Mi" }, "limits": { "memory": "256Mi" } });
     spec["backup"]["resources"] = resources.clone();
+    let proxy = json!({ "name": "proxy", "key": "url" });
     spec["backup"]["env"] = json!([
-        { "name": "HTTPS_PROXY", "valueFrom": { "secretKeyRef": { "name": "proxy", "key": "url" } } },
+        { "name": "HTTPS_PROXY", "valueFrom": { "secretKeyRef": proxy } },
         { "name": "NO_PROXY", "value": ".svc" },
     ]);
     let job = verification(spec["backup"].clone());

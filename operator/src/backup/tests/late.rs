@@ -8,7 +8,8 @@ const VERIFIED: &str = "2026-05-04T02:00:05Z";
 const SCHEDULED: &str = "2026-05-05T02:00:00Z";
 
 fn cron_job(schedule: &str, last_run: Option<&str>) -> kube::api::DynamicObject {
-    let metadata = json!({ "name": "prod-backup", "uid": "cron", "creationTimestamp": "2026-05-01T12:00:00Z" });
+    let created = "2026-05-01T12:00:00Z";
+    let metadata = json!({ "name": "prod-backup", "uid": "cron", "creationTimestamp": created });
     let (spec, status) = (json!({ "schedule": schedule }), json!({ "lastScheduleTime": last_run }));
     serde_json::from_value(json!({ "metadata": metadata, "spec": spec, "status": status })).unwrap()
 }
@@ -62,7 +63,7 @@ async fn health(fault: &Fault, after: SignedDuration) -> health::Health {
     backups.extend(fault.backup.iter().map(|status| backup("tuesday", SCHEDULED, status)));
     let metadata = json!({
         "name": "run", "uid": "job", "creationTimestamp": SCHEDULED, "labels": { (JOB): "run" },
-        "ownerReferences": [{ "apiVersion": "batch/v1", "kind": "CronJob", "name": "c", "uid": "cron" }],
+        "ownerReferences": [{ "kind": "CronJob", "uid": "cron" }],
     });
     let (context, mut server) = api_server();
     let responses = async {
@@ -78,8 +79,9 @@ async fn health(fault: &Fault, after: SignedDuration) -> health::Health {
         }
     };
     let (cron_job, now) = (cron_job("0 2 * * *", None), SCHEDULED.parse::<Timestamp>().unwrap());
+    let assessed = assess(&context.client, &cluster, Some(&cron_job), &backups, now + after);
     tokio::select! {
-        health = assess(&context.client, &cluster, Some(&cron_job), &backups, now + after) => health,
+        health = assessed => health,
         () = responses => unreachable!(),
     }
 }

@@ -422,7 +422,8 @@ async fn a_backup_that_is_being_deleted_holds_no_other_one_up() {
     assert!(message(Some(made)).await.contains("exceeded quota"), "it is its turn");
 }
 
-/// The verification that the operator tries to create after an upload with this result and evidence.
+/// The verification that the operator tries to create after an upload with this result and
+/// evidence.
 async fn verification(result: &str, witness: &str, others: &[Value]) -> Value {
     let (mut job, pod) = ended("tonight-upload-0", "new", result);
     job["metadata"]["annotations"][WITNESS] = json!(witness);
