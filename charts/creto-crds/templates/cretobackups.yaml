@@ -40,7 +40,7 @@ spec:
     - jsonPath: .status.summary.duration
       name: Duration
       type: string
-    - description: Time since all of it was downloaded and replayed
+    - description: Time since the backup was verified
       jsonPath: .status.verifiedAt
       name: Verified
       type: date
@@ -79,6 +79,11 @@ spec:
             description: The observed state of a backup.
             nullable: true
             properties:
+              blockedSince:
+                description: Time since which the backup cannot proceed. `message` has the cause.
+                format: date-time
+                nullable: true
+                type: string
               chainHash:
                 description: Chain hash after that sequence, 64 hexadecimal digits.
                 nullable: true
@@ -139,10 +144,200 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              destination:
+                description: The destination to which the backup was uploaded. A restore reads from it.
+                nullable: true
+                properties:
+                  azure:
+                    description: A container of Azure Blob Storage. Needs a node image of 0.2.0 or later.
+                    nullable: true
+                    properties:
+                      account:
+                        description: Name of the storage account.
+                        maxLength: 24
+                        minLength: 3
+                        type: string
+                        x-kubernetes-validations:
+                        - message: "account is the storage account's name alone: lower-case letters and digits"
+                          rule: self.matches('^[a-z0-9]+$')
+                      caConfigMap:
+                        description: ConfigMap in this namespace whose key "ca.crt" holds the server's CA.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      container:
+                        description: Name of the container, which must exist.
+                        maxLength: 63
+                        minLength: 3
+                        type: string
+                        x-kubernetes-validations:
+                        - message: give the name alone, in lower case and without a scheme; a path goes into prefix
+                          rule: self.matches('^[a-z0-9._-]+$')
+                      credentialsSecret:
+                        description: |-
+                          Secret in this namespace with AZURE_STORAGE_KEY, or AZURE_STORAGE_SAS_TOKEN, or
+                          AZURE_TENANT_ID, AZURE_CLIENT_ID and AZURE_CLIENT_SECRET. Omit it for workload identity.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      endpoint:
+                        description: >-
+                          URL of the account's blob service. The default is
+                          "https://ACCOUNT.blob.core.windows.net".
+                        maxLength: 300
+                        nullable: true
+                        type: string
+                        x-kubernetes-validations:
+                        - message: an endpoint starts with https:// (or http:// inside the cluster); add it
+                          rule: self.startsWith('https://') || self.startsWith('http://')
+                      prefix:
+                        description: Prefix of all blob names, so that several installations can share a container.
+                        maxLength: 200
+                        minLength: 1
+                        nullable: true
+                        type: string
+                    required:
+                    - account
+                    - container
+                    type: object
+                  encryptionSecret:
+                    description: |-
+                      Secret in this namespace whose key CRETO_BACKUP_KEY holds 64 hexadecimal digits. Backups are
+                      encrypted with it before the upload, and cannot be read without it. By default they are not
+                      encrypted.
+                    maxLength: 253
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  gcs:
+                    description: A bucket of Google Cloud Storage. Needs a node image of 0.2.0 or later.
+                    nullable: true
+                    properties:
+                      bucket:
+                        description: Name of the bucket, which must exist.
+                        maxLength: 222
+                        minLength: 3
+                        type: string
+                        x-kubernetes-validations:
+                        - message: give the name alone, in lower case and without a scheme; a path goes into prefix
+                          rule: self.matches('^[a-z0-9._-]+$')
+                      caConfigMap:
+                        description: ConfigMap in this namespace whose key "ca.crt" holds the server's CA.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      credentialsSecret:
+                        description: |-
+                          Secret in this namespace whose key GOOGLE_SERVICE_ACCOUNT_KEY holds a JSON key. For Workload
+                          Identity, omit it and set `serviceAccountName` and `instanceMetadata`.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      endpoint:
+                        description: URL of the XML API. The default is "https://storage.googleapis.com".
+                        maxLength: 300
+                        nullable: true
+                        type: string
+                        x-kubernetes-validations:
+                        - message: an endpoint starts with https:// (or http:// inside the cluster); add it
+                          rule: self.startsWith('https://') || self.startsWith('http://')
+                      prefix:
+                        description: Prefix of all object names, so that several installations can share a bucket.
+                        maxLength: 200
+                        minLength: 1
+                        nullable: true
+                        type: string
+                    required:
+                    - bucket
+                    type: object
+                  instanceMetadata:
+                    description: |-
+                      Allows credentials from the cloud's metadata service: an EC2 instance role, an Azure managed
+                      identity, or GKE Workload Identity. The default is false.
+                    nullable: true
+                    type: boolean
+                  s3:
+                    description: A bucket of Amazon S3 or a compatible server.
+                    nullable: true
+                    properties:
+                      bucket:
+                        description: Name of the bucket, which must exist.
+                        maxLength: 63
+                        minLength: 3
+                        type: string
+                      caConfigMap:
+                        description: |-
+                          ConfigMap in this namespace whose key "ca.crt" holds the server's CA or its self-signed
+                          certificate. The default is the image's trust store.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      credentialsSecret:
+                        description: |-
+                          Secret in this namespace with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally
+                          AWS_SESSION_TOKEN. Omit it for IRSA or EKS Pod Identity.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      endpoint:
+                        description: |-
+                          URL of the server, without the bucket, such as "https://minio.storage.svc:9000". The default
+                          is the AWS endpoint of the region.
+                        maxLength: 300
+                        nullable: true
+                        type: string
+                        x-kubernetes-validations:
+                        - message: an endpoint starts with https:// (or http:// inside the cluster); add it
+                          rule: self.startsWith('https://') || self.startsWith('http://')
+                      kmsKeyId:
+                        description: |-
+                          ID or alias of the AWS KMS key for server-side encryption. The default is the bucket's
+                          setting.
+                        maxLength: 2048
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      prefix:
+                        description: Prefix of all object names, so that several installations can share a bucket.
+                        maxLength: 200
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      region:
+                        default: us-east-1
+                        description: Region of the bucket.
+                        maxLength: 64
+                        minLength: 1
+                        type: string
+                      virtualHosted:
+                        default: false
+                        description: Use virtual-hosted-style requests instead of path-style ones.
+                        type: boolean
+                    required:
+                    - bucket
+                    type: object
+                  serviceAccountName:
+                    description: |-
+                      ServiceAccount of the Jobs that access this destination, for workload identity. Its
+                      Kubernetes API token is not mounted.
+                    maxLength: 253
+                    minLength: 1
+                    nullable: true
+                    type: string
+                type: object
+                x-kubernetes-validations:
+                - message: a destination needs exactly one of s3, azure and gcs
+                  rule: "(has(self.s3) ? 1 : 0) + (has(self.azure) ? 1 : 0) + (has(self.gcs) ? 1 : 0) == 1"
               failures:
-                description: Nodes that gave no backup, and why.
+                description: Failed attempts, with their nodes and causes.
                 items:
-                  description: A node that gave no backup.
+                  description: A failed attempt.
                   properties:
                     message:
                       description: Reason of the failure.
@@ -192,7 +387,7 @@ spec:
                 nullable: true
                 type: string
               place:
-                description: Place of the backup, such as "s3://chains/prod".
+                description: Location of the backup, such as "s3://chains/prod".
                 nullable: true
                 type: string
               sequence:
@@ -206,16 +401,16 @@ spec:
                 nullable: true
                 type: integer
               startedAt:
-                description: Time at which the first node was asked.
+                description: Time at which the first attempt started.
                 format: date-time
                 nullable: true
                 type: string
               summary:
-                description: "Summary for people: the columns of `kubectl get`."
+                description: The columns of `kubectl get`.
                 nullable: true
                 properties:
                   duration:
-                    description: Time from the first question to the end of the upload, such as "42s".
+                    description: Duration of the upload, such as "42s".
                     type: string
                   newData:
                     description: Part of it that was new, such as "16.0 MiB".
@@ -234,9 +429,7 @@ spec:
                 nullable: true
                 type: string
               verifiedAt:
-                description: >-
-                  Time at which all of it had been downloaded again and replayed up to a quorum's
-                  certificate.
+                description: Time at which the backup was verified against a quorum's certificate.
                 format: date-time
                 nullable: true
                 type: string

@@ -656,19 +656,123 @@ spec:
                 nullable: true
                 properties:
                   destination:
-                    description: Place of the backups.
+                    description: Location of the backups.
                     properties:
+                      azure:
+                        description: A container of Azure Blob Storage. Needs a node image of 0.2.0 or later.
+                        nullable: true
+                        properties:
+                          account:
+                            description: Name of the storage account.
+                            maxLength: 24
+                            minLength: 3
+                            type: string
+                            x-kubernetes-validations:
+                            - message: "account is the storage account's name alone: lower-case letters and digits"
+                              rule: self.matches('^[a-z0-9]+$')
+                          caConfigMap:
+                            description: ConfigMap in this namespace whose key "ca.crt" holds the server's CA.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          container:
+                            description: Name of the container, which must exist.
+                            maxLength: 63
+                            minLength: 3
+                            type: string
+                            x-kubernetes-validations:
+                            - message: give the name alone, in lower case and without a scheme; a path goes into prefix
+                              rule: self.matches('^[a-z0-9._-]+$')
+                          credentialsSecret:
+                            description: |-
+                              Secret in this namespace with AZURE_STORAGE_KEY, or AZURE_STORAGE_SAS_TOKEN, or
+                              AZURE_TENANT_ID, AZURE_CLIENT_ID and AZURE_CLIENT_SECRET. Omit it for workload identity.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          endpoint:
+                            description: >-
+                              URL of the account's blob service. The default is
+                              "https://ACCOUNT.blob.core.windows.net".
+                            maxLength: 300
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: an endpoint starts with https:// (or http:// inside the cluster); add it
+                              rule: self.startsWith('https://') || self.startsWith('http://')
+                          prefix:
+                            description: Prefix of all blob names, so that several installations can share a container.
+                            maxLength: 200
+                            minLength: 1
+                            nullable: true
+                            type: string
+                        required:
+                        - account
+                        - container
+                        type: object
                       encryptionSecret:
                         description: |-
-                          Name of a Secret of this namespace whose key CRETO_BACKUP_KEY has 64 hexadecimal digits.
-                          Backups are encrypted with them before the bucket gets them. Whoever loses the key loses the
-                          backups. By default backups are not encrypted.
+                          Secret in this namespace whose key CRETO_BACKUP_KEY holds 64 hexadecimal digits. Backups are
+                          encrypted with it before the upload, and cannot be read without it. By default they are not
+                          encrypted.
                         maxLength: 253
                         minLength: 1
                         nullable: true
                         type: string
+                      gcs:
+                        description: A bucket of Google Cloud Storage. Needs a node image of 0.2.0 or later.
+                        nullable: true
+                        properties:
+                          bucket:
+                            description: Name of the bucket, which must exist.
+                            maxLength: 222
+                            minLength: 3
+                            type: string
+                            x-kubernetes-validations:
+                            - message: give the name alone, in lower case and without a scheme; a path goes into prefix
+                              rule: self.matches('^[a-z0-9._-]+$')
+                          caConfigMap:
+                            description: ConfigMap in this namespace whose key "ca.crt" holds the server's CA.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          credentialsSecret:
+                            description: |-
+                              Secret in this namespace whose key GOOGLE_SERVICE_ACCOUNT_KEY holds a JSON key. For Workload
+                              Identity, omit it and set `serviceAccountName` and `instanceMetadata`.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          endpoint:
+                            description: URL of the XML API. The default is "https://storage.googleapis.com".
+                            maxLength: 300
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: an endpoint starts with https:// (or http:// inside the cluster); add it
+                              rule: self.startsWith('https://') || self.startsWith('http://')
+                          prefix:
+                            description: Prefix of all object names, so that several installations can share a bucket.
+                            maxLength: 200
+                            minLength: 1
+                            nullable: true
+                            type: string
+                        required:
+                        - bucket
+                        type: object
+                      instanceMetadata:
+                        description: |-
+                          Allows credentials from the cloud's metadata service: an EC2 instance role, an Azure managed
+                          identity, or GKE Workload Identity. The default is false.
+                        nullable: true
+                        type: boolean
                       s3:
-                        description: A bucket of an S3 server.
+                        description: A bucket of Amazon S3 or a compatible server.
+                        nullable: true
                         properties:
                           bucket:
                             description: Name of the bucket, which must exist.
@@ -677,41 +781,40 @@ spec:
                             type: string
                           caConfigMap:
                             description: |-
-                              Name of a ConfigMap of this namespace whose key "ca.crt" holds the certificate authority of
-                              the server. The default is the authorities that the image trusts.
+                              ConfigMap in this namespace whose key "ca.crt" holds the server's CA or its self-signed
+                              certificate. The default is the image's trust store.
                             maxLength: 253
                             minLength: 1
                             nullable: true
                             type: string
                           credentialsSecret:
                             description: |-
-                              Name of a Secret of this namespace with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and
-                              AWS_SESSION_TOKEN where the credentials are temporary.
+                              Secret in this namespace with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally
+                              AWS_SESSION_TOKEN. Omit it for IRSA or EKS Pod Identity.
                             maxLength: 253
                             minLength: 1
+                            nullable: true
                             type: string
                           endpoint:
                             description: |-
-                              Address of the server, such as "https://minio.storage.svc:9000". The default is that of AWS
-                              for the region.
+                              URL of the server, without the bucket, such as "https://minio.storage.svc:9000". The default
+                              is the AWS endpoint of the region.
                             maxLength: 300
                             nullable: true
                             type: string
                             x-kubernetes-validations:
-                            - message: an endpoint begins with https:// (or http:// inside of the cluster); add it
+                            - message: an endpoint starts with https:// (or http:// inside the cluster); add it
                               rule: self.startsWith('https://') || self.startsWith('http://')
                           kmsKeyId:
                             description: |-
-                              Id or alias of the AWS KMS key with which the server encrypts what it stores. By default it
-                              does as the bucket says.
+                              ID or alias of the AWS KMS key for server-side encryption. The default is the bucket's
+                              setting.
                             maxLength: 2048
                             minLength: 1
                             nullable: true
                             type: string
                           prefix:
-                            description: >-
-                              Beginning of the names of all objects, so that several installations can share
-                              a bucket.
+                            description: Prefix of all object names, so that several installations can share a bucket.
                             maxLength: 200
                             minLength: 1
                             nullable: true
@@ -724,14 +827,116 @@ spec:
                             type: string
                           virtualHosted:
                             default: false
-                            description: Whether the bucket's name goes before the server's and not into the path.
+                            description: Use virtual-hosted-style requests instead of path-style ones.
                             type: boolean
                         required:
                         - bucket
-                        - credentialsSecret
                         type: object
-                    required:
-                    - s3
+                      serviceAccountName:
+                        description: |-
+                          ServiceAccount of the Jobs that access this destination, for workload identity. Its
+                          Kubernetes API token is not mounted.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                    type: object
+                    x-kubernetes-validations:
+                    - message: a destination needs exactly one of s3, azure and gcs
+                      rule: "(has(self.s3) ? 1 : 0) + (has(self.azure) ? 1 : 0) + (has(self.gcs) ? 1 : 0) == 1"
+                    - message: s3.bucket is the name alone, without s3:// or spaces; a path goes into s3.prefix
+                      optionalOldSelf: true
+                      rule: "!has(self.s3) || !self.s3.bucket.matches('[/ ]') || (oldSelf.hasValue() && oldSelf.value() == self)"
+                    - message: >-
+                        s3.endpoint is the server's URL; remove the bucket from it, and put a path into
+                        s3.prefix
+                      optionalOldSelf: true
+                      rule: "!has(self.s3) || !has(self.s3.endpoint) || !self.s3.endpoint.matches('//[^/]+/[^/]') || !(self.s3.endpoint + '/').contains('/' + self.s3.bucket + '/') || (oldSelf.hasValue() && oldSelf.value() == self)"
+                  env:
+                    description: >-
+                      Additional environment variables, such as HTTPS_PROXY, for the pods that access
+                      the bucket.
+                    items:
+                      description: An environment variable of a backup pod.
+                      properties:
+                        name:
+                          description: Name of the variable.
+                          maxLength: 128
+                          minLength: 1
+                          type: string
+                          x-kubernetes-validations:
+                          - message: the operator sets this variable; use the fields of spec.backup instead
+                            rule: "!self.startsWith('CRETO_BACKUP') && self != 'CRETO_CHAIN_ID'"
+                        value:
+                          description: Value of the variable.
+                          maxLength: 4096
+                          nullable: true
+                          type: string
+                        valueFrom:
+                          description: Source of the value.
+                          nullable: true
+                          properties:
+                            secretKeyRef:
+                              description: A key of a Secret in this namespace.
+                              properties:
+                                key:
+                                  description: Key in the Secret.
+                                  maxLength: 253
+                                  minLength: 1
+                                  type: string
+                                name:
+                                  description: Name of the Secret.
+                                  maxLength: 253
+                                  minLength: 1
+                                  type: string
+                              required:
+                              - key
+                              - name
+                              type: object
+                          required:
+                          - secretKeyRef
+                          type: object
+                      required:
+                      - name
+                      type: object
+                      x-kubernetes-validations:
+                      - message: set either value or valueFrom
+                        rule: "!has(self.value) || !has(self.valueFrom)"
+                    maxItems: 32
+                    type: array
+                  rereadWithinDays:
+                    description: |-
+                      Each verification replays the new records and re-reads a share of the older objects, so that
+                      all are read within this many days. 0 replays the whole backup every time. The default is 7.
+                    format: int32
+                    maximum: 365.0
+                    minimum: 0.0
+                    nullable: true
+                    type: integer
+                  resources:
+                    description: |-
+                      CPU and memory of each pod that schedules, uploads, verifies or restores a backup. The
+                      default is small requests with the limits of a node.
+                    nullable: true
+                    properties:
+                      limits:
+                        additionalProperties:
+                          description: A quantity, such as 500m or 1Gi.
+                          pattern: >-
+                            ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                          x-kubernetes-int-or-string: true
+                        description: Amounts that the pod may use at most. Allow at least 256Mi of memory.
+                        maxProperties: 16
+                        type: object
+                      requests:
+                        additionalProperties:
+                          description: A quantity, such as 500m or 1Gi.
+                          pattern: >-
+                            ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                          x-kubernetes-int-or-string: true
+                        description: Amounts that the scheduler reserves.
+                        maxProperties: 16
+                        type: object
                     type: object
                   retention:
                     default:
@@ -792,6 +997,14 @@ spec:
                         minLength: 1
                         nullable: true
                         type: string
+                      chainHash:
+                        description: |-
+                          Chain hash at which the backup `id` must end, from a source that you trust. It selects the
+                          real chain if the bucket also holds a fork.
+                        maxLength: 64
+                        minLength: 64
+                        nullable: true
+                        type: string
                       chainId:
                         description: >-
                           Id of the chain of that backup, 64 hexadecimal digits, from a place that you
@@ -801,20 +1014,126 @@ spec:
                         nullable: true
                         type: string
                       destination:
-                        description: Place of the backup. The default is `spec.backup.destination`.
+                        description: |-
+                          Location of the backup. The default is that of the CretoBackup, or else
+                          `spec.backup.destination`.
                         nullable: true
                         properties:
+                          azure:
+                            description: A container of Azure Blob Storage. Needs a node image of 0.2.0 or later.
+                            nullable: true
+                            properties:
+                              account:
+                                description: Name of the storage account.
+                                maxLength: 24
+                                minLength: 3
+                                type: string
+                                x-kubernetes-validations:
+                                - message: "account is the storage account's name alone: lower-case letters and digits"
+                                  rule: self.matches('^[a-z0-9]+$')
+                              caConfigMap:
+                                description: ConfigMap in this namespace whose key "ca.crt" holds the server's CA.
+                                maxLength: 253
+                                minLength: 1
+                                nullable: true
+                                type: string
+                              container:
+                                description: Name of the container, which must exist.
+                                maxLength: 63
+                                minLength: 3
+                                type: string
+                                x-kubernetes-validations:
+                                - message: give the name alone, in lower case and without a scheme; a path goes into prefix
+                                  rule: self.matches('^[a-z0-9._-]+$')
+                              credentialsSecret:
+                                description: |-
+                                  Secret in this namespace with AZURE_STORAGE_KEY, or AZURE_STORAGE_SAS_TOKEN, or
+                                  AZURE_TENANT_ID, AZURE_CLIENT_ID and AZURE_CLIENT_SECRET. Omit it for workload identity.
+                                maxLength: 253
+                                minLength: 1
+                                nullable: true
+                                type: string
+                              endpoint:
+                                description: >-
+                                  URL of the account's blob service. The default is
+                                  "https://ACCOUNT.blob.core.windows.net".
+                                maxLength: 300
+                                nullable: true
+                                type: string
+                                x-kubernetes-validations:
+                                - message: an endpoint starts with https:// (or http:// inside the cluster); add it
+                                  rule: self.startsWith('https://') || self.startsWith('http://')
+                              prefix:
+                                description: Prefix of all blob names, so that several installations can share a container.
+                                maxLength: 200
+                                minLength: 1
+                                nullable: true
+                                type: string
+                            required:
+                            - account
+                            - container
+                            type: object
                           encryptionSecret:
                             description: |-
-                              Name of a Secret of this namespace whose key CRETO_BACKUP_KEY has 64 hexadecimal digits.
-                              Backups are encrypted with them before the bucket gets them. Whoever loses the key loses the
-                              backups. By default backups are not encrypted.
+                              Secret in this namespace whose key CRETO_BACKUP_KEY holds 64 hexadecimal digits. Backups are
+                              encrypted with it before the upload, and cannot be read without it. By default they are not
+                              encrypted.
                             maxLength: 253
                             minLength: 1
                             nullable: true
                             type: string
+                          gcs:
+                            description: A bucket of Google Cloud Storage. Needs a node image of 0.2.0 or later.
+                            nullable: true
+                            properties:
+                              bucket:
+                                description: Name of the bucket, which must exist.
+                                maxLength: 222
+                                minLength: 3
+                                type: string
+                                x-kubernetes-validations:
+                                - message: give the name alone, in lower case and without a scheme; a path goes into prefix
+                                  rule: self.matches('^[a-z0-9._-]+$')
+                              caConfigMap:
+                                description: ConfigMap in this namespace whose key "ca.crt" holds the server's CA.
+                                maxLength: 253
+                                minLength: 1
+                                nullable: true
+                                type: string
+                              credentialsSecret:
+                                description: |-
+                                  Secret in this namespace whose key GOOGLE_SERVICE_ACCOUNT_KEY holds a JSON key. For Workload
+                                  Identity, omit it and set `serviceAccountName` and `instanceMetadata`.
+                                maxLength: 253
+                                minLength: 1
+                                nullable: true
+                                type: string
+                              endpoint:
+                                description: URL of the XML API. The default is "https://storage.googleapis.com".
+                                maxLength: 300
+                                nullable: true
+                                type: string
+                                x-kubernetes-validations:
+                                - message: an endpoint starts with https:// (or http:// inside the cluster); add it
+                                  rule: self.startsWith('https://') || self.startsWith('http://')
+                              prefix:
+                                description: Prefix of all object names, so that several installations can share a bucket.
+                                maxLength: 200
+                                minLength: 1
+                                nullable: true
+                                type: string
+                            required:
+                            - bucket
+                            type: object
+                          instanceMetadata:
+                            description: |-
+                              Allows credentials from the cloud's metadata service: an EC2 instance role, an Azure managed
+                              identity, or GKE Workload Identity. The default is false.
+                            nullable: true
+                            type: boolean
                           s3:
-                            description: A bucket of an S3 server.
+                            description: A bucket of Amazon S3 or a compatible server.
+                            nullable: true
                             properties:
                               bucket:
                                 description: Name of the bucket, which must exist.
@@ -823,41 +1142,40 @@ spec:
                                 type: string
                               caConfigMap:
                                 description: |-
-                                  Name of a ConfigMap of this namespace whose key "ca.crt" holds the certificate authority of
-                                  the server. The default is the authorities that the image trusts.
+                                  ConfigMap in this namespace whose key "ca.crt" holds the server's CA or its self-signed
+                                  certificate. The default is the image's trust store.
                                 maxLength: 253
                                 minLength: 1
                                 nullable: true
                                 type: string
                               credentialsSecret:
                                 description: |-
-                                  Name of a Secret of this namespace with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and
-                                  AWS_SESSION_TOKEN where the credentials are temporary.
+                                  Secret in this namespace with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally
+                                  AWS_SESSION_TOKEN. Omit it for IRSA or EKS Pod Identity.
                                 maxLength: 253
                                 minLength: 1
+                                nullable: true
                                 type: string
                               endpoint:
                                 description: |-
-                                  Address of the server, such as "https://minio.storage.svc:9000". The default is that of AWS
-                                  for the region.
+                                  URL of the server, without the bucket, such as "https://minio.storage.svc:9000". The default
+                                  is the AWS endpoint of the region.
                                 maxLength: 300
                                 nullable: true
                                 type: string
                                 x-kubernetes-validations:
-                                - message: an endpoint begins with https:// (or http:// inside of the cluster); add it
+                                - message: an endpoint starts with https:// (or http:// inside the cluster); add it
                                   rule: self.startsWith('https://') || self.startsWith('http://')
                               kmsKeyId:
                                 description: |-
-                                  Id or alias of the AWS KMS key with which the server encrypts what it stores. By default it
-                                  does as the bucket says.
+                                  ID or alias of the AWS KMS key for server-side encryption. The default is the bucket's
+                                  setting.
                                 maxLength: 2048
                                 minLength: 1
                                 nullable: true
                                 type: string
                               prefix:
-                                description: >-
-                                  Beginning of the names of all objects, so that several installations can share
-                                  a bucket.
+                                description: Prefix of all object names, so that several installations can share a bucket.
                                 maxLength: 200
                                 minLength: 1
                                 nullable: true
@@ -870,17 +1188,35 @@ spec:
                                 type: string
                               virtualHosted:
                                 default: false
-                                description: Whether the bucket's name goes before the server's and not into the path.
+                                description: Use virtual-hosted-style requests instead of path-style ones.
                                 type: boolean
                             required:
                             - bucket
-                            - credentialsSecret
                             type: object
-                        required:
-                        - s3
+                          serviceAccountName:
+                            description: |-
+                              ServiceAccount of the Jobs that access this destination, for workload identity. Its
+                              Kubernetes API token is not mounted.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
                         type: object
+                        x-kubernetes-validations:
+                        - message: a destination needs exactly one of s3, azure and gcs
+                          rule: "(has(self.s3) ? 1 : 0) + (has(self.azure) ? 1 : 0) + (has(self.gcs) ? 1 : 0) == 1"
+                        - message: s3.bucket is the name alone, without s3:// or spaces; a path goes into s3.prefix
+                          optionalOldSelf: true
+                          rule: "!has(self.s3) || !self.s3.bucket.matches('[/ ]') || (oldSelf.hasValue() && oldSelf.value() == self)"
+                        - message: >-
+                            s3.endpoint is the server's URL; remove the bucket from it, and put a path into
+                            s3.prefix
+                          optionalOldSelf: true
+                          rule: "!has(self.s3) || !has(self.s3.endpoint) || !self.s3.endpoint.matches('//[^/]+/[^/]') || !(self.s3.endpoint + '/').contains('/' + self.s3.bucket + '/') || (oldSelf.hasValue() && oldSelf.value() == self)"
                       id:
-                        description: Id of a backup in the bucket.
+                        description: >-
+                          ID of a backup in the bucket, or "latest" for the verified one with the most
+                          records.
                         maxLength: 63
                         minLength: 1
                         nullable: true
