@@ -2,6 +2,8 @@
 // servers and the picture.
 
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import { createServer, request as forward } from "node:http";
 import { chromium } from "playwright-core";
 import { Client } from "../src/index.js";
 
@@ -12,6 +14,19 @@ const browser = await chromium.launch({
   executablePath: process.env.CRETO_BROWSER,
   args: ["--disable-gpu", "--disable-background-networking", "--disable-sync"],
 });
+// A reverse proxy that serves the ledger only under a path prefix.
+const proxy = createServer((request, response) => {
+  if (!request.url.startsWith("/ledger/")) return response.writeHead(404).end();
+  const { method, headers } = request;
+  const upstream = forward(server + request.url.slice("/ledger".length), { method, headers });
+  upstream.on("response", (reply) => {
+    reply.pipe(response.writeHead(reply.statusCode, reply.headers));
+  });
+  upstream.on("error", () => response.destroy());
+  response.on("close", () => upstream.destroy());
+  return request.pipe(upstream);
+}).listen(0, "127.0.0.1");
+await once(proxy, "listening");
 try {
   const page = await browser.newPage({ viewport: { width: 1180, height: 900 } });
   page.setDefaultTimeout(20_000);
@@ -74,7 +89,8 @@ try {
   }
   const body = Buffer.from(await ledger.receipt(newest.id));
   body[body.length - 1] ^= 1;
-  await page.route("**/v1/receipts/*", (route) => route.fulfill({ body }));
+  const contentType = "application/octet-stream";
+  await page.route("**/v1/receipts/*", (route) => route.fulfill({ body, contentType }));
   await again.click();
   await receipt.getByText("does not verify").waitFor();
 
@@ -85,6 +101,27 @@ try {
     await page.unroute("**/v1/status");
     await page.locator("#token").waitFor({ state: "hidden" });
   }
+
+  // The page works under a prefix, and a topic cannot reorder its text.
+  const prefixed = `http://127.0.0.1:${proxy.address().port}/ledger`;
+  const { id } = await new Client(prefixed).submit("x", { topic: "pay \u202e001 RUE" });
+  const behind = await browser.newPage();
+  await behind.goto(`${prefixed}/#${id}`);
+  await behind.getByText("Verified by this browser").waitFor();
+  const facts = await behind.locator("#facts").textContent();
+  assert.match(facts, / UTC.*"pay \\u\{202e\}001 RUE".*1 byte(?!s)/);
+
+  // So does "Try it out", with the document's own examples.
+  await behind.goto(`${prefixed}/docs`);
+  for (const path of ["/v1/payloads", "/v1/payloads:batch", "/v1/records/{sequence}"]) {
+    const operation = behind.locator(".opblock", { has: behind.locator(`[data-path="${path}"]`) });
+    await operation.locator(".opblock-summary-control").click();
+    await operation.getByRole("button", { name: "Try it out" }).click();
+    const responded = behind.waitForResponse(/\/v1\//);
+    await operation.getByRole("button", { name: "Execute" }).click();
+    assert.ok((await responded).ok(), path);
+  }
 } finally {
+  proxy.close().closeAllConnections();
   await browser.close();
 }
