@@ -11,7 +11,7 @@ use crate::cluster::{
     validate::{Cluster, key_of},
     view::AdminKey,
 };
-use cretoai_client::{Credentials, Server};
+use cretoai_client::{Credentials, Options, Proxies, Server};
 use cretoai_control::keys::{MlDsa87, SecretKey};
 use cretoai_crds::AdminSigner;
 use cretoai_types::{AdminPolicy, AdminSignatures, PublicKey, Signature, Verifier};
@@ -152,7 +152,8 @@ async fn ask(
     let credentials = credentials(client, namespace, signer).await?;
     let (scheme, place) = signer.url.split_once("://").unwrap_or_default();
     let (authority, path) = place.split_once('/').unwrap_or((place, ""));
-    let server = Server::new(&format!("{scheme}://{authority}"), &credentials)?;
+    let options = Options::new(credentials).proxies(Proxies::from_env());
+    let server = Server::with_options(&format!("{scheme}://{authority}"), &options)?;
     let answer = server.post(&format!("/{path}"), message.to_vec(), LARGEST, LIMIT).await?;
     if !answer.status.is_success() {
         return Err(SignerError::Refused(answer.status.to_string()));
