@@ -12,6 +12,7 @@ mod commit;
 mod entry_stream;
 mod epochs;
 mod error;
+mod event;
 mod evidence;
 mod hosts;
 mod intake;

@@ -2,7 +2,7 @@
 
 use crate::{
     ApiBackend, ApiError, Description, Layered, batch, caching::marked, entry_stream, epochs,
-    evidence, intake, lookup, openapi, page, records, request::Api, search, submit,
+    event, evidence, intake, lookup, openapi, page, records, request::Api, search, submit,
 };
 use axum::{Json, extract::State};
 use cretoai_client::api::NodeStatus;
@@ -29,6 +29,7 @@ pub fn router(
         .merge(records::documented())
         .merge(intake::documented())
         .merge(search::documented())
+        .merge(event::documented())
         .merge(entry_stream::documented())
         .merge(evidence::documented())
         .merge(epochs::documented())

@@ -1,38 +1,31 @@
-//! Searching entries, and reading the event of one.
+//! Searching entries.
 //!
 //! The route resolves a query to a fixed range of sequences. A backend searches all of that range
 //! or fails, so honest nodes return equal pages and a gateway can compare them.
 
 use crate::{
-    ApiError, Lookup, Topics,
+    ApiError, Topics,
     json::abridged,
-    ledger::allowed,
-    openapi::{Binary, Refusal},
-    parameters::{
-        LARGEST, bad_path, bad_query, number, payload_id, readable_topic, sequence, timestamp,
-    },
-    request::{Api, of},
+    openapi::Refusal,
+    parameters::{LARGEST, bad_query, number, readable_topic, sequence, timestamp},
+    request::Api,
 };
 use axum::{
     Extension,
-    body::Body,
-    extract::{Path, Query, State, rejection::PathRejection},
-    http::{StatusCode, Uri, header},
-    response::{IntoResponse, Response},
+    extract::{Query, State},
+    http::{StatusCode, Uri},
+    response::Response,
 };
-use cretoai_client::{OCTETS, encoded};
-use cretoai_entry::{Assembler, Content, Cursor, EntryPage, EntryView, Stored, clip_subject, read};
+use cretoai_client::encoded;
+use cretoai_entry::{Cursor, EntryPage, EntryView, clip_subject};
 use cretoai_serve::Caller;
-use cretoai_types::{Hash, Outcome, Payload, Sequence};
-use futures::{StreamExt, stream};
+use cretoai_types::Sequence;
 use std::{collections::BTreeSet, sync::Arc};
 use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
 const DEFAULT_LIMIT: usize = 100;
 const MAX_LIMIT: u64 = 1_000;
-/// Parts of one event that are read at a time.
-const PART_READS: usize = 4;
 
 /// A search in a fixed range of records. An entry must match all filters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -89,7 +82,7 @@ pub struct Found {
 }
 
 pub(crate) fn documented() -> OpenApiRouter<Arc<Api>> {
-    OpenApiRouter::new().routes(routes!(search_entries)).routes(routes!(get_entry))
+    OpenApiRouter::new().routes(routes!(search_entries))
 }
 
 /// The parameters that a search and a stream share.
@@ -255,19 +248,6 @@ impl Api {
         let next = next.map(|cursor| cursor.to_string());
         Ok(EntryPage { entries, next, from: search.from, to: search.to, complete })
     }
-
-    /// A payload that executed, if the caller may read it.
-    async fn executed(&self, id: Hash, rights: Option<&Topics>) -> Result<Payload, ApiError> {
-        match self.ledger.lookup(id).await? {
-            Some(Lookup::Final { place, payload })
-                if place.outcome == Outcome::Executed
-                    && allowed(rights, payload.topic.as_ref().map(|topic| topic.as_str())) =>
-            {
-                Ok(payload)
-            }
-            _ => Err(self.ledger.unknown_payload(&id)),
-        }
-    }
 }
 
 /// Searches entries, and raw payloads that have a topic.
@@ -315,60 +295,4 @@ async fn search_entries(
         page => page,
     };
     api.json(caller, &page?)
-}
-
-/// Returns the event of an entry as it was sent, reassembled if it is stored in parts.
-#[utoipa::path(
-    get,
-    path = "/v1/entries/{id}",
-    tag = "entries",
-    params(
-        ("id" = String, Path, pattern = "^[0-9a-f]{64}$", description = "The id of the entry"),
-    ),
-    responses(
-        (status = 200, description = "The event", body = inline(Binary),
-            content_type = "application/octet-stream"),
-        Refusal<400>, Refusal<404>, Refusal<500>, Refusal<503>,
-    )
-)]
-async fn get_entry(
-    State(api): State<Arc<Api>>,
-    id: Result<Path<String>, PathRejection>,
-    caller: Option<Extension<Caller>>,
-    rights: Option<Extension<Topics>>,
-) -> Result<Response, ApiError> {
-    let id = payload_id(&id.map_err(bad_path)?.0)?;
-    let missing = |code, detail: String| {
-        ApiError::new(StatusCode::NOT_FOUND, code, detail)
-            .field("id")
-            .fix(format!("GET /v1/payloads/{id} returns the payload as it is stored"))
-    };
-    let Some(Stored::Entry(entry)) = read(&api.executed(id, rights.as_deref()).await?.data) else {
-        return Err(missing("not_an_entry", format!("payload {id} is not an entry")));
-    };
-    let (size, ids) = match &entry.content {
-        Content::Parts { size, ids } => (*size, ids.clone()),
-        Content::Inline(event) => (event.len(), Vec::new()),
-        Content::Withheld => (0, Vec::new()),
-    };
-    let mut charge = api.answering.charge(of(caller));
-    if !charge.grow(size) {
-        return Err(ApiError::overloaded("this server holds too many unread responses"));
-    }
-    let (mut assembler, mut assembled) = (Assembler::default(), 0);
-    let (api, rights) = (&api, rights.as_deref());
-    let reads = ids.into_iter().map(move |id| async move { (id, api.executed(id, rights).await) });
-    let mut parts = stream::iter(reads).buffered(PART_READS).boxed();
-    while let Some((id, payload)) = parts.next().await
-        && assembled < size
-        && let Some(Stored::Part(part)) = read(&payload?.data)
-    {
-        assembled += part.data.len();
-        assembler.add(id, part);
-    }
-    let event = assembler.event(&entry).map_err(|e| missing("missing_part", e.to_string()))?;
-    let event = event.ok_or_else(|| {
-        missing("digest_only", format!("the ledger holds only a salted digest of entry {id}"))
-    })?;
-    Ok(([(header::CONTENT_TYPE, OCTETS)], Body::from(charge.hold(event))).into_response())
 }

@@ -1,0 +1,114 @@
+//! Reading the event of an entry.
+//!
+//! A large event is streamed part by part. Its last part is sent only if the whole event matches
+//! the entry's digest, so a complete response is always the right one.
+
+use crate::{
+    ApiError, Lookup, Topics,
+    ledger::allowed,
+    openapi::{Binary, Refusal},
+    parameters::{bad_path, payload_id},
+    request::{Api, of},
+};
+use aws_lc_rs::digest::{Context, SHA256};
+use axum::{
+    Extension,
+    body::{Body, Bytes},
+    extract::{Path, State, rejection::PathRejection},
+    http::{StatusCode, header},
+    response::{IntoResponse, Response},
+};
+use cretoai_client::OCTETS;
+use cretoai_entry::{Content, Stored, read};
+use cretoai_serve::Caller;
+use cretoai_types::{Hash, MAX_PAYLOAD_DATA, Outcome, Topic};
+use futures::{StreamExt, future::ready, stream};
+use std::{io, sync::Arc};
+use utoipa_axum::{router::OpenApiRouter, routes};
+
+/// Parts of one event that are read at a time.
+const PART_READS: usize = 4;
+
+pub(crate) fn documented() -> OpenApiRouter<Arc<Api>> {
+    OpenApiRouter::new().routes(routes!(get_entry))
+}
+
+fn not_found(code: &'static str, id: Hash, why: &str) -> ApiError {
+    ApiError::new(StatusCode::NOT_FOUND, code, format!("payload {id} {why}"))
+        .field("id")
+        .fix(format!("GET /v1/payloads/{id} returns the payload as it is stored"))
+}
+
+/// The content of a payload that executed, if the caller may read it. `None` is a raw payload.
+async fn stored(api: &Api, id: Hash, rights: Option<&Topics>) -> Result<Option<Stored>, ApiError> {
+    match api.ledger.lookup(id).await? {
+        Some(Lookup::Final { place, payload })
+            if place.outcome == Outcome::Executed
+                && allowed(rights, payload.topic.as_ref().map(Topic::as_str)) =>
+        {
+            Ok(read(&payload.data))
+        }
+        _ => Err(api.ledger.unknown_payload(&id)),
+    }
+}
+
+async fn part(api: Arc<Api>, id: Hash, rights: Option<Topics>) -> Result<Vec<u8>, ApiError> {
+    match stored(&api, id, rights.as_ref()).await? {
+        Some(Stored::Part(part)) => Ok(part.data),
+        _ => Err(not_found("missing_part", id, "is not a part of the event")),
+    }
+}
+
+/// Returns the event of an entry as it was sent, reassembled if it is stored in parts.
+#[utoipa::path(
+    get,
+    path = "/v1/entries/{id}",
+    tag = "entries",
+    params(
+        ("id" = String, Path, pattern = "^[0-9a-f]{64}$", description = "The id of the entry"),
+    ),
+    responses(
+        (status = 200, description = "The event", body = inline(Binary),
+            content_type = "application/octet-stream"),
+        Refusal<400>, Refusal<404>, Refusal<500>, Refusal<503>,
+    )
+)]
+async fn get_entry(
+    State(api): State<Arc<Api>>,
+    id: Result<Path<String>, PathRejection>,
+    caller: Option<Extension<Caller>>,
+    rights: Option<Extension<Topics>>,
+) -> Result<Response, ApiError> {
+    let id = payload_id(&id.map_err(bad_path)?.0)?;
+    let rights = rights.map(|Extension(rights)| rights);
+    let Some(Stored::Entry(entry)) = stored(&api, id, rights.as_ref()).await? else {
+        return Err(not_found("not_an_entry", id, "is not an entry"));
+    };
+    let head = [(header::CONTENT_TYPE, OCTETS)];
+    let (size, ids) = match entry.content {
+        Content::Inline(event) => return Ok((head, api.held(caller, event)?).into_response()),
+        Content::Withheld => return Err(not_found("digest_only", id, "has only a salted digest")),
+        Content::Parts { size, ids } => (size, ids),
+    };
+    let mut charge = api.answering.charge(of(caller));
+    if !charge.grow((PART_READS + 1) * MAX_PAYLOAD_DATA) {
+        return Err(ApiError::overloaded("this server holds too many unread responses"));
+    }
+    let reads = stream::iter(ids).map(move |id| part(Arc::clone(&api), id, rights.clone()));
+    let mut parts = reads.buffered(PART_READS).boxed();
+    // Retention deletes the first part first, and that can still be reported with a status.
+    let first = parts.next().await.transpose()?.unwrap_or_default();
+    let (digest, mut hasher, mut sent) = (entry.digest, Context::new(&SHA256), 0);
+    let checked = move |part: Result<Vec<u8>, ApiError>| {
+        let _held = &charge;
+        let part = part.map_err(|_| io::Error::other("a part of the event cannot be read"))?;
+        hasher.update(&part);
+        sent += part.len();
+        if sent >= size && (sent > size || hex::encode(hasher.clone().finish()) != digest) {
+            return Err(io::Error::other("the parts do not match the digest of the entry"));
+        }
+        Ok(Bytes::from(part))
+    };
+    let body = Body::from_stream(stream::once(ready(Ok(first))).chain(parts).map(checked));
+    Ok((head, [(header::CONTENT_LENGTH, size.to_string())], body).into_response())
+}
