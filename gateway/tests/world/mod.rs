@@ -18,10 +18,11 @@ use cretoai_client::{
     },
 };
 use cretoai_control::{api::Role, keys::SecretKey, tls::server_config};
+use cretoai_entry::EntryView;
 use cretoai_gateway::{Arguments, Listening, run_until};
 use cretoai_http_api::{
-    Answer, ApiError, Description, Ledger, Lookup, PAGE_PAYLOADS, Progress, Submitted, router,
-    unix_ms,
+    Answer, ApiError, Description, Found, Ledger, Lookup, PAGE_PAYLOADS, Progress, Search,
+    Submitted, router, unix_ms,
 };
 use cretoai_serve::{Arriving, Limits, Listener, Watch};
 use cretoai_types::{
@@ -281,6 +282,10 @@ impl Ledger for Node {
         Ok(self.shared.time_ms())
     }
 
+    fn accepts_relayed_entries(&self) -> bool {
+        true
+    }
+
     fn is_too_late(&self, _: Payload) -> Answer<'_, bool> {
         ready(Ok(!self.shared.lacks_quorum.load(Ordering::SeqCst)))
     }
@@ -368,6 +373,15 @@ impl Ledger for Node {
                 Ok(receipt)
             },
         ))
+    }
+
+    /// One entry for each record of the range.
+    fn search(&self, search: Search) -> Answer<'_, Found> {
+        let sender = Some(if self.manner == Manner::Lies { "forged" } else { "true" }.to_owned());
+        let entry = |sequence| EntryView { sequence, sender: sender.clone(), ..Default::default() };
+        let entries = (search.from..=search.to).map(entry);
+        let entries = entries.filter(|_| self.manner != Manner::Denies).collect();
+        ready(Ok(Found { entries, next: None }))
     }
 
     fn records(

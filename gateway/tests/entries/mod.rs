@@ -1,0 +1,77 @@
+//! The intake and search while some nodes are Byzantine or hold a part of the history.
+
+use crate::world::{
+    Gateway,
+    Manner::{self, Denies, Full, Honest, Lies, Pruned},
+    World, gateway, server,
+};
+use cretoai_client::Answer;
+use cretoai_entry::EntryPage;
+use std::time::Duration;
+
+const LIMIT: Duration = Duration::from_secs(60);
+
+async fn setup(manners: [Manner; 4], flags: &[&str]) -> (World, Gateway) {
+    let world = World::new(manners).await;
+    (0..9).for_each(|number| world.decide(number));
+    let (_, gateway) = gateway(&world, flags).await;
+    crate::follows(&gateway, 4).await;
+    (world, gateway)
+}
+
+async fn search(gateway: &Gateway) -> Answer {
+    server(gateway.clients).get("/v1/entries?to=8", LIMIT).await.unwrap()
+}
+
+async fn ingest(gateway: &Gateway) -> Answer {
+    let server = server(gateway.clients);
+    server.post("/v1/intake/audit", b"event".to_vec(), 1 << 16, LIMIT).await.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn search_ignores_a_node_that_forges_or_omits_entries() {
+    for manners in [[Lies, Honest, Honest, Honest], [Denies, Pruned, Honest, Honest]] {
+        let (_world, gateway) = setup(manners, &[]).await;
+        // Each request asks the nodes in another order.
+        for _ in 0..4 {
+            let page: EntryPage = search(&gateway).await.json().unwrap();
+            let senders: Vec<_> = page.entries.iter().map(|it| it.sender.as_deref()).collect();
+            assert_eq!((page.complete, senders), (true, vec![Some("true"); 8]), "{manners:?}");
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn search_that_one_node_covers_is_not_reported_as_complete() {
+    let (_world, gateway) = setup([Denies, Pruned, Pruned, Honest], &[]).await;
+    let response = search(&gateway).await;
+    let status = response.status.as_u16();
+    let page = response.json::<EntryPage>().ok();
+    assert!(page.map_or(matches!(status, 404 | 503), |page| !page.complete), "{status}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn intake_succeeds_only_for_entries_in_agreed_records() {
+    let (world, gateway) = setup([Lies, Full, Full, Honest], &[]).await;
+    for _ in 0..4 {
+        let before = world.records().len();
+        assert_eq!(ingest(&gateway).await.status, 200);
+        assert!(world.records().len() > before);
+    }
+    let (_world, gateway) = setup([Lies, Full, Full, Full], &[]).await;
+    let response = ingest(&gateway).await;
+    assert_eq!((response.status.as_u16(), response.header("retry-after")), (503, Some("1")));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rate_limit_is_503_at_the_intake() {
+    let (_world, gateway) = setup([Honest; 4], &["--requests-per-second", "1"]).await;
+    loop {
+        let response = ingest(&gateway).await;
+        if let Some(problem) = response.problem() {
+            assert_eq!((problem.status, problem.code.as_str()), (503, "rate_limited"));
+            assert!(response.header("retry-after").is_some());
+            return;
+        }
+    }
+}
