@@ -32,6 +32,15 @@ fn content_type(line: &[u8]) -> &'static str {
     if is_object { JSON_LINES } else { "text/plain" }
 }
 
+/// Why a line that is stored as text may not be what its writer meant.
+fn doubt(line: &[u8]) -> Option<&'static str> {
+    let line = line.trim_ascii();
+    if line.contains(&b'\r') {
+        return Some("contains a carriage return; only LF and CRLF end a line");
+    }
+    (line.starts_with(b"{") || line == b"[").then_some("is not a JSON object on one line")
+}
+
 /// Cuts the input into batches, until `send` returns false. A batch also ends where the input
 /// pauses, so that a line from a pipe does not wait for the next one.
 fn batches(input: Box<dyn Read>, mut send: impl FnMut(Batch) -> bool) -> Result<()> {
@@ -44,7 +53,7 @@ fn batches(input: Box<dyn Read>, mut send: impl FnMut(Batch) -> bool) -> Result<
     } else if input.buffer().starts_with(b"\xef\xbb\xbf") {
         input.consume(3);
     }
-    let (mut batch, mut count) = (Batch::default(), 0);
+    let (mut batch, mut count, mut has_warned) = (Batch::default(), 0, false);
     for number in 1.. {
         let mut line = Vec::new();
         if input.by_ref().take(MAX_LINE_BYTES as u64 + 1).read_until(b'\n', &mut line)? == 0 {
@@ -53,6 +62,10 @@ fn batches(input: Box<dyn Read>, mut send: impl FnMut(Batch) -> bool) -> Result<
         ensure!(line.len() <= MAX_LINE_BYTES, "line {number} exceeds {MAX_LINE_BYTES} bytes");
         if !matches!(line.as_slice(), b"\n" | b"\r\n") {
             let content_type = content_type(&line);
+            if let Some(why) = doubt(&line).filter(|_| content_type != JSON_LINES && !has_warned) {
+                eprintln!("cretoai: line {number} {why}; such lines are stored as plain text");
+                has_warned = true;
+            }
             if count > 0 && content_type != batch.content_type {
                 count = 0;
                 if !send(std::mem::take(&mut batch)) {
@@ -142,6 +155,14 @@ mod tests {
         ];
         assert_eq!(cut(text.into()), expected);
         assert_eq!(cut(text.encode_utf16().flat_map(u16::to_le_bytes).collect()), expected);
+    }
+
+    #[test]
+    fn broken_json_and_bare_carriage_returns_are_doubted() {
+        for line in ["{\"a\":1,}\n", "[\n", "a\rb\r"] {
+            assert!(doubt(line.as_bytes()).is_some(), "{line}");
+        }
+        assert_eq!(doubt(b"[info] started\r\n"), None);
     }
 
     #[test]
