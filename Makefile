@@ -79,6 +79,9 @@ install-test: ## cargo install from git with and without --locked, and a project
 rollback: ## build ccc1d406; it and this commit take turns on one chain (25 min)
 	@scripts/long/released rollback
 
+keycloak: ## the gateway's OIDC rules against a real Keycloak; needs Java 17 and Maven (3 min)
+	@$(TEST_BINARIES) && scripts/long/keycloak
+
 soak: ## load with random pod kills and partitions, MINUTES=30; then KILLS=1000 of one node (80 min)
 	@scripts/long/under-load soak --minutes $(or $(MINUTES),30)
 	@scripts/long/kills $(or $(KILLS),1000)

@@ -6,6 +6,7 @@
 
 use crate::{
     ApiError, Tally, Topics,
+    capacity::Capacity,
     commit::{WINDOW_BYTES, store},
     json::abridged,
     openapi::{Binary, Refusal},
@@ -22,18 +23,14 @@ use axum::{
 };
 use cretoai_entry::{ANONYMOUS, IntakeResult, Metadata, clip_subject};
 use cretoai_intake::{Encoding, Events, Format, Rejection, split};
-use cretoai_serve::{Budget, Caller, Charge};
+use cretoai_serve::{Caller, Charge};
 use percent_encoding::percent_decode;
 use serde::Deserialize;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
-use tokio::{sync::Semaphore, time::timeout};
+use tokio::time::timeout;
 use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
-/// Bytes of requests that are being received or stored, all callers together.
-const BUDGET: usize = 192 << 20;
-/// Requests that are decoded at a time. Their memory is charged only once its size is known.
-const DECODERS: usize = 2;
 const DECODER_WAIT: Duration = Duration::from_secs(3);
 /// Bounds that keep the envelope of the largest event within one payload.
 const MAX_ATTRIBUTE_BYTES: usize = 8 << 10;
@@ -44,18 +41,6 @@ const ENVELOPE_BYTES: usize = 512;
 /// The name of the authenticated caller. A layer before the router adds it to a request.
 #[derive(Clone, Debug)]
 pub struct Sender(pub Arc<str>);
-
-/// The resources that intake requests share.
-pub(crate) struct Capacity {
-    budget: Arc<Budget>,
-    decoders: Arc<Semaphore>,
-}
-
-impl Default for Capacity {
-    fn default() -> Self {
-        Self { budget: Budget::new(BUDGET), decoders: Arc::new(Semaphore::new(DECODERS)) }
-    }
-}
 
 impl Capacity {
     /// Decompresses and splits a body, and charges its events in place of `received`.

@@ -8,6 +8,7 @@
 
 mod batch;
 mod caching;
+mod capacity;
 mod commit;
 mod entry_stream;
 mod epochs;

@@ -1,6 +1,6 @@
 //! The state of port 8080 that all paths share, and the caller of a request.
 
-use crate::{ApiBackend, ApiError, intake::Capacity, parameters::number, streams::Streams};
+use crate::{ApiBackend, ApiError, capacity::Capacity, parameters::number, streams::Streams};
 use axum::{
     Extension,
     body::Body,

@@ -6,14 +6,12 @@
 
 mod encoding;
 mod json;
-mod otlp;
 mod rules;
 mod split;
 
 pub use encoding::Encoding;
-pub use otlp::to_json as otlp_to_json;
 pub use rules::{IntakeArguments, Rules, TopicRule};
-pub use split::{Event, Events, Format, split};
+pub use split::{Event, Events, Format, otlp::to_json as otlp_to_json, split};
 
 /// The size of the largest request body as it is sent, in bytes.
 pub const MAX_BODY_BYTES: usize = 20 << 20;

@@ -5,14 +5,57 @@
 //! number of epochs, so a conflict is an error.
 
 use crate::{
+    checkpoint::CheckpointCertificate,
     crypto::Verifier,
     genesis::Genesis,
     hash::Hash,
     ids::{Epoch, Sequence},
     pin::{EpochPin, PinError},
-    receipt::{EpochStep, ReceiptError},
+    quorum::MAX_MEMBERS,
+    receipt_error::ReceiptError,
+    validators::Validators,
 };
 use borsh::{BorshDeserialize, BorshSerialize};
+
+/// The step from the validators of one epoch to those of the next.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct EpochStep {
+    /// The checkpoint that ended the epoch, signed by its validators.
+    pub certificate: CheckpointCertificate,
+    /// The validators of the next epoch.
+    pub validators: Validators,
+}
+
+impl EpochStep {
+    /// Verifies that the validators of the epoch that ended, `ended`, signed for the next ones.
+    ///
+    /// # Errors
+    /// [`ReceiptError::Epoch`].
+    pub fn verify(
+        &self,
+        chain_id: Hash,
+        ended: &Validators,
+        verifier: &dyn Verifier,
+    ) -> Result<(), ReceiptError> {
+        let wrong = |why: String| ReceiptError::Epoch { epoch: ended.epoch, why };
+        self.certificate
+            .verify(chain_id, ended, verifier)
+            .map_err(|error| wrong(format!("its closing certificate is invalid: {error}")))?;
+        if self.certificate.state.successor != Some(self.validators.hash())
+            || ended.epoch.0.checked_add(1) != Some(self.validators.epoch.0)
+        {
+            return Err(wrong("it names other validators for the next epoch".to_owned()));
+        }
+        let members = &self.validators.members;
+        if !(1..=MAX_MEMBERS).contains(&members.len()) || !members.is_sorted_by(|a, b| a.id < b.id)
+        {
+            return Err(wrong(format!(
+                "the next epoch does not have 1 to {MAX_MEMBERS} validators in order of their ids"
+            )));
+        }
+        Ok(())
+    }
+}
 
 /// The end of one epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]

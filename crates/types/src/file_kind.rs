@@ -6,7 +6,9 @@
 use crate::{
     genesis::SignedGenesis,
     receipt::Receipt,
+    receipt_error::ReceiptError,
     topic::quoted,
+    version::{Version, is_version},
     wire::{DecodeError, decode, decode_first},
 };
 use borsh::BorshDeserialize;
@@ -90,10 +92,35 @@ impl FileKind {
     }
 }
 
-/// Whether a release could give a format this version. Text and most other formats start with a
-/// higher byte.
-pub(crate) const fn is_version(byte: u8) -> bool {
-    matches!(byte, 1..=31)
+impl SignedGenesis {
+    /// Reads canonical bytes; nothing is verified yet.
+    ///
+    /// # Errors
+    /// When the bytes are not exactly one signed genesis.
+    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        FileKind::Genesis.decode(bytes)
+    }
+}
+
+impl Receipt {
+    /// Reads a receipt without verifying it.
+    ///
+    /// # Errors
+    /// [`ReceiptError::Version`] or [`ReceiptError::Encoding`].
+    pub fn decode(bytes: &[u8]) -> Result<Self, ReceiptError> {
+        match (FileKind::Receipt.decode::<(Version<VERSION>, Self)>(bytes), bytes.first()) {
+            (Ok((_, receipt)), _) => Ok(receipt),
+            (Err(error), Some(&found)) if is_other_version(found, &error) => {
+                Err(ReceiptError::Version(found))
+            }
+            (Err(error), _) => Err(error.into()),
+        }
+    }
+}
+
+/// Whether decoding failed at a first byte that is another version, and not that of another format.
+fn is_other_version(first: u8, error: &DecodeError) -> bool {
+    is_version(first) && error.reason.starts_with("it is of version")
 }
 
 /// Whether a CR precedes every LF. Keys and signatures have an LF in every 256 bytes on average.

@@ -5,13 +5,12 @@ use crate::{
     admins::{AdminPolicy, AdminSignatures, MAX_ADMINS, TooFewAdmins},
     checkpoint::CheckpointCertificate,
     crypto::{PublicKey, Signature, Signer, Verifier},
-    file_kind::FileKind,
     hash::{Hash, TaggedHasher},
     ids::{Epoch, NodeId, Sequence},
     quorum::{FaultModel, MAX_MEMBERS, Quorum},
     validators::{MAX_NAME, Member, PROTOCOL, Parameters, Validators},
     version::Version,
-    wire::{DecodeError, encode},
+    wire::encode,
 };
 use borsh::{BorshDeserialize, BorshSerialize};
 use std::collections::BTreeSet;
@@ -293,14 +292,6 @@ impl SignedGenesis {
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         encode(self)
-    }
-
-    /// Reads canonical bytes; nothing is verified yet.
-    ///
-    /// # Errors
-    /// When the bytes are not exactly one signed genesis.
-    pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
-        FileKind::Genesis.decode(bytes)
     }
 
     /// Checks the signatures and [`Genesis::validate`].

@@ -12,30 +12,25 @@
 //! needs no node, no clock and no network. `docs/reference/receipts.md` specifies the bytes.
 
 use crate::{
-    certificate::{Certificate, CertificateError},
+    certificate::Certificate,
     checkpoint::CheckpointCertificate,
     crypto::Verifier,
     domain::Domain,
-    epoch_chain::{EpochChain, EpochError},
-    file_kind::{FileKind, is_version},
+    epoch_chain::{EpochChain, EpochError, EpochStep},
     genesis::Genesis,
     hash::Hash,
     ids::{Epoch, Sequence},
     merkle::MerklePath,
     outcome::{Outcome, OutcomeLeaf},
     proposal::{Proposal, RecordLink},
-    quorum::MAX_MEMBERS,
+    receipt_error::{ReceiptError, VERSION},
     topic::quoted,
     validators::Validators,
-    version::Version,
     vote::Phase,
-    wire::{DecodeError, encode},
+    wire::encode,
 };
 use borsh::{BorshDeserialize, BorshSerialize};
 use std::fmt;
-
-/// The version of the format, which is the first byte of an encoded receipt.
-const VERSION: u8 = 1;
 
 /// The most bytes of an encoded receipt that servers give and programs read. A receipt grows with
 /// each epoch of its chain: by 27 KiB with 4 validators, and by 180 KiB with 31.
@@ -44,46 +39,6 @@ pub const MAX_RECEIPT: usize = 64 << 20;
 /// The most records between the record of the payload and the certificate: those of two checkpoint
 /// intervals.
 pub const MAX_FOLLOWING: usize = 2_048;
-
-/// The step from the validators of one epoch to those of the next.
-#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub struct EpochStep {
-    /// The checkpoint that ended the epoch, signed by its validators.
-    pub certificate: CheckpointCertificate,
-    /// The validators of the next epoch.
-    pub validators: Validators,
-}
-
-impl EpochStep {
-    /// Verifies that the validators of the epoch that ended, `ended`, signed for the next ones.
-    ///
-    /// # Errors
-    /// [`ReceiptError::Epoch`].
-    pub fn verify(
-        &self,
-        chain_id: Hash,
-        ended: &Validators,
-        verifier: &dyn Verifier,
-    ) -> Result<(), ReceiptError> {
-        let wrong = |why: String| ReceiptError::Epoch { epoch: ended.epoch, why };
-        self.certificate
-            .verify(chain_id, ended, verifier)
-            .map_err(|error| wrong(format!("its closing certificate is invalid: {error}")))?;
-        if self.certificate.state.successor != Some(self.validators.hash())
-            || ended.epoch.0.checked_add(1) != Some(self.validators.epoch.0)
-        {
-            return Err(wrong("it names other validators for the next epoch".to_owned()));
-        }
-        let members = &self.validators.members;
-        if !(1..=MAX_MEMBERS).contains(&members.len()) || !members.is_sorted_by(|a, b| a.id < b.id)
-        {
-            return Err(wrong(format!(
-                "the next epoch does not have 1 to {MAX_MEMBERS} validators in order of their ids"
-            )));
-        }
-        Ok(())
-    }
-}
 
 /// The certificate of a quorum that covers the record.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
@@ -122,72 +77,11 @@ pub struct Receipt {
     pub proof: ReceiptProof,
 }
 
-/// Why a receipt proves nothing.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum ReceiptError {
-    /// The receipt is of another version.
-    #[error(
-        "it is a receipt of version {0}, and this program reads version {VERSION}; use the program \
-         of the release that made it"
-    )]
-    Version(u8),
-    /// The bytes are not exactly one receipt.
-    #[error("it is not a valid receipt: {}", .0.reason)]
-    Encoding(DecodeError),
-    /// The receipt is of another chain than the genesis.
-    #[error("it is from chain {receipt}, but the genesis is that of chain {genesis}")]
-    OtherChain {
-        /// The chain id in the receipt.
-        receipt: Hash,
-        /// The chain id of the genesis.
-        genesis: Hash,
-    },
-    /// The validators of an epoch do not follow from those of the epoch before, or the record lies
-    /// outside its epoch.
-    #[error("epoch {epoch} does not verify: {why}")]
-    Epoch {
-        /// The epoch.
-        epoch: Epoch,
-        /// The reason.
-        why: String,
-    },
-    /// The path does not lead from the outcome to the record.
-    #[error("the outcome is not one that the record commits to")]
-    Outcome,
-    /// The certificate covers other records.
-    #[error("its certificate is about other records than its own")]
-    OtherRecord,
-    /// The certificate does not verify.
-    #[error("its certificate does not verify: {0}")]
-    Certificate(CertificateError),
-}
-
-// Not `#[from]`, which would make the cause a source and print it twice.
-impl From<DecodeError> for ReceiptError {
-    fn from(error: DecodeError) -> Self {
-        Self::Encoding(error)
-    }
-}
-
 impl Receipt {
     /// The bytes of the receipt: the version, then the canonical encoding.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         [&[VERSION], encode(self).as_slice()].concat()
-    }
-
-    /// Reads a receipt without verifying it.
-    ///
-    /// # Errors
-    /// [`ReceiptError::Version`] or [`ReceiptError::Encoding`].
-    pub fn decode(bytes: &[u8]) -> Result<Self, ReceiptError> {
-        match (FileKind::Receipt.decode::<(Version<VERSION>, Self)>(bytes), bytes.first()) {
-            (Ok((_, receipt)), _) => Ok(receipt),
-            (Err(error), Some(&found)) if is_other_version(found, &error) => {
-                Err(ReceiptError::Version(found))
-            }
-            (Err(error), _) => Err(error.into()),
-        }
     }
 
     /// Verifies the whole receipt against the genesis of the chain. The genesis alone cannot show
@@ -303,11 +197,6 @@ impl Receipt {
     pub fn validators(&self, genesis: &Genesis) -> Validators {
         self.epochs.last().map_or_else(|| genesis.validators(), |step| step.validators.clone())
     }
-}
-
-/// Whether decoding failed at a first byte that is another version, and not that of another format.
-fn is_other_version(first: u8, error: &DecodeError) -> bool {
-    is_version(first) && error.reason.starts_with("it is of version")
 }
 
 /// Prints the receipt's statement in one sentence. The statement is true once the receipt was

@@ -1,12 +1,17 @@
 //! The version byte of the formats that outlive a release: files that people keep and sign.
 
-use crate::file_kind::is_version;
 use borsh::{BorshDeserialize, BorshSerialize, io};
 
 /// The first byte of a format of version `V`. Bytes of any other version are refused by their
 /// number. Hashes and signatures cover it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Version<const V: u8>;
+
+/// Whether a release could give a format this version. Text and most other formats start with a
+/// higher byte.
+pub(crate) const fn is_version(byte: u8) -> bool {
+    matches!(byte, 1..=31)
+}
 
 impl<const V: u8> BorshSerialize for Version<V> {
     fn serialize<W: io::Write>(&self, writer: &mut W) -> io::Result<()> {

@@ -11,9 +11,13 @@
 //! | what came before a restore | `w` nodes give the same answer, because the ids are the old chain's |
 //! | records, vertices, evidence, searches | `w` nodes give the same answer |
 
-use super::{follower::Chain, members::Node, read::older_nodes, submit::submission};
+use super::{follower::Chain, members::Node};
 use crate::{client, metrics::Metrics};
-use cretoai_client::api::{EvidenceList, NodeStatus, RecordPage, VertexView};
+use axum::http::StatusCode;
+use cretoai_client::{
+    Naming, Submission,
+    api::{EvidenceList, NodeStatus, RecordPage, VertexView},
+};
 use cretoai_control::api::{PeerStatus, QuorumStatus, Role};
 use cretoai_http_api::{
     Answer, ApiError, EPOCHS_BYTES, Found, Ledger, Lookup, PAGE_PAYLOADS, Progress, Search,
@@ -327,4 +331,19 @@ impl Ledger for QuorumBackend {
             ..NodeStatus::default()
         }
     }
+}
+
+/// A payload as it is sent to nodes.
+pub(super) fn submission(payload: Payload) -> Submission {
+    let naming = Naming::of(&payload);
+    let topic = payload.topic.map(|topic| topic.as_str().to_owned());
+    Submission { data: payload.data.into(), topic, naming }
+}
+
+/// The refusal when nodes of an older release ignore the parameter `vertex` of a list.
+fn older_nodes() -> ApiError {
+    let detail = "the nodes run a release that cannot find the record of a vertex";
+    ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "older_nodes", detail)
+        .fix("upgrade the nodes, or list records with ?from= and compare their `lanes`")
+        .retry_after_ms(60_000)
 }

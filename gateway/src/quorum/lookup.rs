@@ -1,10 +1,10 @@
 //! Quorum reads of one payload: its position, and whether it can still execute.
 
 use super::{
-    backend::{NEXT, QuorumBackend, READ},
+    backend::{NEXT, QuorumBackend, READ, submission},
     members::Node,
     read::{ROUND, ROUNDS, disagree},
-    submit::{repeat, submission},
+    submit::repeat,
     verdict::{Known, Report, Tally, Verdict},
 };
 use axum::http::StatusCode;

@@ -147,14 +147,6 @@ pub(super) fn disagree() -> ApiError {
         .retry_after_ms(1_000)
 }
 
-/// The refusal when nodes of an older release ignore the parameter `vertex` of a list.
-pub(super) fn older_nodes() -> ApiError {
-    let detail = "the nodes run a release that cannot find the record of a vertex";
-    ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "older_nodes", detail)
-        .fix("upgrade the nodes, or list records with ?from= and compare their `lanes`")
-        .retry_after_ms(60_000)
-}
-
 /// Passes on that the nodes have deleted the requested records.
 fn pruned(problem: Problem) -> ApiError {
     let refusal = ApiError::new(StatusCode::NOT_FOUND, "pruned", problem.detail);

@@ -5,9 +5,8 @@ use super::{
     members::Node,
 };
 use axum::http::StatusCode;
-use cretoai_client::{Answer as Reply, Error, Naming, Rule, Submission, race};
+use cretoai_client::{Answer as Reply, Error, Rule, Submission, race};
 use cretoai_http_api::{ApiError, Progress};
-use cretoai_types::Payload;
 use std::{
     collections::BTreeSet,
     sync::{
@@ -42,13 +41,6 @@ enum Try {
     Failed(Error),
     /// The node gave it up, or was lost. A decision may order it all the same.
     GivenUp,
-}
-
-/// A payload as it is sent to nodes.
-pub(super) fn submission(payload: Payload) -> Submission {
-    let naming = Naming::of(&payload);
-    let topic = payload.topic.map(|topic| topic.as_str().to_owned());
-    Submission { data: payload.data.into(), topic, naming }
 }
 
 /// A node's answer to a submission whose time is over.

@@ -1,6 +1,8 @@
 //! The formats of requests, and where their events begin and end.
 
-use crate::{MAX_DECODED_BYTES, MAX_EVENTS, Rejection, json, otlp};
+pub(crate) mod otlp;
+
+use crate::{MAX_DECODED_BYTES, MAX_EVENTS, Rejection, json};
 use bytes::Bytes;
 use cretoai_entry::{clip_subject, is_json};
 use serde_json::value::RawValue;
