@@ -1,121 +1,94 @@
 //! Checks the files of a database, before RocksDB opens them and right after.
 //!
-//! The rule: nothing is created over the remains of a database. If the file CURRENT is missing,
-//! RocksDB would make a new database. It would take a truncated MANIFEST for a shorter one, and
-//! then delete every file that the MANIFEST does not name. Nor does a node begin on a database that
-//! lacks a file: RocksDB opens most of them only when they are read.
+//! Invariant: nothing is created over the remains of a database. If the file CURRENT is missing,
+//! RocksDB would make a new database. Nor does a node begin on a database that lacks a file: RocksDB
+//! opens most of them only when they are read. `power_loss` checks the MANIFEST and the WAL.
 
 use super::{Storage, StorageError, VERTICES, segments};
 use rocksdb::LiveFile;
+use rustix::fs::{FlockOperation, fcntl_lock};
 use std::{
     fs::{self, File},
-    io::{self, Read},
-    path::{Path, PathBuf},
+    io,
+    path::Path,
 };
 
 /// The content of a folder.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Found {
     Nothing,
     /// A database, with tables or without.
     Database {
         tables: bool,
+        /// The file that CURRENT names.
+        manifest: String,
     },
 }
 
 impl Found {
     /// Whether column families may be made. A first start that was cut off has made some of them,
     /// and no table yet.
-    pub(super) const fn is_new(self) -> bool {
-        matches!(self, Self::Nothing | Self::Database { tables: false })
+    pub(super) const fn is_new(&self) -> bool {
+        matches!(self, Self::Nothing | Self::Database { tables: false, .. })
     }
 }
 
 /// The ending of RocksDB's files of vertices.
 pub(super) const BLOB: &str = ".blob";
 
-/// The largest MANIFEST. RocksDB begins a new one long before that size.
-const MAX_MANIFEST: u64 = 1 << 30;
+/// The sorted names of the files in a directory.
+pub(super) fn names(path: &Path) -> io::Result<Vec<String>> {
+    let name = |entry: io::Result<fs::DirEntry>| Ok(entry?.file_name().to_string_lossy().into());
+    let mut names: Vec<String> = fs::read_dir(path)?.map(name).collect::<io::Result<_>>()?;
+    names.sort_unstable();
+    Ok(names)
+}
 
-/// Looks at a folder without changing it.
+/// Inspects a directory without changing it.
 pub(super) fn look(path: &Path) -> Result<Found, StorageError> {
     let folder = |source| StorageError::Folder { path: path.to_owned(), source };
     let damaged = |what| StorageError::Damaged { path: path.to_owned(), what };
-    let mut files = Vec::new();
-    match std::fs::read_dir(path) {
-        Ok(entries) => {
-            for entry in entries {
-                files.push(entry.map_err(folder)?.file_name().to_string_lossy().into_owned());
-            }
-        }
+    let files = match names(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Found::Nothing),
-        Err(error) => return Err(folder(error)),
-    }
-    files.sort_unstable();
-    let current = path.join("CURRENT");
+        files => files.map_err(folder)?,
+    };
+    let endings = [".sst", ".log", segments::ENDING];
+    let data = files.iter().find(|file| endings.iter().any(|ending| file.ends_with(ending)));
+    // An interrupted first start leaves CURRENT or its first MANIFEST, and has stored nothing yet.
     if !files.iter().any(|file| file == "CURRENT") {
-        // An interrupted first start leaves only a MANIFEST, and has stored nothing yet.
-        let endings = [".sst", ".log", segments::ENDING];
-        let data = |file: &&String| endings.iter().any(|ending| file.ends_with(ending));
-        return match files.iter().find(data) {
+        return match data {
             None => Ok(Found::Nothing),
-            Some(file) => Err(damaged(format!("{file} is there, and CURRENT is missing"))),
+            Some(file) => Err(damaged(format!("{file} exists, but CURRENT is missing"))),
         };
     }
-    let named = std::fs::read_to_string(&current).map_err(folder)?;
-    let name = named.strip_suffix('\n').unwrap_or_default();
-    if !name.starts_with("MANIFEST-") {
+    let named = fs::read(path.join("CURRENT")).map_err(folder)?;
+    let named = named.strip_suffix(b"\n").unwrap_or_default();
+    let manifest = String::from_utf8_lossy(named).into_owned();
+    if manifest == "MANIFEST-000001" && data.is_none() && !files.contains(&manifest) {
+        return Ok(Found::Nothing);
+    }
+    if !manifest.starts_with("MANIFEST-") {
         return Err(damaged("CURRENT names no MANIFEST".to_owned()));
     }
-    let manifest: PathBuf = path.join(name);
-    let bytes = match File::open(&manifest) {
-        Ok(file) => {
-            let mut bytes = Vec::new();
-            file.take(MAX_MANIFEST).read_to_end(&mut bytes).map_err(folder)?;
-            bytes
-        }
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            return Err(damaged(format!("{name}, which CURRENT names, is missing")));
-        }
-        Err(error) => return Err(folder(error)),
-    };
-    if is_whole(&bytes) {
-        Ok(Found::Database { tables: files.iter().any(|file| file.ends_with(".sst")) })
-    } else {
-        Err(damaged(format!("{name} has {} bytes and ends within a record", bytes.len())))
-    }
+    Ok(Found::Database { tables: files.iter().any(|file| file.ends_with(".sst")), manifest })
 }
 
-/// Blocks of RocksDB's log format. A record has a header of checksum (4), length (2) and type (1).
-const BLOCK: usize = 32 * 1024;
-const HEADER: usize = 7;
-/// Types of records that a later one continues: first and middle.
-const CONTINUED: [u8; 2] = [2, 3];
-
-/// Whether a log ends behind a whole record. Checksums are RocksDB's business.
-fn is_whole(log: &[u8]) -> bool {
-    let mut continued = true;
-    for block in log.chunks(BLOCK) {
-        let mut rest = block;
-        while let [_, _, _, _, low, high, kind, data @ ..] = rest {
-            let length = usize::from(u16::from_le_bytes([*low, *high]));
-            if (*kind, length) == (0, 0) {
-                // The rest of the file is preallocated space.
-                rest = &[];
-                break;
+/// Holds RocksDB's lock of a database, so that no node begins to work on it. `lock` is its file.
+pub(super) fn hold(path: &Path, lock: io::Result<File>) -> Result<Option<File>, StorageError> {
+    let folder = |source| StorageError::Folder { path: path.to_owned(), source };
+    match lock {
+        Ok(file) => match fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive) {
+            Ok(()) => Ok(Some(file)),
+            Err(rustix::io::Errno::AGAIN | rustix::io::Errno::ACCESS) => {
+                Err(StorageError::InUse { path: path.to_owned() })
             }
-            let Some(next) = data.get(length..) else { return false };
-            continued = CONTINUED.contains(kind);
-            rest = next;
-        }
-        // A block that is full ends with less than a header of zeros.
-        let fills = block.len() == BLOCK && rest.len() < HEADER;
-        let ends_well = rest.is_empty() || (fills && rest.iter().all(|byte| *byte == 0));
-        if !ends_well {
-            return false;
-        }
+            Err(error) => Err(folder(error.into())),
+        },
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        // No node can work there, and the data may have to be saved from a disk that fails.
+        Err(error) if error.kind() == io::ErrorKind::ReadOnlyFilesystem => Ok(None),
+        Err(error) => Err(folder(error)),
     }
-    !continued
 }
 
 impl Storage {
@@ -154,5 +127,20 @@ impl Storage {
             )));
         }
         self.check_segments()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    #[test]
+    fn a_database_on_a_read_only_file_system_is_read_without_its_lock() {
+        let read_only = io::ErrorKind::ReadOnlyFilesystem.into();
+        assert!(hold(Path::new("db"), Err(read_only)).unwrap().is_none());
+        let forbidden = io::ErrorKind::PermissionDenied.into();
+        assert!(hold(Path::new("db"), Err(forbidden)).is_err());
     }
 }

@@ -6,7 +6,7 @@
 
 use super::{
     CONSENSUS, FAMILIES, FINALIZED, FamilySize, RECENT, StorageError, VERTICES,
-    offline::hold,
+    files::hold,
     votes::{FORMAT_KEY, GENESIS},
 };
 use borsh::{BorshDeserialize, BorshSerialize};

@@ -24,9 +24,12 @@ mod files;
 mod format1;
 mod history;
 mod lanes;
+mod log_format;
+mod manifest;
 mod offline;
 mod options;
 mod page_cache;
+mod power_loss;
 mod proofs;
 mod rebuild;
 mod receipt;
@@ -39,6 +42,7 @@ mod sizes;
 mod snapshot;
 mod topics;
 mod votes;
+mod wal;
 
 use crate::{metrics::Metrics, sync::lock};
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -59,6 +63,7 @@ pub use offline::{FamilySize, MAX_FAULTS, Stopped, Verified};
 pub use options::{StorageOptions, own_write_buffer};
 use options::{cache, db_options, families, family_options};
 pub use page_cache::Released;
+pub use power_loss::TornTail;
 use proofs::{Range, Sweep};
 pub use rebuild::{Others, Rebuilt};
 pub use receipt::Receipted;
@@ -79,6 +84,7 @@ use std::{
     time::{Duration, Instant},
 };
 use votes::{CHECKPOINT, MARK, NEW_VIEW, PREPARED, STALE, STATE, SUCCESSOR, VIEW_CHANGE};
+use wal::SyncMarker;
 
 const VERTICES: &str = "vertices";
 const EDGES: &str = "edges";
@@ -181,6 +187,7 @@ pub struct Storage {
     segments: Segments,
     /// Whether rows may be in memory alone, and not in the log. It is held during each write.
     unlogged: Mutex<bool>,
+    sync_marker: SyncMarker,
     /// The records since the newest kept proof; nothing until they are counted.
     range: Mutex<Option<Range>>,
     sweep: Mutex<Sweep>,
@@ -203,7 +210,7 @@ pub struct Storage {
 
 impl Storage {
     /// Opens the database. In a folder without any file of a database it makes one. Over the
-    /// remains of one it makes nothing.
+    /// remains of one it makes nothing. Writes that a power loss tore are truncated first.
     ///
     /// # Errors
     /// When RocksDB cannot open the database: another process holds it, a permission is missing, or
@@ -215,6 +222,7 @@ impl Storage {
         metrics: Arc<Metrics>,
     ) -> Result<Self, StorageError> {
         Format1Store::refuse(path)?;
+        power_loss::recover(path)?;
         let found = files::look(path)?;
         background::start();
         let mut db_options = db_options(options);
@@ -261,6 +269,7 @@ impl Storage {
             metrics,
             segments: Segments::of(path),
             unlogged: Mutex::default(),
+            sync_marker: SyncMarker::of(path),
             range: Mutex::new(None),
             sweep: Mutex::default(),
             states: Mutex::default(),
@@ -395,9 +404,16 @@ impl Storage {
         self.commit_alike(batch)
     }
 
+    /// An empty batch for a turn. Its leading sync marker outlives the loss of the batch's end.
+    fn turn_batch(&self) -> WriteBatch {
+        let mut batch = WriteBatch::with_capacity_bytes(BATCH_CAPACITY);
+        self.sync_marker.append_to(&mut batch);
+        batch
+    }
+
     /// The rows of a turn, with its vertices in them.
     fn batch(&self, turn: &Turn) -> Result<WriteBatch, StorageError> {
-        let mut batch = WriteBatch::with_capacity_bytes(BATCH_CAPACITY);
+        let mut batch = self.turn_batch();
         self.put_writes(&mut batch, turn, turn.writes.iter())?;
         Ok(batch)
     }
@@ -449,7 +465,7 @@ impl Storage {
     fn commit_after(
         &self,
         synced: Duration,
-        batch: WriteBatch,
+        mut batch: WriteBatch,
         sync: bool,
     ) -> Result<(), StorageError> {
         let mut unlogged = lock(&self.unlogged);
@@ -460,9 +476,11 @@ impl Storage {
         }
         let mut options = WriteOptions::default();
         options.set_sync(sync);
+        self.sync_marker.append_to(&mut batch);
         let began = Instant::now();
         self.db.write_opt(batch, &options).map_err(|e| self.failed(e))?;
         if sync {
+            self.sync_marker.advance(self.db.latest_sequence_number());
             self.metrics.rocksdb_write.observe((synced + began.elapsed()).as_secs_f64());
         }
         Ok(())
@@ -476,11 +494,12 @@ impl Storage {
     /// The same for a caller that keeps other writes from beginning.
     fn write_alike(
         &self,
-        batch: WriteBatch,
+        mut batch: WriteBatch,
         unlogged: &MutexGuard<'_, bool>,
     ) -> Result<(), StorageError> {
         let mut options = WriteOptions::default();
         options.disable_wal(**unlogged);
+        self.sync_marker.append_to(&mut batch);
         self.db.write_opt(batch, &options).map_err(|e| self.failed(e))
     }
 

@@ -1,11 +1,14 @@
 //! The store of a stopped node, read without any change.
 //!
 //! The rule: nothing in its folder is written. RocksDB replays the log in memory, and a node that
-//! starts meanwhile waits for the lock that this process holds.
+//! starts meanwhile waits for the lock that this process holds. If a power loss tore the store,
+//! RocksDB reads a temporary view of it as the next start will recover it.
 
 use super::{
     CONSENSUS, Extent, FAMILIES, Finalized, Storage, StorageError, StorageOptions, VERTICES,
-    db_options, families, files,
+    db_options, families,
+    files::{self, hold},
+    power_loss::{Recovery, TornTail},
 };
 use crate::metrics::Metrics;
 use cretoai_control::keys::MlDsa87;
@@ -14,13 +17,12 @@ use cretoai_types::{
     outcomes_root,
 };
 use rocksdb::{Cache, DB, IteratorMode, Options, ReadOptions};
-use rustix::fs::{FlockOperation, fcntl_lock};
 use std::{
     collections::BTreeMap,
     fs::{File, OpenOptions},
     io,
     ops::Deref,
-    path::Path,
+    path::{Path, PathBuf},
     sync::Arc,
 };
 use tempfile::TempDir;
@@ -30,9 +32,12 @@ pub struct Stopped {
     storage: Storage,
     /// The options of an opening that skips nothing.
     strict: Options,
+    /// The directory that RocksDB reads: the database, or its recovered view.
+    opened: PathBuf,
+    recovery: Recovery,
     /// RocksDB's own lock, if there is one.
     _lock: Option<File>,
-    /// The folder for RocksDB's own log.
+    /// The directory for RocksDB's own log and for the view.
     _log: TempDir,
 }
 
@@ -45,6 +50,12 @@ impl Deref for Stopped {
 }
 
 impl Stopped {
+    /// The torn writes that the next start truncates. They are not damage.
+    #[must_use]
+    pub fn torn_tails(&self) -> &[TornTail] {
+        &self.recovery.tails
+    }
+
     /// Does what [`Storage::verify`] does, and checks the log and the lengths of files as well.
     ///
     /// # Errors
@@ -66,10 +77,14 @@ impl Stopped {
     /// Checks that no record of the log was skipped, because the newest votes may be in it. Damaged
     /// tables of other column families do not matter here.
     pub(super) fn check_signed(&self) -> Result<(), StorageError> {
-        let opened = DB::open_cf_for_read_only(&self.strict, self.path(), [CONSENSUS], false);
-        opened.map(drop).map_err(|source| {
-            self.damaged(format!("the newest signatures of this node may be lost ({source})"))
-        })
+        let lost = |why: &str| {
+            self.damaged(format!("the newest signatures of this node may be lost ({why})"))
+        };
+        if let Some(corruption) = &self.recovery.corrupt_wal {
+            return Err(lost(corruption));
+        }
+        let opened = DB::open_cf_for_read_only(&self.strict, &self.opened, [CONSENSUS], false);
+        opened.map(drop).map_err(|source| lost(source.as_ref()))
     }
 }
 
@@ -110,24 +125,6 @@ impl Verified {
     }
 }
 
-/// Holds RocksDB's lock of a database, so that no node begins to work on it. `lock` is its file.
-pub(super) fn hold(path: &Path, lock: io::Result<File>) -> Result<Option<File>, StorageError> {
-    let folder = |source| StorageError::Folder { path: path.to_owned(), source };
-    match lock {
-        Ok(file) => match fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive) {
-            Ok(()) => Ok(Some(file)),
-            Err(rustix::io::Errno::AGAIN | rustix::io::Errno::ACCESS) => {
-                Err(StorageError::InUse { path: path.to_owned() })
-            }
-            Err(error) => Err(folder(error.into())),
-        },
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
-        // No node can work there, and the data may have to be saved from a disk that fails.
-        Err(error) if error.kind() == io::ErrorKind::ReadOnlyFilesystem => Ok(None),
-        Err(error) => Err(folder(error)),
-    }
-}
-
 impl Storage {
     /// Opens the database of a stopped node without changing it.
     ///
@@ -142,19 +139,25 @@ impl Storage {
             return Err(folder(io::Error::new(io::ErrorKind::NotFound, "there is no database")));
         }
         let log = tempfile::tempdir().map_err(folder)?;
+        let recovery = Recovery::plan(path)?;
+        let mut opened = path.to_owned();
+        if !recovery.is_empty() {
+            opened = log.path().join("view");
+            recovery.preview(path, &opened).map_err(folder)?;
+        }
         let mut db_options = db_options(options);
         db_options.set_db_log_dir(log.path());
         // A damaged table is noticed when it is read, and does not hide the others. RocksDB then
         // also skips damaged records of the log, which `check_signed` notices.
         db_options.set_paranoid_checks(false);
         let cache = Cache::new_lru_cache(options.cache_bytes);
-        let families = families(&cache, path);
-        let db = DB::open_cf_descriptors_read_only(&db_options, path, families, false)
+        let families = families(&cache, &opened);
+        let db = DB::open_cf_descriptors_read_only(&db_options, &opened, families, false)
             .map_err(|source| StorageError::of(path, source))?;
         let metrics = Metrics::new().map_err(|error| folder(io::Error::other(error)))?;
         let storage = Self::of(db, path, Arc::new(metrics)).of_this_format()?;
         db_options.set_paranoid_checks(true);
-        Ok(Stopped { storage, strict: db_options, _lock: lock, _log: log })
+        Ok(Stopped { storage, strict: db_options, opened, recovery, _lock: lock, _log: log })
     }
 
     /// The sizes of the column families.
@@ -347,19 +350,4 @@ impl Storage {
 fn is_sound(vertex: &CheckedVertex, id: &Hash) -> bool {
     let payloads: Vec<Hash> = vertex.payloads().map(|(id, _)| id).collect();
     vertex.id() == *id && merkle_root(&payloads) == vertex.header().payload_root
-}
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::unwrap_used)]
-
-    use super::*;
-
-    #[test]
-    fn a_database_on_a_read_only_file_system_is_read_without_its_lock() {
-        let read_only = io::ErrorKind::ReadOnlyFilesystem.into();
-        assert!(hold(Path::new("db"), Err(read_only)).unwrap().is_none());
-        let forbidden = io::ErrorKind::PermissionDenied.into();
-        assert!(hold(Path::new("db"), Err(forbidden)).is_err());
-    }
 }

@@ -38,8 +38,8 @@ pub(super) fn db_options(options: StorageOptions) -> Options {
     // The MANIFEST names the closed logs with their synced lengths. Without these logs there is no
     // start. The newest log is not among them.
     db_options.set_track_and_verify_wals_in_manifest(true);
-    // Only the record that a crash cut off may be missing at the end of a log. Damage before it
-    // stops the start. RocksDB's default would silently drop everything after the damage.
+    // `power_loss` has truncated any torn tail, so an invalid record stops the start. RocksDB's
+    // default would silently drop everything after it.
     db_options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
     db_options.set_db_write_buffer_size(options.write_buffer_bytes);
     db_options.set_max_total_wal_size(options.write_buffer_bytes as u64);

@@ -14,7 +14,7 @@
 //! only after its turn, because this node's own must be durable before anybody gets it.
 
 use super::{
-    BATCH_CAPACITY, CONSENSUS, FORMAT, METADATA, Storage, StorageError, VERTICES,
+    CONSENSUS, FORMAT, METADATA, Storage, StorageError, VERTICES,
     lanes::{Place, place, slot_of},
     retention::undamaged,
     votes::FORMAT_KEY,
@@ -247,7 +247,7 @@ impl Storage {
             turn.writes.iter().filter(|it| !matches!(it, Write::Vertex(it) if is_for_file(it)));
         let is_due = newest.waiting >= MOST_WAITING || needs(turn, &waiting);
         if is_due || others.clone().next().is_some() {
-            let mut batch = WriteBatch::with_capacity_bytes(BATCH_CAPACITY);
+            let mut batch = self.turn_batch();
             let mut synced = Duration::ZERO;
             if is_due {
                 synced =

@@ -116,6 +116,11 @@ pub fn run(arguments: &DbArguments) -> anyhow::Result<()> {
 }
 
 fn checked(node: &Node) -> anyhow::Result<Verified> {
+    for tail in node.stopped.torn_tails() {
+        print(&format!(
+            "{tail}, left by a crash or power loss; the node truncates it at its next start\n"
+        ))?;
+    }
     let mut progress = Progress::new("checked");
     Ok(node.stopped.verify(&node.genesis, |done, all| progress.tell(done, all, "decisions"))?)
 }

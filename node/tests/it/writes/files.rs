@@ -17,14 +17,14 @@ use std::{
 };
 
 /// Every file of a folder with its bytes.
-fn files(folder: &Path) -> BTreeMap<String, Vec<u8>> {
+pub(super) fn files(folder: &Path) -> BTreeMap<String, Vec<u8>> {
     let entries = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap());
     let data = entries.filter(|entry| !entry.file_name().to_string_lossy().starts_with("LO"));
     data.map(|e| (e.file_name().into_string().unwrap(), std::fs::read(e.path()).unwrap())).collect()
 }
 
 /// A store with tables and a log, closed.
-fn closed() -> tempfile::TempDir {
+pub(super) fn closed() -> tempfile::TempDir {
     let mut disk = Disk::new();
     // RocksDB holds the first one, and a file of the node's own the second.
     for data in [vec![7; 1_000], vec![7; 10_000]] {
@@ -43,7 +43,7 @@ fn closed() -> tempfile::TempDir {
     folder
 }
 
-fn refused(folder: &Path) -> String {
+pub(super) fn refused(folder: &Path) -> String {
     let options = StorageOptions { cache_bytes: 8 << 20, write_buffer_bytes: 8 << 20 };
     let metrics = Arc::new(Metrics::new().unwrap());
     match Storage::open(folder, options, metrics) {
