@@ -76,6 +76,9 @@ pub(super) fn family_options(cache: &Cache, name: &str) -> Options {
     let mut family = with_hints(name).unwrap_or_default();
     // With RocksDB's default of 2, all writes stop if a flush is still under way at the next one.
     family.set_max_write_buffer_number(3);
+    // A memtable counts against the write buffer in whole arena blocks. With the default of 1 MiB,
+    // one row in each family would overflow the smallest buffer and force a flush.
+    family.set_arena_block_size(64 << 10);
     family.set_block_based_table_factory(&table);
     family.set_compression_type(match name {
         // Most of their bytes are ids and signatures, which do not become smaller.

@@ -5,6 +5,7 @@ use crate::{
     cluster::http,
     host,
     init::{Process, command, finalised, init, run},
+    pruned::decide,
     recent::raw,
     store::{Cluster, Validator, admin, key_of, open, payload},
 };
@@ -199,9 +200,14 @@ fn a_damaged_store_is_made_whole_from_the_others_and_remembers_what_it_signed() 
 /// The first store is damaged in its oldest part, two are in their newest, and the last one in all.
 #[test]
 fn four_stores_that_are_damaged_in_different_places_heal_each_other() {
-    let (mut cluster, _) = decided(40);
-    // Now the data of the others are in tables, too.
-    (0..3).for_each(|node| cluster.restart(node));
+    let mut cluster = Cluster::new(4);
+    // Each restart makes a table. RocksDB would merge four of them.
+    for round in 0..3 {
+        decide(&mut cluster, (0..13).map(|n| payload(round * 13 + n, 3_000)));
+        let newest = cluster.validators.iter().map(|it| it.engine.executed()).max().unwrap();
+        cluster.run_until("all have executed it", |cluster| cluster.all_at_least(newest));
+        (0..4).for_each(|node| cluster.restart(node));
+    }
     cluster.validators.clear();
     let folder = |node: usize| cluster.folder.path().join(node.to_string());
     for family in ["finalized", BODIES] {

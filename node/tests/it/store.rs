@@ -6,7 +6,7 @@ use crate::recent::raw;
 use cretoai_client::api::{Accused, EvidenceItem};
 use cretoai_consensus::{
     Message,
-    engine::{Config, Engine, Input, Limits, Now, Recipient, Recovered, Role, Timing},
+    engine::{Config, Engine, Input, Limits, Now, Recipient, Recovered, Role, Timing, Turn},
 };
 use cretoai_control::keys::{MlDsa87, SecretKey};
 use cretoai_node::{
@@ -22,7 +22,7 @@ use cretoai_types::{
 use std::{collections::VecDeque, path::Path, sync::Arc, time::Duration};
 
 /// The time at which a cluster usually begins, Unix milliseconds.
-const WALL: u64 = 1_800_000_000_000;
+pub(crate) const WALL: u64 = 1_800_000_000_000;
 
 pub(crate) struct Validator {
     pub(crate) engine: Engine,
@@ -41,14 +41,23 @@ pub(crate) struct Cluster {
     executed: Vec<(NodeId, Sequence, Vec<Outcome>)>,
     /// The node that may be seen to break rules.
     liar: Option<NodeId>,
+    options: StorageOptions,
+    pub(crate) observer: Option<Observer>,
 }
+
+/// Sees each turn of each node after its write and before its messages.
+type Observer = Box<dyn FnMut(usize, &Turn) + Send + Sync>;
 
 pub(crate) const fn options() -> StorageOptions {
     StorageOptions { cache_bytes: 8 << 20, write_buffer_bytes: 8 << 20 }
 }
 
 pub(crate) fn open(folder: &Path) -> Storage {
-    Storage::open(folder, options(), Arc::new(Metrics::new().unwrap())).unwrap()
+    open_with(folder, options())
+}
+
+fn open_with(folder: &Path, options: StorageOptions) -> Storage {
+    Storage::open(folder, options, Arc::new(Metrics::new().unwrap())).unwrap()
 }
 
 fn start(genesis: &Genesis, seed: &[u8; 32], storage: &Storage) -> Engine {
@@ -97,10 +106,20 @@ impl Cluster {
 
     /// A cluster whose stores are filled before its engines start.
     pub(crate) fn on(genesis: Genesis, seeds: Vec<[u8; 32]>, fill: impl Fn(&Storage)) -> Self {
+        Self::in_directory(tempfile::tempdir().unwrap(), options(), genesis, seeds, fill)
+    }
+
+    /// The same in a directory that may hold stores already.
+    pub(crate) fn in_directory(
+        folder: tempfile::TempDir,
+        options: StorageOptions,
+        genesis: Genesis,
+        seeds: Vec<[u8; 32]>,
+        fill: impl Fn(&Storage),
+    ) -> Self {
         let wall_ms = genesis.created_ms;
-        let folder = tempfile::tempdir().unwrap();
         let validators = (0..).map(NodeId).zip(seeds).map(|(own, seed)| {
-            let storage = open(&folder.path().join(own.0.to_string()));
+            let storage = open_with(&folder.path().join(own.0.to_string()), options);
             fill(&storage);
             Validator { engine: start(&genesis, &seed, &storage), storage, seed, down: false }
         });
@@ -114,6 +133,8 @@ impl Cluster {
             flying: VecDeque::new(),
             executed: Vec::new(),
             liar: None,
+            options,
+            observer: None,
         }
     }
 
@@ -137,6 +158,9 @@ impl Cluster {
             turn.violations.iter().filter(|violation| Some(violation.node) != self.liar).collect();
         assert!(strange.is_empty(), "{strange:?}");
         validator.storage.write(&turn).unwrap();
+        if let Some(observer) = &mut self.observer {
+            observer(i, &turn);
+        }
         for execution in turn.executions {
             let outcomes =
                 execution.vertices.iter().flat_map(|(_, outcomes)| outcomes.clone()).collect();
@@ -227,7 +251,7 @@ impl Cluster {
         let known = (old.engine.executed(), old.engine.chain_hash(), old.engine.time_ms());
         let seed = old.seed;
         drop(old);
-        let storage = open(&self.folder.path().join(i.to_string()));
+        let storage = open_with(&self.folder.path().join(i.to_string()), self.options);
         let engine = start(&self.genesis, &seed, &storage);
         assert_eq!((engine.executed(), engine.chain_hash(), engine.time_ms()), known);
         self.validators.insert(i, Validator { engine, storage, seed, down: false });
@@ -273,6 +297,23 @@ fn payloads_become_final_on_every_store_and_survive_restarts() {
     assert_eq!(*outcomes, [Outcome::Duplicate { executed_at: first.sequence }]);
     let hashes: Vec<_> = cluster.validators.iter().map(|v| v.engine.chain_hash()).collect();
     assert!(hashes.iter().all(|hash| *hash == hashes[0]));
+}
+
+#[test]
+fn smallest_write_buffer_is_not_flushed_before_it_fills() {
+    // The least that `own_write_buffer` leaves of write_buffer_mb = 8.
+    let options = StorageOptions { write_buffer_bytes: 5 << 20, ..options() };
+    let (directory, seeds) = (tempfile::tempdir().unwrap(), (1..=4).map(|n| [n; 32]));
+    let seeds: Vec<_> = seeds.collect();
+    let mut cluster =
+        Cluster::in_directory(directory, options, genesis(&seeds, WALL), seeds, |_| ());
+    for n in 1..=20 {
+        cluster.submit(0, &payload(n, 2_000));
+        cluster.run_until("a decision", |c| c.all_at_least(Sequence(n.into())));
+    }
+    cluster.validators.clear();
+    let tables = crate::damage::parts(&cluster.folder.path().join("0"), "consensus");
+    assert!(tables.is_empty(), "{tables:?}");
 }
 
 #[test]
