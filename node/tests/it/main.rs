@@ -19,6 +19,7 @@ mod largest;
 mod memory;
 mod migration;
 mod nat;
+mod power_loss;
 mod process;
 mod pruned;
 mod recent;
