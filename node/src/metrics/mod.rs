@@ -5,17 +5,15 @@
 
 mod exemplars;
 mod peers;
-mod process;
 mod sizes;
 
 use crate::{guest::is_guest, process::version::VERSION};
 use cretoai_types::{Member, NodeId};
 use exemplars::Exemplars;
 use peers::PeerMetrics;
-use process::ProcessMetrics;
 use prometheus::{
     Encoder, Gauge, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, IntGaugeVec,
-    Opts, Registry, TextEncoder, core::Collector,
+    Opts, Registry, TextEncoder, core::Collector, process_collector::ProcessCollector,
 };
 pub use sizes::SizeMetrics;
 use std::time::Duration;
@@ -105,7 +103,6 @@ pub struct Metrics {
     /// Compactions that run.
     pub rocksdb_running_compactions: IntGauge,
     log_lines_dropped: IntCounter,
-    process: ProcessMetrics,
 }
 
 /// The reason why a metric could not be set up: its name is malformed or exists twice. Only a
@@ -130,6 +127,7 @@ impl Metrics {
     /// [`MetricsError`].
     pub fn new() -> Result<Self, MetricsError> {
         let registry = Registry::new();
+        registry.register(Box::new(ProcessCollector::for_self()))?;
         let r = &registry;
         let build = labelled_gauge(
             r,
@@ -339,7 +337,6 @@ impl Metrics {
                 "cretoai_rocksdb_running_compactions",
                 "Compactions that run",
             )?,
-            process: ProcessMetrics::new(r)?,
             log_lines_dropped: counter(
                 r,
                 "cretoai_log_lines_dropped_total",
@@ -419,7 +416,6 @@ impl Metrics {
     /// # Errors
     /// [`MetricsError`].
     pub fn render(&self) -> Result<Vec<u8>, MetricsError> {
-        self.process.read();
         self.peers.forget_former();
         let dropped = cretoai_serve::logging::dropped();
         let told = self.log_lines_dropped.get();
@@ -563,7 +559,12 @@ mod tests {
         ] {
             assert!(text.contains(name), "{name} is missing in\n{text}");
         }
-        assert!(process::resident_memory().unwrap() > 1 << 20);
+        let value = |name: &str| -> f64 {
+            text.lines().find_map(|line| line.strip_prefix(name)).unwrap().trim().parse().unwrap()
+        };
+        assert!(value("process_resident_memory_bytes") > 1e6);
+        assert!(value("process_start_time_seconds") > 1e9);
+        assert!((3.0..=value("process_max_fds")).contains(&value("process_open_fds")));
     }
 
     /// The rules of `promtool check metrics`.
