@@ -23,7 +23,7 @@ use socket2::{Domain, Protocol, Socket, Type};
 use std::{
     io,
     net::{SocketAddr, UdpSocket},
-    sync::Arc,
+    sync::{Arc, Once},
     time::Duration,
 };
 
@@ -191,17 +191,33 @@ fn bind(listen: SocketAddr) -> io::Result<UdpSocket> {
     if listen.is_ipv6() {
         socket.set_only_v6(false)?;
     }
-    // The system gives what it allows (net.core.rmem_max); QUIC works with less.
-    for (what, result) in [
-        ("receive", socket.set_recv_buffer_size(SOCKET_BUFFER)),
-        ("send", socket.set_send_buffer_size(SOCKET_BUFFER)),
-    ] {
-        if let Err(error) = result {
-            tracing::debug!(%error, "the UDP {what} buffer keeps its size");
-        }
+    // QUIC works with smaller buffers, so a refusal is no error.
+    if let Err(error) = socket.set_send_buffer_size(SOCKET_BUFFER) {
+        tracing::debug!(%error, "cannot enlarge the UDP send buffer");
+    }
+    if let Ok(granted) = set_receive_buffer(&socket, SOCKET_BUFFER)
+        && granted < SOCKET_BUFFER
+    {
+        // A process binds the port more than once.
+        static WARNED: Once = Once::new();
+        WARNED.call_once(|| {
+            tracing::warn!(
+                granted,
+                requested = SOCKET_BUFFER,
+                "the UDP receive buffer is smaller than requested, so bursts may lose packets; run \
+                 `sysctl -w net.core.rmem_max={SOCKET_BUFFER}` on the host"
+            );
+        });
     }
     socket.bind(&listen.into())?;
     Ok(socket.into())
+}
+
+/// Requests a receive buffer and returns the size that was granted, which Linux caps silently.
+fn set_receive_buffer(socket: &Socket, bytes: usize) -> io::Result<usize> {
+    socket.set_recv_buffer_size(bytes)?;
+    // Linux reports twice the size, to account for its own bookkeeping.
+    Ok(socket.recv_buffer_size()? / 2)
 }
 
 #[cfg(test)]
@@ -217,6 +233,13 @@ mod tests {
     #[test]
     fn the_heartbeats_of_an_idle_engine_keep_connections_alive() {
         assert!(KEEP_ALIVE > Timing::default().quiet);
+    }
+
+    #[test]
+    fn receive_buffer_above_the_system_limit_is_reported_as_smaller() {
+        let socket = Socket::new(Domain::IPV4, Type::DGRAM, None).unwrap();
+        assert_eq!(set_receive_buffer(&socket, 64 << 10).unwrap(), 64 << 10);
+        assert!(set_receive_buffer(&socket, 1 << 30).unwrap() < 1 << 30);
     }
 
     /// The endpoint of a node.
