@@ -30,6 +30,10 @@ use tokio_rustls::{TlsConnector, client::TlsStream};
 /// The most time that one call may take, the connection included.
 pub const CALL_LIMIT: Duration = Duration::from_secs(5);
 
+/// The delays before the retries of an interrupted handshake.
+const BACKOFF: [Duration; 3] =
+    [Duration::from_millis(50), Duration::from_millis(200), Duration::from_millis(800)];
+
 /// Why a call to a node failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ControlError {
@@ -45,11 +49,9 @@ pub enum ControlError {
         /// The system's error.
         source: io::Error,
     },
-    /// The TLS handshake failed: the node has another key than expected, or does not admit ours.
-    #[error(
-        "TLS with {address}: {source}; the node admits only the control key that its \
-        CRETO_CONTROL_KEY names"
-    )]
+    /// The TLS handshake failed: the node has another key than expected, does not admit ours, or
+    /// closed the connection.
+    #[error("TLS with {address}: {source}; {}", handshake_advice(.source))]
     Handshake {
         /// The node's address.
         address: SocketAddr,
@@ -90,6 +92,21 @@ pub enum ControlError {
         /// The reason.
         source: AttestationError,
     },
+}
+
+/// Whether the connection ended without a TLS alert. A node does that to a slow handshake or when it
+/// is out of connections. It rejects a key with an alert.
+fn is_interrupted(error: &io::Error) -> bool {
+    use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof};
+    matches!(error.kind(), UnexpectedEof | ConnectionReset | ConnectionAborted | BrokenPipe)
+}
+
+fn handshake_advice(error: &io::Error) -> &'static str {
+    if is_interrupted(error) {
+        "the node closed the connection, as it does when overloaded or restarting; try again"
+    } else {
+        "the node admits only the control key that its CRETO_CONTROL_KEY names"
+    }
 }
 
 /// A client with one key. Every call makes a connection of its own.
@@ -415,8 +432,24 @@ async fn within_limit<T>(
     tokio::time::timeout(CALL_LIMIT, call).await.unwrap_or(Err(ControlError::Timeout { address }))
 }
 
-/// Opens a connection; the node proved the key that is returned.
+/// Opens a connection and returns the key that the node proved. An interrupted handshake is retried,
+/// which is safe because no request has been sent.
 pub(crate) async fn connect(
+    address: SocketAddr,
+    config: Arc<rustls::ClientConfig>,
+) -> Result<(PublicKey, TlsStream<TcpStream>), ControlError> {
+    for delay in BACKOFF {
+        match connect_once(address, Arc::clone(&config)).await {
+            Err(ControlError::Handshake { source, .. }) if is_interrupted(&source) => {
+                tokio::time::sleep(delay).await;
+            }
+            result => return result,
+        }
+    }
+    connect_once(address, config).await
+}
+
+async fn connect_once(
     address: SocketAddr,
     config: Arc<rustls::ClientConfig>,
 ) -> Result<(PublicKey, TlsStream<TcpStream>), ControlError> {
@@ -485,7 +518,7 @@ pub(crate) fn describe(address: SocketAddr, error: &hyper::Error) -> ControlErro
         if let Some(io) = e.downcast_ref::<io::Error>()
             && let Some(tls) = io.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>())
         {
-            // It is the server that refuses: it is who it should be.
+            // A TLS alert means that the server rejected our key.
             let refused = matches!(tls, rustls::Error::AlertReceived(_));
             let kind = if refused { io::ErrorKind::PermissionDenied } else { io.kind() };
             return ControlError::Handshake {
