@@ -6,6 +6,7 @@
 //! | `creto-engine` | takes events, runs the engine's turns, writes, then sends and answers |
 //! | `creto-serve` | answers peers' fetches from the store, within a rate |
 //! | `creto-watch`, `creto-disk` | watch the engine's progress and the free space |
+//! | `creto-backfill` | copies the restored history, if the node joined after a restore |
 //! | `creto-log` | writes the log |
 //! | `creto-net` | the members' network: reads, decodes and verifies their messages |
 //! | tokio | the ports of clients, operator and Prometheus |
@@ -13,6 +14,7 @@
 //! The rule of the engine is kept in one place, [`engine_thread`]: a turn's writes are durable
 //! before its messages leave, and a write that fails ends the process.
 
+mod backfill;
 mod engine_thread;
 mod event;
 pub(crate) mod fair_queue;
@@ -35,10 +37,11 @@ use crate::{
     guest::is_guest,
     identity::Identity,
     metrics::Metrics,
-    storage::Storage,
+    storage::{Backfill, Storage},
     transport::{Heard, Inbound, KnownEpochs, Seeker, Transport},
 };
 use anyhow::Context;
+use backfill::BackfillThread;
 use cretoai_consensus::{
     Message,
     engine::{self, Engine},
@@ -176,6 +179,15 @@ impl Runtime for NodeRuntime {
             ends: Box::new(ends),
         };
         transport.follow_epochs(key, known)?;
+        let history = Arc::clone(&storage);
+        let respond = move |request: &[u8]| {
+            history.serve_backfill(request).unwrap_or_else(|error| {
+                tracing::debug!(%error, "cannot serve a peer's history request");
+                Vec::new()
+            })
+        };
+        transport.serve_history(key, Box::new(respond))?;
+        let backfill = Backfill::resume(&storage, &genesis)?;
         transport.take_turns();
         transport
             .find(&Seeker {
@@ -232,6 +244,10 @@ impl Runtime for NodeRuntime {
             Arc::clone(&vitals),
         );
         tokio::spawn(follow(Arc::downgrade(&node), config.clone(), running.clone()));
+        let reserve = config.storage.reserve_mb << 20;
+        let backfill = backfill
+            .map(|it| BackfillThread::spawn(it, Arc::clone(&storage), transport.clone(), reserve))
+            .transpose()?;
         let thread = EngineThread {
             engine,
             verifier,
@@ -246,7 +262,7 @@ impl Runtime for NodeRuntime {
             config: running,
             began: Instant::now(),
         };
-        node.runs_on(Threads { engine: thread.spawn()?, serving, requests, watch });
+        node.runs_on(Threads { engine: thread.spawn()?, serving, requests, watch, backfill });
         Ok(node)
     }
 

@@ -15,6 +15,7 @@
 //! may come with a later turn: see `segments`.
 
 mod archive;
+mod backfill;
 mod background;
 mod entries;
 mod error;
@@ -45,6 +46,7 @@ mod votes;
 mod wal;
 
 use crate::{metrics::Metrics, sync::lock};
+pub use backfill::Backfill;
 use borsh::{BorshDeserialize, BorshSerialize};
 use cretoai_archive::ChainProof;
 use cretoai_consensus::engine::{Execution, Turn, Write};
@@ -204,6 +206,8 @@ pub struct Storage {
     /// The chains whose records a restore brought, the oldest first, with their ids; nothing until
     /// they are read.
     past: OnceLock<Vec<(Hash, ChainProof)>>,
+    /// Replaces an empty `past` when a backfill begins.
+    adopted_past: OnceLock<Vec<(Hash, ChainProof)>>,
     /// The evidence that counted, as far as a reader has asked.
     evidence: Mutex<Vec<Listed>>,
 }
@@ -279,6 +283,7 @@ impl Storage {
             unfreed: Mutex::default(),
             damage: Mutex::default(),
             past: OnceLock::new(),
+            adopted_past: OnceLock::new(),
             evidence: Mutex::default(),
         }
     }

@@ -20,8 +20,8 @@ use cretoai_types::{
 use rocksdb::WriteBatch;
 use std::collections::HashMap;
 
-const LINEAGE: &[u8] = b"restored/lineage";
-const PROGRESS: &[u8] = b"restored/progress";
+pub(super) const LINEAGE: &[u8] = b"restored/lineage";
+pub(super) const PROGRESS: &[u8] = b"restored/progress";
 
 /// The end of the imported records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
@@ -44,6 +44,10 @@ pub struct Import {
     places: Vec<(NodeId, Height)>,
     outcomes: Vec<Vec<Outcome>>,
     newest: Option<(Sequence, Hash, u64)>,
+}
+
+fn with_id(chain: ChainProof) -> (Hash, ChainProof) {
+    (chain.genesis.genesis.chain_id(), chain)
 }
 
 impl Storage {
@@ -72,14 +76,23 @@ impl Storage {
     }
 
     /// The chains that this one continues and whose records are here, the oldest first, with their
-    /// ids. This is read only once there is a genesis, because the list never changes from then on.
+    /// ids. This is read only once there is a genesis, because only a backfill changes it then.
     pub(super) fn past(&self) -> Result<&[(Hash, ChainProof)], StorageError> {
-        if let Some(past) = self.past.get() {
+        if let Some(past) = self.adopted_past.get().or(self.past.get()) {
             return Ok(past);
         }
         let past = self.restored()?.map(|(lineage, _)| lineage.0).unwrap_or_default();
-        let with_id = |chain: ChainProof| (chain.genesis.genesis.chain_id(), chain);
         Ok(self.past.get_or_init(|| past.into_iter().map(with_id).collect()))
+    }
+
+    /// Makes the chains of a lineage that was just stored known to readers.
+    pub(super) fn adopt_past(&self, lineage: &Lineage) {
+        self.adopted_past.get_or_init(|| lineage.0.iter().cloned().map(with_id).collect());
+    }
+
+    /// Whether the store is known to have the lineage of older chains. Never waits for the disk.
+    pub(crate) fn has_past(&self) -> bool {
+        self.adopted_past.get().or(self.past.get()).is_some_and(|past| !past.is_empty())
     }
 
     /// The histories that the chain of `genesis` continues, the oldest first. Older ones than the

@@ -33,7 +33,7 @@ use std::{
 };
 
 const PREFIX: &[u8] = b"snapshot/";
-const BASE: &[u8] = b"base";
+pub(super) const BASE: &[u8] = b"base";
 
 /// The least time of the chain between two snapshots that are kept.
 const INTERVAL_MS: u64 = 30_000;
@@ -63,7 +63,8 @@ pub struct Base {
 impl Base {
     /// Whether a payload may have executed up to this place.
     pub(super) const fn may_have_executed(&self, payload: &Payload) -> bool {
-        payload.valid_until_ms <= self.time_ms.saturating_add(VALIDITY_WINDOW_MS)
+        self.sequence.0 > 0
+            && payload.valid_until_ms <= self.time_ms.saturating_add(VALIDITY_WINDOW_MS)
     }
 
     /// Whether this node can judge the payloads of all later decisions on its own, without asking

@@ -1,12 +1,12 @@
 //! Accepts connections of members and guests.
 
 use super::{
-    Class, Shared,
+    Class, EPOCHS_ALPN, HISTORY_ALPN, Shared,
     dial::{self, who},
-    epoch_sync, lock,
+    epoch_sync, history, lock,
     nat::turn::is_behind_relay,
     peers::{Peer, RemoteNode, Violation},
-    quic::{CLOSE_SUPERFLUOUS, CLOSE_VIOLATION, refusal_of},
+    quic::{CLOSE_SUPERFLUOUS, CLOSE_VIOLATION, has_alpn, refusal_of},
     read,
 };
 use crate::metrics::Port;
@@ -173,8 +173,11 @@ async fn receive(shared: &Arc<Shared>, endpoint: &quinn::Endpoint, connection: C
             return shared.metrics.refused(Port::Quic, "unknown_key");
         }
     };
-    if epoch_sync::is_question(&connection) {
+    if has_alpn(&connection, EPOCHS_ALPN) {
         return epoch_sync::answer(shared, &peer, &connection).await;
+    }
+    if has_alpn(&connection, HISTORY_ALPN) {
+        return history::serve(shared, &peer, &connection).await;
     }
     let Ok(unopened) = peer.unopened.try_acquire() else {
         connection.close(CLOSE_SUPERFLUOUS, b"too many connections without a stream");

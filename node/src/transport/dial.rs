@@ -366,6 +366,7 @@ pub(super) async fn serve(
     if !relayed {
         shared.book.reached(peer.fingerprint, connection.remote_address());
     }
+    *lock(&peer.address) = Some(connection.remote_address());
     (shared.inbound)(Inbound::Connected(peer.id));
     let [vote, data, bulk] = streams;
     let remote = connection.remote_address();

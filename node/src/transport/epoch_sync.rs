@@ -17,7 +17,7 @@ use cretoai_control::{
     tls::Expect,
 };
 use cretoai_types::{Epoch, EpochStep, Hash, Member, PublicKey, Validators, encode};
-use quinn::{Connection, crypto::rustls::HandshakeData};
+use quinn::Connection;
 use std::{
     collections::{BTreeMap, btree_map::Entry},
     net::SocketAddr,
@@ -298,12 +298,6 @@ pub(super) async fn ask(shared: &Shared, endpoint: &quinn::Endpoint, target: Soc
             }
         }
     }
-}
-
-/// Whether the other end made a connection only to ask for the ends of epochs.
-pub(super) fn is_question(connection: &Connection) -> bool {
-    let agreed = connection.handshake_data().and_then(|data| data.downcast::<HandshakeData>().ok());
-    agreed.is_some_and(|agreed| agreed.protocol.as_deref() == Some(EPOCHS_ALPN))
 }
 
 /// Answers a member or guest that asks for the ends of epochs.

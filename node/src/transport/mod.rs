@@ -37,6 +37,7 @@ mod accept;
 mod dial;
 mod discovery;
 mod epoch_sync;
+mod history;
 mod mtu_probe;
 mod nat;
 mod peers;
@@ -83,6 +84,8 @@ use tokio::{
 pub const ALPN: &[u8] = b"cretoai/1";
 /// The ALPN name of a question for the ends of epochs.
 const EPOCHS_ALPN: &[u8] = b"cretoai-epochs/1";
+/// The ALPN name of a request for the restored history.
+const HISTORY_ALPN: &[u8] = b"cretoai-history/1";
 
 /// The largest frame. It is the protocol's limit, because a node has to fit the records that came
 /// in one frame into one again.
@@ -246,6 +249,7 @@ struct Shared {
     book: AddressBook,
     /// Empty as long as this node neither learns of later epochs nor tells others.
     epochs: OnceLock<Epochs>,
+    history: OnceLock<history::History>,
     metrics: Arc<Metrics>,
     inbound: Box<dyn Fn(Inbound) -> Heard + Send + Sync>,
     /// The last addresses of the names in the configuration. Members are there.
@@ -353,6 +357,7 @@ impl Transport {
             peers,
             book: AddressBook::new(Arc::clone(&metrics)),
             epochs: OnceLock::new(),
+            history: OnceLock::new(),
             metrics,
             inbound: Box::new(inbound),
             expected: Arc::default(),
@@ -472,6 +477,9 @@ impl Transport {
         self.endpoint.close(quic::CLOSE_SHUTDOWN, b"this node is shutting down");
         if let Some(epochs) = self.shared.epochs.get() {
             epochs.close();
+        }
+        if let Some(history) = self.shared.history.get() {
+            history.close();
         }
         let mut tasks = std::mem::take(&mut *lock(&self.tasks));
         let ended = tokio::time::timeout(Duration::from_secs(1), async {

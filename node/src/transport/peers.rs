@@ -21,7 +21,7 @@ const MAX_GUESTS: usize = 8;
 const GUEST_LIFETIME: Duration = Duration::from_secs(3_600);
 /// How often the key of a connected peer is looked up again.
 const LOOK_AGAIN: Duration = Duration::from_secs(60);
-/// The most connections on which a peer asks for the ends of epochs. Each makes this node hold what
+/// The most connections on which a peer asks for epochs or history. Each makes this node hold what
 /// a connection may carry unread. The second one is for a peer that has just closed the first.
 const MAX_QUESTIONS: usize = 2;
 /// The most connections on which a peer has not opened a stream yet. An honest one dials fewer
@@ -83,6 +83,8 @@ pub(super) struct Peer {
     pub(super) fingerprint: Hash,
     /// The queue of frames for the peer.
     pub(super) outgoing: Mutex<Option<Arc<Outgoing>>>,
+    /// The address of this node's newest connection to it.
+    pub(super) address: Mutex<Option<std::net::SocketAddr>>,
     /// Its connection to us.
     pub(super) accepted: Mutex<Option<quinn::Connection>>,
     /// Notified when the peer has connected to this node.
@@ -106,6 +108,7 @@ impl Peer {
             fingerprint: key.fingerprint(),
             key,
             outgoing: Mutex::new(None),
+            address: Mutex::new(None),
             accepted: Mutex::new(None),
             arrived: Notify::new(),
             budgets: Class::ALL.map(|class| Arc::new(Semaphore::new(class.budget_kib()))),

@@ -2,7 +2,7 @@
 //! few MiB, and timers that notice a dead member within three seconds.
 
 use super::{
-    ALPN, EPOCHS_ALPN, TransportError,
+    ALPN, EPOCHS_ALPN, HISTORY_ALPN, TransportError,
     nat::stun::Stun,
     socket::{LONGEST_PACKET, Socket as MembersSocket},
 };
@@ -15,7 +15,7 @@ use quinn::{
     AckFrequencyConfig, AsyncUdpSocket, ConnectionError, EndpointConfig, IdleTimeout,
     MtuDiscoveryConfig, Runtime, TokioRuntime, TransportConfig, VarInt,
     congestion::CubicConfig,
-    crypto::rustls::{QuicClientConfig, QuicServerConfig},
+    crypto::rustls::{HandshakeData, QuicClientConfig, QuicServerConfig},
 };
 use quinn_proto::HashedConnectionIdGenerator;
 use rustls::{crypto::aws_lc_rs::cipher_suite::TLS13_AES_128_GCM_SHA256, quic::Suite};
@@ -64,7 +64,7 @@ pub(super) fn endpoint(
     members: Arc<dyn Admit>,
 ) -> Result<(quinn::Endpoint, Stun), TransportError> {
     let mut server = tls::server_config(key, members.clone(), ALPN)?;
-    server.alpn_protocols.push(EPOCHS_ALPN.to_vec());
+    server.alpn_protocols.extend([EPOCHS_ALPN.to_vec(), HISTORY_ALPN.to_vec()]);
     let server = QuicServerConfig::with_initial(Arc::new(server), initial_suite()?)
         .map_err(|e| TransportError::Quic(e.to_string()))?;
     let mut server = quinn::ServerConfig::with_crypto(Arc::new(server));
@@ -118,6 +118,13 @@ pub(super) fn client(
     let mut client = quinn::ClientConfig::new(Arc::new(client));
     client.transport_config(Arc::new(transport_config(unread)));
     Ok(client)
+}
+
+/// Whether a connection negotiated this protocol.
+pub(super) fn has_alpn(connection: &quinn::Connection, alpn: &[u8]) -> bool {
+    let data = connection.handshake_data();
+    let agreed = data.and_then(|data| data.downcast::<HandshakeData>().ok());
+    agreed.is_some_and(|agreed| agreed.protocol.as_deref() == Some(alpn))
 }
 
 /// A fixed word for why a handshake did not complete.

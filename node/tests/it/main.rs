@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
+mod backfill;
 #[cfg(feature = "external-tools")]
 mod backup;
 mod cluster;

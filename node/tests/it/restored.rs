@@ -23,11 +23,16 @@ pub(crate) struct Archived {
 
 /// The archive of a chain that decided so many payloads.
 pub(crate) fn archived(payloads: u32) -> Archived {
+    archived_with(|cluster| decide(cluster, (0..payloads).map(|n| until(40, n))))
+}
+
+/// The archive of a chain after `grow`.
+pub(crate) fn archived_with(grow: impl FnOnce(&mut Cluster)) -> Archived {
     let mut cluster = Cluster::new(4);
     let signed = SignedGenesis::sign(cluster.genesis.clone(), &[&admin()]);
     let owner = key_of(&[1; 32]).fingerprint();
     cluster.validators[0].storage.put_genesis(&signed, owner).unwrap();
-    decide(&mut cluster, (0..payloads).map(|n| until(40, n)));
+    grow(&mut cluster);
     cluster.run_until("a checkpoint of all", |cluster| {
         let first = &cluster.validators[0];
         let stable = first.storage.stable().unwrap();
@@ -47,7 +52,7 @@ pub(crate) fn archived(payloads: u32) -> Archived {
 }
 
 impl Archived {
-    fn restore(&self, into: &Storage) {
+    pub(crate) fn restore(&self, into: &Storage) {
         let mut replay = Replay::begin(&self.lineage, self.chain_id, Arc::new(MlDsa87)).unwrap();
         let chain_hash = replay.chain_hash();
         let nothing = Progress { sequence: Sequence(0), chain_hash, payloads: 0, time_ms: 0 };
@@ -60,7 +65,7 @@ impl Archived {
     }
 
     /// The genesis of a chain that continues this one.
-    fn successor(&self, seeds: &[[u8; 32]]) -> Genesis {
+    pub(crate) fn successor(&self, seeds: &[[u8; 32]]) -> Genesis {
         let mut genesis = genesis(seeds, self.time_ms);
         genesis.origin = Some(Origin {
             chain_id: self.chain_id,

@@ -5,6 +5,7 @@ mod queries;
 mod shutdown;
 
 use super::{
+    backfill::BackfillThread,
     event::Events,
     fetch_server::Requests,
     genesis_store::Store,
@@ -31,6 +32,7 @@ pub(super) struct Threads {
     pub(super) serving: JoinHandle<()>,
     pub(super) requests: Arc<Requests>,
     pub(super) watch: Watch,
+    pub(super) backfill: Option<BackfillThread>,
 }
 
 /// A running node.

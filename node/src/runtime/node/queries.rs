@@ -174,7 +174,8 @@ impl NodeHandle for Node {
     }
 
     fn first(&self) -> Sequence {
-        self.pruned().unwrap_or(self.first)
+        let has_past = self.store.storage().has_past();
+        self.pruned().unwrap_or(if has_past { Sequence(1) } else { self.first })
     }
 
     fn pruned(&self) -> Option<Sequence> {

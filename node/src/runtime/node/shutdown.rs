@@ -2,7 +2,7 @@
 
 use super::{Node, Threads};
 use crate::{
-    runtime::{event::Event, safety::stop_for_safety},
+    runtime::{backfill::BackfillThread, event::Event, safety::stop_for_safety},
     sync::lock,
 };
 use std::time::Duration;
@@ -49,13 +49,15 @@ impl Node {
             tracing::debug!("the engine has stopped already");
         }
         let threads = self.threads.get().and_then(|threads| lock(threads).take());
-        let Some(Threads { engine, serving, requests, mut watch }) = threads else { return };
+        let Some(Threads { engine, serving, requests, mut watch, backfill }) = threads else {
+            return;
+        };
         let joined = tokio::task::spawn_blocking(move || engine.join().is_ok());
         self.transport.shutdown().await;
         requests.close();
         let rest = tokio::task::spawn_blocking(move || {
             watch.stop();
-            serving.join().is_ok()
+            backfill.is_none_or(BackfillThread::stop) & serving.join().is_ok()
         });
         let all = async { (joined.await, rest.await) };
         match tokio::time::timeout(STOP_LIMIT, all).await {
