@@ -15,6 +15,7 @@ pub mod runtime;
 pub mod search;
 pub mod storage;
 mod sync;
+mod text_file;
 pub mod transport;
 
 // The paths that these modules had in 0.1.

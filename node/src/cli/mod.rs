@@ -342,7 +342,8 @@ fn read(path: &Path) -> anyhow::Result<Vec<u8>> {
 
 fn verify_evidence(file: &Path, genesis: Option<&Path>) -> anyhow::Result<()> {
     let what = || format!("{} is not the JSON of GET /v1/evidence/{{number}}", file.display());
-    let item: EvidenceItem = serde_json::from_slice(&read(file)?).with_context(what)?;
+    let text = crate::text_file::decode(&read(file)?).with_context(what)?;
+    let item: EvidenceItem = serde_json::from_str(&text).with_context(what)?;
     let proven = evidence_file::verify(&item, &MlDsa87)?;
     let told = match genesis {
         Some(path) => {

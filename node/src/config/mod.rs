@@ -183,7 +183,8 @@ pub struct MetricsSection {
 
 /// Reads the text of a file.
 pub(crate) fn read(path: &Path) -> Result<String, ConfigError> {
-    std::fs::read_to_string(path)
+    std::fs::read(path)
+        .and_then(|bytes| crate::text_file::decode(&bytes))
         .map_err(|source| ConfigError::Read { path: path.to_owned(), source })
 }
 

@@ -104,7 +104,8 @@ impl ConfigFile {
     pub(crate) async fn follow(mut self, running: watch::Sender<Config>, server: Arc<ServerState>) {
         loop {
             tokio::time::sleep(LOOK).await;
-            let read = match tokio::fs::read_to_string(&self.path).await {
+            let bytes = tokio::fs::read(&self.path).await;
+            let read = match bytes.and_then(|bytes| crate::text_file::decode(&bytes)) {
                 Ok(read) => read,
                 Err(error) => {
                     tracing::debug!(%error, "the configuration cannot be read again");

@@ -25,6 +25,30 @@ fn the_documented_file_is_valid_and_shows_the_defaults() {
     assert_eq!(documented, expected);
 }
 
+#[test]
+fn file_saved_on_windows_gives_the_same_configuration_or_names_its_encoding() {
+    let text = "# Zürich\n[node]\nid = 'zurich'\n[storage]\ncache_size_mb = 9\n";
+    let directory = tempfile::tempdir().unwrap();
+    let load = |bytes: Vec<u8>| {
+        let path = directory.path().join("node.toml");
+        std::fs::write(&path, bytes).unwrap();
+        Config::load(&path, None)
+    };
+    let utf16 = |text: &str, order: fn(u16) -> [u8; 2]| -> Vec<u8> {
+        text.encode_utf16().flat_map(order).collect()
+    };
+    let marked = format!("\u{feff}{}", text.replace('\n', "\r\n"));
+    for bytes in [utf16(&marked, u16::to_le_bytes), utf16(&marked, u16::to_be_bytes), marked.into()]
+    {
+        assert_eq!(load(bytes).unwrap(), Config::parse(text, None).unwrap());
+    }
+    let latin1 = text.chars().map(|character| character as u8).collect();
+    for bytes in [latin1, utf16("[node]\nid = 'a'\n", u16::to_le_bytes)] {
+        let error = load(bytes).unwrap_err().to_string();
+        assert!(error.contains("save it as UTF-8"), "{error}");
+    }
+}
+
 /// Every node must start with any setting that the API server accepts in a CretoCluster.
 #[test]
 fn the_ranges_of_a_cretocluster_are_valid_here() {

@@ -89,8 +89,9 @@ async fn open(
     let setting =
         |what: String| move |error: std::io::Error| Trouble::Setting(format!("{what}: {error}"));
     let file = &server.credential_file;
-    let password = tokio::fs::read_to_string(file)
+    let password = tokio::fs::read(file)
         .await
+        .and_then(|bytes| crate::text_file::decode(&bytes))
         .map_err(setting(format!("credential_file {}", file.display())))?;
     let addresses = server.address.resolve().await.map_err(setting("its name".into()))?;
     let local = endpoint.local_addr().map_err(setting("this node's socket".into()))?;
