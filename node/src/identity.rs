@@ -53,7 +53,11 @@ impl Identity {
                 }
                 let key = SecretKey::create(&path)?;
                 let fingerprint = key.public_key().fingerprint();
-                tracing::info!(%fingerprint, path = %path.display(), "made this node's identity");
+                tracing::info!(
+                    %fingerprint,
+                    path = %path.display(),
+                    "generated this node's identity"
+                );
                 key
             }
             Err(error) => return Err(error.into()),
@@ -70,7 +74,7 @@ impl Identity {
         let key = match SecretKey::load(&path) {
             Err(KeyError::File { source, .. }) if source.kind() == io::ErrorKind::NotFound => {
                 bail!(
-                    "there is no identity in {} yet; the first `cretoai-node run` makes one",
+                    "there is no identity in {} yet; the first `cretoai-node run` generates one",
                     folder.display()
                 )
             }
@@ -122,8 +126,8 @@ impl Identity {
         File::open(&self.folder)?.sync_all()?;
         tracing::warn!(
             old = %self.key.public_key().fingerprint(), new = %next.public_key().fingerprint(),
-            "this node's key can never vote again; it follows the chain with a fresh one until it \
-             is made a validator"
+            "this node's key can never vote again; the node follows the chain with a new key \
+             until it is added as a validator"
         );
         self.key = next;
         Ok(())

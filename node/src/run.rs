@@ -137,7 +137,7 @@ pub(crate) async fn run_with_intake<R: Runtime>(
     let (newest, running) = watch::channel(config.clone());
     let mut following = JoinSet::new();
     if let Some(file) = options.file {
-        tracing::info!(config = %file.hash(), "runs this configuration");
+        tracing::info!(config = %file.hash(), "loaded the configuration");
         server.set_config(file.hash());
         following.spawn(file.follow(newest, Arc::clone(&server)));
     }
@@ -147,7 +147,7 @@ pub(crate) async fn run_with_intake<R: Runtime>(
         let folder = config.node.data_dir.clone();
         match tokio::task::spawn_blocking(move || preflight::synced_write(&folder)).await? {
             Ok(time) => server.set_synced_write(time),
-            Err(error) => tracing::warn!(%error, "the disk was not measured"),
+            Err(error) => tracing::warn!(%error, "the disk latency was not measured"),
         }
     }
     if let Some(genesis) = options.genesis {
@@ -167,7 +167,7 @@ pub(crate) async fn run_with_intake<R: Runtime>(
             Some(datagrams)
         }
         Some(Err(error)) => {
-            tracing::warn!(%error, "datagrams to other nodes are not tried before the genesis");
+            tracing::warn!(%error, "skipping the UDP connectivity check before the genesis");
             None
         }
         None => None,
@@ -249,7 +249,7 @@ pub(crate) async fn run_with_intake<R: Runtime>(
         tracing::info!(chain_id = %server.chain_id().unwrap_or_default(), "serving");
         let reason = stop.await;
         let grace_ms = options.stop_grace.as_millis();
-        tracing::info!(reason, grace_ms, "stopping: not ready from now on");
+        tracing::info!(reason, grace_ms, "stopping: readiness now fails");
         server.leave();
         if reason != KILLED {
             R::leave(Arc::clone(node), options.stop_grace).await;

@@ -207,7 +207,7 @@ impl ArchiveClient {
 
     fn read_json<T: DeserializeOwned>(&self, answer: &[u8]) -> Result<T, ControlError> {
         serde_json::from_slice(answer)
-            .map_err(|error| self.http(format!("the answer is not what was asked for: {error}")))
+            .map_err(|error| self.http(format!("unexpected response: {error}")))
     }
 
     fn http(&self, reason: String) -> ControlError {
@@ -249,7 +249,7 @@ impl ArchiveClient {
             }
             let (code, message) = match serde_json::from_slice::<Problem>(&body) {
                 Ok(problem) => (problem.code.clone(), problem.sentence()),
-                Err(_) => ("unknown".to_owned(), "it gave no reason".to_owned()),
+                Err(_) => ("unknown".to_owned(), "no reason given".to_owned()),
             };
             Err(ControlError::Refused { address, status: head.status, code, message })
         }
@@ -261,11 +261,10 @@ impl ArchiveClient {
     async fn read(&self, mut body: Incoming, most: usize) -> Result<Bytes, ControlError> {
         let mut whole = Vec::new();
         while let Some(frame) = self.in_time(SILENCE, body.frame()).await? {
-            let frame =
-                frame.map_err(|error| self.http(format!("the answer was cut off: {error}")))?;
+            let frame = frame.map_err(|error| self.http(format!("truncated response: {error}")))?;
             let Ok(data) = frame.into_data() else { continue };
             if whole.len() + data.len() > most {
-                return Err(self.http(format!("the answer has more than {most} bytes")));
+                return Err(self.http(format!("the response exceeds {most} bytes")));
             }
             whole.extend_from_slice(&data);
         }
@@ -277,7 +276,7 @@ impl ArchiveClient {
         limit: Duration,
         work: impl Future<Output = T>,
     ) -> Result<T, ControlError> {
-        let silent = |_| self.http(format!("it was silent for {} s", limit.as_secs()));
+        let silent = |_| self.http(format!("no response for {} s", limit.as_secs()));
         tokio::time::timeout(limit, work).await.map_err(silent)
     }
 }

@@ -67,13 +67,13 @@ pub enum ControlError {
         reason: String,
     },
     /// No answer came within [`CALL_LIMIT`].
-    #[error("{address} did not answer within {} s", CALL_LIMIT.as_secs())]
+    #[error("{address} did not respond within {} s", CALL_LIMIT.as_secs())]
     Timeout {
         /// The node's address.
         address: SocketAddr,
     },
     /// The node refused.
-    #[error("{address} answered {status} ({code}): {message}")]
+    #[error("{address} returned {status} ({code}): {message}")]
     Refused {
         /// The node's address.
         address: SocketAddr,
@@ -85,7 +85,7 @@ pub enum ControlError {
         message: String,
     },
     /// The node's identity is not proven.
-    #[error("attestation of {address} is not believed: {source}")]
+    #[error("attestation of {address} is invalid: {source}")]
     Attestation {
         /// The node's address.
         address: SocketAddr,
@@ -94,8 +94,8 @@ pub enum ControlError {
     },
 }
 
-/// Whether the connection ended without a TLS alert. A node does that to a slow handshake or when it
-/// is out of connections. It rejects a key with an alert.
+/// Whether the connection ended without a TLS alert. A node does that to a slow handshake or when
+/// it is out of connections. It rejects a key with an alert.
 fn is_interrupted(error: &io::Error) -> bool {
     use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, UnexpectedEof};
     matches!(error.kind(), UnexpectedEof | ConnectionReset | ConnectionAborted | BrokenPipe)
@@ -327,7 +327,7 @@ impl ControlClient {
         let consents: Option<Vec<Signature>> = answer.consents.iter().map(signature).collect();
         key.zip(consents).ok_or_else(|| ControlError::Http {
             address,
-            reason: "the answer is no key with its signatures".into(),
+            reason: "the response is not a key with its signatures".into(),
         })
     }
 
@@ -432,8 +432,8 @@ async fn within_limit<T>(
     tokio::time::timeout(CALL_LIMIT, call).await.unwrap_or(Err(ControlError::Timeout { address }))
 }
 
-/// Opens a connection and returns the key that the node proved. An interrupted handshake is retried,
-/// which is safe because no request has been sent.
+/// Opens a connection and returns the key that the node proved. An interrupted handshake is
+/// retried, which is safe because no request has been sent.
 pub(crate) async fn connect(
     address: SocketAddr,
     config: Arc<rustls::ClientConfig>,
@@ -461,10 +461,9 @@ async fn connect_once(
         .connect(name, tcp)
         .await
         .map_err(|source| ControlError::Handshake { address, source })?;
-    let key =
-        stream.get_ref().1.peer_certificates().and_then(tls::peer_key).ok_or_else(|| {
-            ControlError::Http { address, reason: "the node showed no key".into() }
-        })?;
+    let key = stream.get_ref().1.peer_certificates().and_then(tls::peer_key).ok_or_else(|| {
+        ControlError::Http { address, reason: "the node presented no key".into() }
+    })?;
     Ok((key, stream))
 }
 
@@ -537,8 +536,6 @@ fn read_json<T: serde::de::DeserializeOwned>(
     address: SocketAddr,
     body: &[u8],
 ) -> Result<T, ControlError> {
-    serde_json::from_slice(body).map_err(|e| ControlError::Http {
-        address,
-        reason: format!("the answer is not what was asked for: {e}"),
-    })
+    serde_json::from_slice(body)
+        .map_err(|e| ControlError::Http { address, reason: format!("unexpected response: {e}") })
 }

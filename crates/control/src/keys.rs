@@ -41,7 +41,7 @@ pub enum KeyError {
     /// The file or its folder cannot be read or written.
     #[error(
         "key file {path}: {action} failed: {source}; give the process read and write access to \
-        the folder"
+         the directory"
     )]
     File {
         /// The key file.
@@ -173,7 +173,7 @@ impl SecretKey {
         let (tag, rest) = bytes.split_at(FILE_TAG.len());
         let (seed, fingerprint) = rest.split_at(SEED);
         let seed: Zeroizing<[u8; SEED]> =
-            Zeroizing::new(seed.try_into().map_err(|_| damaged("its seed is cut off".into()))?);
+            Zeroizing::new(seed.try_into().map_err(|_| damaged("its seed is truncated".into()))?);
         if tag != FILE_TAG {
             return Err(damaged(format!(
                 "it does not begin with {:?}",
@@ -226,7 +226,7 @@ impl SecretKey {
             _ => failed("writing")(source),
         })?;
         removed.map_err(failed("removing its temporary copy"))?;
-        File::open(folder).and_then(|f| f.sync_all()).map_err(failed("making its name durable"))?;
+        File::open(folder).and_then(|f| f.sync_all()).map_err(failed("syncing its directory"))?;
         Ok(key)
     }
 

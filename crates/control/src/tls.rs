@@ -255,7 +255,7 @@ impl RawKeyVerifier {
     }
 
     fn refuse_tls12() -> Result<HandshakeSignatureValid, Error> {
-        Err(Error::General("TLS 1.2 is not spoken here".into()))
+        Err(Error::General("TLS 1.2 is not supported".into()))
     }
 }
 

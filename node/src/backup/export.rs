@@ -41,7 +41,7 @@ pub enum ArchiveRefused {
     #[error(transparent)]
     Storage(#[from] StorageError),
     /// The folder of the copies cannot be used.
-    #[error("the folder {folder} for frozen copies: {source}")]
+    #[error("archive snapshot directory {folder}: {source}")]
     Folder {
         /// The folder.
         folder: PathBuf,
@@ -85,8 +85,11 @@ impl Drop for Frozen {
         if let Err(error) = std::fs::remove_dir_all(&self.folder)
             && error.kind() != io::ErrorKind::NotFound
         {
-            tracing::warn!(folder = %self.folder.display(), %error, "a frozen copy was not \
-                removed");
+            tracing::warn!(
+                folder = %self.folder.display(),
+                %error,
+                "failed to remove an archive snapshot"
+            );
         }
     }
 }
@@ -120,7 +123,11 @@ impl Archive {
         let folder = storage.path().with_file_name(name);
         match std::fs::remove_dir_all(&folder) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                tracing::warn!(folder = %folder.display(), %error, "old frozen copies stay");
+                tracing::warn!(
+                    folder = %folder.display(),
+                    %error,
+                    "failed to remove old archive snapshots"
+                );
             }
             _ => {}
         }
@@ -170,7 +177,7 @@ impl Archive {
         let free = self.storage.free_bytes().unwrap_or(u64::MAX);
         let is_over = |opened: &mut Opened| {
             if free < opened.least {
-                tracing::warn!("the disk has too little space for a frozen copy");
+                tracing::warn!("not enough disk space for an archive snapshot");
                 return true;
             }
             if Arc::strong_count(&opened.frozen) > 1 {
@@ -276,7 +283,7 @@ impl Answer {
     fn fail(&self, error: String) {
         tracing::error!(error, "the archive cannot be read");
         if self.pieces.blocking_send(Err(io::Error::other(error))).is_err() {
-            tracing::debug!("its reader was gone already");
+            tracing::debug!("the reader has already disconnected");
         }
     }
 }
@@ -302,14 +309,17 @@ fn read(frozen: &Frozen, database: &Storage, from: Sequence, mut answer: Answer)
             Err(error) => {
                 // The copy has the database's own files, and the database notes what it finds.
                 if matches!(database.frames(sequence, |_| true), Ok(true)) {
-                    tracing::warn!(%sequence, "only the frozen copy cannot be read");
+                    tracing::warn!(
+                        %sequence,
+                        "the archive snapshot is unreadable; the live database is unaffected"
+                    );
                 }
                 return answer.fail(error.to_string());
             }
         }
     }
     if !answer.flush() {
-        tracing::debug!("the archive's reader left before the end of its answer");
+        tracing::debug!("the archive reader disconnected before the end of the response");
     }
 }
 

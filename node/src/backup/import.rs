@@ -60,7 +60,7 @@ pub enum RestoreError {
     #[error("the archive is refused: {0}")]
     Frame(#[from] FrameError),
     /// The bytes end within a record.
-    #[error("the records end within record {0}; send whole ones")]
+    #[error("the request ends within record {0}; send complete records")]
     Cut(Sequence),
     /// The store cannot be read or written.
     #[error(transparent)]

@@ -41,8 +41,8 @@ pub struct DevArguments {
     /// The number of nodes: 1, or 3 to 31. A chain that is already in --dir keeps its number.
     #[arg(long, value_name = "COUNT", default_value_t = 4)]
     pub nodes: usize,
-    /// Keep the chain in this folder, and continue the chain that is there [default: a temporary
-    /// folder that is removed at the end].
+    /// Keep the chain in this directory, and continue the chain that is there [default: a temporary
+    /// directory that is removed at the end].
     #[arg(long = "dir", value_name = "DIR")]
     pub folder: Option<PathBuf>,
     /// The address that all nodes listen on. A chain that is already in --dir keeps its address.
@@ -75,13 +75,13 @@ pub fn run(arguments: &DevArguments) -> anyhow::Result<()> {
             tempfile::Builder::new()
                 .prefix("cretoai-dev-")
                 .tempdir()
-                .context("making a temporary folder; name another place with --dir")?,
+                .context("creating a temporary directory; choose another location with --dir")?,
         ),
     };
     let folder = match (&arguments.folder, &temporary) {
         (Some(folder), _) => folder.as_path(),
         (None, Some(temporary)) => temporary.path(),
-        (None, None) => bail!("there is no folder for the chain; name one with --dir"),
+        (None, None) => bail!("there is no directory for the chain; name one with --dir"),
     };
     let genesis = match init::read_genesis(folder)? {
         Some(genesis) => genesis,
@@ -171,8 +171,8 @@ async fn run_all(
             return error;
         }
         error.context(
-            "a port of the chain is in use; stop the program that has it, or start a new chain with \
-             --port 18080 or --host 127.0.0.2",
+            "a port of the chain is in use; stop the program that has it, or start a new chain \
+             with --port 18080 or --host 127.0.0.2",
         )
     })
 }

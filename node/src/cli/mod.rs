@@ -362,7 +362,7 @@ fn verify_evidence(file: &Path, genesis: Option<&Path>) -> anyhow::Result<()> {
 fn probe(address: SocketAddr, path: &str) -> anyhow::Result<()> {
     let (status, sentence) = ask(address, path).with_context(|| {
         format!(
-            "no answer from {address}{path}; is the node running there? --address names its \
+            "no response from {address}{path}; is the node running there? --address names its \
              metrics port"
         )
     })?;

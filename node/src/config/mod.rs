@@ -239,7 +239,7 @@ impl Config {
                 key: "crypto.key_path".into(),
                 value: format!("{:?}", keys.display().to_string()),
                 fix: format!(
-                    "the keys and the database (storage.path = {:?}) need folders of their own, \
+                    "the keys and the database (storage.path = {:?}) each need their own directory, \
                      neither inside the other",
                     db.display()
                 ),
@@ -334,7 +334,7 @@ fn consensus(mut section: Section) -> Result<ConsensusSection, ConfigError> {
         "algorithm",
         &["bft"],
         0,
-        "this node speaks one protocol, PBFT over DAG lanes; ",
+        "the only supported protocol is PBFT over DAG lanes; ",
     )?;
     let consensus = ConsensusSection {
         quorum_threshold: section.fraction("quorum_threshold", 0.67)?,
@@ -410,12 +410,12 @@ fn discovery_of(
         "mdns" => Ok(Discovery::Mdns),
         "dht" if bootstrap.is_empty() => {
             let fix = "name at least one node of your DHT, such as [\"10.0.0.1:9002\"]; public \
-                       nodes are never asked";
+                 nodes are never contacted";
             refused("dht_bootstrap", "[]".into(), fix)
         }
         "dht" if listen.is_ipv6() => {
-            let fix =
-                "the DHT speaks IPv4 only; listen on an IPv4 address, or choose another discovery";
+            let fix = "the DHT supports only IPv4; listen on an IPv4 address, or choose another \
+                 discovery method";
             refused("listen_addr", shown(&listen), fix)
         }
         "dht" => Ok(Discovery::Dht { port, bootstrap }),

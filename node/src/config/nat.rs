@@ -64,7 +64,7 @@ pub(super) fn nat(mut section: Section) -> Result<NatSection, ConfigError> {
 
 fn turn_server(mut section: Section) -> Result<TurnServer, ConfigError> {
     let fix = "write \"turn:203.0.113.1:3478\" or \"turn:[2001:db8::1]:3478\", with the server's \
-        name or address; it is asked by UDP";
+         name or address; only UDP is supported";
     let url = section.required("url", fix)?;
     let Some(address) = place_of(&url) else {
         return Err(ConfigError::Value {
@@ -73,7 +73,7 @@ fn turn_server(mut section: Section) -> Result<TurnServer, ConfigError> {
             fix: fix.into(),
         });
     };
-    let username = section.required("username", "write the user's name at the TURN server")?;
+    let username = section.required("username", "write the TURN username")?;
     let credential_file = section
         .required("credential_file", "write the path of a file that holds the user's password")?
         .into();
@@ -107,9 +107,9 @@ impl NatSection {
         let turn = self.turn_servers.first().map(|one| ("turn_servers", one.url.clone()));
         match external.or(stun).or(turn) {
             Some((key, address)) if matches!(discovery, Discovery::Static | Discovery::Dns) => {
-                let fix = "a node tells the others its outside address only with discovery = \
-                    \"members\", \"mdns\" or \"dht\"; choose one of them, or write a \
-                    forwarded address into the others' bootstrap_peers";
+                let fix = "a node advertises its external address only with discovery = \
+                     \"members\", \"mdns\" or \"dht\"; choose one of them, or add a forwarded \
+                     address to the other nodes' bootstrap_peers";
                 Err(ConfigError::Value {
                     key: format!("network.nat.{key}"),
                     value: format!("\"{address}\""),

@@ -117,7 +117,7 @@ impl Section {
         match self.take(key) {
             None => Ok(default.map(Into::into)),
             Some(Value::String(text)) => Ok(Some(text)),
-            Some(other) => self.refuse(key, &other, "write a text in double quotes"),
+            Some(other) => self.refuse(key, &other, "write a string in double quotes"),
         }
     }
 
@@ -148,7 +148,7 @@ impl Section {
         match self.text(key, None)? {
             None => Ok(default),
             Some(text) if text.is_empty() || text.contains('\0') => {
-                self.refuse(key, &Value::String(text), "write the path of a folder")
+                self.refuse(key, &Value::String(text), "write the path of a directory")
             }
             Some(text) => Ok(text.into()),
         }
@@ -211,7 +211,7 @@ impl Section {
             None => self.refuse(
                 key,
                 &value,
-                "write a share above 0.5, at most 1; 0.67 means 2f+1 of 3f+1",
+                "write a fraction above 0.5 and at most 1; 0.67 means 2f+1 of 3f+1",
             ),
         }
     }
@@ -284,7 +284,7 @@ impl Section {
             .map(|item| match item.as_str().map(str::parse) {
                 Some(Ok(address)) => Ok(address),
                 Some(Err(error)) => self.refuse(key, item, format!("{error}")),
-                None => self.refuse(key, item, "each address is a text in double quotes"),
+                None => self.refuse(key, item, "each address is a string in double quotes"),
             })
             .collect()
     }

@@ -48,8 +48,8 @@ enum NotTakenUp {
     Config(#[from] ConfigError),
     /// The file changes settings that need a restart.
     #[error(
-        "{0} has changes that need a restart, and until then nothing of this file counts; \
-         config/node.toml says which settings need none"
+        "{0} has changes that need a restart, so no change in this file is applied; \
+         config/node.toml lists the settings that can be reloaded"
     )]
     Restart(String),
 }
@@ -108,7 +108,7 @@ impl ConfigFile {
             let read = match bytes.and_then(|bytes| crate::text_file::decode(&bytes)) {
                 Ok(read) => read,
                 Err(error) => {
-                    tracing::debug!(%error, "the configuration cannot be read again");
+                    tracing::debug!(%error, "cannot re-read the configuration");
                     continue;
                 }
             };
@@ -119,9 +119,9 @@ impl ConfigFile {
                     log_level::set(&config.node.log_level);
                     running.send_replace(config);
                     server.set_config(self.hash());
-                    tracing::info!(config = %self.hash(), "took up a changed configuration");
+                    tracing::info!(config = %self.hash(), "reloaded the configuration");
                 }
-                Err(error) => tracing::warn!(%error, "a changed configuration is not taken up"),
+                Err(error) => tracing::warn!(%error, "configuration reload rejected"),
             }
         }
     }

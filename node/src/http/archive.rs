@@ -57,11 +57,13 @@ async fn open(
     });
     opened
         .await
-        .map_err(|error| ApiError::internal(format!("freezing a copy failed: {error}")))?
         .map_err(|error| {
-        ApiError::new(StatusCode::INSUFFICIENT_STORAGE, "not_opened", error)
-            .fix("take the backup from another node, and read this one's log")
-    })?;
+            ApiError::internal(format!("creating the archive snapshot failed: {error}"))
+        })?
+        .map_err(|error| {
+            ApiError::new(StatusCode::INSUFFICIENT_STORAGE, "not_opened", error)
+                .fix("take the backup from another node, and read this one's log")
+        })?;
     tokio::spawn(async move {
         let stays = || {
             let server = Arc::clone(&server);
@@ -123,9 +125,9 @@ async fn records(
     if let Some(first) = archive.first().filter(|first| from.0.max(1) < first.0) {
         return Err(ApiError::pruned("from", first));
     }
-    let pieces = archive.records(from).ok_or_else(|| {
-        ApiError::overloaded("too many parts of the archive are being read at the same time")
-    })?;
+    let pieces = archive
+        .records(from)
+        .ok_or_else(|| ApiError::overloaded("too many concurrent archive reads"))?;
     let pieces = stream::unfold(pieces, |mut pieces| async move {
         let piece = pieces.recv().await?;
         Some((piece, pieces))

@@ -79,7 +79,7 @@ impl LocalBackend {
     ) -> Result<T, ApiError> {
         let ledger = self.ledger()?.clone();
         let Ok(Some(permit)) = tokio::time::timeout(PERMIT_WAIT, self.permits.take()).await else {
-            return Err(ApiError::overloaded("too many lookups wait for their turn at this node"));
+            return Err(ApiError::overloaded("too many lookups are queued at this node"));
         };
         // The permit is held until the read ends, even if the client has gone.
         let read = tokio::task::spawn_blocking(move || {

@@ -96,9 +96,8 @@ async fn admit(State(server): State<Arc<ServerState>>, request: Request, next: N
     if admitted {
         return next.run(request).await;
     }
-    let message = "this key may not do that; only the control key may; the reader of an archive \
-        may read it while it is open, and the writer of a restore may write until the genesis \
-        comes";
+    let message = "this operation requires the control key; an archive reader's key may only read \
+         the open archive, and a restore writer's key may only write until the node has a genesis";
     ApiError::new(StatusCode::FORBIDDEN, "not_admitted", message).into_response()
 }
 
@@ -232,7 +231,7 @@ fn check_octets(headers: &HeaderMap, what: &str) -> Result<(), ApiError> {
 fn ledger(server: &ServerState) -> Result<&Arc<dyn NodeHandle>, ApiError> {
     server.ledger().ok_or_else(|| {
         let message =
-            format!("this node is {}; ask again when it runs", server.status().waiting_for);
+            format!("this node is {}; retry when it is running", server.status().waiting_for);
         ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "not_ready", message).retry_after_ms(1_000)
     })
 }
@@ -271,17 +270,19 @@ async fn admit_gateway(
         serde_json::from_slice(&body(bytes)?).map_err(|error| bad(&error.to_string()))?;
     let key: Option<Hash> = gateway
         .key
-        .map(|text| text.parse().map_err(|_| bad("this is no fingerprint")))
+        .map(|text| text.parse().map_err(|_| bad("invalid key fingerprint")))
         .transpose()?;
     let admitted =
         tokio::task::spawn_blocking(move || server.door().map(|door| door.admit(key))).await;
     match admitted {
         Ok(Some(Ok(()))) => Ok(StatusCode::NO_CONTENT),
         Ok(Some(Err(error))) => {
-            Err(ApiError::internal(format!("the choice could not be written: {error}")))
+            Err(ApiError::internal(format!("the gateway setting could not be written: {error}")))
         }
-        Ok(None) => Err(ApiError::internal("this node has no folder for the choice")),
-        Err(error) => Err(ApiError::internal(format!("writing the choice failed: {error}"))),
+        Ok(None) => Err(ApiError::internal("this node has no directory for the gateway setting")),
+        Err(error) => {
+            Err(ApiError::internal(format!("writing the gateway setting failed: {error}")))
+        }
     }
 }
 
@@ -302,8 +303,8 @@ async fn consent(
     match change {
         Change::Upgrade { protocol } if protocol > PROTOCOL => {
             return Err(conflict(format!(
-                "this node speaks protocol versions up to {PROTOCOL}, and the change raises it to \
-                 {protocol}; run a newer release first"
+                "this node supports protocol versions up to {PROTOCOL}, and the change requires \
+                 {protocol}; upgrade the node first"
             )));
         }
         Change::Upgrade { .. } => {}
@@ -322,7 +323,8 @@ async fn consent(
         known.map_err(|e| ApiError::internal(format!("reading the state failed: {e}")))??;
     if epoch.0 != question.epoch {
         return Err(conflict(format!(
-            "this node is in epoch {epoch}, the change ends epoch {}; look again",
+            "this node is in epoch {epoch}, but the change ends epoch {}; refresh the status and \
+             retry",
             question.epoch
         )));
     }
@@ -348,13 +350,13 @@ async fn rotate(
     let status = server.status();
     if status.epoch != question.epoch || status.node_id != Some(question.node_id) {
         return Err(conflict(format!(
-            "this node is validator {:?} of epoch {}; look again",
+            "this node is validator {:?} of epoch {}; refresh the status and retry",
             status.node_id, status.epoch
         )));
     }
     let keys = Arc::clone(&server);
     let next = tokio::task::spawn_blocking(move || keys.next_key()).await;
-    let next = next.map_err(|e| ApiError::internal(format!("making the key failed: {e}")))?;
+    let next = next.map_err(|e| ApiError::internal(format!("generating the key failed: {e}")))?;
     let next = next.map_err(|e| ApiError::internal(format!("the next key: {e:#}")))?;
     let change = Change::Rotate { id: NodeId(question.node_id), key: next.public_key().clone() };
     let message = Reconfig::new(Epoch(question.epoch), 0, change).consent_message(chain_id, None);
@@ -372,11 +374,17 @@ async fn reconfigure(
 ) -> Result<StatusCode, ApiError> {
     check_octets(&headers, "order")?;
     let order: SignedReconfig = decode(&body(bytes)?).map_err(|e| {
-        ApiError::new(StatusCode::BAD_REQUEST, "bad_order", format!("{e}; send one encoded order"))
+        ApiError::new(
+            StatusCode::BAD_REQUEST,
+            "bad_order",
+            format!("{e}; send one encoded reconfiguration"),
+        )
     })?;
     let running = ledger(&server)?.clone();
     let taken = tokio::task::spawn_blocking(move || running.reconfigure(order)).await;
-    match taken.map_err(|e| ApiError::internal(format!("checking the order failed: {e}")))? {
+    match taken
+        .map_err(|e| ApiError::internal(format!("checking the reconfiguration failed: {e}")))?
+    {
         Ok(()) => Ok(StatusCode::ACCEPTED),
         Err(OrderRefused::Unreadable(error)) => Err(error.into()),
         Err(why) => Err(ApiError::new(StatusCode::CONFLICT, "void", why.to_string())),

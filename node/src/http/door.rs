@@ -47,8 +47,8 @@ impl Door {
         let gateway = match fs::read_to_string(&path) {
             Ok(text) => Some(text.trim().parse().with_context(|| {
                 format!(
-                    "{} is not the fingerprint of a gateway's key; remove the file to serve \
-                     everybody",
+                    "{} is not the fingerprint of a gateway's key; remove the file to serve all \
+                     clients",
                     path.display()
                 )
             })?),
@@ -150,7 +150,7 @@ pub(super) async fn guard(
     // A client whose connection is from before the gateway comes back through the Service.
     let detail = "this node serves only the gateway of its cluster";
     ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "gateway_only", detail)
-        .fix("connect anew to the Service NAME-api, which leads to the gateway")
+        .fix("reconnect to the Service NAME-api, which routes to the gateway")
         .retry_after_ms(1_000)
         .header(header::CONNECTION, HeaderValue::from_static("close"))
         .into_response()

@@ -114,21 +114,21 @@ impl ServerState {
     /// Lets this node make itself a next key.
     pub fn set_identity(&self, identity: Identity) {
         if self.identity.set(identity).is_err() {
-            tracing::error!("the identity was set twice; the first one stays");
+            tracing::error!("the identity was set twice; keeping the first");
         }
     }
 
     /// Stores the time of a synced write, which attestations tell.
     pub fn set_synced_write(&self, time: Duration) {
         if self.synced_write.set(time).is_err() {
-            tracing::error!("the disk was measured twice; the first time stays");
+            tracing::error!("the disk was measured twice; keeping the first result");
         }
     }
 
     /// Lets the operator find out which other waiting nodes this one reaches by UDP.
     pub fn set_asker(&self, asker: Asker) {
         if self.asker.set(asker).is_err() {
-            tracing::error!("the UDP port was bound twice; the first socket stays");
+            tracing::error!("the UDP port was bound twice; keeping the first socket");
         }
     }
 
@@ -140,7 +140,7 @@ impl ServerState {
     /// Lets the operator choose whom port 8080 serves.
     pub fn set_door(&self, door: Door) {
         if self.door.set(door).is_err() {
-            tracing::error!("the door was set twice; the first one stays");
+            tracing::error!("the gateway access check was set twice; keeping the first");
         }
     }
 
@@ -192,7 +192,7 @@ impl ServerState {
     /// Serves clients from now on.
     pub fn set_ledger(&self, ledger: Arc<dyn NodeHandle>) {
         if self.ledger.set(ledger).is_err() {
-            tracing::error!("the ledger was started twice; the first one stays");
+            tracing::error!("the ledger was started twice; keeping the first");
         }
     }
 

@@ -160,14 +160,14 @@ impl Metrics {
             finality_time: histogram(
                 r,
                 "cretoai_finality_time_seconds",
-                "From a payload's arrival to its outcome",
+                "Time from a payload's arrival to its outcome",
                 SECONDS,
             )?,
             exemplars: Exemplars::default(),
             byzantine_violations: labelled(
                 r,
                 "cretoai_byzantine_violations_total",
-                "Rules that a peer broke on its channel; proven ones are in cretoai_evidence_total",
+                "Protocol violations by a peer; proven ones are in cretoai_evidence_total",
                 &["node_id", "type"],
             )?,
             quic_connections: gauge(
@@ -199,7 +199,7 @@ impl Metrics {
             view_active: gauge(
                 r,
                 "cretoai_view_active",
-                "1 if the current view has begun, 0 while a change of the leader goes on",
+                "1 if the current view is active, 0 during a view change",
             )?,
             view_changes: counter(r, "cretoai_view_changes_total", "Views that this node entered")?,
             first_sequence: gauge(
@@ -254,7 +254,7 @@ impl Metrics {
             payloads_refused: counter(
                 r,
                 "cretoai_payloads_refused_total",
-                "Submissions answered with an error, also if the API had accepted the payload",
+                "Submissions that returned an error, including those that the API had accepted",
             )?,
             pending_payload_bytes: gauge(
                 r,
@@ -264,7 +264,7 @@ impl Metrics {
             dropped_frames: labelled(
                 r,
                 "cretoai_dropped_frames_total",
-                "Frames not sent: queue full or peer away",
+                "Frames dropped because the queue was full or the peer disconnected",
                 &["class"],
             )?,
             sent_bytes: labelled(
@@ -293,29 +293,29 @@ impl Metrics {
             engine_stalled: float(
                 r,
                 "cretoai_engine_stalled_seconds",
-                "For how long the engine has not finished a turn",
+                "Time since the engine last completed a turn",
             )?,
             event_queue_length: gauge(
                 r,
                 "cretoai_event_queue_length",
-                "Events that wait for the engine",
+                "Length of the engine's event queue",
             )?,
             turn: histogram(
                 r,
                 "cretoai_turn_seconds",
-                "One turn of the engine with events, its writes and sends included",
+                "Duration of one engine turn with events, including its writes and sends",
                 SECONDS,
             )?,
             dropped_fetches: labelled(
                 r,
                 "cretoai_dropped_fetches_total",
-                "Fetches of peers that were not served",
+                "Peer fetch requests that were dropped",
                 &["reason"],
             )?,
             storage_free_bytes: gauge(
                 r,
                 "cretoai_storage_free_bytes",
-                "Bytes that the file system of the database has left",
+                "Free bytes on the file system of the database",
             )?,
             storage_reserve_bytes: gauge(
                 r,
@@ -340,7 +340,7 @@ impl Metrics {
             log_lines_dropped: counter(
                 r,
                 "cretoai_log_lines_dropped_total",
-                "Lines of the log that were dropped because they could not be written",
+                "Log lines dropped because they could not be written",
             )?,
             registry,
         })

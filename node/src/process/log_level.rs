@@ -27,7 +27,7 @@ pub fn from(level: &str) -> EnvFilter {
 /// Lets the configuration change the level of the process's log.
 pub fn follow(levels: Levels) {
     if LEVELS.set(levels).is_err() {
-        tracing::warn!("the levels of the log were set up twice; the first ones stay");
+        tracing::warn!("the log level was initialised twice; keeping the first");
     }
 }
 
@@ -36,6 +36,6 @@ pub fn set(level: &str) {
     if let Some(levels) = LEVELS.get()
         && let Err(error) = levels.reload(from(level))
     {
-        tracing::error!(%error, "cannot change the level of the log");
+        tracing::error!(%error, "cannot change the log level");
     }
 }

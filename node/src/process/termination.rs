@@ -27,7 +27,7 @@ pub fn tell(reason: &str) {
     let begun = thread::Builder::new().spawn(move || done.send(keep(file, &reason)));
     let kept = begun.and_then(|_| written.recv_timeout(LIMIT).map_err(io::Error::other)?);
     if let Err(error) = kept {
-        tracing::debug!(%error, "only Kubernetes has a file for the reason");
+        tracing::debug!(%error, "no termination log outside Kubernetes");
     }
 }
 

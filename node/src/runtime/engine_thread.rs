@@ -202,7 +202,7 @@ impl EngineThread {
             tracing::info!(
                 epoch = validators.epoch.0,
                 members = validators.members.len(),
-                "an epoch begins"
+                "entered an epoch"
             );
             self.readers.opened(validators);
             self.outbox.opened(validators);

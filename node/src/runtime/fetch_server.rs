@@ -167,14 +167,14 @@ pub(super) fn spawn(
             if let Message::Order(order) = message {
                 requests.charge(from, ORDER_COST);
                 if let Err(why) = orders.hear(*order) {
-                    tracing::debug!(peer = from.0, %why, "did not take an order of the admins");
+                    tracing::debug!(peer = from.0, %why, "rejected a reconfiguration");
                 }
                 continue;
             }
             let Some(outbox) = outbox.upgrade() else { break };
             let say = |answer| requests.charge(from, outbox.answer(from, answer));
             if let Err(error) = answer(&storage, &message, say) {
-                tracing::debug!(%error, "a peer's fetch cannot be answered");
+                tracing::debug!(%error, "cannot serve a peer's fetch request");
             }
         }
     };

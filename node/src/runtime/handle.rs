@@ -220,11 +220,12 @@ pub enum Unreadable {
     /// to become a validator. If all members waited for each other's outcomes, the chain would
     /// stop.
     #[error(
-        "this node began at a recent snapshot and cannot judge payloads yet; ask again in a minute"
+        "this node started from a recent snapshot and cannot determine payload outcomes yet; \
+         retry in a minute"
     )]
     JudgesLater,
     /// The node began at a snapshot, and evidence counted before it.
-    #[error("this node began at a snapshot, and lacks evidence that counted before it")]
+    #[error("this node started from a snapshot and lacks earlier evidence")]
     OlderEvidence,
 }
 
@@ -232,7 +233,7 @@ pub enum Unreadable {
 #[derive(Debug, thiserror::Error)]
 pub enum OrderRefused {
     /// The newest decision ended this epoch.
-    #[error("epoch {0} has just ended; look again which one there is")]
+    #[error("epoch {0} has just ended; refresh the status and retry")]
     Ended(Epoch),
     /// A decision would find the order void.
     #[error("in epoch {epoch}, at sequence {sequence}: {void}")]

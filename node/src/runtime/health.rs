@@ -86,7 +86,7 @@ impl Vitals {
     pub(super) fn damaged(&self, what: &str) {
         let mut damage = lock(&self.damage);
         if damage.is_none() {
-            tracing::error!(what, "the store is damaged: this node is not ready any more");
+            tracing::error!(what, "the store is damaged: this node is no longer ready");
             *damage = Some(what.to_owned());
         }
     }
@@ -118,9 +118,9 @@ impl Vitals {
         if self.low.swap(low, Relaxed) != low {
             let (free_mib, reserve_mib) = (free >> 20, self.reserve >> 20);
             if low {
-                tracing::error!(free_mib, reserve_mib, "little space is left: no payload is taken");
+                tracing::error!(free_mib, reserve_mib, "disk space is low: rejecting payloads");
             } else {
-                tracing::info!(free_mib, reserve_mib, "there is space again");
+                tracing::info!(free_mib, reserve_mib, "disk space recovered: accepting payloads");
             }
         }
     }
@@ -171,8 +171,8 @@ impl Vitals {
             return Some(what.clone());
         }
         if self.read_only.load(Relaxed) {
-            let told = "the file system of the database is read-only: look at the system's log, \
-                        and replace the disk or repair its file system";
+            let told = "the file system of the database is read-only: check the kernel log, and \
+                 replace the disk or repair its file system";
             return Some(told.to_owned());
         }
         self.standstill(UNREADY)
@@ -238,7 +238,7 @@ impl Watch {
             let retention = running.borrow().storage.retention;
             let more = retention.is_on()
                 && pruned.prune(retention).unwrap_or_else(|error| {
-                    tracing::error!(%error, "old records are not deleted");
+                    tracing::error!(%error, "failed to prune old records");
                     false
                 });
             if more { PRUNE_AGAIN } else { PRUNE_EVERY }
@@ -252,7 +252,7 @@ impl Watch {
                     vitals.free(free);
                     metrics.storage_free_bytes.set(number(free));
                 }
-                Err(error) => tracing::debug!(%error, "the disk does not report its free space"),
+                Err(error) => tracing::debug!(%error, "cannot read the free disk space"),
             }
             vitals.read_only(storage.is_read_only());
             if let Some(what) = storage.damage() {
@@ -263,7 +263,7 @@ impl Watch {
                 Err(error) => tracing::debug!(%error, "the first record is unknown"),
             }
             if let Err(error) = storage.release_vertices(&mut released) {
-                tracing::debug!(%error, "old vertices stay in the page cache");
+                tracing::debug!(%error, "failed to evict old vertices from the page cache");
             }
             let sizes = storage.sizes();
             metrics.rocksdb_size_bytes.set(number(sizes.tables));
@@ -310,7 +310,7 @@ impl Watch {
         self.stopping.1.notify_all();
         for thread in self.threads.drain(..) {
             if thread.join().is_err() {
-                tracing::error!("a watching thread had panicked");
+                tracing::error!("a health check thread panicked");
             }
         }
     }

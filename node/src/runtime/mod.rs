@@ -108,7 +108,7 @@ impl Runtime for NodeRuntime {
             move || -> anyhow::Result<_> {
                 let goes_on = || starting.strong_count() > 0;
                 storage.file_older(&genesis, goes_on)?;
-                anyhow::ensure!(goes_on(), "the node was told to stop while it started");
+                anyhow::ensure!(goes_on(), "the node was stopped during startup");
                 Ok(storage.recover(&genesis, &key)?)
             }
         })
@@ -166,7 +166,10 @@ impl Runtime for NodeRuntime {
             let (storage, genesis) = (Arc::clone(&storage), genesis.clone());
             move |first, bytes| {
                 storage.epoch_ends(&genesis, first, bytes).unwrap_or_else(|error| {
-                    tracing::debug!(%error, "a peer's question for epochs cannot be answered");
+                    tracing::debug!(
+                        %error,
+                        "cannot serve a peer's request for epoch-change certificates"
+                    );
                     Vec::new()
                 })
             }
@@ -196,7 +199,7 @@ impl Runtime for NodeRuntime {
                 key: Arc::new(SecretKey::from_seed(key.seed())?),
                 nat: &config.network.nat,
             })
-            .context("looking for the other members (network.discovery)")?;
+            .context("starting peer discovery (network.discovery)")?;
         transport.remember(&config.node.data_dir);
         let outbox: Arc<dyn Outbox> = transport.clone();
         #[cfg(feature = "byzantine")]
@@ -288,8 +291,8 @@ async fn follow(node: Weak<Node>, mut before: Config, mut running: watch::Receiv
 /// The reason why this release cannot follow an epoch.
 fn not_spoken(validators: &Validators) -> String {
     format!(
-        "epoch {} runs protocol version {}, and this release speaks versions up to {PROTOCOL}; run \
-         a newer release",
+        "epoch {} runs protocol version {}, and this release supports versions up to {PROTOCOL}; \
+         run a newer release",
         validators.epoch, validators.protocol
     )
 }
@@ -316,7 +319,7 @@ fn dispatch(
         Inbound::Connected(peer) => Event::Connected(peer),
         Inbound::RoundTrip(peer, time) => Event::RoundTrip(peer, time),
         Inbound::Disconnected(_) => return Heard::Fair,
-        Inbound::Ended => stop_for_safety("the members' network ended"),
+        Inbound::Ended => stop_for_safety("the peer transport stopped"),
         Inbound::Frame { from, frame, budget } => match decode::<Message>(&frame) {
             Ok(message) if message.is_fetch() || matches!(message, Message::Order(_)) => {
                 if let Err(reason) = requests.push(from, message) {
@@ -339,7 +342,7 @@ fn dispatch(
             },
             Err(error) => {
                 metrics.violation(from, "malformed");
-                tracing::debug!(peer = from.0, %error, "a frame that no honest node sends");
+                tracing::debug!(peer = from.0, %error, "malformed frame from a peer");
                 return Heard::Fair;
             }
         },

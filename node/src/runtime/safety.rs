@@ -30,7 +30,7 @@ pub(super) fn stop_for_safety(reason: &str) -> ! {
 /// Has Linux write no core file after a fault, because the node's key is in memory.
 fn leave_no_core() {
     if let Err(error) = set_dumpable_behavior(DumpableBehavior::NotDumpable) {
-        tracing::error!(%error, "this process may leave its memory in a core file");
+        tracing::error!(%error, "cannot disable core dumps");
     }
 }
 

@@ -160,7 +160,7 @@ impl Snapshot {
             tracing::info!(
                 view = engine.view().0,
                 executed = engine.executed().0,
-                "the view begins"
+                "the view is active"
             );
         }
         self.role = engine.role();
@@ -230,12 +230,13 @@ impl Snapshot {
             if is_off {
                 tracing::warn!(
                     offset_ms,
-                    "this machine's clock is not that of the other validators; set it by NTP"
+                    "this machine's clock differs from the other validators' clocks; synchronise \
+                     it with NTP"
                 );
             } else {
                 tracing::info!(
                     offset_ms,
-                    "this machine's clock is that of the other validators again"
+                    "this machine's clock agrees with the other validators' clocks again"
                 );
             }
         }
@@ -322,8 +323,8 @@ impl Snapshot {
             engine::Role::Checking if n > 1 => {
                 let (needed, silent, lacking) = (q - 1, self.silent(), self.lacking());
                 return Some(format!(
-                    "asks the other validators for its newest signatures; {needed} answers are \
-                     needed{silent}{lacking}"
+                    "checking its newest signatures with the other validators; {needed} responses \
+                     are needed{silent}{lacking}"
                 ));
             }
             engine::Role::Checking | engine::Role::Validator => {}
@@ -391,9 +392,10 @@ impl Snapshot {
         let Some(first) = self.left_behind else { return String::new() };
         let (next, epoch) = (self.sequence.next(), self.epoch());
         format!(
-            "; this node needs record {next}, and the validators of epoch {epoch} that answer keep \
-             none before {first}; if the others have left for good, set storage.max_replay to 1 \
-             and restart this node: it then begins at a certified snapshot and has no older record"
+            "; this node needs record {next}, and the reachable validators of epoch {epoch} keep \
+             none before {first}; if the others have left permanently, set storage.max_replay to \
+             1 and restart this node: it then starts from a certified snapshot and has no older \
+             record"
         )
     }
 
@@ -599,7 +601,7 @@ mod tests {
         let (mut snapshot, facts) = setting();
         snapshot.role = engine::Role::Checking;
         let told = snapshot.hindrance(&facts).unwrap();
-        assert!(told.ends_with("2 answers are needed"), "{told}");
+        assert!(told.ends_with("2 responses are needed"), "{told}");
         snapshot.peers.remove(&NodeId(2));
         let told = snapshot.hindrance(&facts).unwrap();
         assert!(told.contains("silent: node-2;") && told.contains("UDP"), "{told}");

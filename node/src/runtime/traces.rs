@@ -116,7 +116,7 @@ impl Traces {
 
     fn add(&self, span: Value) {
         if self.spans.try_send(span).is_err() {
-            tracing::debug!("the collector of traces is behind; a span is dropped");
+            tracing::debug!("the OTLP export queue is full; dropped a span");
         }
     }
 }
@@ -168,10 +168,10 @@ async fn report(mut waiting: mpsc::Receiver<Value>, collector: Uri, resource: Va
         };
         let told = told.await;
         match &told {
-            Ok(()) if !is_well => tracing::info!("the collector of traces takes spans again"),
+            Ok(()) if !is_well => tracing::info!("OTLP export recovered"),
             // One line for each outage.
             Err(error) if is_well => {
-                tracing::warn!(address, %error, "the collector of traces takes no spans");
+                tracing::warn!(address, %error, "OTLP export failed");
             }
             _ => {}
         }

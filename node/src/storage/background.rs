@@ -26,7 +26,10 @@ pub(super) fn start() {
             Ok(())
         };
         if let Ok(Ok(Err(error))) = thread::Builder::new().spawn(start).map(|it| it.join()) {
-            tracing::warn!(%error, "flushes and compactions may delay decisions");
+            tracing::warn!(
+                %error,
+                "cannot lower the priority of flushes and compactions; they may delay decisions"
+            );
         }
     });
 }

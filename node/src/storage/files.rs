@@ -1,8 +1,9 @@
 //! Checks the files of a database, before RocksDB opens them and right after.
 //!
 //! Invariant: nothing is created over the remains of a database. If the file CURRENT is missing,
-//! RocksDB would make a new database. Nor does a node begin on a database that lacks a file: RocksDB
-//! opens most of them only when they are read. `power_loss` checks the MANIFEST and the WAL.
+//! RocksDB would make a new database. Nor does a node begin on a database that lacks a file:
+//! RocksDB opens most of them only when they are read. `power_loss` checks the MANIFEST and the
+//! WAL.
 
 use super::{Storage, StorageError, VERTICES, segments};
 use rocksdb::LiveFile;

@@ -1,8 +1,8 @@
 //! A reader for RocksDB's log format, which the WAL and the MANIFEST share.
 //!
 //! A log is a sequence of 32 KiB blocks. A record is one or more fragments, each within a block and
-//! with its own checksum. Unlike RocksDB's reader, this one reports offsets and resynchronises after
-//! invalid bytes, so the caller can see what survived behind them.
+//! with its own checksum. Unlike RocksDB's reader, this one reports offsets and resynchronises
+//! after invalid bytes, so the caller can see what survived behind them.
 
 use crc::{CRC_32_ISCSI, Crc, Table};
 

@@ -88,8 +88,9 @@ impl Manifest {
 
     /// Checks that discarding everything after this state loses nothing.
     ///
-    /// RocksDB deletes the WALs and tables that an edit makes obsolete only once the edit is synced.
-    /// So if a file of this state is gone, a later edit was synced. `wals` has the length of each.
+    /// RocksDB deletes the WALs and tables that an edit makes obsolete only once the edit is
+    /// synced. So if a file of this state is gone, a later edit was synced. `wals` has the length
+    /// of each.
     pub(super) fn check_complete(
         &self,
         tables: &BTreeSet<u64>,

@@ -348,7 +348,7 @@ impl Storage {
             && let Err(source) = self.db.write(WriteBatch::default())
         {
             let error = self.failed(source);
-            tracing::debug!(%error, "the database takes no write");
+            tracing::debug!(%error, "the database rejects writes");
         }
     }
 

@@ -302,7 +302,7 @@ impl Storage {
             vertices.push(self.sound_vertex(&domain, author, tip)?);
         }
         if vertices.len() != record.vertices.len() {
-            return Err(self.damaged("the places of its vertices are missing"));
+            return Err(self.damaged("the positions of its vertices are missing"));
         }
         let leaves = finalized.leaves(&vertices);
         if outcomes.len() != vertices.len() || outcomes_root(&leaves) != record.outcomes {

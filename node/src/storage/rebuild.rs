@@ -143,9 +143,9 @@ impl Stopped {
 
     fn nobody_has(&self, what: &str, sequence: Sequence) -> StorageError {
         self.damaged(format!(
-            "no other validator that answers has the {what} of sequence {sequence}; start all of \
-             them, or, if they have deleted that record since, start this node: with the same \
-             retention it deletes the record, too"
+            "no other validator that responds has the {what} of sequence {sequence}; start all of \
+             them, or, if they have pruned that record, start this node: with the same retention \
+             it prunes the record, too"
         ))
     }
 

@@ -126,7 +126,7 @@ impl Storage {
         }
         self.put(&mut batch, CONSENSUS, FORMAT_KEY, &encode(&WITHOUT_SEGMENTS))?;
         self.commit(batch, true)?;
-        tracing::info!(from = WITHOUT_RECENT, to = WITHOUT_SEGMENTS, "the store has a new format");
+        tracing::info!(from = WITHOUT_RECENT, to = WITHOUT_SEGMENTS, "upgraded the store format");
         Ok(())
     }
 }

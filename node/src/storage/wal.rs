@@ -18,8 +18,8 @@ use std::{
     sync::atomic::{AtomicU64, Ordering},
 };
 
-/// The prefix of a sync marker. It derives from the random id of the database, so neither a client's
-/// payload nor a stale page of another database can pass for a marker.
+/// The prefix of a sync marker. It derives from the random id of the database, so neither a
+/// client's payload nor a stale page of another database can pass for a marker.
 type Tag = [u8; 16];
 
 fn tag(directory: &Path) -> Tag {
@@ -94,7 +94,8 @@ pub(super) struct Scan {
     pub(super) lost_synced: bool,
 }
 
-/// Reads the WALs that RocksDB replays. `manifest_is_cut` says that edits after `manifest` are lost.
+/// Reads the WALs that RocksDB replays. `manifest_is_cut` says that edits after `manifest` are
+/// lost.
 pub(super) fn scan(
     directory: &Path,
     wals: &BTreeMap<u64, PathBuf>,

@@ -69,7 +69,7 @@ pub(super) async fn run(shared: Arc<Shared>, endpoint: quinn::Endpoint, address:
                 if std::mem::replace(&mut told, true) {
                     tracing::debug!(%address, reason, "still no connection");
                 } else {
-                    tracing::info!(%address, reason, "no connection yet, trying on");
+                    tracing::info!(%address, reason, "connection failed; retrying");
                 }
                 pause
             }
@@ -110,9 +110,9 @@ async fn dial_each(
     targets: Vec<SocketAddr>,
 ) -> Ended {
     let Ok(local) = endpoint.local_addr() else {
-        return Ended::Failed("the socket is gone".into());
+        return Ended::Failed("the socket is closed".into());
     };
-    let mut failure = "the name has no address of the kind that this node listens on".to_owned();
+    let mut failure = "the name has no address in this node's IP family".to_owned();
     let mut superfluous = false;
     for target in targets.into_iter().filter_map(|target| reachable_from(local, target)) {
         let ended = match connect_with_second_try(shared, endpoint, target).await {
@@ -160,7 +160,7 @@ async fn connect(
         let error = match tokio::time::timeout(HANDSHAKE_LIMIT, connecting).await {
             Ok(Ok(connection)) => return Ok(connection),
             Ok(Err(error)) => error,
-            Err(_) => return Err(format!("no answer within {} s", HANDSHAKE_LIMIT.as_secs())),
+            Err(_) => return Err(format!("no response within {} s", HANDSHAKE_LIMIT.as_secs())),
         };
         // It may be the key of a member of a later epoch.
         if refusal_of(&error) != "unknown_key" || !epoch_sync::ask(shared, endpoint, target).await {
@@ -240,7 +240,7 @@ pub(super) async fn answer_guest(shared: &Arc<Shared>, peer: &Arc<Peer>, connect
     *lock(&peer.outgoing) = Some(Arc::clone(&outgoing));
     let _slot = Slot { peer, outgoing: &outgoing };
     let ended = write(shared, peer.id, &outgoing, bulk, Class::Bulk).await;
-    tracing::debug!(peer = peer.name, %ended, "a guest is gone");
+    tracing::debug!(peer = peer.name, %ended, "a non-voting peer disconnected");
 }
 
 /// The place of a peer's outgoing queue. It is emptied when the connection ends for any reason.
@@ -291,7 +291,7 @@ async fn is_missed(shared: &Shared, endpoint: &quinn::Endpoint, target: SocketAd
         RemoteNode::Peer(peer) => !peer.is_guest() && !peer.is_reached(true),
         RemoteNode::Myself | RemoteNode::Stranger => false,
     };
-    connection.close(CLOSE_SUPERFLUOUS, b"it only had to be known who is there");
+    connection.close(CLOSE_SUPERFLUOUS, b"peer identified; connection no longer needed");
     is_missed
 }
 
@@ -323,7 +323,9 @@ pub(super) async fn serve(
         Ended::Superfluous
     };
     let peer = match who(shared, &connection) {
-        RemoteNode::Peer(peer) if peer.is_guest() => return superfluous(b"guests are not dialled"),
+        RemoteNode::Peer(peer) if peer.is_guest() => {
+            return superfluous(b"non-voting peers are not dialled");
+        }
         RemoteNode::Peer(peer) => peer,
         RemoteNode::Myself => return superfluous(b"this is myself"),
         RemoteNode::Stranger => {
@@ -375,11 +377,11 @@ pub(super) async fn serve(
         error = write(shared, peer.id, &outgoing, data, Class::Data) => error.to_string(),
         error = write(shared, peer.id, &outgoing, bulk, Class::Bulk) => error.to_string(),
         error = connection.closed() => error.to_string(),
-        () = hear_answers(shared, &peer, &connection) => "an answer broke off".to_owned(),
+        () = hear_answers(shared, &peer, &connection) => "a response was truncated".to_owned(),
         () = peer.left() => "its standing changed".to_owned(),
-        () = outgoing.replaced.notified() => "a direct path took its place".to_owned(),
-        () = deserted(&peer, &connection) => "it came back, and not to this connection".to_owned(),
-        () = moved(shared, endpoint, address, remote) => "its address leads to another member now"
+        () = outgoing.replaced.notified() => "replaced by a direct path".to_owned(),
+        () = deserted(&peer, &connection) => "the peer restarted on another connection".to_owned(),
+        () = moved(shared, endpoint, address, remote) => "its address now belongs to another member"
             .to_owned(),
         () = measure(shared, &connection, peer.id) => String::new(),
         () = gossip::tell(shared, &peer, &connection) => String::new(),

@@ -224,7 +224,7 @@ impl Epochs {
             tracing::info!(
                 own = known.own.epoch.0,
                 newest = newest.epoch.0,
-                "later epochs are proven; their members have the chain"
+                "verified later epochs; syncing from their members"
             );
             known.newest = newest;
             known.since = Instant::now();
@@ -247,7 +247,10 @@ impl Epochs {
         question.finish()?;
         let mut stream = connection.accept_uni().await?;
         while let Some(piece) = stream.read_chunk(MAX_ANSWER, true).await? {
-            anyhow::ensure!(answer.len() + piece.bytes.len() <= MAX_ANSWER, "it answers too much");
+            anyhow::ensure!(
+                answer.len() + piece.bytes.len() <= MAX_ANSWER,
+                "the response is too large"
+            );
             answer.extend_from_slice(&piece.bytes);
         }
         connection.close(quic::CLOSE_SUPERFLUOUS, b"answered");
@@ -293,7 +296,7 @@ pub(super) async fn ask(shared: &Shared, endpoint: &quinn::Endpoint, target: Soc
             Ok(true) => has_learnt = true,
             Ok(false) => return has_learnt,
             Err(error) => {
-                tracing::debug!(address = %target, %error, "a stranger proves no later epoch");
+                tracing::debug!(address = %target, %error, "an unknown peer proved no later epoch");
                 return has_learnt;
             }
         }
@@ -303,12 +306,12 @@ pub(super) async fn ask(shared: &Shared, endpoint: &quinn::Endpoint, target: Soc
 /// Answers a member or guest that asks for the ends of epochs.
 pub(super) async fn answer(shared: &Arc<Shared>, peer: &Peer, connection: &Connection) {
     let Ok(_place) = peer.questions.try_acquire() else {
-        connection.close(quic::CLOSE_SUPERFLUOUS, b"too many questions at a time");
+        connection.close(quic::CLOSE_SUPERFLUOUS, b"too many concurrent requests");
         return shared.metrics.refused(Port::Quic, "busy");
     };
     let answered = tokio::time::timeout(LIMIT, tell(shared, peer, connection)).await;
     if let Err(error) = answered.map_err(anyhow::Error::from).flatten() {
-        tracing::debug!(peer = peer.name, %error, "did not get the ends of epochs");
+        tracing::debug!(peer = peer.name, %error, "failed to fetch epoch-change certificates");
     }
 }
 

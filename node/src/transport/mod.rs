@@ -221,7 +221,7 @@ pub enum TransportError {
         source: io::Error,
     },
     /// The threads cannot be started.
-    #[error("the threads of the members' network cannot be started: {0}")]
+    #[error("cannot start the peer transport's threads: {0}")]
     Threads(io::Error),
     /// The key cannot be used for TLS.
     #[error(transparent)]
@@ -329,7 +329,7 @@ impl Shared {
     async fn needs(self: Arc<Self>, part: impl Future<Output = ()>) {
         let panicked = AssertUnwindSafe(part).catch_unwind().await.is_err();
         if !self.is_closing() {
-            tracing::error!(panicked, "a part of the members' network ended");
+            tracing::error!(panicked, "a peer transport task stopped");
             (self.inbound)(Inbound::Ended);
         }
     }
@@ -442,11 +442,7 @@ impl Transport {
             connection.close(quic::CLOSE_VIOLATION, b"signatures that do not verify");
         }
         self.shared.metrics.refused(Port::Quic, "bad_signatures");
-        tracing::warn!(
-            peer = peer.name,
-            "shut out a peer: it sends messages that no honest node \
-            sends"
-        );
+        tracing::warn!(peer = peer.name, "temporarily banned a peer for protocol violations");
         true
     }
 
@@ -502,7 +498,7 @@ impl Drop for Transport {
             threads.run(async { tokio::time::timeout(LAST_WORD, endpoint.wait_idle()).await });
         };
         if let Err(error) = std::thread::Builder::new().name("creto-net".into()).spawn(last) {
-            tracing::debug!(%error, "the peers do not learn that this node is stopping");
+            tracing::debug!(%error, "could not notify peers of the shutdown");
         }
     }
 }

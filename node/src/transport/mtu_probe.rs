@@ -106,7 +106,7 @@ impl Datagrams {
             tokio::select! {
                 Some(Asked { peers, tell }) = self.asked.recv() => {
                     if tell.send(self.port.ask(&peers).await).is_err() {
-                        tracing::debug!("nobody waits for the result of the datagrams any more");
+                        tracing::debug!("the UDP probe was cancelled");
                     }
                 }
                 () = self.port.receive(&mut nothing_asked) => {}
@@ -175,7 +175,7 @@ impl Port {
             self.socket.poll_recv(context, &mut buffers, &mut meta)
         });
         if let Err(error) = read.await {
-            tracing::debug!(%error, "no datagram can be read");
+            tracing::debug!(%error, "failed to receive a datagram");
             sleep(PAUSE).await;
             return;
         }
@@ -197,7 +197,7 @@ impl Port {
         let transmit =
             Transmit { destination: to, ecn: None, contents, segment_size: None, src_ip: None };
         if let Err(error) = self.socket.try_send(&transmit) {
-            tracing::debug!(%error, %to, "a datagram was not sent");
+            tracing::debug!(%error, %to, "failed to send a datagram");
         }
     }
 }

@@ -97,7 +97,7 @@ impl Socket {
                 Next::Wait(until) => return Ok(until),
                 Next::Send(request) => {
                     if let Err(error) = self.send(*server, &request) {
-                        tracing::debug!(%error, "a request to the relay was not sent");
+                        tracing::debug!(%error, "failed to send a request to the relay");
                     }
                 }
             }

@@ -104,7 +104,7 @@ fn what_this_node_does_not_offer_is_refused_with_the_reason() {
         ),
         ("[node]\nlog_level = 'loud'", ["node.log_level", "\"loud\"", "\"info\""]),
         ("[node]\ndata_dir = 7", ["node.data_dir", "7", "double quotes"]),
-        ("[node]\ndata_dir = ''", ["node.data_dir", "\"\"", "folder"]),
+        ("[node]\ndata_dir = ''", ["node.data_dir", "\"\"", "directory"]),
         ("[consensus]\nquorum_threshold = 0.5", ["consensus.quorum_threshold", "0.5", "above 0.5"]),
         ("[consensus]\nquorum_threshold = nan", ["consensus.quorum_threshold", "nan", "above 0.5"]),
         (

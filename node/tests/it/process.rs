@@ -319,7 +319,8 @@ async fn a_running_node_takes_up_its_file_and_says_which_one_it_runs() {
         (told == Some(config_hash(text).to_string())).then_some(())
     };
     runs(&first).await.unwrap();
-    let taken = || std::fs::read_to_string(&log).unwrap().matches("took up a changed").count();
+    let taken =
+        || std::fs::read_to_string(&log).unwrap().matches("reloaded the configuration").count();
     for (level, lines) in [("error", 0), ("info", 1)] {
         let next = first.replace("[node]\n", &format!("[node]\nlog_level = '{level}'\n"));
         std::fs::write(&file, &next).unwrap();

@@ -150,7 +150,7 @@ fn told(verified: &Verified) -> String {
         text.push_str(fault);
     }
     if faults.len() == MAX_FAULTS {
-        text.push_str("\n  and perhaps more");
+        text.push_str("\n  (further errors omitted)");
     }
     text
 }

@@ -53,7 +53,7 @@ impl Peers {
                     decode(&frame)
                 && sender.send(Part { from, message, _budget: budget }).is_err()
             {
-                tracing::trace!("an answer that nobody waits for");
+                tracing::trace!("dropped an unsolicited response");
             }
             Heard::Fair
         };
@@ -80,7 +80,7 @@ impl Peers {
         while !peers.members.is_empty() && peers.connected() == 0 {
             if began.elapsed() > REACH_LIMIT {
                 bail!(
-                    "none of the {} other validators answers; start them, and see \
+                    "none of the {} other validators responds; start them, and check \
                      network.bootstrap_peers",
                     peers.members.len()
                 );

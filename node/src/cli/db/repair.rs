@@ -29,7 +29,7 @@ pub(super) fn run(node: &Node, force: bool) -> anyhow::Result<()> {
     }
     // A database that cannot be checked is damaged.
     if !force && checked(node).is_ok_and(|verified| verified.faults.is_empty()) {
-        return print(&format!("no damage was found in {}: it stays as it is\n", path.display()));
+        return print(&format!("no damage was found in {}; nothing was changed\n", path.display()));
     }
     let mut others = Peers::reach(node)?;
     logging::tell(&format!("{} of the other validators are connected\n", others.connected()));
@@ -68,7 +68,7 @@ fn rebuild(node: &Node, made: &Path, others: &mut Peers) -> anyhow::Result<Rebui
 fn without(made: &Path, error: anyhow::Error) -> anyhow::Error {
     match fs::remove_dir_all(made) {
         Err(left) if left.kind() != ErrorKind::NotFound => {
-            error.context(format!("{} is of no use; remove it ({left})", made.display()))
+            error.context(format!("{} is incomplete; remove it ({left})", made.display()))
         }
         _ => error,
     }
@@ -92,8 +92,8 @@ fn put_in_place(path: &Path, made: &Path) -> anyhow::Result<PathBuf> {
     if geteuid().is_root() {
         give_to_owner_of(path, made).with_context(|| {
             format!(
-                "the rebuilt database is in {}, but cannot be given to the owner of {}: do so, \
-                 move the old one away and put the new one in its place",
+                "the rebuilt database is in {}, but its owner cannot be changed to that of {}: \
+                 chown it, move the old database away and put the new one in its place",
                 made.display(),
                 path.display()
             )

@@ -34,8 +34,8 @@ const MAX_GENESIS: u64 = 1 << 20;
 /// Arguments of `init`.
 #[derive(Debug, Args)]
 pub struct InitArguments {
-    /// The folder to make. It must be missing, or hold nothing but empty folders, such as mounted
-    /// volumes.
+    /// The directory to make. It must be missing, or hold nothing but empty directories, such as
+    /// mounted volumes.
     #[arg(value_name = "DIR")]
     pub folder: PathBuf,
     /// How many nodes: 1, or 3 to 31.
@@ -45,19 +45,19 @@ pub struct InitArguments {
     /// [default: 127.0.0.1]. On one host, each further node has its ports 100 higher.
     #[arg(long = "host", value_name = "HOST", value_delimiter = ',')]
     pub hosts: Vec<Host>,
-    /// The path at which each node finds its folder at run time, such as /data in a container
-    /// [default: the folder that init makes].
+    /// The path at which each node finds its directory at run time, such as /data in a container
+    /// [default: the directory that init makes].
     #[arg(long, value_name = "PATH")]
     pub data_dir: Option<PathBuf>,
     /// The faults that the chain tolerates. `crash` is for at most 3 nodes.
     #[arg(long, value_enum, default_value_t = Faults::Byzantine)]
     pub fault_model: Faults,
-    /// Change nothing, and succeed, if the folder holds a complete chain of at least as many nodes
-    /// already.
+    /// Change nothing, and succeed, if the directory holds a complete chain of at least as many
+    /// nodes already.
     #[arg(long)]
     pub if_missing: bool,
-    /// The user that the nodes run as. Their folders belong to this user, but the admin key does
-    /// not [default: the user who runs this command]. Needs root.
+    /// The user that the nodes run as. Their directories belong to this user, but the admin key
+    /// does not [default: the user who runs this command]. Needs root.
     #[arg(long, value_name = "UID:GID")]
     pub owner: Option<Owner>,
 }
@@ -111,7 +111,8 @@ pub fn run(arguments: &InitArguments) -> anyhow::Result<()> {
         if held < arguments.nodes {
             bail!(
                 "{} holds a chain of {held} nodes, and --nodes asks for {}: init cannot add nodes \
-                 to a chain; name another folder, or remove that chain if it is no longer needed",
+                 to a chain; name another directory, or remove that chain if it is no longer \
+                 needed",
                 folder.display(),
                 arguments.nodes
             );
@@ -260,7 +261,12 @@ fn give(path: &Path, owner: Owner) -> anyhow::Result<()> {
         file.sync_all()
     });
     given.with_context(|| {
-        format!("giving {} to {}:{} (--owner)", path.display(), owner.user, owner.group)
+        format!(
+            "changing the owner of {} to {}:{} (--owner)",
+            path.display(),
+            owner.user,
+            owner.group
+        )
     })
 }
 
@@ -277,8 +283,8 @@ fn check_empty(folder: &Path) -> anyhow::Result<()> {
             path.is_dir() && fs::read_dir(&path).with_context(|| reading(&path))?.next().is_none();
         if !is_empty_folder {
             bail!(
-                "{} is not empty (it holds {}), and nothing is overwritten; name a new folder, or \
-                 write --if-missing to keep a chain that is there",
+                "{} is not empty (it holds {}), and nothing is overwritten; name a new directory, \
+                 or pass --if-missing to keep an existing chain",
                 folder.display(),
                 path.display()
             );
@@ -306,7 +312,7 @@ fn next_steps(folder: &Path, layout: &Layout, signed: &SignedGenesis) -> anyhow:
     let mut text = format!(
         "{} holds a chain of {} nodes; a decision needs {} of them, and {} may be faulty\n\
          chain id  {}\n\n\
-         Start each node where its folder is:\n",
+         Start each node where its directory is:\n",
         folder.display(),
         quorum.n,
         quorum.q,
@@ -325,7 +331,7 @@ fn next_steps(folder: &Path, layout: &Layout, signed: &SignedGenesis) -> anyhow:
          --data-binary hello http://{}/v1/payloads\n\n\
          {} signs changes to the chain: move it away from the nodes.\n\
          {} gives access to their control ports: only the operators of the nodes should have it.\n\
-         Never restore a node's folder from a copy after the node has run: its key would vote \
+         Never restore a node's directory from a copy after the node has run: its key would vote \
          twice.\n",
         layout.client_address(0),
         folder.join(ADMIN_KEY).display(),

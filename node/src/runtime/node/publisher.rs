@@ -28,7 +28,7 @@ impl Node {
         self.metrics.violation(node, kind);
         // Operators watch the counter. A log line for each violation would let a member write logs
         // at line rate.
-        tracing::debug!(node = node.0, kind, "a peer broke a rule");
+        tracing::debug!(node = node.0, kind, "protocol violation by a peer");
     }
 
     /// Publishes a turn: answers clients, counts, renews the snapshot.
@@ -112,7 +112,7 @@ impl Node {
     /// This node goes on from a snapshot. It does not know what became of payloads in the records
     /// that it left out, so the clients that wait for them are told to ask again.
     fn joined(&self, sequence: Sequence) {
-        tracing::info!(%sequence, "goes on from a snapshot; no older record is kept here");
+        tracing::info!(%sequence, "resuming from a snapshot; older records are not kept here");
         *lock(&self.pending) = Pending::default();
     }
 

@@ -279,7 +279,7 @@ impl NodeHandle for Node {
     fn move_time(&self) {
         // A decision takes space, as a payload does.
         if self.vitals.shortage().is_none() && !self.events.push(Event::MoveTime) {
-            tracing::debug!("a node that stops decides nothing");
+            tracing::debug!("not advancing the chain's time during shutdown");
         }
     }
 }

@@ -33,7 +33,7 @@ impl Node {
             }
         };
         if tokio::time::timeout(LAST_PAYLOADS, ordered).await.is_err() {
-            tracing::warn!(payloads = pending(), "payloads are not final yet as this node stops");
+            tracing::warn!(payloads = pending(), "stopping with payloads that are not final");
         }
         for waiting in lock(&self.pending).payloads.values_mut() {
             // Dropping the senders tells the clients.
@@ -62,10 +62,9 @@ impl Node {
         let all = async { (joined.await, rest.await) };
         match tokio::time::timeout(STOP_LIMIT, all).await {
             Ok((Ok(true), Ok(true))) => {}
-            Ok(_) => tracing::error!("a thread of the node had panicked"),
+            Ok(_) => tracing::error!("a thread of the node panicked"),
             Err(_) => stop_for_safety(&format!(
-                "the last work on the database takes more than {} s; the process ends, and durable \
-                 data is kept",
+                "database shutdown took more than {} s; exiting without loss of synced data",
                 STOP_LIMIT.as_secs()
             )),
         }
@@ -87,9 +86,9 @@ impl Node {
             }
         };
         match tokio::time::timeout(RESIGN_LIMIT, handed_over).await {
-            Ok(()) => tracing::info!("another validator leads"),
+            Ok(()) => tracing::info!("leadership transferred"),
             Err(_) => tracing::warn!(
-                "no other validator leads after {} ms: they will notice",
+                "no new leader after {} ms; the other validators will time out",
                 RESIGN_LIMIT.as_millis()
             ),
         }

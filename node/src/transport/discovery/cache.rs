@@ -45,7 +45,7 @@ async fn run(shared: Arc<Shared>, file: PathBuf) {
         if known != before
             && let Err(error) = write(file.clone(), known.clone()).await
         {
-            tracing::warn!(%error, file = %file.display(), "the members' addresses are not kept");
+            tracing::warn!(%error, file = %file.display(), "failed to cache peer addresses");
         }
         for address in shared.peers.missing().iter().filter_map(|member| known.get(member)) {
             shared.book.found(Source::Memory, *address);

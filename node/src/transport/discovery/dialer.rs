@@ -1,5 +1,5 @@
-//! Dials the addresses of the [`AddressBook`](super::address_book::AddressBook) while members are missing,
-//! or reached only over a relay.
+//! Dials the addresses of the [`AddressBook`](super::address_book::AddressBook) while members are
+//! missing, or reached only over a relay.
 
 use super::address_book::Tried;
 use crate::transport::{
@@ -64,7 +64,7 @@ async fn attempt(
         Ended::Superfluous => Tried::Superfluous,
         Ended::Closed { .. } => Tried::Served,
         Ended::Failed(reason) => {
-            tracing::debug!(%address, reason, "no member at an address that was found");
+            tracing::debug!(%address, reason, "no member at a discovered address");
             Tried::InVain
         }
     };

@@ -37,7 +37,7 @@ pub(in crate::transport) async fn tell(shared: &Shared, peer: &Peer, connection:
         if !news.is_empty()
             && let Err(error) = send(connection, &encode(&news)).await
         {
-            tracing::debug!(%error, "the members' addresses were not sent");
+            tracing::debug!(%error, "failed to send peer addresses");
             return std::future::pending().await;
         }
         tokio::time::sleep(PACE).await;
@@ -81,7 +81,7 @@ pub(in crate::transport) async fn hear(
         Err(error) => return broke(&error.to_string()),
     };
     if records.len() > MAX_RECORDS {
-        return broke("more records than a member has");
+        return broke("too many address records");
     }
     if !shared.book.is_open() {
         // A node that has just started opens its address book only a moment later.

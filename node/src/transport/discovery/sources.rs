@@ -2,8 +2,8 @@
 //! configuration names, the local network by multicast DNS, or a private DHT.
 //!
 //! The last two answer with mere addresses, which anybody may have put there. They go into the
-//! [`AddressBook`](super::address_book::AddressBook), and the node at such an address has to prove a
-//! member's key.
+//! [`AddressBook`](super::address_book::AddressBook), and the node at such an address has to prove
+//! a member's key.
 
 use super::{address_book::Source, dialer};
 use crate::{
@@ -171,7 +171,7 @@ async fn announce(shared: Arc<Shared>, key: Arc<SecretKey>, local: SocketAddr) {
 async fn by_mdns(shared: Arc<Shared>, chain_id: Hash, key: Hash, local: SocketAddr) {
     loop {
         if let Err(error) = multicast(&shared, chain_id, key, local).await {
-            tracing::warn!(%error, "multicast DNS does not work here; tries again");
+            tracing::warn!(%error, "multicast DNS failed; retrying");
         }
         tokio::time::sleep(START_AGAIN).await;
     }
@@ -233,7 +233,7 @@ async fn multicast(
             let kept = responder.0.get_metrics()?.recv_async().await;
             if kept.is_ok_and(|kept| is_flood(&kept)) {
                 shared.book.count(Source::Mdns, "flood");
-                tracing::warn!("a flood of multicast DNS; forgets all of it and begins anew");
+                tracing::warn!("multicast DNS flood; clearing the cache and restarting");
                 return Ok(());
             }
             for address in services.addresses(&shared.peers.missing()) {
@@ -310,17 +310,17 @@ async fn by_dht(
 ) {
     let (Some(place), IpAddr::V4(ip)) = (meeting_place(chain_id), local.ip()) else {
         // The configuration was checked for it.
-        return tracing::error!(%local, "the DHT speaks IPv4 only");
+        return tracing::error!(%local, "the DHT supports only IPv4");
     };
     let listen = SocketAddrV4::new(ip, port);
     loop {
         // The library panics if more than 255 nodes answer an announcement.
         let met = AssertUnwindSafe(meet(&shared, place, listen, local.port(), &bootstrap));
         if let Ok(Err(error)) = met.catch_unwind().await {
-            tracing::warn!(%listen, %error, "the DHT cannot listen there (network.dht_port)");
+            tracing::warn!(%listen, %error, "the DHT cannot bind its port (network.dht_port)");
         } else {
             shared.book.count(Source::Dht, "flood");
-            tracing::warn!("a flood of answers from the DHT; begins anew");
+            tracing::warn!("DHT response flood; restarting");
             // Most nodes that the configuration names are members, with this node's QUIC port.
             for node in &bootstrap {
                 shared.book.found(Source::Dht, SocketAddr::new((*node.ip()).into(), local.port()));
@@ -347,7 +347,7 @@ async fn meet(
             match tokio::time::timeout(DHT_FLOOD, announcement).await {
                 Ok(Ok(_)) => announced = Some(tokio::time::Instant::now()),
                 Ok(Err(error)) => {
-                    tracing::debug!(%error, "no node of the DHT took the announcement");
+                    tracing::debug!(%error, "no DHT node accepted the announcement");
                 }
                 Err(_) => return Ok(()),
             }

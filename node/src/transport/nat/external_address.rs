@@ -30,7 +30,8 @@ impl Reach {
     pub(in crate::transport) fn heard(&mut self, answers: &[SocketAddr], asked: usize) {
         if answers.is_empty() {
             self.stun_trouble = Some(
-                "no STUN server answers; check network.nat.stun_servers, and whether UDP gets out"
+                "no STUN server responds; check network.nat.stun_servers and that outbound UDP is \
+                 allowed"
                     .to_owned(),
             );
             return;

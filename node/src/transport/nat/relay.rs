@@ -46,7 +46,7 @@ pub(in crate::transport) async fn run(
         }
         let trouble = format!("relay {}: {trouble}", server.url);
         if told.insert(&server.url, trouble.clone()).as_ref() != Some(&trouble) {
-            tracing::warn!(trouble, "no relay; trying on");
+            tracing::warn!(trouble, "TURN relay unavailable; retrying");
         }
         shared.reach.send_modify(|reach| {
             (reach.relayed, reach.relay_trouble) = (None, Some(trouble));
@@ -103,7 +103,7 @@ async fn open(
     let addresses = addresses.into_iter().filter_map(|one| dial::reachable_from(local, one));
     let clients: Vec<(SocketAddr, Client)> = addresses.map(client).collect();
     if clients.is_empty() {
-        let what = "it has no address of the kind that this node listens on";
+        let what = "it has no address in this node's IP family";
         return Err(Trouble::Setting(what.into()));
     }
     Ok(clients)
@@ -159,7 +159,7 @@ async fn prove(
                 reach.relayed.replace(relayed) != Some(relayed)
             });
             if changed {
-                tracing::info!(address = %relayed, "a relay takes packets for this node here");
+                tracing::info!(address = %relayed, "allocated a TURN relay address");
             }
             PROVE_AGAIN
         } else {
@@ -181,7 +181,7 @@ async fn leads_here(shared: &Shared, endpoint: &quinn::Endpoint, relayed: Socket
             here
         }
         Err(reason) => {
-            tracing::debug!(%relayed, reason, "this node does not reach itself over the relay");
+            tracing::debug!(%relayed, reason, "this node cannot reach itself through the relay");
             false
         }
     }

@@ -91,12 +91,12 @@ impl Stun {
 fn tell(before: &Reach, now: &Reach) {
     let is_new = |address: &&SocketAddr| !before.seen.contains(&Some(**address));
     for address in now.seen.iter().flatten().filter(is_new) {
-        tracing::info!(%address, "a STUN server sees this node here");
+        tracing::info!(%address, "STUN reported this external address");
     }
     if now.varies && !before.varies {
         tracing::warn!(
-            "this NAT shows another address to each destination; others reach this node only where \
-             it dials them, by a relay (network.nat.turn_servers) or by a forwarded port \
+            "symmetric NAT detected; peers can reach this node only if it dials them, through a \
+             relay (network.nat.turn_servers) or through a forwarded port \
              (network.nat.external_address)"
         );
     }

@@ -84,22 +84,24 @@ pub(in crate::transport) enum Trouble {
     )]
     OtherUser,
     #[error(
-        "this user has all the allocations that its quota allows (486); raise the quota, or wait \
-         ten minutes for older ones to end"
+        "the allocation quota of this user is reached (486); raise the quota, or wait ten minutes \
+         for older allocations to expire"
     )]
     Quota,
-    #[error("it has no room for another node (508)")]
+    #[error("it has insufficient capacity (508)")]
     Full,
-    #[error("it forgot this node, as after a restart of the relay or a new address of the NAT")]
+    #[error(
+        "it lost this node's allocation, as after a relay restart or a change of the NAT's address"
+    )]
     Forgotten,
     #[error(
-        "it is reached by IPv6 and relays only IPv4, or the other way round (440); write its other \
-         address into url"
+        "it does not relay the address family by which it is reached (440); put its address of \
+         the other family into url"
     )]
     Family,
     #[error("it refuses to relay (code {0})")]
     Refused(u16),
-    #[error("its answer makes no sense")]
+    #[error("its response is malformed")]
     Nonsense,
     #[error("it promised to pass on what is sent to {0}, and does not")]
     Deaf(SocketAddr),
