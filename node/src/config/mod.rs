@@ -239,8 +239,8 @@ impl Config {
                 key: "crypto.key_path".into(),
                 value: format!("{:?}", keys.display().to_string()),
                 fix: format!(
-                    "the keys and the database (storage.path = {:?}) each need their own directory, \
-                     neither inside the other",
+                    "the keys and the database (storage.path = {:?}) each need their own \
+                     directory, neither inside the other",
                     db.display()
                 ),
             });
