@@ -63,7 +63,9 @@ pub(crate) fn check(
     let satisfies_pin = |chain: &EpochChain| pin.is_some_and(|pin| chain.check_pin(pin).is_ok());
     let retain = |old: &Option<EpochChain>, is_outranked: bool| {
         old.clone().filter(|old| {
-            let is_outranked = is_outranked || (satisfies_pin(&new) && !satisfies_pin(old));
+            // A pin does not bind the path to its validators, so a forged path can satisfy it too.
+            let is_outranked = is_outranked
+                || (satisfies_pin(&new) && (source == Source::Server || !satisfies_pin(old)));
             !is_outranked || new.clone().merge(old).is_ok()
         })
     };
@@ -72,8 +74,8 @@ pub(crate) fn check(
     let verified = confirmed.iter().chain(&known).try_fold(verified, Verified::with_epochs);
     let verified = verified.map_err(|error| {
         anyhow!(
-            "{error} (earlier runs stored epochs in {}; to replace forged ones, verify a current \
-             receipt with the --pin that the chain's operators publish)",
+            "{error} (earlier runs stored epochs in {}; to replace forged ones, run `cretoai \
+             receipt` with the --pin that the chain's operators publish, or remove that file)",
             file.display()
         )
     })?;

@@ -1,17 +1,17 @@
 //! A file with the newest signed point of each chain, as verified receipts proved it. Each line has
-//! a chain id, a sequence, a chain hash and, since 0.2.0, the epoch that signed.
+//! a chain id, a sequence, a chain hash and, since 0.2.0, the pin of the epoch that signed.
 
 use crate::{files, known_epochs};
 use anyhow::{Context, Result};
 use cretoai_client::SignedPoint;
-use cretoai_types::{Epoch, Sequence};
+use cretoai_types::{EpochPin, Sequence};
 use cretoai_verify::Verified;
 use std::{fs, io::ErrorKind, path::Path};
 
 /// The name of the file in the CLI's directory.
 const FILE: &str = "checkpoints";
 
-type Line = (SignedPoint, Option<Epoch>);
+type Line = (SignedPoint, Option<EpochPin>);
 
 /// The signed points that servers must have.
 pub(crate) fn of_home(home: Option<&Path>) -> Result<Vec<SignedPoint>> {
@@ -24,7 +24,7 @@ pub(crate) fn of_home(home: Option<&Path>) -> Result<Vec<SignedPoint>> {
 pub(crate) fn note(home: Option<&Path>, verified: &Verified) {
     let Some(home) = home.filter(|_| !verified.is_epoch_closed()) else { return };
     let receipt = verified.receipt();
-    if let Err(error) = keep(home, SignedPoint::of(receipt), receipt.epoch()) {
+    if let Err(error) = keep(home, SignedPoint::of(receipt), verified.pin()) {
         eprintln!("cretoai: warning: cannot store the receipt's checkpoint: {error:#}");
     }
 }
@@ -36,7 +36,7 @@ fn parse(line: &str) -> Option<Line> {
         sequence: Sequence(words.next()?.parse().ok()?),
         chain_hash: words.next()?.parse().ok()?,
     };
-    Some((point, words.next().and_then(|epoch| epoch.parse().ok()).map(Epoch)))
+    Some((point, words.next().and_then(|pin| pin.parse().ok())))
 }
 
 /// Reads the file, without the points that epochs verified since have shown to be forged. A file
@@ -50,27 +50,28 @@ fn read(home: &Path) -> Result<Vec<Line>> {
     let damaged = |line| format!("{} is damaged at {line:?}; remove the file", file.display());
     let lines = text.lines().map(|line| parse(line).with_context(|| damaged(line)));
     let mut lines = lines.collect::<Result<Vec<Line>>>()?;
-    lines.retain(|(point, epoch)| {
-        let known = epoch.zip(known_epochs::of_chain(home, point.chain_id));
-        known.is_none_or(|(epoch, known)| {
-            known.check_record(epoch, point.sequence, point.chain_hash).is_ok()
+    lines.retain(|(point, pin)| {
+        let known = pin.zip(known_epochs::of_chain(home, point.chain_id));
+        known.is_none_or(|(pin, known)| {
+            known.check_pin(pin).is_ok()
+                && known.check_record(pin.epoch, point.sequence, point.chain_hash).is_ok()
         })
     });
     Ok(lines)
 }
 
 /// Writes a point into the file, unless the file has a newer one of the same chain.
-fn keep(home: &Path, new: SignedPoint, epoch: Epoch) -> Result<()> {
+fn keep(home: &Path, new: SignedPoint, pin: EpochPin) -> Result<()> {
     let mut all = read(home)?;
     if all.iter().any(|(old, _)| old.chain_id == new.chain_id && old.sequence >= new.sequence) {
         return Ok(());
     }
     all.retain(|(old, _)| old.chain_id != new.chain_id);
-    all.push((new, Some(epoch)));
+    all.push((new, Some(pin)));
     let mut text = String::new();
-    for (SignedPoint { chain_id, sequence, chain_hash }, epoch) in &all {
-        let epoch = epoch.map_or_else(String::new, |epoch| format!(" {epoch}"));
-        text += &format!("{chain_id} {sequence} {chain_hash}{epoch}\n");
+    for (SignedPoint { chain_id, sequence, chain_hash }, pin) in &all {
+        let pin = pin.map_or_else(String::new, |pin| format!(" {pin}"));
+        text += &format!("{chain_id} {sequence} {chain_hash}{pin}\n");
     }
     files::write_state(&home.join(FILE), text.as_bytes())
 }
@@ -80,7 +81,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
-    use cretoai_types::Hash;
+    use cretoai_types::{Epoch, Hash};
 
     #[test]
     fn the_newest_place_of_each_chain_is_kept() {
@@ -93,7 +94,7 @@ mod tests {
         };
         assert_eq!(of_home(Some(&home)).unwrap(), []);
         for new in [place(1, 5), place(2, 3), place(1, 4), place(2, 9)] {
-            keep(&home, new, Epoch(0)).unwrap();
+            keep(&home, new, EpochPin { epoch: Epoch(0), validators: Hash::ZERO }).unwrap();
         }
         assert_eq!(of_home(Some(&home)).unwrap(), [place(1, 5), place(2, 9)]);
         let without_epoch = format!("{} 5 {}\n", Hash([1; 32]), Hash([5; 32]));

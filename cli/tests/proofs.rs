@@ -263,6 +263,45 @@ fn checkpoint_of_a_forged_server_is_dropped_once_its_epoch_is_known_to_have_ende
 }
 
 #[test]
+fn checkpoint_of_a_forged_epoch_is_dropped_with_that_epoch() {
+    let user = User::new();
+    let (id, routes) = receipt_routes(&bytes("fork.receipt"));
+    user.run(&["-s", &serve(routes), "receipt", &id]).unwrap();
+    let chain_id = Receipt::decode(&bytes("fork.receipt")).unwrap().chain_id;
+    let line = String::from_utf8(user.read("home/checkpoints").unwrap()).unwrap();
+    let mut words: Vec<&str> = line.split(' ').collect();
+    words[1] = "1000000000";
+    user.write("home/checkpoints", words.join(" ").as_bytes());
+
+    user.verify(&vector("epoch-2.receipt"), &["--pin", &pin_of("epoch-2.receipt")]).unwrap();
+    let kept = String::from_utf8(user.read("home/checkpoints").unwrap()).unwrap();
+    let genuine = Receipt::decode(&bytes("epoch-2.receipt")).unwrap();
+    assert!(kept.starts_with(&format!("{chain_id} ")) && !kept.contains(" 1000000000 "), "{kept}");
+    assert!(kept.trim_end().ends_with(&EpochPin::of(&genuine.epochs[1].validators).to_string()));
+}
+
+#[test]
+fn forged_path_to_the_pinned_validators_yields_to_a_pinned_server() {
+    let (user, genuine) = (User::new(), vector("epoch-2.receipt"));
+    let pin = pin_of("epoch-2.receipt");
+    user.verify(&genuine, &["--pin", &pin]).unwrap();
+    // The state after a file whose first epoch has another end, but the same successors.
+    let receipt = Receipt::decode(&bytes("epoch-2.receipt")).unwrap();
+    let end = receipt.epochs[0].certificate.state.chain_hash.0;
+    let file = format!("home/epochs/{}", receipt.chain_id);
+    let mut stored = user.read(&file).unwrap();
+    while let Some(at) = stored.windows(end.len()).position(|bytes| bytes == end) {
+        stored[at] ^= 1;
+    }
+    user.write(&file, &stored);
+    assert!(user.verify(&genuine, &["--pin", &pin]).unwrap_err().contains("conflicting"));
+
+    let (id, routes) = receipt_routes(&bytes("epoch-2.receipt"));
+    user.run(&["-s", &serve(routes), "receipt", &id, "--pin", &pin]).unwrap();
+    user.verify(&genuine, &[]).unwrap();
+}
+
+#[test]
 fn receipt_learns_newer_epochs_from_the_server() {
     let (id, mut routes) = receipt_routes(&bytes("epoch-0.receipt"));
     let epochs = Receipt::decode(&bytes("epoch-2.receipt")).unwrap().epochs;
