@@ -13,7 +13,7 @@ use borsh::{BorshDeserialize, BorshSerialize};
 use cretoai_types::{
     Epoch, Hash, Outcome, Payload, Sequence, Signature, TaggedHasher, decode_first, merkle_root,
 };
-use rocksdb::{DB, IteratorMode, Options};
+use rocksdb::{DB, DBRecoveryMode, IteratorMode, Options};
 use std::{
     fs::{File, OpenOptions},
     path::{Path, PathBuf},
@@ -84,7 +84,7 @@ pub struct Format1Store {
     chain_id: Hash,
     _lock: Option<File>,
     /// Takes RocksDB's info log, so that the store's directory stays unchanged.
-    _log: TempDir,
+    log: TempDir,
 }
 
 impl Format1Store {
@@ -106,8 +106,7 @@ impl Format1Store {
         options.set_db_log_dir(log.path());
         let db = DB::open_cf_for_read_only(&options, path, &families, false)
             .map_err(|source| StorageError::of(path, source))?;
-        let store =
-            Self { db, path: path.to_owned(), chain_id: Hash::ZERO, _lock: lock, _log: log };
+        let store = Self { db, path: path.to_owned(), chain_id: Hash::ZERO, _lock: lock, log };
         let (None, Some(signed)) =
             (store.row(CONSENSUS, FORMAT_KEY)?, store.row(CONSENSUS, GENESIS)?)
         else {
@@ -125,6 +124,19 @@ impl Format1Store {
             // The caller's own attempt reports other problems, and waits for a lock.
             Ok(None) | Err(_) => Ok(()),
         }
+    }
+
+    /// Checks that opening skipped no damaged WAL record, and with it all later decisions.
+    ///
+    /// # Errors
+    /// When it did.
+    pub fn check_wal(&self) -> Result<(), StorageError> {
+        let mut options = Options::default();
+        options.set_db_log_dir(self.log.path());
+        options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
+        let opened = DB::open_cf_for_read_only(&options, &self.path, [CONSENSUS], false);
+        let lost = |error| self.damaged(format!("the newest records may be lost ({error})"));
+        opened.map(drop).map_err(lost)
     }
 
     /// The ID of the chain.

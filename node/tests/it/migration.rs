@@ -165,6 +165,19 @@ fn a_changed_payload_of_format_1_is_not_exported() {
     assert!(!file.exists());
 }
 
+#[test]
+fn a_damaged_wal_of_format_1_does_not_yield_a_short_export() {
+    let volume = tempfile::tempdir().unwrap();
+    let node = OldNode::write(volume.path());
+    let is_wal = |path: &PathBuf| path.extension().is_some_and(|extension| extension == "log");
+    let (wal, mut bytes) = node.files().into_iter().find(|(path, _)| is_wal(path)).unwrap();
+    let at = bytes.windows(5).position(|bytes| bytes == b"three").unwrap();
+    bytes[at] ^= 1;
+    fs::write(wal, bytes).unwrap();
+    let error = stderr(&node.command(&["db", "export"]));
+    assert!(error.contains("newest records may be lost"), "{error}");
+}
+
 /// A running chain of one node, and an export to load into it.
 struct Target {
     server: SocketAddr,

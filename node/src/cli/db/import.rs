@@ -95,7 +95,7 @@ pub(super) fn run(arguments: &ImportArguments) -> anyhow::Result<()> {
                 return Ok(());
             }
             match runtime.block_on(submit(&client, &payload)) {
-                Err(error) if can_never_execute(&error) => journal.remove_last()?,
+                Err(error) if can_never_execute(&error, &payload) => journal.remove_last()?,
                 submitted => return submitted,
             }
         }
@@ -129,10 +129,12 @@ async fn submit(client: &Client, payload: &Payload) -> anyhow::Result<()> {
     }
 }
 
-/// Whether the server has established that a submission expired without executing.
-fn can_never_execute(error: &anyhow::Error) -> bool {
+/// Whether the server has established that a submission expired without executing. A server whose
+/// clock is behind also says `bad_header` of one that is still valid.
+fn can_never_execute(error: &anyhow::Error, payload: &Payload) -> bool {
     let is_expired = |code: &str| ["expired", "bad_header"].contains(&code);
     matches!(error.downcast_ref(), Some(Error::Refused { code, .. }) if is_expired(code))
+        && Naming::of(payload).time_left().is_zero()
 }
 
 /// Visits the payloads of an export that executed. Duplicates and expired copies never took effect.

@@ -99,6 +99,7 @@ pub fn run(arguments: &DbArguments) -> anyhow::Result<()> {
     let config = Config::load(&arguments.config, arguments.pod_name.as_deref())?;
     let path = config.storage.path.clone();
     if let Some(store) = Format1Store::open(&path)? {
+        store.check_wal()?;
         return match command {
             StoreCommand::Verify => format1::verify(&store),
             StoreCommand::Stats => format1::stats(&store, &path),
