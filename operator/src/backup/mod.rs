@@ -7,6 +7,7 @@
 //! | `environment` | the variables of a Job |
 //! | `witness` | the live validators' evidence that a backup is of the real chain |
 //! | `missed` | why a schedule created no CretoBackup |
+//! | `access` | keys for the nodes' archives, and opening one |
 //! | `runs` | the state of a Job, and why it does not go on |
 //! | [`progress`] | what comes next for a backup: pure |
 //! | [`phase`] | what a CretoBackup says of itself: pure |
@@ -20,6 +21,7 @@
 //! Jobs that exist, so that the operator may be killed at any moment; Completed means verified; a
 //! node that fails costs a try and not the backup.
 
+mod access;
 pub mod board;
 mod environment;
 pub mod health;

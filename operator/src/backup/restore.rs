@@ -7,9 +7,9 @@
 //! counts only once the Job for the backup and the point in the spec ended well.
 
 use super::{
+    access::{Closed, control_key, create, made_key},
     jobs::{self, Frame, RESTORES, Source},
     progress::Run,
-    reconcile::{Closed, control_key, create, made_key},
     runs::{JOB, hindrance, remove, run, terminated},
     watch,
 };

@@ -6,12 +6,13 @@ mod late;
 mod status;
 
 use super::{
+    access::made_key,
     health,
     jobs::{
         Frame, NODE, PLACE, REACHES, RESTORES, Source, WITNESS, label, owner, tell_opened,
         upload_name, verify_name,
     },
-    reconcile::{made_key, reconcile},
+    reconcile::reconcile,
     restore::present,
     runs::{JOB, is_gone},
     schedule,
