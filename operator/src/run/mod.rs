@@ -1,0 +1,197 @@
+//! Starting, leading and stopping.
+
+mod args;
+mod clients;
+mod watches;
+
+pub use args::Arguments;
+
+use crate::{
+    cluster::validate::Settings,
+    context::Context,
+    health::Health,
+    lead::{Candidate, Terms},
+    metrics::Metrics,
+    names::MANAGER,
+    nodes::Network,
+    server,
+};
+use anyhow::{Context as _, Result, bail};
+use clients::Clients;
+use cretoai_crds::CretoCluster;
+use futures::future::{join, join_all};
+use kube::{Api, Client, api::ListParams, runtime::events::Reporter};
+use std::{sync::Arc, time::Duration};
+use tokio::{
+    net::TcpListener,
+    signal::unix::{SignalKind, signal},
+    sync::watch,
+};
+use tracing::{error, info, warn};
+use watches::{control, control_backups, in_scope};
+
+/// The port of /health, /ready and /metrics.
+const PORT: u16 = 8080;
+/// How often the CretoClusters are counted.
+const COUNT_PACE: Duration = Duration::from_secs(30);
+
+/// Runs until SIGTERM or SIGINT, or until the lease is lost.
+///
+/// # Errors
+/// If it cannot start, or lost the lease: the kubelet starts it again.
+pub async fn run(arguments: Arguments) -> Result<()> {
+    let stop = stop_signal()?;
+    let metrics = Metrics::new()?;
+    let health = Health::new(metrics.clone());
+    let listen = arguments.listen.unwrap_or_else(|| (arguments.listen_ip(), PORT).into());
+    let listener = TcpListener::bind(listen)
+        .await
+        .with_context(|| format!("cannot listen at --listen {listen}"))?;
+    let serving = tokio::spawn(server::serve(
+        listener,
+        metrics.clone(),
+        health.clone(),
+        raised(stop.clone()),
+    ));
+    let clients = Clients::connect().await?;
+    let scopes = arguments.scopes().into_iter();
+    let clusters: Vec<Api<CretoCluster>> =
+        scopes.map(|scope| in_scope(&clients.requests, scope)).collect();
+    tokio::select! {
+        () = definition(&clusters) => health.started(),
+        () = raised(stop.clone()) => return Ok(()),
+    }
+    let result = lead(&arguments, &clients, &clusters, metrics, &health, stop).await;
+    serving.abort();
+    result
+}
+
+/// The number of CretoClusters, including those that cannot be parsed. A namespace that cannot be
+/// listed, such as a deleted one, is left out. Returns nothing if that is true of all namespaces.
+async fn count(clusters: &[Api<CretoCluster>]) -> Option<usize> {
+    let mut all: Option<usize> = None;
+    for scope in clusters {
+        match scope.list_metadata(&ListParams::default().limit(1)).await {
+            Ok(list) => {
+                let more = list.metadata.remaining_item_count;
+                let more = more.and_then(|more| usize::try_from(more).ok()).unwrap_or_default();
+                let found = list.items.len().saturating_add(more);
+                all = Some(all.unwrap_or_default().saturating_add(found));
+            }
+            Err(error) => warn!(%error, "cannot list CretoClusters; is the chart creto-crds \
+                installed, and is the operator's role bound? tries again"),
+        }
+    }
+    all
+}
+
+/// Waits until the API server knows CretoClusters.
+async fn definition(clusters: &[Api<CretoCluster>]) {
+    while count(clusters).await.is_none() {
+        tokio::time::sleep(Duration::from_secs(2)).await;
+    }
+}
+
+/// Counts the CretoClusters now and then, apart from the watches, so that a watch that broke is
+/// noticed. No pass counts those with trouble once the last CretoCluster is gone.
+async fn count_on(clusters: &[Api<CretoCluster>], context: &Context) {
+    loop {
+        context.backups.count(&context.metrics);
+        context.memories.count(&context.metrics);
+        if let Some(count) = count(clusters).await {
+            context.health.clusters(count);
+        }
+        tokio::time::sleep(COUNT_PACE).await;
+    }
+}
+
+/// Waits for the lease, and acts while it is held.
+async fn lead(
+    arguments: &Arguments,
+    clients: &Clients,
+    clusters: &[Api<CretoCluster>],
+    metrics: Metrics,
+    health: &Health,
+    stop: watch::Receiver<bool>,
+) -> Result<()> {
+    let identity = arguments
+        .identity
+        .clone()
+        .unwrap_or_else(|| format!("{MANAGER}-{:016x}", rand::random::<u64>()));
+    let leases = Api::namespaced(clients.lease.clone(), &arguments.lease_namespace);
+    let candidate = Candidate::new(leases, identity.clone(), Terms::OPERATOR);
+    info!(identity, "waits for the lease");
+    let Some(since) = candidate.acquire_unless(raised(stop.clone())).await else { return Ok(()) };
+    info!(identity, "leads");
+    health.leads(true);
+    // A task of its own, so that no pass delays the renewal.
+    let keeper = candidate.clone();
+    let mut kept = tokio::spawn(async move { keeper.keep(since).await });
+    let context = context(arguments, &clients.requests, metrics, health.clone());
+    // Each namespace has watches of its own, so that a failure in one does not delay the others.
+    let controllers = join_all(arguments.scopes().into_iter().map(|scope| {
+        let clusters = control(scope, &clients.watches, Arc::clone(&context), raised(stop.clone()));
+        let backups =
+            control_backups(scope, &clients.watches, Arc::clone(&context), raised(stop.clone()));
+        join(clusters, backups)
+    }));
+    let lost = tokio::select! {
+        _ = controllers => None,
+        () = count_on(clusters, &context) => None,
+        lost = &mut kept => Some(lost.context("the task that keeps the lease ended")?),
+    };
+    health.leads(false);
+    kept.abort();
+    if let Some(lost) = lost {
+        error!(%lost, "leads no more");
+        bail!("leads no more: {lost}");
+    }
+    candidate.release().await;
+    Ok(())
+}
+
+fn context(
+    arguments: &Arguments,
+    client: &Client,
+    metrics: Metrics,
+    health: Health,
+) -> Arc<Context> {
+    let settings = Settings {
+        node_image: arguments.node_image.clone(),
+        gateway_image: arguments.gateway_image.clone(),
+        operator_namespace: arguments.lease_namespace.clone(),
+        platform_users: arguments.platform_users,
+        listen_ip: arguments.listen_ip(),
+    };
+    let reporter = Reporter { controller: MANAGER.into(), instance: arguments.identity.clone() };
+    Arc::new(Context::new(client.clone(), settings, Arc::new(Network), reporter, metrics, health))
+}
+
+/// Turns true at SIGTERM or SIGINT.
+fn stop_signal() -> Result<watch::Receiver<bool>> {
+    let (sender, receiver) = watch::channel(false);
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    tokio::spawn(async move {
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+        }
+        info!("stops");
+        sender.send_replace(true);
+        // Kept, so that late listeners still hear it.
+        sender.closed().await;
+    });
+    Ok(receiver)
+}
+
+/// Waits until `stop` is raised.
+async fn raised(mut stop: watch::Receiver<bool>) {
+    // An error means that nobody can raise it any more: the process is about to end.
+    if stop.wait_for(|raised| *raised).await.is_err() {
+        warn!("the signal handler ended");
+    }
+}
+
+#[cfg(test)]
+mod tests;
