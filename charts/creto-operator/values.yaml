@@ -47,6 +47,8 @@ imagePullSecrets: []
 # Look after CretoClusters of these namespaces alone, with a Role in each instead of a ClusterRole.
 # The namespaces have to exist. Empty: all namespaces.
 watchNamespaces: []
+# Deprecated: one namespace, which is added to watchNamespaces.
+watchNamespace: ""
 
 # Levels of the log, in the syntax of RUST_LOG.
 logLevel: info
@@ -65,6 +67,8 @@ serviceAccount:
 rbac:
   # False: somebody else grants what templates/rbac.yaml lists.
   create: true
+  # Whether the operator may get Nodes, to count zones for the condition FailureDomains.
+  readNodes: true
 
 # At least one of several operators stays during a drain. It is made only if replicas is above 1.
 podDisruptionBudget:

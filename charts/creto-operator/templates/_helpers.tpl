@@ -12,14 +12,24 @@ app.kubernetes.io/name: creto-operator
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end -}}
 
-{{- /* The chart's own labels come before commonLabels, so that no key appears twice. No label takes the + of a version. */ -}}
+{{- /* A version as a label value: no +, at most 63 characters, and an alphanumeric one last. */ -}}
+{{- define "creto-operator.labelValue" -}}
+{{- regexReplaceAll "[^A-Za-z0-9]+$" (. | replace "+" "_" | trunc 63) "" -}}
+{{- end -}}
+
+{{- /* The watched namespaces, separated by commas. watchNamespace is the deprecated form. */ -}}
+{{- define "creto-operator.namespaces" -}}
+{{- append (.Values.watchNamespaces | default list) .Values.watchNamespace | compact | uniq | join "," -}}
+{{- end -}}
+
+{{- /* The chart's own labels come before commonLabels, so that no key appears twice. */ -}}
 {{- define "creto-operator.labels" -}}
 {{- $own := dict
   "app.kubernetes.io/name" "creto-operator"
   "app.kubernetes.io/instance" .Release.Name
-  "app.kubernetes.io/version" .Chart.AppVersion
+  "app.kubernetes.io/version" (include "creto-operator.labelValue" .Chart.AppVersion)
   "app.kubernetes.io/managed-by" .Release.Service
-  "helm.sh/chart" (printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_") -}}
+  "helm.sh/chart" (include "creto-operator.labelValue" (printf "%s-%s" .Chart.Name .Chart.Version)) -}}
 {{- merge $own .Values.commonLabels | toYaml -}}
 {{- end -}}
 
@@ -46,7 +56,7 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- if .image.digest -}}
 {{- $repository }}@{{ .image.digest -}}
 {{- else -}}
-{{- $repository }}:{{ .image.tag | default .root.Chart.AppVersion -}}
+{{- $repository }}:{{ .image.tag | default .root.Chart.AppVersion | replace "+" "_" -}}
 {{- end -}}
 {{- end -}}
 

@@ -51,7 +51,7 @@ spec:
               value: {{ include "creto-operator.image" (dict "root" . "image" .Values.nodeImage) | quote }}
             - name: CRETO_GATEWAY_IMAGE
               value: {{ include "creto-operator.image" (dict "root" . "image" .Values.gatewayImage) | quote }}
-            {{- with .Values.watchNamespaces }}
+            {{- with include "creto-operator.namespaces" . | splitList "," | compact }}
             - name: CRETO_WATCH_NAMESPACE
               value: {{ join "," . | quote }}
             {{- end }}

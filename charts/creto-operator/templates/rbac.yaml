@@ -2,7 +2,7 @@
 {{- if .Values.rbac.create -}}
 {{- /* One role in each namespace, or one for all of them. Its name is always the same, so that Helm
 refuses a second operator for the same clusters: the two would work against each other. */ -}}
-{{- range $namespace := .Values.watchNamespaces | default (list "") -}}
+{{- range $namespace := include "creto-operator.namespaces" . | splitList "," | compact | default (list "") -}}
 apiVersion: rbac.authorization.k8s.io/v1
 kind: {{ if $namespace }}Role{{ else }}ClusterRole{{ end }}
 metadata:
@@ -111,6 +111,12 @@ rules:
   - apiGroups: [authentication.k8s.io]
     resources: [tokenreviews]
     verbs: [create]
+  {{- if .Values.rbac.readNodes }}
+  # The zone labels of the hosts that run validators.
+  - apiGroups: [""]
+    resources: [nodes]
+    verbs: [get]
+  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding

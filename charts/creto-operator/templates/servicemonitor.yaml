@@ -25,7 +25,7 @@ metadata:
   labels: {{- toYaml $labels | nindent 4 }}
 spec:
   namespaceSelector:
-    {{- with .Values.watchNamespaces }}
+    {{- with include "creto-operator.namespaces" . | splitList "," | compact }}
     matchNames: {{ toJson . }}
     {{- else }}
     any: true
@@ -51,7 +51,7 @@ metadata:
   labels: {{- toYaml $labels | nindent 4 }}
 spec:
   namespaceSelector:
-    {{- with .Values.watchNamespaces }}
+    {{- with include "creto-operator.namespaces" . | splitList "," | compact }}
     matchNames: {{ toJson . }}
     {{- else }}
     any: true
