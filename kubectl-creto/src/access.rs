@@ -1,8 +1,8 @@
 //! The way to the API server, by the same flags and files as kubectl.
 
-use crate::error::Error;
+use crate::{error::Error, proxy};
 use cretoai_crds::CretoCluster;
-use http::{Request, header};
+use http::{Request, Uri, header};
 use k8s_openapi::jiff::Timestamp;
 use kube::{
     Api, Client, Config, ResourceExt,
@@ -45,6 +45,15 @@ impl Access {
         flags
     }
 
+    /// The `proxy-url` of the selected cluster in the kubeconfig.
+    fn proxy_url(&self) -> Option<String> {
+        let file = self.kubeconfig.as_ref().map_or_else(Kubeconfig::read, Kubeconfig::read_from);
+        let file = file.ok()?;
+        let name = self.context.clone().or(file.current_context)?;
+        let context = file.contexts.into_iter().find(|one| one.name == name)?.context?;
+        file.clusters.into_iter().find(|one| one.name == context.cluster)?.cluster?.proxy_url
+    }
+
     /// A client, and the namespace that is meant.
     pub async fn connect(&self) -> Result<Scope, Error> {
         let denied = |error: &dyn std::fmt::Display| Error::Access(error.to_string());
@@ -60,6 +69,10 @@ impl Access {
             }
             None => Config::infer().await.map_err(|error| denied(&error))?,
         };
+        let proxy = proxy::select(&config.cluster_url, self.proxy_url(), proxy::variable);
+        // The URL may hold a password, so the message does not repeat it.
+        let invalid = |_| denied(&"the proxy in HTTPS_PROXY, HTTP_PROXY or proxy-url is not a URL");
+        config.proxy_url = proxy.map(|proxy| proxy.parse::<Uri>()).transpose().map_err(invalid)?;
         config.connect_timeout = Some(CONNECT);
         // The library would repeat an eviction that the budget forbids until nobody waits any more.
         config.default_retry = false;

@@ -85,17 +85,6 @@ pub enum Error {
         "spec.remediation.lostVolume of CretoCluster {0} is Alert, so {1} would stay without a vote; set it to Replace first"
     )]
     OnlyAlerts(String, String),
-    /// An earlier order goes on.
-    #[error(
-        "the rotation requested at {asked} is not finished: {} still have older keys; wait for \
-         it", pods.join(", ")
-    )]
-    Rotating {
-        /// When it was asked for.
-        asked: String,
-        /// The pods whose turn has yet to come.
-        pods: Vec<String>,
-    },
     /// The chain has one owner, so there are no files to exchange.
     #[error(
         "spec.members.chain of CretoCluster {0} is not set, so its chain has one owner and needs \

@@ -10,6 +10,7 @@ mod error;
 mod logs;
 mod merge;
 mod orders;
+mod proxy;
 mod report;
 mod seen;
 mod status;
@@ -36,8 +37,7 @@ use verify::Verify;
     name = "kubectl-creto",
     bin_name = "kubectl creto",
     version,
-    about = "Shows the state of a CretoAI chain and what to type next, and has the commands for \
-             bad days"
+    about = "Inspect and repair Creto clusters"
 )]
 struct Arguments {
     #[command(flatten)]
@@ -93,6 +93,9 @@ enum Output {
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
+    if let Some(code) = proxy::rerun_if_needed() {
+        return code;
+    }
     let words = std::env::args_os().skip(1).filter_map(|word| word.into_string().ok());
     let words: Vec<String> = words.collect();
     if let Some((verb, words)) = words.split_first()

@@ -454,13 +454,39 @@ async fn a_rotation_sets_the_time_and_the_pods() {
     }
     let told = world.refused(&["rotate", "prod", "prod-9"]).await;
     assert!(told.contains("prod-9"), "{told}");
-    // An order that goes on is not replaced by the next one.
-    let asked = |parts: &mut Value| {
-        parts["cluster"]["spec"]["keys"]["rotation"]["requestedAt"] = json!("2026-12-17T20:30:00Z");
-    };
-    let world = World::new(None, asked).await;
-    assert!(world.refused(&["rotate", "prod"]).await.contains("is not finished"));
-    assert_eq!(world.writes(), []);
+}
+
+#[tokio::test]
+async fn pending_rotation_does_not_block_a_new_one() {
+    for (requested, expected) in [
+        ("2020-01-02T00:00:00Z", json!(["prod-0", "prod-2"])),
+        ("2999-01-01T00:00:00Z", json!(["prod-2"])),
+    ] {
+        let asked = |parts: &mut Value| {
+            let rotation = json!({ "requestedAt": requested, "pods": ["prod-0"] });
+            parts["cluster"]["spec"]["keys"]["rotation"] = rotation;
+            parts["cluster"]["status"]["members"][0]["keySince"] = json!("2020-01-01T00:00:00Z");
+        };
+        let world = World::new(None, asked).await;
+        world.done(&["rotate", "prod", "prod-2"]).await;
+        assert_eq!(world.writes()[0].2["spec"]["keys"]["rotation"]["pods"], expected);
+    }
+}
+
+#[tokio::test]
+async fn proxy_variables_do_not_divert_a_server_in_no_proxy() {
+    let world = whole().await;
+    let proxy = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    proxy.set_nonblocking(true).unwrap();
+    let url = format!("http://localhost:{}", proxy.local_addr().unwrap().port());
+    for listed in ["127.0.0.1", "127.0.0.0/8,,<local>,"] {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_kubectl-creto"));
+        command.args(["rotate", "prod"]).env("KUBECONFIG", world.folder.path().join("config"));
+        let output =
+            command.env("HTTPS_PROXY", &url).env("NO_PROXY", listed).output().await.unwrap();
+        assert!(output.status.success(), "{listed}: {output:?}");
+    }
+    assert!(proxy.accept().is_err(), "a request went to the proxy");
 }
 
 #[tokio::test]

@@ -34,16 +34,18 @@ pub async fn rotate(scope: &Scope, wanted: &Rotate) -> Result<(), Error> {
             return Err(Error::NoNode { pod, namespace });
         }
     }
-    // A new request would hide the old one.
-    let pods = keys_to_rotate(&cluster);
-    if let Some(asked) =
-        cluster.spec.keys.rotation.requested_at.as_ref().filter(|_| !pods.is_empty())
-    {
-        return Err(Error::Rotating { asked: asked.0.to_string(), pods });
-    }
     tell_pause(&cluster);
-    let pods = wanted.pod.iter().collect::<Vec<_>>();
-    let pods = if pods.is_empty() { json!(null) } else { json!(pods) };
+    if let Some(planned) = cluster.spec.keys.rotation.requested_at.as_ref().filter(|it| it.0 > now)
+    {
+        eprintln!("warning: this replaces the rotation that was requested for {}", planned.0);
+    }
+    // The new request replaces the old one, so it includes the pods that are still waiting.
+    let pods = wanted.pod.as_ref().map(|pod| {
+        let mut pods = keys_to_rotate(&cluster, now);
+        pods.retain(|waiting| waiting != pod);
+        pods.push(pod.clone());
+        pods
+    });
     let rotation = json!({ "requestedAt": Time(now), "pods": pods });
     let patch = Patch::Merge(json!({ "spec": { "keys": { "rotation": rotation } } }));
     // An older definition would drop the names of pods, and all keys would be replaced.

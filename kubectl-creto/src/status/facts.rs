@@ -5,6 +5,7 @@ use crate::seen::Seen;
 use cretoai_crds::{CretoCluster, CretoClusterStatus};
 use cretoai_types::owner_of;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use k8s_openapi::jiff::Timestamp;
 use kube::ResourceExt;
 use std::collections::BTreeMap;
 
@@ -76,7 +77,7 @@ pub(super) fn keys(seen: &Seen, status: &CretoClusterStatus) -> String {
     });
     let since = status.members.iter().filter_map(|member| Some(member.key_since.as_ref()?.0));
     let oldest = since.min().map(|since| format!("; the oldest is {} old", ago(seen.now, since)));
-    let waiting = keys_to_rotate(&seen.cluster);
+    let waiting = keys_to_rotate(&seen.cluster, seen.now);
     let waiting = match waiting.as_slice() {
         [] => String::new(),
         pods => format!("; still to be rotated: {}", pods.join(", ")),
@@ -84,10 +85,12 @@ pub(super) fn keys(seen: &Seen, status: &CretoClusterStatus) -> String {
     format!("{valid}{}{waiting}", oldest.unwrap_or_default())
 }
 
-/// Validators whose keys are older than the rotation that a person asked for.
-pub fn keys_to_rotate(cluster: &CretoCluster) -> Vec<String> {
+/// Validators whose keys are older than the rotation that a person asked for, if that is due.
+pub fn keys_to_rotate(cluster: &CretoCluster, now: Timestamp) -> Vec<String> {
     let rotation = &cluster.spec.keys.rotation;
-    let Some(asked) = &rotation.requested_at else { return Vec::new() };
+    let Some(asked) = rotation.requested_at.as_ref().filter(|asked| asked.0 <= now) else {
+        return Vec::new();
+    };
     let members = cluster.status.iter().flat_map(|status| &status.members);
     // Those of other owners keep theirs.
     let ours = members.filter(|member| owner_of(&member.name) == cluster.name_any());

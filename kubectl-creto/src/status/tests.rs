@@ -291,10 +291,10 @@ fn a_rotation_names_whose_turn_has_yet_to_come() {
     rotation.requested_at = Some(Time(at("2026-12-17T19:59:00Z")));
     let members = &mut seen.cluster.status.as_mut().unwrap().members;
     members[3].key_since = Some(Time(at("2026-12-17T19:59:30Z")));
-    assert_eq!(keys_to_rotate(&seen.cluster), ["prod-0", "prod-1", "prod-2"]);
+    assert_eq!(keys_to_rotate(&seen.cluster, seen.now), ["prod-0", "prod-1", "prod-2"]);
     assert!(account(&seen).keys.contains("still to be rotated: prod-0, prod-1, prod-2"));
     seen.cluster.spec.keys.rotation.pods = vec!["prod-3".into()];
-    assert!(keys_to_rotate(&seen.cluster).is_empty());
+    assert!(keys_to_rotate(&seen.cluster, seen.now).is_empty());
 }
 
 #[test]
