@@ -6,7 +6,7 @@ discovery.lua: |
     ["pause"] = { disabled = paused },
     ["resume"] = { disabled = not paused },
     ["rotate-keys"] = { disabled = paused },
-    ["back-up"] = { disabled = paused or obj.spec.backup == nil },
+    ["back-up"] = { disabled = paused or obj.spec.hibernate == true or obj.spec.backup == nil },
   }
 definitions:
   - name: pause
@@ -20,6 +20,7 @@ definitions:
   # New keys for all validators, one after the other.
   - name: rotate-keys
     action.lua: |
+      local os = require("os")
       obj.spec.keys = obj.spec.keys or {}
       obj.spec.keys.rotation = obj.spec.keys.rotation or {}
       obj.spec.keys.rotation.requestedAt = os.date("!%Y-%m-%dT%H:%M:%SZ")
@@ -27,6 +28,7 @@ definitions:
       return obj
   - name: back-up
     action.lua: |
+      local os = require("os")
       local cluster = obj.metadata
       local backup = {
         apiVersion = "cretoai.io/v1alpha1",

@@ -17,6 +17,8 @@ end
 if conditions.Ready == nil or status.observedGeneration ~= obj.metadata.generation then
   return { status = "Progressing", message = "waits until the operator has seen the spec" }
 end
+if conditions.Ready.reason == "Hibernating" then return health("Progressing", "Ready") end
+if conditions.Ready.reason == "Hibernated" then return health("Suspended", "Ready") end
 if status.bootstrapped and is("Ready", "False") then return health("Degraded", "Ready") end
 -- Before Unknown, for which a sync would wait for ever.
 if is("Stalled", "True") then return health("Degraded", "Stalled") end

@@ -40,6 +40,76 @@ pub struct Gateway {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1_000_000))]
     pub requests_per_second: Option<i32>,
+    /// Cross-origin requests from browsers. The default is to allow none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cors: Option<Cors>,
+    /// Additional environment variables, such as HTTPS_PROXY and NO_PROXY for fetching OIDC keys.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 32))]
+    #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
+    pub env: Vec<GatewayEnv>,
+}
+
+/// Cross-origin resource sharing.
+#[derive(KubeSchema, Clone, Debug, Deserialize, Serialize, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct Cors {
+    /// Origins that may call the API, such as "https://app.example.com", or "*" alone for all.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 32), inner(length(min = 1, max = 270)))]
+    #[x_kube(validation = Rule::new("self.all(origin, (origin == '*' && self.size() == 1) || \
+        origin.matches('^https?://([-a-z0-9.]+|\\\\[[0-9a-f:]+\\\\])(:[0-9]{1,5})?$'))")
+        .message("spec.api.cors.allowedOrigins must be lower-case origins without a path or \
+            trailing slash, such as https://app.example.com, or * alone"))]
+    pub allowed_origins: Vec<String>,
+}
+
+/// An environment variable of the gateway.
+#[derive(KubeSchema, Clone, Debug, Deserialize, Serialize, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+#[x_kube(validation = Rule::new("!has(self.value) || !has(self.valueFrom)")
+    .message("spec.api.env[] takes either value or valueFrom; remove one of them"))]
+pub struct GatewayEnv {
+    /// Name of the variable.
+    #[schemars(length(min = 1, max = 128))]
+    #[x_kube(validation = Rule::new("!self.matches('^(POD_NAME|CRETO_(GENESIS|NODE_ADDRESS|KEY|\
+        LISTEN|METRICS_LISTEN|TLS_CERTIFICATE|TLS_KEY|TOKENS|REQUESTS_PER_SECOND|CORS_ORIGINS))$')")
+        .message("spec.api.env must not set a variable that the operator sets; use the matching \
+            field of spec.api"))]
+    pub name: String,
+    /// Literal value.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 4096))]
+    pub value: Option<String>,
+    /// Source of the value, such as a Secret with a proxy URL that holds a password.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub value_from: Option<EnvSource>,
+}
+
+/// Source of an environment variable.
+#[derive(KubeSchema, Clone, Debug, Deserialize, Serialize, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+#[x_kube(validation = Rule::new("has(self.secretKeyRef) != has(self.configMapKeyRef)")
+    .message("spec.api.env[].valueFrom needs either secretKeyRef or configMapKeyRef"))]
+pub struct EnvSource {
+    /// A key of a Secret.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub secret_key_ref: Option<EnvKey>,
+    /// A key of a ConfigMap.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub config_map_key_ref: Option<EnvKey>,
+}
+
+/// A key of a Secret or ConfigMap in the same namespace.
+#[derive(KubeSchema, Clone, Debug, Deserialize, Serialize, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct EnvKey {
+    /// Name of the object.
+    #[schemars(length(min = 1, max = 253))]
+    pub name: String,
+    /// The key.
+    #[schemars(length(min = 1, max = 253))]
+    pub key: String,
 }
 
 const fn default_replicas() -> i32 {
@@ -49,10 +119,25 @@ const fn default_replicas() -> i32 {
 /// The Service before the gateway.
 #[derive(KubeSchema, Clone, Debug, Default, Deserialize, Serialize, PartialEq)]
 #[serde(rename_all = "camelCase")]
+#[x_kube(validation = Rule::new("self.type != 'LoadBalancer' || oldSelf.type != 'LoadBalancer' || \
+    (has(self.loadBalancerClass) ? self.loadBalancerClass : '') == \
+    (has(oldSelf.loadBalancerClass) ? oldSelf.loadBalancerClass : '')")
+    .message("spec.api.service.loadBalancerClass is immutable while the type is LoadBalancer; set \
+        the type to ClusterIP, wait until the load balancer is deleted, then set both")
+    .field_path(".loadBalancerClass"))]
 pub struct GatewayService {
     /// How the Service is reached.
     #[serde(default, rename = "type")]
     pub kind: ServiceType,
+    /// Controller that provisions the load balancer, such as "service.k8s.aws/nlb". It applies to
+    /// the type LoadBalancer only. The default is the cloud provider's.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 317))]
+    pub load_balancer_class: Option<String>,
+    /// Port of the Service. The default is 8080; the pods always listen on 8080.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 65_535))]
+    pub port: Option<i32>,
     /// Way of clients from outside. With Cluster every host takes them, and the gateway sees the
     /// address of that host. With Local it sees theirs, and only hosts with a pod of it take them.
     #[serde(default)]
@@ -84,6 +169,13 @@ pub struct Route {
     #[x_kube(validation = Rule::new(HOSTNAMES).message("spec.api.service.route.hostnames must be \
         DNS names in lower case, such as creto.example.com or *.example.com"))]
     pub hostnames: Vec<String>,
+    /// The route's `timeouts.request`, such as "0s" to keep event streams open. By default it is
+    /// omitted, because some implementations, such as GKE's, reject routes that set it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 28))]
+    #[x_kube(validation = Rule::new("self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$')")
+        .message("spec.api.service.route.requestTimeout must be a duration, such as 0s or 5m"))]
+    pub request_timeout: Option<String>,
 }
 
 /// Whether all are DNS names. The first label may be a wildcard.

@@ -14,6 +14,7 @@ mod gateway;
 mod generate;
 mod members;
 mod resources;
+mod rules;
 mod spec;
 mod status;
 
@@ -25,18 +26,20 @@ pub use backup::{
 };
 pub use destination::{Azure, Destination, Gcs, S3, Store};
 pub use gateway::{
-    Gateway, GatewayService, GatewayTls, GatewayTokens, ParentRef, Route, ServiceType,
-    TrafficPolicy,
+    Cors, EnvKey, EnvSource, Gateway, GatewayEnv, GatewayService, GatewayTls, GatewayTokens,
+    ParentRef, Route, ServiceType, TrafficPolicy,
 };
 pub use generate::{MAX_YAML_BYTES, backup_crd, crd, files};
 pub use members::{ExternalMember, Members};
 pub use resources::{GatewayResources, Resources};
 pub use spec::{
     Byzantine, Consensus, CretoCluster, CretoClusterSpec, ImagePullPolicy, KeptRecords, Keys,
-    LogLevel, LostVolume, PodTemplate, PreflightPolicy, Remediation, RetentionPolicy, Rotation,
-    Storage, Traces, Tuning,
+    LogLevel, LostVolume, MaintenanceWindow, PodTemplate, PreflightPolicy, Remediation,
+    RetentionPolicy, Rotation, Storage, Traces, Tuning,
 };
-pub use status::{CretoClusterStatus, GatewayStatus, MemberStatus, QuorumStatus, Summary};
+pub use status::{
+    CretoClusterStatus, GatewayStatus, MemberStatus, OwnerStatus, QuorumStatus, Summary,
+};
 
 /// The annotation of a CretoCluster by which a person asks for a higher protocol version.
 pub const PROTOCOL_VERSION: &str = "cretoai.io/protocol-version";

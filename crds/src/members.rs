@@ -44,10 +44,10 @@ pub struct Members {
         "spec.members.admits has 64 hexadecimal digits; take the fingerprint from the status"
     ))]
     pub admits: Option<String>,
-    /// Name of another owner who is to leave the living chain. First its validators leave, one at a
-    /// time, and then its admin key.
+    /// Owner to expel: the fingerprint of its admin key, or its name, as in `status.owners`. Its
+    /// validators are removed one at a time, and then its admin key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(min = 1, max = 40))]
+    #[schemars(length(min = 1, max = 64))]
     pub expels: Option<String>,
     /// IPv4 address and UDP port at which the others reach the only pod of this CretoCluster, such
     /// as "203.0.113.7:9001". Set it if they cannot reach the pod's address.

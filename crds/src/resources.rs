@@ -1,5 +1,6 @@
 //! CPU and memory of the pods.
 
+use crate::rules;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use kube::KubeSchema;
 use serde::{Deserialize, Serialize};
@@ -12,11 +13,13 @@ pub struct Resources {
     /// Amounts that the scheduler reserves.
     #[serde(default = "node_requests")]
     #[schemars(extend("maxProperties" = 16))]
+    #[x_kube(validation = rules::memory("spec.resources.requests"))]
     pub requests: BTreeMap<String, Quantity>,
     /// Amounts that a node may use at most. Set memory to at least twice the sum of
     /// `tuning.cacheSizeMb` and `tuning.writeBufferMb`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 16))]
+    #[x_kube(validation = rules::memory("spec.resources.limits"))]
     pub limits: BTreeMap<String, Quantity>,
 }
 
@@ -33,10 +36,12 @@ pub struct GatewayResources {
     /// Amounts that the scheduler reserves.
     #[serde(default = "gateway_requests")]
     #[schemars(extend("maxProperties" = 16))]
+    #[x_kube(validation = rules::memory("spec.api.resources.requests"))]
     pub requests: BTreeMap<String, Quantity>,
     /// Amounts that a pod may use at most.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 16))]
+    #[x_kube(validation = rules::memory("spec.api.resources.limits"))]
     pub limits: BTreeMap<String, Quantity>,
 }
 

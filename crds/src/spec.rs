@@ -6,6 +6,7 @@ use crate::{
     gateway::Gateway,
     members::{ExternalMember, Members},
     resources::Resources,
+    rules,
     status::CretoClusterStatus,
 };
 use k8s_openapi::{
@@ -46,7 +47,7 @@ use std::collections::BTreeMap;
     ),
     printcolumn(
         name = "Quorum", type_ = "string", json_path = ".status.summary.quorum",
-        description = "Nodes that take part, compared with the number that a decision needs"
+        description = "Whether a quorum is available, and how many validators it needs"
     ),
     printcolumn(name = "Tolerates", type_ = "string", json_path = ".status.summary.tolerates"),
     printcolumn(name = "Leader", type_ = "string", json_path = ".status.leader"),
@@ -82,10 +83,10 @@ use std::collections::BTreeMap;
         .message("metadata.name must begin with a letter and hold only lower-case letters, digits \
             and '-', since Services are named after it"),
     validation = Rule::new("!has(oldSelf.status) || !has(oldSelf.status.bootstrapped) || \
-        !oldSelf.status.bootstrapped || (has(self.spec.bootstrap) == has(oldSelf.spec.bootstrap) \
-        && (!has(self.spec.bootstrap) || self.spec.bootstrap == oldSelf.spec.bootstrap))")
-        .message("spec.bootstrap is immutable once the chain is born: a chain never changes what \
-            it continues; set it back, or make another CretoCluster")
+        !oldSelf.status.bootstrapped || !has(self.spec.bootstrap) || \
+        (has(oldSelf.spec.bootstrap) && self.spec.bootstrap == oldSelf.spec.bootstrap)")
+        .message("spec.bootstrap is immutable once the chain exists; remove it, or restore into \
+            another CretoCluster")
         .field_path(".spec.bootstrap"),
     validation = Rule::new("self.spec.replicas == 1 || (self.spec.replicas >= 3 && \
         self.spec.replicas <= 31) || (self.spec.replicas == 2 && has(self.spec.members))")
@@ -123,12 +124,24 @@ use std::collections::BTreeMap;
         !isQuantity(self.spec.storage.size) || !isQuantity(oldSelf.spec.storage.size) || \
         quantity(self.spec.storage.size).compareTo(quantity(oldSelf.spec.storage.size)) >= 0 || \
         quantity(self.spec.storage.size).compareTo(quantity(oldSelf.status.storageSize)) >= 0")
-        .message(Message::Expression("'spec.storage.size never shrinks: the volumes ask for ' + \
+        .message(Message::Expression("'spec.storage.size never shrinks: the volumes are ' + \
             oldSelf.status.storageSize + '; set ' + oldSelf.status.storageSize + ' or more' + \
             (has(oldSelf.status.bootstrapped) && oldSelf.status.bootstrapped ? '' : ', or \
             delete the CretoCluster and apply it again: its chain is not born yet')"
             .to_string()))
         .field_path(".spec.storage.size"),
+    validation = Rule::new("!has(self.spec.tuning) || self.spec.tuning.cacheSizeMb <= 128 || \
+        !has(self.spec.resources) || !has(self.spec.resources.limits) || \
+        !has(self.spec.resources.limits.memory) || type(self.spec.resources.limits.memory) == int \
+        || !isQuantity(self.spec.resources.limits.memory) || \
+        quantity(self.spec.resources.limits.memory).asApproximateFloat() >= \
+        double(self.spec.tuning.cacheSizeMb) * 1048576.0 || (oldSelf.hasValue() && \
+        oldSelf.value().spec.tuning.cacheSizeMb == self.spec.tuning.cacheSizeMb && \
+        oldSelf.value().spec.resources == self.spec.resources)")
+        .optional_old_self(true)
+        .message("spec.tuning.cacheSizeMb exceeds spec.resources.limits.memory, so the nodes would \
+            be OOM-killed; lower the cache size or raise the limit")
+        .field_path(".spec.tuning.cacheSizeMb"),
 )]
 #[serde(rename_all = "camelCase")]
 pub struct CretoClusterSpec {
@@ -198,7 +211,8 @@ pub struct CretoClusterSpec {
     #[serde(default)]
     pub preflight: PreflightPolicy,
 
-    /// Beginning of the chain. Without it the chain begins empty. Immutable once the chain is born.
+    /// How the chain is bootstrapped. The default is an empty chain. Once the chain exists, this
+    /// field cannot be changed and should be removed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bootstrap: Option<Bootstrap>,
 
@@ -214,6 +228,31 @@ pub struct CretoClusterSpec {
     /// Whether the operator only reports and changes nothing. The nodes keep running.
     #[serde(default)]
     pub paused: bool,
+
+    /// Whether to stop all pods and suspend scheduled backups, keeping volumes and keys. Set it to
+    /// false to resume the same chain. A new cluster is bootstrapped first.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub hibernate: bool,
+
+    /// Times at which the operator may restart healthy nodes for a rolling update or a scheduled
+    /// key rotation. Repairs, scaling and requested rotations do not wait. The default is any time.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 8))]
+    pub maintenance_windows: Vec<MaintenanceWindow>,
+}
+
+/// A recurring period in which healthy nodes may be restarted.
+#[derive(KubeSchema, Clone, Debug, Deserialize, Serialize, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct MaintenanceWindow {
+    /// When the window opens, in UTC: five cron fields such as "0 2 * * sat", or a macro such as
+    /// "@weekly".
+    #[schemars(length(min = 1, max = 128))]
+    #[x_kube(validation = rules::window_schedule())]
+    pub schedule: String,
+    /// How long the window stays open, in minutes.
+    #[schemars(range(min = 5, max = 10_080))]
+    pub duration_minutes: i32,
 }
 
 impl CretoClusterSpec {
@@ -317,9 +356,11 @@ pub struct Rotation {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 31), inner(length(min = 1, max = 63)))]
     pub pods: Vec<String>,
-    /// Times at which all keys are replaced, in UTC and as in a crontab, such as "0 3 1 */3 *".
+    /// When all keys are rotated, in UTC: five cron fields such as "0 3 1 */3 *", a macro such as
+    /// "@monthly", or an interval such as "@every 90d".
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(min = 9, max = 128))]
+    #[schemars(length(min = 1, max = 128))]
+    #[x_kube(validation = rules::rotation_schedule())]
     pub schedule: Option<String>,
 }
 
@@ -402,13 +443,17 @@ pub struct PodTemplate {
     .message("spec.storage.storageClassName is immutable: a volume cannot change its class; set \
         it back to what it was").field_path(".storageClassName"))]
 pub struct Storage {
-    /// Size of each volume. A volume never shrinks, and it can grow if the storage class allows
-    /// expansion. A size that no volume has yet can be taken back.
+    /// Size of each volume. Volumes grow if the storage class allows expansion, and never shrink.
+    /// After a failed expansion the size can be lowered to `status.storageSize` or more.
     #[serde(default = "default_size")]
     #[schemars(length(min = 1, max = 32))]
     #[x_kube(validation = Rule::new("isQuantity(self) && \
         quantity(self).isGreaterThan(quantity('0'))")
         .message("spec.storage.size must be a quantity above zero, such as 10Gi"))]
+    #[x_kube(validation = rules::ratcheted(
+        "!isQuantity(self) || !quantity(self).isLessThan(quantity('1M'))",
+        "spec.storage.size is less than 1M ('m' means milli); add a unit, such as 10Gi"
+    ))]
     pub size: String,
     /// Storage class of the volumes. The default is the default class of the Kubernetes cluster.
     /// Immutable.

@@ -63,7 +63,7 @@ pub struct CretoClusterStatus {
     /// Time of the first pod template since the last one that proved itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unproven_since: Option<Time>,
-    /// Size that the volume claims of all validators ask for.
+    /// Size of the smallest validator volume: its request, or its capacity if that is less.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 32))]
     pub storage_size: Option<String>,
@@ -81,6 +81,10 @@ pub struct CretoClusterStatus {
     #[schemars(length(max = 31))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
     pub members: Vec<MemberStatus>,
+    /// Present and former owners of a multi-owner chain.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64))]
+    pub owners: Vec<OwnerStatus>,
     /// The gateway's pods, if there is a gateway.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub api: Option<GatewayStatus>,
@@ -88,10 +92,10 @@ pub struct CretoClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<Summary>,
     /// Conditions: Ready, QuorumAvailable, Progressing, Degraded, KeysValid, ByzantineSuspected,
-    /// FailureDomains, BackupHealthy, Monitored, Routed, PreflightPassed, Paused, and for tools
-    /// Reconciling and Stalled.
+    /// FailureDomains, BackupHealthy, Monitored, Routed, PreflightPassed, Paused, Hibernated,
+    /// ConfigWarning, and for kstatus Reconciling and Stalled.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 16))]
+    #[schemars(length(max = 24))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     pub conditions: Vec<Condition>,
 }
@@ -108,6 +112,21 @@ pub struct QuorumStatus {
     pub participating: i32,
     /// Number of faulty validators, even malicious ones, that the chain tolerates.
     pub fault_tolerance: i32,
+}
+
+/// An owner of a multi-owner chain.
+#[derive(KubeSchema, Clone, Debug, Default, Deserialize, Serialize, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct OwnerStatus {
+    /// Name from the genesis, or from the owner's offer when its key was first seen on the chain.
+    /// Absent if no offer names it unambiguously.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// Fingerprint of the owner's admin key.
+    pub admin_key: String,
+    /// Whether the key has been removed from the chain.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub expelled: bool,
 }
 
 /// The gateway's pods.
@@ -165,7 +184,7 @@ pub struct MemberStatus {
 pub struct Summary {
     /// Nodes that take part / all nodes, such as "4/4".
     pub nodes: String,
-    /// Nodes that take part, compared with the number that a decision needs, such as "4 of 3".
+    /// Whether a quorum is available and how many validators it needs, such as "yes (needs 3)".
     pub quorum: String,
     /// Faults that the chain tolerates, such as "1 faulty".
     pub tolerates: String,

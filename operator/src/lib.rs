@@ -25,6 +25,7 @@ pub mod nodes;
 pub mod quantity;
 pub mod resources;
 pub mod run;
+pub mod schedule;
 pub mod server;
 
 #[cfg(test)]

@@ -1,5 +1,4 @@
-//! The operator's own metrics. Labels come from fixed lists, except that the backup gauges have one
-//! series for each cluster with `spec.backup`.
+//! The operator's own metrics. Labels come from fixed lists or name a CretoCluster that exists.
 
 use cretoai_serve::logging;
 use prometheus::{
@@ -33,6 +32,8 @@ pub struct Metrics {
     pub backup_max_age: IntGaugeVec,
     /// CretoClusters that wait for a person.
     pub clusters_stuck: IntGauge,
+    /// 1 for each CretoCluster that hibernates.
+    pub hibernated: IntGaugeVec,
     log_lines_dropped: IntCounter,
 }
 
@@ -91,6 +92,10 @@ impl Metrics {
                 "creto_operator_clusters_stuck",
                 "CretoClusters with which the operator cannot go on by itself",
             )?,
+            hibernated: IntGaugeVec::new(
+                Opts::new("creto_operator_cluster_hibernated", "1 if the CretoCluster hibernates"),
+                &["cluster_namespace", "cluster_name"],
+            )?,
             log_lines_dropped: IntCounter::new(
                 "creto_operator_log_lines_dropped_total",
                 "Lines of the log that were dropped because they could not be written",
@@ -109,6 +114,11 @@ impl Metrics {
         metrics.registry.register(Box::new(metrics.backup_max_age.clone()))?;
         metrics.registry.register(Box::new(metrics.clusters_stuck.clone()))?;
         metrics.registry.register(Box::new(metrics.log_lines_dropped.clone()))?;
+        metrics.registry.register(Box::new(metrics.hibernated.clone()))?;
+        #[cfg(target_os = "linux")]
+        metrics
+            .registry
+            .register(Box::new(prometheus::process_collector::ProcessCollector::for_self()))?;
         Ok(metrics)
     }
 
@@ -122,5 +132,18 @@ impl Metrics {
         let mut bytes = Vec::new();
         TextEncoder::new().encode(&self.registry.gather(), &mut bytes)?;
         Ok(String::from_utf8_lossy(&bytes).into_owned())
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    #[test]
+    fn scrape_includes_process_metrics() {
+        let text = super::Metrics::new().unwrap().text().unwrap();
+        for name in ["process_resident_memory_bytes", "process_cpu_seconds_total"] {
+            assert!(text.contains(name), "{name} is not in {text}");
+        }
     }
 }

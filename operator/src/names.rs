@@ -32,6 +32,10 @@ pub const VALIDATORS: &str = "cretoai.io/validators";
 /// Annotation on the genesis: the image that all nodes ran last. A later CretoCluster that names no
 /// image goes on with it.
 pub const IMAGE: &str = "cretoai.io/image";
+/// Annotation on the genesis of a restored chain: the backup and the point that were requested.
+pub const RESTORED_FROM: &str = "cretoai.io/restored-from";
+/// The well-known label with the zone of a Kubernetes node.
+pub const ZONE: &str = "topology.kubernetes.io/zone";
 /// Annotation on the pod template: hash of `node.toml` without the settings that a running node
 /// takes up. So only a change of the other settings restarts the pods.
 pub const CONFIG_HASH: &str = "cretoai.io/config";

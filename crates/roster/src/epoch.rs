@@ -23,6 +23,8 @@ pub struct ProvenEpoch {
     /// Fingerprints of all keys that are or were a validator's or an admin's. The chain never takes
     /// one again.
     pub used: BTreeSet<Hash>,
+    /// Fingerprints of all keys that are or were an admin's.
+    pub admins_ever: BTreeSet<Hash>,
 }
 
 impl ProvenEpoch {
@@ -35,6 +37,7 @@ impl ProvenEpoch {
             left: Vec::new(),
             opened_at: genesis.opening(),
             used: fingerprints(&validators).collect(),
+            admins_ever: validators.admins.keys.iter().map(PublicKey::fingerprint).collect(),
             validators,
         }
     }
@@ -59,6 +62,7 @@ impl ProvenEpoch {
             self.left = names.filter(|name| !stays(name)).cloned().collect();
             self.opened_at = end.certificate.state.sequence;
             self.used.extend(fingerprints(&end.validators));
+            self.admins_ever.extend(end.validators.admins.keys.iter().map(PublicKey::fingerprint));
             self.validators = end.validators.clone();
         }
         Ok(())

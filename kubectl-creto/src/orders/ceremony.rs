@@ -42,8 +42,8 @@ pub struct Ceremony {
     /// shows the key; compare it with the new owner first.
     #[arg(long, value_name = "KEY", conflicts_with = "expel")]
     pub admit: Option<String>,
-    /// Ask the other owners to expel this one: its validators leave the living chain, and then its
-    /// admin key.
+    /// Propose to expel an owner, by its admin key fingerprint or its name in `status.owners`. Its
+    /// validators are removed first, and then its admin key.
     #[arg(long, value_name = "OWNER")]
     pub expel: Option<String>,
     #[command(flatten)]

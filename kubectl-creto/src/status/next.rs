@@ -27,7 +27,8 @@ impl Step {
 pub(super) fn steps(seen: &Seen, account: &Account, word: &Word) -> Vec<Step> {
     let mut steps = Vec::new();
     steps.extend(operator(seen, word));
-    let members = account.members.iter();
+    // The pods of a hibernating cluster are absent on purpose.
+    let members = account.members.iter().filter(|_| !seen.cluster.spec.hibernate);
     steps.extend(members.filter_map(|member| about_member(seen, account, member)));
     let waits = account.waits.iter();
     steps.extend(waits.filter_map(|wait| about_reason(seen, account, &wait.reason)));
@@ -156,6 +157,24 @@ fn about_reason(seen: &Seen, account: &Account, reason: &str) -> Option<Step> {
             ),
             "lets the operator act again",
         ),
+        "Hibernated" => Step::new(
+            format!(
+                "kubectl patch creto {name}{flags} --type merge -p \
+                 '{{\"spec\":{{\"hibernate\":false}}}}'"
+            ),
+            "starts the pods and resumes the chain",
+        ),
+        "RestoreFailed" => Step::new(
+            format!("kubectl edit creto {name}{flags}"),
+            "correct spec.bootstrap.recovery as the message above says; the restore is retried",
+        ),
+        "BootstrapLeft" => Step::new(
+            format!(
+                "kubectl patch creto {name}{flags} --type merge -p \
+                 '{{\"spec\":{{\"bootstrap\":null}}}}'"
+            ),
+            "the restore is complete; remove spec.bootstrap from your manifest, too",
+        ),
         "RolloutBlocked" => Step::new(
             format!(
                 "kubectl annotate creto {name}{flags} --overwrite cretoai.io/accept-disruption={generation}"
@@ -210,11 +229,12 @@ fn about_reason(seen: &Seen, account: &Account, reason: &str) -> Option<Step> {
             "the containers run, but the operator cannot reach them: check the network and its \
              policies",
         ),
-        "QuorumLost" | "NotConnected" | "MembersAbsent" | "MemberSuspected" | "HostsShared" => {
+        "QuorumLost" | "NotConnected" | "MembersAbsent" | "MemberSuspected" | "HostsShared"
+        | "ZonesShared" => {
             return None;
         }
         "AdminKeyChanging" | "Attesting" | "NotBorn" | "RollingOut" | "ValidatorsChanging"
-        | "WaitingForDeletion" => {
+        | "WaitingForDeletion" | "Hibernating" => {
             return None;
         }
         // Its message says what a person has to decide.

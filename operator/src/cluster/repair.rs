@@ -42,6 +42,7 @@ pub fn objects(
         places: view.places(),
         quorum,
         others,
+        foreign_pods: view.foreign_pods.iter().filter(|pod| pod.in_budget).count(),
         gateway_key: view.gateway_key,
         gateway_serves: resources::gateway_serves(&view.cluster, &view.live),
         service_waits: resources::unexposed(&view.cluster, &view.live).is_some(),

@@ -14,8 +14,9 @@ use cretoai_roster::budget::ACCEPT_DISRUPTION;
 use cretoai_types::{
     FaultModel, Genesis, GenesisMember, MAX_MEMBERS, PublicKey, Quorum, Signature, Verifier,
 };
-use cronexpr::{Crontab, FallbackTimezoneOption, MakeTimestamp, ParseOptions};
 use std::net::{IpAddr, SocketAddr, SocketAddrV4};
+
+pub use crate::schedule::{cron as schedule, never_fires as never_comes};
 
 /// Settings of the operator itself, from its installation.
 #[derive(Clone, Debug)]
@@ -172,7 +173,8 @@ impl Cluster {
         let names = Names::new(namespace, name);
         let external = machines(spec.external(), &names)?;
         // A restored chain begins without them.
-        let first = if spec.bootstrap.is_some() { 0 } else { external.len() };
+        let was_restored = cluster.status.as_ref().is_some_and(|status| status.restored.is_some());
+        let first = if spec.bootstrap.is_some() || was_restored { 0 } else { external.len() };
         if spec.owners().is_none()
             && (replicas + first == 2 || replicas + external.len() > MAX_MEMBERS)
         {
@@ -205,6 +207,12 @@ impl Cluster {
             protocol: annotation(PROTOCOL_VERSION).and_then(|text| text.parse().ok()),
             status: cluster.status.clone().unwrap_or_default(),
         })
+    }
+
+    /// Whether all pods are to be stopped. A new cluster is bootstrapped first.
+    #[must_use]
+    pub const fn hibernates(&self) -> bool {
+        self.spec.hibernate && self.status.bootstrapped
     }
 
     /// Name of the Secret with the admin key, unless a signer holds the key.
@@ -277,41 +285,9 @@ pub const fn control_address(ip: IpAddr) -> SocketAddr {
     SocketAddr::new(ip, crate::names::CONTROL_PORT)
 }
 
-/// Reads a schedule: the five fields of a crontab, in UTC. The operator's image has no table of
-/// time zones.
-///
-/// # Errors
-/// The first fault in the text, or that its time never comes, such as the 31st of February.
-pub fn schedule(text: &str) -> Result<Crontab, cronexpr::Error> {
-    let schedule = crontab(text)?;
-    schedule.find_next(MakeTimestamp::from_second(0)?)?;
-    Ok(schedule)
-}
-
-/// Whether a text is a schedule whose time never comes.
-#[must_use]
-pub fn never_comes(text: &str) -> bool {
-    crontab(text).is_ok() && schedule(text).is_err()
-}
-
-fn crontab(text: &str) -> Result<Crontab, cronexpr::Error> {
-    let mut options = ParseOptions::default();
-    options.fallback_timezone_option = FallbackTimezoneOption::UTC;
-    // A CronJob takes these words, and `?` for `*`.
-    let fields = match text {
-        "@yearly" | "@annually" => "0 0 1 1 *",
-        "@monthly" => "0 0 1 * *",
-        "@weekly" => "0 0 * * 0",
-        "@daily" | "@midnight" => "0 0 * * *",
-        "@hourly" => "0 * * * *",
-        fields => fields,
-    };
-    cronexpr::parse_crontab_with(&fields.replace('?', "*"), options)
-}
-
 #[cfg(test)]
 mod tests {
-    use super::{Cluster, Invalid, schedule};
+    use super::{Cluster, Invalid};
     use crate::testing::{key, resource};
     use cretoai_control::api::encode_base64;
     use cretoai_types::Genesis;
@@ -430,14 +406,5 @@ mod tests {
         };
         assert_eq!(with(2), None);
         assert_eq!(with(3), Some(Invalid::Gateway { needed: 4, pods: 3 }));
-    }
-
-    #[test]
-    fn a_schedule_that_is_none_is_told() {
-        assert!(schedule("0 3 1 * *").is_ok());
-        assert!(schedule("0 3 29 2 *").is_ok(), "it comes in leap years");
-        for bad in ["", "every day", "61 3 1 * *", "0 3 1 * * Nowhere/Town", "0 3 31 2 *"] {
-            assert!(schedule(bad).is_err(), "{bad:?}");
-        }
     }
 }

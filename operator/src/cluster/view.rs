@@ -6,6 +6,7 @@ use crate::{
     resources::key::{Key, Kind},
 };
 use cretoai_control::api::NodeStatus;
+use cretoai_crds::CretoBackupStatus;
 use cretoai_roster::{epoch::ProvenEpoch, roster};
 use cretoai_types::{
     AdminSignatures, FaultModel, Hash, MAX_MEMBERS, Offer, PublicKey, Quorum, Signature,
@@ -38,6 +39,10 @@ pub struct View {
     pub gateway_key: Option<Hash>,
     /// The genesis' ConfigMap.
     pub genesis: GenesisFound,
+    /// The restore request that is recorded on the genesis.
+    pub restored_from: Option<String>,
+    /// The status of the CretoBackup that `spec.bootstrap` names, until the chain exists.
+    pub recovery_backup: Option<CretoBackupStatus>,
     /// The files of the chain's owners, if there are several.
     pub ceremony: Ceremony,
     /// The newest epoch that is proven, once the chain is born.
@@ -50,6 +55,8 @@ pub struct View {
     pub apis: BTreeSet<&'static str>,
     /// Pods of the live StatefulSet, by ordinal.
     pub pods: BTreeMap<usize, Pod>,
+    /// Pods that have the nodes' labels but are not nodes of this cluster.
+    pub foreign_pods: Vec<ForeignPod>,
     /// Why the API server lets the StatefulSet create no pods, in its own words: a quota, a missing
     /// PriorityClass, an admission policy.
     pub pods_refused: Option<String>,
@@ -144,6 +151,8 @@ pub struct Volume {
     pub size: String,
     /// Whether its volume is still smaller than that.
     pub ungrown: bool,
+    /// The size of its volume, if it has one.
+    pub capacity: Option<String>,
     /// Whether there is no volume behind it yet. Often there is none until its pod has a host.
     pub pending: bool,
     /// Whether it goes with this CretoCluster.
@@ -185,6 +194,17 @@ pub struct Pod {
     pub restarts: u32,
     /// The host that it runs on.
     pub host: Option<String>,
+    /// The zone of that host, if it has one and the operator may read it.
+    pub zone: Option<String>,
+}
+
+/// A pod that has the nodes' labels but is not a node.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ForeignPod {
+    /// Its name.
+    pub name: String,
+    /// Whether the PodDisruptionBudget counts it as healthy.
+    pub in_budget: bool,
 }
 
 /// A node's answer.

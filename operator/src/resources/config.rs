@@ -61,9 +61,10 @@ fn text(blueprint: &Blueprint<'_>, spec: &CretoClusterSpec) -> String {
         format!("\n[traces]\nendpoint = \"{endpoint}\"\none_in = {one_in}\n")
     });
     // The first backup of a restored chain reads all records of the chain before it, which are old.
-    let unsaved = spec.bootstrap.is_some()
+    let status = &blueprint.cluster.status;
+    let unsaved = (spec.bootstrap.is_some() || status.restored.is_some())
         && spec.backup.is_some()
-        && blueprint.cluster.status.last_backup.is_none();
+        && status.last_backup.is_none();
     let mut records = String::new();
     if let Some(kept) = spec.storage.records.as_ref().filter(|_| !unsaved) {
         let limits = [("retention_hours", kept.max_age_hours), ("retention_mb", kept.max_size_mb)];

@@ -12,14 +12,14 @@ use crate::{
     cluster::validate::Cluster,
     names::{API_PORT, CLUSTER, GATEWAY_KEY, GENESIS_KEY, METRICS_PORT, Names, SEED_KEY},
 };
-use cretoai_crds::{Gateway, GatewayStatus, ServiceType};
+use cretoai_crds::{EnvKey, Gateway, GatewayEnv, GatewayStatus, ServiceType};
 use cretoai_types::Hash;
 use k8s_openapi::{
     api::{
         apps::v1::{Deployment, DeploymentSpec, DeploymentStrategy, RollingUpdateDeployment},
         core::v1::{
-            ConfigMapVolumeSource, Container, KeyToPath, PodSpec, PodTemplateSpec,
-            ResourceRequirements, Volume,
+            ConfigMapKeySelector, ConfigMapVolumeSource, Container, EnvVar, EnvVarSource,
+            KeyToPath, PodSpec, PodTemplateSpec, ResourceRequirements, SecretKeySelector, Volume,
         },
         networking::v1::NetworkPolicy,
         policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec},
@@ -52,6 +52,17 @@ pub struct Unready {
 pub(crate) fn selector(names: &Names) -> BTreeMap<String, String> {
     let labels = [("app.kubernetes.io/name", GATEWAY), (CLUSTER, names.cluster.as_str())];
     labels.into_iter().map(|(key, value)| (key.to_string(), value.to_string())).collect()
+}
+
+/// The narrower selector of the Service and the PodDisruptionBudget.
+pub(super) fn managed_selector(names: &Names) -> BTreeMap<String, String> {
+    names.retained_labels().into_iter().chain(selector(names)).collect()
+}
+
+/// How many pods the gateway has.
+#[must_use]
+pub fn pods(cluster: &Cluster, live: &BTreeMap<Key, Value>) -> usize {
+    usize::try_from(number(live, cluster, "/status/replicas")).unwrap_or_default()
 }
 
 /// The keys of the objects that only a gateway needs.
@@ -90,7 +101,9 @@ pub fn way_of_clients(cluster: &Cluster) -> Vec<Key> {
 pub fn leads_to_it(cluster: &Cluster, live: &BTreeMap<Key, Value>) -> bool {
     let service = live.get(&Key { kind: Kind::Service, name: cluster.names.api() });
     let selector = service.and_then(|service| service.pointer("/spec/selector"));
-    selector == Some(&json!(self::selector(&cluster.names)))
+    // Operators before 0.2.0 wrote the wider selector.
+    let ours = [managed_selector(&cluster.names), self::selector(&cluster.names)];
+    ours.iter().any(|ours| selector == Some(&json!(ours)))
 }
 
 /// Whether all pods of the gateway were made with this key.
@@ -157,6 +170,7 @@ pub fn serves(cluster: &Cluster, live: &BTreeMap<Key, Value>) -> bool {
 pub fn status(cluster: &Cluster, live: &BTreeMap<Key, Value>) -> Option<GatewayStatus> {
     let ready = number(live, cluster, "/status/readyReplicas");
     let replicas = cluster.spec.api.as_ref()?.replicas;
+    let replicas = if cluster.hibernates() { 0 } else { replicas };
     Some(GatewayStatus { replicas, ready: i32::try_from(ready).unwrap_or(i32::MAX) })
 }
 
@@ -243,7 +257,7 @@ fn deployment(blueprint: &Blueprint<'_>, gateway: &Gateway, key: Hash) -> Deploy
     Deployment {
         metadata: metadata(blueprint, &names.api()),
         spec: Some(DeploymentSpec {
-            replicas: Some(gateway.replicas),
+            replicas: Some(if blueprint.cluster.hibernates() { 0 } else { gateway.replicas }),
             selector: selecting(selector(names)),
             strategy: Some(DeploymentStrategy {
                 type_: Some("RollingUpdate".into()),
@@ -306,6 +320,10 @@ fn container(blueprint: &Blueprint<'_>, gateway: &Gateway) -> Container {
     if let Some(rate) = gateway.requests_per_second {
         env.push(variable("CRETO_REQUESTS_PER_SECOND", rate.to_string()));
     }
+    if let Some(cors) = gateway.cors.as_ref().filter(|cors| !cors.allowed_origins.is_empty()) {
+        env.push(variable("CRETO_CORS_ORIGINS", cors.allowed_origins.join(",")));
+    }
+    env.extend(gateway.env.iter().map(user_variable));
     let mounts = volumes(names, gateway);
     let mounts = mounts.iter().map(|volume| {
         let path = format!("/etc/cretoai/{}", volume.name);
@@ -334,6 +352,23 @@ fn container(blueprint: &Blueprint<'_>, gateway: &Gateway) -> Container {
     }
 }
 
+fn user_variable(variable: &GatewayEnv) -> EnvVar {
+    let value_from = variable.value_from.clone().map(|source| EnvVarSource {
+        secret_key_ref: source.secret_key_ref.map(|EnvKey { name, key }| SecretKeySelector {
+            name,
+            key,
+            optional: None,
+        }),
+        config_map_key_ref: source
+            .config_map_key_ref
+            .map(|EnvKey { name, key }| ConfigMapKeySelector { name, key, optional: None }),
+        ..EnvVarSource::default()
+    });
+    // The API server omits an empty value.
+    let value = variable.value.clone().filter(|value| !value.is_empty());
+    EnvVar { name: variable.name.clone(), value, value_from }
+}
+
 /// A drain takes one pod at a time. A single pod does not hold a drain up.
 fn disruption_budget(blueprint: &Blueprint<'_>) -> PodDisruptionBudget {
     let names = &blueprint.cluster.names;
@@ -341,7 +376,7 @@ fn disruption_budget(blueprint: &Blueprint<'_>) -> PodDisruptionBudget {
         metadata: metadata(blueprint, &names.api()),
         spec: Some(PodDisruptionBudgetSpec {
             max_unavailable: Some(IntOrString::Int(1)),
-            selector: Some(selecting(selector(names))),
+            selector: Some(selecting(managed_selector(names))),
             unhealthy_pod_eviction_policy: Some("AlwaysAllow".into()),
             ..PodDisruptionBudgetSpec::default()
         }),

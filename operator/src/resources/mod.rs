@@ -28,10 +28,11 @@ use serde_json::{Value, json};
 pub(crate) use gateway::selector as gateway_selector;
 pub use gateway::{
     Unready, has as gateway_has, is_exposed, is_guarded as gateway_is_guarded,
-    keys as gateway_keys, leads_to_it as leads_to_gateway, serves as gateway_serves,
-    status as gateway_status, unexposed, unready, way_of_clients,
+    keys as gateway_keys, leads_to_it as leads_to_gateway, pods as gateway_pods,
+    serves as gateway_serves, status as gateway_status, unexposed, unready, way_of_clients,
 };
 pub use key::{GATEWAY_API, Key, Kind, MONITORING_API};
+pub use network::lacks_load_balancer_class;
 pub use route::unrouted;
 
 /// An object as we want it.
@@ -58,6 +59,8 @@ pub struct Blueprint<'a> {
     pub quorum: Quorum,
     /// The number of validators of other owners that take part.
     pub others: usize,
+    /// The number of foreign pods that the PodDisruptionBudget counts as healthy.
+    pub foreign_pods: usize,
     /// The fingerprint of the gateway's key, if there is one.
     pub gateway_key: Option<Hash>,
     /// Whether clients are led to the gateway.
@@ -298,6 +301,10 @@ pub fn replacement(wanted: &Wanted, live: &Value) -> Value {
         }
     }
     for key in carried(wanted.key.kind) {
+        // Keeping another class silently could leave an internal gateway on a public balancer.
+        if *key == "loadBalancerClass" && object["spec"].get(key).is_some() {
+            continue;
+        }
         if let Some(value) = live.get("spec").and_then(|spec| spec.get(key)) {
             object["spec"][*key] = value.clone();
         }

@@ -4,8 +4,11 @@ use super::{
     Blueprint, gateway,
     parts::{all_pods, pods, policy, selecting, way_in},
 };
-use crate::names::{API_PORT, CONTROL_PORT, MANAGER, METRICS_PORT, PEER_PORT};
-use cretoai_crds::{ServiceType, TrafficPolicy};
+use crate::{
+    cluster::validate::Cluster,
+    names::{API_PORT, CONTROL_PORT, MANAGER, METRICS_PORT, PEER_PORT},
+};
+use cretoai_crds::{GatewayService, ServiceType, TrafficPolicy};
 use k8s_openapi::{
     api::{
         core::v1::{Service, ServicePort, ServiceSpec},
@@ -16,6 +19,31 @@ use k8s_openapi::{
 
 /// Suffixes of the NetworkPolicies' names.
 pub(super) const POLICIES: [&str; 4] = ["api", "control", "metrics", "peers"];
+
+/// Selects the scheme for the AWS Load Balancer Controller. The legacy controller ignores it.
+const AWS_SCHEME: &str = "service.beta.kubernetes.io/aws-load-balancer-scheme";
+/// Makes the legacy AWS controller's load balancer internal. Its default is public.
+const AWS_INTERNAL: &str = "service.beta.kubernetes.io/aws-load-balancer-internal";
+/// Hands the Service to the AWS Load Balancer Controller, with the value `external` or `nlb-ip`.
+const AWS_TYPE: &str = "service.beta.kubernetes.io/aws-load-balancer-type";
+
+/// Whether `service` asks for an internal AWS load balancer in a way that the controller which gets
+/// it ignores. The webhook that sets a default class acts only when a Service is created, and this
+/// one is created as ClusterIP.
+#[must_use]
+pub fn lacks_load_balancer_class(service: &GatewayService) -> bool {
+    let annotation = |key: &str| service.annotations.get(key).map(String::as_str);
+    service.kind == ServiceType::LoadBalancer
+        && annotation(AWS_SCHEME) == Some("internal")
+        && service.load_balancer_class.is_none()
+        && !matches!(annotation(AWS_TYPE), Some("external" | "nlb-ip"))
+        && matches!(annotation(AWS_INTERNAL), None | Some("false"))
+}
+
+/// The port of the Service for clients.
+pub(super) fn api_port(cluster: &Cluster) -> i32 {
+    cluster.spec.api.as_ref().and_then(|api| api.service.port).unwrap_or(API_PORT.into())
+}
 
 /// Gives each pod a name in DNS, even before it is ready: the nodes become ready only together, and
 /// clients read here while there is no quorum.
@@ -40,24 +68,41 @@ pub(super) fn headless_service(blueprint: &Blueprint<'_>) -> Service {
 pub(super) fn api_service(blueprint: &Blueprint<'_>) -> Service {
     let names = &blueprint.cluster.names;
     let mut metadata = blueprint.metadata(&names.api());
-    let (mut kind, mut selector) = ("ClusterIP", names.selector());
-    let mut traffic_policy = None;
+    let (mut kind, mut selector) = ("ClusterIP", names.retained_labels());
+    let (mut traffic_policy, mut class) = (None, None);
+    // A foreign pod that has all the labels but no port of this name gets no traffic.
+    let mut target = IntOrString::String("api".into());
     if let Some(gateway) = blueprint.gateway().filter(|_| blueprint.gateway_serves) {
-        selector = gateway::selector(names);
+        selector = gateway::managed_selector(names);
         if !blueprint.service_waits {
             kind = gateway.service.kind.as_str();
             // Kubernetes refuses it for a ClusterIP, and Cluster is the default of the others.
             let is_local = gateway.service.external_traffic_policy == TrafficPolicy::Local
                 && gateway.service.kind != ServiceType::ClusterIP;
             traffic_policy = is_local.then(|| "Local".into());
+            if gateway.service.kind == ServiceType::LoadBalancer {
+                class.clone_from(&gateway.service.load_balancer_class);
+            }
         }
-        metadata.annotations = Some(gateway.service.annotations.clone());
+        // Cloud load balancers recreate their target groups when the target port changes.
+        if gateway.service.kind == ServiceType::LoadBalancer || gateway.service.route.is_some() {
+            target = IntOrString::Int(API_PORT.into());
+        }
+        let annotations = metadata.annotations.insert(gateway.service.annotations.clone());
+        if lacks_load_balancer_class(&gateway.service) {
+            annotations.insert(AWS_INTERNAL.into(), "true".into());
+        }
     }
     let spec = ServiceSpec {
         type_: Some(kind.into()),
         external_traffic_policy: traffic_policy,
         selector: Some(selector),
-        ports: Some(vec![port("api", API_PORT, "TCP")]),
+        load_balancer_class: class,
+        ports: Some(vec![ServicePort {
+            port: api_port(blueprint.cluster),
+            target_port: Some(target),
+            ..port("api", API_PORT, "TCP")
+        }]),
         // Pods that listen on IPv4 only cannot serve IPv6 addresses of a Service.
         ip_family_policy: blueprint.settings.listen_ip.is_ipv6().then(|| "PreferDualStack".into()),
         ..ServiceSpec::default()

@@ -1,7 +1,7 @@
 //! The HTTPRoute by which Gateways of the platform lead clients to the gateway of a cluster.
 
-use super::{Blueprint, Kind};
-use crate::{cluster::validate::Cluster, names::API_PORT};
+use super::{Blueprint, Kind, network::api_port};
+use crate::cluster::validate::Cluster;
 use cretoai_crds::ParentRef;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use serde::Deserialize;
@@ -11,17 +11,14 @@ use serde_json::{Value, json};
 pub(super) fn http_route(blueprint: &Blueprint<'_>) -> Option<(Kind, Value)> {
     let route = blueprint.gateway()?.service.route.as_ref()?;
     let service = blueprint.cluster.names.api();
+    let backend = json!({ "name": service, "port": api_port(blueprint.cluster) });
+    let mut rule = json!({ "backendRefs": [backend] });
+    if let Some(timeout) = &route.request_timeout {
+        rule["timeouts"] = json!({ "request": timeout });
+    }
     let object = json!({
         "metadata": blueprint.metadata(&service),
-        "spec": {
-            "parentRefs": route.parent_refs,
-            "hostnames": route.hostnames,
-            "rules": [{
-                "backendRefs": [{ "name": service, "port": API_PORT }],
-                // A stream of records has no end.
-                "timeouts": { "request": "0s" },
-            }],
-        },
+        "spec": { "parentRefs": route.parent_refs, "hostnames": route.hostnames, "rules": [rule] },
     });
     Some((Kind::HTTPRoute, object))
 }
@@ -108,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn a_route_leads_from_the_named_gateways_to_the_service_and_ends_no_stream() {
+    fn route_leads_to_the_service_with_core_fields_only() {
         let view = routed();
         let route = &view.live[&key(Kind::HTTPRoute)];
         assert_eq!(route["apiVersion"], GATEWAY_API);
@@ -118,10 +115,7 @@ mod tests {
                 { "name": "internal" },
             ],
             "hostnames": ["creto.example.com"],
-            "rules": [{
-                "backendRefs": [{ "name": "prod-api", "port": 8080 }],
-                "timeouts": { "request": "0s" },
-            }],
+            "rules": [{ "backendRefs": [{ "name": "prod-api", "port": 8080 }] }],
         });
         assert_eq!(route["spec"], expected);
         let service = &view.live[&key(Kind::Service)];

@@ -357,6 +357,9 @@ fn a_restored_chain_keeps_its_old_records_until_its_first_backup() {
     restored.status.last_backup = None;
     restored.spec.bootstrap = None;
     assert!(deletes(&restored), "the chain was backed up before, or never will be");
+    let (chain_id, time) = ("old".into(), Time(Timestamp::UNIX_EPOCH));
+    restored.status.restored = Some(cretoai_crds::Restored { chain_id, sequence: 9, time });
+    assert!(!deletes(&restored), "spec.bootstrap was removed before the first backup");
 }
 
 #[test]

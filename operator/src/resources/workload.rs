@@ -51,14 +51,17 @@ pub(super) fn service_account(blueprint: &Blueprint<'_>) -> ServiceAccount {
 /// and not the `f` pods that may go, so that a node which is down already uses it up: such a node's
 /// own eviction is always allowed. With 1 or 3 nodes no pod can be drained, because the chain stops
 /// with any one of them. Validators of other owners count while they take part.
+///
+/// The selector is narrower than the StatefulSet's. A foreign pod that matches it all the same
+/// raises the minimum, so that it cannot stand in for a validator.
 pub(super) fn disruption_budget(blueprint: &Blueprint<'_>) -> PodDisruptionBudget {
     let names = &blueprint.cluster.names;
-    let least = blueprint.quorum.q.saturating_sub(blueprint.others);
+    let least = blueprint.quorum.q.saturating_sub(blueprint.others) + blueprint.foreign_pods;
     PodDisruptionBudget {
         metadata: blueprint.metadata(&names.cluster),
         spec: Some(PodDisruptionBudgetSpec {
             min_available: Some(IntOrString::Int(count(least))),
-            selector: Some(selecting(names.selector())),
+            selector: Some(selecting(names.retained_labels())),
             unhealthy_pod_eviction_policy: Some("AlwaysAllow".into()),
             ..PodDisruptionBudgetSpec::default()
         }),
@@ -72,7 +75,11 @@ pub(super) fn stateful_set(blueprint: &Blueprint<'_>) -> StatefulSet {
     StatefulSet {
         metadata: blueprint.metadata(&names.cluster),
         spec: Some(StatefulSetSpec {
-            replicas: Some(count(blueprint.places)),
+            replicas: Some(if blueprint.cluster.hibernates() {
+                0
+            } else {
+                count(blueprint.places)
+            }),
             service_name: Some(names.headless()),
             pod_management_policy: Some("Parallel".into()),
             update_strategy: Some(StatefulSetUpdateStrategy {

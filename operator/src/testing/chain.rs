@@ -90,6 +90,7 @@ impl World {
             }
             Change::RotateAdmins(policy) => {
                 next.used.extend(policy.keys.iter().map(PublicKey::fingerprint));
+                next.admins_ever.extend(policy.keys.iter().map(PublicKey::fingerprint));
                 validators.admins = policy.clone();
             }
             other => panic!("{other:?}"),

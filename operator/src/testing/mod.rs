@@ -313,6 +313,7 @@ pub(crate) fn objects_of(cluster: &Cluster) -> BTreeMap<Key, Value> {
         places: cluster.replicas,
         quorum: cluster.quorum(),
         others: 0,
+        foreign_pods: 0,
         gateway_key: None,
         gateway_serves: false,
         service_waits: false,

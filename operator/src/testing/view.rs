@@ -50,6 +50,7 @@ impl World {
                     cluster_uid: disk.cluster_uid.clone(),
                     size: "10Gi".into(),
                     ungrown: false,
+                    capacity: None,
                     pending: false,
                     owned: disk.owned,
                     departing: false,
@@ -73,6 +74,7 @@ impl World {
                 ready_since_ms: pod.ready_since_ms,
                 restarts: pod.restarts,
                 host: Some(format!("host-{ordinal}")),
+                zone: None,
             };
             (*ordinal, pod)
         });
@@ -161,6 +163,9 @@ impl World {
             live,
             apis: [MONITORING_API, GATEWAY_API].into(),
             pods: pods.collect(),
+            foreign_pods: Vec::new(),
+            restored_from: None,
+            recovery_backup: None,
             pods_refused: None,
             gateway_trouble: None,
             unordered: false,

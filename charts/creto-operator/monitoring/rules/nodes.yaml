@@ -76,6 +76,12 @@ groups:
         expr: >-
           group by (namespace, creto) (up{creto!=""} or last_over_time(cretoai_build_info[30m]))
           unless group by (namespace, creto) (cretoai_build_info)
+          unless group by (namespace, creto) (
+            label_replace(
+              label_replace(creto_operator_cluster_hibernated, "namespace", "$1", "cluster_namespace", "(.+)"),
+              "creto", "$1", "cluster_name", "(.+)"
+            )
+          )
         for: 5m
         labels:
           severity: critical

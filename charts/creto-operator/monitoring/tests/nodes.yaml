@@ -203,6 +203,17 @@ tests:
       - eval_time: 55m
         alertname: NodesAbsent
         exp_alerts: []
+  - name: a cluster hibernates
+    interval: 1m
+    input_series:
+      - series: 'cretoai_build_info{namespace="n", creto="prod", pod="prod-0", version="1"}'
+        values: '1x20 stale'
+      - series: 'creto_operator_cluster_hibernated{namespace="creto-system", cluster_namespace="n", cluster_name="prod"}'
+        values: '_x21 1x40'
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: NodesAbsent
+        exp_alerts: []
   - name: nodes that never answer, also behind a gateway that does, one that needs a moment to
       start, and one of two that is away
     interval: 1m

@@ -3,12 +3,13 @@
 use super::{Notice, StepError, api_error, created_by, merging, sign::sign};
 use crate::{
     cluster::{
+        identity::recovery,
         observe::Observation,
         plan::Part,
         validate::Cluster,
-        view::{AdminKey, View},
+        view::{AdminKey, GenesisFound, View},
     },
-    names::{CLUSTER_UID, GENESIS_KEY, IMAGE, SEED_KEY, retained_annotations},
+    names::{CLUSTER_UID, GENESIS_KEY, IMAGE, RESTORED_FROM, SEED_KEY, retained_annotations},
     resources::parts::{self, owner},
 };
 use cretoai_control::keys::{MlDsa87, SecretKey};
@@ -179,6 +180,12 @@ async fn store_genesis(
     let image = view.cluster.status.image.as_deref().or_else(|| view.stateful_set()?.image());
     if let Some(image) = image {
         annotations.insert(IMAGE.to_string(), image.to_owned());
+    }
+    // For a genesis that is recovered from the nodes, the spec may no longer say what was restored.
+    if let Some(request) =
+        recovery::annotation(view).filter(|_| view.genesis == GenesisFound::Missing)
+    {
+        annotations.insert(RESTORED_FROM.to_string(), request);
     }
     let config_map = ConfigMap {
         metadata,

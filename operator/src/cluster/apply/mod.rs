@@ -242,7 +242,7 @@ pub async fn apply(
         Step::ExpandVolume { claim, size } => {
             let claims: Api<PersistentVolumeClaim> = Api::namespaced(client.clone(), namespace);
             let patch = json!({ "spec": { "resources": { "requests": { "storage": size } } } });
-            let what = format!("growing PersistentVolumeClaim {claim} to {size}");
+            let what = format!("resizing PersistentVolumeClaim {claim} to {size}");
             claims
                 .patch(claim, &merging(), &Patch::Merge(&patch))
                 .await
@@ -250,7 +250,7 @@ pub async fn apply(
             Ok(Some(Notice {
                 reason: "VolumeGrows",
                 action: "Expand",
-                note: format!("{claim} grows to {size}"),
+                note: format!("{claim} is resized to {size}"),
                 warning: false,
                 related: None,
             }))

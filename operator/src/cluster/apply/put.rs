@@ -71,6 +71,7 @@ pub(crate) async fn put(
         api.patch_metadata(name, &merging(), &Patch::Merge(&patch)).await.map_err(what())?;
     }
     Ok(edit_notice(namespace, wanted, before.as_ref(), &after)
+        .or_else(|| conflict_notice(namespace, wanted, before.as_ref()))
         .or_else(|| admission_notice(namespace, wanted, &after)))
 }
 
@@ -110,6 +111,27 @@ fn edit_notice(
         action: "Apply",
         note: format!(
             "{} was edited by hand ({edit}); put back. Change the CretoCluster instead",
+            wanted.key
+        ),
+        warning: true,
+        related: Some(reference(namespace, wanted)),
+    })
+}
+
+/// The notice about another operator. The NetworkPolicy of the control port names the namespace of
+/// the operator that wrote it last.
+fn conflict_notice(namespace: &str, wanted: &Wanted, before: Option<&Value>) -> Option<Notice> {
+    const OPERATOR: &str =
+        "/spec/ingress/0/from/0/namespaceSelector/matchLabels/kubernetes.io~1metadata.name";
+    let ours = wanted.object.pointer(OPERATOR)?.as_str()?;
+    let other = before?.pointer(OPERATOR)?.as_str().filter(|other| *other != ours)?;
+    Some(Notice {
+        reason: "OperatorConflict",
+        action: "Apply",
+        note: format!(
+            "the operator in namespace {ours} overwrote {}, last written by the operator in \
+             namespace {other}; if both are running, uninstall one or give them disjoint \
+             watchNamespaces",
             wanted.key
         ),
         warning: true,

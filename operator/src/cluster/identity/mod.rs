@@ -5,11 +5,13 @@
 //! of the name adopts them and the chain goes on. If some are missing or left over, nothing is done
 //! and the sentence names them: an empty chain never takes the place of data.
 
+pub(crate) mod recovery;
+
 use crate::{
     cluster::view::{AdminKey, GenesisFound, View},
     names::CLUSTER_UID,
 };
-use cretoai_types::{Genesis, Hash, SignedGenesis};
+use cretoai_types::{Hash, SignedGenesis};
 use std::sync::Arc;
 
 /// Which chain the pods belong to.
@@ -218,14 +220,16 @@ fn adopt(
             ),
         );
     }
-    if !seen_alive && !is_asked_for(view, content) {
+    if !seen_alive && !recovery::is_requested(view, content) {
+        let source = view.restored_from.as_ref().map(|from| format!(" but from {from}"));
         return refuse(
             RefusalReason::LeftOver,
             format!(
-                "spec.bootstrap asks for a chain that continues a backup, but chain {chain} of an \
-                earlier CretoCluster of this name was retained and does not; choose another \
-                metadata.name, remove spec.bootstrap to go on with the retained chain, or delete \
-                its volumes, ConfigMap {} and its admin key",
+                "chain {chain} was retained from an earlier CretoCluster of this name, and was not \
+                restored from the backup and point in spec.bootstrap{}; choose another \
+                metadata.name, remove spec.bootstrap to keep the retained chain, or delete its \
+                volumes, ConfigMap {} and its admin key",
+                source.unwrap_or_default(),
                 names.genesis()
             ),
         );
@@ -336,14 +340,6 @@ fn adopt(
         admins_unproven,
         next_admin,
     })
-}
-
-/// Whether a retained chain continues the backup that the spec names, if it names one.
-fn is_asked_for(view: &View, retained: &Genesis) -> bool {
-    let Some(bootstrap) = &view.cluster.spec.bootstrap else { return true };
-    let Some(origin) = &retained.origin else { return false };
-    let is_origin = |id: &String| id.eq_ignore_ascii_case(&origin.chain_id.to_string());
-    bootstrap.recovery.chain_id.as_ref().is_none_or(is_origin)
 }
 
 /// The volumes of the validators, as far as they are there.

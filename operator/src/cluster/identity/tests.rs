@@ -58,6 +58,34 @@ fn a_retained_chain_does_not_take_the_place_of_a_backup() {
     let origin = Origin { chain_id: asked, checkpoint, time_ms: 5 };
     Arc::make_mut(genesis).genesis.origin = Some(origin);
     assert!(decide(&view).unwrap().born.is_some());
+
+    let mut adopts = |recorded: Option<&str>, recovery: serde_json::Value, backup| {
+        view.cluster.spec.bootstrap =
+            serde_json::from_value(json!({ "recovery": recovery })).unwrap();
+        view.restored_from = recorded.map(str::to_owned);
+        view.recovery_backup = serde_json::from_value(backup).unwrap();
+        let adopted = decide(&view).is_ok();
+        if !adopted {
+            refused(&view, RefusalReason::LeftOver, &["spec.bootstrap"]);
+        }
+        adopted
+    };
+    let (chain, gone) = (asked.to_string(), json!(null));
+    let status = |id: &str, end: u64| json!({ "id": id, "chainId": chain, "sequence": end });
+    let recorded = Some(r#"{"backup":"nightly","id":"monday"}"#);
+    let nightly = json!({ "backup": "nightly" });
+    assert!(adopts(recorded, nightly.clone(), status("monday", 9)));
+    assert!(adopts(recorded, nightly.clone(), gone.clone()));
+    assert!(adopts(recorded, json!({ "id": "monday", "chainId": chain }), gone.clone()));
+    assert!(!adopts(recorded, nightly.clone(), status("tuesday", 9)), "the name was reused");
+    assert!(!adopts(recorded, json!({ "backup": "before" }), gone.clone()));
+    assert!(!adopts(recorded, json!({ "id": "sunday", "chainId": chain }), gone.clone()));
+    assert!(!adopts(recorded, json!({ "backup": "nightly", "sequence": 5 }), gone.clone()));
+    // An earlier operator recorded nothing.
+    assert!(adopts(None, nightly.clone(), status("monday", 9)));
+    assert!(!adopts(None, nightly.clone(), status("sunday", 4)));
+    assert!(!adopts(None, nightly, json!({ "chainId": Hash::ZERO.to_string() })));
+    assert!(!adopts(None, json!({ "backup": "nightly", "sequence": 5 }), gone));
 }
 
 #[test]
@@ -204,6 +232,7 @@ fn a_part_that_goes_does_not_stop_a_living_chain() {
         cluster_uid: None,
         size: "1Gi".into(),
         ungrown: false,
+        capacity: None,
         pending: false,
         owned: false,
         departing: true,

@@ -54,10 +54,11 @@ pub fn newest_refusal(events: &[KubeEvent]) -> Option<String> {
     // The reason SuccessfulCreate is also that of volume claims, which come before their pod.
     let of_pods = |event: &&KubeEvent| match event.reason.as_deref() {
         Some("FailedCreate") => true,
-        Some("SuccessfulCreate") => event
-            .message
-            .as_deref()
-            .is_some_and(|text| text.starts_with("create Pod") || text.starts_with("Created pod")),
+        Some("SuccessfulCreate") => {
+            // Kubernetes 1.35 changed "create Pod" to "Create Pod".
+            let text = event.message.as_deref().unwrap_or_default().to_ascii_lowercase();
+            text.starts_with("create pod") || text.starts_with("created pod")
+        }
         _ => false,
     };
     let newest = events.iter().filter(of_pods).max_by_key(|event| time(event))?;

@@ -16,22 +16,24 @@ use crate::{
         validate::Cluster,
         view::{AdminKey, Ceremony, GenesisFound, View, Volume},
     },
-    names::{CLUSTER_UID, label_selector},
+    names::{CLUSTER_UID, RESTORED_FROM, ZONE, label_selector},
     nodes::{Connector, NodeClient},
     resources::{self, Key},
 };
 use cretoai_control::keys::SecretKey;
+use cretoai_crds::{CretoBackup, CretoBackupStatus};
 use futures::future::try_join_all;
 use k8s_openapi::{
-    api::core::v1::{ConfigMap, PersistentVolumeClaim, Pod as KubePod, Secret},
+    api::core::v1::{ConfigMap, Node, PersistentVolumeClaim, Pod as KubePod, Secret},
     apimachinery::pkg::apis::meta::v1::FieldsV1,
 };
 use kube::{
     Api, Client, ResourceExt,
     api::{DynamicObject, ListParams},
+    core::DeserializeGuard,
 };
 use nodes::{ask, regain};
-use objects::{read_admin_key, read_pod, read_volume, trouble};
+use objects::{read_admin_key, read_foreign_pod, read_pod, read_volume, trouble};
 use serde::de::DeserializeOwned;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -104,6 +106,8 @@ pub async fn observe(
             annotations.insert(CLUSTER_UID.into(), (*uid).clone());
         }
     }
+    let restored_from =
+        genesis.as_ref().and_then(|it| it.annotations().get(RESTORED_FROM).cloned());
     let genesis = read_genesis(genesis.as_ref(), &cluster.uid);
     let mut view = View {
         admin_key,
@@ -118,12 +122,15 @@ pub async fn observe(
             _ => None,
         },
         genesis,
+        restored_from,
+        recovery_backup: recovery_backup(client, &cluster).await?,
         ceremony: Ceremony::default(),
         epoch: None,
         volumes: BTreeMap::new(),
         live,
         apis,
         pods: BTreeMap::new(),
+        foreign_pods: pods.iter().filter_map(|pod| read_foreign_pod(pod, &cluster)).collect(),
         pods_refused: None,
         gateway_trouble: None,
         unordered: false,
@@ -141,6 +148,7 @@ pub async fn observe(
         .iter()
         .filter_map(|pod| read_pod(pod, &view.cluster, stateful_set.as_deref()))
         .collect();
+    read_zones(client, &mut view).await?;
     let mut told = hindrances(client, &view.cluster.names.namespace, &pods.items).await;
     for pod in view.pods.values_mut() {
         let hindrance = told.remove(&pod.name);
@@ -190,6 +198,33 @@ pub async fn observe(
         view.answered_ms = asked_ms..now_ms();
     }
     Ok(Observation { view, admin, nodes })
+}
+
+/// The status of the CretoBackup that `spec.bootstrap` names, until the chain exists.
+async fn recovery_backup(
+    client: &Client,
+    cluster: &Cluster,
+) -> Result<Option<CretoBackupStatus>, kube::Error> {
+    let bootstrap = cluster.spec.bootstrap.as_ref().filter(|_| !cluster.status.bootstrapped);
+    let Some(name) = bootstrap.and_then(|it| it.recovery.backup.as_ref()) else { return Ok(None) };
+    let backups: Api<DeserializeGuard<CretoBackup>> =
+        Api::namespaced(client.clone(), &cluster.names.namespace);
+    Ok(backups.get_opt(name).await?.and_then(|backup| backup.0.ok()?.status))
+}
+
+/// Reads the zones of the pods' hosts. Without the permission to get nodes they stay unknown.
+async fn read_zones(client: &Client, view: &mut View) -> Result<(), kube::Error> {
+    let nodes: &Api<Node> = &Api::all(client.clone());
+    let unknown = view.pods.values_mut().filter(|pod| pod.zone.is_none());
+    let reads = unknown.map(|pod| async move {
+        let Some(host) = &pod.host else { return Ok(()) };
+        pod.zone = match nodes.get_metadata_opt(host).await {
+            Err(kube::Error::Api(status)) if status.is_forbidden() => None,
+            found => found?.and_then(|node| node.labels().get(ZONE).cloned()),
+        };
+        Ok(())
+    });
+    try_join_all(reads.collect::<Vec<_>>()).await.map(|_| ())
 }
 
 /// The volumes of the pods. `ours` are the claims with the labels of the cluster. A pod gets any

@@ -4,9 +4,9 @@ use crate::{
     clock::unix_ms,
     cluster::{
         validate::Cluster,
-        view::{AdminKey, Ceremony, GenesisFound, Pod, Volume},
+        view::{AdminKey, Ceremony, ForeignPod, GenesisFound, Pod, Volume},
     },
-    names::{CLUSTER_UID, GENESIS_KEY, IMAGE, NODE_CONTAINER, RETIRED, SEED_KEY, VALIDATORS},
+    names::{CLUSTER_UID, GENESIS_KEY, IMAGE, NODE_CONTAINER, RETIRED, SEED_KEY, VALIDATORS, ZONE},
     quantity,
 };
 use cretoai_control::{
@@ -21,7 +21,7 @@ use k8s_openapi::api::core::v1::{
     ConfigMap, ContainerStateTerminated, PersistentVolumeClaim, Pod as KubePod, Secret,
 };
 use kube::{ResourceExt, api::ObjectMeta};
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 /// Whether it goes with the CretoCluster `uid`, or with an earlier one.
 fn fate(metadata: &ObjectMeta, uid: &str) -> (bool, bool) {
@@ -174,11 +174,13 @@ pub(super) fn read_volume(
         .map(|size| size.0.clone())
         .unwrap_or_default();
     let capacity = claim.status.as_ref().and_then(|status| status.capacity.as_ref());
-    let has = capacity.and_then(|capacity| quantity::thousandths(&capacity.get("storage")?.0));
+    let capacity = capacity.and_then(|capacity| Some(capacity.get("storage")?.0.clone()));
+    let has = capacity.as_deref().and_then(quantity::thousandths);
     let volume = Volume {
         cluster_uid: claim.labels().get(CLUSTER_UID).cloned(),
         ungrown: has.zip(quantity::thousandths(&size)).is_some_and(|(has, asks)| has < asks),
         size,
+        capacity,
         pending: claim.status.as_ref().and_then(|status| status.phase.as_deref())
             == Some("Pending"),
         owned,
@@ -231,9 +233,29 @@ pub(super) fn read_pod(
         ready_since_ms: ready.and_then(|ready| unix_ms(ready.last_transition_time.as_ref()?)),
         restarts: node.map_or(0, |node| u32::try_from(node.restart_count).unwrap_or_default()),
         host: pod.spec.as_ref().and_then(|spec| spec.node_name.clone()),
+        // Kubernetes 1.35 and later copy it from the host.
+        zone: pod.labels().get(ZONE).cloned(),
         name,
     };
     Some((ordinal, read))
+}
+
+/// `pod`, if it has the nodes' labels but is neither a node nor finished.
+pub(super) fn read_foreign_pod(pod: &KubePod, cluster: &Cluster) -> Option<ForeignPod> {
+    let (name, names, status) = (pod.name_any(), &cluster.names, pod.status.as_ref());
+    let has = |labels: BTreeMap<String, String>| {
+        labels.iter().all(|(key, value)| pod.labels().get(key) == Some(value))
+    };
+    let controller = pod.owner_references().iter().find(|owner| owner.controller == Some(true));
+    let is_node = names.ordinal(&name).is_some()
+        && controller.is_none_or(|it| it.kind == "StatefulSet" && it.name == names.cluster);
+    let phase = status.and_then(|status| status.phase.as_deref());
+    let is_finished =
+        pod.metadata.deletion_timestamp.is_some() || matches!(phase, Some("Succeeded" | "Failed"));
+    let mut conditions = status.into_iter().flat_map(|status| status.conditions.iter().flatten());
+    let is_ready = conditions.any(|one| one.type_ == "Ready" && one.status == "True");
+    (has(names.selector()) && !is_node && !is_finished)
+        .then(|| ForeignPod { name, in_budget: is_ready && has(names.retained_labels()) })
 }
 
 /// How a container ended, with the reason that its process left for Kubernetes.

@@ -333,7 +333,8 @@ fn the_newest_event_tells_why_no_pod_is_created() {
     let before = [made("2026-01-01T00:00:01Z"), refused.clone(), claim("2026-01-01T00:00:03Z")];
     assert_eq!(newest_refusal(&before).as_deref(), Some(quota));
     let of_job = event("SuccessfulCreate", "Created pod: b-upload-0-x", "2026-01-01T00:00:03Z");
-    for made in [made("2026-01-01T00:00:03Z"), of_job] {
+    let capital = event("SuccessfulCreate", "Create Pod prod-2 successful", "2026-01-01T00:00:03Z");
+    for made in [made("2026-01-01T00:00:03Z"), of_job, capital] {
         assert_eq!(newest_refusal(&[refused.clone(), made]), None, "the cause is gone");
     }
 }

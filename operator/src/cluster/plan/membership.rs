@@ -112,7 +112,7 @@ pub(super) fn steps(
             signing,
             // Machines outside of Kubernetes join and leave by `external`.
             is_shared: view.cluster.spec.members.is_some(),
-            expels: view.cluster.spec.owners().and_then(|it| it.expels.as_deref()),
+            expels: owners::expelled(view, epoch),
         };
         membership::outlook(roll, &wanted)
     });
@@ -194,8 +194,11 @@ pub(super) fn steps(
         due = vec![id];
     }
     // An owner who is to leave has no validator any more by now.
-    if membership.progress.is_empty() && rotating.is_none() {
-        let (may_order, wanted) = (marked && quiet(&steps), owners::wanted(view, epoch));
+    // A mistake in the spec is reported last, so that it blocks no key rotation.
+    let wanted = owners::wanted(view, epoch);
+    let mistake = wanted.as_ref().err().cloned();
+    if membership.progress.is_empty() && rotating.is_none() && mistake.is_none() {
+        let may_order = marked && quiet(&steps);
         steps.extend(change(view, epoch, budget, may_order, wanted, &mut membership));
     }
     if membership.progress.is_empty() && !due.is_empty() {
@@ -215,7 +218,8 @@ pub(super) fn steps(
         (membership.progress, membership.blocked) = (outside.waits, true);
     }
     if membership.progress.is_empty()
-        && let Some(fault) = volumes::foreign(view).or_else(|| rotation::fault(view, epoch))
+        && let Some(fault) =
+            mistake.or_else(|| volumes::foreign(view)).or_else(|| rotation::fault(view, epoch))
     {
         (membership.progress, membership.blocked) = (fault, true);
     }

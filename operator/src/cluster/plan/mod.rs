@@ -18,6 +18,7 @@ mod rollout;
 mod rotation;
 pub(super) mod step;
 mod volumes;
+mod window;
 
 pub use membership::Membership;
 pub(crate) use membership::validators;
@@ -36,10 +37,10 @@ use crate::{
     resources::{self, Key, Kind, Owner, Unready},
 };
 use birth::{attested, pushes};
-use cretoai_crds::GatewayStatus;
+use cretoai_crds::{GatewayStatus, OwnerStatus};
 use cretoai_roster::budget::{Budget, Denial};
 use cretoai_types::{AdminPolicy, Genesis};
-use rollout::{behind, next_replacement, returning, shared_hosts};
+use rollout::{behind, next_replacement, returning, shared};
 use serde_json::Value;
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -54,6 +55,19 @@ pub enum Stage {
     Unborn(String),
     /// The chain exists.
     Born,
+}
+
+/// How a restore is doing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Restore {
+    /// Its Job has been started, and no node has a record yet.
+    Starting,
+    /// The nodes receive records, or have all of them.
+    Running,
+    /// Something holds it up that may pass, such as an unscheduled pod.
+    Hindered,
+    /// Its Job failed, or the spec names no usable backup.
+    Failed,
 }
 
 /// The next steps, and the facts behind them.
@@ -104,6 +118,20 @@ pub struct Plan {
     pub pods_refused: Option<String>,
     /// Members that share a host, so many that its loss takes the quorum.
     pub shared_hosts: Vec<String>,
+    /// Members that share a zone, so many that its loss takes the quorum.
+    pub shared_zones: Vec<String>,
+    /// Whether the zone of every pod is known.
+    pub zones_known: bool,
+    /// Pods that have the nodes' labels but are not nodes.
+    pub foreign_pods: Vec<String>,
+    /// The owners of a multi-owner chain.
+    pub owners: Vec<OwnerStatus>,
+    /// How the restore is doing, once all nodes are attested.
+    pub restore: Option<Restore>,
+    /// How many pods are still there, if the cluster hibernates.
+    pub hibernation: Option<usize>,
+    /// The maintenance window that all outdated pods wait for.
+    pub window_waits: Option<String>,
     /// Changes among the validators.
     pub membership: Membership,
     /// The gateway's pods, if there is to be a gateway.
@@ -116,7 +144,7 @@ pub struct Plan {
     pub preflight: Option<Preflight>,
     /// Why optional objects that the spec asks for are not made or of no use, by their API.
     pub unavailable: BTreeMap<&'static str, String>,
-    /// The size that the claims of all validators ask for.
+    /// The size of the smallest volume of a validator.
     pub volume_size: Option<String>,
     /// Volume claims whose volumes have not grown yet.
     pub ungrown: Vec<String>,
@@ -159,6 +187,13 @@ pub fn plan(view: &View, settings: &Settings, now_ms: u64) -> Plan {
         going: objects_of(view, Owner::Departing).iter().map(|(key, _)| key.to_string()).collect(),
         pods_refused: view.pods_refused.clone(),
         shared_hosts: Vec::new(),
+        shared_zones: Vec::new(),
+        zones_known: !view.pods.is_empty() && view.pods.values().all(|pod| pod.zone.is_some()),
+        foreign_pods: view.foreign_pods.iter().map(|pod| pod.name.clone()).collect(),
+        owners: owners::listed(view),
+        restore: None,
+        hibernation: None,
+        window_waits: None,
         membership: Membership::default(),
         gateway: resources::gateway_status(&view.cluster, &view.live),
         unready: resources::unready(
@@ -170,7 +205,7 @@ pub fn plan(view: &View, settings: &Settings, now_ms: u64) -> Plan {
         service_waits: resources::unexposed(&view.cluster, &view.live),
         preflight: preflight(view),
         unavailable: repair::unavailable(view),
-        volume_size: volumes::requested(view),
+        volume_size: volumes::smallest(view),
         ungrown: volumes::ungrown(view),
     };
     match decision {
@@ -302,6 +337,16 @@ fn with_identity(
         applied.retain(|step| !door::is_of_the_way(view, step));
     }
     applied.retain(|step| !door::is_unguarded(view, step));
+    if view.cluster.hibernates() {
+        // A paused operator stops no pod, so the cluster hibernates only if it already did.
+        let is_stopped = view.stateful_set().and_then(|set| set.replicas()) == Some(0);
+        if is_stopped || !view.cluster.spec.paused {
+            let gateways = resources::gateway_pods(&view.cluster, &view.live);
+            plan.hibernation = Some(view.pods.len() + gateways);
+            plan.steps.extend(applied);
+            return;
+        }
+    }
     let settled = !applied.iter().any(
         |step| matches!(step, Step::Apply { wanted, .. } if wanted.key.kind == Kind::StatefulSet),
     );
@@ -341,7 +386,8 @@ fn with_identity(
     plan.unproven_since = budget.unproven_since();
     plan.updated = if plan.unseen { 0 } else { view.pods.len() - outdated.len() };
     plan.returning = returning(view, &budget);
-    plan.shared_hosts = shared_hosts(view, plan.roll.quorum);
+    plan.shared_hosts = shared(view, plan.roll.quorum, "on host", |pod| &pod.host);
+    plan.shared_zones = shared(view, plan.roll.quorum, "in zone", |pod| &pod.zone);
     let (mut changes, mut membership) = match &identity.born {
         Some(genesis) if released => membership::steps(view, genesis, &budget),
         _ => Default::default(),
@@ -355,7 +401,10 @@ fn with_identity(
         }
         changes.retain(|step| !ordered(step) && !matches!(step, Step::SignOrder(_)));
     }
-    let (replaced, waits) = next_replacement(view, &outdated, &budget)
+    let closed = window::closed(&view.cluster.spec, now_ms);
+    let due = if closed.is_some() { window::unhealthy(view, &outdated) } else { outdated.clone() };
+    plan.window_waits = closed.filter(|_| due.is_empty() && !outdated.is_empty());
+    let (replaced, waits) = next_replacement(view, &due, &budget)
         .map_or_else(|waits| (None, Some(waits)), |step| (step, None));
     // An order moves the quorum, so no pod is taken away beside it. One that failed holds nothing up
     // until it is given again: it may need what the next template brings.

@@ -242,9 +242,16 @@ pub(super) fn asked(
         if members.sign.as_deref() == Some(id.as_str()) {
             return (Some(Step::SignOrder(Box::new(order.reconfig.clone()))), None);
         }
+        // Anybody can name a file, so the signatures say who is asking.
+        let signers = signed.iter().filter_map(|(at, _)| policy.keys.get(usize::from(*at)));
+        let signers = signers.map(|key| owners::owner(view, epoch, key));
+        let signers: Vec<&str> = signers.map(|name| name.unwrap_or("an unknown owner")).collect();
+        let unsigned = owners::unsigned(epoch, &order.reconfig.change, &signers);
         asks.push(format!(
-            "{file} asks for the signature of this owner: {effect}; compare its id {id} with the \
-             owner who asks, then set spec.members.sign to it"
+            "{file} asks for the signature of this owner: {effect}{}; it is signed by {}; compare \
+             its id {id} with them, then set spec.members.sign to it",
+            unsigned.unwrap_or_default(),
+            signers.join(", ")
         ));
     }
     asks.extend(owners::applicants(view, epoch));

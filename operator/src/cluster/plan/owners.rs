@@ -1,25 +1,144 @@
 //! The owners of a living chain: who joins them, and who leaves.
 //!
 //! The rules: each owner has one admin key, and a quorum of the owners signs every change. A person
-//! compares the admin key of an owner who joins.
+//! compares the admin key of an owner who joins. Offers are unsigned, so an offer names a key only
+//! once: the name is then kept in `status.owners`, and later offers do not change it.
 
 use super::step::Ordered;
-use crate::cluster::view::{GenesisFound, View};
+use crate::cluster::view::{AdminKey, GenesisFound, View};
+use cretoai_crds::OwnerStatus;
 use cretoai_roster::epoch::ProvenEpoch;
-use cretoai_types::{AdminPolicy, Change, Hash, MAX_ADMINS, Offer, PublicKey};
+use cretoai_types::{AdminPolicy, Change, Hash, MAX_ADMINS, PublicKey, owner_of};
+use std::collections::BTreeSet;
 
-/// The owner of an admin key, if it is known here. The genesis tells those of the founders,
-/// whatever their offers say now.
-fn owner<'a>(view: &'a View, key: &PublicKey) -> Option<&'a str> {
+/// The bound of `status.owners`.
+const MAX_LISTED: usize = 64;
+
+/// The name that the genesis or the status has for an admin key.
+fn recorded<'a>(view: &'a View, key: &Hash) -> Option<&'a str> {
     let GenesisFound::Present { genesis, .. } = &view.genesis else { return None };
-    let founder = genesis.genesis.founders().find(|(_, admin)| *admin == key);
-    let offer = || view.ceremony.offers.iter().find(|offer| offer.admin == *key);
-    founder.map(|(owner, _)| owner).or_else(|| offer().map(Offer::owner))
+    let founder = genesis.genesis.founders().find(|(_, admin)| admin.fingerprint() == *key);
+    founder.map(|(name, _)| name).or_else(|| {
+        let key = key.to_string();
+        view.cluster.status.owners.iter().find(|owner| owner.admin_key == key)?.name.as_deref()
+    })
 }
 
-/// Whether an owner of this name has one of the admin keys.
-fn is_owner(view: &View, admins: &AdminPolicy, name: &str) -> bool {
-    admins.keys.iter().any(|key| owner(view, key) == Some(name))
+/// The names under which offers claim an admin key.
+fn claims<'a>(view: &'a View, key: &Hash) -> BTreeSet<&'a str> {
+    let offers = view.ceremony.offers.iter().filter(|offer| offer.admin.fingerprint() == *key);
+    offers.map(|offer| offer.owner()).collect()
+}
+
+/// The owner of an admin key. An offer counts only if no other offer claims the key, and if no
+/// other present admin key has or claims the name.
+fn name_of<'a>(view: &'a View, epoch: &ProvenEpoch, key: &Hash) -> Option<&'a str> {
+    recorded(view, key).or_else(|| {
+        let mut names = claims(view, key);
+        let name = names.pop_first().filter(|_| names.is_empty())?;
+        let has_name = |other: Hash| match recorded(view, &other) {
+            Some(known) => known == name,
+            None => claims(view, &other).contains(name),
+        };
+        let present = epoch.validators.admins.keys.iter().map(PublicKey::fingerprint);
+        (!present.filter(|other| other != key).any(has_name)).then_some(name)
+    })
+}
+
+/// The owner of an admin key, if it is known.
+pub(super) fn owner<'a>(view: &'a View, epoch: &ProvenEpoch, key: &PublicKey) -> Option<&'a str> {
+    name_of(view, epoch, &key.fingerprint())
+}
+
+/// Whether an owner of this name has one of the present admin keys.
+fn is_owner(view: &View, epoch: &ProvenEpoch, name: &str) -> bool {
+    epoch.validators.admins.keys.iter().any(|key| owner(view, epoch, key) == Some(name))
+}
+
+/// `status.owners`: the present owners, then the former ones.
+pub(super) fn listed(view: &View) -> Vec<OwnerStatus> {
+    let is_current = view.cluster.spec.owners().is_some() && !view.lacks_epochs();
+    let Some(epoch) = view.epoch.as_deref().filter(|_| is_current) else {
+        return view.cluster.status.owners.clone();
+    };
+    let present = &epoch.validators.admins.keys;
+    let owners = epoch.admins_ever.iter().map(|key| OwnerStatus {
+        name: name_of(view, epoch, key).map(str::to_owned),
+        admin_key: key.to_string(),
+        expelled: present.iter().all(|one| one.fingerprint() != *key),
+    });
+    let mut owners: Vec<OwnerStatus> = owners.collect();
+    owners.sort_by(|left, right| (left.expelled, &left.name).cmp(&(right.expelled, &right.name)));
+    owners.truncate(MAX_LISTED);
+    owners
+}
+
+/// The present or former admin key that has `text` as its fingerprint.
+fn by_fingerprint<'a>(epoch: &'a ProvenEpoch, text: &str) -> Option<&'a Hash> {
+    epoch.admins_ever.iter().find(|key| key.to_string().eq_ignore_ascii_case(text))
+}
+
+/// The name of the owner whose validators `spec.members.expels` removes.
+pub(super) fn expelled<'a>(view: &'a View, epoch: &ProvenEpoch) -> Option<&'a str> {
+    let text = view.cluster.spec.owners()?.expels.as_deref()?;
+    let Some(key) = by_fingerprint(epoch, text) else { return Some(text) };
+    // A former owner may have been admitted again with another key.
+    let is_present = epoch.validators.admins.keys.iter().any(|one| one.fingerprint() == *key);
+    name_of(view, epoch, key).filter(|name| is_present || !is_owner(view, epoch, name))
+}
+
+/// Removes the admin key that `spec.members.expels` names from `keys`.
+fn expel(
+    view: &View,
+    epoch: &ProvenEpoch,
+    text: &str,
+    keys: &mut Vec<PublicKey>,
+) -> Result<(), String> {
+    if let Some(key) = by_fingerprint(epoch, text) {
+        if matches!(&view.admin_key, AdminKey::Present { key: own, .. } if own.fingerprint() == *key)
+        {
+            return Err("spec.members.expels is this owner's own admin key; to leave the chain, \
+                        have another owner expel you"
+                .to_owned());
+        }
+        keys.retain(|one| one.fingerprint() != *key);
+        return Ok(());
+    }
+    // An owner who is to leave may have put another key into its offer.
+    if let Some(key) = keys.iter().find(|key| owner(view, epoch, key).is_none()) {
+        return Err(format!(
+            "the owner of admin key {} is unknown; put its offer into ConfigMap {}, or set \
+             spec.members.expels to a fingerprint from status.owners",
+            key.fingerprint(),
+            view.cluster.names.ceremony()
+        ));
+    }
+    if !epoch.admins_ever.iter().any(|key| name_of(view, epoch, key) == Some(text)) {
+        return Err(format!(
+            "spec.members.expels is {text:?}, which matches no present or former admin key, so no \
+             key is removed; set it to a fingerprint from status.owners, or remove it"
+        ));
+    }
+    keys.retain(|key| owner(view, epoch, key) != Some(text));
+    Ok(())
+}
+
+/// A warning if `change` adds a validator or replaces its key without its owner's signature.
+pub(super) fn unsigned(epoch: &ProvenEpoch, change: &Change, signers: &[&str]) -> Option<String> {
+    let validator = match change {
+        Change::Add { name, .. } => name,
+        Change::Rotate { id, .. } | Change::Replace { id, .. } => {
+            &epoch.validators.member(*id)?.name
+        }
+        _ => return None,
+    };
+    let owner = owner_of(validator);
+    (!signers.contains(&owner)).then(|| {
+        format!(
+            "; WARNING: {validator} belongs to {owner}, who has not signed this, so another owner \
+             may hold the new key"
+        )
+    })
 }
 
 /// The admins that this owner's spec asks for, if they are not the present ones.
@@ -45,7 +164,7 @@ pub(super) fn wanted(
                  put the offer of its owner there, or remove the field"
             ));
         };
-        if is_owner(view, present, offer.owner()) {
+        if is_owner(view, epoch, offer.owner()) {
             return Err(format!(
                 "{} is an owner already, and an owner has one admin key; remove \
                  spec.members.admits, or have that owner leave first",
@@ -54,16 +173,8 @@ pub(super) fn wanted(
         }
         keys.push(offer.admin.clone());
     }
-    if let Some(name) = members.expels.as_deref() {
-        // An owner who is to leave may have put another key into its offer.
-        if let Some(key) = keys.iter().find(|key| owner(view, key).is_none()) {
-            return Err(format!(
-                "nothing here tells whose admin key {} is; put the offer with it into ConfigMap \
-                 {map}, or remove spec.members.expels",
-                key.fingerprint()
-            ));
-        }
-        keys.retain(|key| owner(view, key) != Some(name));
+    if let Some(text) = members.expels.as_deref() {
+        expel(view, epoch, text, &mut keys)?;
     }
     if keys == present.keys {
         return Ok(None);
@@ -80,7 +191,7 @@ pub(super) fn wanted(
 pub(super) fn told(view: &View, epoch: &ProvenEpoch, next: &AdminPolicy) -> String {
     let present = &epoch.validators.admins;
     let named = |key: &PublicKey| {
-        let owner = owner(view, key).unwrap_or("somebody without an offer here");
+        let owner = owner(view, epoch, key).unwrap_or("an unknown party");
         (owner.to_owned(), key.fingerprint())
     };
     let joins = next.keys.iter().filter(|key| !present.holds(key)).map(|key| {
@@ -106,7 +217,7 @@ pub(super) fn applicants(view: &View, epoch: &ProvenEpoch) -> Vec<String> {
     };
     let new = view.ceremony.offers.iter().filter(|offer| {
         let is_known = view.is_spent(&offer.admin) || is_ordered(&offer.admin);
-        !is_known && !is_owner(view, &epoch.validators.admins, offer.owner())
+        !is_known && !is_owner(view, epoch, offer.owner())
     });
     let asks = new.map(|offer| {
         let (owner, key) = (offer.owner(), offer.admin.fingerprint());

@@ -108,14 +108,19 @@ pub(super) fn behind(view: &View, applied: &[Step]) -> Vec<String> {
     behind.map(|(ordinal, _)| view.cluster.names.pod(*ordinal)).collect()
 }
 
-/// Hosts on which several members run, so many that the loss of one host takes the quorum.
-pub(super) fn shared_hosts(view: &View, quorum: Quorum) -> Vec<String> {
-    let mut hosts: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+/// Hosts or zones with so many members that the loss of one takes the quorum.
+pub(super) fn shared(
+    view: &View,
+    quorum: Quorum,
+    preposition: &str,
+    domain: fn(&Pod) -> &Option<String>,
+) -> Vec<String> {
+    let mut domains: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     for pod in view.pods.values() {
-        if let Some(host) = &pod.host {
-            hosts.entry(host).or_default().push(&pod.name);
+        if let Some(name) = domain(pod) {
+            domains.entry(name).or_default().push(&pod.name);
         }
     }
-    let many = hosts.into_iter().filter(|(_, pods)| pods.len() > quorum.f.max(1));
-    many.map(|(host, pods)| format!("{} on host {host}", pods.join(", "))).collect()
+    let many = domains.into_iter().filter(|(_, pods)| pods.len() > quorum.f.max(1));
+    many.map(|(name, pods)| format!("{} {preposition} {name}", pods.join(", "))).collect()
 }

@@ -3,10 +3,8 @@
 //! The node makes its next key itself, and the chain takes it by an order that both keys sign. The
 //! node takes the next key for its own when it starts again, so a quorum has to stay without it.
 
-use crate::cluster::{
-    validate::{never_comes, schedule},
-    view::View,
-};
+use super::window;
+use crate::{cluster::view::View, schedule};
 use cretoai_crds::{MemberStatus, Rotation};
 use cretoai_roster::{
     budget::{Allowance, Budget, Denial},
@@ -14,8 +12,7 @@ use cretoai_roster::{
     roll::Member,
 };
 use cretoai_types::NodeId;
-use cronexpr::MakeTimestamp;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp};
 
 const MINUTE_MS: i64 = 60_000;
 const HOUR_MS: i64 = 60 * MINUTE_MS;
@@ -27,12 +24,15 @@ fn is_due(rotation: &Rotation, pod: &str, since: &Time, now_ms: u64) -> bool {
     let requested = rotation.requested_at.as_ref().filter(|_| rotation.concerns(pod));
     let requested = requested.map(milliseconds);
     let scheduled = rotation.schedule.as_deref().and_then(|text| {
+        if let Some(interval) = schedule::interval(text) {
+            let interval = i64::try_from(interval.as_millis()).ok()?;
+            return Some(milliseconds(since).saturating_add(interval.max(HOUR_MS)));
+        }
         // A key is new enough for all times of the hour in which it was made. Whoever forgets the
         // minute of a schedule names 60 of them.
         let last_minute = milliseconds(since).div_euclid(HOUR_MS) * HOUR_MS + HOUR_MS - MINUTE_MS;
-        let start = MakeTimestamp::from_millisecond(last_minute).ok()?;
-        let next = schedule(text).ok()?.find_next(start).ok()?;
-        Some(next.timestamp().as_millisecond())
+        let start = Timestamp::from_millisecond(last_minute).ok()?;
+        Some(schedule::next(text, start)?.as_millisecond())
     });
     requested.is_some_and(|time| milliseconds(since) < time && time <= now)
         || scheduled.is_some_and(|time| time <= now)
@@ -53,30 +53,23 @@ pub(super) fn fault(view: &View, epoch: &ProvenEpoch) -> Option<String> {
             names.pod(0)
         ));
     }
-    let text = rotation.schedule.as_deref()?;
-    let why = schedule(text).err()?;
-    Some(if never_comes(text) {
-        format!(
-            "the time of spec.keys.rotation.schedule {text:?} never comes; correct or remove it"
-        )
-    } else {
-        format!(
-            "spec.keys.rotation.schedule {text:?} is no schedule ({why}); write the five fields of \
-             a crontab, such as \"0 3 1 * *\""
-        )
-    })
+    schedule::fault("spec.keys.rotation.schedule", rotation.schedule.as_deref()?)
 }
 
 /// The validators whose keys are to be replaced, the leader last.
 pub(super) fn due(view: &View, budget: &Budget<'_>) -> Vec<NodeId> {
-    let rotation = &view.cluster.spec.keys.rotation;
+    let mut rotation = view.cluster.spec.keys.rotation.clone();
+    // A requested rotation may be urgent, so only a scheduled one waits for a window.
+    if window::closed(&view.cluster.spec, budget.now_ms).is_some() {
+        rotation.schedule = None;
+    }
     let of = |member: &Member| -> Option<&MemberStatus> {
         let known = view.cluster.status.members.iter().find(|known| known.name == member.name)?;
         (known.key_fingerprint == member.fingerprint).then_some(known)
     };
     let is_old = |member: &&Member| {
         let since = of(member).and_then(|known| known.key_since.as_ref());
-        since.is_some_and(|since| is_due(rotation, &member.name, since, budget.now_ms))
+        since.is_some_and(|since| is_due(&rotation, &member.name, since, budget.now_ms))
     };
     let leader = budget.roll.agreement.term.as_ref().and_then(|term| term.leader.as_deref());
     let mut due: Vec<&Member> = budget.roll.ours().filter(is_old).collect();
@@ -149,6 +142,9 @@ mod tests {
         let each_minute = Rotation { schedule: Some("* 3 1 * *".into()), ..Rotation::default() };
         assert!(due(&each_minute, before, after));
         assert!(!due(&each_minute, after, "2026-04-30T00:00:00Z"), "once a month is meant");
+        let every = |text: &str| Rotation { schedule: Some(text.into()), ..Rotation::default() };
+        assert!(due(&every("@every 4h"), before, then) && !due(&every("@every 1d"), before, then));
+        assert!(!due(&every("@every 1s"), then, after), "at most once an hour");
         let each_hour = Rotation { schedule: Some("0 * * * *".into()), ..Rotation::default() };
         // The keys of a chain are replaced one after the other.
         for since in [after, "2026-04-01T03:05:00Z"] {

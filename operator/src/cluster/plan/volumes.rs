@@ -11,28 +11,36 @@ use crate::{
 };
 use cretoai_crds::RetentionPolicy;
 
-/// Volumes that are smaller than the spec asks. Growing never waits for the chain's health. The API
-/// server refuses to let a claim grow that has no volume yet.
+/// Claims to resize: those that request less than the spec, and those whose unfinished expansion
+/// can be lowered to it. This never waits for the chain's health. The API server refuses to resize
+/// an unbound claim, and to lower a request to the capacity or below.
 pub(super) fn expansions(view: &View) -> Vec<Step> {
     let (size, places) = (&view.cluster.spec.storage.size, view.places());
     let small = view.volumes.iter().filter(|(ordinal, volume)| {
-        **ordinal < places && !volume.pending && asks_for_less(volume, size)
+        let overshoots = is_less(size, &volume.size)
+            && volume.capacity.as_ref().is_some_and(|capacity| is_less(capacity, size));
+        **ordinal < places && !volume.pending && (is_less(&volume.size, size) || overshoots)
     });
     small
         .map(|(_, volume)| Step::ExpandVolume { claim: volume.name.clone(), size: size.clone() })
         .collect()
 }
 
-fn asks_for_less(volume: &Volume, size: &str) -> bool {
-    let (asks, wanted) = (quantity::thousandths(&volume.size), quantity::thousandths(size));
-    asks.zip(wanted).is_some_and(|(asks, wanted)| asks < wanted)
+fn is_less(left: &str, right: &str) -> bool {
+    let sizes = quantity::thousandths(left).zip(quantity::thousandths(right));
+    sizes.is_some_and(|(left, right)| left < right)
 }
 
-/// The size that the claims of all validators ask for.
-pub(super) fn requested(view: &View) -> Option<String> {
+/// The size of a volume: its request, or its capacity if that is less.
+fn size_of(volume: &Volume) -> &String {
+    volume.capacity.as_ref().filter(|has| is_less(has, &volume.size)).unwrap_or(&volume.size)
+}
+
+/// The size of the smallest volume of a validator.
+pub(super) fn smallest(view: &View) -> Option<String> {
     let validators = view.validators();
     let volumes = view.volumes.iter().filter(|(ordinal, _)| validators.contains(ordinal));
-    let sizes = volumes.map(|(_, volume)| &volume.size);
+    let sizes = volumes.map(|(_, volume)| size_of(volume));
     let known = sizes.filter_map(|size| Some((quantity::thousandths(size)?, size)));
     known.min().map(|(_, size)| size.clone())
 }
@@ -42,7 +50,10 @@ pub(super) fn requested(view: &View) -> Option<String> {
 pub(super) fn ungrown(view: &View) -> Vec<String> {
     let size = &view.cluster.spec.storage.size;
     let claims = view.volumes.iter().filter(|(ordinal, volume)| {
-        view.pods.contains_key(ordinal) && (volume.ungrown || asks_for_less(volume, size))
+        // A failed expansion no longer matters once the spec is back at the capacity.
+        let is_abandoned = volume.capacity.as_ref().is_some_and(|has| !is_less(has, size));
+        let is_small = volume.ungrown && !is_abandoned || is_less(&volume.size, size);
+        view.pods.contains_key(ordinal) && is_small
     });
     claims.map(|(_, volume)| volume.name.clone()).collect()
 }

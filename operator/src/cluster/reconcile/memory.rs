@@ -7,6 +7,7 @@ use super::rest::Rest;
 use crate::{
     cluster::{apply::StepError, observe::KnownEpoch, status},
     metrics::Metrics,
+    names::Names,
 };
 use cretoai_crds::CretoClusterStatus;
 use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp};
@@ -50,6 +51,10 @@ impl Memories {
     pub(crate) fn count(&self, metrics: &Metrics) {
         let memories = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let known = memories.values().filter(|memory| memory.touched.elapsed() < FORGET);
+        metrics.hibernated.reset();
+        for names in known.clone().filter_map(|memory| memory.hibernating.as_ref()) {
+            metrics.hibernated.with_label_values(&[&names.namespace, &names.cluster]).set(1);
+        }
         let stuck = known.filter(|memory| memory.derived.as_ref().is_some_and(status::is_stuck));
         metrics.clusters_stuck.set(i64::try_from(stuck.count()).unwrap_or(i64::MAX));
     }
@@ -73,6 +78,8 @@ pub(super) struct Memory {
     epoch: Arc<KnownEpoch>,
     /// The observations of the newest complete pass, if it found nothing to do.
     pub(super) rest: Option<Arc<Rest>>,
+    /// The cluster's names while it hibernates, for the metric that silences its alerts.
+    pub(super) hibernating: Option<Names>,
     /// Generation of the spec that the failures are about.
     generation: i64,
     /// Steps that failed, by what they are about.
@@ -97,6 +104,7 @@ impl Memory {
             unwritten: false,
             epoch: Arc::default(),
             rest: None,
+            hibernating: None,
             generation: 0,
             failures: BTreeMap::new(),
         }

@@ -211,7 +211,10 @@ async fn pass(place: &Place, context: &Context) -> Result<Done, ReconcileError> 
             return refuse(context, place, generation, &previous, &why).await;
         }
     };
-    context.memories.of(&place.uid, |memory| memory.generation(cluster.generation));
+    context.memories.of(&place.uid, |memory| {
+        memory.generation(cluster.generation);
+        memory.hibernating = cluster.hibernates().then(|| cluster.names.clone());
+    });
     let mut outcome = rounds(context, place, cluster).await;
     let now = Timestamp::now();
     let (mut status, done) = match &outcome {
@@ -230,7 +233,7 @@ async fn pass(place: &Place, context: &Context) -> Result<Done, ReconcileError> 
         }
     };
     let notices = match &outcome {
-        Ok(round) => watch::look(context, &round.cluster, &mut status).await,
+        Ok(round) => watch::look(context, &for_backups(&round.cluster), &mut status).await,
         Err(_) => Vec::new(),
     };
     let plan = outcome.as_ref().ok().map(|round| &round.plan);
@@ -246,6 +249,15 @@ async fn pass(place: &Place, context: &Context) -> Result<Done, ReconcileError> 
     });
     context.memories.of(&place.uid, |memory| memory.rest = rest);
     outcome.map(|_| done).map_err(ReconcileError::from)
+}
+
+/// `cluster` as its backups see it: hibernation suspends their schedule.
+fn for_backups(cluster: &Cluster) -> Cluster {
+    let mut seen = cluster.clone();
+    if let Some(backup) = &mut seen.spec.backup {
+        backup.suspend |= cluster.spec.hibernate;
+    }
+    seen
 }
 
 /// Says in the status of a CretoCluster that its spec makes no chain, and does nothing else.
@@ -294,6 +306,7 @@ impl Round {
             || self.plan.stage != Stage::Born;
         match &self.plan.stage {
             Stage::Refused(_) => Action::requeue(PACE),
+            _ if !restless && self.plan.hibernation == Some(0) => Action::requeue(REFUSED_PACE),
             _ if restless || self.plan.roll.participating() < self.plan.roll.quorum.n => {
                 Action::requeue(UNBORN_PACE)
             }

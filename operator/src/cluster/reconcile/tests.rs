@@ -7,6 +7,7 @@ mod crashes;
 mod edits;
 mod faults;
 mod fuse;
+mod neighbours;
 mod nodes;
 mod optional;
 mod owners;

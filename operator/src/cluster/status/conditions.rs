@@ -2,23 +2,26 @@
 
 use super::{
     cut,
+    domains::failure_domains,
+    hibernation,
     quorum::{quorum, takes_part},
     reason::{Finding, Reason, condition},
-    time,
+    spec, time,
 };
 use crate::{
     cluster::{
         apply::StepError,
         identity::RefusalReason,
         members::{MemberState, RollCall},
-        plan::{Plan, Stage},
+        plan::{Plan, Restore, Stage},
         preflight::Preflight,
         validate::Cluster,
     },
+    names::CLUSTER,
     resources::{self, GATEWAY_API, MONITORING_API, Unready},
 };
 use cretoai_crds::CretoClusterStatus;
-use cretoai_roster::budget::Denial;
+use cretoai_roster::budget::{Denial, LEAST_MS};
 use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::{Condition, Time},
     jiff::{SignedDuration, Timestamp},
@@ -111,8 +114,11 @@ pub(super) fn findings(
         reconciling,
         stalled,
         failure_domains(cluster, plan),
+        hibernation::finding(cluster, plan),
+        spec::warning(cluster, after),
     ];
-    findings.into_iter().chain(optional(cluster, plan)).chain(preflight).collect()
+    let findings = findings.into_iter().chain(optional(cluster, plan)).chain(preflight);
+    findings.filter_map(|finding| hibernation::adjust(cluster, plan, errors, finding)).collect()
 }
 
 /// The conditions about optional objects. Each has the objects' API, the reason if the objects are
@@ -238,8 +244,10 @@ fn lasts(since: &Time, limit: SignedDuration, now: Timestamp) -> bool {
 /// Whether a birth has waited for its nodes for too long. It waits anew for the next generation of
 /// the spec, and for new pods, which a corrected template or a raised quota brings.
 fn is_birth_late(cluster: &Cluster, plan: &Plan, now: Timestamp) -> bool {
-    // A restore may take days, and so may the other owners.
-    if cluster.spec.bootstrap.is_some() || cluster.spec.owners().is_some() {
+    // A restore that runs may take days, and so may the other owners.
+    if matches!(plan.restore, Some(Restore::Starting | Restore::Running))
+        || cluster.spec.owners().is_some()
+    {
         return false;
     }
     let pods = plan.roll.members.iter().filter_map(|member| member.pod.as_ref()?.made_ms);
@@ -259,7 +267,7 @@ pub(super) fn for_tools(progressing: &Finding) -> [Finding; 2] {
     let at_work = progressing.status == "True";
     let fine = matches!(
         progressing.reason,
-        Reason::Settled | Reason::ProtocolPending | Reason::PausedBySpec
+        Reason::Settled | Reason::ProtocolPending | Reason::PausedBySpec | Reason::WaitingForWindow
     );
     [(condition::RECONCILING, at_work), (condition::STALLED, !at_work && !fine)].map(
         |(kind, holds)| Finding {
@@ -269,49 +277,6 @@ pub(super) fn for_tools(progressing: &Finding) -> [Finding; 2] {
             message: progressing.message.clone(),
         },
     )
-}
-
-/// Whether one host or one owner has more members than the chain can lose.
-fn failure_domains(cluster: &Cluster, plan: &Plan) -> Finding {
-    let finding = |status, reason, message| Finding {
-        kind: condition::FAILURE_DOMAINS,
-        status,
-        reason,
-        message,
-    };
-    match &plan.stage {
-        Stage::Born => {}
-        Stage::Refused(refusal) => {
-            return finding("Unknown", Reason::Refused(refusal.reason), refusal.message.clone());
-        }
-        Stage::Departing(_) | Stage::Unborn(_) => {
-            let message = "the chain is not born yet".to_string();
-            return finding("Unknown", Reason::NotBorn, message);
-        }
-    }
-    let dominant = plan.roll.dominant();
-    if cluster.spec.owners().is_some() && !dominant.is_empty() {
-        let message = format!(
-            "the chain tolerates {} faulty validators, and these owners have more, so that each of \
-             them alone can stop it: {}; it takes at least four owners, none with more than that",
-            plan.roll.quorum.f,
-            dominant.join(", ")
-        );
-        return finding("False", Reason::OwnerDominates, message);
-    }
-    if plan.shared_hosts.is_empty() {
-        let message = match plan.roll.quorum.f {
-            0 => "no two members run on one host, but this chain tolerates no absent member anyway",
-            _ => "the loss of any one host leaves a quorum",
-        };
-        return finding("True", Reason::HostsSpread, message.to_string());
-    }
-    let message = format!(
-        "{}: the loss of one host takes the quorum; add hosts, or set \
-        spec.topologySpreadConstraints with whenUnsatisfiable: DoNotSchedule",
-        plan.shared_hosts.join("; ")
-    );
-    finding("False", Reason::HostsShared, message)
 }
 
 fn progressing(cluster: &Cluster, plan: &Plan, errors: &[Arc<StepError>]) -> Finding {
@@ -333,11 +298,18 @@ fn progressing(cluster: &Cluster, plan: &Plan, errors: &[Arc<StepError>]) -> Fin
             finding("False", Reason::Refused(refusal.reason), refusal.message.clone())
         }
         Stage::Departing(what) => finding("True", Reason::WaitingForDeletion, what.clone()),
-        Stage::Unborn(waits) => finding("True", Reason::Attesting, waits.clone()),
+        Stage::Unborn(waits) => match restore_failure(cluster, plan, waits) {
+            Some(why) => finding("False", Reason::RestoreFailed, why),
+            None => finding("True", Reason::Attesting, waits.clone()),
+        },
         Stage::Born => {
             let (status, reason, message) = changes(plan).unwrap_or_else(|| rollout(plan));
+            let is_idle = matches!(reason, Reason::Settled | Reason::WaitingForWindow);
+            if let Some(fault) = spec::schedule_fault(cluster).filter(|_| is_idle) {
+                return finding("False", Reason::Refused(RefusalReason::InvalidSpec), fault);
+            }
             match (&plan.membership.asked, &plan.membership.protocol) {
-                (Some(asked), _) if reason == Reason::Settled => {
+                (Some(asked), _) if is_idle => {
                     finding("True", Reason::SignatureAsked, asked.clone())
                 }
                 (None, Some(offer)) if reason == Reason::Settled => {
@@ -345,6 +317,21 @@ fn progressing(cluster: &Cluster, plan: &Plan, errors: &[Arc<StepError>]) -> Fin
                 }
                 _ => finding(status, reason, message),
             }
+        }
+    }
+}
+
+/// Why the restore failed. A failure stands while the Job is retried, until a node has records or
+/// the spec changes.
+fn restore_failure(cluster: &Cluster, plan: &Plan, waits: &str) -> Option<String> {
+    match plan.restore? {
+        Restore::Failed => Some(format!("{waits}; check spec.bootstrap.recovery")),
+        Restore::Running => None,
+        Restore::Starting | Restore::Hindered => {
+            let before = find(&cluster.status.conditions, condition::PROGRESSING)?;
+            let stands = before.reason == Reason::RestoreFailed.as_str()
+                && before.observed_generation == Some(cluster.generation);
+            stands.then(|| before.message.clone())
         }
     }
 }
@@ -393,14 +380,15 @@ fn rollout(plan: &Plan) -> (&'static str, Reason, String) {
         }
         _ => {}
     }
-    if !plan.outdated.is_empty() {
+    if !plan.outdated.is_empty() && plan.window_waits.is_none() {
         let denial = waits.map(ToString::to_string).or_else(|| plan.eviction_waits.clone());
         let waits = denial.map(|denial| format!("; {denial}")).unwrap_or_default();
         return ("True", Reason::RollingOut, format!("{}{waits}", older()));
     }
     if !plan.returning.is_empty() {
         let names = plan.returning.join(", ");
-        let message = format!("waits until {names} has taken part for a while");
+        let message =
+            format!("waiting for {names} to participate for at least {} s", LEAST_MS / 1000);
         return ("True", Reason::RollingOut, message);
     }
     if !plan.behind.is_empty() {
@@ -431,6 +419,9 @@ fn rollout(plan: &Plan) -> (&'static str, Reason, String) {
     }
     if let Some(waits) = ungrown(plan) {
         return ("True", Reason::VolumesTooSmall, waits);
+    }
+    if let Some(window) = &plan.window_waits {
+        return ("False", Reason::WaitingForWindow, format!("{}; {window}", older()));
     }
     let absent = plan.roll.absent();
     let message = if absent.is_empty() {
@@ -529,10 +520,24 @@ fn degraded(
     if suspicion.status == "True" {
         return finding("True", suspicion.reason, suspicion.message.clone());
     }
+    if !plan.foreign_pods.is_empty() {
+        let message = format!(
+            "these pods have the nodes' labels but are not nodes of this cluster: {}; delete them, \
+             or remove their label {CLUSTER}",
+            plan.foreign_pods.join(", ")
+        );
+        return finding("True", Reason::ForeignPods, message);
+    }
     if let Some(fault) = &plan.clock_fault {
         return finding("True", Reason::OperatorClockOff, fault.clone());
     }
-    let may_stall = matches!(progressing.reason, Reason::VolumesTooSmall | Reason::Attesting);
+    let may_stall = matches!(
+        progressing.reason,
+        Reason::VolumesTooSmall
+            | Reason::Attesting
+            | Reason::RestoreFailed
+            | Reason::Refused(RefusalReason::InvalidSpec)
+    );
     if may_stall && progressing.status == "False" {
         return finding("True", progressing.reason, progressing.message.clone());
     }
@@ -693,6 +698,7 @@ pub(super) fn sentence(conditions: &[Condition]) -> String {
         .or_else(|| is(condition::KEYS, "False"))
         .or_else(|| is(condition::DEGRADED, "True"))
         .or_else(|| is(condition::PROGRESSING, "True"))
+        .or_else(|| is(condition::CONFIG_WARNING, "True"))
         .or_else(|| find(conditions, condition::READY));
     told.map(|condition| cut(&condition.message, 300)).unwrap_or_default()
 }

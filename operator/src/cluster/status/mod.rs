@@ -6,9 +6,12 @@
 //! derived from the conditions alone.
 
 mod conditions;
+mod domains;
 mod facts;
+mod hibernation;
 mod quorum;
 mod reason;
+mod spec;
 mod transitions;
 
 pub use conditions::{find, has, since, truth};
@@ -29,7 +32,7 @@ use cretoai_crds::{CretoClusterStatus, QuorumStatus, Summary};
 use cretoai_types::MAX_MEMBERS;
 use facts::{candidate_status, keep_keys, member_status, restored, take_facts};
 use k8s_openapi::{
-    apimachinery::pkg::apis::meta::v1::Time,
+    apimachinery::pkg::apis::meta::v1::{Condition, Time},
     jiff::{SignedDuration, Timestamp},
 };
 use reason::Finding;
@@ -86,6 +89,14 @@ pub fn derive(
     } else {
         status.replicas = Some(count(roll.ours().count()));
     }
+    if plan.hibernation.is_some() {
+        status.suspected.clone_from(&previous.suspected);
+        // Otherwise the members would count as long absent when they resume.
+        for member in &mut status.members {
+            (member.absent_since, member.message) = (None, None);
+        }
+    }
+    status.owners.clone_from(&plan.owners);
     status.selector = Some(label_selector(&cluster.names.selector()));
     // The image that all nodes run. A cluster that names no image keeps it.
     let all_take_part = roll.ours().all(|one| one.state == MemberState::Participating);
@@ -112,7 +123,7 @@ pub fn derive(
     status.conditions = conditions(&previous.conditions, findings, cluster.generation, now);
     status.summary = Some(Summary {
         nodes: format!("{}/{}", quorum.participating, quorum.size),
-        quorum: format!("{} of {}", quorum.participating, quorum.required),
+        quorum: quorum_column(&status.conditions, quorum.required),
         tolerates: format!("{} faulty", quorum.fault_tolerance),
         suspected: if status.suspected.is_empty() {
             "none".to_string()
@@ -151,6 +162,9 @@ pub fn without_view(
     findings.extend(has_backups.then(|| finding(condition::BACKUP, "False")));
     status.conditions = conditions(&previous.conditions, findings, generation, now);
     let mut summary = previous.summary.clone().unwrap_or_default();
+    if let Some(quorum) = &status.quorum {
+        summary.quorum = quorum_column(&status.conditions, quorum.required);
+    }
     // The other conditions are of an earlier generation, and one of them may say that it is paused.
     summary.status = cut(message, 300);
     status.summary = Some(summary);
@@ -183,9 +197,22 @@ pub fn without_look(
     let generation = previous.observed_generation.unwrap_or_default();
     status.conditions = conditions(&previous.conditions, findings, generation, now);
     let mut summary = previous.summary.clone().unwrap_or_default();
+    if let Some(quorum) = &status.quorum {
+        summary.quorum = quorum_column(&status.conditions, quorum.required);
+    }
     summary.status = sentence(&status.conditions);
     status.summary = Some(summary);
     status
+}
+
+/// The column QUORUM: the condition QuorumAvailable, and the size of a quorum.
+fn quorum_column(conditions: &[Condition], required: i32) -> String {
+    let available = match find(conditions, condition::QUORUM).map(|it| it.status.as_str()) {
+        Some("True") => "yes",
+        Some("False") => "no",
+        _ => "unknown",
+    };
+    format!("{available} (needs {required})")
 }
 
 fn time(unix_ms: u64) -> Option<Time> {

@@ -20,7 +20,7 @@ pub mod condition {
     pub const RECONCILING: &str = "Reconciling";
     /// The operator cannot go on by itself: kstatus calls it failed.
     pub const STALLED: &str = "Stalled";
-    /// The members run on so many hosts that the loss of one host leaves a quorum.
+    /// The members run on so many hosts and zones that the loss of one leaves a quorum.
     pub const FAILURE_DOMAINS: &str = "FailureDomains";
     /// Prometheus is told of the nodes as `spec.monitoring` asks.
     pub const MONITORED: &str = "Monitored";
@@ -32,9 +32,13 @@ pub mod condition {
     pub const PAUSED: &str = "Paused";
     /// The newest backup was verified, and in time.
     pub const BACKUP: &str = "BackupHealthy";
+    /// `spec.hibernate` has stopped all pods.
+    pub const HIBERNATED: &str = "Hibernated";
+    /// The spec works, but has a risk that a person should know of.
+    pub const CONFIG_WARNING: &str = "ConfigWarning";
 
     /// All of them. An operator of another version may have written more.
-    pub const ALL: [&str; 14] = [
+    pub const ALL: [&str; 16] = [
         READY,
         QUORUM,
         PROGRESSING,
@@ -49,6 +53,8 @@ pub mod condition {
         PREFLIGHT,
         PAUSED,
         BACKUP,
+        HIBERNATED,
+        CONFIG_WARNING,
     ];
 }
 
@@ -141,6 +147,22 @@ pub enum Reason {
     PausedBySpec,
     /// `spec.paused` is false.
     Running,
+    /// The loss of one zone takes the quorum.
+    ZonesShared,
+    /// Pods that are not nodes have the nodes' labels.
+    ForeignPods,
+    /// The restore's Job failed, or the spec names no usable backup.
+    RestoreFailed,
+    /// `spec.hibernate` is true, and pods are still stopping.
+    Hibernating,
+    /// `spec.hibernate` is true, and all pods have stopped.
+    Hibernated,
+    /// Outdated pods wait for a maintenance window.
+    WaitingForWindow,
+    /// `spec.bootstrap` is still set although the chain exists.
+    BootstrapLeft,
+    /// An internal load balancer is requested from a controller that may not get the Service.
+    LoadBalancerClassMissing,
     /// A person has to decide.
     Refused(RefusalReason),
 }
@@ -193,6 +215,14 @@ impl Reason {
             Self::DatagramsLost => "DatagramsLost",
             Self::PausedBySpec => "PausedBySpec",
             Self::Running => "Running",
+            Self::ZonesShared => "ZonesShared",
+            Self::ForeignPods => "ForeignPods",
+            Self::RestoreFailed => "RestoreFailed",
+            Self::Hibernating => "Hibernating",
+            Self::Hibernated => "Hibernated",
+            Self::WaitingForWindow => "WaitingForWindow",
+            Self::BootstrapLeft => "BootstrapLeft",
+            Self::LoadBalancerClassMissing => "LoadBalancerClassMissing",
             Self::Refused(reason) => reason.as_str(),
         }
     }

@@ -44,6 +44,18 @@ pub fn transitions(
     if let Some(note) = stranger(after).filter(|_| stranger(before).is_none()) {
         notices.push(observed(Reason::MemberUnknown.as_str(), note, true));
     }
+    for (kind, reason, warning) in [
+        (condition::DEGRADED, Reason::ForeignPods, true),
+        (condition::DEGRADED, Reason::RestoreFailed, true),
+        (condition::CONFIG_WARNING, Reason::BootstrapLeft, true),
+        (condition::CONFIG_WARNING, Reason::LoadBalancerClassMissing, true),
+        (condition::HIBERNATED, Reason::Hibernated, false),
+    ] {
+        let with = |status| of(status, kind).filter(|(_, found, _)| found == reason.as_str());
+        if let (None, Some((_, _, note))) = (with(before), with(after)) {
+            notices.push(observed(reason.as_str(), note, warning));
+        }
+    }
     if let Some(refusal) = plan.and_then(Plan::refusal) {
         let tells = |status: &CretoClusterStatus| {
             of(status, condition::DEGRADED)

@@ -477,8 +477,103 @@ fn nobody_is_expelled_while_an_admin_key_has_no_owner() {
     let (_, reason, told) = condition(&world, "Progressing");
     assert_eq!(reason, "ValidatorsBlocked");
     let key = key(230).public_key().fingerprint().to_string();
-    assert!(told.contains("nothing here tells whose") && told.contains(&key), "{told}");
+    assert!(told.contains("is unknown") && told.contains(&key), "{told}");
     assert!(world.ceremony.orders.is_empty());
+}
+
+/// A chain with a fifth owner, erin, who was admitted after the founding. Returns her fingerprint.
+fn with_erin() -> (World, String) {
+    let mut world = alive();
+    let mut keys = world.epoch().unwrap().validators.admins.keys.clone();
+    keys.push(key(230).public_key().clone());
+    world.execute(&Change::RotateAdmins(AdminPolicy::of_owners(keys)));
+    world.ceremony.offers.push(offer("erin", 230, 1));
+    world.settle(3);
+    (world, key(230).public_key().fingerprint().to_string())
+}
+
+fn expel(world: &mut World, owner: &str) {
+    world.resource.spec.members.as_mut().unwrap().expels = Some(owner.into());
+}
+
+fn rename_erin(world: &mut World, name: &str) {
+    *world.ceremony.offers.last_mut().unwrap() = offer(name, 230, 1);
+}
+
+#[test]
+fn renamed_offer_does_not_save_a_listed_owner_from_expulsion() {
+    let (mut world, fingerprint) = with_erin();
+    world.remember();
+    rename_erin(&mut world, "zed");
+    expel(&mut world, "erin");
+    signed_by(&mut world, &[200, 210, 220], "erin is no owner any more");
+    world.remember();
+    world.ceremony.offers.pop();
+    assert_eq!(condition(&world, "Progressing").1, "Settled");
+    let erin = status(&world).owners.pop().unwrap();
+    assert_eq!(
+        (erin.name.unwrap(), erin.admin_key, erin.expelled),
+        ("erin".into(), fingerprint, true)
+    );
+}
+
+#[test]
+fn expelling_an_unknown_name_is_an_error_and_a_fingerprint_works() {
+    let (mut world, fingerprint) = with_erin();
+    rename_erin(&mut world, "zed");
+    // A key that the chain knows, but that never was an admin's.
+    world.ceremony.offers.push(offer("erin", 201, 1));
+    expel(&mut world, "erin");
+    let (_, reason, told) = condition(&world, "Progressing");
+    assert_eq!(reason, "ValidatorsBlocked");
+    assert!(told.contains("matches no present or former admin key"), "{told}");
+    expel(&mut world, &fingerprint);
+    signed_by(&mut world, &[200, 210, 220], &fingerprint);
+    assert!(!world.epoch().unwrap().validators.admins.holds(key(230).public_key()));
+    assert_eq!(condition(&world, "Progressing").1, "Settled");
+}
+
+#[test]
+fn expelling_by_fingerprint_removes_only_that_owners_validators() {
+    let (mut world, fingerprint) = with_erin();
+    rename_erin(&mut world, "bob");
+    expel(&mut world, &fingerprint);
+    signed_by(&mut world, &[200, 210, 220], "is no owner any more");
+    assert_eq!(world.epoch().unwrap().validators.members.len(), 4, "bob-0 stays");
+    expel(&mut world, &key(220).public_key().fingerprint().to_string());
+    signed_by(&mut world, &[200, 210], "dave-0 leaves the validators");
+    let own = world.admin.as_ref().unwrap().0.public_key().fingerprint().to_string();
+    expel(&mut world, &own);
+    assert!(condition(&world, "Progressing").2.contains("own admin key"));
+}
+
+#[test]
+fn mistyped_expulsion_blocks_no_key_rotation() {
+    let mut world = alive();
+    world.remember();
+    expel(&mut world, "davy");
+    world.settle(2);
+    let now = k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(world.now());
+    world.resource.spec.keys.rotation.requested_at = Some(now);
+    world.settle(10);
+    assert!(matches!(world.ceremony.orders["prod.order"].reconfig.change, Change::Rotate { .. }));
+}
+
+#[test]
+fn request_names_its_signers_and_warns_of_a_key_for_another_owner() {
+    let mut world = alive();
+    let epoch = world.epoch().unwrap().clone();
+    let validators = &epoch.validators;
+    let id = validators.members.iter().find(|member| member.name == "bob-0").unwrap().id;
+    for (seed, signer, warns) in [(200, "bob", false), (210, "carol", true)] {
+        let change = Change::Replace { id, key: key(99).public_key().clone() };
+        let order = Reconfig::new(validators.epoch, world.now_ms + 86_400_000, change);
+        let signed = SignedReconfig::new(order, epoch.chain, &validators.admins, &[&key(seed)]);
+        world.ceremony.orders.insert("bob.order".into(), signed);
+        let told = condition(&world, "Progressing").2;
+        assert!(told.contains(&format!("signed by {signer};")), "{told}");
+        assert_eq!(told.contains("bob-0 belongs to bob, who has not signed"), warns, "{told}");
+    }
 }
 
 #[test]

@@ -91,3 +91,23 @@ fn the_volume_of_a_validator_that_left_is_retained_although_it_lacks_the_label_o
     world.settle(1);
     assert!(world.disks.values().all(|disk| !disk.owned));
 }
+
+#[test]
+fn mistyped_size_is_lowered_as_far_as_kubernetes_allows() {
+    let world = World::alive(4);
+    let planned = |size: &str| {
+        let mut view = world.view();
+        view.cluster.spec.storage.size = size.into();
+        for volume in view.volumes.values_mut() {
+            (volume.size, volume.ungrown) = ("100Ti".into(), true);
+            volume.capacity = Some("50Gi".into());
+        }
+        plan(&view, &settings(), world.now_ms)
+    };
+    let mistyped = planned("100Ti");
+    assert_eq!((mistyped.volume_size.as_deref(), mistyped.steps.len()), (Some("50Gi"), 0));
+    let lowered = Step::ExpandVolume { claim: "data-prod-0".into(), size: "100Gi".into() };
+    assert!(planned("100Gi").steps.contains(&lowered));
+    let abandoned = planned("50Gi");
+    assert_eq!((abandoned.steps.len(), abandoned.ungrown.len()), (0, 0));
+}

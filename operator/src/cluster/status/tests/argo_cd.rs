@@ -5,10 +5,21 @@ use cretoai_crds::{CretoBackup, CretoCluster};
 use mlua::{Lua, LuaSerdeExt, Table, serde::SerializeOptions};
 use serde_json::Value;
 
+/// Argo CD opens the libraries base, package and table. `require("os")` returns a module with only
+/// `time` and `date`.
+const SANDBOX: &str = "
+    local safe = { time = os.time, date = os.date }
+    for _, name in ipairs({ 'os', 'io', 'string', 'math', 'coroutine', 'utf8', 'debug' }) do
+        _G[name], package.loaded[name] = nil, nil
+    end
+    getmetatable('').__index = nil
+    package.preload.os = function() return safe end";
+
 /// A Lua interpreter with a cluster of this status, as Argo CD has it.
 fn argo_cd(world: &World, status: CretoClusterStatus) -> Lua {
     let resource = CretoCluster { status: Some(status), ..world.resource.clone() };
     let lua = Lua::new();
+    lua.load(SANDBOX).exec().unwrap();
     let options =
         SerializeOptions::new().serialize_none_to_null(false).serialize_unit_to_null(false);
     lua.globals().set("obj", lua.to_value_with(&json!(resource), options).unwrap()).unwrap();
@@ -16,7 +27,7 @@ fn argo_cd(world: &World, status: CretoClusterStatus) -> Lua {
 }
 
 /// What Argo CD says of a cluster with this status.
-fn in_argo_cd(world: &World, status: CretoClusterStatus) -> (String, String) {
+pub(super) fn in_argo_cd(world: &World, status: CretoClusterStatus) -> (String, String) {
     let lua = argo_cd(world, status);
     let script = include_str!("../../../../../config/argocd/health.lua");
     let health: Table = lua.load(script).eval().unwrap();

@@ -11,7 +11,7 @@ fn a_healthy_chain_is_told_in_the_columns() {
     let summary = status.summary.clone().unwrap();
     assert_eq!(
         (summary.nodes.as_str(), summary.quorum.as_str(), summary.tolerates.as_str()),
-        ("4/4", "4 of 3", "1 faulty")
+        ("4/4", "yes (needs 3)", "1 faulty")
     );
     assert_eq!(summary.status, "4 of 4 validators take part, 3 are needed");
     assert_eq!(status.version.as_deref(), Some("0.1.0"));

@@ -1,6 +1,7 @@
 //! The gateway and its Service.
 
 use super::*;
+use crate::resources::{Key, Kind};
 
 #[test]
 fn a_service_that_stays_closed_is_told_until_it_opens() {
@@ -76,4 +77,69 @@ fn a_pod_of_the_gateway_that_stays_away_after_a_rollout_is_told() {
     };
     assert_eq!(told(9), [true, false, false], "it may come back");
     assert_eq!(told(10), [false, true, true]);
+}
+
+fn exposed(api: serde_json::Value) -> World {
+    let mut world = World::alive(4);
+    world.resource.spec.api = serde_json::from_value(api).unwrap();
+    world.resource.spec.api.as_mut().unwrap().tokens =
+        serde_json::from_value(json!({ "secretName": "tokens" })).unwrap();
+    world.settle(6);
+    world
+}
+
+fn key(kind: Kind) -> Key {
+    Key { kind, name: "prod-api".into() }
+}
+
+#[test]
+fn service_and_route_take_class_port_and_timeout_from_the_spec() {
+    let route = json!({ "parentRefs": [{ "name": "public" }], "requestTimeout": "0s" });
+    let world = exposed(json!({ "service": {
+        "type": "LoadBalancer", "loadBalancerClass": "example.com/lb", "port": 443, "route": route,
+    } }));
+    let service = &world.live[&key(Kind::Service)];
+    assert_eq!(service["spec"]["loadBalancerClass"], "example.com/lb");
+    let port = &service["spec"]["ports"][0];
+    assert_eq!((&port["port"], &port["targetPort"]), (&json!(443), &json!(8080)));
+    let rule = &world.live[&key(Kind::HTTPRoute)]["spec"]["rules"][0];
+    assert_eq!(rule["backendRefs"][0]["port"], 443);
+    assert_eq!(rule["timeouts"]["request"], "0s");
+    let mut live = service.clone();
+    live["spec"]["loadBalancerClass"] = json!("example.com/public");
+    let wanted = crate::resources::seal(Kind::Service, service.clone());
+    let replaced = crate::resources::replacement(&wanted, &live);
+    assert_eq!(replaced["spec"]["loadBalancerClass"], "example.com/lb");
+}
+
+#[test]
+fn internal_aws_load_balancer_is_internal_for_the_legacy_controller_too() {
+    let annotations = json!({ "service.beta.kubernetes.io/aws-load-balancer-scheme": "internal" });
+    let world =
+        exposed(json!({ "service": { "type": "LoadBalancer", "annotations": annotations } }));
+    let annotations = &world.live[&key(Kind::Service)]["metadata"]["annotations"];
+    assert_eq!(annotations["service.beta.kubernetes.io/aws-load-balancer-internal"], "true");
+    assert_eq!(is(&status_now(&world), condition::CONFIG_WARNING).1, "LoadBalancerClassMissing");
+}
+
+#[test]
+fn cors_origins_and_environment_reach_the_gateway() {
+    let source = json!({ "secretKeyRef": { "name": "proxy", "key": "url" } });
+    let proxy = json!({ "name": "HTTPS_PROXY", "valueFrom": source });
+    let cors = json!({ "allowedOrigins": ["https://a.example", "https://b.example"] });
+    let world = exposed(json!({ "cors": cors, "env": [proxy] }));
+    let pod = &world.live[&key(Kind::Deployment)]["spec"]["template"]["spec"];
+    let env = pod["containers"][0]["env"].as_array().unwrap();
+    let origins = "https://a.example,https://b.example";
+    assert!(env.contains(&json!({ "name": "CRETO_CORS_ORIGINS", "value": origins })), "{env:?}");
+    assert!(env.contains(&proxy), "{env:?}");
+}
+
+#[test]
+fn service_of_an_earlier_operator_is_updated_without_opening_the_nodes() {
+    let mut world = exposed(json!({ "service": { "type": "NodePort" } }));
+    let selector = &mut world.live.get_mut(&key(Kind::Service)).unwrap()["spec"]["selector"];
+    selector.as_object_mut().unwrap().remove("app.kubernetes.io/managed-by").unwrap();
+    let steps = world.plan().steps;
+    assert!(matches!(steps[..], [crate::cluster::plan::Step::Apply { .. }]), "{steps:?}");
 }

@@ -5,7 +5,9 @@ mod argo_cd;
 mod chain;
 mod gateway;
 mod keys;
+mod maintenance;
 mod members;
+mod mistakes;
 mod quorum;
 mod rollout;
 

@@ -20,7 +20,7 @@ fn a_lost_quorum_names_the_missing_and_keeps_the_facts() {
     );
     assert!(message.contains("2 of 4") && message.contains("3 are needed"), "{message}");
     assert_eq!(is(&status, condition::READY).0, "False");
-    assert_eq!(status.summary.as_ref().unwrap().quorum, "2 of 3");
+    assert_eq!(status.summary.as_ref().unwrap().quorum, "no (needs 3)");
     assert_eq!(status.chain_id, before.chain_id);
     assert!(status.sequence >= before.sequence);
 }

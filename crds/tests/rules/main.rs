@@ -2,6 +2,8 @@
 //! them again in the e2e.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, missing_docs)]
 
+mod mistakes;
+
 use cretoai_crds::{
     CretoBackup, CretoBackupSpec, CretoCluster, CretoClusterSpec, backup_crd, crd, files,
 };
@@ -11,7 +13,10 @@ use serde_json::{Value, json};
 
 fn schema() -> Value {
     let crd = serde_json::to_value(crd().unwrap()).unwrap();
-    crd.pointer("/spec/versions/0/schema/openAPIV3Schema").unwrap().clone()
+    let schema = crd.pointer("/spec/versions/0/schema/openAPIV3Schema").unwrap().to_string();
+    // The API server binds an optional `oldSelf` as a CEL optional, this validator as a nullable.
+    let schema = schema.replace("oldSelf.hasValue()", "oldSelf != null");
+    serde_json::from_str(&schema.replace("oldSelf.value()", "oldSelf")).unwrap()
 }
 
 /// A cluster as the API server sees it after its defaults were filled in.
@@ -88,7 +93,7 @@ fn whoever_asked_for_too_large_volumes_hears_how_to_take_it_back_before_birth() 
         cluster
     };
     let way_out = "delete the CretoCluster and apply it again";
-    refused(&with("20Gi", false), Some(&with("2000Gi", false)), &["ask for 2000Gi", way_out]);
+    refused(&with("20Gi", false), Some(&with("2000Gi", false)), &["are 2000Gi", way_out]);
     let told = refusal(&with("20Gi", true), Some(&with("2000Gi", true))).unwrap();
     assert!(!told.contains(way_out), "{told}");
 }
@@ -293,9 +298,11 @@ fn every_field_of_the_spec_has_a_description_and_no_other_kind_of_field_exists()
         "backup",
         "bootstrap",
         "consensus",
+        "hibernate",
         "image",
         "imagePullPolicy",
         "keys",
+        "maintenanceWindows",
         "members",
         "monitoring",
         "paused",

@@ -1,0 +1,76 @@
+//! Whether a retained chain is the result of the restore that `spec.bootstrap` requests.
+//!
+//! A genesis names the old chain and a checkpoint, but no backup. So the request is recorded in an
+//! annotation of the genesis ConfigMap, and a later CretoCluster must request the same.
+
+use crate::cluster::view::View;
+use cretoai_crds::Recovery;
+use cretoai_types::{Genesis, REMEMBERED_MS};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
+use serde::{Deserialize, Serialize};
+
+/// A restore request, as the annotation records it.
+#[derive(Debug, Deserialize, Serialize)]
+struct Request {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    backup: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    id: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sequence: Option<i64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    time: Option<Time>,
+}
+
+impl Request {
+    fn of(view: &View, recovery: &Recovery) -> Self {
+        Self {
+            backup: recovery.backup.clone(),
+            id: recovery.id.clone().or_else(|| view.recovery_backup.as_ref()?.id.clone()),
+            sequence: recovery.sequence,
+            time: recovery.time.clone(),
+        }
+    }
+
+    fn is_same(&self, other: &Self) -> bool {
+        // The name of a CretoBackup can be reused, so it decides only if the id is unknown.
+        let same_backup = match (&self.id, &other.id) {
+            (Some(left), Some(right)) => left == right,
+            _ => self.backup.is_some() && self.backup == other.backup,
+        };
+        same_backup && (self.sequence, &self.time) == (other.sequence, &other.time)
+    }
+}
+
+/// The annotation for the genesis of a chain that is restored now.
+pub(crate) fn annotation(view: &View) -> Option<String> {
+    let recovery = &view.cluster.spec.bootstrap.as_ref()?.recovery;
+    serde_json::to_string(&Request::of(view, recovery)).ok()
+}
+
+/// Whether `retained` is what the spec requests. Without `spec.bootstrap` any chain is.
+pub(super) fn is_requested(view: &View, retained: &Genesis) -> bool {
+    let Some(bootstrap) = &view.cluster.spec.bootstrap else { return true };
+    let Some(origin) = &retained.origin else { return false };
+    let (recovery, backup) = (&bootstrap.recovery, view.recovery_backup.as_ref());
+    let chain_id = recovery.chain_id.as_ref().or_else(|| backup?.chain_id.as_ref());
+    if chain_id.is_some_and(|id| !id.eq_ignore_ascii_case(&origin.chain_id.to_string())) {
+        return false;
+    }
+    let recorded = view.restored_from.as_deref().and_then(|text| serde_json::from_str(text).ok());
+    if let Some(recorded) = recorded {
+        return Request::of(view, recovery).is_same(&recorded);
+    }
+    // Operators before 0.2.0 recorded nothing. The origin must not contradict the request.
+    let (sequence, end) = (i128::from(origin.sequence().0), backup.and_then(|it| it.sequence));
+    let within = |bound: Option<i64>| bound.is_none_or(|bound| sequence <= i128::from(bound));
+    let time_ms = i128::from(origin.time_ms.saturating_sub(REMEMBERED_MS));
+    match (recovery.sequence, &recovery.time) {
+        (None, None) => end.is_none_or(|end| sequence == i128::from(end)),
+        (point, time) => {
+            within(point)
+                && within(end)
+                && time.as_ref().is_none_or(|time| time_ms <= i128::from(time.0.as_millisecond()))
+        }
+    }
+}

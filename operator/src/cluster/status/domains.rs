@@ -1,0 +1,62 @@
+//! The condition FailureDomains.
+
+use super::reason::{Finding, Reason, condition};
+use crate::cluster::{
+    plan::{Plan, Stage},
+    validate::Cluster,
+};
+
+/// Whether one host, zone or owner has more members than the chain can lose.
+pub(super) fn failure_domains(cluster: &Cluster, plan: &Plan) -> Finding {
+    let finding = |status, reason, message| Finding {
+        kind: condition::FAILURE_DOMAINS,
+        status,
+        reason,
+        message,
+    };
+    match &plan.stage {
+        Stage::Born => {}
+        Stage::Refused(refusal) => {
+            return finding("Unknown", Reason::Refused(refusal.reason), refusal.message.clone());
+        }
+        Stage::Departing(_) | Stage::Unborn(_) => {
+            let message = "the chain is not born yet".to_string();
+            return finding("Unknown", Reason::NotBorn, message);
+        }
+    }
+    let dominant = plan.roll.dominant();
+    if cluster.spec.owners().is_some() && !dominant.is_empty() {
+        let message = format!(
+            "the chain tolerates {} faulty validators, and these owners have more, so that each of \
+             them alone can stop it: {}; it takes at least four owners, none with more than that",
+            plan.roll.quorum.f,
+            dominant.join(", ")
+        );
+        return finding("False", Reason::OwnerDominates, message);
+    }
+    if plan.shared_hosts.is_empty() && !plan.shared_zones.is_empty() {
+        let message = format!(
+            "{}: the loss of one zone takes the quorum; tolerating it takes at least four zones, \
+             none with more validators than the chain tolerates as faulty",
+            plan.shared_zones.join("; ")
+        );
+        return finding("False", Reason::ZonesShared, message);
+    }
+    if plan.shared_hosts.is_empty() {
+        let message = match plan.roll.quorum.f {
+            0 => "no two members run on one host, but this chain tolerates no absent member anyway",
+            _ if plan.zones_known => "the loss of any one host or zone leaves a quorum",
+            _ => {
+                "the loss of any one host leaves a quorum; zones are unknown, because the hosts \
+                 have no zone label or the operator may not get nodes"
+            }
+        };
+        return finding("True", Reason::HostsSpread, message.to_string());
+    }
+    let message = format!(
+        "{}: the loss of one host takes the quorum; add hosts, or set \
+        spec.topologySpreadConstraints with whenUnsatisfiable: DoNotSchedule",
+        plan.shared_hosts.join("; ")
+    );
+    finding("False", Reason::HostsShared, message)
+}

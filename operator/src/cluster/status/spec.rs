@@ -1,0 +1,44 @@
+//! Mistakes and risks in the spec that the API server accepts.
+
+use super::reason::{Finding, Reason, condition};
+use crate::{cluster::validate::Cluster, resources, schedule};
+use cretoai_crds::CretoClusterStatus;
+
+/// The first backup or maintenance schedule that is invalid or never fires.
+pub(super) fn schedule_fault(cluster: &Cluster) -> Option<String> {
+    let backup = cluster.spec.backup.iter().filter(|backup| !backup.suspend);
+    let backup = backup.filter_map(|it| Some(("spec.backup.schedule", it.schedule.as_ref()?)));
+    let windows = cluster.spec.maintenance_windows.iter();
+    let windows = windows.map(|window| ("spec.maintenanceWindows[].schedule", &window.schedule));
+    backup.chain(windows).find_map(|(field, text)| schedule::fault(field, text))
+}
+
+/// The condition ConfigWarning. `status` is the new status without its conditions.
+pub(super) fn warning(cluster: &Cluster, status: &CretoClusterStatus) -> Finding {
+    let mut warnings = Vec::new();
+    if cluster.spec.api.iter().any(|api| resources::lacks_load_balancer_class(&api.service)) {
+        let message = format!(
+            "spec.api.service requests an internal AWS load balancer without loadBalancerClass; \
+             a new one is internal, but one that Service {} got before operator 0.2.0 may be \
+             public; check it, and set loadBalancerClass",
+            cluster.names.api()
+        );
+        warnings.push((Reason::LoadBalancerClassMissing, message));
+    }
+    if let Some(restored) = status.restored.as_ref().filter(|_| cluster.spec.bootstrap.is_some()) {
+        let message = format!(
+            "the chain was restored to sequence {} ({}), without any later payload; remove \
+             spec.bootstrap from the manifest, or it restores that point again if the volumes \
+             are lost",
+            restored.sequence, restored.time.0
+        );
+        warnings.push((Reason::BootstrapLeft, message));
+    }
+    let kind = condition::CONFIG_WARNING;
+    let Some(reason) = warnings.first().map(|(reason, _)| *reason) else {
+        let message = "no warnings".to_owned();
+        return Finding { kind, status: "False", reason: Reason::AsExpected, message };
+    };
+    let messages: Vec<String> = warnings.into_iter().map(|(_, message)| message).collect();
+    Finding { kind, status: "True", reason, message: messages.join("; ") }
+}

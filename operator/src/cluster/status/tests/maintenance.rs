@@ -1,0 +1,95 @@
+//! Hibernation and maintenance windows.
+
+use super::{argo_cd::in_argo_cd, *};
+use crate::resources::{Key, Kind};
+
+fn run(world: &mut World, ticks: u32) {
+    for _ in 0..ticks {
+        world.settle(1);
+        world.remember();
+    }
+}
+
+#[test]
+fn hibernation_stops_all_pods_quietly_and_resumes_the_same_chain() {
+    let mut world = World::alive(4);
+    world.resource.spec.api = serde_json::from_value(json!({})).unwrap();
+    // The chain has left its first epoch, which is all that the operator knows without nodes.
+    world.resource.spec.replicas = 5;
+    run(&mut world, 60);
+    let before = status_now(&world);
+    world.resource.spec.hibernate = true;
+    assert_eq!(is(&status_now(&world), condition::RECONCILING).1, "Hibernating");
+    run(&mut world, 2);
+    world.now_ms += 86_400_000;
+    let gateway = Key { kind: Kind::Deployment, name: "prod-api".into() };
+    assert_eq!(world.live[&gateway]["spec"]["replicas"], 0);
+    assert_eq!((world.pods.len(), world.disks.len(), world.plan().steps.len()), (0, 5, 0));
+    let asleep = status_now(&world);
+    assert_eq!(is(&asleep, condition::HIBERNATED).0, "True");
+    for kind in [condition::READY, condition::DEGRADED, condition::RECONCILING] {
+        assert_eq!(is(&asleep, kind).0, "False", "{kind}");
+    }
+    assert!(!is_stuck(&asleep));
+    assert!(transitions("uid-1", &before, &asleep, None).iter().all(|notice| !notice.warning));
+    assert_eq!(in_argo_cd(&world, asleep).0, "Suspended");
+
+    world.resource.spec.hibernate = false;
+    for _ in 0..30 {
+        run(&mut world, 1);
+        assert!(!is_stuck(&status_now(&world)), "{:?}", status_now(&world).conditions);
+    }
+    let after = status_now(&world);
+    assert!(is_well(&after), "{:?}", after.conditions);
+    assert_eq!((&after.chain_id, after.epoch), (&before.chain_id, before.epoch));
+    let keys = |status: CretoClusterStatus| -> Vec<_> {
+        status.members.into_iter().map(|one| (one.key_fingerprint, one.key_since)).collect()
+    };
+    assert_eq!(keys(after), keys(before));
+}
+
+#[test]
+fn paused_cluster_is_not_reported_as_hibernating() {
+    let mut world = World::alive(4);
+    (world.resource.spec.hibernate, world.resource.spec.paused) = (true, true);
+    run(&mut world, 2);
+    assert_eq!(is(&status_now(&world), condition::READY).0, "True");
+}
+
+/// A cluster at about 08:05 UTC, whose window is open from 09:00 to 10:00.
+fn with_window() -> World {
+    let mut world = World::alive(4);
+    let windows = json!([{ "schedule": "0 9 * * *", "durationMinutes": 60 }]);
+    world.resource.spec.maintenance_windows = serde_json::from_value(windows).unwrap();
+    world
+}
+
+#[test]
+fn rolling_update_waits_for_the_window_except_for_unhealthy_pods() {
+    let mut world = with_window();
+    world.resource.spec.pod_template.labels.insert("change".into(), "1".into());
+    run(&mut world, 20);
+    let waiting = status_now(&world);
+    let (_, reason, message) = is(&waiting, condition::PROGRESSING);
+    assert!(reason == "WaitingForWindow" && message.contains("T09:00:00Z"), "{message}");
+    assert!(is_well(&waiting) && waiting.updated_replicas == Some(0));
+    world.pods.get_mut(&2).unwrap().up = false;
+    run(&mut world, 30);
+    assert_eq!(status_now(&world).updated_replicas, Some(1));
+    world.now_ms += 3_600_000;
+    run(&mut world, 100);
+    assert_eq!(status_now(&world).updated_replicas, Some(4));
+}
+
+#[test]
+fn scheduled_rotation_waits_for_the_window_and_a_requested_one_does_not() {
+    let mut world = with_window();
+    world.resource.spec.keys.rotation.schedule = Some("@hourly".into());
+    world.now_ms += 2 * 3_600_000;
+    assert_eq!(world.plan().steps, []);
+    let mut requested = world.clone();
+    requested.resource.spec.keys.rotation.requested_at = Some(Time(world.now()));
+    assert_eq!(requested.plan().steps.len(), 1);
+    world.now_ms += 23 * 3_600_000;
+    assert_eq!(world.plan().steps.len(), 1);
+}

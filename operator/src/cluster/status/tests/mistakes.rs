@@ -1,0 +1,71 @@
+//! Mistakes and risks that must not leave the status green.
+
+use super::*;
+use crate::cluster::plan::Restore;
+
+#[test]
+fn zone_whose_loss_takes_the_quorum_is_named() {
+    let world = World::alive(4);
+    let in_zones = |zones: [&str; 4]| {
+        let mut view = world.view();
+        view.pods.values_mut().zip(zones).for_each(|(pod, zone)| pod.zone = Some(zone.into()));
+        status_of(&view, &[], world.now())
+    };
+    let three = in_zones(["a", "b", "c", "a"]);
+    let (truth, reason, message) = is(&three, condition::FAILURE_DOMAINS);
+    assert_eq!((truth, reason), ("False", "ZonesShared"));
+    assert!(message.contains("prod-0, prod-3 in zone a"), "{message}");
+    assert_eq!(is(&in_zones(["a", "b", "c", "d"]), condition::FAILURE_DOMAINS).0, "True");
+}
+
+#[test]
+fn invalid_backup_schedule_stalls_the_cluster() {
+    let mut world = World::alive(4);
+    let s3 = json!({ "bucket": "chains", "credentialsSecret": "s3" });
+    for (schedule, stalls) in [("0 0 2 * * *", true), ("0 2 31 2 *", true), ("0 2 * * 7", false)] {
+        let backup = json!({ "schedule": schedule, "destination": { "s3": s3 } });
+        world.resource.spec.backup = serde_json::from_value(backup).unwrap();
+        let status = status_now(&world);
+        assert_eq!(is(&status, condition::STALLED).0, truth(stalls), "{schedule}");
+        assert_eq!(status.summary.unwrap().status.contains("spec.backup.schedule"), stalls);
+    }
+}
+
+#[test]
+fn failed_restore_is_stalled_until_it_makes_progress() {
+    let recovery = json!({ "recovery": { "backup": "monday" } });
+    let mut world = World::new(json!({ "replicas": 4, "bootstrap": recovery }));
+    let mut stalled = |restore: Restore, minutes: u64| {
+        world.now_ms += minutes * 60_000;
+        let stage = Stage::Unborn(format!("{restore:?}"));
+        let plan = Plan { restore: Some(restore), stage, ..world.plan() };
+        let status = derive(&world.view().cluster, &plan, &[], world.now());
+        let (truth, _, message) = is(&status, condition::STALLED);
+        let why = (truth == "True").then(|| message.to_owned());
+        world.resource.status = Some(status);
+        why.unwrap_or_default()
+    };
+    assert_eq!(stalled(Restore::Hindered, 0), "");
+    assert!(stalled(Restore::Failed, 1).starts_with("Failed"));
+    assert!(stalled(Restore::Starting, 1).starts_with("Failed"), "the Job is only retried");
+    assert_eq!(stalled(Restore::Running, 1), "");
+    assert_eq!(stalled(Restore::Running, 600), "");
+    assert_eq!(stalled(Restore::Hindered, 11), "Hindered");
+}
+
+#[test]
+fn bootstrap_left_in_the_spec_is_a_warning_and_its_removal_changes_no_object() {
+    let mut world = World::alive(4);
+    let recovery = json!({ "recovery": { "backup": "monday" } });
+    world.resource.spec.bootstrap = serde_json::from_value(recovery).unwrap();
+    let restored = json!({ "chainId": "old", "sequence": 128, "time": "2026-01-01T00:00:00Z" });
+    let mut status = status_now(&world);
+    status.restored = serde_json::from_value(restored).unwrap();
+    let warning = spec::warning(&world.view().cluster, &status);
+    assert_eq!((warning.status, warning.reason), ("True", Reason::BootstrapLeft));
+    assert!(warning.message.contains("sequence 128"), "{}", warning.message);
+    world.settle(2);
+    world.resource.spec.bootstrap = None;
+    assert_eq!(spec::warning(&world.view().cluster, &status).status, "False");
+    assert_eq!(world.plan().steps, []);
+}
