@@ -20,6 +20,7 @@ pub struct Backup {
     /// only when somebody creates a CretoBackup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 100))]
+    #[x_kube(validation = crate::rules::schedule("spec.backup.schedule"))]
     pub schedule: Option<String>,
     /// Time zone of the schedule, such as "Europe/Berlin". The default is that of the Kubernetes
     /// cluster.

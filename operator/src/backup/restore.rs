@@ -17,7 +17,7 @@ use crate::{
     clock::now_ms,
     cluster::{
         observe::Observation,
-        plan::{Plan, Stage, Step},
+        plan::{Plan, Restore, Stage, Step},
         validate::{Cluster, control_address},
         view::Report,
     },
@@ -89,6 +89,14 @@ pub(super) enum Waits {
         /// Its own words, or those of Kubernetes.
         why: String,
     },
+    /// The Job failed. Another one is created after a delay.
+    #[error("Job {job} failed: {why}")]
+    Failed {
+        /// The name of the Job.
+        job: String,
+        /// Its termination message.
+        why: String,
+    },
     /// The spec names no bucket.
     #[error("neither spec.bootstrap.recovery.destination nor spec.backup says where the backup is")]
     NoDestination,
@@ -123,6 +131,14 @@ pub async fn complete(context: &Context, seen: &Observation, plan: &mut Plan) {
     }
     if let Some(Err(waits)) = origin {
         plan.steps.retain(|step| !matches!(step, Step::CreateGenesis(_)));
+        plan.restore = Some(match waits {
+            Waits::Records { sequence: 0, .. } => Restore::Starting,
+            Waits::Records { .. } | Waits::Payloads(_) => Restore::Running,
+            Waits::Api(_) | Waits::Closed(_) | Waits::Node { .. } | Waits::Job { .. } => {
+                Restore::Hindered
+            }
+            _ => Restore::Failed,
+        });
         plan.stage = Stage::Unborn(format!("restores the old chain: {waits}"));
     }
 }
@@ -168,6 +184,9 @@ async fn find(context: &Context, seen: &Observation, recovery: &Recovery) -> Res
     }
     if !create(&context.client, &frame.restore(&target.what, &nodes)).await? {
         again(context, cluster, &name).await?;
+    }
+    if let Some(Run::Failed(why)) = ran {
+        return Err(Waits::Failed { job: name, why });
     }
     let at = answers.iter().map(|answer| answer.as_ref().map_or(0, |it| it.sequence)).min();
     Err(match why {

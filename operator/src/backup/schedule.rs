@@ -195,7 +195,7 @@ fn cron_job(
         ..JobSpec::default()
     };
     CronJobSpec {
-        schedule: schedule.into(),
+        schedule: crate::schedule::for_cron_job(schedule),
         time_zone: backup.time_zone.clone(),
         suspend: Some(backup.suspend || cluster.spec.paused),
         concurrency_policy: Some("Forbid".into()),
