@@ -3,7 +3,7 @@
 use kube::KubeSchema;
 use serde::{Deserialize, Serialize};
 
-/// An admin key that the user brings: the seed in a Secret, or a signer that never shows the key.
+/// An admin key that you provide: the seed in a Secret, or a signer that never shows the key.
 #[derive(KubeSchema, Clone, Debug, Deserialize, Serialize, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = Rule::new("has(self.secretName) != has(self.signer)").message(
@@ -13,13 +13,13 @@ use serde::{Deserialize, Serialize};
     "spec.keys.admin takes either replaces or replacesSigner; remove one of them"
 ))]
 pub struct Admin {
-    /// Name of a Secret of this namespace whose key "seed" holds the present admin key of a living
-    /// chain. The present key signs the change to the new one. Without this field, a living chain
+    /// Name of a Secret of this namespace whose key "seed" holds the present admin key of a running
+    /// chain. The present key signs the change to the new one. Without this field, a running chain
     /// keeps its admin key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub replaces: Option<String>,
-    /// Endpoint that signs with the present admin key, in the place of `replaces`.
+    /// Endpoint that signs with the present admin key, instead of `replaces`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaces_signer: Option<AdminSigner>,
     /// Name of a Secret of this namespace whose key "seed" holds the 32 bytes from which the key
@@ -27,7 +27,7 @@ pub struct Admin {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub secret_name: Option<String>,
-    /// Endpoint that signs with the key, such as one before a KMS or an HSM.
+    /// Endpoint that signs with the key, such as a proxy for a KMS or an HSM.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub signer: Option<AdminSigner>,
 }
@@ -36,7 +36,7 @@ pub struct Admin {
 #[derive(KubeSchema, Clone, Debug, Deserialize, Serialize, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct AdminSigner {
-    /// Address that gets the bytes to sign by POST and answers with the signature, such as
+    /// URL that receives the bytes to sign by POST and responds with the signature, such as
     /// "https://signer.kms.svc/keys/prod".
     #[schemars(length(max = 300))]
     #[x_kube(validation = Rule::new("self.matches('^https://[-A-Za-z0-9.:]+\
@@ -55,8 +55,8 @@ pub struct AdminSigner {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub token_secret: Option<String>,
-    /// Name of a ConfigMap of this namespace whose key "ca.crt" holds the certificate authority of
-    /// the endpoint. The default is the authorities that the operator's image trusts.
+    /// Name of a ConfigMap of this namespace whose key "ca.crt" holds the CA certificate of the
+    /// endpoint. The default is the CAs that the operator's image trusts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub ca_config_map: Option<String>,

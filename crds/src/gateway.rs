@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
         LoadBalancer, and before there is a spec.api.service.route: without tokens everybody who \
         reaches it may submit").field_path(".tokens"))]
 pub struct Gateway {
-    /// Number of pods. With two, one may be away at any time.
+    /// Number of pods. With two, one may be unavailable at any time.
     #[serde(default = "default_replicas")]
     #[schemars(range(min = 1, max = 32))]
     pub replicas: i32,
@@ -27,16 +27,16 @@ pub struct Gateway {
     /// CPU and memory of each pod.
     #[serde(default)]
     pub resources: GatewayResources,
-    /// The Service `NAME-api`, which leads to the gateway instead of to the nodes.
+    /// The Service `NAME-api`, which selects the gateway instead of the nodes.
     #[serde(default)]
     pub service: GatewayService,
-    /// Certificate with which port 8080 speaks TLS. It is renewed without a restart.
+    /// TLS certificate of port 8080. It is reloaded without a restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<GatewayTls>,
-    /// Bearer tokens. If they are left out, every caller may submit and read.
+    /// Bearer tokens. If omitted, every caller may submit and read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tokens: Option<GatewayTokens>,
-    /// Requests that a caller may make in a second at each pod. The default is no bound.
+    /// Rate limit for each client at each pod, in requests per second. The default is no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1_000_000))]
     pub requests_per_second: Option<i32>,
@@ -116,7 +116,7 @@ const fn default_replicas() -> i32 {
     2
 }
 
-/// The Service before the gateway.
+/// The gateway's Service.
 #[derive(KubeSchema, Clone, Debug, Default, Deserialize, Serialize, PartialEq)]
 #[serde(rename_all = "camelCase")]
 #[x_kube(validation = Rule::new("self.type != 'LoadBalancer' || oldSelf.type != 'LoadBalancer' || \
@@ -138,8 +138,7 @@ pub struct GatewayService {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 65_535))]
     pub port: Option<i32>,
-    /// Way of clients from outside. With Cluster every host takes them, and the gateway sees the
-    /// address of that host. With Local it sees theirs, and only hosts with a pod of it take them.
+    /// The Service's externalTrafficPolicy. Local preserves the client's IP address.
     #[serde(default)]
     pub external_traffic_policy: TrafficPolicy,
     /// Annotations of the Service, such as those that a load balancer reads.
@@ -150,7 +149,7 @@ pub struct GatewayService {
         sets; use a prefix of your own"
     ))]
     pub annotations: BTreeMap<String, String>,
-    /// Way to the Service through Gateways of the platform. The default is none.
+    /// A Gateway API HTTPRoute to the Service. The default is none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub route: Option<Route>,
 }
@@ -159,11 +158,11 @@ pub struct GatewayService {
 #[derive(KubeSchema, Clone, Debug, Deserialize, Serialize, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct Route {
-    /// Gateways that lead clients to the Service.
+    /// Gateways that the route attaches to.
     #[schemars(length(min = 1, max = 32))]
     pub parent_refs: Vec<ParentRef>,
-    /// Host names that clients ask for, such as "creto.example.com" or "*.example.com". The default
-    /// is every name that a Gateway takes.
+    /// Host names to match, such as "creto.example.com" or "*.example.com". The default is every
+    /// name that a Gateway accepts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16), inner(length(min = 1, max = 253)))]
     #[x_kube(validation = Rule::new(HOSTNAMES).message("spec.api.service.route.hostnames must be \
@@ -193,7 +192,7 @@ pub struct ParentRef {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 63))]
     pub namespace: Option<String>,
-    /// Listener of the Gateway. The default is every listener that takes the route.
+    /// Listener of the Gateway. The default is every listener that accepts the route.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub section_name: Option<String>,

@@ -23,21 +23,21 @@ pub struct Members {
     #[schemars(length(min = 1, max = 128))]
     pub chain: Option<String>,
     /// Validators of a chain of one owner that run on machines outside of Kubernetes, beside the
-    /// pods that `replicas` counts. A living chain gains and loses them one at a time.
+    /// pods that `replicas` counts. They are added and removed one at a time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 30))]
     pub external: Option<Vec<ExternalMember>>,
     /// Id that you approve, so that the admin key signs: first the id of the chain, later the id of
-    /// another owner's order to change the validators or the owners. The status shows the id.
-    /// Compare it with the other owners before you set it.
+    /// another owner's reconfiguration. The status shows the id. Compare it with the other owners
+    /// before you set it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     #[x_kube(validation = Rule::new("self.matches('^[0-9a-f]{64}$')").message(
         "spec.members.sign has 64 hexadecimal digits; take the id from the status"
     ))]
     pub sign: Option<String>,
-    /// Fingerprint of the admin key of an owner whom the living chain is to admit. The status shows
-    /// it. Compare it with that owner before you set it.
+    /// Fingerprint of the admin key of an owner whom the running chain is to admit. The status
+    /// shows it. Compare it with that owner before you set it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     #[x_kube(validation = Rule::new("self.matches('^[0-9a-f]{64}$')").message(
@@ -59,7 +59,7 @@ pub struct Members {
     pub address: Option<String>,
     /// Addresses of nodes that this CretoCluster does not run, as in `bootstrap_peers` of
     /// `node.toml`, such as "/dns/creto.bob.example/udp/9001/quic". One address is enough, because
-    /// the members tell each other the addresses of all members.
+    /// the members gossip the addresses of all members.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 31), inner(length(max = 300)))]
     #[x_kube(validation = Rule::new("self.all(peer, \
@@ -81,7 +81,7 @@ pub struct ExternalMember {
     ))]
     pub name: String,
     /// Public key of the node: the 2592 bytes of an ML-DSA-87 key, in base64. Another key replaces
-    /// the one that the living chain knows.
+    /// the one that the running chain knows.
     #[schemars(length(max = 4096))]
     pub public_key: String,
     /// Signature by which the node proves that it has the key and agrees to be a validator of this

@@ -43,7 +43,7 @@ use std::collections::BTreeMap;
     ),
     printcolumn(
         name = "Nodes", type_ = "string", json_path = ".status.summary.nodes",
-        description = "Nodes that take part / all nodes"
+        description = "Nodes that are participating / all nodes"
     ),
     printcolumn(
         name = "Quorum", type_ = "string", json_path = ".status.summary.quorum",
@@ -97,9 +97,9 @@ use std::collections::BTreeMap;
         (!has(self.spec.api) && !has(self.spec.bootstrap) && (!has(self.spec.keys) || \
         !has(self.spec.keys.admin) || (!has(self.spec.keys.admin.replaces) && \
         !has(self.spec.keys.admin.replacesSigner))))")
-        .message("spec.members.chain goes with none of spec.api, spec.bootstrap, \
-            spec.keys.admin.replaces and replacesSigner: a gateway compares more nodes than one \
-            owner has, and one owner alone neither restores a chain nor exchanges an admin key; \
+        .message("spec.members.chain cannot be combined with spec.api, spec.bootstrap, \
+            spec.keys.admin.replaces or replacesSigner: a gateway compares more nodes than one \
+            owner has, and one owner alone can neither restore a chain nor replace an admin key; \
             remove the other field")
         .field_path(".spec.members"),
     validation = Rule::new("!has(self.spec.members) || !has(self.spec.members.address) || \
@@ -109,7 +109,7 @@ use std::collections::BTreeMap;
         .field_path(".spec.members.address"),
     validation = Rule::new("!has(self.spec.members) || !has(self.spec.members.expels) || \
         self.spec.members.expels != self.metadata.name")
-        .message("spec.members.expels names another owner; to leave the chain, have one of the \
+        .message("spec.members.expels must name another owner; to leave the chain, have one of the \
             others name you")
         .field_path(".spec.members.expels"),
     validation = Rule::new("!has(oldSelf.status) || !has(oldSelf.status.bootstrapped) || \
@@ -117,8 +117,8 @@ use std::collections::BTreeMap;
         (has(self.spec.members) && has(self.spec.members.chain) ? self.spec.members.chain : '') \
         == (has(oldSelf.spec.members) && has(oldSelf.spec.members.chain) ? \
         oldSelf.spec.members.chain : '')")
-        .message("spec.members.chain is immutable once the chain is born; set it back, or make \
-            another CretoCluster")
+        .message("spec.members.chain is immutable once the chain is bootstrapped; set it back, or \
+            create another CretoCluster")
         .field_path(".spec.members"),
     validation = Rule::new("!has(oldSelf.status) || !has(oldSelf.status.storageSize) || \
         !isQuantity(self.spec.storage.size) || !isQuantity(oldSelf.spec.storage.size) || \
@@ -126,8 +126,8 @@ use std::collections::BTreeMap;
         quantity(self.spec.storage.size).compareTo(quantity(oldSelf.status.storageSize)) >= 0")
         .message(Message::Expression("'spec.storage.size never shrinks: the volumes are ' + \
             oldSelf.status.storageSize + '; set ' + oldSelf.status.storageSize + ' or more' + \
-            (has(oldSelf.status.bootstrapped) && oldSelf.status.bootstrapped ? '' : ', or \
-            delete the CretoCluster and apply it again: its chain is not born yet')"
+            (has(oldSelf.status.bootstrapped) && oldSelf.status.bootstrapped ? '' : ', or delete \
+            the CretoCluster and apply it again: its chain is not bootstrapped yet')"
             .to_string()))
         .field_path(".spec.storage.size"),
     validation = Rule::new("!has(self.spec.tuning) || self.spec.tuning.cacheSizeMb <= 128 || \
@@ -147,11 +147,11 @@ use std::collections::BTreeMap;
 pub struct CretoClusterSpec {
     /// Number of validators: 1 for development, or 3 to 31. n validators tolerate (n-1)/3 faulty
     /// ones, rounded down: 3 tolerate none, 4 tolerate one. A number that is not 3f+1 adds cost and
-    /// no tolerance. A living chain gains and loses validators one at a time.
+    /// no tolerance. Validators are added and removed one at a time.
     pub replicas: i32,
 
-    /// Image of the nodes. If it is left out, the cluster uses the default image that the operator
-    /// had when the chain was born, and an upgrade of the operator does not change it.
+    /// Image of the nodes. If omitted, the cluster uses the default image that the operator had
+    /// when the chain was bootstrapped, and an upgrade of the operator does not change it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 512))]
     pub image: Option<String>,
@@ -168,8 +168,8 @@ pub struct CretoClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub affinity: Option<Affinity>,
 
-    /// Constraints on how the pods spread. If they are left out, the pods spread over hosts and
-    /// zones where there are several.
+    /// Constraints on how the pods spread. If omitted, the pods spread over hosts and zones where
+    /// there are several.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8))]
     pub topology_spread_constraints: Vec<TopologySpreadConstraint>,
@@ -182,7 +182,7 @@ pub struct CretoClusterSpec {
     #[serde(default)]
     pub storage: Storage,
 
-    /// Repairs that the operator makes by itself when a validator cannot return.
+    /// Automatic repairs for validators that cannot recover.
     #[serde(default)]
     pub remediation: Remediation,
 
@@ -198,16 +198,15 @@ pub struct CretoClusterSpec {
     #[serde(default)]
     pub tuning: Tuning,
 
-    /// The gateway, to which clients speak. If it is left out, they speak to the nodes themselves.
+    /// The gateway, to which clients connect. If omitted, they connect to the nodes directly.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub api: Option<Gateway>,
 
-    /// Backups of the chain. If it is left out, there are none.
+    /// Backups of the chain. If omitted, there are none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<Backup>,
 
-    /// Consequence of slow disks, wrong clocks or lost datagrams that are found before the chain
-    /// begins.
+    /// What to do if preflight checks find slow disks, clock skew or UDP packet loss.
     #[serde(default)]
     pub preflight: PreflightPolicy,
 
@@ -225,7 +224,7 @@ pub struct CretoClusterSpec {
     #[serde(default)]
     pub monitoring: Monitoring,
 
-    /// Whether the operator only reports and changes nothing. The nodes keep running.
+    /// Whether reconciliation is paused: the operator only reports status. The nodes keep running.
     #[serde(default)]
     pub paused: bool,
 
@@ -269,7 +268,7 @@ impl CretoClusterSpec {
     }
 }
 
-/// Repairs that the operator makes by itself when a validator cannot return.
+/// Automatic repairs for validators that cannot recover.
 #[derive(KubeSchema, Clone, Debug, Default, Deserialize, Serialize, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct Remediation {
@@ -277,26 +276,26 @@ pub struct Remediation {
     /// volume.
     #[serde(default)]
     pub lost_volume: LostVolume,
-    /// Reaction to a validator that broke the protocol: the chain holds proof against its key.
+    /// Reaction to a validator that violated the protocol: the chain holds proof against its key.
     #[serde(default)]
     pub byzantine: Byzantine,
 }
 
-/// Reaction to a validator that broke the protocol.
+/// Reaction to a validator that violated the protocol.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Serialize, PartialEq, Eq, JsonSchema)]
 pub enum Byzantine {
     /// The status and an Event report it, and a person decides.
     #[default]
     Alert,
     /// The pod loses its volume and comes back with a new key, one at a time and only while a
-    /// quorum stays. The old key never votes again. Look for the cause all the same.
+    /// quorum stays. The old key never votes again. Look for the cause anyway.
     Replace,
 }
 
 /// Reaction to a validator that lost its volume.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Serialize, PartialEq, Eq, JsonSchema)]
 pub enum LostVolume {
-    /// The pod copies the chain and takes the validator's place with a new key. The old key never
+    /// The pod syncs the chain and takes the validator's place with a new key. The old key never
     /// votes again.
     #[default]
     Replace,
@@ -305,13 +304,13 @@ pub enum LostVolume {
     Alert,
 }
 
-/// Consequence of slow disks, wrong clocks or lost datagrams that are found before the chain begins.
+/// What to do if preflight checks find slow disks, clock skew or UDP packet loss.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Serialize, PartialEq, Eq, JsonSchema)]
 pub enum PreflightPolicy {
-    /// The condition PreflightPassed reports them, and the chain begins all the same.
+    /// The condition PreflightPassed reports them, and the chain is bootstrapped anyway.
     #[default]
     Report,
-    /// The chain begins only once there are none.
+    /// The chain is bootstrapped only once there are none.
     Require,
 }
 
@@ -323,8 +322,8 @@ pub struct Keys {
     #[serde(default)]
     pub rotation: Rotation,
     /// Admin key, which signs the genesis and every change of the validators. The default is a key
-    /// that the operator makes and keeps in the Secret `NAME-admin-key`. A living chain changes its
-    /// admin key only if `replaces` or `replacesSigner` names the holder of the present one.
+    /// that the operator creates and keeps in the Secret `NAME-admin-key`. A running chain changes
+    /// its admin key only if `replaces` or `replacesSigner` names the holder of the present one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub admin: Option<Admin>,
 }
@@ -461,8 +460,8 @@ pub struct Storage {
     #[schemars(length(max = 253))]
     pub storage_class_name: Option<String>,
     /// Policy for volumes, genesis and admin key when the CretoCluster is deleted. With Retain they
-    /// stay, and a new CretoCluster of this name adopts them. With Delete they are deleted for
-    /// good.
+    /// stay, and a new CretoCluster of this name adopts them. With Delete they are deleted
+    /// permanently.
     #[serde(default)]
     pub retention_policy: RetentionPolicy,
     /// Records that each node keeps. The default is all.
@@ -508,7 +507,7 @@ pub enum RetentionPolicy {
     /// They stay, and a new CretoCluster of this name adopts them.
     #[default]
     Retain,
-    /// They are deleted for good.
+    /// They are deleted permanently.
     Delete,
 }
 
@@ -520,7 +519,7 @@ pub struct Consensus {
     #[serde(default = "default_finality_timeout_ms")]
     #[schemars(range(min = 50, max = 60000))]
     pub finality_timeout_ms: i32,
-    /// Vertices that may wait for a decision before a node answers 429.
+    /// Vertices that may wait for a decision before a node responds with 429.
     #[serde(default = "default_max_pending_vertices")]
     #[schemars(range(min = 100, max = 1_000_000))]
     pub max_pending_vertices: i32,
@@ -578,16 +577,16 @@ const fn default_write_buffer_mb() -> i32 {
     32
 }
 
-/// Objects of the API `monitoring.coreos.com/v1`, which the operator's Helm chart can make for all
-/// clusters at once, and traces.
+/// Objects of the API `monitoring.coreos.com/v1`, which the operator's Helm chart can create for
+/// all clusters at once, and traces.
 #[derive(KubeSchema, Clone, Debug, Deserialize, Serialize, PartialEq)]
 #[serde(rename_all = "camelCase")]
 pub struct Monitoring {
-    /// Whether Prometheus scrapes nodes and gateway: the operator makes a ServiceMonitor and a
+    /// Whether Prometheus scrapes nodes and gateway: the operator creates a ServiceMonitor and a
     /// PodMonitor.
     #[serde(default)]
     pub service_monitor: bool,
-    /// Whether Prometheus knows the alerts: the operator makes a PrometheusRule.
+    /// Whether Prometheus knows the alerts: the operator creates a PrometheusRule.
     #[serde(default)]
     pub prometheus_rule: bool,
     /// Labels of these objects. A Prometheus selects its objects by labels.

@@ -16,36 +16,36 @@ pub struct CretoClusterStatus {
     /// Generation of the spec that this status describes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
-    /// Whether the chain is born. It never becomes false again.
+    /// Whether the chain is bootstrapped. It never becomes false again.
     #[serde(default)]
     pub bootstrapped: bool,
     /// Hash of the genesis, which identifies the chain: 64 hexadecimal digits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub chain_id: Option<String>,
-    /// Epoch that `w` nodes agree on.
+    /// Epoch that f+1 or more nodes agree on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub epoch: Option<i64>,
-    /// View that `w` nodes agree on.
+    /// View that f+1 or more nodes agree on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub view: Option<i64>,
     /// Leader of that view, by pod name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub leader: Option<String>,
-    /// Newest sequence whose chain hash `w` nodes agree on.
+    /// Newest sequence whose chain hash f+1 or more nodes agree on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sequence: Option<i64>,
-    /// Time at which `w` nodes last agreed on facts of the chain.
+    /// Time at which f+1 or more nodes last agreed on facts of the chain.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub agreed_at: Option<Time>,
-    /// Pod names of the members against which the chain holds proof of a violation, as `w` nodes
-    /// agree. Their reputation is below full.
+    /// Pod names of the members against which the chain holds proof of a violation, as f+1 or more
+    /// nodes agree. Their reputation is below full.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 31))]
     pub suspected: Vec<String>,
-    /// Numbers of nodes: all, those that a decision needs, and those that take part.
+    /// Numbers of nodes: all, those that a decision needs, and those that participate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quorum: Option<QuorumStatus>,
-    /// Version of the nodes that answered. Several versions are joined by commas.
+    /// Version of the nodes that responded. Several versions are joined by commas.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
     /// Image that the nodes run, once all of them do: a cluster that names none keeps it.
@@ -57,7 +57,7 @@ pub struct CretoClusterStatus {
     /// Selector of the nodes' pods, for `kubectl scale` and autoscalers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub selector: Option<String>,
-    /// Pods that were made from the newest template.
+    /// Pods that were created from the newest template.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub updated_replicas: Option<i32>,
     /// Time of the first pod template since the last one that proved itself.
@@ -88,7 +88,7 @@ pub struct CretoClusterStatus {
     /// The gateway's pods, if there is a gateway.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub api: Option<GatewayStatus>,
-    /// Summary for people: the columns of `kubectl get`.
+    /// Human-readable summary: the columns of `kubectl get`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<Summary>,
     /// Conditions: Ready, QuorumAvailable, Progressing, Degraded, KeysValid, ByzantineSuspected,
@@ -100,7 +100,7 @@ pub struct CretoClusterStatus {
     pub conditions: Vec<Condition>,
 }
 
-/// Numbers of nodes: all, those that a decision needs, and those that take part.
+/// Numbers of nodes: all, those that a decision needs, and those that participate.
 #[derive(KubeSchema, Clone, Debug, Default, Deserialize, Serialize, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct QuorumStatus {
@@ -108,7 +108,7 @@ pub struct QuorumStatus {
     pub size: i32,
     /// Number of validators that a decision needs.
     pub required: i32,
-    /// Number of validators that take part now, as the operator sees it.
+    /// Number of validators that participate now, as the operator sees it.
     pub participating: i32,
     /// Number of faulty validators, even malicious ones, that the chain tolerates.
     pub fault_tolerance: i32,
@@ -154,20 +154,21 @@ pub struct MemberStatus {
     /// Time at which the operator first saw that key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key_since: Option<Time>,
-    /// Validator, CatchingUp, Isolated (its peers do not hear it), Learner, Waiting, Down, Silent,
-    /// Unreachable, Stale (its volume is an older copy), Foreign (its key or chain is not that of
-    /// the genesis) or Dissenting (it contradicts the other nodes).
+    /// Validator, CatchingUp, Isolated (not connected to its peers), Learner, Waiting, Down,
+    /// Silent, Unreachable, Stale (its volume is an older copy), Foreign (its key or chain is not
+    /// that of the genesis) or Dissenting (it contradicts the other nodes).
     pub role: String,
     /// Newest sequence that the node says it executed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sequence: Option<i64>,
-    /// Number of sequences by which the node is behind the sequence that `w` nodes agree on.
+    /// Number of sequences by which the node is behind the sequence that f+1 or more nodes agree
+    /// on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag: Option<i64>,
     /// Version of the node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
-    /// Time of the node's last answer before this status was written.
+    /// Time of the node's last response before this status was written.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_seen: Option<Time>,
     /// Time since which the node has certainly not voted.
@@ -178,11 +179,11 @@ pub struct MemberStatus {
     pub message: Option<String>,
 }
 
-/// Summary for people.
+/// Human-readable summary.
 #[derive(KubeSchema, Clone, Debug, Default, Deserialize, Serialize, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
 pub struct Summary {
-    /// Nodes that take part / all nodes, such as "4/4".
+    /// Nodes that participate / all nodes, such as "4/4".
     pub nodes: String,
     /// Whether a quorum is available and how many validators it needs, such as "yes (needs 3)".
     pub quorum: String,

@@ -25,8 +25,8 @@ pub enum Error {
     },
     /// The API server did not answer.
     #[error(
-        "{what}: the API server gave no answer within {seconds} s; the nodes do not need it, so \
-         the chain probably goes on"
+        "{what}: the API server did not respond within {seconds} s; the nodes do not need it, so \
+         the chain is probably still running"
     )]
     Late {
         /// The object of the request.
@@ -63,8 +63,8 @@ pub enum Error {
     },
     /// The chain would pause.
     #[error(
-        "{pod} is not restarted, because the chain may pause: {why}; use --force to restart it all \
-         the same"
+        "{pod} is not restarted, because the chain may pause: {why}; use --force to restart it \
+         anyway"
     )]
     Pauses {
         /// The pod.
@@ -225,7 +225,7 @@ impl Error {
 pub fn told(error: &kube::Error) -> String {
     match error {
         kube::Error::Api(status) if !status.message.is_empty() => status.message.clone(),
-        kube::Error::Api(status) => format!("the answer was {} {}", status.code, status.reason),
+        kube::Error::Api(status) => format!("the response was {} {}", status.code, status.reason),
         other => {
             let mut sentence = other.to_string();
             let mut source = std::error::Error::source(other);

@@ -68,7 +68,7 @@ pub async fn print(scope: &Scope, wanted: &Logs) -> Result<(), Error> {
             let (pod, namespace) = (pod.clone(), scope.namespace.clone());
             return Err(Error::NoNode { pod, namespace });
         }
-        Some(pod) => eprintln!("waits for pod {pod}, which does not exist yet"),
+        Some(pod) => eprintln!("waiting for pod {pod}, which does not exist yet"),
         None if pods.is_empty() => eprintln!("{} has no pod yet", wanted.name),
         None => {}
     }

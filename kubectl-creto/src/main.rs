@@ -48,9 +48,9 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Verb {
-    /// Shows a cluster on one screen, and what to type next.
+    /// Shows a cluster on one screen, and the next steps.
     Status {
-        /// The CretoCluster. If it is left out, all in the namespace are shown.
+        /// The CretoCluster. If omitted, all in the namespace are shown.
         name: Option<String>,
         /// The clusters of all namespaces.
         #[arg(long, short = 'A', conflicts_with = "name")]
@@ -65,8 +65,7 @@ enum Verb {
     Restart(Restart),
     /// Gives validators new keys, one after the other.
     Rotate(Rotate),
-    /// Replaces a validator's volume and key. Its pod copies the chain and comes back with new
-    /// ones.
+    /// Replaces a validator's volume and key. Its pod syncs the chain and comes back with new ones.
     Replace(Replace),
     /// Makes a backup now.
     Backup(Backup),
@@ -74,14 +73,13 @@ enum Verb {
     Restore(Restore),
     /// Exchanges the files with which several owners found a chain and change its validators.
     Ceremony(Ceremony),
-    /// Raises the protocol version for good, once all validators speak a higher one.
+    /// Raises the protocol version permanently, once all validators support a higher one.
     #[command(hide = PROTOCOL == 1)]
     Protocol(Protocol),
     /// Verifies a receipt or the file of a backup without trusting any server, and says what it
     /// proves.
     Verify(Verify),
-    /// Writes an archive for the people who help you: resources, Events, logs, metrics, and no
-    /// secrets.
+    /// Writes a support bundle: resources, Events, logs, metrics, and no secrets.
     Report(Report),
 }
 

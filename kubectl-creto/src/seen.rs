@@ -142,7 +142,7 @@ pub async fn look(scope: &Scope, name: &str) -> Result<Seen, Error> {
 /// A node's account of itself.
 async fn ask(scope: &Scope, pod: &str) -> Known<NodeStatus> {
     let text = from_port(scope, pod, 8080, "/v1/status").await?;
-    serde_json::from_str(&text).map_err(|error| format!("its answer is not a status: {error}"))
+    serde_json::from_str(&text).map_err(|error| format!("its response is not a status: {error}"))
 }
 
 /// The answer of a pod's port at `path`. As with `kubectl port-forward`, the connection begins
@@ -163,7 +163,7 @@ pub async fn from_port(scope: &Scope, pod: &str, port: u16, path: &str) -> Known
             answer = get(stream, path) => answer.map_err(|error| error.to_string()),
         }
     };
-    let late = |_| Err(format!("port {port} gave no answer within {} s", NODE_LIMIT.as_secs()));
+    let late = |_| Err(format!("port {port} did not respond within {} s", NODE_LIMIT.as_secs()));
     tokio::time::timeout(NODE_LIMIT, answer).await.unwrap_or_else(late)
 }
 
@@ -176,7 +176,7 @@ async fn get(stream: DuplexStream, path: &str) -> Result<String, Box<dyn std::er
     let status = response.status();
     let body = response.into_body().collect().await?.to_bytes();
     if !status.is_success() {
-        return Err(format!("the answer was {status}").into());
+        return Err(format!("the response was {status}").into());
     }
     Ok(String::from_utf8(body.into())?)
 }

@@ -313,9 +313,12 @@ fn with_backups(parts: &mut Value) {
 async fn status_and_logs_are_read_and_nothing_is_written() {
     let world = whole().await;
     let page = world.done(&["status", "prod"]).await;
-    for part in
-        ["is ready", "prod-3", "sequence 3828", "creto-operator-1 in namespace creto-system acts"]
-    {
+    for part in [
+        "is ready",
+        "prod-3",
+        "sequence 3828",
+        "creto-operator-1 in namespace creto-system is the leader",
+    ] {
         assert!(page.contains(part), "{part} is missing: {page}");
     }
     assert!(!page.contains('\x1b'), "colours, and nobody sees them");

@@ -87,7 +87,7 @@ impl Context {
 #[derive(Debug, thiserror::Error)]
 pub enum ReconcileError {
     /// The API server did not answer, or said no.
-    #[error("the API server said: {0}")]
+    #[error("API server error: {0}")]
     Api(#[from] kube::Error),
     /// The status has a field that the API server does not know.
     #[error(
@@ -96,10 +96,10 @@ pub enum ReconcileError {
     )]
     OldDefinitions(String),
     /// It did not come to an end.
-    #[error("the pass did not end within {} s", PASS_LIMIT.as_secs())]
+    #[error("reconcile timed out after {} s", PASS_LIMIT.as_secs())]
     Late,
     /// It panicked.
-    #[error("the pass met a fault of the operator, which its log shows above; please report it")]
+    #[error("reconcile panicked; see the log above and report it")]
     Panicked,
 }
 

@@ -20,11 +20,11 @@ const WATCH_MEMORY: Duration = Duration::from_secs(60);
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Trouble {
     /// The API server did not answer yet, or knows no CretoClusters.
-    #[error("waits for the API server and the CretoCluster definition")]
+    #[error("waiting for the API server and the CretoCluster definition")]
     NotStarted,
     /// A leader ends no pass.
     #[error(
-        "{clusters} CretoClusters exist, but no pass has ended for {seconds} s; {}",
+        "{clusters} CretoClusters exist, but no reconcile has finished for {seconds} s; {}",
         .watch.as_deref().unwrap_or("no watch failed")
     )]
     NoPass {

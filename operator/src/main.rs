@@ -12,7 +12,7 @@ async fn main() -> ExitCode {
 }
 
 async fn start(arguments: Arguments) -> Result<()> {
-    logging::init().context("starting the thread of the log")?;
+    logging::init().context("starting the logging thread")?;
     rustls::crypto::aws_lc_rs::default_provider()
         .install_default()
         .map_err(|_| anyhow!("another TLS provider was installed before ours"))?;

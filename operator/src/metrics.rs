@@ -63,7 +63,7 @@ impl Metrics {
             leader: IntGauge::new("creto_operator_leader", "1 if this process holds the lease")?,
             last_success: IntGauge::new(
                 "creto_operator_last_success_timestamp_seconds",
-                "When a reconciliation ended well last",
+                "Time of the last successful reconciliation",
             )?,
             clusters: IntGauge::new("creto_operator_clusters", "CretoClusters in the API server")?,
             watch_errors: IntCounter::new(
@@ -90,7 +90,7 @@ impl Metrics {
             )?,
             clusters_stuck: IntGauge::new(
                 "creto_operator_clusters_stuck",
-                "CretoClusters with which the operator cannot go on by itself",
+                "CretoClusters with which the operator cannot proceed without intervention",
             )?,
             hibernated: IntGaugeVec::new(
                 Opts::new("creto_operator_cluster_hibernated", "1 if the CretoCluster hibernates"),

@@ -20,7 +20,7 @@ pub const ANSWER_LIMIT: Duration = Duration::from_secs(2);
 #[derive(Debug, thiserror::Error)]
 pub enum NodeError {
     /// No answer came within [`ANSWER_LIMIT`].
-    #[error("{0} did not answer within {limit} s", limit = ANSWER_LIMIT.as_secs())]
+    #[error("{0} did not respond within {limit} s", limit = ANSWER_LIMIT.as_secs())]
     Late(SocketAddr),
     /// The call failed, or the node refused.
     #[error(transparent)]

@@ -53,12 +53,12 @@ pub enum Allowance {
 pub enum Denial {
     /// Nothing is known about a divided chain.
     #[error(
-        "validators contradict each other at sequence {0}: no pod is replaced; stop the clients \
-        and compare the nodes' records"
+        "validators report conflicting chain hashes at sequence {0}: no pod is replaced; stop the \
+        clients and compare the nodes' records"
     )]
     Divided(u64),
     /// Too few agree on any record.
-    #[error("{0} nodes answer, but too few of them agree on a chain hash; looks again")]
+    #[error("{0} nodes respond, but too few of them agree on a chain hash; retrying")]
     NotAgreed(usize),
     /// It is evidence.
     #[error("{0} is kept as evidence and never replaced; look at its volume, host and image first")]
@@ -70,7 +70,7 @@ pub enum Denial {
     )]
     VolumeGoes(String),
     /// The one before is on its way back.
-    #[error("waits until {name} has taken part for {} s ({why})", LEAST_MS / 1000)]
+    #[error("waiting until {name} has participated for {} s ({why})", LEAST_MS / 1000)]
     Returning {
         /// Its name.
         name: String,
@@ -79,8 +79,8 @@ pub enum Denial {
     },
     /// The one before does not come back, or not for long.
     #[error(
-        "{name} is to run the newest template and does not take part ({why}); no other pod is \
-        replaced until it does: correct the spec, set it back to what ran before, or, if the \
+        "{name} is to run the newest template and is not participating ({why}); no other pod is \
+        replaced until it is: correct the spec, set it back to what ran before, or, if the \
         template is not at fault, set the annotation {ACCEPT_DISRUPTION} of the CretoCluster to \
         its metadata.generation"
     )]
@@ -92,9 +92,9 @@ pub enum Denial {
     },
     /// Too few would stay.
     #[error(
-        "{name} may vote, and without it only {stay} trusted validators take part, but a decision \
-         needs {needed}; not counted: {missing}; bring them back, or accept that nothing becomes \
-         final until {name} is back, and not at all if it stays away: set the annotation \
+        "{name} may vote, and without it only {stay} trusted validators are participating, but a \
+         decision needs {needed}; not counted: {missing}; bring them back, or accept that nothing \
+         is finalized until {name} is back, and not at all if it stays away: set the annotation \
          {ACCEPT_DISRUPTION} of the CretoCluster to its metadata.generation"
     )]
     TooFewStay {
@@ -109,9 +109,9 @@ pub enum Denial {
     },
     /// Enough would stay, but too few of them hear each other.
     #[error(
-        "{pairs} do not hear each other, and without {name} no quorum is left that does, so that \
-         the chain would stop; restart one of them first and look at the network between them, or \
-         accept that nothing becomes final until {name} is back: set the annotation \
+        "{pairs} are not connected to each other, and without {name} no connected quorum is left, \
+         so that the chain would stop; restart one of them first and look at the network between \
+         them, or accept that nothing is finalized until {name} is back: set the annotation \
          {ACCEPT_DISRUPTION} of the CretoCluster to its metadata.generation"
     )]
     Disconnected {
@@ -444,7 +444,7 @@ fn state(member: &Member) -> String {
         more => format!("; its container was restarted {more} times"),
     };
     let message = member.message.as_deref().unwrap_or(match member.state {
-        MemberState::Participating => "it takes part",
+        MemberState::Participating => "it is participating",
         _ => "no reason given",
     });
     format!("{}: {message}{times}", member.state.as_str())

@@ -70,7 +70,10 @@ pub enum Task {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Obstacle {
     /// Nothing is known about a divided chain.
-    #[error("validators contradict each other at sequence {0}; compare the nodes' records first")]
+    #[error(
+        "validators report conflicting chain hashes at sequence {0}; compare the nodes' \
+        records first"
+    )]
     Divided(u64),
     /// Too few validators report the epoch that is proven.
     #[error("too few validators report epoch {0} yet")]
@@ -79,7 +82,7 @@ pub enum Obstacle {
     #[error("its node is not attested yet")]
     NotAttested,
     /// The node copies the chain.
-    #[error("its node copies the chain ({at} of {head} sequences)")]
+    #[error("its node is syncing the chain ({at} of {head} sequences)")]
     Behind {
         /// The newest sequence that it executed.
         at: u64,
@@ -87,18 +90,18 @@ pub enum Obstacle {
         head: u64,
     },
     /// The validator that joined last has not taken part yet.
-    #[error("{0}, which joined last, does not take part yet")]
+    #[error("{0}, which joined last, is not participating yet")]
     Joining(String),
     /// A person decides about lost volumes.
     #[error(
-        "its volume is new or an older copy; put the original volume back, or set \
+        "its volume is new or an older copy; restore the original volume, or set \
         spec.remediation.lostVolume to Replace"
     )]
     ByHand,
     /// The chain would stop.
     #[error(
-        "{needed} of {size} validators would then have to take part, but only {up} do; bring these \
-         back first: {missing}"
+        "{needed} of {size} validators would then have to participate, but only {up} are up; bring \
+         these back first: {missing}"
     )]
     TooFew {
         /// How many validators there would be.

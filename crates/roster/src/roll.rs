@@ -284,7 +284,7 @@ pub fn call(roster: &Roster, sightings: &BTreeMap<NodeId, Sighting>) -> RollCall
 /// A member that contradicted the others and does not answer now: it stays evidence.
 fn still_dissenting(why: &str) -> (MemberState, Option<String>) {
     let message = format!(
-        "its chain hash was not the one that the others report, and now it does not answer \
+        "its chain hash was not the one that the others report, and now it does not respond \
         ({why}); keep its volume as evidence"
     );
     (MemberState::Dissenting, Some(message))
@@ -339,7 +339,7 @@ impl Judge<'_> {
         let head = self.agreement.head.as_ref().map_or(0, |head| head.sequence);
         match heard.map(|heard| heard.sequence).max() {
             None => {
-                let message = "it runs elsewhere, and no node of ours hears it";
+                let message = "it runs elsewhere, and no local node is connected to it";
                 (MemberState::Unreachable, Some(message.to_string()))
             }
             Some(at) if at.saturating_add(MAX_SKEW) < head => {
@@ -390,8 +390,8 @@ impl Judge<'_> {
         // Members that do not answer us may hear it: only what the answers prove counts.
         if others.saturating_sub(deaf) < self.needed() && !planted!(IsolatedCounts) {
             let message = format!(
-                "{heard} of {others} other validators hear it, {} are needed; is its network cut \
-                off from its peers?",
+                "{heard} of {others} other validators are connected to it, {} are needed; is its \
+                network cut off from its peers?",
                 self.needed()
             );
             return (MemberState::Isolated, Some(message));

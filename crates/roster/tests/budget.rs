@@ -199,7 +199,7 @@ fn those_who_stay_have_to_hear_each_other() {
     assert!(chain.roll().members.iter().all(roll::Member::votes));
     let denial = chain.allows(3).unwrap_err();
     let sentence = denial.to_string();
-    assert!(denial.blocks() && sentence.starts_with("prod-0 and prod-1 do not"), "{sentence}");
+    assert!(denial.blocks() && sentence.starts_with("prod-0 and prod-1 are not"), "{sentence}");
     assert_eq!(chain.next(&[0, 1, 2, 3]), Some(id(1)), "its restart may be the cure");
     assert_eq!(chain.allows(0), Ok(Allowance::QuorumStays));
     chain.accepted = true;
@@ -278,7 +278,7 @@ fn an_accepted_disruption_takes_one_at_a_time() {
     let Err(denial) = chain.allows(2) else { panic!() };
     let sentence = denial.to_string();
     assert!(sentence.contains("cretoai.io/accept-disruption"), "{sentence}");
-    assert!(sentence.contains("prod-0 (Down") && sentence.contains("nothing becomes final"));
+    assert!(sentence.contains("prod-0 (Down") && sentence.contains("nothing is finalized"));
     chain.accepted = true;
     assert_eq!(chain.allows(2), Ok(Allowance::Accepted));
     chain.down(1);

@@ -128,7 +128,7 @@ fn the_others_take_part_while_a_node_of_ours_hears_them() {
     let roll = alice.roll();
     assert_eq!(roll.participating(), 3);
     let dave = roll.member(NodeId(3)).unwrap();
-    assert_eq!(dave.state, MemberState::Unreachable, "it may vote all the same");
+    assert_eq!(dave.state, MemberState::Unreachable, "it may vote anyway");
     assert!(roll.absent().join(", ").contains("dave-0 (Unreachable: it runs elsewhere"));
 }
 

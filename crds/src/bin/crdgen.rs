@@ -24,7 +24,7 @@ fn main() -> Result<()> {
     for (path, fresh) in cretoai_crds::files()? {
         let full = arguments.root.join(&path);
         if arguments.write {
-            fs::create_dir_all(full.parent().context("the path has no folder")?)?;
+            fs::create_dir_all(full.parent().context("the path has no directory")?)?;
             fs::write(&full, &fresh).with_context(|| format!("cannot write {}", full.display()))?;
             println!("wrote {path} ({} bytes)", fresh.len());
         } else {

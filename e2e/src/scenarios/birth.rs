@@ -31,7 +31,7 @@ pub async fn install(lab: &mut Lab) -> Result<String> {
     let message =
         lab.cluster.condition("QuorumAvailable", "True", Duration::from_secs(120)).await?;
     let quorum = began.elapsed();
-    ensure!(message.contains("take part"), "QuorumAvailable=True says only: '{message}'");
+    ensure!(message.contains("participating"), "QuorumAvailable=True says only: '{message}'");
     let resource = lab.cluster.whole(Duration::from_secs(60)).await?;
     ensure!(
         resource.spec.replicas == 4,

@@ -175,7 +175,7 @@ pub async fn typed(lab: &mut Lab) -> Result<String> {
     let files =
         reported(lab, &folder.place("report.tar.gz")).await.context("kubectl creto report")?;
     all_well(lab, before.len()).await?;
-    let all = format!("{0} of {0} take part", before.len());
+    let all = format!("{0} of {0} are participating", before.len());
     until(WHOLE, &format!("the screen to say \"{all}\""), || async {
         let page = creto(lab, &["status", &cluster.name]).await?;
         Ok(if page.contains(&all) { Ok(()) } else { Err(page) })

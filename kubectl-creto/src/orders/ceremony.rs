@@ -27,18 +27,19 @@ use std::{
 /// The extensions of the files, in the order in which an owner makes them.
 const ENDS: [&str; 5] = [OFFER, SIGNATURE, GENESIS, ORDER, APPROVAL];
 
-/// The folder that the owners share.
+/// The directory that the owners share.
 #[derive(clap::Args, Clone, Debug)]
 pub struct Ceremony {
     /// The CretoCluster of this owner.
     pub name: String,
-    /// The folder with the files of all owners, such as a clone of a shared repository.
+    /// The directory with the files of all owners, such as a clone of a shared repository.
+    #[arg(value_name = "DIRECTORY")]
     pub folder: PathBuf,
-    /// Approve the chain, or later the order, with this id, so that the admin key signs it. The
-    /// status shows the id; compare it with the other owners first.
+    /// Approve the chain, or later the reconfiguration, with this id, so that the admin key signs
+    /// it. The status shows the id; compare it with the other owners first.
     #[arg(long, value_name = "ID")]
     pub sign: Option<String>,
-    /// Ask the other owners to admit the one with this admin key to the living chain. The status
+    /// Ask the other owners to admit the one with this admin key to the running chain. The status
     /// shows the key; compare it with the new owner first.
     #[arg(long, value_name = "KEY", conflicts_with = "expel")]
     pub admit: Option<String>,
@@ -66,7 +67,7 @@ impl Ceremony {
     }
 }
 
-/// Writes this owner's files into the folder, and takes the others' files from there.
+/// Writes this owner's files into the directory, and takes the others' files from there.
 pub async fn ceremony(scope: &Scope, wanted: &Ceremony) -> Result<(), Error> {
     let (name, trial) = (&wanted.name, wanted.trial);
     let parameters = trial.patch();
@@ -140,7 +141,7 @@ fn admin_of(offer: &str) -> Option<PublicKey> {
     Some(offer.admin)
 }
 
-/// The owners' files in a folder.
+/// The owners' files in a directory.
 fn files(folder: &Path) -> Result<BTreeMap<String, String>, Error> {
     let mut files = BTreeMap::new();
     for entry in fs::read_dir(folder).map_err(Error::file(folder))? {
@@ -154,7 +155,7 @@ fn files(folder: &Path) -> Result<BTreeMap<String, String>, Error> {
     Ok(files)
 }
 
-/// The changes that make the ConfigMap hold the other owners' files exactly as the folder does.
+/// The changes that make the ConfigMap hold the other owners' files exactly as the directory does.
 fn changes(
     there: &BTreeMap<String, String>,
     own: &[String],

@@ -88,7 +88,7 @@ fn confirm(yes: bool, trial: Trial, what: &str) -> Result<(), Error> {
     if !std::io::stdin().is_terminal() {
         return Err(Error::NobodyToAsk(what.into()));
     }
-    eprint!("{what}\nGo on? [y/N] ");
+    eprint!("{what}\nContinue? [y/N] ");
     let mut answer = String::new();
     std::io::stdin().lock().read_line(&mut answer)?;
     match answer.trim() {
@@ -101,7 +101,9 @@ fn confirm(yes: bool, trial: Trial, what: &str) -> Result<(), Error> {
 fn tell_pause(cluster: &CretoCluster) {
     if cluster.spec.paused {
         let name = cluster.name_any();
-        eprintln!("CretoCluster {name} is paused: the operator acts once spec.paused is false");
+        eprintln!(
+            "CretoCluster {name} is paused: reconciliation resumes once spec.paused is false"
+        );
     }
 }
 

@@ -14,10 +14,10 @@ use serde_json::json;
 pub struct Protocol {
     /// The CretoCluster.
     pub name: String,
-    /// The version, as `kubectl creto status` names it once all validators speak it.
+    /// The version, as `kubectl creto status` names it once all validators support it.
     #[arg(value_name = "VERSION")]
     pub protocol: u32,
-    /// Do not ask.
+    /// Skip the confirmation prompt.
     #[arg(long, short)]
     pub yes: bool,
     #[command(flatten)]
@@ -30,7 +30,7 @@ pub async fn protocol(scope: &Scope, wanted: &Protocol) -> Result<(), Error> {
     tell_pause(&scope.cluster(name).await?);
     let risk = format!(
         "There is no way back: once protocol version {protocol} is in force, releases that do not \
-         speak it cannot run the chain of {name} any more."
+         support it cannot run the chain of {name} any more."
     );
     confirm(wanted.yes, trial, &risk)?;
     let annotations = json!({ PROTOCOL_VERSION: protocol.to_string() });

@@ -14,7 +14,7 @@ use kube::ResourceExt;
 pub struct Replace {
     /// The pod of the validator.
     pub pod: String,
-    /// Do not ask.
+    /// Skip the confirmation prompt.
     #[arg(long, short)]
     pub yes: bool,
     #[command(flatten)]
@@ -40,7 +40,7 @@ pub async fn replace(scope: &Scope, wanted: &Replace) -> Result<(), Error> {
     };
     let risk = format!(
         "The volume of {claim} is deleted with the key and the records on it, unless its reclaim \
-         policy is Retain. {name} copies the chain from the others and takes its place with a new \
+         policy is Retain. {name} syncs the chain from the others and takes its place with a new \
          key.{signed} The old key is void from then on; until then, anybody who has it can still \
          use it."
     );

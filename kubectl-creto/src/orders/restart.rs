@@ -20,7 +20,7 @@ pub struct Restart {
     /// Restart it although the chain pauses meanwhile.
     #[arg(long)]
     pub force: bool,
-    /// Do not ask.
+    /// Skip the confirmation prompt.
     #[arg(long, short)]
     pub yes: bool,
     #[command(flatten)]

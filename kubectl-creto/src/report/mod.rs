@@ -49,7 +49,7 @@ const LARGEST: usize = 16 << 20;
 pub struct Report {
     /// The CretoCluster.
     pub name: String,
-    /// The archive. The default is NAME-report-TIME.tar.gz in this folder.
+    /// The archive. The default is NAME-report-TIME.tar.gz in this directory.
     #[arg(long, value_name = "FILE")]
     pub file: Option<PathBuf>,
 }

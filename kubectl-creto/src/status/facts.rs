@@ -108,12 +108,12 @@ pub(super) fn operator(seen: &Seen) -> String {
     let namespace = &operator.namespace;
     match (&operator.holder, operator.renewed) {
         (Some(holder), Some(renewed)) if seen.now.duration_since(renewed) <= ACTS => {
-            format!("{holder} in namespace {namespace} acts")
+            format!("{holder} in namespace {namespace} is the leader")
         }
         (Some(holder), Some(renewed)) => format!(
-            "none acts: {holder} in namespace {namespace} last renewed its lease {} ago",
+            "no leader: {holder} in namespace {namespace} last renewed its lease {} ago",
             ago(seen.now, renewed)
         ),
-        _ => format!("none acts: nobody holds the lease in namespace {namespace}"),
+        _ => format!("no leader: nobody holds the lease in namespace {namespace}"),
     }
 }

@@ -200,7 +200,7 @@ fn member(
         notes.push("leads".to_owned());
     }
     if suspected {
-        notes.push("SUSPECTED: the chain holds proof that it broke the protocol".to_owned());
+        notes.push("SUSPECTED: the chain holds proof that it violated the protocol".to_owned());
     }
     notes.extend(trouble.as_ref().map(|trouble| trouble.sentence().to_owned()));
     notes.extend(about(known, fresh, &trouble, seen));
@@ -240,6 +240,6 @@ fn about(
         notes.extend(known.message.clone());
     }
     let since = known.absent_since.as_ref();
-    notes.extend(since.map(|since| format!("away for {}", ago(seen.now, since.0))));
+    notes.extend(since.map(|since| format!("absent for {}", ago(seen.now, since.0))));
     notes
 }

@@ -345,7 +345,7 @@ fn headline(
     let away = i32::try_from(away).unwrap_or(i32::MAX);
     match participating {
         Some(there) if there >= required && *required > 0 => {
-            let told = format!("{there} of {size} validators say that they are ready");
+            let told = format!("{there} of {size} validators report that they are ready");
             ("True", format!("{told}, {required} are needed; {silence}"))
         }
         _ if *required > 0 && seen.pods.is_ok() && size.saturating_sub(away) < *required => {
@@ -354,7 +354,7 @@ fn headline(
         }
         there => {
             let there = there.unwrap_or_default();
-            let told = format!("{there} of {size} validators answer that they are ready");
+            let told = format!("{there} of {size} validators report that they are ready");
             ("Unknown", format!("{told}; {silence}"))
         }
     }

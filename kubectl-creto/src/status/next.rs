@@ -60,7 +60,7 @@ fn blocked_backup(seen: &Seen) -> Option<Step> {
 fn operator(seen: &Seen, word: &Word) -> Option<Step> {
     let Word::Old { .. } = word else { return None };
     let pods = format!("kubectl get pods -l app.kubernetes.io/name=creto-operator{}", seen.way);
-    let why = "no operator is active: the chain goes on without one, but nothing is repaired \
+    let why = "no operator is active: the chain keeps running without one, but nothing is repaired \
                meanwhile";
     Some(match &seen.operator {
         Ok(operator) => Step::new(format!("{pods} -n {}", operator.namespace), why),
@@ -69,7 +69,7 @@ fn operator(seen: &Seen, word: &Word) -> Option<Step> {
             format!("{pods} -A"),
             format!(
                 "it is not known whether an operator is active ({unseen}): without one the chain \
-                 goes on, but nothing is repaired"
+                 keeps running, but nothing is repaired"
             ),
         ),
     })
@@ -113,7 +113,7 @@ fn about_member(seen: &Seen, account: &Account, member: &Member) -> Option<Step>
             Some(_) => "is run by another owner",
             None => "runs outside of Kubernetes",
         };
-        let why = || format!("{pod} {whose}, and no node here hears it: ask there");
+        let why = || format!("{pod} {whose}, and no local node is connected to it: check it there");
         return (!member.takes_part).then(|| Step { command: None, why: why() });
     }
     if member.suspected || member.state == "Dissenting" {
@@ -129,18 +129,18 @@ fn about_member(seen: &Seen, account: &Account, member: &Member) -> Option<Step>
     Some(match &*member.state {
         "Isolated" => Step::new(
             format!("kubectl get networkpolicies{flags}"),
-            "nodes run, but too few peers hear them: see what blocks UDP port 9001",
+            "nodes run, but too few peers are connected to them: see what blocks UDP port 9001",
         ),
         "Silent" | "Unreachable" | "Down" => Step::new(
             format!("kubectl creto logs {name} {pod}{flags} --since 15m"),
-            format!("{pod} does not answer the operator; the last lines of its log may say why"),
+            format!("{pod} does not respond the operator; the last lines of its log may say why"),
         ),
         "Stale" | "Foreign" if alerts => Step::new(
             format!(
                 "kubectl patch creto {name}{flags} --type merge -p \
                  '{{\"spec\":{{\"remediation\":{{\"lostVolume\":\"Replace\"}}}}}}'"
             ),
-            format!("gives {pod} a new key, if its original volume cannot be put back"),
+            format!("gives {pod} a new key, if its original volume cannot be restored"),
         ),
         _ => return None,
     })
@@ -155,7 +155,7 @@ fn about_reason(seen: &Seen, account: &Account, reason: &str) -> Option<Step> {
             format!(
                 "kubectl patch creto {name}{flags} --type merge -p '{{\"spec\":{{\"paused\":false}}}}'"
             ),
-            "lets the operator act again",
+            "resumes reconciliation",
         ),
         "Hibernated" => Step::new(
             format!(
@@ -179,8 +179,8 @@ fn about_reason(seen: &Seen, account: &Account, reason: &str) -> Option<Step> {
             format!(
                 "kubectl annotate creto {name}{flags} --overwrite cretoai.io/accept-disruption={generation}"
             ),
-            "goes on even if the chain pauses meanwhile; it is better to bring back the pods named \
-             above",
+            "proceeds even if the chain pauses meanwhile; it is better to bring back the pods \
+             named above",
         ),
         "RolloutStalled" => Step::new(
             format!("kubectl creto logs {name}{flags} --since 15m"),
@@ -188,7 +188,7 @@ fn about_reason(seen: &Seen, account: &Account, reason: &str) -> Option<Step> {
         ),
         "PodsRefused" => Step::new(
             format!("kubectl describe statefulset {name}{flags}"),
-            "the API server refuses pods because of a quota or a policy",
+            "the API server rejects pods because of a quota or a policy",
         ),
         "GatewayNotReady" => Step::new(
             format!(
@@ -203,9 +203,9 @@ fn about_reason(seen: &Seen, account: &Account, reason: &str) -> Option<Step> {
              the disks are full",
         ),
         "ValidatorsBlocked" | "SignatureAsked" if is_shared => Step::new(
-            format!("kubectl creto ceremony {name} FOLDER{flags}"),
-            "exchanges orders and signatures with the other owners; --sign ID signs what another \
-             one asks for, and --admit KEY proposes a new owner",
+            format!("kubectl creto ceremony {name} DIRECTORY{flags}"),
+            "exchanges reconfigurations and signatures with the other owners; --sign ID signs what \
+             another one asks for, and --admit KEY proposes a new owner",
         ),
         "ConsensusStalled" => Step::new(
             format!("kubectl creto report {name}{flags}"),
@@ -214,7 +214,7 @@ fn about_reason(seen: &Seen, account: &Account, reason: &str) -> Option<Step> {
         ),
         "ChainDivided" => Step::new(
             format!("kubectl creto report {name}{flags}"),
-            "stop the clients first: validators contradict each other",
+            "stop the clients first: validators report conflicting chain hashes",
         ),
         "BackupLate" | "DestinationChanged" => Step::new(
             format!("kubectl creto backup {name}{flags} --wait"),
@@ -270,8 +270,8 @@ fn rest(seen: &Seen, account: &Account) -> Step {
     {
         return Step::new(
             format!("kubectl creto protocol {name} {protocol}{flags}"),
-            "raises the protocol version for good; do it once you are sure that you need no older \
-             release again",
+            "raises the protocol version permanently; do it once you are sure that you need no \
+             older release again",
         );
     }
     if seen.cluster.spec.backup.is_none() {

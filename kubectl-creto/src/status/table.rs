@@ -93,15 +93,15 @@ pub fn page(account: &Account, now: Timestamp, colour: bool) -> String {
 fn quorum(account: &Account) -> String {
     let counts = &account.quorum;
     let Some(participating) = counts.participating else {
-        return format!("not known how many of {} validators take part", counts.size);
+        return format!("not known how many of {} validators are participating", counts.size);
     };
-    let mut told = format!("{participating} of {} take part", counts.size);
+    let mut told = format!("{participating} of {} are participating", counts.size);
     if counts.required > 0 {
         told += &format!(", {} are needed", counts.required);
     }
     match counts.may_fail {
         None => {}
-        Some(_) if participating < counts.required => told += ": nothing becomes final",
+        Some(_) if participating < counts.required => told += ": nothing is finalized",
         Some(0) => told += "; NO MORE may fail now",
         Some(spare) => told += &format!("; {spare} more may fail now"),
     }
@@ -110,7 +110,7 @@ fn quorum(account: &Account) -> String {
 
 fn chain(account: &Account, now: Timestamp) -> String {
     let chain = &account.chain;
-    let Some(id) = &chain.id else { return "not born yet".into() };
+    let Some(id) = &chain.id else { return "not bootstrapped yet".into() };
     let mut told = match (chain.sequence, &chain.decided_at) {
         (Some(sequence), Some(at)) => {
             format!("sequence {sequence}, decided {} ago", ago(now, at.0))

@@ -112,14 +112,14 @@ fn a_whole_cluster_is_one_screen_with_nothing_to_do() {
     let account = account(&seen);
     let page = page(&account, seen.now, false);
     let expected = "\
-prod in namespace team is ready: 4 of 4 validators take part, 3 are needed
+prod in namespace team is ready: 4 of 4 validators are participating, 3 are needed
 
-Quorum    4 of 4 take part, 3 are needed; 1 more may fail now
+Quorum    4 of 4 are participating, 3 are needed; 1 more may fail now
 Chain     sequence 1000, decided 3s ago, epoch 0, view 0; id 5a3c000000000000000000000000000000000000000000000000000000000001
 Backup    prod-backup-29700120 is 17h old and verified, up to sequence 900
 Storage   no volumes
 Keys      valid; the oldest is 9d old
-Operator  creto-operator-1 in namespace creto-system acts
+Operator  creto-operator-1 in namespace creto-system is the leader
 
 POD     HOST    STATE      LAG  VERSION  KEY  RESTARTS  NOTE
 prod-0  host-0  Validator  0    0.1.0    9d   0         leads
@@ -159,7 +159,10 @@ fn nodes_that_run_and_do_not_hear_each_other_point_to_the_network() {
     assert_eq!((account.ready, account.quorum.participating), ("False", Some(0)));
     assert_eq!(commands(&account), ["kubectl get networkpolicies -n team"]);
     let page = page(&account, seen.now, false);
-    assert!(page.contains("0 of 4 take part, 3 are needed: nothing becomes final"), "{page}");
+    assert!(
+        page.contains("0 of 4 are participating, 3 are needed: nothing is finalized"),
+        "{page}"
+    );
 }
 
 #[test]
@@ -169,7 +172,7 @@ fn an_operator_that_stopped_makes_its_word_old_and_the_nodes_count() {
     seen.way = " --context far".into();
     // The operator still claims that all is well; since then two nodes fell silent.
     for pod in ["prod-2", "prod-3"] {
-        seen.answers.insert(pod.into(), Err("port 8080 gave no answer within 3 s".into()));
+        seen.answers.insert(pod.into(), Err("port 8080 did not respond within 3 s".into()));
     }
     let account = account(&seen);
     assert_eq!((account.ready, account.quorum.participating), ("Unknown", Some(2)));

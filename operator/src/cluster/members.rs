@@ -108,7 +108,8 @@ pub fn candidates(view: &View, roll: &RollCall, now_ms: u64) -> Vec<Candidate> {
         };
         let (state, message) = match newcomer {
             Some(newcomer) if view.is_spent(&newcomer.key) => {
-                let why = "its volume holds the key of a validator that left; it makes a new one";
+                let why =
+                    "its volume holds the key of a validator that left; it generates a new one";
                 (MemberState::Waiting, Some(why.to_string()))
             }
             Some(newcomer) => {
@@ -138,12 +139,12 @@ pub fn candidates(view: &View, roll: &RollCall, now_ms: u64) -> Vec<Candidate> {
 /// The account of a node that is no validator, whatever it calls itself.
 fn newcomer_account(newcomer: &Newcomer) -> Account {
     let learns = newcomer.status.chain_id.is_some();
-    let does = if learns { "it copies the chain" } else { "it waits for the genesis" };
+    let does = if learns { "it is syncing the chain" } else { "it waiting for the genesis" };
     Account {
         role: if learns { account::Role::Learner } else { account::Role::Waiting },
         storage_low: false,
         ready: false,
-        waits_for: format!("its key is no validator's yet; {does}"),
+        waits_for: format!("its key is not a validator key yet; {does}"),
         ..account(&newcomer.status)
     }
 }
@@ -227,7 +228,7 @@ fn account(status: &NodeStatus) -> Account {
 fn without_status(view: &View, ordinal: usize, seen: &Sighting) -> (MemberState, Option<String>) {
     match view.reports.get(&ordinal) {
         Some(Report::Attested(_)) => {
-            (MemberState::Waiting, Some("attested, waits for the genesis".to_string()))
+            (MemberState::Waiting, Some("attested, waiting for the genesis".to_string()))
         }
         Some(Report::Status(_) | Report::Newcomer(_)) => (MemberState::Waiting, None),
         Some(Report::Refused(why)) => (MemberState::Foreign, Some(why.clone())),

@@ -76,7 +76,7 @@ pub fn preflight(view: &View) -> Option<Preflight> {
         ),
         (
             &slow,
-            "10 ms are expected; make another CretoCluster with a faster \
+            "10 ms are expected; create another CretoCluster with a faster \
              spec.storage.storageClassName, which is immutable",
         ),
         (&off, "synchronise the clocks of the hosts"),
@@ -85,8 +85,8 @@ pub fn preflight(view: &View) -> Option<Preflight> {
     let told: Vec<String> =
         told.map(|(found, fix)| format!("{}: {fix}", found.join(", "))).collect();
     let mut figures = format!(
-        "before the chain began, a synced write took at most {slowest} ms, and clocks differed by \
-         at most {farthest} ms"
+        "before bootstrap, a synced write took at most {slowest} ms, and clocks differed by at \
+         most {farthest} ms"
     );
     if let Some(longest) = pairs.values().min() {
         figures += &format!("; datagrams of {longest} bytes passed between all pods");

@@ -101,7 +101,7 @@ pub fn unavailable(view: &View) -> BTreeMap<&'static str, String> {
         } else if key.kind == Kind::HTTPRoute {
             resources::unrouted(&view.cluster, live)?
         } else if live.is_none() {
-            format!("{key} is not there yet; Progressing says why if it cannot be made")
+            format!("{key} does not exist yet; Progressing says why if it cannot be created")
         } else {
             return None;
         };

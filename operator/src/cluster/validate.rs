@@ -87,20 +87,21 @@ pub enum Invalid {
     AdminSecret(String),
     /// The spec has fields that a chain of several owners cannot use.
     #[error(
-        "spec.members.chain goes with none of spec.api, spec.bootstrap, spec.keys.admin.replaces \
-        and replacesSigner: a gateway compares more nodes than one owner has, and one owner alone \
-        neither restores a chain nor exchanges an admin key; remove the other field"
+        "spec.members.chain cannot be combined with spec.api, spec.bootstrap, \
+        spec.keys.admin.replaces or replacesSigner: a gateway compares more nodes than one owner \
+        has, and one owner alone can neither restore a chain nor replace an admin key; remove the \
+        other field"
     )]
     Members,
     /// An owner who leaves can no longer give the order by which its own admin key goes.
     #[error(
-        "spec.members.expels names another owner; to leave the chain, have one of the others name \
-        you"
+        "spec.members.expels must name another owner; to leave the chain, have one of the others \
+        name you"
     )]
     Expels,
     /// An address is not valid, so that no node would start with it.
     #[error(
-        "{0:?} in spec.members is no address with a port from 1 to 65535; write \
+        "{0:?} in spec.members is not an address with a port from 1 to 65535; write \
         spec.members.address as 203.0.113.7:9001, and spec.members.peers as \
         /dns/creto.bob.example/udp/9001/quic or /ip4/192.0.2.1/udp/9001/quic"
     )]
@@ -119,15 +120,15 @@ pub enum Invalid {
     },
     /// Pods and machines that together make no chain.
     #[error(
-        "spec.replicas and spec.members.external make {0} validators, and a chain begins with 1 or \
+        "spec.replicas and spec.members.external make {0} validators, and a chain starts with 1 or \
         3 to {MAX_MEMBERS}; change one of the two"
     )]
     Count(usize),
     /// A gateway that would believe nothing, because it reaches too few validators.
     #[error(
-        "spec.api asks for a gateway, which believes what {needed} validators of this chain report \
-        alike, and it reaches only the {pods} pods; raise spec.replicas, or remove spec.api or a \
-        part of spec.members.external"
+        "spec.api asks for a gateway, which needs matching responses from {needed} validators, and \
+        reaches only the {pods} pods; raise spec.replicas, or remove spec.api or a part of \
+        spec.members.external"
     )]
     Gateway {
         /// How many validators have to report the same.

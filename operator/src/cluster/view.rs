@@ -384,7 +384,7 @@ impl View {
             format!(
                 "the operator's clock is {} s {way} those of {needed} validators or more; \
                  synchronise the clocks of the hosts, because the operator counts by its own for \
-                 how long a pod has been ready or away",
+                 how long a pod has been ready or absent",
                 off_ms / 1_000
             )
         })

@@ -98,8 +98,8 @@ impl Candidate {
             match timeout(self.terms.request, self.attempt(&mut seen)).await {
                 Ok(Ok(true)) => return asked,
                 Ok(Ok(false)) => {}
-                Ok(Err(error)) => warn!(%error, "cannot use the lease {MANAGER}; tries again"),
-                Err(_) => warn!("the API server did not answer about the lease; tries again"),
+                Ok(Err(error)) => warn!(%error, "cannot use the lease {MANAGER}; retrying"),
+                Err(_) => warn!("the API server did not respond to a lease request; retrying"),
             }
             sleep(self.terms.renew_every).await;
         }
@@ -117,8 +117,8 @@ impl Candidate {
                 Ok(Ok(Some(false))) => return Lost::Taken,
                 // Somebody else wrote it: the next look tells.
                 Ok(Ok(None)) => {}
-                Ok(Err(error)) => warn!(%error, "the lease was not renewed; tries again"),
-                Err(_) => warn!("the API server did not answer about the lease; tries again"),
+                Ok(Err(error)) => warn!(%error, "the lease was not renewed; retrying"),
+                Err(_) => warn!("the API server did not respond to a lease request; retrying"),
             }
             if Instant::now() >= renewed + self.terms.stop_after {
                 return Lost::Unconfirmed;
@@ -137,10 +137,10 @@ impl Candidate {
             self.write(&lease, json!({ "holderIdentity": "" })).await
         };
         match timeout(self.terms.request, give_back).await {
-            Ok(Ok(true)) => info!("gave the lease back"),
+            Ok(Ok(true)) => info!("released the lease"),
             Ok(Ok(false)) => {}
-            Ok(Err(error)) => warn!(%error, "the lease was not given back; it ends by itself"),
-            Err(_) => warn!("the lease was not given back in time; it ends by itself"),
+            Ok(Err(error)) => warn!(%error, "the lease was not released; it will expire"),
+            Err(_) => warn!("the lease was not released in time; it will expire"),
         }
     }
 

@@ -150,7 +150,7 @@ pub fn unexposed(cluster: &Cluster, live: &BTreeMap<Key, Value>) -> Option<Strin
     let waits = asked && !is_exposed(cluster, live) && !is_guarded(cluster, live);
     waits.then(|| {
         format!(
-            "Service {} stays ClusterIP until all pods of the gateway ask for tokens; they need \
+            "Service {} stays ClusterIP until all pods of the gateway require tokens; they need \
              the Secret that spec.api.tokens names",
             cluster.names.api()
         )

@@ -39,7 +39,7 @@ pub fn unrouted(cluster: &Cluster, live: Option<&Value>) -> Option<String> {
     let route = cluster.spec.api.as_ref()?.service.route.as_ref()?;
     let name = cluster.names.api();
     let Some(live) = live else {
-        return Some(format!("HTTPRoute {name} is made once the gateway's pods ask for tokens"));
+        return Some(format!("HTTPRoute {name} is created once the gateway's pods require tokens"));
     };
     let answers = live.pointer("/status/parents").cloned().unwrap_or_default();
     let answers: Vec<Answer> = serde_json::from_value(answers).unwrap_or_default();
@@ -64,11 +64,12 @@ pub fn unrouted(cluster: &Cluster, live: Option<&Value>) -> Option<String> {
         let (gateway, _) = place(parent);
         match refusal {
             Some(Condition { reason, message, .. }) => {
-                Some(format!("Gateway {gateway} refuses HTTPRoute {name}: {message} ({reason})"))
+                Some(format!("Gateway {gateway} rejects HTTPRoute {name}: {message} ({reason})"))
             }
             None if is_accepted => None,
             None => Some(format!(
-                "Gateway {gateway} has not answered to HTTPRoute {name}; see whether it is there"
+                "Gateway {gateway} has not reported a status for HTTPRoute {name}; check that it \
+                 exists"
             )),
         }
     })
@@ -153,12 +154,12 @@ mod tests {
             json!([answer(&public, "Accepted", "True", 1)]),
             json!([answer(&other, "Accepted", "True", 2)]),
         ] {
-            assert!(told(silent).contains("Gateway edge/public has not answered"));
+            assert!(told(silent).contains("Gateway edge/public has not reported"));
         }
-        assert!(told(json!([accepted])).contains("Gateway apps/internal has not answered"));
+        assert!(told(json!([accepted])).contains("Gateway apps/internal has not reported"));
         for kind in ["Accepted", "ResolvedRefs"] {
             let told = told(json!([accepted, answer(&internal, kind, "False", 2)]));
-            let words = "Gateway apps/internal refuses HTTPRoute prod-api: no listener takes \
+            let words = "Gateway apps/internal rejects HTTPRoute prod-api: no listener takes \
                          routes of apps (NotAllowedByListeners)";
             assert_eq!(told, words);
         }

@@ -79,7 +79,7 @@ async fn count(clusters: &[Api<CretoCluster>]) -> Option<usize> {
                 all = Some(all.unwrap_or_default().saturating_add(found));
             }
             Err(error) => warn!(%error, "cannot list CretoClusters; is the chart creto-crds \
-                installed, and is the operator's role bound? tries again"),
+                installed, and is the operator's role bound? retrying"),
         }
     }
     all
@@ -120,7 +120,7 @@ async fn lead(
         .unwrap_or_else(|| format!("{MANAGER}-{:016x}", rand::random::<u64>()));
     let leases = Api::namespaced(clients.lease.clone(), &arguments.lease_namespace);
     let candidate = Candidate::new(leases, identity.clone(), Terms::OPERATOR);
-    info!(identity, "waits for the lease");
+    info!(identity, "waiting for the lease");
     let Some(since) = candidate.acquire_unless(raised(stop.clone())).await else { return Ok(()) };
     info!(identity, "leads");
     health.leads(true);
@@ -143,8 +143,8 @@ async fn lead(
     health.leads(false);
     kept.abort();
     if let Some(lost) = lost {
-        error!(%lost, "leads no more");
-        bail!("leads no more: {lost}");
+        error!(%lost, "leadership lost");
+        bail!("leadership lost: {lost}");
     }
     candidate.release().await;
     Ok(())

@@ -213,5 +213,5 @@ async fn a_request_that_nobody_answers_ends() {
     let clients = clients(&listener, Duration::from_millis(50));
     let pods = Api::<Pod>::default_namespaced(clients.requests);
     let answer = tokio::time::timeout(Duration::from_secs(5), pods.get("prod-0")).await;
-    assert!(answer.expect("it waits for ever").is_err());
+    assert!(answer.expect("it waiting for ever").is_err());
 }

@@ -137,7 +137,7 @@ async fn drive<T, E: std::error::Error + 'static>(
     while let Some(pass) = passes.next().await {
         if let Err(controller::Error::QueueError(error)) = pass {
             let error = watch_message(&error);
-            warn!(error, "a watch failed; it is tried again");
+            warn!(error, "a watch failed; retrying");
             health.watch_failed(error);
         }
     }

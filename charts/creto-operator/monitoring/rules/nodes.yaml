@@ -14,7 +14,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: Payloads of {{ $labels.namespace }}/{{ $labels.creto }} become final late
+          summary: Payloads of {{ $labels.namespace }}/{{ $labels.creto }} are finalized slowly
           description: The 99th percentile of the time to finality is
             {{ $value | humanizeDuration }}; the threshold is 1 s.
           runbook_url: docs/runbooks/HighFinalityLatency.md
@@ -30,7 +30,7 @@ groups:
           severity: critical
         annotations:
           summary: Consensus of {{ $labels.namespace }}/{{ $labels.creto }} has stalled
-          description: No vertex became final in 5 minutes although payloads were waiting all the
+          description: No vertex was finalized in 5 minutes although payloads were waiting all the
             time.
           runbook_url: docs/runbooks/ConsensusStalled.md
 
@@ -53,8 +53,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: Member {{ $labels.node_id }} of {{ $labels.namespace }}/{{ $labels.creto }}
-            breaks the protocol
+          summary: Member {{ $labels.node_id }} of {{ $labels.namespace }}/{{ $labels.creto }} is
+            violating the protocol
           description: The other members counted violations of type {{ $labels.type }} by member
             {{ $labels.node_id }}.
           runbook_url: docs/runbooks/ByzantineNodeDetected.md
@@ -65,7 +65,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: The chain holds proof against member {{ $labels.node_id }} of
+          summary: The chain holds evidence against member {{ $labels.node_id }} of
             {{ $labels.namespace }}/{{ $labels.creto }}
           description: Its reputation is {{ $value }} of 10 and does not recover; at 2 it is banned.
           runbook_url: docs/runbooks/MemberDistrusted.md
@@ -86,8 +86,9 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: No node of {{ $labels.namespace }}/{{ $labels.creto }} answers Prometheus
-          description: For 5 minutes none has told its metrics. Nothing becomes final if none runs.
+          summary: No node of {{ $labels.namespace }}/{{ $labels.creto }} responds to Prometheus
+          description: No node has been scraped for 5 minutes. If none is running, nothing is
+            finalized.
           runbook_url: docs/runbooks/NodesAbsent.md
 
       # Members that can vote: heard lately, and not on an older copy of their volume. A ban takes
@@ -104,8 +105,8 @@ groups:
           severity: critical
         annotations:
           summary: '{{ $labels.namespace }}/{{ $labels.creto }} has no quorum'
-          description: No node hears more than {{ $value }} members that vote, which are too few
-            to decide. Nothing becomes final.
+          description: No node is connected to more than {{ $value }} voting members, which is not a
+            quorum. Nothing is finalized.
           runbook_url: docs/runbooks/QuorumLost.md
 
       # Where all members are needed at any time, as in a cluster of one or three, this does not
@@ -126,8 +127,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: '{{ $labels.namespace }}/{{ $labels.creto }} loses its quorum with the next
-            member'
+          summary: '{{ $labels.namespace }}/{{ $labels.creto }} loses its quorum if one more member
+            fails'
           description: Only {{ $value }} members vote, and all of them are needed for a decision.
           runbook_url: docs/runbooks/QuorumAtRisk.md
 
@@ -142,8 +143,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'Members of {{ $labels.namespace }}/{{ $labels.creto }} that take part but may
-            not vote: {{ $value }}'
+          summary: 'Members of {{ $labels.namespace }}/{{ $labels.creto }} that are connected but
+            may not vote: {{ $value }}'
           description: Their volumes are older copies.
           runbook_url: docs/runbooks/StaleVolume.md
 
@@ -171,8 +172,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: '{{ $labels.namespace }}/{{ $labels.pod }} does not hear all members'
-          description: 'Number of members that another node hears but this one does not:
+          summary: '{{ $labels.namespace }}/{{ $labels.pod }} is not connected to all members'
+          description: 'Number of members that another node is connected to but this one is not:
             {{ $value }}.'
           runbook_url: docs/runbooks/MemberIsolated.md
 
@@ -223,7 +224,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: '{{ $labels.namespace }}/{{ $labels.creto }} changes its leader again and again'
+          summary: '{{ $labels.namespace }}/{{ $labels.creto }} changes its leader repeatedly'
           description: A node entered {{ $value | humanize }} views in 10 minutes.
           runbook_url: docs/runbooks/ViewChurn.md
 
@@ -259,8 +260,8 @@ groups:
           severity: critical
         annotations:
           summary: The volume of {{ $labels.namespace }}/{{ $labels.pod }} is filling up
-          description: Less than a tenth of it is free, or it will be full within a day if it goes
-            on as in the last 6 hours.
+          description: Less than a tenth of it is free, or it will be full within a day at the rate
+            of the last 6 hours.
           runbook_url: docs/runbooks/DiskFilling.md
 
       - alert: StorageReserveReached
@@ -314,9 +315,9 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: 'A renewal fails at a gateway of {{ $labels.namespace }}/{{ $labels.creto }}:
+          summary: 'A reload fails at a gateway of {{ $labels.namespace }}/{{ $labels.creto }}:
             {{ $labels.file }}'
-          description: The gateway goes on with the last good content, which may expire.
+          description: The gateway keeps the last valid content, which may expire.
           runbook_url: docs/runbooks/GatewayReloadFails.md
 
       # Whatever renews certificates does so when a third of their time is left. People need a week.

@@ -15,7 +15,7 @@ groups:
           severity: warning
         annotations:
           summary: The operator in {{ $labels.namespace }} fails for every CretoCluster
-          description: No pass has ended well for over 10 minutes.
+          description: No reconcile has succeeded for over 10 minutes.
           runbook_url: docs/runbooks/OperatorNotReconciling.md
 
       # The operator may do its work for all other CretoClusters.
@@ -25,8 +25,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: The operator in {{ $labels.namespace }} cannot go on with a CretoCluster
-          description: 'Number of CretoClusters that wait for a person: {{ $value }}.'
+          summary: The operator in {{ $labels.namespace }} cannot proceed with a CretoCluster
+          description: 'Number of CretoClusters that need intervention: {{ $value }}.'
           runbook_url: docs/runbooks/ClusterStuck.md
 
       - alert: OperatorWatchesFail
@@ -74,7 +74,7 @@ groups:
           severity: warning
         annotations:
           summary: No operator in {{ $labels.namespace }} holds the lease
-          description: Chains go on, but nobody looks after them.
+          description: Chains keep running, but are not reconciled.
           runbook_url: docs/runbooks/OperatorWithoutLeader.md
 
       # There may be one in several namespaces, and Prometheus only remembers which there were.
@@ -87,7 +87,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: The operator{{ with $labels.namespace }} in {{ . }}{{ end }} is not there
-          description: Prometheus has seen no metric of it for 10 minutes. Chains go on, but
-            nobody looks after them.
+          summary: The operator{{ with $labels.namespace }} in {{ . }}{{ end }} is absent
+          description: Prometheus has seen no metric of it for 10 minutes. Chains keep running, but
+            are not reconciled.
           runbook_url: docs/runbooks/OperatorAbsent.md

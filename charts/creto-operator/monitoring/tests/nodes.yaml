@@ -25,7 +25,7 @@ tests:
               description: 'The 99th percentile of the time to finality is 1.99s; the threshold is
                 1 s.'
               runbook_url: 'docs/runbooks/HighFinalityLatency.md'
-              summary: 'Payloads of n/prod become final late'
+              summary: 'Payloads of n/prod are finalized slowly'
   - name: an idle chain has no finality to be late
     interval: 1m
     input_series:
@@ -57,7 +57,7 @@ tests:
         exp_alerts:
           - exp_labels: { namespace: 'n', creto: 'prod', severity: 'critical' }
             exp_annotations:
-              description: 'No vertex became final in 5 minutes although payloads were waiting all
+              description: 'No vertex was finalized in 5 minutes although payloads were waiting all
                 the time.'
               runbook_url: 'docs/runbooks/ConsensusStalled.md'
               summary: 'Consensus of n/prod has stalled'
@@ -93,7 +93,7 @@ tests:
             exp_annotations:
               description: 'The other members counted violations of type equivocation by member 2.'
               runbook_url: 'docs/runbooks/ByzantineNodeDetected.md'
-              summary: 'Member 2 of n/prod breaks the protocol'
+              summary: 'Member 2 of n/prod is violating the protocol'
       - eval_time: 28m
         alertname: ByzantineNodeDetected
         exp_alerts: []
@@ -104,7 +104,7 @@ tests:
             exp_annotations:
               description: 'The other members counted violations of type malformed by member 3.'
               runbook_url: 'docs/runbooks/ByzantineNodeDetected.md'
-              summary: 'Member 3 of n/prod breaks the protocol'
+              summary: 'Member 3 of n/prod is violating the protocol'
       - eval_time: 45m
         alertname: ByzantineNodeDetected
         exp_alerts: []
@@ -135,7 +135,7 @@ tests:
             exp_annotations:
               description: 'The other members counted violations of type vertex_fork by member 1.'
               runbook_url: 'docs/runbooks/ByzantineNodeDetected.md'
-              summary: 'Member 1 of n/prod breaks the protocol'
+              summary: 'Member 1 of n/prod is violating the protocol'
   - name: a pod that comes back with another address counts old evidence again
     interval: 1m
     input_series:
@@ -156,7 +156,7 @@ tests:
             exp_annotations:
               description: 'The other members counted violations of type vertex_fork by member 1.'
               runbook_url: 'docs/runbooks/ByzantineNodeDetected.md'
-              summary: 'Member 1 of n/prod breaks the protocol'
+              summary: 'Member 1 of n/prod is violating the protocol'
   - name: proof stands against a member
     interval: 1m
     input_series:
@@ -175,7 +175,7 @@ tests:
             exp_annotations:
               description: 'Its reputation is 9 of 10 and does not recover; at 2 it is banned.'
               runbook_url: 'docs/runbooks/MemberDistrusted.md'
-              summary: 'The chain holds proof against member 1 of n/prod'
+              summary: 'The chain holds evidence against member 1 of n/prod'
   - name: all pods are gone, and all that they told with them
     interval: 1m
     input_series:
@@ -196,10 +196,10 @@ tests:
         exp_alerts:
           - exp_labels: { namespace: 'n', creto: 'prod', severity: 'critical' }
             exp_annotations:
-              description: 'For 5 minutes none has told its metrics. Nothing becomes final if none
-                runs.'
+              description: 'No node has been scraped for 5 minutes. If none is running, nothing is
+                finalized.'
               runbook_url: 'docs/runbooks/NodesAbsent.md'
-              summary: 'No node of n/prod answers Prometheus'
+              summary: 'No node of n/prod responds to Prometheus'
       - eval_time: 55m
         alertname: NodesAbsent
         exp_alerts: []
@@ -240,16 +240,16 @@ tests:
         exp_alerts:
           - exp_labels: { namespace: 'n', creto: 'dead', severity: 'critical' }
             exp_annotations:
-              description: 'For 5 minutes none has told its metrics. Nothing becomes final if none
-                runs.'
+              description: 'No node has been scraped for 5 minutes. If none is running, nothing is
+                finalized.'
               runbook_url: 'docs/runbooks/NodesAbsent.md'
-              summary: 'No node of n/dead answers Prometheus'
+              summary: 'No node of n/dead responds to Prometheus'
           - exp_labels: { namespace: 'n', creto: 'hidden', severity: 'critical' }
             exp_annotations:
-              description: 'For 5 minutes none has told its metrics. Nothing becomes final if none
-                runs.'
+              description: 'No node has been scraped for 5 minutes. If none is running, nothing is
+                finalized.'
               runbook_url: 'docs/runbooks/NodesAbsent.md'
-              summary: 'No node of n/hidden answers Prometheus'
+              summary: 'No node of n/hidden responds to Prometheus'
   - name: a new pod copies a chain that had seven members once and has four now
     interval: 1m
     input_series:
@@ -348,7 +348,7 @@ tests:
             exp_annotations:
               description: 'Only 3 members vote, and all of them are needed for a decision.'
               runbook_url: 'docs/runbooks/QuorumAtRisk.md'
-              summary: 'n/prod loses its quorum with the next member'
+              summary: 'n/prod loses its quorum if one more member fails'
       - eval_time: 26m
         alertname: QuorumLost
         exp_alerts: []
@@ -368,8 +368,8 @@ tests:
         exp_alerts:
           - exp_labels: { namespace: 'n', creto: 'prod', severity: 'critical' }
             exp_annotations:
-              description: 'No node hears more than 2 members that vote, which are too few to
-                decide. Nothing becomes final.'
+              description: 'No node is connected to more than 2 voting members, which is not a
+                quorum. Nothing is finalized.'
               runbook_url: 'docs/runbooks/QuorumLost.md'
               summary: 'n/prod has no quorum'
       - eval_time: 45m
@@ -470,8 +470,8 @@ tests:
         exp_alerts:
           - exp_labels: { namespace: 'n', creto: 'prod', severity: 'critical' }
             exp_annotations:
-              description: 'No node hears more than 2 members that vote, which are too few to
-                decide. Nothing becomes final.'
+              description: 'No node is connected to more than 2 voting members, which is not a
+                quorum. Nothing is finalized.'
               runbook_url: 'docs/runbooks/QuorumLost.md'
               summary: 'n/prod has no quorum'
       - eval_time: 30m
@@ -547,7 +547,7 @@ tests:
             exp_annotations:
               description: 'Only 2 members vote, and all of them are needed for a decision.'
               runbook_url: 'docs/runbooks/QuorumAtRisk.md'
-              summary: 'n/prod loses its quorum with the next member'
+              summary: 'n/prod loses its quorum if one more member fails'
   - name: a member takes part on an older copy of its volume
     interval: 1m
     input_series:
@@ -576,7 +576,7 @@ tests:
             exp_annotations:
               description: 'Their volumes are older copies.'
               runbook_url: 'docs/runbooks/StaleVolume.md'
-              summary: 'Members of n/prod that take part but may not vote: 1'
+              summary: 'Members of n/prod that are connected but may not vote: 1'
       - eval_time: 30m
         alertname: QuorumAtRisk
         exp_alerts:
@@ -584,7 +584,7 @@ tests:
             exp_annotations:
               description: 'Only 3 members vote, and all of them are needed for a decision.'
               runbook_url: 'docs/runbooks/QuorumAtRisk.md'
-              summary: 'n/prod loses its quorum with the next member'
+              summary: 'n/prod loses its quorum if one more member fails'
       - eval_time: 30m
         alertname: MemberAbsent
         exp_alerts: []
@@ -677,9 +677,10 @@ tests:
         exp_alerts:
           - exp_labels: { namespace: 'n', creto: 'prod', severity: 'warning', pod: 'prod-3' }
             exp_annotations:
-              description: 'Number of members that another node hears but this one does not: 1.'
+              description: 'Number of members that another node is connected to but this one is not:
+                1.'
               runbook_url: 'docs/runbooks/MemberIsolated.md'
-              summary: 'n/prod-3 does not hear all members'
+              summary: 'n/prod-3 is not connected to all members'
   - name: one node stays behind
     interval: 1m
     input_series:
@@ -776,7 +777,7 @@ tests:
             exp_annotations:
               description: 'A node entered 20 views in 10 minutes.'
               runbook_url: 'docs/runbooks/ViewChurn.md'
-              summary: 'n/prod changes its leader again and again'
+              summary: 'n/prod changes its leader repeatedly'
   - name: terms end on a busy chain each minute, with one leader that restarts, and on a fast one each half minute
     interval: 1m
     input_series:
@@ -845,8 +846,8 @@ tests:
         exp_alerts:
           - exp_labels: { namespace: 'n', creto: 'prod', severity: 'critical', pod: 'prod-0' }
             exp_annotations:
-              description: 'Less than a tenth of it is free, or it will be full within a day if it
-                goes on as in the last 6 hours.'
+              description: 'Less than a tenth of it is free, or it will be full within a day at the
+                rate of the last 6 hours.'
               runbook_url: 'docs/runbooks/DiskFilling.md'
               summary: 'The volume of n/prod-0 is filling up'
       - eval_time: 6h
@@ -854,14 +855,14 @@ tests:
         exp_alerts:
           - exp_labels: { namespace: 'n', creto: 'prod', severity: 'critical', pod: 'prod-0' }
             exp_annotations:
-              description: 'Less than a tenth of it is free, or it will be full within a day if it
-                goes on as in the last 6 hours.'
+              description: 'Less than a tenth of it is free, or it will be full within a day at the
+                rate of the last 6 hours.'
               runbook_url: 'docs/runbooks/DiskFilling.md'
               summary: 'The volume of n/prod-0 is filling up'
           - exp_labels: { namespace: 'n', creto: 'prod', severity: 'critical', pod: 'prod-1' }
             exp_annotations:
-              description: 'Less than a tenth of it is free, or it will be full within a day if it
-                goes on as in the last 6 hours.'
+              description: 'Less than a tenth of it is free, or it will be full within a day at the
+                rate of the last 6 hours.'
               runbook_url: 'docs/runbooks/DiskFilling.md'
               summary: 'The volume of n/prod-1 is filling up'
   - name: a full volume has stopped its node
@@ -879,8 +880,8 @@ tests:
         exp_alerts:
           - exp_labels: { namespace: 'n', creto: 'prod', severity: 'critical', pod: 'prod-0' }
             exp_annotations:
-              description: 'Less than a tenth of it is free, or it will be full within a day if it
-                goes on as in the last 6 hours.'
+              description: 'Less than a tenth of it is free, or it will be full within a day at the
+                rate of the last 6 hours.'
               runbook_url: 'docs/runbooks/DiskFilling.md'
               summary: 'The volume of n/prod-0 is filling up'
   - name: volumes that stay as they are
@@ -992,9 +993,9 @@ tests:
         exp_alerts:
           - exp_labels: { namespace: 'n', creto: 'prod', severity: 'warning', file: 'certificate' }
             exp_annotations:
-              description: 'The gateway goes on with the last good content, which may expire.'
+              description: 'The gateway keeps the last valid content, which may expire.'
               runbook_url: 'docs/runbooks/GatewayReloadFails.md'
-              summary: 'A renewal fails at a gateway of n/prod: certificate'
+              summary: 'A reload fails at a gateway of n/prod: certificate'
       - eval_time: 95m
         alertname: GatewayReloadFails
         exp_alerts: []

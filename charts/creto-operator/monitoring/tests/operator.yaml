@@ -20,7 +20,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: 'warning', namespace: 'sys' }
             exp_annotations:
-              description: 'No pass has ended well for over 10 minutes.'
+              description: 'No reconcile has succeeded for over 10 minutes.'
               runbook_url: 'docs/runbooks/OperatorNotReconciling.md'
               summary: 'The operator in sys fails for every CretoCluster'
   - name: no pass ever ended well
@@ -36,7 +36,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: 'warning', namespace: 'sys' }
             exp_annotations:
-              description: 'No pass has ended well for over 10 minutes.'
+              description: 'No reconcile has succeeded for over 10 minutes.'
               runbook_url: 'docs/runbooks/OperatorNotReconciling.md'
               summary: 'The operator in sys fails for every CretoCluster'
   - name: no CretoCluster is there
@@ -66,9 +66,9 @@ tests:
         exp_alerts:
           - exp_labels: { severity: 'warning', namespace: 'sys' }
             exp_annotations:
-              description: 'Number of CretoClusters that wait for a person: 1.'
+              description: 'Number of CretoClusters that need intervention: 1.'
               runbook_url: 'docs/runbooks/ClusterStuck.md'
-              summary: 'The operator in sys cannot go on with a CretoCluster'
+              summary: 'The operator in sys cannot proceed with a CretoCluster'
   - name: watches break now and then, and all the time
     interval: 1m
     input_series:
@@ -105,7 +105,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: 'warning', namespace: 'sys' }
             exp_annotations:
-              description: 'Chains go on, but nobody looks after them.'
+              description: 'Chains keep running, but are not reconciled.'
               runbook_url: 'docs/runbooks/OperatorWithoutLeader.md'
               summary: 'No operator in sys holds the lease'
       - eval_time: 30m
@@ -116,10 +116,10 @@ tests:
         exp_alerts:
           - exp_labels: { severity: 'warning', namespace: 'sys' }
             exp_annotations:
-              description: 'Prometheus has seen no metric of it for 10 minutes. Chains go on, but
-                nobody looks after them.'
+              description: 'Prometheus has seen no metric of it for 10 minutes. Chains keep running,
+                but are not reconciled.'
               runbook_url: 'docs/runbooks/OperatorAbsent.md'
-              summary: 'The operator in sys is not there'
+              summary: 'The operator in sys is absent'
       - eval_time: 1h5m
         alertname: OperatorWithoutLeader
         exp_alerts: []
@@ -139,10 +139,10 @@ tests:
         exp_alerts:
           - exp_labels: { severity: 'warning', namespace: 'alice' }
             exp_annotations:
-              description: 'Prometheus has seen no metric of it for 10 minutes. Chains go on, but
-                nobody looks after them.'
+              description: 'Prometheus has seen no metric of it for 10 minutes. Chains keep running,
+                but are not reconciled.'
               runbook_url: 'docs/runbooks/OperatorAbsent.md'
-              summary: 'The operator in alice is not there'
+              summary: 'The operator in alice is absent'
   - name: no operator was ever seen
     interval: 1m
     input_series: []
@@ -152,10 +152,10 @@ tests:
         exp_alerts:
           - exp_labels: { severity: 'warning' }
             exp_annotations:
-              description: 'Prometheus has seen no metric of it for 10 minutes. Chains go on, but
-                nobody looks after them.'
+              description: 'Prometheus has seen no metric of it for 10 minutes. Chains keep running,
+                but are not reconciled.'
               runbook_url: 'docs/runbooks/OperatorAbsent.md'
-              summary: 'The operator is not there'
+              summary: 'The operator is absent'
   - name: one of two clusters has no verified backup within its schedule
     interval: 1m
     input_series:

@@ -42,8 +42,8 @@ pub(super) async fn create_admin_key(
     let name = view.cluster.names.admin_key();
     let Some(fingerprint) = create_key(client, view, &name).await? else { return Ok(None) };
     let note = format!(
-        "admin key {fingerprint} made; keep a copy of Secret {name}: nothing else can change this \
-        chain's members"
+        "admin key {fingerprint} generated; keep a copy of Secret {name}: nothing else can change \
+        this chain's members"
     );
     Ok(Some(Notice {
         reason: "AdminKeyCreated",
@@ -61,8 +61,8 @@ pub(super) async fn create_control_key(
     let name = view.cluster.names.control_key();
     let Some(fingerprint) = create_key(client, view, &name).await? else { return Ok(None) };
     let note = format!(
-        "control key {fingerprint} made, by which the operator speaks to the nodes; pods that \
-        know another one are replaced"
+        "control key {fingerprint} generated, with which the operator authenticates to the nodes; \
+        pods with another key are replaced"
     );
     Ok(Some(Notice {
         reason: "ControlKeyCreated",
@@ -128,7 +128,7 @@ pub(super) async fn keep_genesis(
         return Ok(None);
     }
     let note = format!(
-        "chain {} is born with {} validators, kept in ConfigMap {}",
+        "chain {} was bootstrapped with {} validators, kept in ConfigMap {}",
         signed.genesis.chain_id(),
         signed.genesis.members.len(),
         view.cluster.names.genesis()
@@ -152,7 +152,7 @@ pub(super) async fn restore_genesis(
         return Ok(None);
     }
     let note = format!(
-        "ConfigMap {} with the genesis of chain {} was gone; it is made again as the nodes hold it",
+        "ConfigMap {} with the genesis of chain {} was gone; it was recreated from the nodes' copy",
         view.cluster.names.genesis(),
         genesis.genesis.chain_id()
     );

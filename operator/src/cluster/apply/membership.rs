@@ -206,7 +206,9 @@ pub(super) async fn sign_order(
     };
     let file = seen.view.cluster.names.approval();
     let id = Hash::of_bytes(&order.signing_message(epoch.chain));
-    let note = format!("the admin key signed order {id}; send {file} to the owner who proposed it");
+    let note = format!(
+        "the admin key signed reconfiguration {id}; send {file} to the owner who proposed it"
+    );
     write(client, &seen.view, file, &encode(&approval)).await?;
     Ok(Some(order_signed(note)))
 }
@@ -242,7 +244,7 @@ pub(super) async fn reconfigure(
     if answers.iter().all(Result::is_err)
         && let Some(source) = answers.into_iter().find_map(Result::err)
     {
-        let what = format!("ordering that {}", order.told);
+        let what = format!("submitting the reconfiguration ({})", order.told);
         return Err(if refused {
             StepError::OrderRefused { what, source }
         } else {
@@ -281,7 +283,7 @@ pub(super) async fn admit_learners(
     let told = members.iter().map(|one| nodes.admit_learners(one, learners));
     for (member, answer) in members.iter().zip(join_all(told).await) {
         if let Err(error) = answer {
-            debug!(pod = member.pod, %error, "did not take the learners");
+            debug!(pod = member.pod, %error, "rejected the learners");
         }
     }
     Ok(())
@@ -308,7 +310,7 @@ pub(super) async fn note(
     config_maps
         .patch_metadata(&cluster.names.genesis(), &merging(), &patch)
         .await
-        .map_err(api_error(format!("noting {annotation} on the genesis")))?;
+        .map_err(api_error(format!("recording {annotation} on the genesis")))?;
     Ok(())
 }
 

@@ -91,17 +91,17 @@ pub enum StepError {
     #[error(transparent)]
     Key(#[from] KeyError),
     /// A Secret stands under the name of a key, and the plan saw no key in it.
-    #[error("Secret {0} is there and holds no key; delete it, and it is made anew")]
+    #[error("Secret {0} exists but holds no key; delete it, and it is recreated")]
     NoKey(String),
     /// An order was handed in, and no next epoch began in time. It has expired, unless several owners
     /// signed it.
     #[error(
-        "the validators did not carry out this order within {limit} s: {0}; it is given again",
+        "the validators did not execute this reconfiguration within {limit} s: {0}; retrying",
         limit = ORDER_LIMIT.as_secs()
     )]
     NotCarriedOut(String),
     /// The signer of the admin key gave no signature.
-    #[error("the signer {url} of the admin key gave no signature: {source}; it is asked again")]
+    #[error("the signer {url} of the admin key gave no signature: {source}; retrying")]
     Signer {
         /// Its address.
         url: String,
@@ -122,11 +122,11 @@ pub enum StepError {
         why: String,
     },
     /// The plan needs the admin key, and it is not the one that the plan was made with.
-    #[error("the admin key or the control key changed meanwhile; the next pass looks again")]
+    #[error("the admin key or the control key changed meanwhile; retrying")]
     AdminKeyChanged,
     /// The nodes' answers make no genesis.
     #[error(
-        "no genesis is made, because it would not be valid: {0}; two pods with one key share a \
+        "no genesis is created, because it would not be valid: {0}; two pods with one key share a \
         copied volume: delete the volume of one of them, and its pod"
     )]
     Genesis(#[source] GenesisError),
@@ -194,7 +194,7 @@ pub async fn apply(
             let name = &seen.view.cluster.names.cluster;
             sets.patch_metadata(name, &merging(), &Patch::Merge(&patch))
                 .await
-                .map_err(api_error("having the pods created again"))?;
+                .map_err(api_error("retrying pod creation"))?;
             Ok(None)
         }
         Step::CreateGenesis(genesis) => create_genesis(client, seen, genesis).await,
@@ -206,7 +206,7 @@ pub async fn apply(
         }
         Step::PushGenesis { to, genesis, learner } => {
             let nodes = seen.nodes.as_ref().ok_or(StepError::AdminKeyChanged)?;
-            let what = || format!("giving {} the genesis", to.pod);
+            let what = || format!("sending {} the genesis", to.pod);
             nodes
                 .put_genesis(to, genesis, *learner)
                 .await
@@ -219,7 +219,7 @@ pub async fn apply(
         }
         Step::AdmitGateway { to, key } => {
             let nodes = seen.nodes.as_ref().ok_or(StepError::AdminKeyChanged)?;
-            let what = || format!("telling {} whom port 8080 serves", to.pod);
+            let what = || format!("configuring access to port 8080 of {}", to.pod);
             let told = nodes.admit_gateway(to, *key).await;
             told.map_err(|source| StepError::Node { what: what(), source })?;
             Ok(None)

@@ -110,7 +110,8 @@ fn edit_notice(
         reason: "DriftRepaired",
         action: "Apply",
         note: format!(
-            "{} was edited by hand ({edit}); put back. Change the CretoCluster instead",
+            "{} was edited manually ({edit}); the edit was reverted. Change the CretoCluster \
+             instead",
             wanted.key
         ),
         warning: true,
@@ -148,8 +149,8 @@ fn admission_notice(namespace: &str, wanted: &Wanted, after: &Value) -> Option<N
         reason: "ChangedOnAdmission",
         action: "Apply",
         note: format!(
-            "an admission webhook of this Kubernetes cluster changed {} ({change}); the operator \
-             leaves it so",
+            "an admission webhook of this Kubernetes cluster changed {} ({change}); the change is \
+             kept",
             wanted.key
         ),
         warning: false,

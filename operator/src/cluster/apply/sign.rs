@@ -39,11 +39,11 @@ pub enum SignerError {
     #[error(transparent)]
     Unanswered(#[from] cretoai_client::Error),
     /// The signer said no.
-    #[error("it answered {0}; its own log says why")]
+    #[error("it responded with {0}; see its log")]
     Refused(String),
     /// The answer is no signature.
     #[error(
-        "its answer has {0} bytes, and an ML-DSA-87 signature has {size}",
+        "its response has {0} bytes, and an ML-DSA-87 signature has {size}",
         size = Signature::SIZE
     )]
     Length(usize),

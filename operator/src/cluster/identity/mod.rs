@@ -141,19 +141,19 @@ pub fn decide(view: &View) -> Result<ChainIdentity, Blocker> {
     .collect();
     if !departing.is_empty() && !view.cluster.status.bootstrapped {
         return Err(Blocker::Departing(format!(
-            "waits until {} of an earlier CretoCluster of this name is deleted",
+            "waiting until {} of an earlier CretoCluster of this name is deleted",
             departing.join(", ")
         )));
     }
     match &view.genesis {
         GenesisFound::Departing => Err(Blocker::Departing(format!(
-            "ConfigMap {} with the genesis is being deleted; it is looked at again once it is gone",
+            "ConfigMap {} with the genesis is being deleted; it is checked again once it is gone",
             names.genesis()
         ))),
         GenesisFound::Unreadable(why) => refuse(
             RefusalReason::GenesisInvalid,
             format!(
-                "ConfigMap {} holds no valid genesis: {why}; put the original back, nothing else \
+                "ConfigMap {} holds no valid genesis: {why}; restore the original, nothing else \
                 continues this chain",
                 names.genesis()
             ),
@@ -170,8 +170,8 @@ fn control(view: &View) -> Result<Option<Hash>, Blocker> {
         Err(why) => refuse(
             RefusalReason::ControlKeyInvalid,
             format!(
-                "Secret {} with the control key cannot be used: {why}; delete it, and another one \
-                is made",
+                "Secret {} with the control key cannot be used: {why}; delete it, and a new one is \
+                generated",
                 view.cluster.names.control_key()
             ),
         ),
@@ -213,7 +213,7 @@ fn adopt(
             RefusalReason::GenesisInvalid,
             format!(
                 "ConfigMap {} names validator {} where {} belongs: it is another cluster's \
-                genesis; put the original back",
+                genesis; restore the original",
                 names.genesis(),
                 found.name,
                 names.pod(ordinal)
@@ -254,9 +254,9 @@ fn adopt(
         return refuse(
             RefusalReason::PartsMissing,
             format!(
-                "PersistentVolumeClaim {} is not of the retained chain {chain}; put the original \
-                volumes back; a claim that was made by hand for one of them needs the label \
-                {CLUSTER_UID}={made_for}",
+                "PersistentVolumeClaim {} is not of the retained chain {chain}; restore the \
+                original volumes; a claim that was created manually for one of them needs the \
+                label {CLUSTER_UID}={made_for}",
                 foreign.join(", ")
             ),
         );
@@ -273,9 +273,9 @@ fn adopt(
             RefusalReason::PartsMissing,
             format!(
                 "ConfigMap {} holds the genesis of chain {chain}, but PersistentVolumeClaim {} is \
-                missing; put the volumes back; if they are lost and the others are a quorum, make \
+                missing; restore the volumes; if they are lost and the others are a quorum, create \
                 empty claims of these names with the label {CLUSTER_UID}={made_for}, and these \
-                validators get new keys; or delete {} and the remaining volumes to begin a new, \
+                validators get new keys; or delete {} and the remaining volumes to start a new, \
                 empty chain",
                 names.genesis(),
                 missing.join(", "),
@@ -321,7 +321,8 @@ fn adopt(
         fault(&view.admin_key).map(|why| {
             let lost = format!(
                 "Secret {} with the admin key of chain {chain} cannot be used: {why}; the chain \
-                runs on, but {loss}; put the Secret back from a backup, no new key is made",
+                keeps running, but {loss}; restore the Secret from a backup, no new key is \
+                generated",
                 view.cluster.admin_secret()
             );
             (RefusalReason::AdminKeyMissing, lost)
@@ -356,8 +357,8 @@ fn begin(view: &View) -> Result<ChainIdentity, Blocker> {
             RefusalReason::GenesisMissing,
             format!(
                 "ConfigMap {} with the genesis of chain {} is gone, and no node can supply it; \
-                 bring a node back, or put the ConfigMap back from a backup; no second chain is \
-                 born under this name",
+                 bring a node back, or restore the ConfigMap from a backup; no second chain is \
+                 created under this name",
                 names.genesis(),
                 view.cluster.status.chain_id.as_deref().unwrap_or("(unknown)")
             ),
@@ -369,8 +370,8 @@ fn begin(view: &View) -> Result<ChainIdentity, Blocker> {
         return refuse(
             RefusalReason::AdminKeyMissing,
             format!(
-                "Secret {} of spec.keys.admin cannot be used: {why}; make it with 32 random bytes \
-                under the key \"seed\", and keep a copy",
+                "Secret {} of spec.keys.admin cannot be used: {why}; create it with 32 random \
+                bytes under the key \"seed\", and keep a copy",
                 view.cluster.admin_secret()
             ),
         );
@@ -392,8 +393,8 @@ fn begin(view: &View) -> Result<ChainIdentity, Blocker> {
             RefusalReason::LeftOver,
             format!(
                 "{} of an earlier CretoCluster of this name is left over, but ConfigMap {} with \
-                its genesis is missing; put the ConfigMap back to continue that chain, or delete \
-                what is left over to begin a new, empty one",
+                its genesis is missing; restore the ConfigMap to continue that chain, or delete \
+                what is left over to start a new, empty one",
                 left_over.join(", "),
                 names.genesis()
             ),
@@ -409,8 +410,8 @@ fn begin(view: &View) -> Result<ChainIdentity, Blocker> {
                 RefusalReason::VolumesHoldChain,
                 format!(
                     "the volume {} holds chain {chain}, but ConfigMap {} with its genesis is \
-                    missing; put the ConfigMap back to continue that chain, or delete the volumes \
-                    to begin a new, empty one",
+                    missing; restore the ConfigMap to continue that chain, or delete the volumes \
+                    to start a new, empty one",
                     names.volume(*ordinal),
                     names.genesis()
                 ),

@@ -99,7 +99,7 @@ fn a_missing_volume_is_named_and_nothing_begins() {
 fn a_retained_chain_goes_on_with_an_empty_claim_in_the_place_of_a_lost_volume() {
     let mut world = retained();
     let lost = world.disks.remove(&2).unwrap();
-    let way_out = "make empty claims of these names with the label cretoai.io/cluster-uid=uid-1";
+    let way_out = "create empty claims of these names with the label cretoai.io/cluster-uid=uid-1";
     refused(&world.view(), RefusalReason::PartsMissing, &[way_out]);
     let empty = Disk { key: key(99), chain: None, sequence: 0, ..lost };
     world.disks.insert(2, empty);
@@ -142,7 +142,7 @@ fn a_missing_admin_key_holds_an_adoption_but_not_a_living_cluster() {
     refused(
         &world.view(),
         RefusalReason::AdminKeyMissing,
-        &["prod-admin-key", "no new key is made"],
+        &["prod-admin-key", "no new key is generated"],
     );
 }
 
@@ -250,7 +250,7 @@ fn a_lost_control_key_is_made_anew_and_the_pods_learn_it_when_a_person_accepts_t
     let old = world.control.take().unwrap();
     let plan = world.plan();
     assert_eq!(plan.steps, [Step::CreateControlKey]);
-    assert_eq!(plan.stage, Stage::Born, "the chain runs on");
+    assert_eq!(plan.stage, Stage::Born, "the chain keeps running");
     world.settle(20);
     let new = world.control.as_ref().unwrap().public_key().fingerprint().to_string();
     assert_ne!(new, old.public_key().fingerprint().to_string());

@@ -152,7 +152,7 @@ pub async fn observe(
     let mut told = hindrances(client, &view.cluster.names.namespace, &pods.items).await;
     for pod in view.pods.values_mut() {
         let hindrance = told.remove(&pod.name);
-        let told = hindrance.map(|why| format!("its container does not begin: {why}"));
+        let told = hindrance.map(|why| format!("its container does not start: {why}"));
         pod.trouble = pod.trouble.take().or(told);
     }
     let waits = |at: &usize| view.volumes.get(at).is_some_and(|volume| volume.pending);

@@ -335,7 +335,7 @@ pub enum Unproven {
         expected: String,
     },
     /// The API server does not know its token.
-    #[error("the API server refuses its token: {0}")]
+    #[error("the API server rejects its token: {0}")]
     Token(String),
     /// Its token is for somebody else.
     #[error("its token is not for the audience {0}")]

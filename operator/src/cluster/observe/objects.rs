@@ -47,7 +47,7 @@ pub fn read_key(secret: Option<&Secret>, uid: &str) -> (AdminKey, Option<SecretK
     let key = match seed {
         None => return (AdminKey::Unreadable(format!("its data has no key {SEED_KEY:?}")), None),
         Some(Err(_)) => {
-            return (AdminKey::Unreadable(format!("its {SEED_KEY:?} has not 32 bytes")), None);
+            return (AdminKey::Unreadable(format!("its {SEED_KEY:?} is not 32 bytes long")), None);
         }
         Some(Ok(seed)) => match SecretKey::from_seed(&seed) {
             Ok(key) => key,
@@ -283,13 +283,14 @@ pub(super) fn trouble(pod: &KubePod) -> Option<String> {
                 .map(|message| format!(": {message}"))
                 .unwrap_or_default();
             return Some(format!(
-                "its container waits: {reason}{message}{end}; see `kubectl logs {} --previous`",
+                "its container is waiting: {reason}{message}{end}; see `kubectl logs {} \
+                 --previous`",
                 pod.name_any()
             ));
         }
         state.terminated.as_ref().map(|ended| {
             format!(
-                "its container ended ({}, {})",
+                "its container terminated ({}, {})",
                 ended.reason.as_deref().unwrap_or("no reason given"),
                 ending(ended)
             )
@@ -309,7 +310,7 @@ pub(super) fn trouble(pod: &KubePod) -> Option<String> {
     let ended = || {
         let reason = status.reason.as_deref().filter(|_| status.phase.as_deref() == Some("Failed"));
         let message = status.message.as_deref().unwrap_or("no message given");
-        reason.map(|reason| format!("its pod was ended: {reason}: {message}"))
+        reason.map(|reason| format!("its pod was terminated: {reason}: {message}"))
     };
     ended().or(of_container).or_else(unscheduled)
 }

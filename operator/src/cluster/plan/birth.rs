@@ -19,10 +19,10 @@ use std::sync::Arc;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Unborn {
     /// The admin key signs it.
-    #[error("waits for the admin key")]
+    #[error("waiting for the admin key")]
     AdminKey,
     /// Not every validator is attested.
-    #[error("{attested} of {of} nodes are attested; waits for {}", .waits.join(", "))]
+    #[error("{attested} of {of} nodes are attested; waiting for {}", .waits.join(", "))]
     Nodes {
         /// The number of those that are.
         attested: usize,
@@ -32,7 +32,7 @@ pub(super) enum Unborn {
         waits: Vec<String>,
     },
     /// A pod that is replaced after the birth would take the quorum away.
-    #[error("all nodes are attested; waits until their pods are of the newest template")]
+    #[error("all nodes are attested; waiting until their pods are of the newest template")]
     Template,
     /// The spec asks for better disks, clocks or a better network.
     #[error(

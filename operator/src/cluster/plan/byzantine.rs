@@ -22,14 +22,14 @@ enum Waits {
     #[error(transparent)]
     Denied(#[from] Denial),
     /// The pods of two members are never away at once.
-    #[error("waits until {0} has taken part for a while")]
+    #[error("waiting until {0} has participated for long enough")]
     Returning(String),
     /// The node takes no part now, and may begin to at any moment.
-    #[error("its node does not take part now; looks again")]
+    #[error("its node is not participating now; retrying")]
     Absent,
     /// Without a quorum of the old keys no order gives its place to a new one.
     #[error(
-        "the other validators are not a quorum by themselves, so the chain would stop for good; \
+        "the other validators are not a quorum by themselves, so the chain would stop permanently; \
          add validators first (spec.replicas), or replace its volume by hand"
     )]
     NoQuorum,
@@ -67,7 +67,7 @@ pub(super) fn replacement(
     let mut waits = None;
     let w = budget.roll.quorum.w;
     for member in budget.roll.members.iter().filter(|member| is_proven(view, epoch, member, w)) {
-        const PROOF: &str = "because the chain holds proof that it broke the protocol";
+        const PROOF: &str = "because the chain holds proof that it violated the protocol";
         match may_go(budget, member) {
             Ok(()) => {
                 return Some(Replacement {
@@ -119,7 +119,7 @@ fn step(view: &View, member: &Member) -> Option<Step> {
         pod: pod.name.clone(),
         uid: pod.uid.clone(),
         how: if pod.ready { Removal::Evict } else { Removal::Delete },
-        why: "the chain holds proof that it broke the protocol; its volume is replaced, too",
+        why: "the chain holds proof that it violated the protocol; its volume is replaced, too",
         volume: Some((volume.name.clone(), volume.uid.clone())),
     })
 }

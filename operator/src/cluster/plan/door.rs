@@ -177,7 +177,7 @@ mod tests {
             assert_eq!(next(&world, 1).len(), 0, "it stays open while pods are replaced");
 
             world.resource.spec.api = serde_json::from_value(json!({})).unwrap();
-            assert!(is_open(&mut world, Some(way)), "pods ask for tokens as long as it is open");
+            assert!(is_open(&mut world, Some(way)), "pods require tokens as long as it is open");
             assert!(!is_open(&mut world, None));
             let deployment = Key { kind: Kind::Deployment, name: "prod-api".into() };
             assert!(!world.live[&deployment].to_string().contains("tokens"));

@@ -87,14 +87,14 @@ fn joins(
     let waits = if view.is_spent(key) {
         Some(
             "its key was a validator's before and never votes again; restart its node, which then \
-             makes another key, and put that into spec.members.external",
+             generates a new key, and put that into spec.members.external",
         )
     } else if is_heard {
         None
     } else {
         Some(
-            "no node of ours hears it; start it with `cretoai-node run --learner` and the genesis \
-             of this chain",
+            "no local node is connected to it; start it with `cretoai-node run --learner` and the \
+             genesis of this chain",
         )
     };
     Wanted { change, told, waits: waits.map(str::to_string), takers }
@@ -131,7 +131,7 @@ pub(super) fn next(
         let wanted = joins(view, epoch, takers.to_vec(), machine);
         if matches!(wanted.change, Change::Add { .. }) {
             let is_heard = wanted.waits.is_none();
-            let copies = || Some("its node copies the chain".to_string());
+            let copies = || Some("its node is syncing the chain".to_string());
             next.candidates.push(Candidate {
                 name: machine.name.clone(),
                 state: if is_heard { MemberState::Learner } else { MemberState::Unreachable },

@@ -316,7 +316,7 @@ fn loss(view: &View, roll: &RollCall) -> Option<String> {
     (is_known && roll.members.len() < roll.quorum.q + lost.len()).then(|| {
         format!(
             "the volumes of {} are new or older copies, so that their keys are lost, and without a \
-             quorum nobody can replace these: put the original volumes back, or {backup} (`kubectl \
+             quorum nobody can replace these: restore the original volumes, or {backup} (`kubectl \
              creto restore`)",
             lost.join(", ")
         )
@@ -586,7 +586,7 @@ fn progress(
     if view.lacks_epochs() && view.cluster.spec.owners().is_none() {
         let known = view.cluster.status.replicas.and_then(|known| usize::try_from(known).ok());
         let told = known.filter(|known| *known != asked).map(|known| {
-            format!("{known} of {asked} validators; waits until a node proves who they are")
+            format!("{known} of {asked} validators; waiting until a node proves who they are")
         });
         return told.unwrap_or_default();
     }

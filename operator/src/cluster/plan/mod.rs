@@ -210,7 +210,7 @@ pub fn plan(view: &View, settings: &Settings, now_ms: u64) -> Plan {
     };
     match decision {
         Err(Blocker::NoAdminKey) => {
-            plan.stage = Stage::Unborn("the admin key is being made".to_string());
+            plan.stage = Stage::Unborn("the admin key is being generated".to_string());
             plan.steps.push(Step::CreateAdminKey);
             if view.control_key == Ok(None) {
                 plan.steps.push(Step::CreateControlKey);
@@ -221,9 +221,9 @@ pub fn plan(view: &View, settings: &Settings, now_ms: u64) -> Plan {
         Ok(identity) if identity.control.is_none() && view.control_key_departs => {
             let name = view.cluster.names.control_key();
             let waits = format!(
-                "waits until Secret {name} is deleted, to make another control key; if it stays, \
-                 whoever set its finalizers has to remove them: `kubectl get secret {name} -o \
-                 jsonpath='{{.metadata.finalizers}}'`"
+                "waiting until Secret {name} is deleted, to generate a new control key; if it \
+                 stays, whoever set its finalizers has to remove them: `kubectl get secret {name} \
+                 -o jsonpath='{{.metadata.finalizers}}'`"
             );
             if identity.born.is_none() {
                 plan.stage = Stage::Departing(waits);
@@ -235,7 +235,7 @@ pub fn plan(view: &View, settings: &Settings, now_ms: u64) -> Plan {
         Ok(identity) if identity.control.is_none() => {
             plan.steps.push(Step::CreateControlKey);
             if identity.born.is_none() {
-                plan.stage = Stage::Unborn("the control key is being made".to_string());
+                plan.stage = Stage::Unborn("the control key is being generated".to_string());
             }
         }
         Ok(identity) => with_identity(view, settings, &identity, now_ms, &mut plan),
@@ -302,7 +302,7 @@ fn hindrance(view: &View) -> Option<Blocker> {
     let departing = objects_of(view, Owner::Departing);
     if !departing.is_empty() {
         let told: Vec<String> = departing.iter().map(|(key, _)| key.to_string()).collect();
-        return Some(Blocker::Departing(format!("waits until {} is deleted", told.join(", "))));
+        return Some(Blocker::Departing(format!("waiting until {} is deleted", told.join(", "))));
     }
     let message = volumes::foreign(view).filter(|_| view.genesis == GenesisFound::Missing)?;
     Some(Blocker::Refused(Refusal { reason: RefusalReason::NameTaken, message }))

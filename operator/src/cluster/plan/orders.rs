@@ -104,7 +104,7 @@ pub(super) fn give(
     let (policy, names) = (&epoch.validators.admins, &view.cluster.names);
     let signed = own(view, epoch, now_ms).filter(|own| is_of(&order, &own.reconfig.change));
     let Some(signed) = signed else {
-        let waits = format!("waits for signatures of {} owners", policy.required);
+        let waits = format!("waiting for signatures of {} owners", policy.required);
         return (Some(Step::AskOwners(Box::new(order))), Some(waits));
     };
     if let AdminKey::Present { key, .. } = &view.admin_key
@@ -130,7 +130,7 @@ pub(super) fn give(
             (None, _) => " and that of the new owner",
         };
         let waits = format!(
-            "waits for signatures, {} of {}{others}: the other owners need {} of ConfigMap {}, \
+            "waiting for signatures, {} of {}{others}: the other owners need {} of ConfigMap {}, \
              and sign its id {}",
             admins.len(),
             policy.required,

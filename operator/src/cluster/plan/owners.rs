@@ -200,7 +200,7 @@ pub(super) fn told(view: &View, epoch: &ProvenEpoch, next: &AdminPolicy) -> Stri
     });
     let leaves = present.keys.iter().filter(|key| !next.holds(key)).map(|key| {
         let (owner, key) = named(key);
-        format!("{owner} is no owner any more, and admin key {key} no longer counts")
+        format!("{owner} is no longer an owner, and admin key {key} no longer counts")
     });
     let count = format!("{} of {} owners then sign each change", next.required, next.keys.len());
     joins.chain(leaves).chain([count]).collect::<Vec<_>>().join(", ")

@@ -30,8 +30,8 @@ pub(super) fn obstacle(view: &View, epoch: &ProvenEpoch, protocol: u32) -> Optio
     let missing: Vec<&str> = missing.map(|(name, _)| name).collect();
     (!missing.is_empty()).then(|| {
         format!(
-            "protocol version {protocol} needs every validator to answer the operator and to speak \
-             it; missing: {}; run a newer release there",
+            "protocol version {protocol} needs every validator to be reachable and to support it; \
+             missing: {}; run a newer release there",
             missing.join(", ")
         )
     })
@@ -68,7 +68,7 @@ pub(super) fn offer(view: &View, epoch: &ProvenEpoch) -> Option<String> {
     let present = epoch.validators.protocol;
     (newest > present && !view.lacks_epochs()).then(|| {
         format!(
-            "all validators here speak protocol version {newest}, and {present} is in force; \
+            "all validators here support protocol version {newest}, and {present} is in force; \
              once you are sure that you need no older release again, type `kubectl creto protocol \
              {} {newest}`",
             view.cluster.names.cluster

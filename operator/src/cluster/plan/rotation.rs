@@ -48,7 +48,7 @@ pub(super) fn fault(view: &View, epoch: &ProvenEpoch) -> Option<String> {
     let is_pod = |name: &str| names.ordinal(name).is_some_and(|ordinal| ordinal < ever);
     if let Some(name) = rotation.pods.iter().find(|name| !is_pod(name)) {
         return Some(format!(
-            "{name:?} in spec.keys.rotation.pods is no pod of this CretoCluster, so no key is \
+            "{name:?} in spec.keys.rotation.pods is not a pod of this CretoCluster, so no key is \
              replaced for it; write the name of a pod, such as {}, or remove it",
             names.pod(0)
         ));

@@ -263,7 +263,7 @@ impl std::fmt::Display for Step {
         match self {
             Self::Apply { wanted, drift: None } => write!(f, "apply {}", wanted.key),
             Self::Apply { wanted, drift: Some(drift) } => {
-                write!(f, "put {} back ({drift})", wanted.key)
+                write!(f, "revert {} ({drift})", wanted.key)
             }
             Self::PushGenesis { to, .. } => write!(f, "give {} the genesis", to.pod),
             Self::AdmitLearners { learners, .. } => {
@@ -276,7 +276,7 @@ impl std::fmt::Display for Step {
                 write!(f, "let port 8080 of {} serve everybody", to.pod)
             }
             Self::Reconfigure(order) => {
-                write!(f, "order in epoch {}: {}", order.epoch, order.told)
+                write!(f, "reconfiguration in epoch {}: {}", order.epoch, order.told)
             }
             Self::AskOwners(order) => write!(f, "ask the other owners: {}", order.told),
             Self::NoteValidators(ordinals) => write!(f, "note {} validators", ordinals.len()),

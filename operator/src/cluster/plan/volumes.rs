@@ -67,8 +67,8 @@ pub(super) fn foreign(view: &View) -> Option<String> {
     };
     (!names.is_empty()).then(|| {
         format!(
-            "PersistentVolumeClaim {} was not made for this CretoCluster, and a pod would write to \
-             its volume; delete it, {instead}, or let the pod have it: `kubectl label pvc {} \
+            "PersistentVolumeClaim {} was not created for this CretoCluster, and a pod would write \
+             to its volume; delete it, {instead}, or let the pod have it: `kubectl label pvc {} \
              {CLUSTER_UID}={uid}`",
             names.join(", "),
             names.join(" ")

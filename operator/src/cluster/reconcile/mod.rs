@@ -224,7 +224,7 @@ async fn pass(place: &Place, context: &Context) -> Result<Done, ReconcileError> 
         ),
         Err(error) => {
             let message = format!(
-                "the operator cannot read its objects from the API server: {error}; tries again"
+                "the operator cannot read its objects from the API server: {error}; retrying"
             );
             let mut known = previous.clone();
             context.memories.of(&place.uid, |memory| memory.recall(&mut known));
@@ -411,7 +411,7 @@ async fn take_steps(
             let newest = newest(context, place).await?;
             let wanted = |cluster: &Cluster| (cluster.generation, cluster.protocol);
             if newest.is_none_or(|newest| wanted(&newest) != wanted(&seen.view.cluster)) {
-                info!(cluster, namespace, %step, "the CretoCluster changed; looks again first");
+                info!(cluster, namespace, %step, "the CretoCluster changed; observing again");
                 break;
             }
         }
@@ -443,7 +443,7 @@ async fn take_steps(
                     memory.failed(&subject, Arc::clone(&error), Instant::now())
                 });
                 if news {
-                    warn!(cluster, namespace, %step, %error, "not done; tries again");
+                    warn!(cluster, namespace, %step, %error, "step failed; retrying");
                 }
                 errors.push(error);
             }

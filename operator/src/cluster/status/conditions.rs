@@ -72,11 +72,10 @@ pub(super) fn findings(
         status: truth(cluster.spec.paused),
         reason: if cluster.spec.paused { Reason::PausedBySpec } else { Reason::Running },
         message: if cluster.spec.paused {
-            "spec.paused is true: the operator reports and changes nothing, and no backup is made; \
-             the nodes run on"
+            "spec.paused is true: the operator only reports status, and backups are suspended"
                 .to_string()
         } else {
-            "the operator acts".to_string()
+            "reconciliation is active".to_string()
         },
     };
     let suspicion = suspicion(plan, &after.suspected);
@@ -128,7 +127,7 @@ const OPTIONAL: [(&str, &str, Reason, &str); 2] = [
         condition::MONITORED,
         MONITORING_API,
         Reason::MonitoringUnavailable,
-        "spec.monitoring asks for nothing; the operator's Helm chart may do it for all clusters",
+        "spec.monitoring is off; the operator's Helm chart can enable monitoring for all clusters",
     ),
     (condition::ROUTED, GATEWAY_API, Reason::RouteUnavailable, "spec.api.service.route is not set"),
 ];
@@ -176,7 +175,7 @@ fn stalled(plan: &Plan) -> Option<String> {
     let is_connected = roll.participating() >= roll.quorum.q && roll.ready() >= roll.quorum.w;
     (is_connected && plan.waiting_ms >= STALLED_MS).then(|| {
         format!(
-            "a quorum takes part, but payloads have waited for {} min, and nothing becomes final; \
+            "a quorum is available, but payloads have waited for {} min, and nothing is finalized; \
             save the logs with `kubectl creto report`, then restart one pod after the other with \
             `kubectl creto restart`",
             plan.waiting_ms / 60_000
@@ -200,8 +199,8 @@ fn storage_low(plan: &Plan) -> Option<String> {
     let fix = ungrown(plan).unwrap_or_else(|| "raise spec.storage.size".to_string());
     (!names.is_empty()).then(|| {
         format!(
-            "little space is left on the disks of {}: they take no payloads, and stop once they \
-            are full; {fix}, or make a backup and then let nodes keep less (spec.storage.records)",
+            "little space is left on the disks of {}: they reject payloads, and stop once they are \
+            full; {fix}, or make a backup and then let nodes keep less (spec.storage.records)",
             names.join(", ")
         )
     })
@@ -211,7 +210,7 @@ fn storage_low(plan: &Plan) -> Option<String> {
 fn ungrown(plan: &Plan) -> Option<String> {
     let first = plan.ungrown.first()?;
     Some(format!(
-        "the volumes of {} have not grown yet to the size that they ask for, and `kubectl describe \
+        "the volumes of {} have not been expanded to the requested size yet, and `kubectl describe \
          pvc {first}` says why",
         plan.ungrown.join(", ")
     ))
@@ -229,7 +228,7 @@ fn steady(quorum: Finding, before: &CretoClusterStatus, now: Timestamp) -> Findi
         status: "True",
         reason: Reason::QuorumParticipates,
         message: format!(
-            "a quorum took part a moment ago, but not all nodes answered this time: {}",
+            "a quorum was available a moment ago, but not all nodes responded this time: {}",
             quorum.message
         ),
         ..quorum
@@ -286,11 +285,11 @@ fn progressing(cluster: &Cluster, plan: &Plan, errors: &[Arc<StepError>]) -> Fin
         return finding(
             "False",
             Reason::PausedBySpec,
-            "spec.paused is true; set it to false to go on".to_string(),
+            "spec.paused is true; set it to false to resume".to_string(),
         );
     }
     if !errors.is_empty() {
-        let message = format!("tries again: {}", told(errors));
+        let message = format!("retrying: {}", told(errors));
         return finding(truth(plan.retries), Reason::ReconcileFailed, message);
     }
     match &plan.stage {
@@ -363,7 +362,7 @@ fn rollout(plan: &Plan) -> (&'static str, Reason, String) {
         return ("False", Reason::Refused(taken.reason), taken.message.clone());
     }
     if plan.unseen {
-        let message = "waits until the StatefulSet controller has seen the newest template";
+        let message = "waiting until the StatefulSet controller has seen the newest template";
         return ("True", Reason::RollingOut, message.to_string());
     }
     let older = || format!("{} still run an older template", plan.outdated.join(", "));
@@ -393,8 +392,8 @@ fn rollout(plan: &Plan) -> (&'static str, Reason, String) {
     }
     if !plan.behind.is_empty() {
         let message = format!(
-            "{} still run older settings; nodes take up a change within two minutes, and their \
-            logs say why if they do not",
+            "{} still run older settings; nodes reload a change within two minutes, and their logs \
+            say why if they do not",
             plan.behind.join(", ")
         );
         return ("True", Reason::RollingOut, message);
@@ -411,7 +410,7 @@ fn rollout(plan: &Plan) -> (&'static str, Reason, String) {
     }
     if !plan.going.is_empty() {
         let message = format!(
-            "waits until {} is deleted, to make it again; if it stays, whoever set its finalizers \
+            "waiting until {} is deleted, to recreate it; if it stays, whoever set its finalizers \
             has to remove them",
             plan.going.join(", ")
         );
@@ -425,7 +424,7 @@ fn rollout(plan: &Plan) -> (&'static str, Reason, String) {
     }
     let absent = plan.roll.absent();
     let message = if absent.is_empty() {
-        "all pods run the newest template and take part".to_string()
+        "all pods run the newest template and are participating".to_string()
     } else {
         format!("all pods run the newest template; missing: {}", absent.join(", "))
     };
@@ -449,7 +448,7 @@ fn suspicion(plan: &Plan, suspected: &[String]) -> Finding {
         String::new()
     };
     let message = format!(
-        "{} broke the protocol, and the chain holds the proof, as {} nodes report{beyond}; keep \
+        "{} violated the protocol, and the chain holds the proof, as {} nodes report{beyond}; keep \
         GET /v1/evidence of another node, and look at image, host and volume of the pod",
         suspected.join(", "),
         quorum.w
@@ -473,7 +472,7 @@ fn degraded(
         return finding(
             "True",
             Reason::ChainDivided,
-            format!("validators contradict each other at sequence {sequence}"),
+            format!("validators report conflicting chain hashes at sequence {sequence}"),
         );
     }
     if !roll.agreement.dissenters.is_empty() {
@@ -502,7 +501,7 @@ fn degraded(
         return finding("True", reason, message);
     }
     if let Some(why) = &plan.pods_refused {
-        return finding("True", Reason::PodsRefused, format!("the API server refuses pods: {why}"));
+        return finding("True", Reason::PodsRefused, format!("the API server rejects pods: {why}"));
     }
     let gateway = plan.unready.as_ref().filter(|gateway| gateway.stalls || gateway.is_closed);
     // Without a quorum the gateway has nothing to follow, and is not the cause.
@@ -545,8 +544,8 @@ fn degraded(
         return finding("True", Reason::ReconcileFailed, told(errors));
     }
     let message = match &plan.stage {
-        Stage::Born => "all members take part, and every step was done",
-        _ => "no step failed; the chain is not born yet",
+        Stage::Born => "all members are participating, and every step succeeded",
+        _ => "no step failed; the chain is not bootstrapped yet",
     };
     finding("False", Reason::AsExpected, message.to_string())
 }
@@ -568,7 +567,7 @@ fn keys(cluster: &Cluster, plan: &Plan, errors: &[Arc<StepError>]) -> Finding {
             return finding(
                 "Unknown",
                 Reason::NotBorn,
-                format!("keys are being made and attested: {waits}"),
+                format!("keys are being generated and attested: {waits}"),
             );
         }
         Stage::Born => {}
@@ -589,9 +588,8 @@ fn keys(cluster: &Cluster, plan: &Plan, errors: &[Arc<StepError>]) -> Finding {
     if cluster.spec.owners().is_none() && !strangers.is_empty() {
         let message = format!(
             "{} is a validator, and neither a pod of this CretoCluster nor in \
-            spec.members.external; the operator has it leave. Unless you have just removed it \
-            there, somebody else signs with the admin key: exchange the key \
-            (spec.keys.admin.replaces)",
+            spec.members.external; the operator removes it. Unless you have just removed it there, \
+            somebody else signs with the admin key: replace the key (spec.keys.admin.replaces)",
             strangers.join(", ")
         );
         return finding("False", Reason::MemberUnknown, message);
@@ -608,13 +606,13 @@ fn keys(cluster: &Cluster, plan: &Plan, errors: &[Arc<StepError>]) -> Finding {
     if !foreign.is_empty() {
         let message = format!(
             "not the validators that the genesis names: {}; if a volume was lost or exchanged, \
-            put the original back",
+            restore the original",
             foreign.join(", ")
         );
         return finding("False", Reason::MemberForeign, message);
     }
     if plan.identity.as_ref().is_some_and(|identity| identity.admins_unproven) {
-        let message = "whether the admin key is the chain's is known once a node answers that has \
+        let message = "whether the admin key is the chain's is known once a node responds that has \
             reached the chain's newest epoch";
         return finding("Unknown", Reason::NodesUnreachable, message.to_string());
     }
@@ -628,7 +626,7 @@ fn keys(cluster: &Cluster, plan: &Plan, errors: &[Arc<StepError>]) -> Finding {
     finding(
         "True",
         Reason::Valid,
-        "the admin key is the chain's, and every node that answers proved the key that the chain \
+        "the admin key is the chain's, and every node that responds proved the key that the chain \
         names"
             .to_string(),
     )

@@ -20,7 +20,7 @@ pub(super) fn failure_domains(cluster: &Cluster, plan: &Plan) -> Finding {
             return finding("Unknown", Reason::Refused(refusal.reason), refusal.message.clone());
         }
         Stage::Departing(_) | Stage::Unborn(_) => {
-            let message = "the chain is not born yet".to_string();
+            let message = "the chain is not bootstrapped yet".to_string();
             return finding("Unknown", Reason::NotBorn, message);
         }
     }

@@ -22,7 +22,7 @@ pub(super) fn quorum(plan: &Plan) -> Finding {
             return finding(
                 "False",
                 Reason::NotBorn,
-                format!("the chain is not born yet: {waits}"),
+                format!("the chain is not bootstrapped yet: {waits}"),
             );
         }
         Stage::Refused(_) | Stage::Born => {}
@@ -32,11 +32,11 @@ pub(super) fn quorum(plan: &Plan) -> Finding {
         let faulty = if roll.ours().count() == roll.members.len() {
             format!("more than {} are faulty", roll.quorum.f)
         } else {
-            "one of ours is faulty".to_string()
+            "a local validator is faulty".to_string()
         };
         let message = format!(
-            "validators contradict each other at sequence {sequence}: {faulty}; stop the clients \
-            and compare the nodes' records"
+            "validators report conflicting chain hashes at sequence {sequence}: {faulty}; stop the \
+            clients and compare the nodes' records"
         );
         return finding("Unknown", Reason::ChainDivided, message);
     }
@@ -52,7 +52,7 @@ pub(super) fn quorum(plan: &Plan) -> Finding {
                 })
                 .collect();
             let message = format!(
-                "{participating} validators answer, but they do not form a quorum yet: {}",
+                "{participating} validators respond, but they do not form a quorum yet: {}",
                 waits.join(", ")
             );
             return finding("False", Reason::NotConnected, message);
@@ -67,7 +67,8 @@ pub(super) fn quorum(plan: &Plan) -> Finding {
     if plan.membership.lost {
         let size = roll.quorum.n;
         let message = format!(
-            "{progress}; {participating} of {size} validators take part, {needed} are needed"
+            "{progress}; {participating} of {size} validators are participating, {needed} are \
+             needed"
         );
         return finding("False", Reason::QuorumLost, message);
     }
@@ -75,8 +76,8 @@ pub(super) fn quorum(plan: &Plan) -> Finding {
     let is_shared = roll.ours().count() < roll.members.len();
     if is_shared && roll.agreement.head.is_none() && !progress.is_empty() {
         let message = format!(
-            "no validator of this owner takes part, so it is not known here whether the others \
-             decide; {progress}"
+            "no validator of this owner is participating, so it is not known here whether the \
+             others decide; {progress}"
         );
         return finding("Unknown", Reason::NodesUnreachable, message);
     }
@@ -100,8 +101,8 @@ pub(super) fn quorum(plan: &Plan) -> Finding {
     // In a chain of several owners, this operator cannot see whether the others' nodes decide.
     let whole = if roll.ours().count() == roll.members.len() { "" } else { "as seen from here, " };
     let message = format!(
-        "{participating} of {} validators take part, {needed} are needed; missing: {}; {whole}\
-        nothing becomes final until they are back",
+        "{participating} of {} validators are participating, {needed} are needed; missing: {}; \
+        {whole}nothing is finalized until they are back",
         roll.quorum.n,
         absent.join(", ")
     );
@@ -113,7 +114,7 @@ pub(super) fn quorum(plan: &Plan) -> Finding {
 
 pub(super) fn takes_part(roll: &RollCall, absent: &[String]) -> String {
     let all = format!(
-        "{} of {} validators take part, {} are needed",
+        "{} of {} validators are participating, {} are needed",
         roll.participating(),
         roll.quorum.n,
         roll.quorum.q
@@ -126,10 +127,10 @@ fn tolerance(roll: &RollCall) -> String {
     let (n, f) = (roll.quorum.n, roll.quorum.f);
     let least = 3 * f + 1;
     if f == 0 {
-        format!("; {n} tolerate no faulty or absent one, 4 would tolerate one")
+        format!("; no fault tolerance (tolerating one fault takes 4 validators)")
     } else if n == least {
         String::new()
     } else {
-        format!("; {n} tolerate {f} faulty, no more than {least} would")
+        format!("; fault tolerance is {f}, the same as with {least} validators")
     }
 }

@@ -76,7 +76,7 @@ pub fn transitions(
     });
     if let Some((identity, genesis)) = adopted.and_then(|it| Some((it, it.born.as_ref()?))) {
         let note = format!(
-            "the cluster runs chain {}, born under CretoCluster {}",
+            "the cluster runs chain {}, bootstrapped by CretoCluster {}",
             genesis.genesis.chain_id(),
             identity.cluster_uid
         );

@@ -58,8 +58,8 @@ pub(super) fn next(
     }
     if ceremony.offers.len() == 1 {
         let waits = format!(
-            "waits for the offers of the other owners: send them {} of ConfigMap {folder}, and put \
-             theirs beside it",
+            "waiting for the offers of the other owners: send them {} of ConfigMap {folder}, and \
+             put theirs beside it",
             names.offer()
         );
         return (None, waits);
@@ -67,7 +67,10 @@ pub(super) fn next(
     let genesis = match Genesis::of_owners(&ceremony.offers, &MlDsa87) {
         Ok(genesis) => genesis,
         Err(why) => {
-            return (None, format!("the offers in ConfigMap {folder} make no chain: {why}"));
+            return (
+                None,
+                format!("the offers in ConfigMap {folder} do not form a valid genesis: {why}"),
+            );
         }
     };
     let id = genesis.chain_id().to_string();
@@ -94,7 +97,7 @@ fn living(view: &View) -> Option<(Option<Step>, String)> {
     let signed = geneses.first()?;
     let founders: Vec<&str> = signed.genesis.founders().map(|(owner, _)| owner).collect();
     let waits = format!(
-        "chain {} of {} lives already; compare the id with its owners, then set spec.members.sign \
+        "chain {} of {} already exists; compare the id with its owners, then set spec.members.sign \
          to it, or remove the file ending with {GENESIS} if they have no such chain",
         id(signed),
         founders.join(", ")
@@ -153,8 +156,8 @@ fn signing(view: &View, admin: &PublicKey, genesis: Genesis) -> (Option<Step>, S
         let missing: Vec<String> =
             missing.map(|(_, owner)| format!("{owner}{SIGNATURE}")).collect();
         let waits = format!(
-            "{} of {} owners have signed, and {required} have to; waits for one of these files in \
-             ConfigMap {}: {}",
+            "{} of {} owners have signed, and {required} have to; waiting for one of these files \
+             in ConfigMap {}: {}",
             signatures.len(),
             genesis.admins.keys.len(),
             view.cluster.names.ceremony(),
@@ -163,7 +166,7 @@ fn signing(view: &View, admin: &PublicKey, genesis: Genesis) -> (Option<Step>, S
         return (None, waits);
     }
     let signed = Arc::new(SignedGenesis { genesis, signatures });
-    (Some(Step::KeepGenesis(signed)), "enough owners have signed, and the chain begins".to_string())
+    (Some(Step::KeepGenesis(signed)), "enough owners have signed, and the chain starts".to_string())
 }
 
 /// Writes this owner's offer again if it is missing. Its ConfigMap is deleted with the

@@ -312,7 +312,7 @@ fn an_owner_whose_only_validator_lost_its_volume_comes_back_once_enough_owners_h
     world.settle(3);
     assert_eq!(orders(&world.plan()), 0, "it does not know the chain yet");
     let told = condition(&world, "Progressing").2;
-    assert!(told.contains("its node copies the chain"), "{told}");
+    assert!(told.contains("its node is syncing the chain"), "{told}");
 
     let mut world = alone;
     world.admitted.extend(asked.new_key().map(PublicKey::fingerprint));
@@ -369,7 +369,7 @@ fn a_person_may_want_to_put_the_only_volume_back() {
     world.settle(10);
     let (_, reason, told) = condition(&world, "Progressing");
     assert_eq!(reason, "ValidatorsBlocked");
-    assert!(told.contains("put the original volume back"), "{told}");
+    assert!(told.contains("restore the original volume"), "{told}");
     assert!(world.ceremony.orders.is_empty());
 }
 
@@ -448,7 +448,7 @@ fn the_owners_admit_one_that_agrees_and_expel_one_that_is_gone() {
     offers.find(|offer| offer.owner() == "dave").unwrap().admin = key(99).public_key().clone();
     world.resource.spec.members.as_mut().unwrap().expels = Some("dave".into());
     signed_by(&mut world, &[200, 210, 230], "dave-0 leaves the validators");
-    signed_by(&mut world, &[200, 210, 230], "dave is no owner any more");
+    signed_by(&mut world, &[200, 210, 230], "dave is no longer an owner");
     assert_eq!(admins(&world), (3, 4));
     assert!(!world.epoch().unwrap().validators.admins.holds(key(220).public_key()));
     assert_eq!(status(&world).summary.unwrap().nodes, "3/3");
@@ -506,7 +506,7 @@ fn renamed_offer_does_not_save_a_listed_owner_from_expulsion() {
     world.remember();
     rename_erin(&mut world, "zed");
     expel(&mut world, "erin");
-    signed_by(&mut world, &[200, 210, 220], "erin is no owner any more");
+    signed_by(&mut world, &[200, 210, 220], "erin is no longer an owner");
     world.remember();
     world.ceremony.offers.pop();
     assert_eq!(condition(&world, "Progressing").1, "Settled");
@@ -538,7 +538,7 @@ fn expelling_by_fingerprint_removes_only_that_owners_validators() {
     let (mut world, fingerprint) = with_erin();
     rename_erin(&mut world, "bob");
     expel(&mut world, &fingerprint);
-    signed_by(&mut world, &[200, 210, 220], "is no owner any more");
+    signed_by(&mut world, &[200, 210, 220], "is no longer an owner");
     assert_eq!(world.epoch().unwrap().validators.members.len(), 4, "bob-0 stays");
     expel(&mut world, &key(220).public_key().fingerprint().to_string());
     signed_by(&mut world, &[200, 210], "dave-0 leaves the validators");
@@ -592,7 +592,7 @@ fn an_owner_joins_a_living_chain_and_gets_a_validator_there() {
     let told = waits(&world);
     // Anybody may have made up a chain, and founders then wait in vain.
     for words in
-        [chain.to_string().as_str(), "lives already", "remove the file ending with .genesis"]
+        [chain.to_string().as_str(), "already exists", "remove the file ending with .genesis"]
     {
         assert!(told.contains(words), "{words} is not in {told}");
     }

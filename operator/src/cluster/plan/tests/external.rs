@@ -71,7 +71,7 @@ fn a_machine_joins_a_living_chain_gets_another_key_and_leaves() {
     assert_eq!(members(&world).len(), 4, "nobody hears it");
     let (reason, message) = told(&world, condition::PROGRESSING);
     assert_eq!(reason, "ValidatorsBlocked");
-    assert!(message.starts_with("before vm-1 becomes a validator: no node of ours"), "{message}");
+    assert!(message.starts_with("before vm-1 becomes a validator: no local node"), "{message}");
     assert!(world.plan().membership.candidates.iter().any(|one| one.name == "vm-1"));
 
     world.guests.insert(fingerprint(200));
@@ -134,7 +134,7 @@ fn a_machine_joins_only_once_the_one_before_takes_part() {
     // Of six, five would have to take part, and four do.
     assert_eq!(members(&world).len(), 5);
     let progress = world.plan().membership.progress;
-    assert!(progress.contains("vm-1, which joined last, does not take part yet"), "{progress}");
+    assert!(progress.contains("vm-1, which joined last, is not participating yet"), "{progress}");
     world.others.insert("vm-1".into());
     world.settle(5);
     assert_eq!(members(&world).len(), 6);

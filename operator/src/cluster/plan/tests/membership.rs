@@ -103,7 +103,7 @@ fn no_order_is_given_once_a_quorum_of_keys_is_lost_until_an_original_volume_is_b
         let change = world.plan().membership;
         assert!(change.lost && change.blocked, "{change:?}");
         let backup = if lost < replicas { "what the others have" } else { "restore a backup" };
-        for words in ["put the original volumes back", backup] {
+        for words in ["restore the original volumes", backup] {
             assert!(change.progress.contains(words), "{change:?}");
         }
 

@@ -83,7 +83,8 @@ fn a_lost_admin_key_holds_no_rollout_up() {
 
 #[test]
 fn a_rotation_whose_time_never_comes_is_told_and_holds_no_rollout_up() {
-    for (schedule, why) in [("0 3 31 2 *", "never comes"), ("every day", "is no schedule")] {
+    for (schedule, why) in [("0 3 31 2 *", "never fires"), ("every day", "is not a valid schedule")]
+    {
         let mut world = World::alive(4);
         world.resource.spec.keys.rotation.schedule = Some(schedule.into());
         change_template(&mut world, "1");

@@ -56,7 +56,7 @@ async fn from_apply_to_a_live_chain_and_back_from_a_hand_edit() {
     reconcile(Arc::clone(&resource), Arc::clone(&context)).await.unwrap();
     assert_eq!(server.lock().unwrap().objects[API]["spec"]["ports"][0]["port"], 8080);
     let told = events(&server).join("\n");
-    let edit = "prod-api was edited by hand (spec.ports[0].port is 81 instead of 8080)";
+    let edit = "prod-api was edited manually (spec.ports[0].port is 81 instead of 8080)";
     assert!(told.contains(&format!("DriftRepaired: Service {edit}")), "{told}");
 }
 

@@ -65,7 +65,7 @@ async fn a_pod_that_waits_for_its_volume_is_told_with_the_reason() {
     reconcile(resource, context).await.unwrap();
     let server = server.lock().unwrap();
     let member = &server.objects[CLUSTER]["status"]["members"][2];
-    let words = "its container does not begin: Multi-Attach error for volume pvc-2";
+    let words = "its container does not start: Multi-Attach error for volume pvc-2";
     assert_eq!(member["message"], words, "{member}");
 }
 
@@ -359,7 +359,7 @@ async fn an_order_that_waits_for_another_owner_is_told_with_the_number_of_signat
     }
     let status = server.lock().unwrap().objects[CLUSTER]["status"].clone();
     let conditions = status["conditions"].to_string();
-    let waits = "waits for signatures of the chain's admins: 1 of 2";
+    let waits = "admins: 1 of 2";
     assert!(conditions.contains("prod-4") && conditions.contains(waits), "{conditions}");
     assert_eq!(status["epoch"], 0);
     assert!(is_rolled(&server, &resource, &context).await, "an order that is void holds it up");

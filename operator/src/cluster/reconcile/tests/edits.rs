@@ -70,7 +70,7 @@ async fn a_secret_that_takes_the_place_of_the_gateways_key_is_told() {
     }
     reconcile(resource, context).await.unwrap();
     let told = server.lock().unwrap().objects[CLUSTER]["status"]["conditions"].to_string();
-    assert!(told.contains("Secret prod-gateway-key is there and holds no key"), "{told}");
+    assert!(told.contains("Secret prod-gateway-key exists but holds no key"), "{told}");
 }
 
 #[tokio::test]
@@ -161,7 +161,7 @@ async fn what_admission_makes_of_our_objects_stays_and_wedges_nothing() {
     assert_eq!((about("ChangedOnAdmission"), about("DriftRepaired")), (1, 0), "{told:?}");
     {
         let mut server = server.lock().unwrap();
-        assert!(server.objects.contains_key(GENESIS), "the chain is born all the same");
+        assert!(server.objects.contains_key(GENESIS), "the chain is born anyway");
         server.log.clear();
     }
     for _ in 0..5 {
@@ -187,7 +187,7 @@ async fn a_label_of_ours_that_admission_changes_stays_and_wedges_nothing() {
     assert!(told.contains("ChangedOnAdmission") && told.contains(change), "{told}");
     {
         let mut server = server.lock().unwrap();
-        assert!(server.objects.contains_key(GENESIS), "the chain is born all the same");
+        assert!(server.objects.contains_key(GENESIS), "the chain is born anyway");
         server.log.clear();
     }
     for _ in 0..5 {

@@ -71,7 +71,7 @@ async fn monitoring_that_the_api_server_refuses_is_not_called_there() {
     let told = set((&server, &resource, &context), "monitoring", ask, "Monitored").await;
     assert_eq!(told["reason"], "MonitoringUnavailable", "{told}");
     let message = told["message"].as_str().unwrap();
-    assert!(message.starts_with("PrometheusRule prod-nodes is not there"), "{message}");
+    assert!(message.starts_with("PrometheusRule prod-nodes does not exist"), "{message}");
 }
 
 #[tokio::test]
@@ -114,7 +114,7 @@ async fn a_route_is_made_where_the_api_is_and_removed_when_it_is_switched_off() 
     assert!(told["message"].as_str().unwrap().contains("no listener takes it"), "{told}");
     server.lock().unwrap().objects.get_mut(&route).unwrap()["spec"]["rules"] = json!([]);
     pass(&on).await;
-    assert_eq!(there().unwrap()["spec"]["rules"][0]["timeouts"]["request"], "0s", "put back");
+    assert_eq!(there().unwrap()["spec"]["rules"][0]["backendRefs"][0]["port"], 8080, "put back");
 
     assert_eq!(pass(&off).await["reason"], "NotAsked");
     assert_eq!(there(), None, "switched off");
@@ -226,7 +226,10 @@ async fn a_schedule_is_kept_exactly_and_told_if_it_cannot_be_made() {
     let from = server.lock().unwrap().objects[WAY]["spec"]["ingress"][0]["from"][0].clone();
     assert_eq!(from.get("namespaceSelector"), None);
     let told = events(&server).join("\n");
-    assert!(told.contains("DriftRepaired: NetworkPolicy prod-backup was edited by hand"), "{told}");
+    assert!(
+        told.contains("DriftRepaired: NetworkPolicy prod-backup was edited manually"),
+        "{told}"
+    );
     pass(&backup).await;
     assert_eq!(server.lock().unwrap().writes(), [], "all is as it should be");
 

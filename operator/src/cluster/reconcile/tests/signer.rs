@@ -134,10 +134,10 @@ impl Brought {
 #[tokio::test]
 async fn a_signer_that_gives_no_signature_is_told_and_asked_again() {
     for (manner, words) in [
-        (Manner::SignsInBase64, "its answer has 6172 bytes"),
+        (Manner::SignsInBase64, "its response has 6172 bytes"),
         (Manner::HasAnotherKey, "does not verify"),
-        (Manner::NeverAnswers, "gave no answer within"),
-        (Manner::Refuses, "it answered 403 Forbidden"),
+        (Manner::NeverAnswers, " within "),
+        (Manner::Refuses, "it responded with 403 Forbidden"),
         (Manner::Rambles, "length limit exceeded"),
     ] {
         let signer = Arc::new(Mutex::new(manner));

@@ -66,7 +66,7 @@ fn a_sync_ends_if_a_person_has_to_decide() {
     let status = status_now(&world);
     assert_eq!(is(&status, condition::READY).0, "Unknown");
     let (word, message) = in_argo_cd(&world, status);
-    assert_eq!(word, "Degraded", "Argo CD waits for ever while it is Unknown");
+    assert_eq!(word, "Degraded", "Argo CD waiting for ever while it is Unknown");
     assert!(message.contains("data-prod-0"), "{message}");
 }
 

@@ -13,7 +13,7 @@ fn a_healthy_chain_is_told_in_the_columns() {
         (summary.nodes.as_str(), summary.quorum.as_str(), summary.tolerates.as_str()),
         ("4/4", "yes (needs 3)", "1 faulty")
     );
-    assert_eq!(summary.status, "4 of 4 validators take part, 3 are needed");
+    assert_eq!(summary.status, "4 of 4 validators are participating, 3 are needed");
     assert_eq!(status.version.as_deref(), Some("0.1.0"));
     assert_eq!(status.leader.as_deref(), Some("prod-0"));
     assert!(status.bootstrapped && status.sequence.unwrap() > 0);
@@ -138,7 +138,7 @@ fn errors_and_refusals_reach_the_status() {
     let status = status_of(&world.view(), &[Arc::new(error)], at(0));
     let (truth, reason, message) = is(&status, condition::PROGRESSING);
     assert_eq!((truth, reason), ("False", "ReconcileFailed"));
-    assert!(message.contains("the next pass looks again"), "{message}");
+    assert!(message.contains("retrying"), "{message}");
     assert_eq!(is(&status, condition::READY).0, "True", "the chain itself is well");
 
     let mut world = World::alive(4);

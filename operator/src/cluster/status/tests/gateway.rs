@@ -28,7 +28,7 @@ fn a_gateway_that_is_not_ready_is_told_with_the_reason() {
         let status = &mut view.live.get_mut(&key).unwrap()["status"];
         (status["updatedReplicas"], status["readyReplicas"]) = (json!(updated), json!(ready));
         status["conditions"] = json!([{ "type": "Progressing", "status": progresses }]);
-        view.gateway_trouble = Some("prod-api-x: its container waits: ErrImagePull".into());
+        view.gateway_trouble = Some("prod-api-x: its container is waiting: ErrImagePull".into());
         status_of(&view, &[], world.now())
     };
     let status = told(1, 2, "True");

@@ -12,7 +12,7 @@ fn a_control_key_that_does_not_go_is_named() {
     let of = |world: &World| {
         let view = View { control_key_departs: true, ..world.view() };
         let plan = crate::cluster::plan::plan(&view, &settings(), world.now_ms);
-        assert!(plan.steps.is_empty(), "it cannot be made: {:?}", plan.steps);
+        assert!(plan.steps.is_empty(), "it cannot be created: {:?}", plan.steps);
         status_of(&view, &[], at(0))
     };
     let status = of(&world);

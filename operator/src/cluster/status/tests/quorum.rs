@@ -36,9 +36,9 @@ fn a_quorum_of_lost_volumes_is_told_with_the_way_out_and_nobody_waits_for_it() {
     let status = status_now(&world);
     let (truth, reason, message) = is(&status, condition::READY);
     assert_eq!((truth, reason), ("False", "QuorumLost"));
-    assert!(message.contains("2 of 4 validators take part"), "{message}");
+    assert!(message.contains("2 of 4 validators are participating"), "{message}");
     let summary = status.summary.as_ref().unwrap().status.as_str();
-    for words in ["prod-1, prod-2", "put the original volumes back", "kubectl creto restore"] {
+    for words in ["prod-1, prod-2", "restore the original volumes", "kubectl creto restore"] {
         assert!(summary.contains(words), "{words:?} is not in {summary:?}");
     }
     assert_eq!(is(&status, condition::STALLED).0, "True");
@@ -70,12 +70,12 @@ fn nodes_that_answer_but_are_not_connected_are_no_quorum() {
     for report in view.reports.values_mut() {
         let Report::Status(status) = report else { panic!() };
         status.ready = false;
-        status.waiting_for = "waits for connections to 2 more validators".into();
+        status.waiting_for = "waiting for connections to 2 more validators".into();
     }
     let status = status_of(&view, &[], at(0));
     let (truth, reason, message) = is(&status, condition::QUORUM);
     assert_eq!((truth, reason), ("False", "NotConnected"));
-    assert!(message.contains("waits for connections"), "{message}");
+    assert!(message.contains("waiting for connections"), "{message}");
 }
 
 #[test]
@@ -141,15 +141,15 @@ fn a_pause_hides_no_lost_quorum() {
 #[test]
 fn sizes_that_buy_less_than_people_think_say_so() {
     for (replicas, words) in [
-        (1, "1 tolerate no faulty"),
-        (3, "4 would tolerate one"),
-        (5, "no more than 4 would"),
-        (6, "no more than 4 would"),
+        (1, "no fault tolerance"),
+        (3, "takes 4 validators"),
+        (5, "the same as with 4"),
+        (6, "the same as with 4"),
     ] {
         let message = is(&status(&World::alive(replicas)), condition::QUORUM).2.to_string();
         assert!(message.contains(words), "{replicas}: {message}");
     }
-    assert!(!is(&status(&World::alive(7)), condition::QUORUM).2.contains("tolerate"));
+    assert!(!is(&status(&World::alive(7)), condition::QUORUM).2.contains("tolera"));
 }
 
 #[test]

@@ -26,7 +26,7 @@ fn an_object_that_is_being_deleted_is_told_until_it_is_made_again() {
     let (truth, reason, message) = is(&told, condition::PROGRESSING);
     assert_eq!((truth, reason), ("True", "WaitingForDeletion"));
     assert!(message.contains("Service prod-api") && message.contains("finalizers"), "{message}");
-    assert_eq!(is(&told, condition::READY).0, "True", "the chain goes on");
+    assert_eq!(is(&told, condition::READY).0, "True", "the chain keeps running");
     world.live.remove(&key);
     world.settle(1);
     assert_eq!(is(&status_now(&world), condition::PROGRESSING).1, "Settled");
@@ -45,7 +45,7 @@ fn another_number_of_validators_is_not_settled_while_no_node_tells_who_they_are(
     let told = status_now(&world);
     let (truth, reason, message) = is(&told, condition::PROGRESSING);
     assert_eq!((truth, reason), ("True", "ValidatorsChanging"));
-    assert_eq!(message, "5 of 4 validators; waits until a node proves who they are");
+    assert_eq!(message, "5 of 4 validators; waiting until a node proves who they are");
 }
 
 #[test]
@@ -60,7 +60,7 @@ fn a_larger_size_is_settled_once_the_volumes_have_grown() {
     view.volumes.get_mut(&1).unwrap().ungrown = true;
     let (reason, message) = progressing(&view);
     assert_eq!(reason, "VolumesTooSmall");
-    assert!(message.starts_with("the volumes of data-prod-1 have not grown yet"), "{message}");
+    assert!(message.starts_with("the volumes of data-prod-1 have not been expanded"), "{message}");
     // That of a validator that left has no pod, and so never grows.
     let mut left = view.volumes[&1].clone();
     (left.name, left.retired) = ("data-prod-9".into(), true);
@@ -122,7 +122,7 @@ fn a_change_that_is_blocked_hides_no_rollout() {
     let world = World::alive(4);
     let view = world.view();
     let mut plan = crate::cluster::plan::plan(&view, &settings(), world.now_ms);
-    plan.membership.progress = "prod-4 becomes a validator; waits for signatures".into();
+    plan.membership.progress = "prod-4 becomes a validator; waiting for signatures".into();
     plan.membership.blocked = true;
     plan.outdated = vec!["prod-1".into()];
     let told = derive(&view.cluster, &plan, &[], world.now());
