@@ -69,10 +69,11 @@ pub(crate) fn window_schedule() -> Rule {
 /// The rule for the requests or limits in `field`: `512m` is half a byte, and `512` is 512 bytes.
 pub(crate) fn memory(field: &str) -> Rule {
     ratcheted(
-        "!has(self.memory) || (type(self.memory) == int ? \
-         self.memory == 0 || self.memory >= 1000000 : \
-         !isQuantity(self.memory) || !quantity(self.memory).isGreaterThan(quantity('0')) || \
-         !quantity(self.memory).isLessThan(quantity('1M')))",
+        // Unlike `self.memory`, an index has a size that the API server's cost estimate knows.
+        "!('memory' in self) || (type(self['memory']) == int ? \
+         self['memory'] == 0 || self['memory'] >= 1000000 : !isQuantity(self['memory']) || \
+         !quantity(self['memory']).isGreaterThan(quantity('0')) || \
+         !quantity(self['memory']).isLessThan(quantity('1M')))",
         &format!("{field}.memory is less than 1M ('m' means milli); add a unit, such as 512Mi"),
     )
 }

@@ -132,12 +132,13 @@ use std::collections::BTreeMap;
         .field_path(".spec.storage.size"),
     validation = Rule::new("!has(self.spec.tuning) || self.spec.tuning.cacheSizeMb <= 128 || \
         !has(self.spec.resources) || !has(self.spec.resources.limits) || \
-        !has(self.spec.resources.limits.memory) || type(self.spec.resources.limits.memory) == int \
-        || !isQuantity(self.spec.resources.limits.memory) || \
-        quantity(self.spec.resources.limits.memory).asApproximateFloat() >= \
+        !('memory' in self.spec.resources.limits) || \
+        type(self.spec.resources.limits['memory']) == int || \
+        !isQuantity(self.spec.resources.limits['memory']) || \
+        quantity(self.spec.resources.limits['memory']).asApproximateFloat() >= \
         double(self.spec.tuning.cacheSizeMb) * 1048576.0 || (oldSelf.hasValue() && \
         oldSelf.value().spec.tuning.cacheSizeMb == self.spec.tuning.cacheSizeMb && \
-        oldSelf.value().spec.resources == self.spec.resources)")
+        oldSelf.value().spec.resources.limits == self.spec.resources.limits)")
         .optional_old_self(true)
         .message("spec.tuning.cacheSizeMb exceeds spec.resources.limits.memory, so the nodes would \
             be OOM-killed; lower the cache size or raise the limit")

@@ -16,6 +16,9 @@ fn schema() -> Value {
     let schema = crd.pointer("/spec/versions/0/schema/openAPIV3Schema").unwrap().to_string();
     // The API server binds an optional `oldSelf` as a CEL optional, this validator as a nullable.
     let schema = schema.replace("oldSelf.hasValue()", "oldSelf != null");
+    // It also lacks `type()`. The quantities of these tests are strings.
+    let schema = schema.replace("type(self['memory']) == int", "false");
+    let schema = schema.replace("type(self.spec.resources.limits['memory']) == int", "false");
     serde_json::from_str(&schema.replace("oldSelf.value()", "oldSelf")).unwrap()
 }
 

@@ -395,6 +395,7 @@ fn the_operators_labels_win() {
         places: cluster.replicas,
         quorum: cluster.quorum(),
         others: 0,
+        foreign_pods: 0,
         gateway_key: None,
         gateway_serves: false,
         service_waits: false,
