@@ -62,6 +62,8 @@ pub struct View {
     pub pods_refused: Option<String>,
     /// Why a pod of the gateway is not ready, as Kubernetes tells it.
     pub gateway_trouble: Option<String>,
+    /// How many OIDC entries of the gateway admit every customer of a shared issuer, if known.
+    pub gateway_warnings: Option<u32>,
     /// Whether the last order failed, so that none is in force, and is given again later.
     pub unordered: bool,
     /// The nodes' answers in this pass, by ordinal. A pod without address has no entry.

@@ -55,7 +55,7 @@ pub(crate) fn selector(names: &Names) -> BTreeMap<String, String> {
 }
 
 /// The narrower selector of the Service and the PodDisruptionBudget.
-pub(super) fn managed_selector(names: &Names) -> BTreeMap<String, String> {
+pub(crate) fn managed_selector(names: &Names) -> BTreeMap<String, String> {
     names.retained_labels().into_iter().chain(selector(names)).collect()
 }
 

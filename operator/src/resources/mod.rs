@@ -25,11 +25,13 @@ use cretoai_types::{Hash, Quorum};
 use kube::api::ObjectMeta;
 use serde_json::{Value, json};
 
-pub(crate) use gateway::selector as gateway_selector;
 pub use gateway::{
     Unready, has as gateway_has, is_exposed, is_guarded as gateway_is_guarded,
     keys as gateway_keys, leads_to_it as leads_to_gateway, pods as gateway_pods,
     serves as gateway_serves, status as gateway_status, unexposed, unready, way_of_clients,
+};
+pub(crate) use gateway::{
+    managed_selector as gateway_managed_selector, selector as gateway_selector,
 };
 pub use key::{GATEWAY_API, Key, Kind, MONITORING_API};
 pub use network::lacks_load_balancer_class;

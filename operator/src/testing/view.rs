@@ -168,6 +168,7 @@ impl World {
             recovery_backup: None,
             pods_refused: None,
             gateway_trouble: None,
+            gateway_warnings: None,
             unordered: false,
             reports,
             answered_ms: self.now_ms..self.now_ms,

@@ -3,6 +3,7 @@
 //! Read afresh in every pass and never from a cache: what is decided here cannot be undone.
 
 mod events;
+mod gateway;
 mod nodes;
 mod objects;
 
@@ -133,6 +134,7 @@ pub async fn observe(
         foreign_pods: pods.iter().filter_map(|pod| read_foreign_pod(pod, &cluster)).collect(),
         pods_refused: None,
         gateway_trouble: None,
+        gateway_warnings: None,
         unordered: false,
         reports: BTreeMap::new(),
         answered_ms: 0..0,
@@ -174,6 +176,7 @@ pub async fn observe(
         view.pods_refused = pods_refused(client, &view.cluster.names.namespace, uid).await;
     }
     view.gateway_trouble = gateway_trouble(client, &view).await?;
+    view.gateway_warnings = gateway::warnings(client, &view).await?;
 
     // They are large, and the nodes may take seconds to answer.
     drop((claims, pods));

@@ -138,6 +138,8 @@ pub struct Plan {
     pub gateway: Option<GatewayStatus>,
     /// Why the gateway does not serve clients as the spec asks.
     pub unready: Option<Unready>,
+    /// How many OIDC entries of the gateway admit every customer of a shared issuer, if known.
+    pub gateway_warnings: Option<u32>,
     /// Why the Service for clients does not let them in from outside yet.
     pub service_waits: Option<String>,
     /// Disks, clocks and the network of nodes that were attested in this pass.
@@ -202,6 +204,7 @@ pub fn plan(view: &View, settings: &Settings, now_ms: u64) -> Plan {
             view.gateway_trouble.as_deref(),
             now_ms,
         ),
+        gateway_warnings: view.gateway_warnings,
         service_waits: resources::unexposed(&view.cluster, &view.live),
         preflight: preflight(view),
         unavailable: repair::unavailable(view),
@@ -343,6 +346,8 @@ fn with_identity(
         if is_stopped || !view.cluster.spec.paused {
             let gateways = resources::gateway_pods(&view.cluster, &view.live);
             plan.hibernation = Some(view.pods.len() + gateways);
+            // Without nodes only the first epoch may be known. Later members stay in the status.
+            plan.membership.candidates = members::candidates(view, &plan.roll, now_ms);
             plan.steps.extend(applied);
             return;
         }

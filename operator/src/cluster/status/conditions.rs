@@ -114,7 +114,7 @@ pub(super) fn findings(
         stalled,
         failure_domains(cluster, plan),
         hibernation::finding(cluster, plan),
-        spec::warning(cluster, after),
+        spec::warning(cluster, plan, after),
     ];
     let findings = findings.into_iter().chain(optional(cluster, plan)).chain(preflight);
     findings.filter_map(|finding| hibernation::adjust(cluster, plan, errors, finding)).collect()

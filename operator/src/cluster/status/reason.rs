@@ -163,6 +163,8 @@ pub enum Reason {
     BootstrapLeft,
     /// An internal load balancer is requested from a controller that may not get the Service.
     LoadBalancerClassMissing,
+    /// An OIDC entry of the gateway admits every customer of a shared issuer.
+    SharedIssuer,
     /// A person has to decide.
     Refused(RefusalReason),
 }
@@ -223,6 +225,7 @@ impl Reason {
             Self::WaitingForWindow => "WaitingForWindow",
             Self::BootstrapLeft => "BootstrapLeft",
             Self::LoadBalancerClassMissing => "LoadBalancerClassMissing",
+            Self::SharedIssuer => "SharedIssuer",
             Self::Refused(reason) => reason.as_str(),
         }
     }

@@ -1,7 +1,13 @@
 //! Mistakes and risks in the spec that the API server accepts.
 
-use super::reason::{Finding, Reason, condition};
-use crate::{cluster::validate::Cluster, resources, schedule};
+use super::{
+    find,
+    reason::{Finding, Reason, condition},
+};
+use crate::{
+    cluster::{plan::Plan, validate::Cluster},
+    resources, schedule,
+};
 use cretoai_crds::CretoClusterStatus;
 
 /// The first backup or maintenance schedule that is invalid or never fires.
@@ -14,8 +20,16 @@ pub(super) fn schedule_fault(cluster: &Cluster) -> Option<String> {
 }
 
 /// The condition ConfigWarning. `status` is the new status without its conditions.
-pub(super) fn warning(cluster: &Cluster, status: &CretoClusterStatus) -> Finding {
+pub(super) fn warning(cluster: &Cluster, plan: &Plan, status: &CretoClusterStatus) -> Finding {
     let mut warnings = Vec::new();
+    let before = find(&cluster.status.conditions, condition::CONFIG_WARNING);
+    let was_shared = before.is_some_and(|before| before.reason == Reason::SharedIssuer.as_str());
+    if plan.gateway_warnings.map_or(was_shared, |count| count > 0) {
+        let message = "an [[oidc]] entry in spec.api.tokens admits every customer of a shared \
+                       issuer; the gateway's log names it; require a claim that identifies you, or \
+                       set allow_any_subject = true";
+        warnings.push((Reason::SharedIssuer, message.to_owned()));
+    }
     if cluster.spec.api.iter().any(|api| resources::lacks_load_balancer_class(&api.service)) {
         let message = format!(
             "spec.api.service requests an internal AWS load balancer without loadBalancerClass; \

@@ -49,6 +49,7 @@ pub fn transitions(
         (condition::DEGRADED, Reason::RestoreFailed, true),
         (condition::CONFIG_WARNING, Reason::BootstrapLeft, true),
         (condition::CONFIG_WARNING, Reason::LoadBalancerClassMissing, true),
+        (condition::CONFIG_WARNING, Reason::SharedIssuer, true),
         (condition::HIBERNATED, Reason::Hibernated, false),
     ] {
         let with = |status| of(status, kind).filter(|(_, found, _)| found == reason.as_str());

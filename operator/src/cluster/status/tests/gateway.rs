@@ -143,3 +143,16 @@ fn service_of_an_earlier_operator_is_updated_without_opening_the_nodes() {
     let steps = world.plan().steps;
     assert!(matches!(steps[..], [crate::cluster::plan::Step::Apply { .. }]), "{steps:?}");
 }
+
+#[test]
+fn shared_issuer_is_a_warning_until_a_gateway_reports_otherwise() {
+    let mut world = exposed(json!({}));
+    for (reported, expected) in
+        [(Some(1), "SharedIssuer"), (None, "SharedIssuer"), (Some(0), "AsExpected")]
+    {
+        let view = View { gateway_warnings: reported, ..world.view() };
+        let status = status_of(&view, &[], world.now());
+        assert_eq!(is(&status, condition::CONFIG_WARNING).1, expected);
+        world.resource.status = Some(status);
+    }
+}

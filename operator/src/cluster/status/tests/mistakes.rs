@@ -61,11 +61,11 @@ fn bootstrap_left_in_the_spec_is_a_warning_and_its_removal_changes_no_object() {
     let restored = json!({ "chainId": "old", "sequence": 128, "time": "2026-01-01T00:00:00Z" });
     let mut status = status_now(&world);
     status.restored = serde_json::from_value(restored).unwrap();
-    let warning = spec::warning(&world.view().cluster, &status);
+    let warning = spec::warning(&world.view().cluster, &world.plan(), &status);
     assert_eq!((warning.status, warning.reason), ("True", Reason::BootstrapLeft));
     assert!(warning.message.contains("sequence 128"), "{}", warning.message);
     world.settle(2);
     world.resource.spec.bootstrap = None;
-    assert_eq!(spec::warning(&world.view().cluster, &status).status, "False");
+    assert_eq!(spec::warning(&world.view().cluster, &world.plan(), &status).status, "False");
     assert_eq!(world.plan().steps, []);
 }

@@ -1,0 +1,70 @@
+//! Configuration warnings of the gateway, read from its metrics.
+//!
+//! Only the gateway parses the token file. The count feeds a warning and decides nothing, so a
+//! failed scrape is not an error. Like all traffic to pods, the scrape bypasses proxies.
+
+use super::labelled;
+use crate::{cluster::view::View, names::METRICS_PORT, resources};
+use k8s_openapi::api::core::v1::Pod;
+use kube::{Api, Client};
+use std::{net::SocketAddr, time::Duration};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
+};
+
+const METRIC: &str = "cretoai_api_config_warnings ";
+const TIMEOUT: Duration = Duration::from_secs(2);
+const MAX_RESPONSE: u64 = 1 << 20;
+
+/// How many OIDC entries admit every customer of a shared issuer, if a ready pod reports it.
+pub(super) async fn warnings(client: &Client, view: &View) -> Result<Option<u32>, kube::Error> {
+    let names = &view.cluster.names;
+    if view.cluster.spec.api.as_ref().is_none_or(|api| api.tokens.is_none()) {
+        return Ok(Some(0));
+    }
+    if resources::gateway_status(&view.cluster, &view.live).is_none_or(|it| it.ready == 0) {
+        return Ok(None);
+    }
+    let pods: Api<Pod> = Api::namespaced(client.clone(), &names.namespace);
+    let pods = pods.list(&labelled(&resources::gateway_managed_selector(names))).await?;
+    let address = pods.items.iter().find_map(|pod| {
+        let status = pod.status.as_ref().filter(|_| pod.metadata.deletion_timestamp.is_none())?;
+        let mut containers = status.container_statuses.iter().flatten();
+        containers.find(|container| container.name == "api" && container.ready)?;
+        Some(SocketAddr::new(status.pod_ip.as_ref()?.parse().ok()?, METRICS_PORT))
+    });
+    let Some(address) = address else { return Ok(None) };
+    Ok(tokio::time::timeout(TIMEOUT, scrape(address)).await.ok().flatten())
+}
+
+async fn scrape(address: SocketAddr) -> Option<u32> {
+    let mut stream = TcpStream::connect(address).await.ok()?;
+    // An HTTP/1.0 response is not chunked, and ends when the connection closes.
+    let request = format!("GET /metrics HTTP/1.0\r\nHost: {address}\r\n\r\n");
+    stream.write_all(request.as_bytes()).await.ok()?;
+    let mut response = String::new();
+    stream.take(MAX_RESPONSE).read_to_string(&mut response).await.ok()?;
+    response.lines().find_map(|line| line.strip_prefix(METRIC)?.trim().parse().ok())
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+    use axum::{Router, routing::get};
+
+    #[tokio::test]
+    async fn scrape_reads_the_warning_count_if_the_gateway_has_one() {
+        let new = "# TYPE cretoai_api_config_warnings gauge\ncretoai_api_config_warnings 2\n";
+        for (metrics, expected) in [(new, Some(2)), ("cretoai_api_ready 1\n", None)] {
+            let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let address = listener.local_addr().unwrap();
+            let router = Router::new().route("/metrics", get(move || async move { metrics }));
+            let server = tokio::spawn(async move { axum::serve(listener, router).await });
+            assert_eq!(scrape(address).await, expected);
+            server.abort();
+        }
+    }
+}
