@@ -36,6 +36,7 @@ pub mod repository;
 pub mod request;
 pub mod restore;
 mod reuse;
+pub mod rollback;
 mod stores;
 pub mod verify;
 

@@ -13,6 +13,7 @@ use cretoai_backup::{
     repository::Repository,
     request::{SERVICE_ACCOUNT, request},
     restore::restore,
+    rollback,
     verify::verify_within,
 };
 use cretoai_control::{archive::ArchiveClient, keys::SecretKey};
@@ -203,6 +204,10 @@ struct RestoreArguments {
     /// A node: its port 9000, and the fingerprint of its key.
     #[arg(long = "node", value_name = "ADDRESS=FINGERPRINT", required = true, value_parser = node)]
     nodes: Vec<(SocketAddr, Hash)>,
+    /// The cluster that is restored. If it has a newer backup in the bucket, the result names that
+    /// in `newerBackup`.
+    #[arg(long, env = "CRETO_RESTORE_CLUSTER", value_name = "NAME")]
+    cluster: Option<String>,
     /// The file with the key that the nodes let write.
     #[arg(long, value_name = "FILE")]
     writer: PathBuf,
@@ -324,15 +329,31 @@ async fn run(command: Command) -> Result<Value> {
             result
         }
         Command::Restore(arguments) => {
-            let RestoreArguments { mut place, id, chain_hash, sequence, time, nodes, writer } =
-                arguments;
+            let RestoreArguments {
+                mut place,
+                id,
+                chain_hash,
+                sequence,
+                time,
+                nodes,
+                cluster,
+                writer,
+            } = arguments;
             place.confirmed = place.confirmed.or(chain_hash);
             let key = key(&writer)?;
             let client = |(address, node)| ArchiveClient::new(key.clone(), address, node);
             let nodes = nodes.into_iter().map(client).collect();
             let point = sequence.map(Point::Sequence).or(time.map(Point::Time));
             let (repository, id) = place.find(&id).await?;
-            json!(restore(&repository, &id, chain_hash, point, nodes).await?)
+            let mut result = json!(restore(&repository, &id, chain_hash, point, nodes).await?);
+            if let Some(cluster) = cluster {
+                let made_at = repository.manifest(&id).await?.made_at;
+                match newer_backup(&place.bucket, &cluster, made_at).await {
+                    Ok(newer) => result["newerBackup"] = json!(newer),
+                    Err(error) => tracing::warn!(%error, "cannot look for a newer backup"),
+                }
+            }
+            result
         }
         Command::Prune { place, keep } => {
             let pruned =
@@ -383,6 +404,13 @@ async fn run(command: Command) -> Result<Value> {
             json!({ "requested": requested })
         }
     })
+}
+
+async fn newer_backup(bucket: &Bucket, cluster: &str, than: Timestamp) -> Result<Option<String>> {
+    let store = bucket.open_with(&Environment::of_process())?;
+    let chains = Repository::chains(&*store, &bucket.bucket, &bucket.prefix).await?;
+    let repositories = chains.into_iter().map(|chain| repository(bucket, chain));
+    Ok(rollback::newer_backup(&repositories.collect::<Result<Vec<_>>>()?, cluster, than).await?)
 }
 
 async fn list(bucket: &Bucket, chain: Option<Hash>) -> Result<Value> {
