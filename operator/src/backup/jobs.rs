@@ -295,6 +295,7 @@ impl Frame<'_> {
         let name = restore_name(self.name);
         let mut job = self.job(&name, arguments, 3, Some(&name));
         job.metadata.annotations = Some([(RESTORES.to_string(), self.restores(what))].into());
+        tell(&mut job, "CRETO_RESTORE_CLUSTER", &self.cluster.names.chain());
         job
     }
 

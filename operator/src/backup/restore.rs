@@ -123,7 +123,8 @@ pub async fn complete(context: &Context, seen: &Observation, plan: &mut Plan) {
     for step in &mut plan.steps {
         let Step::CreateGenesis(genesis) = step else { continue };
         let found = find(context, seen, &bootstrap.recovery).await;
-        origin = Some(found.map(|found| {
+        origin = Some(found.map(|(found, rollback)| {
+            plan.rollback = rollback;
             // The genesis was planned before its nodes were asked.
             genesis.created_ms = genesis.created_ms.max(found.time_ms);
             genesis.origin = Some(found);
@@ -143,8 +144,12 @@ pub async fn complete(context: &Context, seen: &Observation, plan: &mut Plan) {
     }
 }
 
-/// The end of the old chain, once all nodes have it.
-async fn find(context: &Context, seen: &Observation, recovery: &Recovery) -> Result<Origin, Waits> {
+/// The end of the old chain, once all nodes have it, and a warning if that is a rollback.
+async fn find(
+    context: &Context,
+    seen: &Observation,
+    recovery: &Recovery,
+) -> Result<(Origin, Option<String>), Waits> {
     let cluster = &seen.view.cluster;
     let target = target(context, cluster, recovery).await?;
     let nodes = nodes(seen);
@@ -169,7 +174,7 @@ async fn find(context: &Context, seen: &Observation, recovery: &Recovery) -> Res
     let (ran, why) = present(context, &frame, &name, &target.what).await?;
     if let Some(origin) = agreed(ran.as_ref(), &answers, target.chain_id) {
         return match origin.time_ms.saturating_sub(now_ms()) {
-            0 => Ok(origin),
+            0 => Ok((origin, rollback(ran.as_ref()))),
             left => Err(Waits::Payloads(left.div_ceil(1000))),
         };
     }
@@ -193,6 +198,17 @@ async fn find(context: &Context, seen: &Observation, recovery: &Recovery) -> Res
         Some(why) => Waits::Job { job: name, why },
         None => Waits::Records { sequence: at.unwrap_or_default(), job: name },
     })
+}
+
+/// A warning if the Job found a newer backup of this cluster than the one that it restored.
+fn rollback(ran: Option<&Run>) -> Option<String> {
+    let Some(Run::Succeeded(result)) = ran else { return None };
+    let result: serde_json::Value = serde_json::from_str(result).ok()?;
+    Some(format!(
+        "spec.bootstrap rolled this cluster back: it has the newer {}; to keep those payloads, \
+         stop the clients and restore that backup instead",
+        result.get("newerBackup")?.as_str()?
+    ))
 }
 
 /// How the Job is that restores `what`, and why its newest pod failed or does not begin. A Job that
@@ -360,6 +376,13 @@ mod tests {
         }
         assert_eq!(agreed(&[answer(9, true)], Hash([2; 32])), None);
         assert_eq!(agreed(&[], chain), None);
+    }
+
+    #[test]
+    fn newer_backup_in_the_result_of_the_job_is_a_warning() {
+        let warning = |result: &str| rollback(Some(&Run::Succeeded(result.into())));
+        assert!(warning(r#"{"newerBackup":"backup friday"}"#).unwrap().contains("backup friday"));
+        assert_eq!((warning(r#"{"newerBackup":null}"#), warning("{}")), (None, None));
     }
 
     #[test]

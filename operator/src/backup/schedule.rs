@@ -197,7 +197,7 @@ fn cron_job(
     CronJobSpec {
         schedule: crate::schedule::for_cron_job(schedule),
         time_zone: backup.time_zone.clone(),
-        suspend: Some(backup.suspend || cluster.spec.paused),
+        suspend: Some(backup.suspend || cluster.spec.paused || cluster.spec.hibernate),
         concurrency_policy: Some("Forbid".into()),
         // A backup that could not be asked for within an hour is the next one's business.
         starting_deadline_seconds: Some(3600),

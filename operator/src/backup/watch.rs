@@ -136,6 +136,8 @@ pub(super) async fn assess(
     let (spec, chain_id) = (cluster.spec.backup.as_ref(), cluster.status.chain_id.as_deref());
     let since = newest_verified(spec, chain_id, backups).map(|backup| backup.time.0);
     let mut due = None;
+    // A hibernating chain has no node to back up, and gets no new records.
+    let cron_job = cron_job.filter(|_| !cluster.spec.hibernate);
     if let Some((cron_job, at)) = cron_job.and_then(|job| Some((job, schedule::due(job, since)?))) {
         let cause =
             if now > at { missed::cause(client, cluster, cron_job, since).await } else { None };

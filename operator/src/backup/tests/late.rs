@@ -48,6 +48,7 @@ struct Fault {
 async fn health(fault: &Fault, after: SignedDuration) -> health::Health {
     let mut spec = spec();
     (spec["paused"], spec["backup"]["suspend"]) = (json!(false), json!(false));
+    spec["hibernate"] = json!(false);
     if let Some(pointer) = fault.switch {
         *spec.pointer_mut(pointer).unwrap() = json!(true);
     }
@@ -141,4 +142,16 @@ async fn metrics_have_each_clusters_newest_backup_and_its_age_limit() {
     let max_age = 24 * 3600 - 5 + 90 * 60;
     assert!(text.contains(&format!("backup_timestamp_seconds{labels} {verified}\n")), "{text}");
     assert!(text.contains(&format!("backup_max_age_seconds{labels} {max_age}\n")), "{text}");
+}
+
+#[tokio::test]
+async fn hibernation_suspends_the_schedule_without_making_a_backup_late() {
+    let fault = Fault { switch: Some("/hibernate"), ..Fault::default() };
+    let health = health(&fault, SignedDuration::from_hours(1000)).await;
+    assert!(!health.is_ill() && health.deadline.is_none());
+    let mut spec = spec();
+    spec["hibernate"] = json!(true);
+    let objects =
+        crate::backup::schedule::objects(&cluster(spec), &crate::testing::settings(), "node");
+    assert!(objects.iter().flat_map(|one| &one.object).any(|one| one["spec"]["suspend"] == true));
 }

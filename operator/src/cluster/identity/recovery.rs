@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 
 /// A restore request, as the annotation records it.
 #[derive(Debug, Deserialize, Serialize)]
+#[serde(rename_all = "camelCase")]
 struct Request {
     #[serde(skip_serializing_if = "Option::is_none")]
     backup: Option<String>,
@@ -20,6 +21,8 @@ struct Request {
     sequence: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     time: Option<Time>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    chain_hash: Option<String>,
 }
 
 impl Request {
@@ -29,6 +32,7 @@ impl Request {
             id: recovery.id.clone().or_else(|| view.recovery_backup.as_ref()?.id.clone()),
             sequence: recovery.sequence,
             time: recovery.time.clone(),
+            chain_hash: recovery.chain_hash.clone(),
         }
     }
 
@@ -38,7 +42,10 @@ impl Request {
             (Some(left), Some(right)) => left == right,
             _ => self.backup.is_some() && self.backup == other.backup,
         };
-        same_backup && (self.sequence, &self.time) == (other.sequence, &other.time)
+        let hashes = self.chain_hash.as_ref().zip(other.chain_hash.as_ref());
+        same_backup
+            && hashes.is_none_or(|(left, right)| left.eq_ignore_ascii_case(right))
+            && (self.sequence, &self.time) == (other.sequence, &other.time)
     }
 }
 

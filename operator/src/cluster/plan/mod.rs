@@ -128,6 +128,8 @@ pub struct Plan {
     pub owners: Vec<OwnerStatus>,
     /// How the restore is doing, once all nodes are attested.
     pub restore: Option<Restore>,
+    /// A warning if the restore that completes now leaves out a newer backup of this cluster.
+    pub rollback: Option<String>,
     /// How many pods are still there, if the cluster hibernates.
     pub hibernation: Option<usize>,
     /// The maintenance window that all outdated pods wait for.
@@ -194,6 +196,7 @@ pub fn plan(view: &View, settings: &Settings, now_ms: u64) -> Plan {
         foreign_pods: view.foreign_pods.iter().map(|pod| pod.name.clone()).collect(),
         owners: owners::listed(view),
         restore: None,
+        rollback: None,
         hibernation: None,
         window_waits: None,
         membership: Membership::default(),

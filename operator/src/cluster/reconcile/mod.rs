@@ -233,7 +233,7 @@ async fn pass(place: &Place, context: &Context) -> Result<Done, ReconcileError> 
         }
     };
     let notices = match &outcome {
-        Ok(round) => watch::look(context, &for_backups(&round.cluster), &mut status).await,
+        Ok(round) => watch::look(context, &round.cluster, &mut status).await,
         Err(_) => Vec::new(),
     };
     let plan = outcome.as_ref().ok().map(|round| &round.plan);
@@ -249,15 +249,6 @@ async fn pass(place: &Place, context: &Context) -> Result<Done, ReconcileError> 
     });
     context.memories.of(&place.uid, |memory| memory.rest = rest);
     outcome.map(|_| done).map_err(ReconcileError::from)
-}
-
-/// `cluster` as its backups see it: hibernation suspends their schedule.
-fn for_backups(cluster: &Cluster) -> Cluster {
-    let mut seen = cluster.clone();
-    if let Some(backup) = &mut seen.spec.backup {
-        backup.suspend |= cluster.spec.hibernate;
-    }
-    seen
 }
 
 /// Says in the status of a CretoCluster that its spec makes no chain, and does nothing else.
@@ -322,7 +313,7 @@ async fn rounds(
     place: &Place,
     mut cluster: Cluster,
 ) -> Result<Round, kube::Error> {
-    let mut preflight = None;
+    let (mut preflight, mut rollback) = (None, None);
     let mut round = 0;
     loop {
         round += 1;
@@ -337,6 +328,8 @@ async fn rounds(
         preflight = plan.preflight.take().or(preflight);
         plan.preflight.clone_from(&preflight);
         restore::complete(context, &seen, &mut plan).await;
+        rollback = plan.rollback.take().or(rollback);
+        plan.rollback.clone_from(&rollback);
         let (errors, fenced) = take_steps(context, place, &seen, &plan).await?;
         plan.eviction_waits = fenced;
         plan.retries = context.memories.of(&place.uid, |memory| {

@@ -165,6 +165,8 @@ pub enum Reason {
     LoadBalancerClassMissing,
     /// An OIDC entry of the gateway admits every customer of a shared issuer.
     SharedIssuer,
+    /// The restore left out a newer backup of this cluster.
+    RolledBack,
     /// A person has to decide.
     Refused(RefusalReason),
 }
@@ -226,6 +228,7 @@ impl Reason {
             Self::BootstrapLeft => "BootstrapLeft",
             Self::LoadBalancerClassMissing => "LoadBalancerClassMissing",
             Self::SharedIssuer => "SharedIssuer",
+            Self::RolledBack => "RolledBack",
             Self::Refused(reason) => reason.as_str(),
         }
     }

@@ -23,6 +23,13 @@ pub(super) fn schedule_fault(cluster: &Cluster) -> Option<String> {
 pub(super) fn warning(cluster: &Cluster, plan: &Plan, status: &CretoClusterStatus) -> Finding {
     let mut warnings = Vec::new();
     let before = find(&cluster.status.conditions, condition::CONFIG_WARNING);
+    // Only the restore's Job can tell, so this stands alone until spec.bootstrap is removed.
+    let known = before.filter(|before| before.reason == Reason::RolledBack.as_str());
+    let rollback = plan.rollback.clone().or(known.map(|before| before.message.clone()));
+    if let Some(message) = rollback.filter(|_| cluster.spec.bootstrap.is_some()) {
+        let kind = condition::CONFIG_WARNING;
+        return Finding { kind, status: "True", reason: Reason::RolledBack, message };
+    }
     let was_shared = before.is_some_and(|before| before.reason == Reason::SharedIssuer.as_str());
     if plan.gateway_warnings.map_or(was_shared, |count| count > 0) {
         let message = "an [[oidc]] entry in spec.api.tokens admits every customer of a shared \

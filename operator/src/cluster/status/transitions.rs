@@ -50,6 +50,7 @@ pub fn transitions(
         (condition::CONFIG_WARNING, Reason::BootstrapLeft, true),
         (condition::CONFIG_WARNING, Reason::LoadBalancerClassMissing, true),
         (condition::CONFIG_WARNING, Reason::SharedIssuer, true),
+        (condition::CONFIG_WARNING, Reason::RolledBack, true),
         (condition::HIBERNATED, Reason::Hibernated, false),
     ] {
         let with = |status| of(status, kind).filter(|(_, found, _)| found == reason.as_str());

@@ -69,3 +69,16 @@ fn bootstrap_left_in_the_spec_is_a_warning_and_its_removal_changes_no_object() {
     assert_eq!(spec::warning(&world.view().cluster, &world.plan(), &status).status, "False");
     assert_eq!(world.plan().steps, []);
 }
+
+#[test]
+fn rollback_is_a_warning_until_bootstrap_is_removed() {
+    let mut world = World::alive(4);
+    let recovery = json!({ "recovery": { "backup": "monday" } });
+    world.resource.spec.bootstrap = serde_json::from_value(recovery).unwrap();
+    let plan = Plan { rollback: Some("newer backup".into()), ..world.plan() };
+    world.resource.status = Some(derive(&world.view().cluster, &plan, &[], world.now()));
+    let status = status_now(&world);
+    assert_eq!(is(&status, condition::CONFIG_WARNING), ("True", "RolledBack", "newer backup"));
+    world.resource.spec.bootstrap = None;
+    assert_eq!(is(&status_now(&world), condition::CONFIG_WARNING).0, "False");
+}
