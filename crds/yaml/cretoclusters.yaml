@@ -19,11 +19,11 @@ spec:
     - jsonPath: .status.conditions[?(@.type=='Ready')].status
       name: Ready
       type: string
-    - description: Nodes that take part / all nodes
+    - description: Nodes that are participating / all nodes
       jsonPath: .status.summary.nodes
       name: Nodes
       type: string
-    - description: Nodes that take part, compared with the number that a decision needs
+    - description: Whether a quorum is available, and how many validators it needs
       jsonPath: .status.summary.quorum
       name: Quorum
       type: string
@@ -470,10 +470,109 @@ spec:
                 type: object
               api:
                 description: >-
-                  The gateway, to which clients speak. If it is left out, they speak to the nodes
-                  themselves.
+                  The gateway, to which clients connect. If omitted, they connect to the nodes
+                  directly.
                 nullable: true
                 properties:
+                  cors:
+                    description: Cross-origin requests from browsers. The default is to allow none.
+                    nullable: true
+                    properties:
+                      allowedOrigins:
+                        description: >-
+                          Origins that may call the API, such as "https://app.example.com", or "*" alone
+                          for all.
+                        items:
+                          maxLength: 270
+                          minLength: 1
+                          type: string
+                        maxItems: 32
+                        type: array
+                        x-kubernetes-validations:
+                        - message: >-
+                            spec.api.cors.allowedOrigins must be lower-case origins without a path or
+                            trailing slash, such as https://app.example.com, or * alone
+                          rule: >-
+                            self.all(origin, (origin == '*' && self.size() == 1) ||
+                            origin.matches('^https?://([-a-z0-9.]+|\\[[0-9a-f:]+\\])(:[0-9]{1,5})?$'))
+                    type: object
+                  env:
+                    description: >-
+                      Additional environment variables, such as HTTPS_PROXY and NO_PROXY for fetching
+                      OIDC keys.
+                    items:
+                      description: An environment variable of the gateway.
+                      properties:
+                        name:
+                          description: Name of the variable.
+                          maxLength: 128
+                          minLength: 1
+                          type: string
+                          x-kubernetes-validations:
+                          - message: >-
+                              spec.api.env must not set a variable that the operator sets; use the matching
+                              field of spec.api
+                            rule: "!self.matches('^(POD_NAME|CRETO_(GENESIS|NODE_ADDRESS|KEY|LISTEN|METRICS_LISTEN|TLS_CERTIFICATE|TLS_KEY|TOKENS|REQUESTS_PER_SECOND|CORS_ORIGINS))$')"
+                        value:
+                          description: Literal value.
+                          maxLength: 4096
+                          nullable: true
+                          type: string
+                        valueFrom:
+                          description: Source of the value, such as a Secret with a proxy URL that holds a password.
+                          nullable: true
+                          properties:
+                            configMapKeyRef:
+                              description: A key of a ConfigMap.
+                              nullable: true
+                              properties:
+                                key:
+                                  description: The key.
+                                  maxLength: 253
+                                  minLength: 1
+                                  type: string
+                                name:
+                                  description: Name of the object.
+                                  maxLength: 253
+                                  minLength: 1
+                                  type: string
+                              required:
+                              - key
+                              - name
+                              type: object
+                            secretKeyRef:
+                              description: A key of a Secret.
+                              nullable: true
+                              properties:
+                                key:
+                                  description: The key.
+                                  maxLength: 253
+                                  minLength: 1
+                                  type: string
+                                name:
+                                  description: Name of the object.
+                                  maxLength: 253
+                                  minLength: 1
+                                  type: string
+                              required:
+                              - key
+                              - name
+                              type: object
+                          type: object
+                          x-kubernetes-validations:
+                          - message: spec.api.env[].valueFrom needs either secretKeyRef or configMapKeyRef
+                            rule: has(self.secretKeyRef) != has(self.configMapKeyRef)
+                      required:
+                      - name
+                      type: object
+                      x-kubernetes-validations:
+                      - message: spec.api.env[] takes either value or valueFrom; remove one of them
+                        rule: "!has(self.value) || !has(self.valueFrom)"
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
                   image:
                     description: Image of the gateway. The default is the operator's.
                     maxLength: 512
@@ -482,15 +581,15 @@ spec:
                     type: string
                   replicas:
                     default: 2
-                    description: Number of pods. With two, one may be away at any time.
+                    description: Number of pods. With two, one may be unavailable at any time.
                     format: int32
                     maximum: 32.0
                     minimum: 1.0
                     type: integer
                   requestsPerSecond:
                     description: >-
-                      Requests that a caller may make in a second at each pod. The default is no
-                      bound.
+                      Rate limit for each client at each pod, in requests per second. The default is
+                      no limit.
                     format: int32
                     maximum: 1000000.0
                     minimum: 1.0
@@ -512,6 +611,12 @@ spec:
                         description: Amounts that a pod may use at most.
                         maxProperties: 16
                         type: object
+                        x-kubernetes-validations:
+                        - message: >-
+                            spec.api.resources.limits.memory is less than 1M ('m' means milli); add a unit,
+                            such as 512Mi
+                          optionalOldSelf: true
+                          rule: "(!('memory' in self) || (type(self['memory']) == int ? self['memory'] == 0 || self['memory'] >= 1000000 : !isQuantity(self['memory']) || !quantity(self['memory']).isGreaterThan(quantity('0')) || !quantity(self['memory']).isLessThan(quantity('1M')))) || (oldSelf.hasValue() && oldSelf.value() == self)"
                       requests:
                         additionalProperties:
                           description: A quantity, such as 500m or 1Gi.
@@ -524,12 +629,18 @@ spec:
                         description: Amounts that the scheduler reserves.
                         maxProperties: 16
                         type: object
+                        x-kubernetes-validations:
+                        - message: >-
+                            spec.api.resources.requests.memory is less than 1M ('m' means milli); add a
+                            unit, such as 512Mi
+                          optionalOldSelf: true
+                          rule: "(!('memory' in self) || (type(self['memory']) == int ? self['memory'] == 0 || self['memory'] >= 1000000 : !isQuantity(self['memory']) || !quantity(self['memory']).isGreaterThan(quantity('0')) || !quantity(self['memory']).isLessThan(quantity('1M')))) || (oldSelf.hasValue() && oldSelf.value() == self)"
                     type: object
                   service:
                     default:
                       externalTrafficPolicy: Cluster
                       type: ClusterIP
-                    description: The Service `NAME-api`, which leads to the gateway instead of to the nodes.
+                    description: The Service `NAME-api`, which selects the gateway instead of the nodes.
                     properties:
                       annotations:
                         additionalProperties:
@@ -544,21 +655,34 @@ spec:
                           rule: self.all(key, !key.startsWith('cretoai.io/'))
                       externalTrafficPolicy:
                         default: Cluster
-                        description: |-
-                          Way of clients from outside. With Cluster every host takes them, and the gateway sees the
-                          address of that host. With Local it sees theirs, and only hosts with a pod of it take them.
+                        description: The Service's externalTrafficPolicy. Local preserves the client's IP address.
                         enum:
                         - Cluster
                         - Local
                         type: string
+                      loadBalancerClass:
+                        description: |-
+                          Controller that provisions the load balancer, such as "service.k8s.aws/nlb". It applies to
+                          the type LoadBalancer only. The default is the cloud provider's.
+                        maxLength: 317
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      port:
+                        description: Port of the Service. The default is 8080; the pods always listen on 8080.
+                        format: int32
+                        maximum: 65535.0
+                        minimum: 1.0
+                        nullable: true
+                        type: integer
                       route:
-                        description: Way to the Service through Gateways of the platform. The default is none.
+                        description: A Gateway API HTTPRoute to the Service. The default is none.
                         nullable: true
                         properties:
                           hostnames:
                             description: |-
-                              Host names that clients ask for, such as "creto.example.com" or "*.example.com". The default
-                              is every name that a Gateway takes.
+                              Host names to match, such as "creto.example.com" or "*.example.com". The default is every
+                              name that a Gateway accepts.
                             items:
                               maxLength: 253
                               minLength: 1
@@ -573,7 +697,7 @@ spec:
                                 self.all(name,
                                 name.matches('^([*][.])?[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?([.][a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?)*$'))
                           parentRefs:
-                            description: Gateways that lead clients to the Service.
+                            description: Gateways that the route attaches to.
                             items:
                               description: A Gateway of the platform.
                               properties:
@@ -589,7 +713,7 @@ spec:
                                   nullable: true
                                   type: string
                                 sectionName:
-                                  description: Listener of the Gateway. The default is every listener that takes the route.
+                                  description: Listener of the Gateway. The default is every listener that accepts the route.
                                   maxLength: 253
                                   minLength: 1
                                   nullable: true
@@ -600,6 +724,16 @@ spec:
                             maxItems: 32
                             minItems: 1
                             type: array
+                          requestTimeout:
+                            description: |-
+                              The route's `timeouts.request`, such as "0s" to keep event streams open. By default it is
+                              omitted, because some implementations, such as GKE's, reject routes that set it.
+                            maxLength: 28
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: spec.api.service.route.requestTimeout must be a duration, such as 0s or 5m
+                              rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$')
                         required:
                         - parentRefs
                         type: object
@@ -612,8 +746,14 @@ spec:
                         - LoadBalancer
                         type: string
                     type: object
+                    x-kubernetes-validations:
+                    - fieldPath: .loadBalancerClass
+                      message: >-
+                        spec.api.service.loadBalancerClass is immutable while the type is LoadBalancer;
+                        set the type to ClusterIP, wait until the load balancer is deleted, then set both
+                      rule: "self.type != 'LoadBalancer' || oldSelf.type != 'LoadBalancer' || (has(self.loadBalancerClass) ? self.loadBalancerClass : '') == (has(oldSelf.loadBalancerClass) ? oldSelf.loadBalancerClass : '')"
                   tls:
-                    description: Certificate with which port 8080 speaks TLS. It is renewed without a restart.
+                    description: TLS certificate of port 8080. It is reloaded without a restart.
                     nullable: true
                     properties:
                       secretName:
@@ -625,7 +765,7 @@ spec:
                     - secretName
                     type: object
                   tokens:
-                    description: Bearer tokens. If they are left out, every caller may submit and read.
+                    description: Bearer tokens. If omitted, every caller may submit and read.
                     nullable: true
                     properties:
                       key:
@@ -650,7 +790,7 @@ spec:
                     has(self.tokens) || !has(self.service) || (!has(self.service.route) &&
                     (!has(self.service.type) || self.service.type == 'ClusterIP'))
               backup:
-                description: Backups of the chain. If it is left out, there are none.
+                description: Backups of the chain. If omitted, there are none.
                 nullable: true
                 properties:
                   destination:
@@ -965,6 +1105,14 @@ spec:
                     minLength: 1
                     nullable: true
                     type: string
+                    x-kubernetes-validations:
+                    - message: >-
+                        spec.backup.schedule must be five cron fields (minute, hour, day, month,
+                        weekday) such as '0 2 * * *', a macro such as @daily, or an interval such as '@every
+                        6h'; seconds, years and CRON_TZ= are not supported
+                      optionalOldSelf: true
+                      rule: >-
+                        (self.matches('^[[:space:]]*((?i:([*?]|0*[0-5]?[0-9](-0*[0-5]?[0-9])?)(/0*[1-9][0-9]*)?(,([*?]|0*[0-5]?[0-9](-0*[0-5]?[0-9])?)(/0*[1-9][0-9]*)?)*[[:space:]]+([*?]|0*(1?[0-9]|2[0-3])(-0*(1?[0-9]|2[0-3]))?)(/0*[1-9][0-9]*)?(,([*?]|0*(1?[0-9]|2[0-3])(-0*(1?[0-9]|2[0-3]))?)(/0*[1-9][0-9]*)?)*[[:space:]]+([*?]|0*([1-9]|[12][0-9]|3[01])(-0*([1-9]|[12][0-9]|3[01]))?)(/0*[1-9][0-9]*)?(,([*?]|0*([1-9]|[12][0-9]|3[01])(-0*([1-9]|[12][0-9]|3[01]))?)(/0*[1-9][0-9]*)?)*[[:space:]]+([*?]|(0*([1-9]|1[0-2])|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)(-(0*([1-9]|1[0-2])|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec))?)(/0*[1-9][0-9]*)?(,([*?]|(0*([1-9]|1[0-2])|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)(-(0*([1-9]|1[0-2])|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec))?)(/0*[1-9][0-9]*)?)*[[:space:]]+([*?]|(0*[0-7]|sun|mon|tue|wed|thu|fri|sat)(-(0*[0-7]|sun|mon|tue|wed|thu|fri|sat))?)(/0*[1-9][0-9]*)?(,([*?]|(0*[0-7]|sun|mon|tue|wed|thu|fri|sat)(-(0*[0-7]|sun|mon|tue|wed|thu|fri|sat))?)(/0*[1-9][0-9]*)?)*)|@(yearly|annually|monthly|weekly|daily|midnight|hourly)|@every +([1-9][0-9]*d|([0-9]+([.][0-9]+)?(h|m|s|ms))+))[[:space:]]*$')) || (oldSelf.hasValue() && oldSelf.value() == self)
                   suspend:
                     default: false
                     description: Whether the schedule is suspended.
@@ -981,9 +1129,9 @@ spec:
                 - destination
                 type: object
               bootstrap:
-                description: >-
-                  Beginning of the chain. Without it the chain begins empty. Immutable once the
-                  chain is born.
+                description: |-
+                  How the chain is bootstrapped. The default is an empty chain. Once the chain exists, this
+                  field cannot be changed and should be removed.
                 nullable: true
                 properties:
                   recovery:
@@ -1264,16 +1412,21 @@ spec:
                     type: integer
                   maxPendingVertices:
                     default: 10000
-                    description: Vertices that may wait for a decision before a node answers 429.
+                    description: Vertices that may wait for a decision before a node responds with 429.
                     format: int32
                     maximum: 1000000.0
                     minimum: 100.0
                     type: integer
                 type: object
+              hibernate:
+                description: |-
+                  Whether to stop all pods and suspend scheduled backups, keeping volumes and keys. Set it to
+                  false to resume the same chain. A new cluster is bootstrapped first.
+                type: boolean
               image:
                 description: |-
-                  Image of the nodes. If it is left out, the cluster uses the default image that the operator
-                  had when the chain was born, and an upgrade of the operator does not change it.
+                  Image of the nodes. If omitted, the cluster uses the default image that the operator had
+                  when the chain was bootstrapped, and an upgrade of the operator does not change it.
                 maxLength: 512
                 minLength: 1
                 nullable: true
@@ -1294,27 +1447,27 @@ spec:
                   admin:
                     description: |-
                       Admin key, which signs the genesis and every change of the validators. The default is a key
-                      that the operator makes and keeps in the Secret `NAME-admin-key`. A living chain changes its
-                      admin key only if `replaces` or `replacesSigner` names the holder of the present one.
+                      that the operator creates and keeps in the Secret `NAME-admin-key`. A running chain changes
+                      its admin key only if `replaces` or `replacesSigner` names the holder of the present one.
                     nullable: true
                     properties:
                       replaces:
                         description: |-
-                          Name of a Secret of this namespace whose key "seed" holds the present admin key of a living
-                          chain. The present key signs the change to the new one. Without this field, a living chain
+                          Name of a Secret of this namespace whose key "seed" holds the present admin key of a running
+                          chain. The present key signs the change to the new one. Without this field, a running chain
                           keeps its admin key.
                         maxLength: 253
                         minLength: 1
                         nullable: true
                         type: string
                       replacesSigner:
-                        description: Endpoint that signs with the present admin key, in the place of `replaces`.
+                        description: Endpoint that signs with the present admin key, instead of `replaces`.
                         nullable: true
                         properties:
                           caConfigMap:
                             description: |-
-                              Name of a ConfigMap of this namespace whose key "ca.crt" holds the certificate authority of
-                              the endpoint. The default is the authorities that the operator's image trusts.
+                              Name of a ConfigMap of this namespace whose key "ca.crt" holds the CA certificate of the
+                              endpoint. The default is the CAs that the operator's image trusts.
                             maxLength: 253
                             minLength: 1
                             nullable: true
@@ -1338,7 +1491,7 @@ spec:
                             type: string
                           url:
                             description: |-
-                              Address that gets the bytes to sign by POST and answers with the signature, such as
+                              URL that receives the bytes to sign by POST and responds with the signature, such as
                               "https://signer.kms.svc/keys/prod".
                             maxLength: 300
                             type: string
@@ -1360,13 +1513,13 @@ spec:
                         nullable: true
                         type: string
                       signer:
-                        description: Endpoint that signs with the key, such as one before a KMS or an HSM.
+                        description: Endpoint that signs with the key, such as a proxy for a KMS or an HSM.
                         nullable: true
                         properties:
                           caConfigMap:
                             description: |-
-                              Name of a ConfigMap of this namespace whose key "ca.crt" holds the certificate authority of
-                              the endpoint. The default is the authorities that the operator's image trusts.
+                              Name of a ConfigMap of this namespace whose key "ca.crt" holds the CA certificate of the
+                              endpoint. The default is the CAs that the operator's image trusts.
                             maxLength: 253
                             minLength: 1
                             nullable: true
@@ -1390,7 +1543,7 @@ spec:
                             type: string
                           url:
                             description: |-
-                              Address that gets the bytes to sign by POST and answers with the signature, such as
+                              URL that receives the bytes to sign by POST and responds with the signature, such as
                               "https://signer.kms.svc/keys/prod".
                             maxLength: 300
                             type: string
@@ -1431,15 +1584,55 @@ spec:
                         nullable: true
                         type: string
                       schedule:
-                        description: >-
-                          Times at which all keys are replaced, in UTC and as in a crontab, such as "0 3
-                          1 */3 *".
+                        description: |-
+                          When all keys are rotated, in UTC: five cron fields such as "0 3 1 */3 *", a macro such as
+                          "@monthly", or an interval such as "@every 90d".
                         maxLength: 128
-                        minLength: 9
+                        minLength: 1
                         nullable: true
                         type: string
+                        x-kubernetes-validations:
+                        - message: >-
+                            spec.keys.rotation.schedule must be five cron fields (minute, hour, day, month,
+                            weekday) such as '0 2 * * *', a macro such as @daily, or an interval such as
+                            '@every 6h'; seconds, years and CRON_TZ= are not supported
+                          optionalOldSelf: true
+                          rule: >-
+                            (self.matches('^[[:space:]]*((?i:([*?]|0*[0-5]?[0-9](-0*[0-5]?[0-9])?)(/0*[1-9][0-9]*)?(,([*?]|0*[0-5]?[0-9](-0*[0-5]?[0-9])?)(/0*[1-9][0-9]*)?)*[[:space:]]+([*?]|0*(1?[0-9]|2[0-3])(-0*(1?[0-9]|2[0-3]))?)(/0*[1-9][0-9]*)?(,([*?]|0*(1?[0-9]|2[0-3])(-0*(1?[0-9]|2[0-3]))?)(/0*[1-9][0-9]*)?)*[[:space:]]+([*?]|0*([1-9]|[12][0-9]|3[01])(-0*([1-9]|[12][0-9]|3[01]))?)(/0*[1-9][0-9]*)?(,([*?]|0*([1-9]|[12][0-9]|3[01])(-0*([1-9]|[12][0-9]|3[01]))?)(/0*[1-9][0-9]*)?)*[[:space:]]+([*?]|(0*([1-9]|1[0-2])|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)(-(0*([1-9]|1[0-2])|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec))?)(/0*[1-9][0-9]*)?(,([*?]|(0*([1-9]|1[0-2])|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)(-(0*([1-9]|1[0-2])|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec))?)(/0*[1-9][0-9]*)?)*[[:space:]]+([*?]|(0*[0-7]|sun|mon|tue|wed|thu|fri|sat)(-(0*[0-7]|sun|mon|tue|wed|thu|fri|sat))?)(/0*[1-9][0-9]*)?(,([*?]|(0*[0-7]|sun|mon|tue|wed|thu|fri|sat)(-(0*[0-7]|sun|mon|tue|wed|thu|fri|sat))?)(/0*[1-9][0-9]*)?)*)|@(yearly|annually|monthly|weekly|daily|midnight|hourly)|@every +([1-9][0-9]*d|([0-9]+([.][0-9]+)?(h|m|s|ms))+))[[:space:]]*$') || self.matches('^ *([^ =]+ +){5}UTC *$') || self.matches('^ *([^ =]+ +){2}([^ ]*[LW][^ ]* +[^ ]+ +[^ ]+|[^ ]+ +[^ ]+ +[^ ]*[L#][^ ]*) *$')) || (oldSelf.hasValue() && oldSelf.value() == self)
                     type: object
                 type: object
+              maintenanceWindows:
+                description: |-
+                  Times at which the operator may restart healthy nodes for a rolling update or a scheduled
+                  key rotation. Repairs, scaling and requested rotations do not wait. The default is any time.
+                items:
+                  description: A recurring period in which healthy nodes may be restarted.
+                  properties:
+                    durationMinutes:
+                      description: How long the window stays open, in minutes.
+                      format: int32
+                      maximum: 10080.0
+                      minimum: 5.0
+                      type: integer
+                    schedule:
+                      description: |-
+                        When the window opens, in UTC: five cron fields such as "0 2 * * sat", or a macro such as
+                        "@weekly".
+                      maxLength: 128
+                      minLength: 1
+                      type: string
+                      x-kubernetes-validations:
+                      - message: >-
+                          spec.maintenanceWindows[].schedule must be five cron fields (minute, hour, day,
+                          month, weekday) such as '0 2 * * sat', or a macro such as @weekly
+                        rule: >-
+                          self.matches('^[[:space:]]*((?i:([*?]|0*[0-5]?[0-9](-0*[0-5]?[0-9])?)(/0*[1-9][0-9]*)?(,([*?]|0*[0-5]?[0-9](-0*[0-5]?[0-9])?)(/0*[1-9][0-9]*)?)*[[:space:]]+([*?]|0*(1?[0-9]|2[0-3])(-0*(1?[0-9]|2[0-3]))?)(/0*[1-9][0-9]*)?(,([*?]|0*(1?[0-9]|2[0-3])(-0*(1?[0-9]|2[0-3]))?)(/0*[1-9][0-9]*)?)*[[:space:]]+([*?]|0*([1-9]|[12][0-9]|3[01])(-0*([1-9]|[12][0-9]|3[01]))?)(/0*[1-9][0-9]*)?(,([*?]|0*([1-9]|[12][0-9]|3[01])(-0*([1-9]|[12][0-9]|3[01]))?)(/0*[1-9][0-9]*)?)*[[:space:]]+([*?]|(0*([1-9]|1[0-2])|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)(-(0*([1-9]|1[0-2])|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec))?)(/0*[1-9][0-9]*)?(,([*?]|(0*([1-9]|1[0-2])|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)(-(0*([1-9]|1[0-2])|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec))?)(/0*[1-9][0-9]*)?)*[[:space:]]+([*?]|(0*[0-7]|sun|mon|tue|wed|thu|fri|sat)(-(0*[0-7]|sun|mon|tue|wed|thu|fri|sat))?)(/0*[1-9][0-9]*)?(,([*?]|(0*[0-7]|sun|mon|tue|wed|thu|fri|sat)(-(0*[0-7]|sun|mon|tue|wed|thu|fri|sat))?)(/0*[1-9][0-9]*)?)*)|@(yearly|annually|monthly|weekly|daily|midnight|hourly)|@every +([1-9][0-9]*d|([0-9]+([.][0-9]+)?(h|m|s|ms))+))[[:space:]]*$') && !self.contains('@every')
+                  required:
+                  - durationMinutes
+                  - schedule
+                  type: object
+                maxItems: 8
+                type: array
               members:
                 description: |-
                   Validators that this CretoCluster does not run: those of other owners, or those on machines
@@ -1458,8 +1651,8 @@ spec:
                       rule: self.matches('^([0-9]{1,3}[.]){3}[0-9]{1,3}:[0-9]{1,5}$')
                   admits:
                     description: |-
-                      Fingerprint of the admin key of an owner whom the living chain is to admit. The status shows
-                      it. Compare it with that owner before you set it.
+                      Fingerprint of the admin key of an owner whom the running chain is to admit. The status
+                      shows it. Compare it with that owner before you set it.
                     maxLength: 64
                     nullable: true
                     type: string
@@ -1478,16 +1671,16 @@ spec:
                     type: string
                   expels:
                     description: |-
-                      Name of another owner who is to leave the living chain. First its validators leave, one at a
-                      time, and then its admin key.
-                    maxLength: 40
+                      Owner to expel: the fingerprint of its admin key, or its name, as in `status.owners`. Its
+                      validators are removed one at a time, and then its admin key.
+                    maxLength: 64
                     minLength: 1
                     nullable: true
                     type: string
                   external:
                     description: |-
                       Validators of a chain of one owner that run on machines outside of Kubernetes, beside the
-                      pods that `replicas` counts. A living chain gains and loses them one at a time.
+                      pods that `replicas` counts. They are added and removed one at a time.
                     items:
                       description: >-
                         A validator on a machine outside of Kubernetes. `cretoai-node keys prove`
@@ -1510,7 +1703,7 @@ spec:
                         publicKey:
                           description: |-
                             Public key of the node: the 2592 bytes of an ML-DSA-87 key, in base64. Another key replaces
-                            the one that the living chain knows.
+                            the one that the running chain knows.
                           maxLength: 4096
                           type: string
                       required:
@@ -1525,7 +1718,7 @@ spec:
                     description: |-
                       Addresses of nodes that this CretoCluster does not run, as in `bootstrap_peers` of
                       `node.toml`, such as "/dns/creto.bob.example/udp/9001/quic". One address is enough, because
-                      the members tell each other the addresses of all members.
+                      the members gossip the addresses of all members.
                     items:
                       maxLength: 300
                       type: string
@@ -1541,8 +1734,8 @@ spec:
                   sign:
                     description: |-
                       Id that you approve, so that the admin key signs: first the id of the chain, later the id of
-                      another owner's order to change the validators or the owners. The status shows the id.
-                      Compare it with the other owners before you set it.
+                      another owner's reconfiguration. The status shows the id. Compare it with the other owners
+                      before you set it.
                     maxLength: 64
                     nullable: true
                     type: string
@@ -1589,12 +1782,12 @@ spec:
                         !key.startsWith('cretoai.io/'))
                   prometheusRule:
                     default: false
-                    description: "Whether Prometheus knows the alerts: the operator makes a PrometheusRule."
+                    description: "Whether Prometheus knows the alerts: the operator creates a PrometheusRule."
                     type: boolean
                   serviceMonitor:
                     default: false
                     description: |-
-                      Whether Prometheus scrapes nodes and gateway: the operator makes a ServiceMonitor and a
+                      Whether Prometheus scrapes nodes and gateway: the operator creates a ServiceMonitor and a
                       PodMonitor.
                     type: boolean
                   traces:
@@ -1625,7 +1818,7 @@ spec:
                 type: object
               paused:
                 default: false
-                description: Whether the operator only reports and changes nothing. The nodes keep running.
+                description: "Whether reconciliation is paused: the operator only reports status. The nodes keep running."
                 type: boolean
               podTemplate:
                 default: {}
@@ -1698,9 +1891,7 @@ spec:
                 type: object
               preflight:
                 default: Report
-                description: |-
-                  Consequence of slow disks, wrong clocks or lost datagrams that are found before the chain
-                  begins.
+                description: What to do if preflight checks find slow disks, clock skew or UDP packet loss.
                 enum:
                 - Report
                 - Require
@@ -1709,11 +1900,11 @@ spec:
                 default:
                   byzantine: Alert
                   lostVolume: Replace
-                description: Repairs that the operator makes by itself when a validator cannot return.
+                description: Automatic repairs for validators that cannot recover.
                 properties:
                   byzantine:
                     default: Alert
-                    description: "Reaction to a validator that broke the protocol: the chain holds proof against its key."
+                    description: "Reaction to a validator that violated the protocol: the chain holds proof against its key."
                     enum:
                     - Alert
                     - Replace
@@ -1732,7 +1923,7 @@ spec:
                 description: |-
                   Number of validators: 1 for development, or 3 to 31. n validators tolerate (n-1)/3 faulty
                   ones, rounded down: 3 tolerate none, 4 tolerate one. A number that is not 3f+1 adds cost and
-                  no tolerance. A living chain gains and loses validators one at a time.
+                  no tolerance. Validators are added and removed one at a time.
                 format: int32
                 maximum: 2147483647.0
                 minimum: -2147483648.0
@@ -1755,6 +1946,12 @@ spec:
                       `tuning.cacheSizeMb` and `tuning.writeBufferMb`.
                     maxProperties: 16
                     type: object
+                    x-kubernetes-validations:
+                    - message: >-
+                        spec.resources.limits.memory is less than 1M ('m' means milli); add a unit,
+                        such as 512Mi
+                      optionalOldSelf: true
+                      rule: "(!('memory' in self) || (type(self['memory']) == int ? self['memory'] == 0 || self['memory'] >= 1000000 : !isQuantity(self['memory']) || !quantity(self['memory']).isGreaterThan(quantity('0')) || !quantity(self['memory']).isLessThan(quantity('1M')))) || (oldSelf.hasValue() && oldSelf.value() == self)"
                   requests:
                     additionalProperties:
                       description: A quantity, such as 500m or 1Gi.
@@ -1767,6 +1964,12 @@ spec:
                     description: Amounts that the scheduler reserves.
                     maxProperties: 16
                     type: object
+                    x-kubernetes-validations:
+                    - message: >-
+                        spec.resources.requests.memory is less than 1M ('m' means milli); add a unit,
+                        such as 512Mi
+                      optionalOldSelf: true
+                      rule: "(!('memory' in self) || (type(self['memory']) == int ? self['memory'] == 0 || self['memory'] >= 1000000 : !isQuantity(self['memory']) || !quantity(self['memory']).isGreaterThan(quantity('0')) || !quantity(self['memory']).isLessThan(quantity('1M')))) || (oldSelf.hasValue() && oldSelf.value() == self)"
                 type: object
               storage:
                 default:
@@ -1801,8 +2004,8 @@ spec:
                     default: Retain
                     description: |-
                       Policy for volumes, genesis and admin key when the CretoCluster is deleted. With Retain they
-                      stay, and a new CretoCluster of this name adopts them. With Delete they are deleted for
-                      good.
+                      stay, and a new CretoCluster of this name adopts them. With Delete they are deleted
+                      permanently.
                     enum:
                     - Retain
                     - Delete
@@ -1810,14 +2013,19 @@ spec:
                   size:
                     default: 10Gi
                     description: |-
-                      Size of each volume. A volume never shrinks, and it can grow if the storage class allows
-                      expansion. A size that no volume has yet can be taken back.
+                      Size of each volume. Volumes grow if the storage class allows expansion, and never shrink.
+                      After a failed expansion the size can be lowered to `status.storageSize` or more.
                     maxLength: 32
                     minLength: 1
                     type: string
                     x-kubernetes-validations:
                     - message: spec.storage.size must be a quantity above zero, such as 10Gi
                       rule: isQuantity(self) && quantity(self).isGreaterThan(quantity('0'))
+                    - message: spec.storage.size is less than 1M ('m' means milli); add a unit, such as 10Gi
+                      optionalOldSelf: true
+                      rule: >-
+                        (!isQuantity(self) || !quantity(self).isLessThan(quantity('1M'))) ||
+                        (oldSelf.hasValue() && oldSelf.value() == self)
                   storageClassName:
                     description: |-
                       Storage class of the volumes. The default is the default class of the Kubernetes cluster.
@@ -1834,8 +2042,8 @@ spec:
                     (!has(self.storageClassName) || self.storageClassName == oldSelf.storageClassName)
               topologySpreadConstraints:
                 description: |-
-                  Constraints on how the pods spread. If they are left out, the pods spread over hosts and
-                  zones where there are several.
+                  Constraints on how the pods spread. If omitted, the pods spread over hosts and zones where
+                  there are several.
                 items:
                   properties:
                     labelSelector:
@@ -1932,7 +2140,7 @@ spec:
             nullable: true
             properties:
               agreedAt:
-                description: Time at which `w` nodes last agreed on facts of the chain.
+                description: Time at which f+1 or more nodes last agreed on facts of the chain.
                 format: date-time
                 nullable: true
                 type: string
@@ -1958,7 +2166,7 @@ spec:
                 type: object
               bootstrapped:
                 default: false
-                description: Whether the chain is born. It never becomes false again.
+                description: Whether the chain is bootstrapped. It never becomes false again.
                 type: boolean
               chainId:
                 description: "Hash of the genesis, which identifies the chain: 64 hexadecimal digits."
@@ -1967,8 +2175,8 @@ spec:
               conditions:
                 description: |-
                   Conditions: Ready, QuorumAvailable, Progressing, Degraded, KeysValid, ByzantineSuspected,
-                  FailureDomains, BackupHealthy, Monitored, Routed, PreflightPassed, Paused, and for tools
-                  Reconciling and Stalled.
+                  FailureDomains, BackupHealthy, Monitored, Routed, PreflightPassed, Paused, Hibernated,
+                  ConfigWarning, and for kstatus Reconciling and Stalled.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -2014,13 +2222,13 @@ spec:
                   - status
                   - type
                   type: object
-                maxItems: 16
+                maxItems: 24
                 type: array
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
               epoch:
-                description: Epoch that `w` nodes agree on.
+                description: Epoch that f+1 or more nodes agree on.
                 format: int64
                 nullable: true
                 type: integer
@@ -2076,14 +2284,14 @@ spec:
                       nullable: true
                       type: string
                     lag:
-                      description: >-
-                        Number of sequences by which the node is behind the sequence that `w` nodes
-                        agree on.
+                      description: |-
+                        Number of sequences by which the node is behind the sequence that f+1 or more nodes agree
+                        on.
                       format: int64
                       nullable: true
                       type: integer
                     lastSeen:
-                      description: Time of the node's last answer before this status was written.
+                      description: Time of the node's last response before this status was written.
                       format: date-time
                       nullable: true
                       type: string
@@ -2103,9 +2311,9 @@ spec:
                       type: integer
                     role:
                       description: |-
-                        Validator, CatchingUp, Isolated (its peers do not hear it), Learner, Waiting, Down, Silent,
-                        Unreachable, Stale (its volume is an older copy), Foreign (its key or chain is not that of
-                        the genesis) or Dissenting (it contradicts the other nodes).
+                        Validator, CatchingUp, Isolated (not connected to its peers), Learner, Waiting, Down,
+                        Silent, Unreachable, Stale (its volume is an older copy), Foreign (its key or chain is not
+                        that of the genesis) or Dissenting (it contradicts the other nodes).
                       type: string
                     sequence:
                       description: Newest sequence that the node says it executed.
@@ -2130,8 +2338,30 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              owners:
+                description: Present and former owners of a multi-owner chain.
+                items:
+                  description: An owner of a multi-owner chain.
+                  properties:
+                    adminKey:
+                      description: Fingerprint of the owner's admin key.
+                      type: string
+                    expelled:
+                      description: Whether the key has been removed from the chain.
+                      type: boolean
+                    name:
+                      description: |-
+                        Name from the genesis, or from the owner's offer when its key was first seen on the chain.
+                        Absent if no offer names it unambiguously.
+                      nullable: true
+                      type: string
+                  required:
+                  - adminKey
+                  type: object
+                maxItems: 64
+                type: array
               quorum:
-                description: "Numbers of nodes: all, those that a decision needs, and those that take part."
+                description: "Numbers of nodes: all, those that a decision needs, and those that participate."
                 nullable: true
                 properties:
                   faultTolerance:
@@ -2141,7 +2371,7 @@ spec:
                     minimum: -2147483648.0
                     type: integer
                   participating:
-                    description: Number of validators that take part now, as the operator sees it.
+                    description: Number of validators that participate now, as the operator sees it.
                     format: int32
                     maximum: 2147483647.0
                     minimum: -2147483648.0
@@ -2196,26 +2426,26 @@ spec:
                 nullable: true
                 type: string
               sequence:
-                description: Newest sequence whose chain hash `w` nodes agree on.
+                description: Newest sequence whose chain hash f+1 or more nodes agree on.
                 format: int64
                 nullable: true
                 type: integer
               storageSize:
-                description: Size that the volume claims of all validators ask for.
+                description: "Size of the smallest validator volume: its request, or its capacity if that is less."
                 maxLength: 32
                 nullable: true
                 type: string
               summary:
-                description: "Summary for people: the columns of `kubectl get`."
+                description: "Human-readable summary: the columns of `kubectl get`."
                 nullable: true
                 properties:
                   nodes:
-                    description: Nodes that take part / all nodes, such as "4/4".
+                    description: Nodes that participate / all nodes, such as "4/4".
                     type: string
                   quorum:
                     description: >-
-                      Nodes that take part, compared with the number that a decision needs, such as
-                      "4 of 3".
+                      Whether a quorum is available and how many validators it needs, such as "yes
+                      (needs 3)".
                     type: string
                   status:
                     description: One sentence, derived from the conditions.
@@ -2235,8 +2465,8 @@ spec:
                 type: object
               suspected:
                 description: |-
-                  Pod names of the members against which the chain holds proof of a violation, as `w` nodes
-                  agree. Their reputation is below full.
+                  Pod names of the members against which the chain holds proof of a violation, as f+1 or more
+                  nodes agree. Their reputation is below full.
                 items:
                   type: string
                 maxItems: 31
@@ -2252,18 +2482,18 @@ spec:
                 nullable: true
                 type: string
               updatedReplicas:
-                description: Pods that were made from the newest template.
+                description: Pods that were created from the newest template.
                 format: int32
                 maximum: 2147483647.0
                 minimum: -2147483648.0
                 nullable: true
                 type: integer
               version:
-                description: Version of the nodes that answered. Several versions are joined by commas.
+                description: Version of the nodes that responded. Several versions are joined by commas.
                 nullable: true
                 type: string
               view:
-                description: View that `w` nodes agree on.
+                description: View that f+1 or more nodes agree on.
                 format: int64
                 nullable: true
                 type: integer
@@ -2284,8 +2514,10 @@ spec:
             self.metadata.name.size() > 40 ||
             self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
         - fieldPath: .spec.bootstrap
-          message: "spec.bootstrap is immutable once the chain is born: a chain never changes what it continues; set it back, or make another CretoCluster"
-          rule: "!has(oldSelf.status) || !has(oldSelf.status.bootstrapped) || !oldSelf.status.bootstrapped || (has(self.spec.bootstrap) == has(oldSelf.spec.bootstrap) && (!has(self.spec.bootstrap) || self.spec.bootstrap == oldSelf.spec.bootstrap))"
+          message: >-
+            spec.bootstrap is immutable once the chain exists; remove it, or restore into
+            another CretoCluster
+          rule: "!has(oldSelf.status) || !has(oldSelf.status.bootstrapped) || !oldSelf.status.bootstrapped || !has(self.spec.bootstrap) || (has(oldSelf.spec.bootstrap) && self.spec.bootstrap == oldSelf.spec.bootstrap)"
         - fieldPath: .spec.replicas
           message: >-
             spec.replicas must be 1 (development) or 3 to 31; set 4, the least that
@@ -2294,7 +2526,7 @@ spec:
             self.spec.replicas == 1 || (self.spec.replicas >= 3 && self.spec.replicas <=
             31) || (self.spec.replicas == 2 && has(self.spec.members))
         - fieldPath: .spec.members
-          message: "spec.members.chain goes with none of spec.api, spec.bootstrap, spec.keys.admin.replaces and replacesSigner: a gateway compares more nodes than one owner has, and one owner alone neither restores a chain nor exchanges an admin key; remove the other field"
+          message: "spec.members.chain cannot be combined with spec.api, spec.bootstrap, spec.keys.admin.replaces or replacesSigner: a gateway compares more nodes than one owner has, and one owner alone can neither restore a chain nor replace an admin key; remove the other field"
           rule: "!has(self.spec.members) || !has(self.spec.members.chain) || (!has(self.spec.api) && !has(self.spec.bootstrap) && (!has(self.spec.keys) || !has(self.spec.keys.admin) || (!has(self.spec.keys.admin.replaces) && !has(self.spec.keys.admin.replacesSigner))))"
         - fieldPath: .spec.members.address
           message: >-
@@ -2304,17 +2536,23 @@ spec:
           rule: "!has(self.spec.members) || !has(self.spec.members.address) || self.spec.replicas == 1"
         - fieldPath: .spec.members.expels
           message: >-
-            spec.members.expels names another owner; to leave the chain, have one of the
-            others name you
+            spec.members.expels must name another owner; to leave the chain, have one of
+            the others name you
           rule: "!has(self.spec.members) || !has(self.spec.members.expels) || self.spec.members.expels != self.metadata.name"
         - fieldPath: .spec.members
           message: >-
-            spec.members.chain is immutable once the chain is born; set it back, or make
-            another CretoCluster
+            spec.members.chain is immutable once the chain is bootstrapped; set it back, or
+            create another CretoCluster
           rule: "!has(oldSelf.status) || !has(oldSelf.status.bootstrapped) || !oldSelf.status.bootstrapped || (has(self.spec.members) && has(self.spec.members.chain) ? self.spec.members.chain : '') == (has(oldSelf.spec.members) && has(oldSelf.spec.members.chain) ? oldSelf.spec.members.chain : '')"
         - fieldPath: .spec.storage.size
-          messageExpression: "'spec.storage.size never shrinks: the volumes ask for ' + oldSelf.status.storageSize + '; set ' + oldSelf.status.storageSize + ' or more' + (has(oldSelf.status.bootstrapped) && oldSelf.status.bootstrapped ? '' : ', or delete the CretoCluster and apply it again: its chain is not born yet')"
+          messageExpression: "'spec.storage.size never shrinks: the volumes are ' + oldSelf.status.storageSize + '; set ' + oldSelf.status.storageSize + ' or more' + (has(oldSelf.status.bootstrapped) && oldSelf.status.bootstrapped ? '' : ', or delete the CretoCluster and apply it again: its chain is not bootstrapped yet')"
           rule: "!has(oldSelf.status) || !has(oldSelf.status.storageSize) || !isQuantity(self.spec.storage.size) || !isQuantity(oldSelf.spec.storage.size) || quantity(self.spec.storage.size).compareTo(quantity(oldSelf.spec.storage.size)) >= 0 || quantity(self.spec.storage.size).compareTo(quantity(oldSelf.status.storageSize)) >= 0"
+        - fieldPath: .spec.tuning.cacheSizeMb
+          message: >-
+            spec.tuning.cacheSizeMb exceeds spec.resources.limits.memory, so the nodes
+            would be OOM-killed; lower the cache size or raise the limit
+          optionalOldSelf: true
+          rule: "!has(self.spec.tuning) || self.spec.tuning.cacheSizeMb <= 128 || !has(self.spec.resources) || !has(self.spec.resources.limits) || !('memory' in self.spec.resources.limits) || type(self.spec.resources.limits['memory']) == int || !isQuantity(self.spec.resources.limits['memory']) || quantity(self.spec.resources.limits['memory']).asApproximateFloat() >= double(self.spec.tuning.cacheSizeMb) * 1048576.0 || (oldSelf.hasValue() && oldSelf.value().spec.tuning.cacheSizeMb == self.spec.tuning.cacheSizeMb && oldSelf.value().spec.resources.limits == self.spec.resources.limits)"
     served: true
     storage: true
     subresources:
