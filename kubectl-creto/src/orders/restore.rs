@@ -204,7 +204,7 @@ fn with_defaults(recovery: Recovery) -> Result<CretoClusterSpec, Error> {
 fn continued(like: &CretoCluster, recovery: Recovery) -> CretoClusterSpec {
     let mut spec = like.spec.clone();
     spec.bootstrap = Some(Bootstrap { recovery });
-    spec.paused = false;
+    (spec.paused, spec.hibernate) = (false, false);
     // A chain that was restored has one owner, even if the old one had several. One owner cannot
     // run a chain of two validators.
     if spec.members.take().is_some() && spec.replicas == 2 {
@@ -312,6 +312,9 @@ mod tests {
             },
         });
         let old: CretoCluster = serde_json::from_value(old).unwrap();
+        let mut asleep = old.clone();
+        asleep.spec.hibernate = true;
+        assert!(!continued(&asleep, Recovery::default()).hibernate);
         let api = continued(&old, Recovery::default()).api.unwrap();
         assert_eq!(api.service, GatewayService::default());
         assert_eq!(api.tokens, old.spec.api.unwrap().tokens);

@@ -95,7 +95,8 @@ fn expel(
     keys: &mut Vec<PublicKey>,
 ) -> Result<(), String> {
     if let Some(key) = by_fingerprint(epoch, text) {
-        if matches!(&view.admin_key, AdminKey::Present { key: own, .. } if own.fingerprint() == *key)
+        if let AdminKey::Present { key: own, .. } = &view.admin_key
+            && own.fingerprint() == *key
         {
             return Err("spec.members.expels is this owner's own admin key; to leave the chain, \
                         have another owner expel you"
