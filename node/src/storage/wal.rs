@@ -109,6 +109,9 @@ pub(super) fn scan(
     let (mut has_prefix, mut broken) = (false, false);
     // The newest marker behind the prefix; the first signature there; whether a batch follows that.
     let (mut synced, mut signed, mut signed_is_synced) = (None, None, false);
+    // Whether the prefix has a batch of a deleted WAL, from a reused block. Replaying it would put
+    // old votes over newer ones.
+    let mut has_stale = false;
     for (number, path) in wals.range(manifest.first_wal()..) {
         let (log, mut length) = (fs::read(path)?, 0);
         for record in log_format::records(&log) {
@@ -124,6 +127,7 @@ pub(super) fn scan(
             broken |= !(record.in_prefix && follows);
             if !broken {
                 (expected, has_prefix, length) = (Some(batch.next), true, record.end);
+                has_stale |= batch.next < flushed && !manifest.synced_wals.contains_key(number);
             } else if batch.sequence >= expected.unwrap_or(flushed) {
                 signed_is_synced |= signed.is_some_and(|signed| batch.sequence > signed);
                 signed = signed.or_else(|| has_signature(&record.data).then_some(batch.sequence));
@@ -136,6 +140,7 @@ pub(super) fn scan(
         valid.insert(*number, length as u64);
     }
     let first_lost = expected.unwrap_or(flushed);
-    let lost_synced = broken && synced.map_or(signed_is_synced, |synced| synced >= first_lost);
+    let lost_synced =
+        broken && (has_stale || synced.map_or(signed_is_synced, |synced| synced >= first_lost));
     Ok(Scan { valid, lost_synced })
 }

@@ -115,6 +115,15 @@ fn corruption_of_synced_batches_is_refused_and_changes_no_file() {
 }
 
 #[test]
+fn page_of_a_deleted_wal_is_never_replayed() {
+    let (directory, _) = with_unsynced_batches();
+    let deleted = fs::read(wal(directory.path())).unwrap();
+    drop(open(directory.path()));
+    fs::write(wal(directory.path()), [&deleted[..BLOCK], &[0xff; 4_096]].concat()).unwrap();
+    refused(directory.path());
+}
+
+#[test]
 fn corruption_of_the_last_synced_batch_is_refused_once_a_batch_follows() {
     let (directory, synced) = with_unsynced_batches();
     edit(&wal(directory.path()), |bytes| bytes[synced - 100] ^= 1);
