@@ -82,6 +82,13 @@ rollback: ## build ccc1d406; it and this commit take turns on one chain (25 min)
 keycloak: ## the gateway's OIDC rules against a real Keycloak; needs Java 17 and Maven (3 min)
 	@$(TEST_BINARIES) && scripts/long/keycloak
 
+power-loss: ## nodes start from STATES=1000 torn-write states of real stores (10 min)
+	@scripts/build/tools cargo-nextest
+	@CRETO_POWER_LOSS_STATES=$(or $(STATES),1000) scripts/cargo nextest run --profile kills -p cretoai-node power_loss::
+
+shippers: ## kube-apiserver, the OTel SDK and syslog-ng write to the intake while the quorum is lost
+	@$(TEST_BINARIES) && scripts/long/shippers
+
 soak: ## load with random pod kills and partitions, MINUTES=30; then KILLS=1000 of one node (80 min)
 	@scripts/long/under-load soak --minutes $(or $(MINUTES),30)
 	@scripts/long/kills $(or $(KILLS),1000)

@@ -69,7 +69,7 @@ fn list(field: &str, value: &str, topic: Option<&str>) -> Vec<u8> {
     [&[POSTINGS], &hash.as_bytes()[..TERM_BYTES]].concat()
 }
 
-fn fields<'a>(values: [Option<&'a String>; 3]) -> impl Iterator<Item = (&'static str, &'a str)> {
+fn fields(values: [Option<&String>; 3]) -> impl Iterator<Item = (&'static str, &str)> {
     let named = ["sha256", "subject", "sender"].into_iter().zip(values);
     named.filter_map(|(field, value)| Some((field, value?.as_str())))
 }

@@ -95,8 +95,8 @@ fn start_with(
 }
 
 /// Such a processor ends RocksDB's first steps with SIGILL. The C library hides the instructions.
-/// The check is part of the RocksDB that `scripts/cargo` links, so plain cargo has none.
-#[cfg(all(target_arch = "x86_64", feature = "external-tools"))]
+/// The check is part of the RocksDB that `scripts/build/rocksdb` compiles.
+#[cfg(all(target_arch = "x86_64", static_rocksdb))]
 #[test]
 fn a_processor_that_is_too_old_is_told() {
     let mut command = Command::new(env!("CARGO_BIN_EXE_cretoai-node"));
