@@ -1,6 +1,6 @@
 //! `spec.api`: the gateway, through which clients reach the chain.
 
-use crate::resources::GatewayResources;
+use crate::{intake::Intake, resources::GatewayResources};
 use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -43,6 +43,12 @@ pub struct Gateway {
     /// Cross-origin requests from browsers. The default is to allow none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cors: Option<Cors>,
+    /// Rules of the topics that log shippers write to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub intake: Option<Intake>,
+    /// Log every API request with its caller, URI and status. The default is false.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub access_log: Option<bool>,
     /// Additional environment variables, such as HTTPS_PROXY and NO_PROXY for fetching OIDC keys.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32))]
@@ -73,7 +79,8 @@ pub struct GatewayEnv {
     /// Name of the variable.
     #[schemars(length(min = 1, max = 128))]
     #[x_kube(validation = Rule::new("!self.matches('^(POD_NAME|CRETO_(GENESIS|NODE_ADDRESS|KEY|\
-        LISTEN|METRICS_LISTEN|TLS_CERTIFICATE|TLS_KEY|TOKENS|REQUESTS_PER_SECOND|CORS_ORIGINS))$')")
+        LISTEN|METRICS_LISTEN|TLS_CERTIFICATE|TLS_KEY|TOKENS|REQUESTS_PER_SECOND|\
+        ACCESS_LOG|INTAKE_.*|CORS_ORIGINS))$')")
         .message("spec.api.env must not set a variable that the operator sets; use the matching \
             field of spec.api"))]
     pub name: String,

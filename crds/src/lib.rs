@@ -12,6 +12,7 @@ pub mod ceremony;
 mod destination;
 mod gateway;
 mod generate;
+mod intake;
 mod members;
 mod resources;
 mod rules;
@@ -30,6 +31,7 @@ pub use gateway::{
     ParentRef, Route, ServiceType, TrafficPolicy,
 };
 pub use generate::{MAX_YAML_BYTES, backup_crd, crd, files};
+pub use intake::{Intake, IntakeTopic};
 pub use members::{ExternalMember, Members};
 pub use resources::{GatewayResources, Resources};
 pub use spec::{

@@ -474,6 +474,10 @@ spec:
                   directly.
                 nullable: true
                 properties:
+                  accessLog:
+                    description: Log every API request with its caller, URI and status. The default is false.
+                    nullable: true
+                    type: boolean
                   cors:
                     description: Cross-origin requests from browsers. The default is to allow none.
                     nullable: true
@@ -512,7 +516,7 @@ spec:
                           - message: >-
                               spec.api.env must not set a variable that the operator sets; use the matching
                               field of spec.api
-                            rule: "!self.matches('^(POD_NAME|CRETO_(GENESIS|NODE_ADDRESS|KEY|LISTEN|METRICS_LISTEN|TLS_CERTIFICATE|TLS_KEY|TOKENS|REQUESTS_PER_SECOND|CORS_ORIGINS))$')"
+                            rule: "!self.matches('^(POD_NAME|CRETO_(GENESIS|NODE_ADDRESS|KEY|LISTEN|METRICS_LISTEN|TLS_CERTIFICATE|TLS_KEY|TOKENS|REQUESTS_PER_SECOND|ACCESS_LOG|INTAKE_.*|CORS_ORIGINS))$')"
                         value:
                           description: Literal value.
                           maxLength: 4096
@@ -579,6 +583,67 @@ spec:
                     minLength: 1
                     nullable: true
                     type: string
+                  intake:
+                    description: Rules of the topics that log shippers write to.
+                    nullable: true
+                    properties:
+                      saltSecretRef:
+                        description: |-
+                          Secret key with the salt of digestOnly topics: text of at least 16 bytes. Pods read it when
+                          they start.
+                        nullable: true
+                        properties:
+                          key:
+                            description: The key.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          name:
+                            description: Name of the object.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - key
+                        - name
+                        type: object
+                      topics:
+                        description: Topics that are reserved for the intake. Raw writes to them are refused.
+                        items:
+                          description: A topic that is reserved for the intake.
+                          properties:
+                            digestOnly:
+                              description: Store only salted digests of each event and its subject, for personal data.
+                              nullable: true
+                              type: boolean
+                            name:
+                              description: Name of the topic.
+                              maxLength: 64
+                              minLength: 1
+                              pattern: ^[-A-Za-z0-9._:/]+$
+                              type: string
+                            subject:
+                              description: |-
+                                Where an event has its subject: a JSON Pointer such as /order/id, or for OTLP a slash and
+                                an attribute's key. The default is /subject, and the object of a Kubernetes audit event.
+                              maxLength: 256
+                              nullable: true
+                              pattern: ^/[^$\n]*$
+                              type: string
+                          required:
+                          - name
+                          type: object
+                        maxItems: 128
+                        type: array
+                        x-kubernetes-list-map-keys:
+                        - name
+                        x-kubernetes-list-type: map
+                    type: object
+                    x-kubernetes-validations:
+                    - message: spec.api.intake.saltSecretRef must name a Secret key when a topic has digestOnly
+                      rule: >-
+                        has(self.saltSecretRef) || !has(self.topics) || self.topics.all(topic,
+                        !has(topic.digestOnly) || !topic.digestOnly)
                   replicas:
                     default: 2
                     description: Number of pods. With two, one may be unavailable at any time.

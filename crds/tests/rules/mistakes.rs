@@ -133,3 +133,14 @@ fn cors_origins_and_environment_are_checked() {
         refused(&cluster("prod", spec), None, &[field]);
     }
 }
+
+#[test]
+fn digest_only_topic_needs_a_salt() {
+    let topics =
+        json!([{ "name": "orders", "subject": "/id" }, { "name": "a", "digestOnly": true }]);
+    let salt = json!({ "name": "intake", "key": "salt" });
+    accepted(json!({ "api": { "intake": { "topics": topics, "saltSecretRef": salt } } }));
+    accepted(json!({ "api": { "intake": { "topics": [{ "name": "a", "digestOnly": false }] } } }));
+    let spec = json!({ "replicas": 4, "api": { "intake": { "topics": topics } } });
+    refused(&cluster("prod", spec), None, &["saltSecretRef"]);
+}

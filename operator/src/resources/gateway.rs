@@ -323,6 +323,7 @@ fn container(blueprint: &Blueprint<'_>, gateway: &Gateway) -> Container {
     if let Some(cors) = gateway.cors.as_ref().filter(|cors| !cors.allowed_origins.is_empty()) {
         env.push(variable("CRETO_CORS_ORIGINS", cors.allowed_origins.join(",")));
     }
+    env.extend(super::intake::variables(gateway));
     env.extend(gateway.env.iter().map(user_variable));
     let mounts = volumes(names, gateway);
     let mounts = mounts.iter().map(|volume| {

@@ -5,6 +5,7 @@
 
 mod config;
 mod gateway;
+mod intake;
 pub mod key;
 mod monitoring;
 mod network;

@@ -1,0 +1,40 @@
+//! `spec.api.intake`: the rules of topics that log shippers write to.
+
+use crate::gateway::EnvKey;
+use kube::KubeSchema;
+use serde::{Deserialize, Serialize};
+
+/// Rules of the intake, `POST /v1/intake/{topic}`. It also accepts topics that are not listed.
+#[derive(KubeSchema, Clone, Debug, Deserialize, Serialize, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+#[x_kube(validation = Rule::new("has(self.saltSecretRef) || !has(self.topics) || \
+    self.topics.all(topic, !has(topic.digestOnly) || !topic.digestOnly)")
+    .message("spec.api.intake.saltSecretRef must name a Secret key when a topic has digestOnly"))]
+pub struct Intake {
+    /// Topics that are reserved for the intake. Raw writes to them are refused.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 128))]
+    #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
+    pub topics: Vec<IntakeTopic>,
+    /// Secret key with the salt of digestOnly topics: text of at least 16 bytes. Pods read it when
+    /// they start.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub salt_secret_ref: Option<EnvKey>,
+}
+
+/// A topic that is reserved for the intake.
+#[derive(KubeSchema, Clone, Debug, Deserialize, Serialize, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct IntakeTopic {
+    /// Name of the topic.
+    #[schemars(length(min = 1, max = 64), regex(pattern = r"^[-A-Za-z0-9._:/]+$"))]
+    pub name: String,
+    /// Where an event has its subject: a JSON Pointer such as /order/id, or for OTLP a slash and
+    /// an attribute's key. The default is /subject, and the object of a Kubernetes audit event.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 256), regex(pattern = r"^/[^$\n]*$"))]
+    pub subject: Option<String>,
+    /// Store only salted digests of each event and its subject, for personal data.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub digest_only: Option<bool>,
+}

@@ -1,0 +1,66 @@
+//! The gateway's settings for the intake. They are environment variables, not flags, so that an
+//! older gateway image ignores them and still starts.
+
+use cretoai_crds::{Gateway, IntakeTopic};
+use k8s_openapi::api::core::v1::{EnvVar, EnvVarSource, SecretKeySelector};
+
+pub(super) fn variables(gateway: &Gateway) -> Vec<EnvVar> {
+    let topics = gateway.intake.as_ref().map_or(&[][..], |intake| &intake.topics);
+    let list = |item: fn(&IntakeTopic) -> Option<String>| {
+        topics.iter().filter_map(item).collect::<Vec<_>>().join("\n")
+    };
+    let values = [
+        ("CRETO_ACCESS_LOG", if gateway.access_log == Some(true) { "true" } else { "" }.to_owned()),
+        ("CRETO_INTAKE_TOPICS", list(|it| Some(it.name.clone()))),
+        ("CRETO_INTAKE_SUBJECTS", list(|it| Some(format!("{}={}", it.name, it.subject.as_ref()?)))),
+        ("CRETO_INTAKE_DIGEST_TOPICS", list(|it| it.digest_only?.then(|| it.name.clone()))),
+    ];
+    let literal = |(name, value): (&str, String)| {
+        (!value.is_empty()).then(|| EnvVar {
+            name: name.into(),
+            value: Some(value),
+            value_from: None,
+        })
+    };
+    let salt = gateway.intake.as_ref().and_then(|intake| intake.salt_secret_ref.clone());
+    let salt = salt.map(|salt| {
+        let secret = SecretKeySelector { name: salt.name, key: salt.key, optional: None };
+        let source = EnvVarSource { secret_key_ref: Some(secret), ..EnvVarSource::default() };
+        EnvVar { name: "CRETO_INTAKE_SALT".into(), value: None, value_from: Some(source) }
+    });
+    values.into_iter().filter_map(literal).chain(salt).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+    use serde_json::{Value, json};
+
+    fn of(api: Value) -> Value {
+        json!(variables(&serde_json::from_value(api).unwrap()))
+    }
+
+    #[test]
+    fn gateway_without_intake_settings_gets_no_variables() {
+        assert_eq!(of(json!({ "accessLog": false, "intake": {} })), json!([]));
+    }
+
+    #[test]
+    fn intake_rules_become_variables_and_the_salt_stays_in_its_secret() {
+        let salt = json!({ "name": "intake", "key": "salt" });
+        let topics =
+            json!([{ "name": "a", "subject": "/id" }, { "name": "b", "digestOnly": true }]);
+        let api =
+            json!({ "accessLog": true, "intake": { "topics": topics, "saltSecretRef": salt } });
+        let expected = json!([
+            { "name": "CRETO_ACCESS_LOG", "value": "true" },
+            { "name": "CRETO_INTAKE_TOPICS", "value": "a\nb" },
+            { "name": "CRETO_INTAKE_SUBJECTS", "value": "a=/id" },
+            { "name": "CRETO_INTAKE_DIGEST_TOPICS", "value": "b" },
+            { "name": "CRETO_INTAKE_SALT", "valueFrom": { "secretKeyRef": salt } },
+        ]);
+        assert_eq!(of(api), expected);
+    }
+}
