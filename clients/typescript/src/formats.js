@@ -63,13 +63,17 @@ export function hashPayload(chainId, { key, validUntil }, topic, data) {
 }
 
 /** @param {Reader} reader */
-function readLeaf(reader) {
+export function readTopic(reader) {
+  const topic = reader.text();
+  const size = utf8ToBytes(topic).length;
+  if (size === 0 || size > MAX_TOPIC_BYTES || /\p{Cc}/u.test(topic)) refuse("the topic is not one");
+  return topic;
+}
+
+/** @param {Reader} reader */
+export function readLeaf(reader) {
   const index = reader.u32();
-  const topic = reader.option(() => reader.text());
-  const size = topic === undefined ? 1 : utf8ToBytes(topic).length;
-  if (size === 0 || size > MAX_TOPIC_BYTES || /\p{Cc}/u.test(topic ?? "")) {
-    refuse("the topic is not one");
-  }
+  const topic = reader.option(() => readTopic(reader));
   const payload = reader.hash();
   const outcome = OUTCOMES[reader.tag(OUTCOMES.length)] ?? refuse("the outcome is unknown");
   const executedAt = outcome === "duplicate" ? reader.u64() : undefined;

@@ -8,5 +8,6 @@
  */
 
 export { Client, OtherHistory, Refused, UnexpectedResponse, Unreachable } from "./client.js";
+export { verifyExtract } from "./extract.js";
 export { fetchProof, notarize, verifyProof } from "./proof.js";
 export { InvalidReceipt, payloadId, verify } from "./receipt.js";

@@ -80,26 +80,33 @@ function describe(receipt) {
 }
 
 /**
+ * A time in RFC 3339.
+ *
+ * @param {bigint} timeMs
+ */
+export function date(timeMs) {
+  return timeMs < LAST_DATE_MS ? new Date(Number(timeMs)).toISOString() : `${timeMs} ms after 1970`;
+}
+
+/**
  * The line about a proof file's time.
  *
  * @param {bigint | undefined} timeMs
  */
 function describeTime(timeMs) {
   if (timeMs === undefined) return "the proof file does not include the record's time";
-  const date =
-    timeMs < LAST_DATE_MS ? new Date(Number(timeMs)).toISOString() : `${timeMs} ms after 1970`;
   return (
-    `recorded at ${date} in chain time, which is at most 1 s ahead of and 10 s behind a correct ` +
-    "validator's clock"
+    `recorded at ${date(timeMs)} in chain time, which is at most 1 s ahead of and 10 s behind a ` +
+    "correct validator's clock"
   );
 }
 
 /**
  * A statement's fields, with each bigint as a number, or as a string if no number holds it.
  *
- * @this {Receipt}
+ * @this {object}
  */
-function toJSON() {
+export function toJSON() {
   const plain = (/** @type {unknown} */ value) => {
     if (typeof value !== "bigint") return value;
     return value <= Number.MAX_SAFE_INTEGER ? Number(value) : `${value}`;

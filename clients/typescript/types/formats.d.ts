@@ -157,6 +157,16 @@ export function hashPayload(chainId: Uint8Array, { key, validUntil }: {
     key: Uint8Array;
     validUntil: bigint;
 }, topic: string | null | undefined, data: Uint8Array): Uint8Array<ArrayBufferLike>;
+/** @param {Reader} reader */
+export function readTopic(reader: Reader): string;
+/** @param {Reader} reader */
+export function readLeaf(reader: Reader): {
+    index: number;
+    topic: string | undefined;
+    payload: Uint8Array<ArrayBufferLike>;
+    outcome: "executed" | "duplicate" | "expired" | "early" | "crowded";
+    executedAt: bigint | undefined;
+};
 /**
  * The root to which a path leads. A node without a neighbour moves up unchanged.
  *

@@ -1,4 +1,18 @@
 /**
+ * A time in RFC 3339.
+ *
+ * @param {bigint} timeMs
+ */
+export function date(timeMs: bigint): string;
+/**
+ * A statement's fields, with each bigint as a number, or as a string if no number holds it.
+ *
+ * @this {object}
+ */
+export function toJSON(this: object): {
+    [k: string]: unknown;
+};
+/**
  * The id of a payload, from its bytes. With it a client notices a server that returns other bytes
  * than those that a receipt is about.
  *

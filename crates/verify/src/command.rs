@@ -63,8 +63,17 @@ impl Options {
         if self.data.is_some() {
             bytes = proof_beside(file, &bytes).unwrap_or(bytes);
         }
+        self.verify_bytes(file, &bytes, genesis)
+    }
+
+    pub(crate) fn verify_bytes(
+        &self,
+        file: &Path,
+        bytes: &[u8],
+        genesis: &Genesis,
+    ) -> Result<Report, FileError> {
         let invalid = |error: Error| error.of(file);
-        let mut verified = Verified::new(&bytes, genesis).map_err(invalid)?;
+        let mut verified = Verified::new(bytes, genesis).map_err(invalid)?;
         if let Some(path) = &self.epochs {
             let known =
                 verify_epochs(&read_file(path)?, genesis).map_err(|error| error.of(path))?;

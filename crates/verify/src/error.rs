@@ -40,6 +40,9 @@ pub enum Error {
     /// The data does not hash to the payload's id.
     #[error("the data is not that of payload {0}; the data or the proof file was changed")]
     OtherData(Hash),
+    /// An extract is malformed, incomplete or changed.
+    #[error("{0}")]
+    Extract(String),
 }
 
 /// A failure of a `verify` command, with the file that caused it.
@@ -62,6 +65,9 @@ pub enum FileError {
         /// The cause.
         error: Error,
     },
+    /// The payloads of an extract cannot be written.
+    #[error("writing the entries: {0}")]
+    Write(io::Error),
     /// The receipt is valid, but not known to be part of the restored chain.
     #[error("{report}but {restored}")]
     NotKept {

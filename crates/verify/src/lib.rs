@@ -7,6 +7,7 @@
 mod command;
 mod document;
 mod error;
+pub mod extract;
 mod genesis;
 mod proof;
 mod restore;

@@ -175,7 +175,7 @@ impl Verified {
 }
 
 /// A time in RFC 3339.
-fn date(time_ms: u64) -> String {
+pub(crate) fn date(time_ms: u64) -> String {
     let time = i64::try_from(time_ms).ok().filter(|_| time_ms < LAST_DATE_MS);
     time.and_then(|ms| Timestamp::from_millisecond(ms).ok())
         .map_or_else(|| format!("{time_ms} ms after 1970"), |time| format!("{time:.3}"))

@@ -5,12 +5,15 @@
 
 from .async_client import AsyncClient
 from .client import Client, OtherHistory, Refused, UnexpectedResponse, Unreachable
+from .extract import Extract, Extracted, verify_extract
 from .proof import fetch_proof, notarize, verify_proof
 from .receipt import InvalidReceipt, Receipt, payload_id, verify
 
 __all__ = [
     "AsyncClient",
     "Client",
+    "Extract",
+    "Extracted",
     "InvalidReceipt",
     "OtherHistory",
     "Receipt",
@@ -21,5 +24,6 @@ __all__ = [
     "notarize",
     "payload_id",
     "verify",
+    "verify_extract",
     "verify_proof",
 ]

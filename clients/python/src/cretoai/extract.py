@@ -1,0 +1,210 @@
+"""Verifies extracts, which prove all payloads of one topic in one period.
+
+The file is read once, one frame at a time. `docs/reference/extracts.md` specifies the bytes.
+"""
+
+import io
+import os
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import BinaryIO
+
+from .certificates import Proposal, proposal_digest, read_proposal
+from .encoding import Reader, quoted, read_version, refuse, tagged, u64
+from .files import as_bytes
+from .receipt import Receipt, chain_hashes, date, decode, verified_genesis, verify
+from .receipt_format import OUTCOMES, PROOF_MAGIC, hash_payload, read_topic
+
+EXTRACT_MAGIC = b"creto extract"
+MAX_RECEIPT = 64 << 20
+MAX_FRAME = 256 << 10
+MAX_LEAVES = 1 << 21
+
+
+@dataclass(frozen=True, slots=True)
+class Extracted:
+    """A payload of an extract. It is proved only once the whole file has verified."""
+
+    sequence: int
+    index: int
+    time_ms: int
+    id: str
+    data: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class Extract:
+    """The statement of a verified extract."""
+
+    topic: str
+    since_ms: int
+    """The start of the period in Unix milliseconds, inclusive."""
+    until_ms: int | None
+    """Its end, exclusive. Without one, nothing is proved after the last record."""
+    payloads: int
+    """The number of payloads of the topic in the period."""
+    first_sequence: int
+    last_sequence: int
+    last_time_ms: int
+    receipt: Receipt
+    """The receipt from the last record: its chain, epoch, pin and signers are the extract's."""
+
+    @property
+    def report(self) -> str:
+        """All lines that `cretoai verify` prints."""
+        last, until = self.last_sequence, self.until_ms
+        end = f"through sequence {last}" if until is None else f"until before {date(until)}"
+        statement = (
+            f"all payloads of topic {quoted(self.topic)} from {date(self.since_ms)} {end}: "
+            f"{self.payloads}, in records {self.first_sequence} to {last} "
+            f"of chain {self.receipt.chain_id}"
+        )
+        lines = [statement]
+        if until is None:
+            lines.append(
+                f"warning: open-ended; nothing is proved after sequence {last}, "
+                f"recorded at {date(self.last_time_ms)}"
+            )
+        return "\n".join(lines + self.receipt.report.split("\n")[1:])
+
+
+class Frames:
+    """The frames of an extract, after its magic bytes, version and scope."""
+
+    def __init__(self, file: BinaryIO) -> None:
+        self.file = file
+        if self.take(len(EXTRACT_MAGIC)) != EXTRACT_MAGIC:
+            refuse("it is not an extract")
+        read_version(Reader(self.take(1)))
+        frame = self.next()
+        self.topic, self.since = read_topic(frame), frame.number(8)
+        self.until = frame.option(lambda: frame.number(8))
+        if tagged("creto extract v1", frame.data[: frame.at]) != frame.hash():
+            refuse("its topic or period was changed")
+        frame.end()
+        if self.until is not None and self.until <= self.since:
+            refuse("its period is empty")
+
+    def take(self, count: int) -> bytes:
+        data = bytearray()
+        while len(data) < count:
+            chunk = as_bytes(self.file.read(count - len(data)), "extract")
+            data += chunk or refuse("it is cut short; copy or download it again")
+        return bytes(data)
+
+    def next(self, limit: int = MAX_FRAME) -> Reader:
+        length = int.from_bytes(self.take(4), "little")
+        if length > limit:
+            refuse(f"it is damaged: a frame has {length} bytes")
+        return Reader(self.take(length))
+
+    def head(self) -> tuple[int, Proposal, bytes, int]:
+        """A record's epoch, proposal, vertices root and number of outcomes."""
+        frame = self.next()
+        head = frame.number(8), read_proposal(frame), frame.hash(), frame.number(4)
+        frame.end()
+        if head[3] > MAX_LEAVES:
+            refuse(f"it is damaged: record {head[1].sequence} has too many outcomes")
+        return head
+
+    def outcome(self, chain_id: bytes, proposal: Proposal) -> tuple[bytes, Extracted | None]:
+        """The hash of the next leaf, and its payload if that is in the scope."""
+        frame, time_ms = self.next(), proposal.time_ms
+        index, topic = frame.number(4), frame.option(lambda: read_topic(frame))
+        id, outcome = frame.hash(), OUTCOMES[frame.tag(len(OUTCOMES))]
+        frame.take(8 if outcome == "duplicate" else 0)
+        leaf = tagged("creto outcome v1", frame.data[: frame.at])
+        content = frame.option(
+            lambda: (frame.take(16), frame.number(8), frame.take(frame.number(4)))
+        )
+        frame.end()
+        is_in_period = self.since <= time_ms and (self.until is None or time_ms < self.until)
+        if outcome != "executed" or topic != self.topic or not is_in_period:
+            if content:
+                refuse(f"payload {id.hex()} is outside its topic or period")
+            return leaf, None
+        key, valid_until, data = content or refuse(f"payload {id.hex()} is missing")
+        if hash_payload(chain_id, key, valid_until, topic, data) != id:
+            refuse(f"payload {id.hex()} was changed")
+        return leaf, Extracted(proposal.sequence, index, time_ms, id.hex(), data)
+
+
+class Tree:
+    """A Merkle tree that keeps only the roots of its complete subtrees."""
+
+    def __init__(self) -> None:
+        self.peaks: list[bytes] = []
+        self.leaves = 0
+
+    def add(self, node: bytes) -> None:
+        self.leaves += 1
+        width = self.leaves
+        while width % 2 == 0:
+            node, width = tagged("creto merkle node v1", self.peaks.pop(), node), width // 2
+        self.peaks.append(node)
+
+    def root(self) -> bytes:
+        top, *rest = reversed(self.peaks or [bytes(32)])
+        for left in rest:
+            top = tagged("creto merkle node v1", left, top)
+        return tagged("creto merkle root v1", u64(self.leaves), top)
+
+
+def verify_extract(
+    extract: bytes | bytearray | memoryview | BinaryIO | os.PathLike[str],
+    genesis: bytes | str,
+    *,
+    pin: str | None = None,
+    epochs: bytes | None = None,
+    on_payload: Callable[[Extracted], object] | None = None,
+) -> Extract:
+    """Verifies an extract: its bytes, a file that is open for binary reading, or a `Path`.
+
+    `genesis`, `pin` and `epochs` are those of `verify`. `on_payload` gets the payloads in order,
+    before the file is known to be valid: discard all of them if this raises `InvalidReceipt`.
+    """
+    if isinstance(extract, os.PathLike):
+        with open(extract, "rb") as file:
+            return verify_extract(file, genesis, pin=pin, epochs=epochs, on_payload=on_payload)
+    if isinstance(extract, bytes | bytearray | memoryview):
+        extract = io.BytesIO(extract)
+    if not hasattr(extract, "read"):
+        kind = type(extract).__name__
+        raise TypeError(f"extract must be bytes, a binary file or a Path, not {kind}")
+    frames = Frames(extract)
+    data = frames.next(MAX_RECEIPT).data
+    if data.startswith(PROOF_MAGIC):
+        refuse("its receipt is a proof file")
+    receipt = verify(data, genesis, pin=pin, epochs=epochs)
+    last, signed = chain_hashes(decode(data)[0])[0]
+    anchor = verified_genesis(genesis.encode() if isinstance(genesis, str) else bytes(genesis))
+    chain_id, since, until = anchor.chain_id, frames.since, frames.until
+
+    epoch, proposal, vertices, leaves = frames.head()
+    # The records that a restored chain inherits are not later than its origin's time.
+    is_after_origin = anchor.origin is None or anchor.origin[1] < since
+    if proposal.time_ms >= since and not (proposal.previous == chain_id and is_after_origin):
+        refuse("its records do not reach back to the start of its period")
+    first, payloads = proposal.sequence, 0
+    while True:
+        tree, sequence = Tree(), proposal.sequence
+        for _ in range(leaves):
+            leaf, payload = frames.outcome(chain_id, proposal)
+            tree.add(leaf)
+            if payload:
+                payloads += 1
+                if on_payload:
+                    on_payload(payload)
+        link = proposal_digest(chain_id, epoch, proposal.data) + vertices + tree.root()
+        chain_hash = tagged("creto record v2", proposal.previous, u64(sequence), link)
+        if sequence < last:
+            epoch, proposal, vertices, leaves = frames.head()
+        if chain_hash != (proposal.previous if sequence < last else signed):
+            refuse(f"record {sequence} was changed, or the next one is missing")
+        if sequence >= last:
+            break
+    if extract.read(1):
+        refuse("extra bytes follow its end")
+    if proposal.time_ms < (since if until is None else until):
+        refuse("its records do not reach the end of its period")
+    return Extract(frames.topic, since, until, payloads, first, last, proposal.time_ms, receipt)

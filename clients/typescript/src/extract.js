@@ -1,0 +1,291 @@
+/**
+ * Verifies extracts, which prove all payloads of one topic in one period. The file is read once,
+ * one frame at a time. `docs/reference/extracts.md` specifies the bytes.
+ *
+ * @module
+ */
+
+import { bytesToHex, utf8ToBytes } from "@noble/hashes/utils.js";
+import { proposalDigest, readProposal } from "./certificates.js";
+import { Reader, asBytes, equal, quoted, refuse, tagged, u64 } from "./encoding.js";
+import { decodeGenesis, decodeReceipt } from "./files.js";
+import { hashPayload, readLeaf, readTopic } from "./formats.js";
+import { date, toJSON, verify } from "./receipt.js";
+
+/** @import { Receipt, VerifyOptions } from "./receipt.js" */
+
+/**
+ * An extract: its bytes, a `Blob` or `File`, or a stream of bytes such as `fs.createReadStream`.
+ *
+ * @typedef {Uint8Array | ArrayBuffer | Blob | AsyncIterable<Uint8Array>} Source
+ */
+
+/**
+ * A payload of an extract. It is proved only once the whole file has verified.
+ *
+ * @typedef {object} Extracted
+ * @property {bigint} sequence The sequence of its record.
+ * @property {number} index Its position in that record.
+ * @property {number} timeMs The record's Unix time.
+ * @property {string} id Its id, 64 hexadecimal digits.
+ * @property {Uint8Array} data Its data.
+ */
+
+/**
+ * The statement of a verified extract. `JSON.stringify` writes its sequences as numbers.
+ *
+ * @typedef {object} Extract
+ * @property {string} topic The topic.
+ * @property {number} sinceMs The start of the period in Unix milliseconds, inclusive.
+ * @property {number | undefined} untilMs Its end, exclusive. Without one, nothing is proved after
+ *   the last record.
+ * @property {number} payloads The number of payloads of the topic in the period.
+ * @property {bigint} firstSequence The sequence of the first record.
+ * @property {bigint} lastSequence The sequence of the last record.
+ * @property {number} lastTimeMs The time of the last record.
+ * @property {Receipt} receipt The receipt from the last record: its chain, epoch, pin and signers
+ *   are the extract's.
+ * @property {string} report All lines that `cretoai verify` prints.
+ */
+
+const EXTRACT_MAGIC = utf8ToBytes("creto extract");
+const MAX_RECEIPT = 64 << 20;
+const MAX_FRAME = 256 << 10;
+const MAX_LEAVES = 1 << 21;
+const CHUNK = 1 << 18;
+
+/** @param {Source} source */
+async function* chunks(source) {
+  if (source instanceof Blob) {
+    for (let at = 0; at < source.size; at += CHUNK) {
+      yield new Uint8Array(await source.slice(at, at + CHUNK).arrayBuffer());
+    }
+  } else if (typeof source === "object" && source !== null && Symbol.asyncIterator in source) {
+    for await (const chunk of source) yield asBytes(chunk, "extract");
+  } else {
+    yield asBytes(source, "extract");
+  }
+}
+
+/** Splits chunks of any size into frames. */
+class Frames {
+  /** @param {Source} source */
+  constructor(source) {
+    this.chunks = chunks(source);
+    /** @type {Uint8Array} */
+    this.rest = new Uint8Array(0);
+  }
+
+  async hasMore() {
+    while (this.rest.length === 0) {
+      const { value } = await this.chunks.next();
+      if (!value) return false;
+      this.rest = value;
+    }
+    return true;
+  }
+
+  /** @param {number} count */
+  async take(count) {
+    const bytes = new Uint8Array(count);
+    for (let at = 0; at < count; ) {
+      if (!(await this.hasMore())) refuse("it is cut short; copy or download it again");
+      const piece = this.rest.subarray(0, count - at);
+      bytes.set(piece, at);
+      [at, this.rest] = [at + piece.length, this.rest.subarray(piece.length)];
+    }
+    return bytes;
+  }
+
+  /** @param {number} limit */
+  async bytes(limit) {
+    const length = new Reader(await this.take(4)).u32();
+    if (length > limit) refuse(`it is damaged: a frame has ${length} bytes`);
+    return this.take(length);
+  }
+
+  /**
+   * @template T
+   * @param {(reader: Reader) => T} read
+   */
+  async value(read) {
+    const reader = new Reader(await this.bytes(MAX_FRAME));
+    const value = read(reader);
+    if (reader.at !== reader.data.length) refuse("it is damaged: a frame has extra bytes");
+    return value;
+  }
+}
+
+/** A Merkle tree that keeps only the roots of its complete subtrees. */
+class Tree {
+  /** @type {Uint8Array[]} */
+  peaks = [];
+  leaves = 0;
+
+  /** @param {Uint8Array} leaf */
+  add(leaf) {
+    this.peaks.push(leaf);
+    this.leaves += 1;
+    for (let width = this.leaves; width % 2 === 0; width /= 2) this.merge();
+  }
+
+  merge() {
+    this.peaks.push(tagged("creto merkle node v1", ...this.peaks.splice(-2)));
+  }
+
+  root() {
+    while (this.peaks.length > 1) this.merge();
+    const top = this.peaks[0] ?? new Uint8Array(32);
+    return tagged("creto merkle root v1", u64(BigInt(this.leaves)), top);
+  }
+}
+
+/** @param {Reader} reader */
+function readScope(reader) {
+  const [scope, bytes] = reader.withBytes(() => ({
+    topic: readTopic(reader),
+    since: reader.u64(),
+    until: reader.option(() => reader.u64()),
+  }));
+  if (!equal(reader.hash(), tagged("creto extract v1", bytes))) {
+    refuse("its topic or period was changed");
+  }
+  if (scope.until !== undefined && scope.until <= scope.since) refuse("its period is empty");
+  return scope;
+}
+
+/** @param {Reader} reader */
+function readHead(reader) {
+  const [epoch, proposal] = [reader.u64(), readProposal(reader)];
+  const [vertices, leaves] = [reader.hash(), reader.u32()];
+  if (leaves > MAX_LEAVES) {
+    refuse(`it is damaged: record ${proposal.sequence} has too many outcomes`);
+  }
+  return { ...proposal, epoch, vertices, leaves };
+}
+
+/** @param {Reader} reader */
+function readOutcome(reader) {
+  const [leaf, bytes] = reader.withBytes(() => readLeaf(reader));
+  const content = reader.option(() => ({
+    key: reader.take(16),
+    validUntil: reader.u64(),
+    data: reader.take(reader.u32()),
+  }));
+  return { leaf, hash: tagged("creto outcome v1", bytes), content };
+}
+
+/**
+ * Reads the outcomes of a record, and returns the chain hash after it.
+ *
+ * @param {Frames} frames
+ * @param {ReturnType<typeof readScope>} scope
+ * @param {Uint8Array} chainId
+ * @param {ReturnType<typeof readHead>} head
+ * @param {(payload: Extracted) => unknown} sink
+ */
+async function readRecord(frames, { topic, since, until }, chainId, head, sink) {
+  const { sequence, timeMs } = head;
+  const isInPeriod = since <= timeMs && (until === undefined || timeMs < until);
+  const tree = new Tree();
+  while (tree.leaves < head.leaves) {
+    const { leaf, hash, content } = await frames.value(readOutcome);
+    const id = bytesToHex(leaf.payload);
+    tree.add(hash);
+    if (leaf.outcome !== "executed" || leaf.topic !== topic || !isInPeriod) {
+      if (content) refuse(`payload ${id} is outside its topic or period`);
+      continue;
+    }
+    if (!content) refuse(`payload ${id} is missing`);
+    if (!equal(hashPayload(chainId, content, topic, content.data), leaf.payload)) {
+      refuse(`payload ${id} was changed`);
+    }
+    await sink({ sequence, index: leaf.index, timeMs: Number(timeMs), id, data: content.data });
+  }
+  const link = [proposalDigest(chainId, head.epoch, head.bytes), head.vertices, tree.root()];
+  return tagged("creto record v2", head.previous, u64(sequence), ...link);
+}
+
+/**
+ * Verifies an extract. `onPayload` gets the payloads in order and is awaited, before the file is
+ * known to be valid: discard all of them if the result rejects.
+ *
+ * @param {Source} extract
+ * @param {Uint8Array | ArrayBuffer | string} genesis The file, or its ConfigMap's YAML or JSON.
+ * @param {VerifyOptions & { onPayload?: (payload: Extracted) => unknown }} [options]
+ * @returns {Promise<Extract>} Rejects with `InvalidReceipt` for the first thing that is wrong.
+ */
+export async function verifyExtract(extract, genesis, options) {
+  const frames = new Frames(extract);
+  try {
+    return await verifyFrames(frames, genesis, options);
+  } finally {
+    await frames.chunks.return();
+  }
+}
+
+/**
+ * @param {Frames} frames
+ * @param {Parameters<typeof verifyExtract>[1]} genesis
+ * @param {Parameters<typeof verifyExtract>[2]} options
+ * @returns {Promise<Extract>}
+ */
+async function verifyFrames(frames, genesis, options) {
+  const magic = await frames.take(EXTRACT_MAGIC.length);
+  if (!equal(magic, EXTRACT_MAGIC)) refuse("it is not an extract");
+  new Reader(await frames.take(1)).version();
+  const scope = await frames.value(readScope);
+  const { topic, since, until } = scope;
+  const bytes = await frames.bytes(MAX_RECEIPT);
+  const file = decodeReceipt(bytes);
+  if ("key" in file) refuse("its receipt is a proof file");
+  const receipt = verify(bytes, genesis, options);
+  const { sequence: last, previous, record } = file.receipt;
+  const signed = tagged("creto record v2", previous, u64(last), record);
+  const { chainId, origin } = decodeGenesis(
+    typeof genesis === "string" ? utf8ToBytes(genesis) : asBytes(genesis, "genesis"),
+  );
+
+  let head = await frames.value(readHead);
+  // The records that a restored chain inherits are not later than its origin's time.
+  const isAfterOrigin = origin === undefined || origin.timeMs < since;
+  if (head.timeMs >= since && !(equal(head.previous, chainId) && isAfterOrigin)) {
+    refuse("its records do not reach back to the start of its period");
+  }
+  const first = head.sequence;
+  let payloads = 0;
+  const sink = (/** @type {Extracted} */ payload) => {
+    payloads += 1;
+    return options?.onPayload?.(payload);
+  };
+  for (let isLast = false; !isLast; ) {
+    const { sequence } = head;
+    const chainHash = await readRecord(frames, scope, chainId, head, sink);
+    isLast = sequence >= last;
+    if (!isLast) head = await frames.value(readHead);
+    if (!equal(chainHash, isLast ? signed : head.previous)) {
+      refuse(`record ${sequence} was changed, or the next one is missing`);
+    }
+  }
+  if (await frames.hasMore()) refuse("extra bytes follow its end");
+  if (head.timeMs < (until ?? since)) refuse("its records do not reach the end of its period");
+
+  const end = until === undefined ? `through sequence ${last}` : `until before ${date(until)}`;
+  const statement =
+    `all payloads of topic ${quoted(topic)} from ${date(since)} ${end}: ${payloads}, ` +
+    `in records ${first} to ${last} of chain ${receipt.chainId}`;
+  const open = `nothing is proved after sequence ${last}, recorded at ${date(head.timeMs)}`;
+  const warnings = until === undefined ? [`warning: open-ended; ${open}`] : [];
+  const result = {
+    topic,
+    sinceMs: Number(since),
+    untilMs: until === undefined ? undefined : Number(until),
+    payloads,
+    firstSequence: first,
+    lastSequence: last,
+    lastTimeMs: Number(head.timeMs),
+    receipt,
+    report: [statement, ...warnings, ...receipt.report.split("\n").slice(1)].join("\n"),
+  };
+  return Object.defineProperty(result, "toJSON", { value: toJSON });
+}

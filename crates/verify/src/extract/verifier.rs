@@ -1,0 +1,245 @@
+//! Verifies an extract in one pass. It holds one frame and the leaf hashes of one record.
+
+use super::format::{Content, EXTRACT_MAGIC, RecordHead, Scope, VERSION};
+use crate::{Error, FileError, Options, Report, verified::date};
+use borsh::BorshDeserialize;
+use cretoai_types::{
+    Domain, Genesis, Hash, MAX_RECEIPT, OutcomeLeaf, PROOF_MAGIC, Payload, Proposal, RecordLink,
+    Sequence, decode, merkle_root, quoted,
+};
+use std::{
+    fmt,
+    io::{self, ErrorKind, Read},
+    path::Path,
+};
+
+/// The size limit of every frame but the receipt's.
+const MAX_FRAME: usize = 256 << 10;
+/// More outcomes than any decision can order.
+const MAX_LEAVES: u32 = 1 << 21;
+
+/// A payload of an extract. It is proved only once the whole file has verified.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Extracted {
+    /// The sequence of its record.
+    pub sequence: Sequence,
+    /// Its position in that record.
+    pub index: u32,
+    /// The record's time, in Unix milliseconds.
+    pub time_ms: u64,
+    /// Its id.
+    pub id: Hash,
+    /// Its data.
+    pub data: Vec<u8>,
+}
+
+impl Extracted {
+    /// The record's time in RFC 3339.
+    #[must_use]
+    pub fn time(&self) -> String {
+        date(self.time_ms)
+    }
+}
+
+/// What an extract proves. It displays as the lines that `verify` prints.
+#[derive(Clone, Debug)]
+pub struct Summary {
+    /// The topic and the period.
+    pub scope: Scope,
+    /// The number of payloads in that scope.
+    pub payloads: u64,
+    /// The sequence of the first record.
+    pub first: Sequence,
+    /// The time of the last record, in Unix milliseconds.
+    pub last_time_ms: u64,
+    /// The receipt from the last record.
+    pub report: Report,
+}
+
+impl fmt::Display for Summary {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { scope, payloads, first, last_time_ms, report } = self;
+        let receipt = report.verified.receipt();
+        let (last, chain) = (receipt.sequence, receipt.chain_id);
+        let (topic, since) = (quoted(scope.topic.as_str()), date(scope.since_ms));
+        write!(f, "all payloads of topic {topic} from {since} ")?;
+        match scope.until_ms {
+            Some(until) => write!(f, "until before {}", date(until))?,
+            None => write!(f, "through sequence {last}")?,
+        }
+        writeln!(f, ": {payloads}, in records {first} to {last} of chain {chain}")?;
+        if scope.until_ms.is_none() {
+            writeln!(
+                f,
+                "warning: open-ended; nothing is proved after sequence {last}, recorded at {}",
+                date(*last_time_ms)
+            )?;
+        }
+        // The first line is the receipt's own statement, about an unrelated payload.
+        report.to_string().lines().skip(1).try_for_each(|line| writeln!(f, "{line}"))
+    }
+}
+
+/// The frames of a file, with errors that name it.
+struct Frames<'a, R> {
+    path: &'a Path,
+    reader: R,
+}
+
+impl<R: Read> Frames<'_, R> {
+    fn refuse(&self, why: impl Into<String>) -> FileError {
+        Error::Extract(why.into()).of(self.path)
+    }
+
+    fn require(&self, holds: bool, why: impl FnOnce() -> String) -> Result<(), FileError> {
+        if holds { Ok(()) } else { Err(self.refuse(why())) }
+    }
+
+    fn unreadable(&self, error: io::Error) -> FileError {
+        match error.kind() {
+            ErrorKind::UnexpectedEof => self.refuse("it is cut short; copy or download it again"),
+            _ => FileError::Read { path: self.path.to_owned(), error },
+        }
+    }
+
+    fn take(&mut self, count: usize) -> Result<Vec<u8>, FileError> {
+        let mut bytes = vec![0; count];
+        self.reader.read_exact(&mut bytes).map_err(|error| self.unreadable(error))?;
+        Ok(bytes)
+    }
+
+    fn bytes(&mut self, limit: usize) -> Result<Vec<u8>, FileError> {
+        let mut length = [0; 4];
+        self.reader.read_exact(&mut length).map_err(|error| self.unreadable(error))?;
+        let length = u32::from_le_bytes(length) as usize;
+        self.require(length <= limit, || format!("it is damaged: a frame has {length} bytes"))?;
+        self.take(length)
+    }
+
+    fn value<T: BorshDeserialize>(&mut self) -> Result<T, FileError> {
+        let bytes = self.bytes(MAX_FRAME)?;
+        decode(&bytes).map_err(|error| self.refuse(format!("it is damaged: {}", error.reason)))
+    }
+
+    fn scope(&mut self) -> Result<Scope, FileError> {
+        let magic = self.take(EXTRACT_MAGIC.len())?;
+        self.require(magic == EXTRACT_MAGIC, || "it is not an extract".to_owned())?;
+        let version = self.take(1)?[0];
+        self.require(version == VERSION, || {
+            format!("it is of version {version}, and this program reads version {VERSION}")
+        })?;
+        let (scope, checksum): (Scope, Hash) = self.value()?;
+        self.require(checksum == scope.checksum(), || "its topic or period was changed".into())?;
+        let is_empty = scope.until_ms.is_some_and(|until| until <= scope.since_ms);
+        self.require(!is_empty, || "its period is empty".to_owned())?;
+        Ok(scope)
+    }
+
+    /// Reads the outcomes of a record, and returns their Merkle root.
+    fn outcomes(
+        &mut self,
+        scope: &Scope,
+        chain_id: Hash,
+        head: &RecordHead,
+        sink: &mut impl FnMut(Extracted) -> io::Result<()>,
+    ) -> Result<Hash, FileError> {
+        let Proposal { sequence, time_ms, .. } = head.proposal;
+        self.require(head.leaves <= MAX_LEAVES, || {
+            format!("it is damaged: record {sequence} has too many outcomes")
+        })?;
+        let mut hashes = Vec::new();
+        for _ in 0..head.leaves {
+            let (leaf, content): (OutcomeLeaf, Option<Content>) = self.value()?;
+            hashes.push(leaf.hash());
+            let (id, index) = (leaf.payload, leaf.index);
+            match (scope.selects(&leaf, time_ms), content) {
+                (false, None) => {}
+                (false, Some(_)) => {
+                    return Err(self.refuse(format!("payload {id} is outside its topic or period")));
+                }
+                (true, None) => return Err(self.refuse(format!("payload {id} is missing"))),
+                (true, Some(Content { key, valid_until_ms, data })) => {
+                    let payload = Payload { key, valid_until_ms, topic: leaf.topic, data };
+                    let is_intact = payload.id(chain_id) == id;
+                    self.require(is_intact, || format!("payload {id} was changed"))?;
+                    sink(Extracted { sequence, index, time_ms, id, data: payload.data })
+                        .map_err(FileError::Write)?;
+                }
+            }
+        }
+        Ok(merkle_root(&hashes))
+    }
+
+    fn end(&mut self) -> Result<(), FileError> {
+        match self.reader.read_exact(&mut [0]) {
+            Ok(()) => Err(self.refuse("extra bytes follow its end")),
+            Err(error) if error.kind() == ErrorKind::UnexpectedEof => Ok(()),
+            Err(error) => Err(self.unreadable(error)),
+        }
+    }
+}
+
+/// Whether no record before `first` can be in the period. The records that a restored chain
+/// inherits are not later than its origin's time.
+fn covers_start(scope: &Scope, genesis: &Genesis, first: &Proposal) -> bool {
+    let is_after_origin = genesis.origin.as_ref().is_none_or(|it| it.time_ms < scope.since_ms);
+    first.time_ms < scope.since_ms || (first.prev == genesis.chain_id() && is_after_origin)
+}
+
+impl Options {
+    /// Verifies the extract in `reader`, which errors call `path`.
+    ///
+    /// `sink` gets the payloads in order, before the file is known to be valid. If this fails,
+    /// discard all of them.
+    ///
+    /// # Errors
+    /// The first thing that is wrong, or the error of `sink`.
+    pub fn verify_extract(
+        &self,
+        path: &Path,
+        reader: impl Read,
+        genesis: &Genesis,
+        mut sink: impl FnMut(Extracted) -> io::Result<()>,
+    ) -> Result<Summary, FileError> {
+        let mut frames = Frames { path, reader };
+        let scope = frames.scope()?;
+        let bytes = frames.bytes(MAX_RECEIPT)?;
+        frames.require(!bytes.starts_with(PROOF_MAGIC), || "its receipt is a proof file".into())?;
+        let report = self.verify_bytes(path, &bytes, genesis)?;
+        let receipt = report.verified.receipt();
+        let (chain_id, last) = (receipt.chain_id, receipt.sequence);
+        let mut payloads = 0;
+        let mut counted = |payload| {
+            payloads += 1;
+            sink(payload)
+        };
+        let mut head: RecordHead = frames.value()?;
+        frames.require(covers_start(&scope, genesis, &head.proposal), || {
+            "its records do not reach back to the start of its period".to_owned()
+        })?;
+        let first = head.proposal.sequence;
+        loop {
+            let Proposal { sequence, prev, .. } = head.proposal;
+            let link = RecordLink {
+                digest: head.proposal.digest(&Domain { chain_id, epoch: head.epoch }),
+                vertices: head.vertices,
+                outcomes: frames.outcomes(&scope, chain_id, &head, &mut counted)?,
+            };
+            let chain_hash = link.chain_hash(prev, sequence);
+            let broken = || format!("record {sequence} was changed, or the next one is missing");
+            if sequence >= last {
+                let signed = receipt.record.chain_hash(receipt.previous, last);
+                frames.require(chain_hash == signed, broken)?;
+                break;
+            }
+            head = frames.value()?;
+            frames.require(head.proposal.prev == chain_hash, broken)?;
+        }
+        frames.end()?;
+        let last_time_ms = head.proposal.time_ms;
+        frames.require(last_time_ms >= scope.until_ms.unwrap_or(scope.since_ms), || {
+            "its records do not reach the end of its period".to_owned()
+        })?;
+        Ok(Summary { scope, payloads, first, last_time_ms, report })
+    }
+}
