@@ -3,6 +3,7 @@
 
 mod bench;
 mod connection;
+mod extract;
 mod files;
 mod known_epochs;
 mod lines;
@@ -127,7 +128,9 @@ enum Verb {
     Receipt(receipt::Options),
     /// Records the SHA-256 digests of files, and saves a proof file beside each.
     Notarize(notarize::Options),
-    /// Verifies a receipt or a proof file offline, and prints what it proves.
+    /// Writes one file that proves all payloads of a topic in a period.
+    Extract(extract::Options),
+    /// Verifies a receipt, a proof file or an extract offline, and prints what it proves.
     Verify(verify::Options),
     /// Prints the status of one node and of its quorum.
     Status,
@@ -275,6 +278,9 @@ async fn run(arguments: &Arguments) -> Result<()> {
         }
         Verb::Notarize(options) => {
             notarize::run(&client, options, arguments.home().as_deref(), json).await?;
+        }
+        Verb::Extract(options) => {
+            extract::run(&client, options, arguments.home().as_deref(), json).await?;
         }
         Verb::Status => status(client.get("/v1/status").await?, json)?,
         Verb::Bench(load) => bench::run(&client, load, VALID, json).await?,

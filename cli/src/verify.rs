@@ -1,10 +1,11 @@
-//! `cretoai verify`: checks a receipt or a proof file offline.
+//! `cretoai verify`: checks a receipt, a proof file or an extract offline.
 
 use crate::{
+    extract,
     known_epochs::{self, Source},
     print, signed_points,
 };
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use cretoai_client::api::{OutcomeWord, executed_at};
 use cretoai_types::Topic;
 use cretoai_verify::{Match, Report, Restored, read_genesis};
@@ -13,18 +14,24 @@ use std::path::{Path, PathBuf};
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
-    /// The receipt or proof file.
+    /// The receipt, proof file or extract.
     receipt: PathBuf,
     /// The chain's genesis, or the YAML or JSON of its ConfigMap.
     #[arg(long, value_name = "FILE")]
     genesis: PathBuf,
     #[command(flatten)]
     checks: cretoai_verify::Options,
+    #[command(flatten)]
+    export: extract::verify::Export,
 }
 
 pub(crate) fn run(options: &Options, home: Option<&Path>, json: bool) -> Result<()> {
-    let Options { receipt, genesis, checks } = options;
+    let Options { receipt, genesis, checks, export } = options;
+    if let Some(reader) = extract::verify::open(receipt) {
+        return export.run((receipt.as_path(), reader), genesis, checks, home, json);
+    }
     let mut report = checks.verify(receipt, &read_genesis(genesis)?)?;
+    ensure!(export.entries.is_none(), "--entries needs an extract, not a receipt or proof file");
     report.verified = known_epochs::check(home, report.verified, checks.pin, Source::File)
         .with_context(|| format!("{} proves nothing", receipt.display()))?;
     // Without a pin the file may be forged, and its point would lock out every correct server.

@@ -1,0 +1,265 @@
+//! The payloads of an extract as JSON Lines or CSV, with envelopes decoded and parts reassembled.
+//!
+//! Every payload appears once: as a row, or within the event that it is a part of.
+
+use cretoai_control::api::encode_base64;
+use cretoai_entry::{Assembler, Content, Entry, MAX_EVENT_BYTES, Part, Stored, read, sha256};
+use cretoai_verify::extract::Extracted;
+use serde::Serialize;
+use serde_json::Value;
+use std::{
+    collections::{BTreeMap, VecDeque},
+    io::{self, Write},
+};
+
+/// The most bytes of parts that wait for their entries. Beyond it the oldest become rows.
+const BUFFERED: usize = 8 * MAX_EVENT_BYTES;
+/// Bounds the search for a part, and the memory of tiny ones.
+const BUFFERED_PARTS: usize = 8192;
+
+const COLUMNS: [&str; 13] = [
+    "sequence",
+    "index",
+    "time",
+    "id",
+    "kind",
+    "envelope",
+    "sender",
+    "subject",
+    "contentType",
+    "attributes",
+    "digest",
+    "data",
+    "dataBase64",
+];
+
+#[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Format {
+    Jsonl,
+    Csv,
+}
+
+#[derive(Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Row {
+    sequence: u64,
+    index: u32,
+    time: String,
+    id: String,
+    kind: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    envelope: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sender: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    subject: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    content_type: Option<String>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    attributes: BTreeMap<String, String>,
+    digest: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    data: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    data_base64: Option<String>,
+}
+
+impl Row {
+    fn new(payload: &Extracted, kind: &'static str, data: Option<Vec<u8>>) -> Self {
+        let digest = data.as_deref().map(|data| format!("sha256:{}", sha256(data)));
+        let (data, data_base64) = match data.map(String::from_utf8) {
+            Some(Ok(text)) => (Some(text), None),
+            Some(Err(error)) => (None, Some(encode_base64(error.as_bytes()))),
+            None => (None, None),
+        };
+        Self {
+            sequence: payload.sequence.0,
+            index: payload.index,
+            time: payload.time(),
+            id: payload.id.to_string(),
+            kind,
+            digest: digest.unwrap_or_default(),
+            data,
+            data_base64,
+            ..Self::default()
+        }
+    }
+}
+
+/// A quoted CSV cell. An apostrophe precedes text that a spreadsheet would evaluate or convert,
+/// and text that starts with one, so that removing it restores every value.
+fn cell(text: &str) -> String {
+    let start = text.trim_start();
+    let is_formula = start.starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠'])
+        || text.starts_with(['\t', '\r', '\n', '\'']);
+    let is_value = (start.contains(|c: char| c.is_ascii_digit())
+        && start.chars().all(|c| c.is_ascii_digit() || " .,:/+-eE%$()".contains(c)))
+        || ["true", "false"].iter().any(|word| start.eq_ignore_ascii_case(word));
+    let guard = if is_formula || is_value { "'" } else { "" };
+    format!("\"{guard}{}\"", text.replace('"', "\"\""))
+}
+
+pub(super) struct Rows<W> {
+    out: W,
+    format: Format,
+    /// Parts that no entry has claimed, oldest first, and the size of their data.
+    parts: VecDeque<(Extracted, Part)>,
+    bytes: usize,
+    /// The number of rows that hold less than their whole event.
+    fragments: u64,
+}
+
+impl<W: Write> Rows<W> {
+    pub(super) fn new(mut out: W, format: Format) -> io::Result<Self> {
+        if format == Format::Csv {
+            // Excel reads UTF-8 only after a byte order mark.
+            write!(out, "\u{feff}{}\r\n", COLUMNS.join(","))?;
+        }
+        Ok(Self { out, format, parts: VecDeque::new(), bytes: 0, fragments: 0 })
+    }
+
+    pub(super) fn add(&mut self, mut payload: Extracted) -> io::Result<()> {
+        let data = std::mem::take(&mut payload.data);
+        match read(&data) {
+            None => self.write(&Row::new(&payload, "raw", Some(data))),
+            Some(Stored::Entry(entry)) => self.add_entry(&payload, entry),
+            Some(Stored::Part(part)) => {
+                self.bytes += part.data.len();
+                self.parts.push_back((payload, part));
+                while self.bytes > BUFFERED || self.parts.len() > BUFFERED_PARTS {
+                    self.write_oldest_part()?;
+                }
+                Ok(())
+            }
+        }
+    }
+
+    /// Writes the unclaimed parts, and returns the number of rows that are fragments of events.
+    pub(super) fn finish(mut self) -> io::Result<u64> {
+        while !self.parts.is_empty() {
+            self.write_oldest_part()?;
+        }
+        Ok(self.fragments)
+    }
+
+    fn add_entry(&mut self, payload: &Extracted, entry: Entry) -> io::Result<()> {
+        let mut assembler = Assembler::default();
+        let ids = match &entry.content {
+            Content::Parts { ids, .. } => ids.as_slice(),
+            _ => &[],
+        };
+        if !ids.is_empty() {
+            for (stored, part) in self.parts.iter().filter(|(it, _)| ids.contains(&it.id)) {
+                assembler.add(stored.id, part.clone());
+            }
+        }
+        let (kind, algorithm, event) = match assembler.event(&entry) {
+            Ok(Some(event)) => ("event", "sha256", Some(event)),
+            Ok(None) => ("withheld", "hmac-sha256", None),
+            Err(_) => {
+                self.fragments += 1;
+                ("incomplete", "sha256", None)
+            }
+        };
+        if event.is_some() && !ids.is_empty() {
+            self.parts.retain(|(stored, _)| !ids.contains(&stored.id));
+            self.bytes = self.parts.iter().map(|(_, part)| part.data.len()).sum();
+        }
+        let Entry { metadata, digest, .. } = entry;
+        self.write(&Row {
+            envelope: Some(metadata.id),
+            sender: Some(metadata.sender),
+            subject: metadata.subject,
+            content_type: Some(metadata.content_type),
+            attributes: metadata.attributes,
+            digest: format!("{algorithm}:{digest}"),
+            ..Row::new(payload, kind, event)
+        })
+    }
+
+    fn write_oldest_part(&mut self) -> io::Result<()> {
+        let Some((payload, part)) = self.parts.pop_front() else { return Ok(()) };
+        self.bytes -= part.data.len();
+        self.fragments += 1;
+        let envelope = Some(format!("{}.{}", part.entry, part.number));
+        self.write(&Row { envelope, ..Row::new(&payload, "part", Some(part.data)) })
+    }
+
+    fn write(&mut self, row: &Row) -> io::Result<()> {
+        if self.format == Format::Jsonl {
+            serde_json::to_writer(&mut self.out, row)?;
+            return self.out.write_all(b"\n");
+        }
+        let fields = serde_json::to_value(row)?;
+        let cells = COLUMNS.map(|column| match &fields[column] {
+            Value::Null => String::new(),
+            Value::Number(number) => number.to_string(),
+            Value::String(text) => cell(text),
+            other => cell(&other.to_string()),
+        });
+        write!(self.out, "{}\r\n", cells.join(","))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+    use cretoai_entry::Metadata;
+    use cretoai_types::{Hash, Sequence};
+
+    fn rows(payloads: &[Vec<u8>]) -> (Vec<Value>, u64) {
+        let mut out = Vec::new();
+        let mut rows = Rows::new(&mut out, Format::Jsonl).unwrap();
+        for (index, data) in (0..).zip(payloads) {
+            let (id, data) = (Hash::of_bytes(data), data.clone());
+            rows.add(Extracted { sequence: Sequence(1), index, time_ms: 0, id, data }).unwrap();
+        }
+        let fragments = rows.finish().unwrap();
+        let text = String::from_utf8(out).unwrap();
+        (text.lines().map(|line| serde_json::from_str(line).unwrap()).collect(), fragments)
+    }
+
+    fn kinds(rows: &[Value]) -> Vec<&str> {
+        rows.iter().map(|row| row["kind"].as_str().unwrap()).collect()
+    }
+
+    fn metadata() -> Metadata {
+        let (sender, content_type) = ("billing".into(), "text/plain".into());
+        Metadata { id: "a-0".into(), sender, content_type, ..Metadata::default() }
+    }
+
+    #[test]
+    fn envelopes_are_decoded_and_other_payloads_are_raw() {
+        let (inline, withheld) = (metadata().inline(b"paid"), metadata().withheld(b"x", b"salt"));
+        let (rows, fragments) = rows(&[inline.unwrap(), withheld, vec![0xff]]);
+        assert_eq!((kinds(&rows), fragments), (vec!["event", "withheld", "raw"], 0));
+        assert_eq!(rows[0]["sender"], "billing");
+        assert_eq!(rows[0]["data"], "paid");
+        assert_eq!(rows[0]["digest"], format!("sha256:{}", sha256(b"paid")));
+        assert_eq!(rows[2]["dataBase64"], "/w==");
+    }
+
+    #[test]
+    fn event_in_parts_is_reassembled_or_reported_at_either_edge() {
+        let event = "x".repeat(200_000);
+        let mut payloads: Vec<Vec<u8>> = metadata().parts(event.as_bytes()).collect();
+        let ids: Vec<Hash> = payloads.iter().map(|part| Hash::of_bytes(part)).collect();
+        payloads.push(metadata().in_parts(event.as_bytes(), &ids));
+        let (whole, fragments) = rows(&payloads);
+        assert_eq!((kinds(&whole), fragments), (vec!["event"], 0));
+        assert_eq!(whole[0]["data"], event);
+        let (late, fragments) = rows(&payloads[1..]);
+        assert_eq!((kinds(&late), fragments), (vec!["incomplete", "part", "part"], 3));
+        assert_eq!(kinds(&rows(&payloads[..2]).0), ["part", "part"]);
+    }
+
+    #[test]
+    fn cells_that_a_spreadsheet_would_interpret_get_an_apostrophe() {
+        for text in ["=1+1", " @x", "-a", "\tx", "'x", "007", "1e5", "2026-03-01", "TRUE"] {
+            assert_eq!(cell(text), format!("\"'{text}\""));
+        }
+        assert_eq!(cell("order \"17\",\n"), "\"order \"\"17\"\",\n\"");
+    }
+}

@@ -1,0 +1,79 @@
+//! Output that reaches its destination only when it is committed, and is deleted otherwise.
+
+use anyhow::{Context, Result, ensure};
+use std::{
+    fs::{self, File},
+    io::{self, BufReader, BufWriter, Write},
+    path::{Path, PathBuf},
+};
+use tempfile::NamedTempFile;
+
+pub(super) struct Spool {
+    path: PathBuf,
+    /// Whether the destination is written through, as a pipe or a device must be, or replaced.
+    is_stream: bool,
+    file: BufWriter<NamedTempFile>,
+}
+
+pub(super) fn is_stdout(path: &Path) -> bool {
+    path == Path::new("-") || path == Path::new("/dev/stdout")
+}
+
+impl Spool {
+    pub(super) fn new(path: &Path) -> Result<Self> {
+        ensure!(!path.is_dir(), "{} is a directory; name a file", path.display());
+        let old = fs::symlink_metadata(path).ok();
+        let is_stream = is_stdout(path) || old.as_ref().is_some_and(|old| !old.is_file());
+        let mut builder = tempfile::Builder::new();
+        builder.prefix(".cretoai-").suffix(".unverified");
+        let file = if is_stream {
+            builder.tempfile()
+        } else {
+            let permissions = old.map(|old| old.permissions());
+            // A new file is subject to the umask alone, like any other output.
+            #[cfg(unix)]
+            let permissions =
+                permissions.or_else(|| Some(std::os::unix::fs::PermissionsExt::from_mode(0o666)));
+            if let Some(permissions) = permissions {
+                builder.permissions(permissions);
+            }
+            builder.tempfile_in(Path::new(".").join(path).parent().unwrap_or(Path::new(".")))
+        };
+        let file = file.with_context(|| format!("writing {}", path.display()))?;
+        Ok(Self { path: path.to_owned(), is_stream, file: BufWriter::new(file) })
+    }
+
+    /// Reads what was written so far.
+    pub(super) fn read(&mut self) -> io::Result<BufReader<File>> {
+        self.file.flush()?;
+        self.file.get_ref().reopen().map(BufReader::new)
+    }
+
+    pub(super) fn commit(self) -> Result<()> {
+        let context = format!("writing {}", self.path.display());
+        self.deliver().context(context)
+    }
+
+    fn deliver(mut self) -> io::Result<()> {
+        if is_stdout(&self.path) {
+            io::copy(&mut self.read()?, &mut io::stdout().lock())?;
+            return io::stdout().flush();
+        }
+        if self.is_stream {
+            return io::copy(&mut self.read()?, &mut File::create(&self.path)?).map(drop);
+        }
+        let file = self.file.into_inner().map_err(io::IntoInnerError::into_error)?;
+        file.as_file().sync_all()?;
+        file.persist(&self.path).map(drop).map_err(|error| error.error)
+    }
+}
+
+impl Write for Spool {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.file.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.file.flush()
+    }
+}

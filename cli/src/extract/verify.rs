@@ -1,0 +1,110 @@
+//! `cretoai verify` for an extract.
+
+use super::{
+    report,
+    rows::{Format, Rows},
+    spool::Spool,
+};
+use crate::known_epochs::{self, Source};
+use anyhow::{Context, Result, ensure};
+use cretoai_verify::{
+    Restored,
+    extract::{EXTRACT_MAGIC, Summary},
+    read_genesis,
+};
+use serde_json::json;
+use std::{
+    fs::{self, File},
+    io::{self, BufRead, BufReader, Read},
+    path::{Path, PathBuf},
+};
+
+/// Where the entries of an extract go.
+#[derive(clap::Args)]
+pub(crate) struct Export {
+    /// Writes the entries of an extract to this file, if all of it verifies; - is standard output.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) entries: Option<PathBuf>,
+    /// The format of --entries. The default is csv for a name that ends in .csv, otherwise jsonl.
+    #[arg(long, value_enum, requires = "entries")]
+    format: Option<Format>,
+}
+
+/// Opens a regular file or standard input if it is an extract. Otherwise nothing is consumed, and
+/// the verifier of receipts reports any error.
+pub(crate) fn open(path: &Path) -> Option<Box<dyn BufRead>> {
+    let mut reader: Box<dyn BufRead> = if path == Path::new("-") {
+        Box::new(io::stdin().lock())
+    } else if path.is_file() {
+        Box::new(BufReader::new(File::open(path).ok()?))
+    } else {
+        return None;
+    };
+    let is_extract = reader.fill_buf().ok()?.starts_with(EXTRACT_MAGIC);
+    is_extract.then_some(reader)
+}
+
+impl Export {
+    pub(crate) fn run(
+        &self,
+        (path, reader): (&Path, impl Read),
+        genesis: &Path,
+        checks: &cretoai_verify::Options,
+        home: Option<&Path>,
+        json: bool,
+    ) -> Result<()> {
+        ensure!(checks.data.is_none(), "--data is for proof files; an extract holds its data");
+        let entries = self.entries.as_deref();
+        if let Some(target) = entries.and_then(|entries| fs::canonicalize(entries).ok()) {
+            let is_target = |input: &Path| fs::canonicalize(input).is_ok_and(|it| it == target);
+            ensure!(!is_target(path) && !is_target(genesis), "--entries would overwrite an input");
+        }
+        let is_csv =
+            entries.and_then(Path::extension).is_some_and(|it| it.eq_ignore_ascii_case("csv"));
+        let format = self.format.unwrap_or(if is_csv { Format::Csv } else { Format::Jsonl });
+        let genesis = read_genesis(genesis)?;
+        let mut spool = entries.map(Spool::new).transpose()?;
+        let mut rows = spool.as_mut().map(|spool| Rows::new(spool, format)).transpose()?;
+        let mut summary = checks.verify_extract(path, reader, &genesis, |payload| {
+            rows.as_mut().map_or(Ok(()), |rows| rows.add(payload))
+        })?;
+        let fragments = rows.map(Rows::finish).transpose()?.unwrap_or(0);
+        summary.report.verified =
+            known_epochs::check(home, summary.report.verified, checks.pin, Source::File)
+                .with_context(|| format!("{} proves nothing", path.display()))?;
+        spool.map(Spool::commit).transpose()?;
+        if fragments > 0 {
+            eprintln!(
+                "cretoai: warning: {fragments} rows are of kind `incomplete` or `part`: their \
+                 event crosses an end of the period, or its request failed"
+            );
+        }
+        let text = if json { format!("{}\n", statement(&summary)) } else { summary.to_string() };
+        report(&text, entries)
+    }
+}
+
+/// The summary as JSON, with the field names of the JavaScript client.
+pub(super) fn statement(summary: &Summary) -> serde_json::Value {
+    let Summary { scope, payloads, first, last_time_ms, report } = summary;
+    let (verified, receipt) = (&report.verified, report.verified.receipt());
+    json!({
+        "chainId": receipt.chain_id.to_string(),
+        "topic": scope.topic.as_str(),
+        "sinceMs": scope.since_ms,
+        "untilMs": scope.until_ms,
+        "payloads": payloads,
+        "firstSequence": first.0,
+        "lastSequence": receipt.sequence.0,
+        "lastTimeMs": last_time_ms,
+        "epoch": receipt.epoch().0,
+        "pin": verified.pin().to_string(),
+        "signers": receipt.signers(),
+        "validators": verified.validators(),
+        "isEpochClosed": verified.is_epoch_closed(),
+        "keptBy": match report.restored {
+            Some(Restored::Kept { chain }) => Some(chain.to_string()),
+            _ => None,
+        },
+    })
+}
