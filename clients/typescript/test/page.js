@@ -3,9 +3,10 @@
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
+import { readFileSync } from "node:fs";
 import { createServer, request as forward } from "node:http";
 import { chromium } from "playwright-core";
-import { Client } from "../src/index.js";
+import { Client, notarize } from "../src/index.js";
 
 const [, server, other] = process.env.CRETO_SERVERS.split(" ");
 const ledgers = [new Client(server), new Client(other)];
@@ -93,6 +94,29 @@ try {
   await page.route("**/v1/receipts/*", (route) => route.fulfill({ body, contentType }));
   await again.click();
   await receipt.getByText("does not verify").waitFor();
+
+  // Dropped files are verified without a request that carries them.
+  const verdict = page.locator("#verdict");
+  const choose = (...files) => page.locator("#offline-files").setInputFiles(files);
+  const file = (name, content) => ({ name, mimeType: "text/plain", buffer: Buffer.from(content) });
+  const vectors = `${process.env.CRETO_VECTORS}/extracts`;
+  const vector = (name) => file(name, readFileSync(`${vectors}/${name}`));
+  page.on("request", (request) => request.method() === "GET" || faults.push(request.url()));
+  faults.length = 0;
+  await choose(file("a.proof", await notarize(ledger, Buffer.from("deed"))), file("a.txt", "deed"));
+  await verdict.getByText("the payload is the digest of the given data").waitFor();
+  await choose(file("b.txt", "dead"));
+  await verdict.getByText("a.proof with b.txt proves nothing").waitFor();
+  await choose(vector("entry-removed.extract"), vector("chain.genesis"));
+  await verdict.getByText("was changed, or the next one is missing").waitFor();
+  const dataTransfer = await page.evaluateHandle((bytes) => {
+    const transfer = new DataTransfer();
+    transfer.items.add(new File([Uint8Array.from(bytes)], "march.extract"));
+    return transfer;
+  }, [...vector("epochs.extract").buffer]);
+  await page.dispatchEvent("body", "drop", { dataTransfer });
+  await verdict.getByText('all payloads of topic "audit"').waitFor();
+  assert.deepEqual(faults, []);
 
   // Whoever gave a token that is not known, or may not read, can give another one.
   for (const status of [401, 403]) {

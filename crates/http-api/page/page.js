@@ -8,6 +8,7 @@
  */
 
 import { Client, Refused } from "./client.js";
+import { acceptFiles } from "./offline.js";
 import { choose, show } from "./payload.js";
 import { Score } from "./score.js";
 
@@ -199,6 +200,7 @@ at("search").addEventListener("submit", (event) => {
   if (location.hash === `#${id}`) open();
   else location.hash = id;
 });
+acceptFiles(() => ledger.genesis());
 at("genesis").addEventListener("change", (event) => choose(ledger, event.target.files[0]));
 at("token").addEventListener("submit", (event) => {
   event.preventDefault();

@@ -13,11 +13,12 @@ const INDEX: &str = include_str!("../page/index.html");
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 
 /// The files that the page loads: path, content type and content.
-const FILES: [(&str, &str, &str); 18] = [
+const FILES: [(&str, &str, &str); 21] = [
     ("/page/style.css", "text/css; charset=utf-8", include_str!("../page/style.css")),
     ("/page/icon.svg", "image/svg+xml", include_str!("../page/icon.svg")),
     ("/page/page.js", SCRIPT, include_str!("../page/page.js")),
     ("/page/payload.js", SCRIPT, include_str!("../page/payload.js")),
+    ("/page/offline.js", SCRIPT, include_str!("../page/offline.js")),
     ("/page/score.js", SCRIPT, include_str!("../page/score.js")),
     ("/page/noble.js", SCRIPT, include_str!("../page/noble.js")),
     ("/page/arguments.js", SCRIPT, include_str!("../../../clients/typescript/src/arguments.js")),
@@ -33,6 +34,8 @@ const FILES: [(&str, &str, &str); 18] = [
     ),
     ("/page/encoding.js", SCRIPT, include_str!("../../../clients/typescript/src/encoding.js")),
     ("/page/epochs.js", SCRIPT, include_str!("../../../clients/typescript/src/epochs.js")),
+    ("/page/extract.js", SCRIPT, include_str!("../../../clients/typescript/src/extract.js")),
+    ("/page/proof.js", SCRIPT, include_str!("../../../clients/typescript/src/proof.js")),
     ("/page/files.js", SCRIPT, include_str!("../../../clients/typescript/src/files.js")),
     ("/page/formats.js", SCRIPT, include_str!("../../../clients/typescript/src/formats.js")),
     ("/page/genesis.js", SCRIPT, include_str!("../../../clients/typescript/src/genesis.js")),

@@ -1,0 +1,115 @@
+/**
+ * Verifies dropped files in this browser: a proof file and its document, a receipt, or an extract.
+ * Nothing of them is sent anywhere.
+ *
+ * @module
+ */
+
+import { verifyExtract } from "./extract.js";
+import { decodeGenesis } from "./files.js";
+import { verifyProof } from "./proof.js";
+import { InvalidReceipt, verify } from "./receipt.js";
+
+const at = (id) => document.getElementById(id);
+const LARGEST_GENESIS = 1 << 20;
+const LARGEST_RECEIPT = 65 << 20;
+
+/** The newest file of each role: `evidence`, `data` and `genesis`. */
+let files = {};
+let newest = 0;
+
+const bytesOf = async (blob) => new Uint8Array(await blob.arrayBuffer());
+const startsWith = async (file, magic) => (await file.slice(0, magic.length).text()) === magic;
+
+async function roleOf(file) {
+  const isNamed = /\.(receipt|proof|extract)$/.test(file.name);
+  if ((await startsWith(file, "creto proof")) || (await startsWith(file, "creto extract"))) {
+    return "evidence";
+  }
+  try {
+    if (file.size <= LARGEST_GENESIS && decodeGenesis(await bytesOf(file))) return "genesis";
+  } catch (error) {
+    if (!(error instanceof InvalidReceipt)) throw error;
+  }
+  return isNamed ? "evidence" : "data";
+}
+
+function showVerdict(mood, title, text) {
+  const verdict = at("verdict");
+  verdict.hidden = false;
+  verdict.dataset.mood = mood;
+  verdict.querySelector("strong").textContent = title;
+  verdict.querySelector("p").textContent = text;
+}
+
+/** The lines of the result, and whether it leaves anything open. */
+async function check({ evidence, data }, genesis) {
+  const options = { pin: at("offline-pin").value.trim() || undefined };
+  if (await startsWith(evidence, "creto extract")) {
+    const { report, untilMs, receipt } = await verifyExtract(evidence, genesis, options);
+    const unused = data ? `\n${data.name} was not compared with the extract` : "";
+    return [report + unused, untilMs === undefined || receipt.isEpochClosed || Boolean(data)];
+  }
+  if (evidence.size > LARGEST_RECEIPT) throw new InvalidReceipt("it is larger than any receipt");
+  const bytes = await bytesOf(evidence);
+  const result = data
+    ? await verifyProof(bytes, genesis, data, options)
+    : verify(bytes, genesis, options);
+  return [result.report, !data || result.isEpochClosed];
+}
+
+async function update(fetchGenesis) {
+  newest += 1;
+  const [mine, { evidence, data, genesis }] = [newest, files];
+  if (!evidence) {
+    if (data || genesis) showVerdict("waits", "Nothing to verify yet", "Add a proof or extract.");
+    return;
+  }
+  const names = data ? `${evidence.name} with ${data.name}` : evidence.name;
+  showVerdict("waits", `Verifying ${names}`, "");
+  try {
+    const trusted = await (genesis ? bytesOf(genesis) : fetchGenesis());
+    const [report, isQualified] = await check({ evidence, data }, trusted);
+    const source = genesis ? `the genesis is ${genesis.name}` : "the genesis is this server's";
+    const mood = isQualified ? "waits" : "good";
+    if (mine === newest) showVerdict(mood, `Verified ${names}`, `${report}\n${source}`);
+  } catch (error) {
+    const title = error instanceof InvalidReceipt ? `${names} proves nothing` : "Not verified";
+    if (mine === newest) showVerdict("bad", title, error.message);
+  }
+}
+
+/** Handles the files that are dropped on the page or chosen. */
+export function acceptFiles(fetchGenesis) {
+  const add = async (list) => {
+    try {
+      const added = {};
+      for (const file of list) {
+        const role = await roleOf(file);
+        if (added[role]) throw new Error(`Choose one of ${added[role].name} and ${file.name}.`);
+        added[role] = file;
+      }
+      // The previous document belongs to the previous proof.
+      if (added.evidence && files.evidence) files = { genesis: files.genesis };
+      files = { ...files, ...added };
+    } catch (error) {
+      newest += 1;
+      return showVerdict("bad", "Not verified", error.message);
+    }
+    return update(fetchGenesis);
+  };
+  const hasFiles = (event) => event.dataTransfer.types.includes("Files");
+  document.addEventListener("dragover", (event) => hasFiles(event) && event.preventDefault());
+  document.addEventListener("drop", (event) => {
+    if (!hasFiles(event)) return;
+    event.preventDefault();
+    at("offline").scrollIntoView({ block: "center" });
+    add([...event.dataTransfer.files]);
+  });
+  at("offline-files").addEventListener("change", ({ target }) => {
+    add([...target.files]);
+    // Choosing the same file again must fire this event again.
+    target.value = "";
+  });
+  at("offline-pin").addEventListener("change", () => update(fetchGenesis));
+}
