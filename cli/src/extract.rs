@@ -91,13 +91,14 @@ pub(crate) async fn run(
          restore; the earliest --since is {}",
         date(earliest)
     );
-    let status: NodeStatus = fetch(client, "/v1/status").await?;
-    let start = first_since(client, genesis, &status, since_ms).await?;
+    let start = first_since(client, genesis, since_ms).await?;
     let end = match options.until {
-        Some(until) => first_since(client, genesis, &status, until).await?,
-        None => status.sequence.saturating_add(1),
+        Some(until) => Some(first_since(client, genesis, until).await?),
+        None => None,
     };
-    let (last, id) = last_record(client, start, end, status.sequence).await?;
+    let newest = fetch::<NodeStatus>(client, "/v1/status").await?.sequence;
+    let end = end.unwrap_or(newest.saturating_add(1));
+    let (last, id) = last_record(client, start, end, newest).await?;
     let receipt = fetch_receipt(client, &id).await?;
     prover.verify(&receipt).await.context("the server's receipt proves nothing")?;
     let until_ms = options.until.filter(|until| *until <= last.time_ms);
@@ -138,17 +139,9 @@ fn report(text: &str, file: Option<&Path>) -> Result<()> {
 }
 
 /// The first sequence whose time is at least `time_ms`. It may not be decided yet.
-async fn first_since(
-    client: &Client,
-    genesis: &Genesis,
-    status: &NodeStatus,
-    time_ms: u64,
-) -> Result<u64> {
+async fn first_since(client: &Client, genesis: &Genesis, time_ms: u64) -> Result<u64> {
     if time_ms <= genesis.created_ms {
         return Ok(genesis.opening().next().0);
-    }
-    if time_ms > status.time_ms {
-        return Ok(status.sequence.saturating_add(1));
     }
     let page: RecordPage = fetch(client, &format!("/v1/records?time={time_ms}&limit=1")).await?;
     Ok(page.records.first().map_or(page.next, |record| record.sequence))

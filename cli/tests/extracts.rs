@@ -23,9 +23,9 @@ fn read_json(name: &str) -> Value {
 /// Serves `server.json` after `edit`. A string names a file, and a body with a `code` is a 404.
 fn serve(edit: impl FnOnce(&mut Value)) -> String {
     let mut routes = read_json("server.json");
+    // Like a gateway that has just started, the status has no time.
     let status = cretoai_client::api::NodeStatus {
         sequence: routes["/v1/status"]["sequence"].as_u64().unwrap(),
-        time_ms: routes["/v1/status"]["timeMs"].as_u64().unwrap(),
         ..Default::default()
     };
     routes["/v1/status"] = json!(status);
@@ -75,7 +75,8 @@ fn respond(routes: &Value, target: &str) -> Value {
         .filter(|record| record["timeMs"].as_u64() >= Some(number("time=")))
         .take(number("limit=").min(2) as usize)
         .collect();
-    json!({"records": records, "next": 0})
+    let last = records.last().copied().unwrap_or(&routes["/v1/status"]);
+    json!({"records": records, "next": last["sequence"].as_u64().unwrap() + 1})
 }
 
 fn run(directory: &Path, arguments: &[&str]) -> Output {
