@@ -2,11 +2,12 @@
 // servers and the picture.
 
 import assert from "node:assert/strict";
+import { createHash } from "node:crypto";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { createServer, request as forward } from "node:http";
 import { chromium } from "playwright-core";
-import { Client, notarize } from "../src/index.js";
+import { Client, notarize, verifyProof } from "../src/index.js";
 
 const [, server, other] = process.env.CRETO_SERVERS.split(" ");
 const ledgers = [new Client(server), new Client(other)];
@@ -28,6 +29,151 @@ const proxy = createServer((request, response) => {
   return request.pipe(upstream);
 }).listen(0, "127.0.0.1");
 await once(proxy, "listening");
+
+async function ingest(topic, events) {
+  const headers = { "Content-Type": "application/x-ndjson" };
+  const body = events.map((event) => JSON.stringify(event)).join("\n");
+  const response = await fetch(`${server}/v1/intake/${topic}`, { method: "POST", headers, body });
+  assert.equal(response.status, 200, await response.text());
+}
+
+/** Waits until the list has exactly one entry for each of the texts, in this order. */
+function listed(page, texts) {
+  return page.waitForFunction((texts) => {
+    const rows = [...document.querySelectorAll("#entries li")];
+    const matches = rows.every((row, nth) => row.textContent.includes(texts[nth]));
+    return rows.length === texts.length && matches;
+  }, texts);
+}
+
+async function search(page, filters) {
+  for (const name of ["topic", "subject", "sender", "since", "until", "sha256"]) {
+    await page.locator(`[name=${name}]`).fill(filters[name] ?? "");
+  }
+  await page.keyboard.press("Enter");
+}
+
+async function download(page, name) {
+  const started = page.waitForEvent("download");
+  await page.getByRole("button", { name }).press("Enter");
+  return readFileSync(await (await started).path());
+}
+
+/** Pages cover every record with payloads once, and a record opens by its sequence. */
+async function browseRecords(page, newest) {
+  const records = [];
+  for (let from = 1; from <= newest.sequence; ) {
+    const found = await ledger.records({ from });
+    records.push(...found.records.filter(({ sequence }) => sequence <= newest.sequence));
+    from = found.next;
+  }
+  const filled = records.filter(({ payloads }) => payloads.length);
+  const expected = filled.map(({ sequence }) => `${sequence}`).reverse().slice(0, 30);
+  const sequences = page.locator("#records li > a");
+  const seen = await sequences.allTextContents();
+  while (seen.length < expected.length) {
+    await page.locator("#records-older").press("Enter");
+    await page.locator("#records-range").getByText(new RegExp(` to ${seen.at(-1) - 1}$`)).waitFor();
+    seen.push(...(await sequences.allTextContents()));
+  }
+  assert.deepEqual(seen.slice(0, expected.length), expected);
+  await page.locator("#records-live").press("Enter");
+  await page.locator("#id").fill(`${newest.sequence}`);
+  await page.keyboard.press("Enter");
+  await page.locator("#record-facts").getByText(newest.chainHash).waitFor();
+  await page.locator(`#record-payloads a[href="#${newest.id}"]`).press("Enter");
+  await page.locator("#data").getByText("payload 40").waitFor();
+}
+
+async function searchEntries(page) {
+  const steps = ["created", "paid", "packed", "shipped", "delivered", "returned"];
+  const order = (step) => ({ subject: "order-17", step, by: "warehouse-2" });
+  const markup = { subject: "<img src=x>\u202e001", note: "<b>bold</b>\u202e" };
+  const large = { subject: "scan", image: "x".repeat(200_000) };
+  await ingest("page-other", [markup, large]);
+  for (const step of steps) await ingest("page-orders", [order(step)]);
+
+  await search(page, { topic: "page-orders" });
+  await listed(page, steps.slice(1).reverse());
+  await page.locator("#entries-older").press("Enter");
+  await listed(page, ["created"]);
+  await search(page, { sha256: createHash("sha256").update(JSON.stringify(large)).digest("hex") });
+  await listed(page, ["Stored in 3 parts"]);
+  await page.locator("#entries .hash").click();
+  await page.locator("#facts").getByText("3 parts").waitFor();
+  assert.equal(`${await download(page, "Download event")}`, JSON.stringify(large));
+
+  await search(page, { subject: markup.subject, sender: "anonymous" });
+  await listed(page, ["<img src=x>\\u{202e}001"]);
+  await page.locator("#entries .hash").click();
+  await page.locator("#data").getByText("<b>bold</b>\\u{202e}").waitFor();
+  assert.equal(await page.locator("main img, main b").count(), 0);
+  assert.doesNotMatch(await page.locator("main").textContent(), /\u202e/);
+
+  await search(page, { topic: "page-orders", sender: "nobody" });
+  await listed(page, []);
+  const { entries } = await (await fetch(`${server}/v1/entries?topic=page-orders`)).json();
+  const [since, until] = [entries[1], entries[3]].map(({ timeMs }) => new Date(timeMs).toJSON());
+  await search(page, { topic: "page-orders", since: since.replace("T", " "), until });
+  await listed(page, ["packed", "paid"]);
+
+  // The first page follows the chain.
+  await search(page, { topic: "page-orders", subject: "order-17" });
+  await listed(page, steps.slice(1).reverse());
+  await ingest("page-orders", [order("refunded")]);
+  await listed(page, ["refunded", ...steps.slice(2).reverse()]);
+  await page.locator("#entries .hash").first().click();
+  await page.locator("#data").getByText("refunded").waitFor();
+  assert.equal(await page.locator("#data").textContent(), JSON.stringify(order("refunded")));
+}
+
+/** The downloads of the open entry verify, and its receipt names the source of the genesis. */
+async function verifyDownloads(page) {
+  const proof = await download(page, "Download proof");
+  const payload = await download(page, "Download payload");
+  const genesis = Buffer.from(await ledger.genesis());
+  assert.equal((await verifyProof(proof, genesis, payload)).dataMatch, "bytes");
+
+  const file = (name, buffer) => ({ name, mimeType: "application/octet-stream", buffer });
+  const receipt = (text) => page.locator("#receipt").getByText(text).waitFor();
+  await receipt("The genesis came from this server");
+  await page.locator("#genesis").setInputFiles(file("other", payload));
+  await receipt("it is not a genesis");
+  await page.locator("#genesis").setInputFiles(file("genesis", genesis));
+  await receipt("Verified by this browser");
+  await receipt("The genesis is your file genesis");
+
+  const files = [file("order.proof", proof), file("order.payload", payload)];
+  await page.locator("#offline-files").setInputFiles(files);
+  await page.locator("#verdict").getByText("the payload is the given data").waitFor();
+}
+
+/** Behind a proxy that strips a prefix and requires a token, on a phone. */
+async function openBehindProxy(id) {
+  const page = await browser.newPage({ viewport: { width: 360, height: 740 } });
+  page.setDefaultTimeout(20_000);
+  const outside = [];
+  await page.route("**/*", (route) => {
+    const [url, headers] = [route.request().url(), route.request().headers()];
+    if (!url.startsWith(`${server}/ledger/`)) outside.push(url);
+    if (url.includes("/v1/") && headers.authorization !== "Bearer secret") {
+      return route.fulfill({ status: 401, json: { detail: "a token is required" } });
+    }
+    return route.continue({ url: url.replace("/ledger/", "/") });
+  });
+  await page.goto(`${server}/ledger/#${id}`);
+  await page.locator("#token-text").fill("secret");
+  await page.keyboard.press("Enter");
+  await page.locator("#receipt").getByText("Verified by this browser").waitFor();
+  await page.locator("#entries li").first().waitFor();
+  await page.locator("#records li").first().waitFor();
+  assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 360);
+  const path = process.env.CRETO_PICTURE.replace(/\.png$/, "-phone.png");
+  await page.screenshot({ path, fullPage: true });
+  assert.deepEqual(outside, []);
+  await page.close();
+}
+
 try {
   const page = await browser.newPage({ viewport: { width: 1180, height: 900 } });
   page.setDefaultTimeout(20_000);
@@ -35,7 +181,9 @@ try {
   page.on("pageerror", (error) => faults.push(`${error}`));
   page.on("console", (line) => {
     // A receipt may take a moment, and the page asks again.
-    const isEarly = line.location().url.includes("/v1/receipts/");
+    // So may the search index of a new chain.
+    const isIndexing = line.location().url.includes("/v1/entries?") && line.text().includes("503");
+    const isEarly = line.location().url.includes("/v1/receipts/") || isIndexing;
     if (line.type() === "error" && !isEarly) faults.push(line.text());
   });
   page.on("request", (request) => {
@@ -59,7 +207,6 @@ try {
   const proven = await receipt.textContent();
   assert.ok(proven.includes(`${newest.id} of topic "pictures" executed`), proven);
   assert.equal(await page.locator("#data").textContent(), "payload 40");
-  await page.screenshot({ path: process.env.CRETO_PICTURE, fullPage: true });
   assert.deepEqual(faults, []);
 
   // A server that lies about the payload, or about the receipt, does not deceive the page.
@@ -94,6 +241,14 @@ try {
   await page.route("**/v1/receipts/*", (route) => route.fulfill({ body, contentType }));
   await again.click();
   await receipt.getByText("does not verify").waitFor();
+  await page.unroute("**/v1/receipts/*");
+
+  await browseRecords(page, newest);
+  await searchEntries(page);
+  await verifyDownloads(page);
+  await page.screenshot({ path: process.env.CRETO_PICTURE, fullPage: true });
+  assert.deepEqual(faults, []);
+  await openBehindProxy(new URL(page.url()).hash.slice(1));
 
   // Dropped files are verified without a request that carries them.
   const verdict = page.locator("#verdict");

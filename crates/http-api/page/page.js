@@ -1,5 +1,5 @@
 /**
- * The page at `/`: members, lanes and records as they grow.
+ * The page at `/`: the status of the chain as it grows, and the routes to the other views.
  *
  * The rule: the page shows what this server tells, and says so when the server falls silent. Only a
  * receipt is proven.
@@ -7,29 +7,26 @@
  * @module
  */
 
-import { Client, Refused } from "./client.js";
+import { Refused } from "./client.js";
+import { refreshEntries, search } from "./entries.js";
+import { ledger } from "./ledger.js";
 import { acceptFiles } from "./offline.js";
-import { choose, show } from "./payload.js";
+import { openPayload, openRecord } from "./payload.js";
+import { addRecord, clearRecords, setRange, showRecords } from "./records.js";
 import { Score } from "./score.js";
+import { at, element, escaped } from "./text.js";
 
-const at = (id) => document.getElementById(id);
 const LOOK_MS = 1_000;
 const SILENT_MS = 4_000;
 /** Records that the page begins with, and the most by which it may lag before it skips some. */
 const BEGIN = 80;
 const LAG = 400;
-const SHOWN = 12;
 const MEASURED_MS = 10_000;
 
-/** The directory of the page, which a reverse proxy may have put under a prefix. */
-const server = new URL(".", location.origin + location.pathname).href;
 const score = new Score(at("score"));
 const latencies = [];
-let ledger = new Client(server, { token: sessionStorage.token });
 let heard = 0;
 let newest = 0;
-/** The newest records with payloads. */
-let shown = [];
 /** The arrival and load of each record since the page began to follow, for ten seconds. */
 let lately = [];
 let since = Date.now();
@@ -54,10 +51,6 @@ function complain(error) {
   say("bad", error instanceof Refused ? error.problem.detail : "This server does not respond");
 }
 
-function element(name, text, fields = {}) {
-  return Object.assign(document.createElement(name), { textContent: text, ...fields });
-}
-
 /** The members, with what this server knows of each. A gateway knows only which ones it follows. */
 function members(status) {
   const peers = new Map(status.peers.map((peer) => [peer.name, peer]));
@@ -67,16 +60,16 @@ function members(status) {
     const isHere = !peer || (peer.connected && (peer.lastSeenMs ?? 0) < SILENT_MS);
     let note = "";
     if (banned) note = "banned";
-    else if (!isHere) note = "silent";
+    else if (!isHere) note = "unreachable";
     else if (reputation < 10) note = `reputation ${reputation}`;
-    else if (name === status.leader) note = "leads";
+    else if (name === status.leader) note = "leader";
     return { name, note, mood: banned || !isHere ? "bad" : "good" };
   });
 }
 
 function showMembers(status) {
   const items = members(status).map(({ name, note, mood }) => {
-    const item = element("li", name);
+    const item = element("li", escaped(name));
     item.dataset.mood = mood;
     if (note) item.append(element("small", note));
     return item;
@@ -112,34 +105,18 @@ function showStatus(status) {
   at("quorum").textContent = all ? `${required} of ${all}` : "–";
   say(status.ready ? "good" : "waits", status.ready ? "Ready" : status.waitingFor);
   showMembers(status);
+  setRange(status);
+  refreshEntries(status);
   showLatency(status.finalityP99Ms);
 }
 
-function showRecords() {
+function showRates() {
   const now = Date.now();
   lately = lately.filter((record) => now - record.at < MEASURED_MS);
   const span = Math.min(MEASURED_MS, Math.max(LOOK_MS, now - since));
   const rate = (count) => ((count * 1_000) / span).toFixed(1);
   at("pace").textContent = rate(lately.length);
   at("load").textContent = rate(lately.reduce((sum, record) => sum + record.payloads, 0));
-  at("no-records").hidden = shown.length > 0;
-  const items = shown.map((record) => {
-    const item = element("li", "");
-    const dateTime = new Date(record.timeMs).toISOString();
-    const time = element("time", `${dateTime.slice(11, -1)} UTC`, { dateTime, title: dateTime });
-    const ids = element("span", "", { className: "ids" });
-    const links = record.payloads.slice(0, 2).map(({ id }) =>
-      element("a", `${id.slice(0, 10)}…`, { href: `#${id}`, title: id }),
-    );
-    ids.append(...links);
-    const more = record.payloads.length - links.length;
-    if (more > 0) ids.append(element("small", `and ${more} more`));
-    item.append(element("b", record.sequence.toLocaleString("en")), time, ids);
-    return item;
-  });
-  const focused = document.activeElement?.hash;
-  at("records").replaceChildren(...items);
-  if (focused) at("records").querySelector(`a[href="${focused}"]`)?.focus();
 }
 
 function take(record, head) {
@@ -150,7 +127,7 @@ function take(record, head) {
   if (before) score.add(taken, record.payloads.length);
   before = record;
   if (record.sequence > head) lately.push({ at: Date.now(), payloads: record.payloads.length });
-  if (record.payloads.length) shown = [record, ...shown].slice(0, SHOWN);
+  addRecord(record);
 }
 
 async function look() {
@@ -163,6 +140,7 @@ async function look() {
     } catch (error) {
       complain(error);
     }
+    showRates();
     showRecords();
     await pause(LOOK_MS);
   }
@@ -176,6 +154,7 @@ async function follow() {
       const { sequence, first } = await ledger.status();
       [before, lately, since] = [undefined, [], Date.now()];
       score.clear();
+      clearRecords();
       for await (const record of ledger.stream({ from: Math.max(first, sequence - BEGIN, 1) })) {
         take(record, sequence);
         if (document.hidden || newest - record.sequence > LAG) break;
@@ -187,30 +166,40 @@ async function follow() {
   }
 }
 
+/** Opens what the fragment names: `#ID`, `#record/SEQUENCE` or `#search?FILTERS`. */
 function open() {
-  const id = location.hash.slice(1);
-  if (!id) return;
-  at("search").scrollIntoView({ block: "nearest" });
-  show(ledger, id);
+  const route = location.hash.slice(1);
+  if (!route) return;
+  const [, sequence] = /^record\/(\d+)$/.exec(route) ?? [];
+  const isSearch = route.startsWith("search?");
+  if (isSearch) search(route.slice("search?".length));
+  else if (sequence) openRecord(sequence);
+  else openPayload(route);
+  const title = at(isSearch ? "entries-title" : "payload-title");
+  if (!title.parentElement.querySelector("form").contains(document.activeElement)) title.focus();
 }
 
 at("search").addEventListener("submit", (event) => {
   event.preventDefault();
-  const id = at("id").value.trim().toLowerCase();
-  if (location.hash === `#${id}`) open();
-  else location.hash = id;
+  const key = at("id").value.trim().toLowerCase();
+  const route = /^\d[\d,]{0,24}$/.test(key) ? `record/${key.replaceAll(",", "")}` : key;
+  if (location.hash === `#${route}`) open();
+  else location.hash = route;
+});
+// A link to the current fragment fires no `hashchange`, although the other view may have moved on.
+addEventListener("click", ({ target }) => {
+  if (location.hash && target.closest("a")?.href === location.href) open();
 });
 acceptFiles(() => ledger.genesis());
-at("genesis").addEventListener("change", (event) => choose(ledger, event.target.files[0]));
 at("token").addEventListener("submit", (event) => {
   event.preventDefault();
   sessionStorage.token = at("token-text").value.trim();
-  ledger = new Client(server, { token: sessionStorage.token });
+  open();
 });
 addEventListener("hashchange", open);
 setInterval(() => {
   if (heard && !document.hidden && Date.now() - heard > SILENT_MS) {
-    say("bad", `This server has been silent for ${Math.round((Date.now() - heard) / 1_000)} s`);
+    say("bad", `No response from this server for ${Math.round((Date.now() - heard) / 1_000)} s`);
   }
 }, LOOK_MS);
 look();

@@ -1,70 +1,73 @@
 /**
- * Shows one payload, and verifies its receipt in this browser.
+ * Shows one record or one payload, and verifies the payload's receipt in this browser.
  *
  * @module
  */
 
+import { sha256 } from "@noble/hashes/sha2.js";
 import { bytesToHex } from "@noble/hashes/utils.js";
-import { Refused } from "./client.js";
+import { decodeEnvelope } from "./envelope.js";
+import { fetchEvent, ledger } from "./ledger.js";
+import { fetchProof } from "./proof.js";
 import { InvalidReceipt, payloadId, quoted, verify } from "./receipt.js";
+import {
+  at,
+  count,
+  element,
+  escaped,
+  fromBase64,
+  payloadLink,
+  readable,
+  recordLink,
+  searchLink,
+  showFacts,
+  showMessage,
+  showResult,
+  utc,
+} from "./text.js";
 
-const at = (id) => document.getElementById(id);
-const LARGEST_SHOWN = 4_096;
+/** The payloads of a record that are listed at once. */
+const LISTED = 50;
 
-let genesis;
-let chosen;
 let newest = 0;
+/** The id of the payload that is shown. */
+let current;
+let serverGenesis;
 
-const size = (count) => `${count} ${count === 1 ? "byte" : "bytes"}`;
-const utc = (ms) => new Date(ms).toISOString().replace("T", " ").replace("Z", " UTC");
-
-/** The bytes as text, or in hexadecimal if they are none. */
-function readable(bytes) {
-  const part = bytes.subarray(0, LARGEST_SHOWN);
-  const rest = bytes.length > part.length ? `\n… ${size(bytes.length - part.length)} more` : "";
-  const text = new TextDecoder().decode(part, { stream: true });
-  const escape = (mark) => `\\u{${mark.codePointAt(0).toString(16)}}`;
-  const ordered = text.replace(/\p{Bidi_Control}/gu, escape);
-  if (!/[\0-\x08\x0b\x0c\x0e-\x1f\ufffd]/.test(text)) return ordered + rest;
-  return Array.from(part, (byte) => byte.toString(16).padStart(2, "0")).join(" ") + rest;
-}
-
-function showFacts(facts) {
-  const rows = Object.entries(facts).filter(([, value]) => value !== undefined);
-  at("facts").replaceChildren(
-    ...rows.flatMap(([name, value]) => {
-      const [term, fact] = [document.createElement("dt"), document.createElement("dd")];
-      term.textContent = name;
-      fact.textContent = value;
-      return [term, fact];
-    }),
-  );
-}
-
-function judge(mood, title, text) {
-  const receipt = at("receipt");
-  receipt.dataset.mood = mood;
-  receipt.querySelector("strong").textContent = title;
-  receipt.querySelector("p").textContent = text;
+/** What to verify against: a genesis, a sentence about its source, and the trusted epoch. */
+async function trustAnchor() {
+  const [file, pin] = [at("genesis").files[0], at("pin").value.trim() || undefined];
+  if (file) {
+    const source = `The genesis is your file ${escaped(file.name)}.`;
+    return { genesis: await file.arrayBuffer(), pin, source };
+  }
+  serverGenesis ??= await ledger.genesis();
+  const source =
+    "The genesis came from this server, so the result is only as trustworthy as the server. " +
+    "Choose your own genesis, or compare the chain id with one that you trust.";
+  return { genesis: serverGenesis, pin, source };
 }
 
 /**
  * Proves by its receipt what is shown of the payload with this id: its outcome, its place and its
- * bytes. The server may have answered with another payload.
+ * bytes. The server may have responded with another payload.
  */
-async function prove(ledger, id, payload, isNewest) {
-  judge("waits", "Fetching the receipt", "It exists once a quorum has signed what follows.");
+async function prove(id, payload, isNewest) {
+  const show = (...result) => isNewest() && showResult(at("receipt"), ...result);
+  show("waits", "Fetching the receipt", "It exists once a quorum has signed what follows.");
+  let source;
   try {
     const receipt = await ledger.receipt(id);
-    const trusted = chosen ?? (genesis ??= await ledger.genesis());
+    const anchor = await trustAnchor();
+    ({ source } = anchor);
     // They show whether the receipt's epoch has closed. A token may not be allowed to read them.
     const [status, epochs] = await Promise.all([ledger.status(), ledger.epochs()]).catch(() => []);
     if (!isNewest()) return;
     const began = performance.now();
     // A restored chain also serves receipts of its predecessor, which had other epochs.
     const chainId = bytesToHex(receipt.subarray(1, 33));
-    const proven = verify(receipt, trusted, {
-      pin: at("pin").value.trim() || undefined,
+    const proven = verify(receipt, anchor.genesis, {
+      pin: anchor.pin,
       epochs: status?.chainId === chainId ? epochs : undefined,
     });
     const isOurs =
@@ -76,51 +79,129 @@ async function prove(ledger, id, payload, isNewest) {
     if (!isOurs) throw new InvalidReceipt("it is about another payload than the one shown here");
     const took = Math.max(1, Math.round(performance.now() - began));
     const mood = proven.isFinal && !proven.isEpochClosed ? "good" : "waits";
-    judge(mood, `Verified by this browser in ${took} ms`, proven.report);
+    show(mood, `Verified by this browser in ${took} ms`, proven.report, source);
   } catch (error) {
-    if (!isNewest()) return;
-    const isFalse = error instanceof InvalidReceipt;
-    judge("bad", isFalse ? "This receipt proves nothing" : "Not verified", error.message);
+    const title = error instanceof InvalidReceipt ? "This receipt proves nothing" : "Not verified";
+    show("bad", title, error.message, source);
   }
 }
 
-/** Shows the payload with this id. */
-export async function show(ledger, id) {
-  newest += 1;
-  const mine = newest;
+/** A button that saves the bytes that `load` returns. */
+function download(label, name, load) {
+  const button = element("button", label, { type: "button", className: "plain" });
+  button.addEventListener("click", async () => {
+    showMessage("complaint");
+    try {
+      const blob = new Blob([await load()], { type: "application/octet-stream" });
+      const href = URL.createObjectURL(blob);
+      element("a", "", { href, download: name }).click();
+      setTimeout(() => URL.revokeObjectURL(href), 60_000);
+    } catch (error) {
+      showMessage("complaint", `Cannot download ${name}: ${error.message}`);
+    }
+  });
+  return button;
+}
+
+async function eventOf(id, envelope) {
+  const event = envelope.event ?? (await fetchEvent(id));
+  if (bytesToHex(sha256(event)) === envelope.sha256) return event;
+  throw new Error("the event does not have the SHA-256 in its envelope");
+}
+
+function entryFacts({ subject, sender, datacontenttype, attributes, parts, size, ...digests }) {
+  const link = (field, value) => value && searchLink(field, value);
+  const stated = element("small", " (stated by the gateway, not by the quorum)");
+  return {
+    Subject: link("subject", subject),
+    Sender: sender && [link("sender", sender), stated],
+    "Content type": datacontenttype && escaped(datacontenttype),
+    Attributes: attributes && escaped(attributes),
+    "SHA-256": link("sha256", digests.sha256),
+    "HMAC-SHA-256": link("sha256", digests.hmacsha256),
+    Size: Number.isInteger(size) ? count(size, "byte") : "only a digest is stored",
+    Parts: parts && count(parts.length, "part"),
+  };
+}
+
+async function showPayload(id, isNewest) {
+  const payload = await ledger.payload(id);
+  if (!isNewest()) return;
+  const bytes = fromBase64(payload.data ?? "");
+  const envelope = decodeEnvelope(bytes);
+  const isOrdered = payload.sequence != null;
+  showFacts(at("facts"), {
+    Outcome: payload.outcome ?? "not ordered yet",
+    Record: isOrdered ? [recordLink(payload.sequence), `, position ${payload.index}`] : undefined,
+    Time: isOrdered ? utc(payload.timeMs) : undefined,
+    // Quoting escapes the characters that would reorder or hide a part of the topic.
+    Topic: payload.topic && searchLink("topic", payload.topic, quoted(payload.topic)),
+    ...(envelope ? entryFacts(envelope) : { Size: payload.data && count(bytes.length, "byte") }),
+  });
+  const content = envelope ? envelope.event : bytes;
+  at("data").hidden = !content?.length;
+  at("data").textContent = content ? readable(content) : "";
+  const name = id.slice(0, 16);
+  const hasData = payload.data != null;
+  const downloads = [
+    hasData && download("Download proof", `${name}.proof`, () => fetchProof(ledger, id)),
+    hasData && download("Download payload", `${name}.payload`, () => bytes),
+    envelope?.sha256 && download("Download event", `${name}.event`, () => eventOf(id, envelope)),
+  ];
+  at("downloads").replaceChildren(...downloads.filter(Boolean));
+  at("entry-hint").hidden = !envelope;
+  [at("payload").hidden, at("record").hidden, current] = [false, true, id];
+  if (isOrdered) return prove(id, payload, isNewest);
+  showResult(at("receipt"), "waits", "No receipt yet", "It exists once the payload is ordered.");
+}
+
+async function showRecord(sequence, isNewest) {
+  const record = await ledger.record(sequence);
+  if (!isNewest()) return;
+  const neighbors = [record.sequence - 1, record.sequence + 1].filter((number) => number > 0);
+  showFacts(at("record-facts"), {
+    Record: `${record.sequence}`,
+    Time: utc(record.timeMs),
+    Epoch: `${record.epoch}`,
+    "Chain hash": element("span", record.chainHash, { className: "hash" }),
+    Payloads: `${record.payloads.length}`,
+    Neighbors: neighbors.flatMap((number) => [recordLink(number), " "]),
+  });
+  const list = at("record-payloads");
+  const listMore = () => {
+    const start = list.children.length;
+    for (const { index, id, topic, outcome } of record.payloads.slice(start, start + LISTED)) {
+      const row = element("li", "");
+      row.append(element("small", index), payloadLink(id), element("small", outcome));
+      if (topic) row.append(searchLink("topic", topic));
+      list.append(row);
+    }
+    at("record-more").hidden = list.children.length === record.payloads.length;
+    return list.children[start];
+  };
+  list.replaceChildren();
+  listMore();
+  at("record-more").onclick = () => listMore().querySelector("a").focus();
+  [at("payload").hidden, at("record").hidden, current] = [true, false, undefined];
+}
+
+async function run(view, key) {
+  const mine = ++newest;
   const isNewest = () => mine === newest;
-  at("id").value = id;
-  at("complaint").hidden = true;
+  at("id").value = key;
+  showMessage("complaint");
   try {
-    const payload = await ledger.payload(id);
-    if (!isNewest()) return;
-    const bytes = Uint8Array.from(atob(payload.data ?? ""), (char) => char.charCodeAt(0));
-    const isOrdered = payload.sequence !== undefined;
-    showFacts({
-      Outcome: payload.outcome ?? "not ordered yet",
-      Record: isOrdered ? `${payload.sequence}, position ${payload.index}` : undefined,
-      Time: isOrdered ? utc(payload.timeMs) : undefined,
-      // Quoting escapes the characters that would reorder or hide a part of the topic.
-      Topic: payload.topic && quoted(payload.topic),
-      Size: payload.data && size(bytes.length),
-    });
-    at("data").hidden = !payload.data;
-    at("data").textContent = readable(bytes);
-    at("payload").hidden = false;
-    if (isOrdered) await prove(ledger, id.trim().toLowerCase(), payload, isNewest);
-    else judge("waits", "No receipt yet", "It exists once the payload is ordered. Show it again.");
+    await view(key, isNewest);
   } catch (error) {
     if (!isNewest()) return;
-    at("payload").hidden = true;
-    at("complaint").hidden = false;
-    at("complaint").textContent = error instanceof Refused ? error.message : `${error}`;
+    [at("payload").hidden, at("record").hidden, current] = [true, true, undefined];
+    showMessage("complaint", error.message);
   }
 }
 
-at("pin").addEventListener("change", () => at("search").requestSubmit());
+export const openPayload = (id) => run(showPayload, id.toLowerCase());
+export const openRecord = (sequence) => run(showRecord, sequence);
 
-/** Verifies against a genesis that the reader chose, from now on. */
-export async function choose(ledger, file) {
-  chosen = file && new Uint8Array(await file.arrayBuffer());
-  if (!at("payload").hidden) await show(ledger, at("id").value);
+for (const id of ["genesis", "pin"]) {
+  at(id).addEventListener("change", () => current && openPayload(current));
 }

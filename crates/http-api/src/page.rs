@@ -1,4 +1,4 @@
-//! The page at `/`, which shows the ledger to people as it grows.
+//! The page at `/`, an explorer that browses, searches and follows the ledger.
 //!
 //! The rule: the page needs no other host, and its browser verifies receipts itself. It runs the
 //! source of the client in `clients/typescript` as it is. `page/noble.js` has the libraries that
@@ -13,13 +13,18 @@ const INDEX: &str = include_str!("../page/index.html");
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 
 /// The files that the page loads: path, content type and content.
-const FILES: [(&str, &str, &str); 21] = [
+const FILES: [(&str, &str, &str); 26] = [
     ("/page/style.css", "text/css; charset=utf-8", include_str!("../page/style.css")),
     ("/page/icon.svg", "image/svg+xml", include_str!("../page/icon.svg")),
     ("/page/page.js", SCRIPT, include_str!("../page/page.js")),
     ("/page/payload.js", SCRIPT, include_str!("../page/payload.js")),
     ("/page/offline.js", SCRIPT, include_str!("../page/offline.js")),
     ("/page/score.js", SCRIPT, include_str!("../page/score.js")),
+    ("/page/entries.js", SCRIPT, include_str!("../page/entries.js")),
+    ("/page/envelope.js", SCRIPT, include_str!("../page/envelope.js")),
+    ("/page/ledger.js", SCRIPT, include_str!("../page/ledger.js")),
+    ("/page/records.js", SCRIPT, include_str!("../page/records.js")),
+    ("/page/text.js", SCRIPT, include_str!("../page/text.js")),
     ("/page/noble.js", SCRIPT, include_str!("../page/noble.js")),
     ("/page/arguments.js", SCRIPT, include_str!("../../../clients/typescript/src/arguments.js")),
     ("/page/bodies.js", SCRIPT, include_str!("../../../clients/typescript/src/bodies.js")),
