@@ -70,7 +70,7 @@ enum Verb {
     /// Makes a backup now.
     Backup(Backup),
     /// Makes a new cluster that continues the chain of a backup.
-    Restore(Restore),
+    Restore(Box<Restore>),
     /// Exchanges the files with which several owners found a chain and change its validators.
     Ceremony(Ceremony),
     /// Raises the protocol version permanently, once all validators support a higher one.

@@ -4,7 +4,7 @@
 //! retried too. An object larger than its limit is not read. Every request may be repeated, because
 //! an object's name determines its content.
 
-use crate::{BackupError, bucket::Bucket, environment::Environment};
+use crate::{BackupError, environment::Environment};
 use ::http::{HeaderValue, Method, Response, StatusCode, Uri, header::PROXY_AUTHORIZATION};
 use async_trait::async_trait;
 use base64::{Engine, prelude::BASE64_STANDARD};
@@ -98,12 +98,13 @@ fn transport_error(error: hyper_util::client::legacy::Error) -> HttpError {
 impl Connector {
     pub(crate) fn new(
         ca: Option<&[u8]>,
-        bucket: &Bucket,
+        endpoint: Option<&str>,
+        patience: Duration,
         environment: &Environment,
     ) -> Result<Self, BackupError> {
         let proxies = Proxies::from_variables(|name| environment.get(name).map(str::to_owned));
         let store = client(ca, proxies.clone())?;
-        let endpoint = bucket.endpoint.as_ref().and_then(|endpoint| endpoint.parse::<Uri>().ok());
+        let endpoint = endpoint.and_then(|endpoint| endpoint.parse::<Uri>().ok());
         Ok(Self {
             public: if ca.is_some() { client(None, proxies.clone())? } else { store.clone() },
             local: client(ca, Proxies::default())?,
@@ -111,7 +112,7 @@ impl Connector {
             proxies,
             host: endpoint.and_then(|uri| uri.host().map(str::to_lowercase)),
             needs_md5: Arc::default(),
-            patience: bucket.patience,
+            patience,
         })
     }
 

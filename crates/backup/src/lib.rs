@@ -24,7 +24,6 @@ pub mod create;
 pub mod environment;
 mod error;
 pub mod file;
-pub mod history;
 mod http;
 pub mod key;
 mod lock;
@@ -37,7 +36,8 @@ pub mod request;
 pub mod restore;
 mod reuse;
 pub mod rollback;
-mod stores;
+mod trust;
 pub mod verify;
 
 pub use error::BackupError;
+pub use verify::history;

@@ -12,12 +12,12 @@
 use crate::{
     BackupError,
     advice::{failed, reason},
-    history::Trust,
     http::Most,
     key::{ADDED, BackupKey, KeyId},
     lock::Locks,
     manifest::{Manifest, Object, Summary},
     pack::{most_packed, pack, unpack},
+    trust::Trust,
 };
 use bytes::Bytes;
 use cretoai_types::Hash;

@@ -77,7 +77,7 @@ impl Chain {
                 CheckedVertex::seal(&domain, &self.key, author, tip, vec![], 1, payloads, vec![]);
             self.tip = vertex.tip();
             let outcomes = vec![Outcome::Executed];
-            let leaves = outcome_leaves([(&vertex, outcomes.as_slice())].into_iter());
+            let leaves = outcome_leaves([(&vertex, outcomes.as_slice())]);
             let proposal = Proposal {
                 sequence,
                 prev: self.hash,

@@ -5,7 +5,7 @@ use super::{
     domains::failure_domains,
     hibernation,
     quorum::{quorum, takes_part},
-    reason::{Finding, Reason, condition},
+    reason::{Finding, Reason, condition, truth},
     spec, time,
 };
 use crate::{
@@ -49,12 +49,6 @@ const BIRTH: SignedDuration = SignedDuration::from_mins(10);
 /// The steps that failed, in one sentence.
 fn told(errors: &[Arc<StepError>]) -> String {
     errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
-}
-
-/// The status of a condition that holds, or of one that does not.
-#[must_use]
-pub const fn truth(value: bool) -> &'static str {
-    if value { "True" } else { "False" }
 }
 
 /// The findings of a pass. `after` is its status without its conditions.

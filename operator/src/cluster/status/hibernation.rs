@@ -1,9 +1,6 @@
 //! The conditions of a hibernating cluster: it is not ready, and nothing is wrong with it.
 
-use super::{
-    conditions::truth,
-    reason::{Finding, Reason, condition},
-};
+use super::reason::{Finding, Reason, condition, truth};
 use crate::cluster::{apply::StepError, plan::Plan, validate::Cluster};
 use std::sync::Arc;
 

@@ -14,7 +14,8 @@ mod reason;
 mod spec;
 mod transitions;
 
-pub use conditions::{find, has, since, truth};
+pub use conditions::{find, has, since};
+pub use reason::truth;
 pub use reason::{Reason, condition};
 pub use transitions::transitions;
 

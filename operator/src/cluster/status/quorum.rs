@@ -127,7 +127,7 @@ fn tolerance(roll: &RollCall) -> String {
     let (n, f) = (roll.quorum.n, roll.quorum.f);
     let least = 3 * f + 1;
     if f == 0 {
-        format!("; no fault tolerance (tolerating one fault takes 4 validators)")
+        "; no fault tolerance (tolerating one fault takes 4 validators)".to_owned()
     } else if n == least {
         String::new()
     } else {

@@ -241,3 +241,9 @@ pub(super) struct Finding {
     pub(super) reason: Reason,
     pub(super) message: String,
 }
+
+/// The status of a condition that holds, or of one that does not.
+#[must_use]
+pub const fn truth(value: bool) -> &'static str {
+    if value { "True" } else { "False" }
+}

@@ -4,6 +4,7 @@
 //! Invariant: two backups whose certificates contradict each other are an error. Only evidence from
 //! outside the bucket ([`Trust`]) resolves the conflict; length and age never do.
 
+pub use crate::trust::Trust;
 use crate::{
     BackupError,
     manifest::{Manifest, Summary},
@@ -12,50 +13,12 @@ use crate::{
 };
 use cretoai_archive::{Frame, Frames, Lineage, Replay};
 use cretoai_control::keys::MlDsa87;
-use cretoai_types::{EpochPin, Hash, Sequence};
+use cretoai_types::{Hash, Sequence};
 use std::sync::Arc;
 use tracing::{info, warn};
 
 /// The backup ID that stands for the verified backup with the most records.
 pub const LATEST: &str = "latest";
-
-/// What is known about the chain from outside the bucket.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Trust {
-    /// An epoch of the real chain. A backup must be signed in this epoch or a later one.
-    pub pin: Option<EpochPin>,
-    /// A chain hash that the live validators confirmed.
-    pub confirmed: Option<Hash>,
-}
-
-impl Trust {
-    fn is_pinned(&self, lineage: &Lineage) -> bool {
-        let chain = lineage.0.last();
-        let found = |pin: EpochPin| chain.and_then(|chain| chain.signing_validators(pin.epoch));
-        self.pin.is_some_and(|pin| found(pin) == Some(pin.validators))
-    }
-
-    /// Checks that `lineage` passes through the pinned epoch, if there is a pin.
-    pub(crate) fn check_pin(&self, what: &str, lineage: &Lineage) -> Result<(), BackupError> {
-        let Some(pin) = self.pin.filter(|_| !self.is_pinned(lineage)) else { return Ok(()) };
-        let why = match lineage.0.last().and_then(|chain| chain.signing_validators(pin.epoch)) {
-            Some(found) => {
-                format!("its epoch {} has the validators {found}, so it is a fork", pin.epoch)
-            }
-            None => format!(
-                "it is signed only by keys from before epoch {}; use a newer backup, or pin an \
-                 epoch that this one reaches",
-                pin.epoch
-            ),
-        };
-        Err(BackupError::Pin { what: what.to_owned(), pin, why })
-    }
-
-    /// Whether this evidence supports a backup that satisfies the pin.
-    pub(crate) fn supports(&self, manifest: &Manifest) -> bool {
-        self.pin.is_some() || self.confirmed == Some(manifest.chain_hash)
-    }
-}
 
 /// Resolves [`LATEST`] to a backup ID. Any other ID is returned unchanged.
 ///

@@ -4,8 +4,10 @@
 //! An incremental verification replays only what no verified backup has, and re-reads a share of
 //! the older objects. Invariant: consecutive verifications read every object once per period.
 
+pub mod history;
+
 use crate::{
-    BackupError, history,
+    BackupError,
     manifest::{Manifest, Object, Segment},
     point::Mark,
     repository::{Listed, Repository},

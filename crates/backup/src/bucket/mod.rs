@@ -1,12 +1,13 @@
 //! The bucket that holds the backups.
 
+mod stores;
+
 use crate::{
     BackupError,
     environment::Environment,
     http::Connector,
     key::{BackupKey, VARIABLE},
     repository::Repository,
-    stores,
 };
 use clap::Args;
 use cretoai_types::Hash;
@@ -140,7 +141,8 @@ impl Bucket {
                 source,
             })?),
         };
-        let connector = Connector::new(ca.as_deref(), self, environment)?;
+        let connector =
+            Connector::new(ca.as_deref(), self.endpoint.as_deref(), self.patience, environment)?;
         match scheme {
             "s3" => {
                 stores::s3(&Self { bucket: name.into(), ..self.clone() }, environment, connector)
