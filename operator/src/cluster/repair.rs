@@ -13,14 +13,27 @@ use crate::{
     },
     drift,
     names::RETRY,
-    resources::{self, Blueprint, Kind, Owner},
+    resources::{self, Blueprint, Key, Kind, Owner},
 };
+use cretoai_types::EpochPin;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
 /// While pods cannot be created, the StatefulSet controller is asked again this often: by itself it
 /// waits up to a quarter of an hour.
 const RETRY_PODS_MS: u64 = 15_000;
+
+/// The newest proved epoch. A restarted operator may not have proved the published one again yet,
+/// and the pin never moves back.
+fn gateway_pin(view: &View, identity: &ChainIdentity) -> Option<EpochPin> {
+    let proved = view.epoch.as_ref().map(|epoch| EpochPin::of(&epoch.validators));
+    let config_map =
+        view.live.get(&Key { kind: Kind::ConfigMap, name: view.cluster.names.config() });
+    let published = config_map.zip(resources::pin_key(identity)).and_then(|(config_map, key)| {
+        config_map.get("data")?.get(key)?.as_str()?.parse::<EpochPin>().ok()
+    });
+    published.into_iter().chain(proved).max_by_key(|pin| pin.epoch)
+}
 
 /// Every object that is missing or differs from the wanted one. `others` is the number of
 /// validators of other owners that take part.
@@ -44,6 +57,7 @@ pub fn objects(
         others,
         foreign_pods: view.foreign_pods.iter().filter(|pod| pod.in_budget).count(),
         gateway_key: view.gateway_key,
+        gateway_pin: gateway_pin(view, identity),
         gateway_serves: resources::gateway_serves(&view.cluster, &view.live),
         service_waits: resources::unexposed(&view.cluster, &view.live).is_some(),
         running_image: view.running_image(),

@@ -1,4 +1,4 @@
-//! The ConfigMap with `node.toml`.
+//! The ConfigMap with `node.toml` and the gateway's pin.
 
 use super::Blueprint;
 use crate::names::{API_PORT, CONTROL_PORT, METRICS_PORT, PEER_PORT};
@@ -132,9 +132,12 @@ pub(super) fn config_map(blueprint: &Blueprint<'_>) -> ConfigMap {
         API_PORT, 8080,
         "node.toml has no key for the client port: the node always listens there"
     );
+    // The gateway needs the file to start. An empty one means no pin.
+    let pin = blueprint.gateway_pin.map(|pin| pin.to_string()).unwrap_or_default();
+    let files = [("node.toml".to_string(), node_toml(blueprint))];
     ConfigMap {
         metadata: blueprint.metadata(&blueprint.cluster.names.config()),
-        data: Some([("node.toml".to_string(), node_toml(blueprint))].into()),
+        data: Some(files.into_iter().chain(blueprint.pin_key().map(|key| (key, pin))).collect()),
         ..ConfigMap::default()
     }
 }

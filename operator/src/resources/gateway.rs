@@ -246,7 +246,7 @@ fn deployment(blueprint: &Blueprint<'_>, gateway: &Gateway, key: Hash) -> Deploy
         termination_grace_period_seconds: Some(STOP_SECONDS),
         security_context: Some(pod_security(blueprint.settings)),
         containers: vec![container(blueprint, gateway)],
-        volumes: Some(volumes(names, gateway)),
+        volumes: Some(volumes(blueprint, gateway)),
         topology_spread_constraints: Some(spread(&selector(names))),
         node_selector: filled(&template.node_selector),
         tolerations: filled(&template.tolerations),
@@ -273,25 +273,28 @@ fn deployment(blueprint: &Blueprint<'_>, gateway: &Gateway, key: Hash) -> Deploy
     }
 }
 
-fn volumes(names: &Names, gateway: &Gateway) -> Vec<Volume> {
-    let genesis = Volume {
-        name: "genesis".into(),
+/// A volume with one key of a ConfigMap, in a file that has the volume's name.
+fn config_map_volume(name: &str, config_map: String, key: String) -> Volume {
+    Volume {
+        name: name.into(),
         config_map: Some(ConfigMapVolumeSource {
-            name: names.genesis(),
+            name: config_map,
             default_mode: Some(0o444),
-            items: Some(vec![KeyToPath {
-                key: GENESIS_KEY.into(),
-                path: GENESIS_KEY.into(),
-                mode: None,
-            }]),
+            items: Some(vec![KeyToPath { key, path: name.into(), mode: None }]),
             optional: None,
         }),
         ..Volume::default()
-    };
+    }
+}
+
+fn volumes(blueprint: &Blueprint<'_>, gateway: &Gateway) -> Vec<Volume> {
+    let names = &blueprint.cluster.names;
+    let genesis = config_map_volume(GENESIS_KEY, names.genesis(), GENESIS_KEY.into());
+    let pin = blueprint.pin_key().map(|key| config_map_volume("pin", names.config(), key));
     let key = secret_volume("key", &names.gateway_key());
     let tls = gateway.tls.iter().map(|tls| secret_volume("tls", &tls.secret_name));
     let tokens = gateway.tokens.iter().map(|tokens| secret_volume("tokens", &tokens.secret_name));
-    [genesis, key].into_iter().chain(tls).chain(tokens).collect()
+    [genesis, key].into_iter().chain(tls).chain(tokens).chain(pin).collect()
 }
 
 fn container(blueprint: &Blueprint<'_>, gateway: &Gateway) -> Container {
@@ -303,6 +306,8 @@ fn container(blueprint: &Blueprint<'_>, gateway: &Gateway) -> Container {
         variable("CRETO_GENESIS", format!("/etc/cretoai/genesis/{GENESIS_KEY}")),
         variable("CRETO_NODE_ADDRESS", nodes),
         variable("CRETO_KEY", format!("/etc/cretoai/key/{SEED_KEY}")),
+        // The gateway reloads the file, so an epoch change restarts no pod.
+        variable("CRETO_PIN_FILE", "/etc/cretoai/pin/pin"),
     ];
     let listen_ip = blueprint.settings.listen_ip;
     if listen_ip.is_ipv6() {
@@ -325,7 +330,7 @@ fn container(blueprint: &Blueprint<'_>, gateway: &Gateway) -> Container {
     }
     env.extend(super::intake::variables(gateway));
     env.extend(gateway.env.iter().map(user_variable));
-    let mounts = volumes(names, gateway);
+    let mounts = volumes(blueprint, gateway);
     let mounts = mounts.iter().map(|volume| {
         let path = format!("/etc/cretoai/{}", volume.name);
         read_only(&volume.name, &path)

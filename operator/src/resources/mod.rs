@@ -22,7 +22,7 @@ use crate::{
     names::{ADMITTED, CLUSTER, MANAGER, WANTED},
 };
 use cretoai_crds::Gateway;
-use cretoai_types::{Hash, Quorum};
+use cretoai_types::{EpochPin, Hash, Quorum};
 use kube::api::ObjectMeta;
 use serde_json::{Value, json};
 
@@ -66,6 +66,8 @@ pub struct Blueprint<'a> {
     pub foreign_pods: usize,
     /// The fingerprint of the gateway's key, if there is one.
     pub gateway_key: Option<Hash>,
+    /// The newest epoch that the operator has proved, to which it pins the gateway.
+    pub gateway_pin: Option<EpochPin>,
     /// Whether clients are led to the gateway.
     pub gateway_serves: bool,
     /// Whether the Service for clients stays ClusterIP, whatever the spec asks for.
@@ -78,6 +80,13 @@ pub struct Blueprint<'a> {
     pub running_config: Option<&'a str>,
     /// Whether the nodes take up changes of their configuration while they run.
     pub nodes_reload: bool,
+}
+
+/// The ConfigMap key for the pin of a chain. It has the chain ID, so that a later chain under the
+/// same name never gets this one's pin.
+#[must_use]
+pub fn pin_key(identity: &ChainIdentity) -> Option<String> {
+    identity.born.as_ref().map(|signed| format!("{}.pin", signed.genesis.chain_id()))
 }
 
 impl Blueprint<'_> {
@@ -97,6 +106,11 @@ impl Blueprint<'_> {
     #[must_use]
     pub fn gateway(&self) -> Option<&Gateway> {
         self.cluster.spec.api.as_ref().filter(|_| self.identity.born.is_some())
+    }
+
+    /// The key of the gateway's pin in the ConfigMap, if there is a gateway.
+    fn pin_key(&self) -> Option<String> {
+        self.gateway().and(pin_key(self.identity))
     }
 
     /// Metadata with labels and owner.

@@ -397,6 +397,7 @@ fn the_operators_labels_win() {
         others: 0,
         foreign_pods: 0,
         gateway_key: None,
+        gateway_pin: None,
         gateway_serves: false,
         service_waits: false,
         running_image: Some("running:1"),
@@ -635,6 +636,29 @@ fn constraints_without_a_selector_spread_our_pods() {
     let pod = &get(&objects, Kind::StatefulSet, "prod")["spec"]["template"]["spec"];
     let spread = &pod["topologySpreadConstraints"];
     assert_eq!(spread[0]["labelSelector"]["matchLabels"][CLUSTER], "prod");
+}
+
+#[test]
+fn gateway_is_pinned_to_the_newest_epoch_without_a_restart() {
+    let mut world = World::alive(4);
+    world.resource.spec.api = serde_json::from_value(json!({})).unwrap();
+    world.settle(5);
+    let template =
+        |world: &World| get(&world.live, Kind::Deployment, "prod-api")["spec"]["template"].clone();
+    let before = template(&world);
+    let volumes = before["spec"]["volumes"].as_array().unwrap();
+    let source = &volumes.iter().find(|volume| volume["name"] == "pin").unwrap()["configMap"];
+    let pin = |world: &World| -> EpochPin {
+        let config_map = get(&world.live, Kind::ConfigMap, source["name"].as_str().unwrap());
+        let key = source["items"][0]["key"].as_str().unwrap();
+        config_map["data"][key].as_str().unwrap().parse().unwrap()
+    };
+    assert_eq!(pin(&world).epoch.0, 0);
+
+    world.resource.spec.replicas = 5;
+    world.settle(200);
+    assert_eq!(pin(&world).epoch.0, 1);
+    assert_eq!(template(&world), before);
 }
 
 #[test]

@@ -315,6 +315,7 @@ pub(crate) fn objects_of(cluster: &Cluster) -> BTreeMap<Key, Value> {
         others: 0,
         foreign_pods: 0,
         gateway_key: None,
+        gateway_pin: None,
         gateway_serves: false,
         service_waits: false,
         running_image: None,
