@@ -93,6 +93,10 @@ build_go() ( # OUTPUT MODULE@VERSION PACKAGE
         cd "$sources" && CGO_ENABLED=0 GOWORK=off go build -buildvcs=false -o "$1" "$3"
 )
 
+install_npm() { # DIRECTORY PACKAGE@VERSION
+    npm install --global --prefix "$1" --ignore-scripts --no-audit --no-fund "$2"
+}
+
 from_source() { # PROGRAM SOURCE
     local kind name package directory command
     IFS=: read -r kind name package <<<"$2"
@@ -100,10 +104,11 @@ from_source() { # PROGRAM SOURCE
     case $kind in
         cargo) command=("$CARGO" install --locked --root "$directory" "$name") ;;
         go) command=(build_go "$directory/bin/$1" "$name" "$package") ;;
+        npm) command=(install_npm "$directory" "$name") ;;
         *) return 1 ;;
     esac
-    install_once "$directory" "compiling $name, which takes minutes; micromamba would avoid that" \
-        "${command[@]}" && echo "$directory/bin/$1"
+    install_once "$directory" "installing $name with $kind" "${command[@]}" &&
+        echo "$directory/bin/$1"
 }
 
 # With --prebuilt it fails instead of compiling.
