@@ -12,7 +12,6 @@ pub mod ceremony;
 mod destination;
 mod gateway;
 mod generate;
-mod intake;
 mod members;
 mod resources;
 mod rules;
@@ -26,12 +25,12 @@ pub use backup::{
     SecretKeyRef, VariableSource,
 };
 pub use destination::{Azure, Destination, Gcs, S3, Store};
+pub use gateway::intake::{Intake, IntakeTopic};
 pub use gateway::{
     Cors, EnvKey, EnvSource, Gateway, GatewayEnv, GatewayService, GatewayTls, GatewayTokens,
     ParentRef, Route, ServiceType, TrafficPolicy,
 };
 pub use generate::{MAX_YAML_BYTES, backup_crd, crd, files};
-pub use intake::{Intake, IntakeTopic};
 pub use members::{ExternalMember, Members};
 pub use resources::{GatewayResources, Resources};
 pub use spec::{

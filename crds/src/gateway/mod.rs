@@ -1,6 +1,9 @@
 //! `spec.api`: the gateway, through which clients reach the chain.
 
-use crate::{intake::Intake, resources::GatewayResources};
+pub(crate) mod intake;
+
+use crate::resources::GatewayResources;
+use intake::Intake;
 use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
