@@ -586,13 +586,19 @@ fn progress(
     if view.lacks_epochs() && view.cluster.spec.owners().is_none() {
         let known = view.cluster.status.replicas.and_then(|known| usize::try_from(known).ok());
         let told = known.filter(|known| *known != asked).map(|known| {
-            format!("{known} of {asked} validators; waiting until a node proves who they are")
+            format!(
+                "scaling from {known} to {asked} validators; waiting for a node to prove the epoch"
+            )
         });
         return told.unwrap_or_default();
     }
     let ours = |member: &&Member| view.cluster.names.ordinal(&member.name).is_some();
     let now = epoch.validators.members.iter().filter(ours).count();
-    let count = if now == asked { String::new() } else { format!("{now} of {asked} validators; ") };
+    let count = if now == asked {
+        String::new()
+    } else {
+        format!("scaling from {now} to {asked} validators; ")
+    };
     if let Some(task) = outlook.order {
         return format!("{count}{}", told(view, epoch, task));
     }

@@ -47,7 +47,10 @@ fn a_change_that_would_stop_the_chain_is_told_and_not_begun() {
         assert!(!plan.steps.iter().any(|step| matches!(step, Step::Reconfigure(_))));
         assert!(plan.membership.blocked);
         let told = &plan.membership.progress;
-        assert!(told.starts_with("4 of 3 validators") && told.contains("prod-1 (Down"), "{told}");
+        assert!(
+            told.starts_with("scaling from 4 to 3 ") && told.contains("prod-1 (Down"),
+            "{told}"
+        );
         for step in &plan.steps {
             world.take(step);
         }
@@ -170,7 +173,10 @@ fn a_pod_that_finds_no_host_holds_up_neither_new_keys_nor_the_replacement_of_an_
         }
         assert_eq!(world.participating(), 4);
         let told = world.plan().membership.progress;
-        assert!(told.starts_with("4 of 5 validators; before prod-4 becomes"), "{told}");
+        assert!(
+            told.starts_with("scaling from 4 to 5 validators; before prod-4 becomes"),
+            "{told}"
+        );
     };
     let now = k8s_openapi::apimachinery::pkg::apis::meta::v1::Time(world.now());
     world.resource.spec.keys.rotation.requested_at = Some(now);

@@ -149,7 +149,7 @@ fn a_pod_that_is_to_join_is_shown_with_what_it_does() {
     assert_eq!(joining.role, "Learner");
     let (truth, reason, message) = is(&status, condition::PROGRESSING);
     assert_eq!((truth, reason), ("True", "ValidatorsChanging"));
-    assert_eq!(message, "4 of 5 validators; prod-4 becomes a validator");
+    assert_eq!(message, "scaling from 4 to 5 validators; prod-4 becomes a validator");
     let summary = status.summary.clone().unwrap();
     assert_eq!((summary.nodes.as_str(), summary.status), ("4/4", message.to_string()));
     assert_eq!((status.replicas, is(&status, condition::DEGRADED).0), (Some(4), "False"));

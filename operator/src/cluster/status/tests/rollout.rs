@@ -45,7 +45,7 @@ fn another_number_of_validators_is_not_settled_while_no_node_tells_who_they_are(
     let told = status_now(&world);
     let (truth, reason, message) = is(&told, condition::PROGRESSING);
     assert_eq!((truth, reason), ("True", "ValidatorsChanging"));
-    assert_eq!(message, "5 of 4 validators; waiting until a node proves who they are");
+    assert_eq!(message, "scaling from 5 to 4 validators; waiting for a node to prove the epoch");
 }
 
 #[test]
