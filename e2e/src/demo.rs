@@ -14,12 +14,13 @@ use crate::{
     progress::{Progress, title},
     settings::{Reach, Settings},
 };
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use k8s_openapi::api::{apps::v1::StatefulSet, core::v1::Pod};
 use kube::{Client, ResourceExt};
 use serde_json::json;
 use std::{
     net::SocketAddr,
+    path::Path,
     process::Stdio,
     time::{Duration, Instant},
 };
@@ -79,6 +80,7 @@ pub async fn up() -> Result<()> {
     );
 
     lose_the_leader(&settings, &cluster, &door, &survivor).await?;
+    audit_trail(&settings, &door).await?;
     drop(door);
     finish(&settings).await
 }
@@ -264,9 +266,9 @@ async fn lose_the_leader(
     let mut slowest = 0.0_f64;
     submit(door, 8, |latency| slowest = slowest.max(latency))
         .await
-        .context("payloads did not go on becoming final without one of four nodes")?;
+        .context("payloads did not become final without one of four nodes")?;
     println!(
-        "  payloads went on becoming final after the kill, the slowest in {}",
+        "  payloads still became final after the kill, the slowest in {}",
         milliseconds(Some(slowest))
     );
     if !processes.is_empty() {
@@ -301,7 +303,7 @@ async fn lose_the_leader(
             .and_then(|status| status.quorum)
             .map_or(0, |quorum| quorum.participating);
         progress.tell(&format!(
-            "{victim} {}, {participating} of 4 validators take part",
+            "{victim} {}, {participating} of 4 validators are participating",
             if back { "is back" } else { "is on its way back" }
         ));
         if back && participating == 4 {
@@ -324,6 +326,31 @@ async fn lose_the_leader(
     Ok(())
 }
 
+/// Stores the namespace's Events in the ledger, and verifies an extract of them.
+async fn audit_trail(settings: &Settings, door: &Door) -> Result<()> {
+    title("An audit trail: this namespace's Kubernetes Events go in, a verified extract comes out");
+    let directory = Path::new("target/demo");
+    std::fs::create_dir_all(directory).context("creating target/demo")?;
+    let events = ["get", "events", "-n", NAMESPACE, "--no-headers"];
+    let genesis = ["get", "configmap", &format!("{CLUSTER}-genesis"), "-n", NAMESPACE, "-o=yaml"];
+    for (file, arguments) in [("events.txt", &events[..]), ("genesis.yaml", &genesis)] {
+        std::fs::write(directory.join(file), kubectl(settings, arguments).await?)?;
+    }
+    let binaries = std::path::absolute(&settings.client_binary)?.with_file_name("");
+    let path = format!("{}:{}", binaries.display(), std::env::var("PATH").unwrap_or_default());
+    let status = Command::new(std::path::absolute("scripts/demo/audit-trail")?)
+        .args(["events.txt", "genesis.yaml"])
+        .current_dir(directory)
+        .envs([("PATH", path.as_str()), ("CRETO_HOME", "home")])
+        .env("CRETO_SERVER", format!("http://{}", door.address))
+        .status()
+        .await
+        .context("running scripts/demo/audit-trail")?;
+    ensure!(status.success(), "the extract was not made or did not verify");
+    println!("  the files are in {}", directory.display());
+    Ok(())
+}
+
 async fn finish(settings: &Settings) -> Result<()> {
     let user = settings.kubectl_of_the_user();
     title(&format!("{user} get creto,pods -n {NAMESPACE}"));
@@ -339,7 +366,7 @@ async fn finish(settings: &Settings) -> Result<()> {
             format!("kubectl port-forward -n {NAMESPACE} service/{CLUSTER}-api 8080:8080 &")
         }
     };
-    println!("  1. Submit a payload of your own, and read it back by the id in the answer:");
+    println!("  1. Submit a payload of your own, and read it back by the id in the response:");
     println!("       {forward}");
     println!(
         "       curl -s -H 'Content-Type: application/octet-stream' --data-binary 'hello' \
