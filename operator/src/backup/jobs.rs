@@ -160,6 +160,9 @@ pub fn tell_listed(verification: &mut Job, ids: &[String]) {
     }
 }
 
+/// The variable with the IDs of the backups that are exempt from retention.
+const HELD: &str = "CRETO_BACKUPS_HELD";
+
 /// Passes a verification the chain hash that the live validators confirmed, if they did, and the
 /// backups that are exempt from retention.
 pub fn set_retention_inputs(verification: &mut Job, confirmed: Option<&str>, held: &[String]) {
@@ -167,8 +170,17 @@ pub fn set_retention_inputs(verification: &mut Job, confirmed: Option<&str>, hel
         tell(verification, "CRETO_BACKUP_CONFIRMED", hash);
     }
     if !held.is_empty() {
-        tell(verification, "CRETO_BACKUPS_HELD", &held.join(","));
+        tell(verification, HELD, &held.join(","));
     }
+}
+
+/// Whether a verification was given all of these held backups.
+#[must_use]
+pub fn knows_holds(verification: &Job, held: &[String]) -> bool {
+    let pod = verification.spec.iter().filter_map(|spec| spec.template.spec.as_ref());
+    let mut variables = pod.flat_map(|pod| &pod.containers).flat_map(|it| it.env.iter().flatten());
+    let given = variables.find(|it| it.name == HELD).and_then(|it| it.value.as_deref());
+    held.iter().all(|id| given.unwrap_or_default().split(',').any(|one| one == id))
 }
 
 /// Sets a variable for the program of a Job.

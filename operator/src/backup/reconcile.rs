@@ -436,8 +436,12 @@ impl Pass<'_> {
         let at_work = jobs.values().find(|job| run(job, &pods.items) == Run::Active);
         let Some(job) = at_work else { return Ok(Some(attempts)) };
         let why = hindrance(&self.context.client, &self.namespace, job, &pods.items).await;
-        // It began before the restore that needs one of the old backups.
-        let is_harmful = prunes(job) && self.restoring().await?.is_some();
+        // It began before a restore or a hold that needs one of the old backups.
+        let is_harmful = prunes(job)
+            && (self.restoring().await?.is_some() || {
+                let backups = watch::of_cluster(&self.context.client, &frame.cluster.names).await?;
+                !jobs::knows_holds(job, &held(&backups))
+            });
         if is_harmful || (why.is_some() && frame.is_outdated(job)) {
             remove(&job_api, job).await?;
             return Ok(None);

@@ -136,9 +136,14 @@ pub(super) async fn assess(
     let (spec, chain_id) = (cluster.spec.backup.as_ref(), cluster.status.chain_id.as_deref());
     let since = newest_verified(spec, chain_id, backups).map(|backup| backup.time.0);
     let mut due = None;
-    // A hibernating chain has no node to back up, and gets no new records.
-    let cron_job = cron_job.filter(|_| !cluster.spec.hibernate);
-    if let Some((cron_job, at)) = cron_job.and_then(|job| Some((job, schedule::due(job, since)?))) {
+    // Hibernation excuses only a backup that fell due after the pods had stopped.
+    let hibernated = cluster.status.conditions.iter().find(|it| it.type_ == condition::HIBERNATED);
+    let is_excused = |at: Timestamp| {
+        cluster.spec.hibernate
+            && hibernated.is_none_or(|it| it.status == "True" && it.last_transition_time.0 <= at)
+    };
+    let next = cron_job.and_then(|job| Some((job, schedule::due(job, since)?)));
+    if let Some((cron_job, at)) = next.filter(|(_, at)| !is_excused(*at)) {
         let cause =
             if now > at { missed::cause(client, cluster, cron_job, since).await } else { None };
         due = Some(Due { at, cause });

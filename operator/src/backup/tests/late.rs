@@ -43,6 +43,8 @@ struct Fault {
     backup: Option<Value>,
     /// The message of a FailedCreate Event.
     refusal: Option<&'static str>,
+    /// The status of the condition Hibernated, and since when it has that.
+    hibernated: Option<(&'static str, &'static str)>,
 }
 
 async fn health(fault: &Fault, after: SignedDuration) -> health::Health {
@@ -52,7 +54,14 @@ async fn health(fault: &Fault, after: SignedDuration) -> health::Health {
     if let Some(pointer) = fault.switch {
         *spec.pointer_mut(pointer).unwrap() = json!(true);
     }
-    let cluster = cluster(spec);
+    let mut cluster = cluster(spec);
+    cluster.status.conditions.extend(fault.hibernated.map(|(status, since)| {
+        let condition = json!({
+            "type": "Hibernated", "status": status, "lastTransitionTime": since,
+            "reason": "Hibernated", "message": "",
+        });
+        serde_json::from_value(condition).unwrap()
+    }));
     let backup = |name: &str, time: &str, status: &Value| -> CretoBackup {
         let metadata = json!({ "name": name, "creationTimestamp": time });
         let backup =
@@ -154,4 +163,18 @@ async fn hibernation_suspends_the_schedule_without_making_a_backup_late() {
     let objects =
         crate::backup::schedule::objects(&cluster(spec), &crate::testing::settings(), "node");
     assert!(objects.iter().flat_map(|one| &one.object).any(|one| one["spec"]["suspend"] == true));
+}
+
+#[tokio::test]
+async fn hibernation_does_not_excuse_a_backup_that_was_due_while_pods_ran() {
+    for (hibernated, is_ill) in [
+        (("True", VERIFIED), false),
+        (("True", "2026-06-01T00:00:00Z"), true),
+        (("False", VERIFIED), true),
+    ] {
+        let fault =
+            Fault { switch: Some("/hibernate"), hibernated: Some(hibernated), ..Fault::default() };
+        let health = health(&fault, SignedDuration::from_hours(1000)).await;
+        assert_eq!(health.is_ill(), is_ill, "{hibernated:?}");
+    }
 }

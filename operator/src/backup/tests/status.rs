@@ -187,6 +187,25 @@ async fn a_verification_that_began_before_a_restore_removes_no_backup() {
 }
 
 #[tokio::test]
+async fn verification_that_began_before_a_hold_is_stopped() {
+    let held = [json!({
+        "apiVersion": "cretoai.io/v1alpha1", "kind": "CretoBackup",
+        "metadata": { "name": "audit", "annotations": { "cretoai.io/hold": "true" } },
+        "spec": { "cluster": "prod" }, "status": { "phase": "Completed", "id": "audit-1" },
+    })];
+    for (given, is_stopped) in [("other", true), ("other,audit-1", false)] {
+        let (mut job, pod) = ended("tonight-verify-0", "new", "");
+        let env = [json!({ "name": "CRETO_BACKUPS_HELD", "value": given })];
+        let container = json!({ "name": "backup", "args": ["verify", "--prune"], "env": env });
+        job["spec"] = json!({ "template": { "spec": { "containers": [container] } } });
+        job["status"] = Value::Null;
+        let jobs = vec![ended("tonight-upload-0", "new", CREATED), (job, pod)];
+        let message = status_after(jobs, &held).await["message"].to_string();
+        assert_eq!(message.contains("earlier Jobs of this name"), is_stopped, "{message}");
+    }
+}
+
+#[tokio::test]
 async fn a_verification_hears_which_backups_are_listed() {
     let listed = |id: &str, phase: &str, chain: &str, place: &str| {
         let verified_at = (phase == "Completed").then_some("2026-01-01T00:00:00Z");

@@ -220,7 +220,10 @@ fn adopt(
             ),
         );
     }
-    if !seen_alive && !recovery::is_requested(view, content) {
+    // `latest` may mean another backup now than it did for an earlier CretoCluster.
+    let id = view.cluster.spec.bootstrap.as_ref().and_then(|it| it.recovery.id.as_deref());
+    let may_have_moved = id == Some("latest") && made_for != view.cluster.uid;
+    if !seen_alive && (may_have_moved || !recovery::is_requested(view, content)) {
         let source = view.restored_from.as_ref().map(|from| format!(" but from {from}"));
         return refuse(
             RefusalReason::LeftOver,

@@ -81,6 +81,8 @@ fn a_retained_chain_does_not_take_the_place_of_a_backup() {
     assert!(!adopts(recorded, json!({ "backup": "before" }), gone.clone()));
     assert!(!adopts(recorded, json!({ "id": "sunday", "chainId": chain }), gone.clone()));
     assert!(!adopts(recorded, json!({ "backup": "nightly", "sequence": 5 }), gone.clone()));
+    let latest = json!({ "id": "latest", "chainId": chain });
+    assert!(!adopts(Some(r#"{"id":"latest"}"#), latest, gone.clone()));
     // An earlier operator recorded nothing.
     assert!(adopts(None, nightly.clone(), status("monday", 9)));
     assert!(!adopts(None, nightly.clone(), status("sunday", 4)));
