@@ -86,6 +86,11 @@ pub trait NodeHandle: Send + Sync + 'static {
         false
     }
 
+    /// Whether twice the reserve is free.
+    fn has_headroom(&self) -> bool {
+        true
+    }
+
     /// The time of that decision, Unix milliseconds. Reads no vertex.
     ///
     /// # Errors

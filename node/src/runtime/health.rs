@@ -190,6 +190,11 @@ impl Vitals {
         })
     }
 
+    /// Whether twice the reserve is free, so that optional data may grow.
+    pub(super) fn has_headroom(&self) -> bool {
+        self.free.load(Relaxed) / 2 >= self.reserve
+    }
+
     fn standstill(&self, from: Duration) -> Option<String> {
         let stalled = Duration::from_millis(self.stalled_ms.load(Relaxed));
         (stalled >= from).then(|| {

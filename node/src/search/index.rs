@@ -94,15 +94,17 @@ impl Union<'_> {
     fn seek(&mut self, from: u128, descending: bool) -> Result<Option<u128>, Error> {
         let mut nearest: Option<u128> = None;
         for (list, rows) in &mut self.0 {
-            if descending {
-                rows.seek_for_prev(key(list, from));
-            } else {
-                rows.seek(key(list, from));
+            // `from` only advances, so most lists of a large union are in place already.
+            match rows.key().map(position_in) {
+                Some(at) if (descending && at <= from) || (!descending && at >= from) => {}
+                _ if descending => rows.seek_for_prev(key(list, from)),
+                _ => rows.seek(key(list, from)),
             }
             rows.status()?;
             let found = rows.key().map(position_in).into_iter().chain(nearest);
             nearest = if descending { found.max() } else { found.min() };
         }
+        self.0.retain(|(_, rows)| rows.valid());
         Ok(nearest)
     }
 }

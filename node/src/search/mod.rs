@@ -51,8 +51,10 @@ const READ_GROUP: usize = 32;
 pub(crate) trait Source {
     /// The first and the last sequence that the node holds; nothing once it stops.
     fn held(&self) -> Option<(u64, u64)>;
-    /// Whether the disk has more free space than its reserve.
+    /// Whether the disk has room for indexing older records.
     fn has_space(&self) -> bool;
+    /// Whether the node rejects payloads for lack of space.
+    fn is_full(&self) -> bool;
     /// As [`NodeHandle::entries`].
     fn read(
         &self,
@@ -69,7 +71,11 @@ impl Source for &dyn NodeHandle {
     }
 
     fn has_space(&self) -> bool {
-        !self.is_low_on_space()
+        self.has_headroom()
+    }
+
+    fn is_full(&self) -> bool {
+        self.is_low_on_space()
     }
 
     fn read(
@@ -189,6 +195,15 @@ impl SearchIndex {
     /// Does a bounded amount of work. Returns whether there may be more.
     fn advance(&self, source: &impl Source) -> Result<bool, IndexError> {
         let Some(held) = source.held() else { return Ok(false) };
+        // The index can be rebuilt, so it gives way to new payloads.
+        if source.is_full() {
+            self.unload();
+            if self.directory.exists() {
+                tracing::warn!("deleting the search index to free disk space");
+                std::fs::remove_dir_all(&self.directory)?;
+            }
+            return Ok(false);
+        }
         if self.is_damaged.load(Relaxed) {
             self.unload();
         }
@@ -227,16 +242,16 @@ impl SearchIndex {
             coverage.start = index.prune(&mut batch, coverage.start, first)?;
             coverage.end = coverage.end.max(coverage.start);
         }
-        // Only a backlog needs much space. It must not use up the reserve of the ledger.
-        let backlog =
-            (newest + 1).saturating_sub(coverage.end) + coverage.start.saturating_sub(first);
-        let may_grow = coverage.end >= first && (backlog <= STEP_RECORDS || source.has_space());
+        // Older records need much space. They must not use up the reserve of the ledger.
+        let may_backfill =
+            coverage.start.saturating_sub(first) <= STEP_RECORDS || source.has_space();
+        let may_grow = coverage.end >= first;
         let mut bytes = 0;
         for _ in 0..STEP_RECORDS {
             let sequence = match coverage {
                 _ if !may_grow || bytes >= STEP_BYTES => break,
                 Coverage { end, .. } if end <= newest => end,
-                Coverage { start, .. } if start > first => start - 1,
+                Coverage { start, .. } if start > first && may_backfill => start - 1,
                 _ => break,
             };
             let read = source.read(sequence, None, &mut |entry| {

@@ -10,11 +10,12 @@ struct Records {
     first: u64,
     newest: u64,
     has_space: bool,
+    is_full: bool,
 }
 
 impl Records {
     const fn new(seed: u64, first: u64, newest: u64) -> Self {
-        Self { seed, first, newest, has_space: true }
+        Self { seed, first, newest, has_space: true, is_full: false }
     }
 
     fn record(&self, sequence: u64) -> Vec<EntryView> {
@@ -61,6 +62,10 @@ impl Source for Records {
 
     fn has_space(&self) -> bool {
         self.has_space
+    }
+
+    fn is_full(&self) -> bool {
+        self.is_full
     }
 
     fn read(
@@ -138,6 +143,19 @@ fn search_beyond_the_coverage_fails_instead_of_omitting_entries() {
     assert_complete(&index, &records);
     records.newest += 1;
     assert_eq!(code(&records), "indexing", "the newest record is missing");
+}
+
+#[test]
+fn full_disk_deletes_the_index_until_there_is_space_again() {
+    let (directory, mut records) = (tempfile::tempdir().unwrap(), Records::new(1, 1, 50));
+    let index = SearchIndex::new(directory.path());
+    assert_complete(&index, &records);
+    records.is_full = true;
+    settle(&index, &records);
+    assert!(!directory.path().join(DIRECTORY).exists());
+    assert_eq!(index.search(&records, &records.everything()).unwrap_err().code(), "indexing");
+    records.is_full = false;
+    assert_complete(&index, &records);
 }
 
 #[test]

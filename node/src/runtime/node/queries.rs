@@ -156,6 +156,10 @@ impl NodeHandle for Node {
         self.vitals.shortage().is_some()
     }
 
+    fn has_headroom(&self) -> bool {
+        self.vitals.has_headroom()
+    }
+
     fn time_of(&self, sequence: Sequence) -> Result<Option<u64>, Unreadable> {
         let decision = self.store.storage().decision(sequence)?;
         Ok(decision.map(|decision| decision.record.proposal.time_ms))
