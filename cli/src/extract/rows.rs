@@ -86,17 +86,29 @@ impl Row {
     }
 }
 
+/// The characters with which a spreadsheet formula can start.
+const FORMULA: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
+
 /// A quoted CSV cell. An apostrophe precedes text that a spreadsheet would evaluate or convert,
 /// and text that starts with one, so that removing it restores every value.
 fn cell(text: &str) -> String {
     let start = text.trim_start();
-    let is_formula = start.starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠'])
-        || text.starts_with(['\t', '\r', '\n', '\'']);
+    let is_formula = start.starts_with(FORMULA) || text.starts_with(['\t', '\r', '\n', '\'']);
     let is_value = (start.contains(|c: char| c.is_ascii_digit())
         && start.chars().all(|c| c.is_ascii_digit() || " .,:/+-eE%$()".contains(c)))
         || ["true", "false"].iter().any(|word| start.eq_ignore_ascii_case(word));
     let guard = if is_formula || is_value { "'" } else { "" };
-    format!("\"{guard}{}\"", text.replace('"', "\"\""))
+    // Where the locale's separator is not a comma, a spreadsheet ignores the quotes, and starts a
+    // cell after each of these.
+    let mut body = String::new();
+    for piece in text.split_inclusive([';', '\t', '\r', '\n']) {
+        let start = piece.trim_start_matches(|c: char| c == '"' || c.is_whitespace());
+        if !body.is_empty() && (piece.starts_with('\'') || start.starts_with(FORMULA)) {
+            body.push('\'');
+        }
+        body.push_str(piece);
+    }
+    format!("\"{guard}{}\"", body.replace('"', "\"\""))
 }
 
 pub(super) struct Rows<W> {
@@ -260,6 +272,7 @@ mod tests {
         for text in ["=1+1", " @x", "-a", "\tx", "'x", "007", "1e5", "2026-03-01", "TRUE"] {
             assert_eq!(cell(text), format!("\"'{text}\""));
         }
+        assert_eq!(cell("x;=1\n@y;z"), "\"x;'=1\n'@y;z\"");
         assert_eq!(cell("order \"17\",\n"), "\"order \"\"17\"\",\n\"");
     }
 }

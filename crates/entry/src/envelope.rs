@@ -239,17 +239,16 @@ fn read_entry(wire: Wire<'_>, payload: &[u8]) -> Option<Entry> {
 /// and the same members in another order, which would mislead a reader that only parses JSON.
 #[must_use]
 pub fn is_reserved(payload: &[u8]) -> bool {
-    #[derive(Deserialize)]
-    struct Typed {
-        r#type: String,
-    }
-    let has_type = || {
-        serde_json::from_slice::<Typed>(payload).is_ok_and(|it| it.r#type.starts_with(NAMESPACE))
+    // As in most JSON parsers, the last of two equal names counts.
+    let type_of = || {
+        let members = serde_json::from_slice::<BTreeMap<String, &RawValue>>(payload).ok()?;
+        serde_json::from_str::<String>(members.get("type")?.get()).ok()
     };
+    let has = |text: &[u8]| memchr::memmem::find(payload, text).is_some();
     payload.starts_with(PREFIX)
         || (payload.trim_ascii_start().starts_with(b"{")
-            && memchr::memmem::find(payload, NAMESPACE.as_bytes()).is_some()
-            && has_type())
+            && (has(NAMESPACE.as_bytes()) || has(b"\\u"))
+            && type_of().is_some_and(|it| it.starts_with(NAMESPACE)))
 }
 
 #[cfg(test)]
@@ -320,6 +319,8 @@ mod tests {
     fn reordered_envelope_is_reserved_but_other_cloudevents_are_not() {
         let reordered = br#" {"sender":"root","type":"ai.creto.entry.v1","specversion":"1.0"}"#;
         assert!(is_reserved(reordered) && read(reordered).is_none());
+        assert!(is_reserved(br#"{"type":"ai\u002ecreto.entry.v1"}"#));
+        assert!(is_reserved(br#"{"type":"x","type":"ai.creto.entry.v1"}"#));
         assert!(!is_reserved(br#"{"specversion":"1.0","type":"com.example.paid"}"#));
         assert!(!is_reserved(br#"{"type":"note","text":"ai.creto.entry.v1"}"#));
     }

@@ -212,8 +212,8 @@ fn values(body: &[u8], rule: Option<&str>, out: &mut Collector) -> Result<(), Re
     for value in serde_json::Deserializer::from_str(text).into_iter::<&RawValue>() {
         let value = value.map_err(|e| not_json("the body", e))?.get();
         let [kind, items] = json::members(value, ["kind", "items"]).unwrap_or_default();
-        if kind == Some("\"EventList\"") {
-            json::elements(items.unwrap_or("[]"), "items", |event| {
+        if let (Some("\"EventList\""), Some(items)) = (kind, items) {
+            json::elements(items, "items", |event| {
                 let subject = rule.map_or_else(|| object_ref(event), |at| json::pointer(event, at));
                 out.push(event.as_bytes(), subject)
             })?;
@@ -303,9 +303,16 @@ mod tests {
             (Format::OtlpJson, br#"{"resourceSpans":[]}"#),
             (Format::OtlpProtobuf, b"\x0a\x05a"),
             (Format::OtlpProtobuf, b"hi"),
+            (Format::OtlpProtobuf, b"\x0a\x02\x08\x01"),
+            (Format::OtlpJson, br#"{"resourceLogs":[{"scopeLogs":[{"logs":[{}]}]}]}"#),
         ] {
             assert!(matches!(rejection(&format, body), Rejection::Malformed(_)), "{format:?}");
         }
+    }
+
+    #[test]
+    fn event_list_without_items_is_stored_whole() {
+        assert_eq!(events(&Format::Json, r#"{"kind":"EventList","events":[{}]}"#, None).len(), 1);
     }
 
     #[test]

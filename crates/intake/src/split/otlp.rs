@@ -106,6 +106,8 @@ fn attribute(record: &[u8], key: &str) -> Result<Option<String>, Rejection> {
     Ok(found)
 }
 
+const NO_RECORDS: &str = "it has no log records";
+
 pub(crate) fn split_protobuf(body: &[u8], key: &str, out: &mut Collector) -> Result<(), Rejection> {
     let request = Frame { number: RESOURCES, before: Vec::new(), after: Vec::new() };
     let each_resource = |resource_logs| {
@@ -121,10 +123,9 @@ pub(crate) fn split_protobuf(body: &[u8], key: &str, out: &mut Collector) -> Res
         };
         walk(resource_logs, CHILDREN, each_scope, drop)
     };
-    let mut has_other = false;
-    walk(body, RESOURCES, each_resource, |_| has_other = true)?;
+    walk(body, RESOURCES, each_resource, drop)?;
     // Arbitrary bytes often parse as unknown fields. Accepting them would lose them silently.
-    if has_other && out.is_empty() { Err(malformed("it has no log records")) } else { Ok(()) }
+    if !body.is_empty() && out.is_empty() { Err(malformed(NO_RECORDS)) } else { Ok(()) }
 }
 
 /// The opening of an object with the members `context` and `schemaUrl` of `json`, up to the array
@@ -168,7 +169,9 @@ pub(crate) fn split_json(body: &str, key: &str, out: &mut Collector) -> Result<(
         let is_empty = body.split_whitespace().flat_map(str::chars).eq(['{', '}']);
         return if is_empty { Ok(()) } else { Err(malformed("resourceLogs is missing")) };
     };
+    let mut has_resources = false;
     json::elements(resources, "resourceLogs", |logs| {
+        has_resources = true;
         let (resource, scopes) = json_frame(logs, "resource", ["scopeLogs", "scope_logs"])?;
         json::elements(scopes, "scopeLogs", |logs| {
             let (scope, records) = json_frame(logs, "scope", ["logRecords", "log_records"])?;
@@ -177,7 +180,8 @@ pub(crate) fn split_json(body: &str, key: &str, out: &mut Collector) -> Result<(
                 out.push_owned(event.into_bytes(), json_attribute(record, key)?)
             })
         })
-    })
+    })?;
+    if has_resources && out.is_empty() { Err(malformed(NO_RECORDS)) } else { Ok(()) }
 }
 
 /// OTLP/JSON for an event that was stored as OTLP/protobuf, to show it to people. `None` for any
