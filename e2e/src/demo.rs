@@ -125,8 +125,8 @@ async fn wait_for_quorum(settings: &Settings, cluster: &Cluster) -> Result<()> {
         let ready = pods.iter().filter(|pod| is_ready(pod)).count();
         let replicas = resource.spec.replicas;
         progress.tell(&format!(
-            "pods {running}/{replicas}, attested {attested}/{replicas}, genesis {}, votes {} of {} \
-             needed, ready {ready}/{replicas}",
+            "pods {running}/{replicas}, attested {attested}/{replicas}, genesis {}, voting {} \
+             (needs {}), ready {ready}/{replicas}",
             if status.bootstrapped { "signed" } else { "-" },
             quorum.participating,
             quorum.required,

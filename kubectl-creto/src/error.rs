@@ -137,7 +137,7 @@ pub enum Error {
         why: String,
     },
     /// A backup takes longer than one wants to wait.
-    #[error("CretoBackup {name} is {phase} and goes on; --timeout was too short to see its end")]
+    #[error("CretoBackup {name} is still {phase}; --timeout was too short to see its end")]
     BackupGoesOn {
         /// Its name.
         name: String,

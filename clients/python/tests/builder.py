@@ -1,4 +1,4 @@
-"""Builds signed geneses, receipts and proof files from `docs/receipts.md`, valid or not."""
+"""Builds signed geneses, receipts and proof files, valid or not, as the manual specifies them."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass

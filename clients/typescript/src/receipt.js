@@ -3,7 +3,8 @@
  *
  * The genesis leads to the validators of each epoch. A quorum of them signed a chain hash, which
  * covers the record, and the record covers the outcome. The keys of a closed epoch can still sign,
- * so a pin or newer epochs narrow what they can claim. `docs/receipts.md` specifies the bytes.
+ * so a pin or newer epochs narrow what they can claim. `docs/reference/receipts.md` specifies the
+ * bytes.
  *
  * @module
  */

@@ -632,7 +632,7 @@ export interface components {
          *     nodes.
          */
         NodeStatus: {
-            /** @description Whether that view has begun. Until then a view change goes on. */
+            /** @description Whether that view has begun. Until then a view change is in progress. */
             active?: boolean;
             /** @description The chain hash after that sequence, 64 hex digits. */
             chainHash: string;
@@ -640,7 +640,7 @@ export interface components {
             chainId?: string | null;
             /**
              * Format: int64
-             * @description The node's clock when it answered, Unix milliseconds.
+             * @description The node's clock when it responded, Unix milliseconds.
              */
             clockMs?: number | null;
             /** @description BLAKE3 of the node.toml that the node runs, without other nodes' addresses, 64 hex digits. */
@@ -689,7 +689,7 @@ export interface components {
              *     compared by them.
              */
             recent: components["schemas"]["RecentRecord"][];
-            /** @description The part that the node takes in the chain. */
+            /** @description The node's role in the chain. */
             role: components["schemas"]["Role"];
             /**
              * Format: int64
@@ -823,7 +823,7 @@ export interface components {
              */
             sequence: number;
         };
-        /** @description Every answer that is not a success, on every port: a problem document (RFC 9457). */
+        /** @description Every response that is not a success, on every port: a problem document (RFC 9457). */
         Problem: {
             /** @description A fixed word for programs. */
             code: string;
@@ -835,7 +835,7 @@ export interface components {
             fix?: string | null;
             /**
              * Format: int32
-             * @description The status of the answer.
+             * @description The status of the response.
              */
             status: number;
             /** @description `code` in words. */
@@ -911,7 +911,7 @@ export interface components {
             timeMs: number;
         };
         /**
-         * @description The part that a node takes in the chain.
+         * @description A node's role in the chain.
          * @enum {string}
          */
         Role: "Waiting" | "Learner" | "Checking" | "Validator" | "Stale";

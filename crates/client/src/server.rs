@@ -94,7 +94,7 @@ pub enum Error {
         reason: String,
     },
     /// There was no answer in time.
-    #[error("{server} gave no answer within {:.1} s", .limit.as_secs_f64())]
+    #[error("{server} did not respond within {:.1} s", .limit.as_secs_f64())]
     Silent {
         /// The server's address.
         server: String,
@@ -104,7 +104,7 @@ pub enum Error {
     /// The server said no.
     #[error("{sentence}")]
     Refused {
-        /// The status of the answer.
+        /// The status of the response.
         status: StatusCode,
         /// The word for programs; empty if the answer was no problem document.
         code: String,

@@ -153,7 +153,7 @@ pub struct Attestation {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Preflight {
-    /// The node's clock when it answered, in Unix milliseconds.
+    /// The node's clock when it responded, in Unix milliseconds.
     pub clock_ms: u64,
     /// The median time of a synced write to its volume, in milliseconds.
     pub synced_write_ms: u64,
@@ -276,7 +276,7 @@ pub fn decode_base64(text: &str) -> Option<Vec<u8>> {
     STANDARD.decode(text).ok()
 }
 
-/// The part that a node takes in the chain.
+/// A node's role in the chain.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub enum Role {
@@ -306,7 +306,7 @@ pub struct NodeStatus {
     pub node_id: Option<u32>,
     /// BLAKE3 of the public key, 64 hex digits.
     pub key_fingerprint: String,
-    /// The part that the node takes in the chain.
+    /// The node's role in the chain.
     pub role: Role,
     /// The chain id, 64 hex digits, once there is a genesis.
     pub chain_id: Option<String>,
@@ -314,7 +314,7 @@ pub struct NodeStatus {
     pub epoch: u64,
     /// The node's view.
     pub view: u64,
-    /// Whether that view has begun. Until then a view change goes on.
+    /// Whether that view has begun. Until then a view change is in progress.
     #[serde(default)]
     pub active: bool,
     /// The view that the node wants. If it is above `view`, the node suspects the leader.
@@ -328,7 +328,7 @@ pub struct NodeStatus {
     pub chain_hash: String,
     /// The decision time of that sequence, Unix milliseconds.
     pub time_ms: u64,
-    /// The node's clock when it answered, Unix milliseconds.
+    /// The node's clock when it responded, Unix milliseconds.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub clock_ms: Option<u64>,
     /// The sequence of the node's stable checkpoint.
@@ -469,7 +469,7 @@ pub struct RecentRecord {
     pub chain_hash: String,
 }
 
-/// Every answer that is not a success, on every port: a problem document (RFC 9457).
+/// Every response that is not a success, on every port: a problem document (RFC 9457).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Problem {
@@ -478,7 +478,7 @@ pub struct Problem {
     pub kind: String,
     /// `code` in words.
     pub title: String,
-    /// The status of the answer.
+    /// The status of the response.
     pub status: u16,
     /// One sentence: what is wrong, with the value that is wrong.
     pub detail: String,

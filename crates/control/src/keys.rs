@@ -201,7 +201,7 @@ impl SecretKey {
         let failed =
             |action| move |source| KeyError::File { path: path.to_owned(), action, source };
         let folder = folder_of(path);
-        make_folder(folder).map_err(failed("making its folder"))?;
+        make_folder(folder).map_err(failed("creating its directory"))?;
         if path.symlink_metadata().is_ok() {
             return Err(KeyError::Exists(path.to_owned()));
         }

@@ -1,8 +1,8 @@
 //! Refusals as problem documents (RFC 9457): `type`, `title`, `status` and `detail`, and our
 //! `code`, `field` and `fix`.
 //!
-//! Every answer that is not a success is a problem document, on every path of every port. `code` is
-//! a fixed word for programs, and `fix` says what to do.
+//! Every response that is not a success is a problem document, on every path of every port. `code`
+//! is a fixed word for programs, and `fix` says what to do.
 
 use axum::{
     body::Body,
@@ -33,7 +33,7 @@ impl ApiError {
         Self { status, code, field: None, detail, fix, headers }
     }
 
-    /// The status of the answer.
+    /// The status of the response.
     #[must_use]
     pub const fn status(&self) -> StatusCode {
         self.status

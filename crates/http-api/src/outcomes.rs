@@ -43,7 +43,7 @@ pub(crate) fn late(id: &Hash, naming: Naming, now_ms: u64, newest: u64) -> ApiEr
     );
     ApiError::new(StatusCode::BAD_REQUEST, "bad_header", detail).field("Valid-Until").fix(format!(
         "submit the bytes under a new Idempotency-Key and a Valid-Until 1 to 45 s ahead, unless \
-         GET /v1/payloads/{id} answers 200 or 202 at another server; correct your clock if it \
+         GET /v1/payloads/{id} returns 200 or 202 at another server; correct your clock if it \
          shows another time"
     ))
 }

@@ -189,7 +189,7 @@ fn with_tag(
     value: &impl Serialize,
 ) -> Result<Response, ApiError> {
     let json =
-        serde_json::to_vec(value).map_err(|e| ApiError::internal(format!("the answer: {e}")))?;
+        serde_json::to_vec(value).map_err(|e| ApiError::internal(format!("the response: {e}")))?;
     let kind = [(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))];
     Ok((kind, tagged(&json), api.held(caller, json)?).into_response())
 }

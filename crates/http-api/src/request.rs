@@ -78,7 +78,7 @@ impl Api {
         value: &impl Serialize,
     ) -> Result<Response, ApiError> {
         let json = serde_json::to_vec(value)
-            .map_err(|e| ApiError::internal(format!("the answer: {e}")))?;
+            .map_err(|e| ApiError::internal(format!("the response: {e}")))?;
         let kind = [(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))];
         Ok((kind, self.held(caller, json)?).into_response())
     }

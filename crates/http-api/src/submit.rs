@@ -144,7 +144,7 @@ impl Api {
                     ((naming, Some(late)), None) => {
                         Box::pin(self.earlier(late, naming, now_ms)).await
                     }
-                    ((_, None), None) => Err(ApiError::internal("a payload got no answer")),
+                    ((_, None), None) => Err(ApiError::internal("a payload got no result")),
                 }
             }
         };

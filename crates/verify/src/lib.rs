@@ -1,8 +1,9 @@
 //! Offline verification of receipts and proof files. `cretoai verify`, `cretoai-node verify
 //! receipt` and `kubectl creto verify` all run [`Options::verify`] and print its [`Report`].
 //!
-//! A result claims only what the signatures prove. `docs/receipts.md` specifies the formats and the
-//! rules, and `clients/vectors` holds the cases on which the verifiers of all languages agree.
+//! A result claims only what the signatures prove. `docs/reference/receipts.md` specifies the
+//! formats and the rules, and `clients/vectors` holds the cases on which the verifiers of all
+//! languages agree.
 
 mod command;
 mod document;

@@ -273,7 +273,7 @@ async fn submit(server: &Server, request: &Request<Bytes>) -> Result<Vec<BatchAn
 
 /// The place of a payload that became final, as the answer to it says.
 fn place_of(answer: Option<&BatchAnswer>, data: &Bytes) -> Result<Known> {
-    let answer = answer.context("a payload got no answer")?;
+    let answer = answer.context("a payload got no result")?;
     let Some(told) = &answer.payload else {
         bail!(answer.problem.as_ref().map(Problem::sentence).unwrap_or_default());
     };

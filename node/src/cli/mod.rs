@@ -161,7 +161,7 @@ pub enum KeysCommand {
         #[arg(long, value_name = "FILE", default_value = "/etc/cretoai/node.toml")]
         config: PathBuf,
     },
-    /// Print the entry of spec.members.external by which a CretoCluster takes this node in. Makes
+    /// Print the entry of spec.members.external that adds this node to a CretoCluster. Creates
     /// the node's key if there is none yet.
     Prove {
         /// The node.toml.
@@ -373,7 +373,7 @@ fn probe(address: SocketAddr, path: &str) -> anyhow::Result<()> {
 }
 
 fn print(text: &str) -> anyhow::Result<()> {
-    std::io::stdout().write_all(text.as_bytes()).context("writing the answer")
+    std::io::stdout().write_all(text.as_bytes()).context("writing the output")
 }
 
 #[cfg(test)]

@@ -200,7 +200,7 @@ impl Vitals {
         (stalled >= from).then(|| {
             let seconds = stalled.as_secs();
             if self.writing.load(Relaxed) {
-                format!("the disk of the database has not answered for {seconds} s")
+                format!("the disk of the database has not responded for {seconds} s")
             } else {
                 format!("the engine has not finished a turn for {seconds} s")
             }
@@ -361,7 +361,7 @@ mod tests {
             vitals.tick(&mut seen, SECOND);
         }
         let told = vitals.ailment().unwrap();
-        assert_eq!(told, "the disk of the database has not answered for 3 s");
+        assert_eq!(told, "the disk of the database has not responded for 3 s");
         assert_eq!(vitals.death(), None);
         vitals.writes(false);
         for _ in 0..30 {

@@ -163,7 +163,7 @@ async fn report(mut waiting: mpsc::Receiver<Value>, collector: Uri, resource: Va
                 .header(CONTENT_TYPE, "application/json")
                 .body(Full::from(body.to_string()))?;
             let status = tokio::time::timeout(ANSWER, client.request(request)).await??.status();
-            anyhow::ensure!(status.is_success(), "it answered {status}");
+            anyhow::ensure!(status.is_success(), "it responded with {status}");
             anyhow::Ok(())
         };
         let told = told.await;

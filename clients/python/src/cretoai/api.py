@@ -345,7 +345,7 @@ class PeerStatus(TypedDict):
 
 class Problem(TypedDict):
     """
-    Every answer that is not a success, on every port: a problem document (RFC 9457).
+    Every response that is not a success, on every port: a problem document (RFC 9457).
     """
 
     code: str
@@ -366,7 +366,7 @@ class Problem(TypedDict):
     """
     status: int
     """
-    The status of the answer.
+    The status of the response.
     """
     title: str
     """
@@ -414,7 +414,7 @@ class RecentRecord(TypedDict):
 
 Role: TypeAlias = Literal["Waiting", "Learner", "Checking", "Validator", "Stale"]
 """
-The part that a node takes in the chain.
+A node's role in the chain.
 """
 
 
@@ -492,7 +492,7 @@ class NodeStatus(TypedDict):
 
     active: NotRequired[bool]
     """
-    Whether that view has begun. Until then a view change goes on.
+    Whether that view has begun. Until then a view change is in progress.
     """
     chainHash: str
     """
@@ -504,7 +504,7 @@ class NodeStatus(TypedDict):
     """
     clockMs: NotRequired[int | None]
     """
-    The node's clock when it answered, Unix milliseconds.
+    The node's clock when it responded, Unix milliseconds.
     """
     config: NotRequired[str | None]
     """
@@ -568,7 +568,7 @@ class NodeStatus(TypedDict):
     """
     role: Role
     """
-    The part that the node takes in the chain.
+    The node's role in the chain.
     """
     sequence: int
     """

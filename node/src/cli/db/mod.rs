@@ -200,7 +200,7 @@ fn size(bytes: u64) -> String {
 }
 
 fn print(text: &str) -> anyhow::Result<()> {
-    std::io::stdout().write_all(text.as_bytes()).context("writing the answer")
+    std::io::stdout().write_all(text.as_bytes()).context("writing the output")
 }
 
 /// Reports the progress of long work on standard error.

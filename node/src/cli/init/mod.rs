@@ -342,5 +342,5 @@ fn next_steps(folder: &Path, layout: &Layout, signed: &SignedGenesis) -> anyhow:
 }
 
 fn say(text: &str) -> anyhow::Result<()> {
-    io::stdout().write_all(text.as_bytes()).context("writing the answer")
+    io::stdout().write_all(text.as_bytes()).context("writing the output")
 }
