@@ -3,17 +3,18 @@
 #
 #   docker compose -f config/compose.yaml up -d                  three nodes; the first time builds the images (about 25 minutes)
 #   docker compose -f config/compose.yaml --profile four up -d   four nodes
-#   docker compose -f config/compose.yaml --profile four down -v removes everything, the chain with it
+#   docker compose -f config/compose.yaml --profile four down -v removes everything, including the chain
 #
-# Three nodes tolerate no faulty one (f = 0): nothing is lost or forked when one is away, and nothing becomes final until it is
-# back. Four tolerate one. A chain keeps the number of nodes that it was made with: `down -v` comes before a change.
+# Three nodes tolerate no faults (f = 0): while one is down, nothing is lost or forked, but nothing
+# is finalized. Four tolerate one. A chain keeps the node count that it was created with: run
+# `down -v` before changing it.
 #
-# `make docker-demo` does it all and shows it. These variables change what runs:
-#   CRETO_NODE_IMAGE        an image of the node, instead of building one
-#   CRETO_API_IMAGE         the same of the gateway
-#   CRETO_PROMETHEUS_IMAGE  an image of Prometheus
-#   CRETO_CLIENT_PORT       where the gateway serves clients on this machine (8080); empty: any free port. `docker compose port` tells it
-#   CRETO_PROMETHEUS_PORT   the same of Prometheus (9090)
+# `make docker-demo` runs a demonstration with this file. Environment variables:
+#   CRETO_NODE_IMAGE        a node image to use instead of building one
+#   CRETO_API_IMAGE         likewise for the gateway
+#   CRETO_PROMETHEUS_IMAGE  the Prometheus image
+#   CRETO_CLIENT_PORT       the gateway's host port (8080); if empty, a free port that `docker compose port` prints
+#   CRETO_PROMETHEUS_PORT   likewise for Prometheus (9090)
 name: creto
 
 x-confined: &confined
@@ -26,8 +27,8 @@ x-program: &program
   image: ${CRETO_NODE_IMAGE:-cretoai-node}
   build: {context: .., dockerfile: images/Containerfile, target: node}
 
-# Makes keys, genesis and configuration, each node's in a volume of its own, and does nothing once they are there. Root's only
-# power here is to give a node's folder to the user that the node runs as.
+# Generates the keys, genesis and configuration, with one volume per node, unless they exist. Root's
+# only capability here is CHOWN, to give each node's directory to the user that the node runs as.
 x-init: &init
   <<: *program
   user: "0:0"
@@ -38,11 +39,11 @@ x-node: &node
   <<: *program
   command: [run, --config, /data/node.toml]
   restart: unless-stopped
-  # A node that is told to stop serves on for 3 s and hands its work over.
+  # After the stop signal, a node keeps serving for 3 s and hands over its work.
   stop_grace_period: 20s
   depends_on:
     init: {condition: service_completed_successfully}
-  # Healthy is a node that serves clients, which needs a quorum.
+  # A node is healthy when it serves clients, which requires a quorum.
   healthcheck:
     test: [CMD, /usr/bin/cretoai-node, ready]
     interval: 5s
@@ -53,7 +54,7 @@ x-node: &node
   ports: ["127.0.0.1::8080"]
 
 services:
-  # It comes before `init`, which then finds a chain of four.
+  # Runs before `init`, which then finds an existing four-node chain.
   init-four:
     <<: *init
     profiles: [four]
@@ -97,7 +98,8 @@ services:
     profiles: [four]
     volumes: ["node-3:/data"]
 
-  # Clients speak to it. It sends a payload to another node when one does not answer, and believes no single node.
+  # The client endpoint. It retries a payload on another node if one does not respond, and trusts no
+  # single node.
   gateway:
     <<: *confined
     image: ${CRETO_API_IMAGE:-cretoai-api}
@@ -112,7 +114,7 @@ services:
     volumes: ["chain:/chain:ro"]
     ports: ["127.0.0.1:${CRETO_CLIENT_PORT-8080}:8080"]
 
-  # The alerts of the Helm chart; `docs/runbooks` says what they mean.
+  # Evaluates the Helm chart's alerts; `docs/runbooks` explains them.
   prometheus:
     <<: *confined
     image: ${CRETO_PROMETHEUS_IMAGE:-docker.io/prom/prometheus:v2.55.1}
@@ -136,7 +138,7 @@ configs:
 volumes:
   # The signed genesis.
   chain:
-  # The admin key and the control key, which only `init` sees.
+  # The admin key and the control key, which only `init` mounts.
   admin:
   control:
   node-0:

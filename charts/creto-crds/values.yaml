@@ -3,6 +3,6 @@
 enabled: true
 
 rbac:
-  # ClusterRoles that add CretoClusters and CretoBackups to the rights of the built-in roles admin,
-  # edit and view.
+  # ClusterRoles that aggregate access to CretoClusters and CretoBackups into the built-in admin,
+  # edit and view roles.
   create: true

@@ -1,6 +1,6 @@
 # Settings that every chart of a release shares.
 global:
-  # A registry that takes the place of the one in every repository below, such as
+  # Overrides the registry of every image repository below, such as
   # registry.example.com:5000/mirror.
   imageRegistry: ""
 
@@ -8,15 +8,14 @@ global:
 # not read it.
 enabled: true
 
-# Names of the objects. The default is creto-operator, whatever the release is called: one operator
-# acts in a namespace. nameOverride replaces that name, and fullnameOverride takes precedence
-# over nameOverride.
-# The pods' label app.kubernetes.io/name stays creto-operator: the NetworkPolicies of CretoClusters
-# let the operator in by it.
+# Resource names. The default is creto-operator regardless of the release name: one operator is
+# active per namespace. nameOverride replaces that name, and fullnameOverride takes precedence over
+# nameOverride. The pod label app.kubernetes.io/name stays creto-operator, because the
+# NetworkPolicies of CretoClusters select the operator by it.
 nameOverride: ""
 fullnameOverride: ""
 
-# Operators that run. One acts, the others stand by.
+# Operator replicas. One is the leader; the others are on standby.
 replicas: 1
 revisionHistoryLimit: 3
 
@@ -28,49 +27,49 @@ image:
   digest: ""
   pullPolicy: IfNotPresent
 
-# The node's image for CretoClusters that name none. A cluster keeps the image that it began with:
-# to upgrade one, set its spec.image.
+# The default node image for CretoClusters. A cluster keeps the image that it was created with: to
+# upgrade it, set its spec.image.
 nodeImage:
   repository: localhost/cretoai-node
   tag: ""
   digest: ""
 
-# The gateway's image for CretoClusters with spec.api that name none.
+# The default gateway image for CretoClusters with spec.api.
 gatewayImage:
   repository: localhost/cretoai-api
   tag: ""
   digest: ""
 
-# Secrets that the operator's image is pulled with, such as [{name: registry}].
+# Pull secrets for the operator's image, such as [{name: registry}].
 imagePullSecrets: []
 
-# Look after CretoClusters of these namespaces alone, with a Role in each instead of a ClusterRole.
-# The namespaces have to exist. Empty: all namespaces.
+# Watch only these namespaces, with a Role in each instead of a ClusterRole. The namespaces must
+# exist. Empty: all namespaces.
 watchNamespaces: []
 # Deprecated: one namespace, which is added to watchNamespaces.
 watchNamespace: ""
 
-# Levels of the log, in the syntax of RUST_LOG.
+# Log filter, in RUST_LOG syntax.
 logLevel: info
 
-# More arguments and environment variables for the operator.
+# Extra arguments and environment variables for the operator.
 extraArgs: []
 extraEnv: []
 
 serviceAccount:
-  # False: the account called `name` exists already.
+  # False: use the existing ServiceAccount given in `name`.
   create: true
-  # Empty: the name of the operator's objects, or `default` where none is created.
+  # Empty: the operator's resource name, or `default` if create is false.
   name: ""
   annotations: {}
 
 rbac:
-  # False: somebody else grants what templates/rbac.yaml lists.
+  # False: you grant the permissions listed in templates/rbac.yaml.
   create: true
   # Whether the operator may get Nodes, to count zones for the condition FailureDomains.
   readNodes: true
 
-# At least one of several operators stays during a drain. It is made only if replicas is above 1.
+# Keeps at least one operator pod available during a drain. Created only if replicas is above 1.
 podDisruptionBudget:
   enabled: true
 
@@ -80,19 +79,19 @@ metrics:
     enabled: true
     annotations: {}
   # A ServiceMonitor for the operator, one for the nodes of all CretoClusters, and a PodMonitor for
-  # their gateways. Like prometheusRule they are made only where the API monitoring.coreos.com/v1 is
-  # there.
+  # their gateways. Like prometheusRule, they are created only if the monitoring.coreos.com/v1 API
+  # is available.
   serviceMonitor:
     enabled: false
-    # They also tell Prometheus which monitors are its own, such as {release: prometheus}.
+    # Prometheus also selects monitors by these labels, such as {release: prometheus}.
     labels: {}
     interval: 15s
-  # The alerts of monitoring/rules.
+  # The alert rules in monitoring/rules.
   prometheusRule:
     enabled: false
     labels: {}
-    # Where docs/runbooks of the version in use can be read, such as
-    # https://git.example.com/cretoai/docs/runbooks. Empty: an alert's runbook_url is its page's
+    # The URL of docs/runbooks for the installed version, such as
+    # https://git.example.com/cretoai/docs/runbooks. Empty: an alert's runbook_url is the page's
     # path in the repository.
     runbookBaseUrl: ""
   # Grafana's dashboards, each in a ConfigMap with the label that Grafana's sidecar looks for.
@@ -101,12 +100,11 @@ metrics:
     labels:
       grafana_dashboard: "1"
 
-# Let the platform choose users and groups of all pods, the operator's and those of CretoClusters. It
-# has to choose an fsGroup, too, as OpenShift does. A change replaces the pods of CretoClusters.
+# Let the platform assign user and group IDs to all operator and CretoCluster pods. It must also
+# assign an fsGroup, as OpenShift does. Changing this replaces the pods of CretoClusters.
 platformUsers: false
 
-# The pod's and the container's security contexts. The container's meets the restricted Pod Security
-# Standard with the pod's.
+# Pod and container security contexts. Together they meet the restricted Pod Security Standard.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 65532
@@ -127,7 +125,7 @@ resources:
   limits:
     memory: 192Mi
 
-# Labels on all objects, and more labels and annotations on the pods. The chart's own labels take
+# Labels for all resources, and extra pod labels and annotations. The chart's own labels take
 # precedence.
 commonLabels: {}
 podLabels: {}
@@ -135,6 +133,6 @@ podAnnotations: {}
 nodeSelector: {}
 tolerations: []
 affinity: {}
-# Empty: operators are spread over hosts where that is possible.
+# Empty: operator pods are spread across hosts where possible.
 topologySpreadConstraints: []
 priorityClassName: ""

@@ -1,5 +1,5 @@
-# A backup now, with `kubectl create -f`: each time it makes another one. spec.backup of the CretoCluster says where it
-# goes; production.yaml has an example.
+# An on-demand backup: each `kubectl create -f` starts a new one. The CretoCluster's spec.backup
+# sets the destination; production.yaml has an example.
 apiVersion: cretoai.io/v1alpha1
 kind: CretoBackup
 metadata:

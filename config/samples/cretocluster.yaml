@@ -1,4 +1,4 @@
-# Four validators: the least that tolerates one faulty or malicious node.
+# Four validators: the minimum that tolerates one crashed or Byzantine node.
 apiVersion: cretoai.io/v1alpha1
 kind: CretoCluster
 metadata:

@@ -11,7 +11,7 @@ bring_up_cluster() {
     if local_cluster; then
         # All clones share it: another run would change what this one uses, and take it down at its end.
         exec 9>"$CRETO_LOCAL/cluster-${CRETO_CLUSTER:-demo}.lock"
-        flock -n 9 || { say "cluster: waits for another run on the local Kubernetes ${CRETO_CLUSTER:-demo}" && flock 9; }
+        flock -n 9 || { say "cluster: waiting for another run on the local Kubernetes ${CRETO_CLUSTER:-demo}" && flock 9; }
         e2e/kubernetes/cluster status >/dev/null 2>&1 || started_cluster=yes
         e2e/kubernetes/cluster up
         return
@@ -22,7 +22,7 @@ bring_up_cluster() {
     local context
     context=$(kubectl config current-context) || die "CRETO_KUBECONFIG ($CRETO_KUBECONFIG) has no current context; choose one with: kubectl config use-context NAME"
     kubectl get --raw /readyz --request-timeout=10s >/dev/null ||
-        die "the cluster of CRETO_KUBECONFIG ($CRETO_KUBECONFIG, context $context) does not answer; unset it to use the local Kubernetes"
+        die "the cluster of CRETO_KUBECONFIG ($CRETO_KUBECONFIG, context $context) is not responding; unset it to use the local Kubernetes"
     say "cluster: using context $context of CRETO_KUBECONFIG ($CRETO_KUBECONFIG) instead of the local Kubernetes"
 }
 
@@ -46,7 +46,7 @@ on_cluster() { # COMMAND...
 # The judge of what clients saw in the scenarios and in the soak.
 build_history_checker() {
     command -v go >/dev/null || die "needs Go 1.24 or later to build e2e/history; install it"
-    (cd e2e/history && CGO_ENABLED=0 GOFLAGS=-mod=readonly go build -trimpath -buildvcs=false -o "$out/history" .) || die "e2e/history did not build; the lines above say why"
+    (cd e2e/history && CGO_ENABLED=0 GOFLAGS=-mod=readonly go build -trimpath -buildvcs=false -o "$out/history" .) || die "e2e/history failed to build; see the output above"
 }
 
 # Debian's Alertmanager reads its templates from /usr/share, wherever it was unpacked.
@@ -59,9 +59,9 @@ use_alertmanager() {
 
 # Refuses a machine that cannot make images.
 check_images() {
-    [ "$(id -u)" = 0 ] || die "images are made as root here: use sudo -E env \"PATH=\$PATH\" make, or build them with docker as images/Containerfile says"
+    [ "$(id -u)" = 0 ] || die "building images requires root: use sudo -E env \"PATH=\$PATH\" make, or build them with docker as described in images/Containerfile"
     [ -n "${CRETO_IMAGE_BASE-}" ] || grep -qx 'ID=debian' /etc/os-release ||
-        die "the base image is made of Debian's packages, and this is not Debian: set CRETO_IMAGE_BASE=gcr.io/distroless/cc-debian13"
+        die "the base image is built from Debian packages, and this host is not Debian: set CRETO_IMAGE_BASE=gcr.io/distroless/cc-debian13"
     command -v buildah >/dev/null || require_packages buildah
     [ -n "${CRETO_IMAGE_BASE-}" ] || require_packages mmdebstrap
 }
@@ -73,7 +73,7 @@ check_delivery() {
     context=$(kubectl --kubeconfig "$CRETO_KUBECONFIG" config current-context)
     case $context in
         kind-* | k3d-* | minikube) ;;
-        *) die "context $context is none of kind, k3d and minikube, into which images can be loaded: set CRETO_IMAGE_REPOSITORY to a repository that the cluster pulls from, such as ghcr.io/me" ;;
+        *) die "context $context is not kind, k3d or minikube, so images cannot be loaded into it: set CRETO_IMAGE_REPOSITORY to a repository that the cluster pulls from, such as ghcr.io/me" ;;
     esac
 }
 
@@ -96,7 +96,7 @@ deliver_images() { # [IMAGE ARCHIVE]...
             e2e/kubernetes/cluster load "${archives[@]}" >/dev/null
             say "images: loaded into the local Kubernetes"
         else
-            say "images: made; the local Kubernetes is down, so they were not loaded (make demo does both)"
+            say "images: built; the local Kubernetes is down, so they were not loaded (make demo does both)"
         fi
         return
     fi

@@ -53,7 +53,7 @@ use_compiler_cache() {
     if timeout 30 sccache --show-stats >/dev/null 2>&1; then
         export RUSTC_WRAPPER=sccache CC="sccache gcc" CXX="sccache g++"
     else
-        say "no compiler cache: sccache does not start here"
+        say "no compiler cache: sccache failed to start"
         unset SCCACHE_DIR SCCACHE_CACHE_SIZE SCCACHE_IDLE_TIMEOUT
     fi
 }
@@ -92,7 +92,7 @@ require_packages() { # PACKAGE...
     [ "$(id -u)" = 0 ] || die "packages are missing; install them with: sudo apt-get install ${missing[*]}"
     say "tools: installing Debian's ${missing[*]}"
     scripts/build/packages "${missing[@]}" >"$CRETO_LOCAL/apt.log" 2>&1 ||
-        die "apt-get failed; the end of $CRETO_LOCAL/apt.log: $(tail -3 "$CRETO_LOCAL/apt.log")"
+        die "apt-get failed; last lines of $CRETO_LOCAL/apt.log: $(tail -3 "$CRETO_LOCAL/apt.log")"
 }
 
 # Puts Node.js, and the npm that is beside it, on PATH.

@@ -13,7 +13,7 @@ install_once() { # DIRECTORY DESCRIPTION COMMAND...
     say "tools: $description"
     rm -rf "$directory" && mkdir -p "$(dirname "$directory")"
     if ! "$@" >"$directory.log" 2>&1; then
-        say "tools: that failed; the end of $directory.log:" && tail -5 "$directory.log" >&2
+        say "tools: failed; last lines of $directory.log:" && tail -5 "$directory.log" >&2
         return 1
     fi
     sync -f "$directory" && touch "$directory/.complete"
