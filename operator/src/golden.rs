@@ -4,6 +4,7 @@
 
 use crate::{
     backup::{jobs::Source, schedule},
+    names::{ADMITTED, WANTED},
     testing::{World, cluster, frame, objects, settings},
 };
 use cretoai_types::Hash;
@@ -85,12 +86,27 @@ fn of_backups(spec: Value) -> Vec<Value> {
     scheduled.into_iter().filter_map(|wanted| wanted.object).chain(jobs).collect()
 }
 
+/// The text of an object without the chain ID, which differs in each run because signatures are
+/// randomised, and without the digests that cover it.
+fn stable_text(object: &Value, chain_id: &str) -> String {
+    let mut text = object.to_string();
+    if text.contains(chain_id) {
+        for annotation in [ADMITTED, WANTED] {
+            if let Some(digest) = object["metadata"]["annotations"][annotation].as_str() {
+                text = text.replace(digest, "");
+            }
+        }
+    }
+    text.replace(chain_id, "")
+}
+
 #[test]
 fn every_version_makes_the_same_objects() {
     let mut spec = full();
     spec["api"] = api();
     let mut world = World::new(spec);
     world.settle(60);
+    let chain_id = world.genesis.as_ref().unwrap().0.genesis.chain_id().to_string();
     let mut lines = String::new();
     for (spec, list) in [
         ("plain", objects(plain()).into_values().chain(of_backups(plain())).collect::<Vec<_>>()),
@@ -99,7 +115,7 @@ fn every_version_makes_the_same_objects() {
     ] {
         for object in list {
             let (kind, name) = (&object["kind"], &object["metadata"]["name"]);
-            let hash: String = Hash::of_bytes(object.to_string().as_bytes())
+            let hash: String = Hash::of_bytes(stable_text(&object, &chain_id).as_bytes())
                 .to_string()
                 .chars()
                 .take(16)
