@@ -6,6 +6,9 @@
 //! The rule: every field is one that the operator acts on, every refusal is a sentence that names
 //! the field and the fix, and every list, map and string has a bound.
 
+// Doc comments are the descriptions in the CRDs, which are plain text.
+#![allow(rustdoc::bare_urls)]
+
 mod admin;
 mod backup;
 pub mod ceremony;

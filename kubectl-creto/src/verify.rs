@@ -16,7 +16,8 @@ use std::path::PathBuf;
 /// The file to verify, and the chain that it must be of.
 #[derive(clap::Args, Clone, Debug)]
 pub struct Verify {
-    /// A receipt, a proof file, or the file of a backup (.tar.zst, .tar.gz) that cretoai-backup exported.
+    /// A receipt, a proof file, or the file of a backup (.tar.zst, .tar.gz) that cretoai-backup
+    /// exported.
     pub file: PathBuf,
     /// The chain's genesis, or the YAML or JSON of its ConfigMap.
     #[arg(long, value_name = "FILE")]

@@ -12,7 +12,7 @@
 //! | [`restore`] | brings a backup into empty nodes |
 //! | [`point`] | finds the place in a backup up to which it is restored |
 //! | [`prune`] | removes old backups, and objects that no manifest names |
-//! | [`file`] | one backup as one file |
+//! | [`mod@file`] | one backup as one file |
 //!
 //! The rule: a backup exists once its manifest does, and the manifest is written last. Whatever
 //! breaks off before leaves objects with which the next backup goes on, and none that looks whole.

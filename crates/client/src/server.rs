@@ -113,7 +113,8 @@ pub enum Error {
     },
     /// The server lacks history that a quorum signed.
     #[error(
-        "{server} rolled back: {reason}; use another server, and report this to the chain's operators"
+        "{server} rolled back: {reason}; use another server, and report this to the chain's \
+         operators"
     )]
     RolledBack {
         /// The server's address.

@@ -35,7 +35,8 @@ impl Certificates {
         let Some(pem) = authorities else {
             ensure!(
                 holders.is_empty(),
-                "[[certificate]] entries need the CA certificates (PEM) in the top-level key authorities"
+                "[[certificate]] entries need the CA certificates (PEM) in the top-level key \
+                 authorities"
             );
             return Ok(Self::default());
         };

@@ -11,7 +11,7 @@
 //! | `creto-net` | the members' network: reads, decodes and verifies their messages |
 //! | tokio | the ports of clients, operator and Prometheus |
 //!
-//! The rule of the engine is kept in one place, [`engine_thread`]: a turn's writes are durable
+//! The rule of the engine is kept in one place, `engine_thread`: a turn's writes are durable
 //! before its messages leave, and a write that fails ends the process.
 
 mod backfill;

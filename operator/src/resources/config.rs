@@ -18,8 +18,8 @@ pub(super) fn node_toml(blueprint: &Blueprint<'_>) -> String {
 }
 
 /// The hash on the pod template. The pods restart when it changes. Settings that a running node
-/// takes up (`taken_up` in `node/src/config/reload.rs`) enter the hash with their defaults, so that a
-/// change of them restarts no pod.
+/// takes up (`taken_up` in `node/src/config/reload.rs`) enter the hash with their defaults, so that
+/// a change of them restarts no pod.
 pub(super) fn hash_of_a_start(blueprint: &Blueprint<'_>) -> Hash {
     let whole = config_hash(&node_toml(blueprint));
     // Nodes of earlier releases take up no changes. For them the hash covers the whole file, as it

@@ -412,7 +412,7 @@ pub struct Turn {
     /// The reason why this node must stop, if it must. The driver then writes and sends nothing of
     /// the turn.
     pub stop: Option<Stop>,
-    /// The latest time for the next call of [`Engine::end_turn`].
+    /// The latest time for the next call of [`super::Engine::end_turn`].
     pub wake: Duration,
 }
 

@@ -19,8 +19,8 @@ impl Chain {
         repeat(|| self.hear_node(&node), || self.mark(&node, false)).await;
     }
 
-    /// Whether a node runs another chain, as after a restore or with the genesis of another cluster.
-    /// Its records would be believed, and no payload would ever be found in them.
+    /// Whether a node runs another chain, as after a restore or with the genesis of another
+    /// cluster. Its records would be believed, and no payload would ever be found in them.
     async fn is_elsewhere(&self, node: &Node) -> bool {
         let chain = self.status_of(node).await.and_then(|(_, status)| status.chain_id);
         match chain.filter(|chain| *chain != self.id.to_string()) {
@@ -74,8 +74,8 @@ impl Chain {
         }
     }
 
-    /// Takes in the records of one stream, until it ends or makes no sense. Returns whether the node
-    /// itself ended it, and so lets the gateway go on with another stream.
+    /// Takes in the records of one stream, until it ends or makes no sense. Returns whether the
+    /// node itself ended it, and so lets the gateway go on with another stream.
     async fn hear(&self, node: &Node, from: u64, mut events: cretoai_client::Events) -> bool {
         for expected in from.. {
             let Ok(Some(event)) = events.next().await else { return false };

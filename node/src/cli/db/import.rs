@@ -111,7 +111,8 @@ pub(super) fn run(arguments: &ImportArguments) -> anyhow::Result<()> {
     })
     .context("the import is incomplete; the same command resumes it")?;
     print(&format!(
-        "chain {chain_id} has all {total} payloads, in their order; {} maps the old IDs to the new\n",
+        "chain {chain_id} has all {total} payloads, in their order; {} maps the old IDs to the \
+         new\n",
         path.display()
     ))
 }
