@@ -80,8 +80,9 @@ make_cgroups() {
 
 # The machine's processes see its network, files and processes; the working folder stays. No proxy can be reached from there.
 inside() {
-    nsenter -t "$machine" -m -n -p -u -i --wd="$PWD" -- \
-        env -u http_proxy -u https_proxy -u all_proxy -u HTTP_PROXY -u HTTPS_PROXY -u ALL_PROXY "$@"
+    # nsenter --wd would keep the directory in the outer mounts, where a rename to an absolute path fails with EXDEV.
+    nsenter -t "$machine" -m -n -p -u -i -- \
+        env -C "$PWD" -u http_proxy -u https_proxy -u all_proxy -u HTTP_PROXY -u HTTPS_PROXY -u ALL_PROXY "$@"
 }
 
 # Runs a program for as long as the machine runs; what it prints is kept in log/NAME.
