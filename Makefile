@@ -44,7 +44,7 @@ docker-demo-down: ## remove it, with its volumes
 lint: ## all static checks: Rust, Python, shell, licences, charts, alerts, docs
 	@scripts/check/lint
 
-e2e: ## the scenarios on Kubernetes; CRETO_KEEP=1 leaves the cluster up (7 min)
+e2e: ## the scenarios on Kubernetes; CRETO_KEEP=1 leaves the cluster up (13 min)
 	@scripts/check/e2e
 
 clients: ## the Python and JavaScript clients, the web page and the HTTP API against a real chain (2 min)
@@ -53,10 +53,10 @@ clients: ## the Python and JavaScript clients, the web page and the HTTP API aga
 compatibility: ## stores, backups, receipts and interfaces of released commits still work (1 min)
 	@$(TEST_BINARIES) && scripts/check/lint rustdoc && scripts/check/compatibility
 
-sim: ## the simulator with faults and Byzantine nodes; SEEDS=3000 SEED_BASE=0 (3 min)
+sim: ## the simulator with faults and Byzantine nodes; SEEDS=3000 SEED_BASE=0 (1 min)
 	@scripts/check/sim $(or $(SEEDS),3000) $(or $(SEED_BASE),0)
 
-mutants: ## the simulator must catch every known bug (3 min)
+mutants: ## the simulator must catch every known bug (1 min)
 	@scripts/check/sim mutants
 
 ##@ Long checks
