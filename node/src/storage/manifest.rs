@@ -49,6 +49,9 @@ impl Manifest {
         let (mut manifest, mut group) = (Self::default(), Vec::<Edit>::new());
         for record in log_format::records(bytes).take_while(|record| record.in_prefix) {
             let edit = Edit::decode(Input(&record.data))?;
+            if manifest.is_repeated(&edit) {
+                break;
+            }
             let is_last = edit.remaining == 0;
             group.push(edit);
             if is_last {
@@ -57,6 +60,14 @@ impl Manifest {
             }
         }
         Some(manifest)
+    }
+
+    /// Whether an edit adds a column family or table that exists. RocksDB never writes one, so it
+    /// is a misplaced copy of an earlier page, whose checksum is still valid.
+    fn is_repeated(&self, edit: &Edit) -> bool {
+        let is_live = |table: &u64| self.tables.contains(table) && !edit.deleted.contains(table);
+        (edit.adds_family && self.families.contains_key(&edit.family))
+            || edit.added.iter().any(is_live)
     }
 
     fn apply(&mut self, edit: Edit) {

@@ -115,6 +115,13 @@ fn corruption_of_synced_batches_is_refused_and_changes_no_file() {
 }
 
 #[test]
+fn manifest_tail_that_repeats_earlier_edits_is_truncated() {
+    let directory = closed();
+    edit(&manifest(directory.path()), |bytes| bytes.extend_from_within(..));
+    assert_eq!(newest(&open(directory.path())), Sequence(40));
+}
+
+#[test]
 fn page_of_a_deleted_wal_is_never_replayed() {
     let (directory, _) = with_unsynced_batches();
     let deleted = fs::read(wal(directory.path())).unwrap();
