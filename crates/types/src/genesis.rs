@@ -8,7 +8,7 @@ use crate::{
     hash::{Hash, TaggedHasher},
     ids::{Epoch, NodeId, Sequence},
     quorum::{FaultModel, MAX_MEMBERS, Quorum},
-    validators::{MAX_NAME, Member, PROTOCOL, Parameters, Validators},
+    validators::{GENESIS_PROTOCOL, MAX_NAME, Member, PROTOCOL, Parameters, Validators},
     version::Version,
     wire::encode,
 };
@@ -150,7 +150,7 @@ pub enum GenesisError {
 }
 
 impl Genesis {
-    /// A new chain with this release's protocol, the usual intervals and no origin.
+    /// A new chain with [`GENESIS_PROTOCOL`], the usual intervals and no origin.
     #[must_use]
     pub fn new(
         chain_name: impl Into<String>,
@@ -165,7 +165,7 @@ impl Genesis {
             members,
             fault_model: FaultModel::Byzantine,
             parameters: Parameters::default(),
-            protocol: PROTOCOL,
+            protocol: GENESIS_PROTOCOL,
             created_ms,
             origin: None,
         }

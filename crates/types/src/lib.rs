@@ -12,7 +12,7 @@
 //! | `genesis`, `validators`, `quorum` | the members of a chain, and how many of them decide |
 //! | `offer` | what each of several owners brings into a genesis |
 //! | `admins` | the people who may change a chain |
-//! | `payload`, `topic`, `item`, `header`, `vertex`, `tip` | the data of a lane, and places in it |
+//! | `payload`, `topic`, `item`, `header`, `vertex`, `compact_vertex`, `tip` | the data of a lane, and places in it |
 //! | `encoded` | vertices that are read without a copy of their payloads |
 //! | `proposal`, `vote`, `certificate`, `view` | one decision, and the change of a view |
 //! | `outcome`, `merkle`, `receipt` | the outcome of a payload, and its proof |
@@ -26,6 +26,7 @@ mod admins;
 mod certificate;
 mod chain_state;
 mod checkpoint;
+mod compact_vertex;
 mod crypto;
 mod domain;
 mod encoded;
@@ -66,6 +67,7 @@ pub use admins::{AdminPolicy, AdminSignatures, MAX_ADMINS, TooFewAdmins};
 pub use certificate::{Certificate, CertificateError};
 pub use chain_state::{ChainState, Conduct, FULL_REPUTATION, Judged, Leaders};
 pub use checkpoint::{Checkpoint, CheckpointCertificate, CheckpointState};
+pub use compact_vertex::CompactVertex;
 pub use crypto::{PublicKey, Signature, Signer, Verifier};
 pub use domain::Domain;
 pub use encoded::{EncodedPayload, EncodedVertex};
@@ -92,7 +94,7 @@ pub use reconfig::{Approval, Change, ORDER_VALID_MS, Ready, Reconfig, SignedReco
 pub use snapshot::{Snapshot, SnapshotError};
 pub use tip::{Link, Tip};
 pub use topic::{NotATopic, Topic, quoted};
-pub use validators::{Member, PROTOCOL, Parameters, Validators};
+pub use validators::{GENESIS_PROTOCOL, Member, PROTOCOL, PROTOCOL_2, Parameters, Validators};
 pub use version::Version;
 pub use vertex::{CheckedVertex, MAX_BODY, MAX_PAYLOADS, Vertex, VertexError};
 pub use view::{Choice, NewView, Opening, Prepared, Proof, ViewChange, ViewChangeHead};

@@ -28,12 +28,35 @@ pub const MAX_PAYLOADS: usize = 2_048;
 const OVERHEAD: usize = 8 * 1024;
 const PAYLOAD_OVERHEAD: usize = 128;
 
-fn payload_ids(payloads: &[Payload], domain: &Domain) -> Vec<Hash> {
+pub(crate) fn payload_ids(payloads: &[Payload], domain: &Domain) -> Vec<Hash> {
     let of = |payload: &Payload| payload.id(domain.chain_id);
     if mutant!(PayloadIdWithEpoch) {
         return payloads.iter().map(|payload| domain.id("mutant", &of(payload))).collect();
     }
     payloads.iter().map(of).collect()
+}
+
+/// Checks a body against the size limits and the roots in its header. Returns the payload ids.
+pub(crate) fn verify_body(
+    header: &VertexHeader,
+    payloads: &[Payload],
+    items: &[Item],
+    domain: &Domain,
+) -> Result<Vec<Hash>, VertexError> {
+    let bytes: usize = payloads.iter().map(Payload::encoded_len).sum();
+    let fits = bytes + items_bytes(items) <= MAX_BODY && payloads.len() <= MAX_PAYLOADS;
+    if !fits
+        || bytes != header.payload_bytes as usize
+        || !payloads.iter().all(Payload::has_valid_size)
+        || items.len() > MAX_ITEMS
+    {
+        return Err(VertexError::Body);
+    }
+    let ids = payload_ids(payloads, domain);
+    if merkle_root(&ids) != header.payload_root || items_root(items) != header.items_root {
+        return Err(VertexError::Root);
+    }
+    Ok(ids)
 }
 
 /// A signed header with the payloads and items that it names.
@@ -141,22 +164,7 @@ impl CheckedVertex {
             return Err(VertexError::Header);
         }
         let key = author_key(header.author).ok_or(VertexError::Header)?;
-        let bytes: usize = vertex.payloads.iter().map(Payload::encoded_len).sum();
-        let fits =
-            bytes + items_bytes(&vertex.items) <= MAX_BODY && vertex.payloads.len() <= MAX_PAYLOADS;
-        if !fits
-            || bytes != header.payload_bytes as usize
-            || !vertex.payloads.iter().all(Payload::has_valid_size)
-            || vertex.items.len() > MAX_ITEMS
-        {
-            return Err(VertexError::Body);
-        }
-        let payload_ids = payload_ids(&vertex.payloads, domain);
-        if merkle_root(&payload_ids) != header.payload_root
-            || items_root(&vertex.items) != header.items_root
-        {
-            return Err(VertexError::Root);
-        }
+        let payload_ids = verify_body(header, &vertex.payloads, &vertex.items, domain)?;
         if !verifier.verify(key, &header.signing_message(domain), &vertex.signature) {
             return Err(VertexError::Signature);
         }
