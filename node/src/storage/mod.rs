@@ -12,70 +12,47 @@
 //! The first six are the specification's. Numbers in keys are big-endian, values are canonical
 //! borsh. One turn of the engine is one write batch, and batches are written in the order of turns,
 //! so a prefix of them survives a crash. Large vertices lie in files of their own, and their rows
-//! may come with a later turn: see `segments`.
+//! may come with a later turn: see `vertex_files`.
 
-mod archive;
-mod backfill;
-mod background;
-mod entries;
+mod consensus;
+mod db;
 mod error;
-mod evidence;
-mod fetch;
-mod files;
-mod format1;
-mod history;
-mod lanes;
-mod log_format;
-mod manifest;
-mod offline;
-mod options;
-mod page_cache;
-mod power_loss;
-mod proofs;
-mod rebuild;
-mod receipt;
-mod recent;
-mod recover;
-mod restore;
+mod read;
+mod recovery;
 mod retention;
-mod segments;
-mod sizes;
-mod snapshot;
-mod topics;
-mod votes;
-mod wal;
+mod tail;
+mod tools;
+mod transfer;
 
 use crate::{metrics::Metrics, sync::lock};
-pub use backfill::Backfill;
 use borsh::{BorshDeserialize, BorshSerialize};
+pub use consensus::evidence::Counted;
+use consensus::evidence::Listed;
+use consensus::proofs::{Range, Sweep};
+pub use consensus::snapshot::Base;
+use consensus::votes::{
+    CHECKPOINT, MARK, NEW_VIEW, PREPARED, STALE, STATE, SUCCESSOR, VIEW_CHANGE,
+};
 use cretoai_archive::ChainProof;
 use cretoai_consensus::engine::{Execution, Turn, Write};
 use cretoai_types::{
     CheckedVertex, DecodeError, EncodedVertex, Epoch, Hash, Height, NodeId, Outcome, OutcomeLeaf,
     Payload, Record, Sequence, Tip, decode, decode_first, encode, outcome_leaves,
 };
+pub use db::options::{StorageOptions, own_write_buffer};
+use db::options::{cache, db_options, families, family_options};
+pub use db::page_cache::Released;
+pub use db::sizes::Sizes;
 pub use error::StorageError;
 use error::is_locked;
-pub use evidence::Counted;
-use evidence::Listed;
-pub use format1::{Decision, Format1Store};
-pub use history::{Decided, OrderedVertex};
-pub use lanes::VertexMetadata;
-pub use offline::{FamilySize, MAX_FAULTS, Stopped, Verified};
-pub use options::{StorageOptions, own_write_buffer};
-use options::{cache, db_options, families, family_options};
-pub use page_cache::Released;
-pub use power_loss::TornTail;
-use proofs::{Range, Sweep};
-pub use rebuild::{Others, Rebuilt};
-pub use receipt::Receipted;
-pub use restore::{Import, Progress};
+pub use read::history::{Decided, OrderedVertex};
+pub use read::receipt::Receipted;
+use recovery::files;
+pub use recovery::power_loss::TornTail;
+use recovery::wal::SyncMarker;
 pub use retention::Retention;
 use retention::Unfreed;
 use rocksdb::{DB, FlushOptions, IteratorMode, WriteBatch, WriteOptions};
-use segments::{Extent, Segments};
-pub use sizes::Sizes;
-pub use snapshot::Base;
 use std::{
     collections::HashMap,
     path::{Path, PathBuf},
@@ -85,8 +62,13 @@ use std::{
     },
     time::{Duration, Instant},
 };
-use votes::{CHECKPOINT, MARK, NEW_VIEW, PREPARED, STALE, STATE, SUCCESSOR, VIEW_CHANGE};
-use wal::SyncMarker;
+pub use tail::lanes::VertexMetadata;
+use tail::vertex_files::{Extent, VertexFiles};
+pub use tools::format1::{Decision, Format1Store};
+pub use tools::offline::{FamilySize, MAX_FAULTS, Stopped, Verified};
+pub use tools::rebuild::{Others, Rebuilt};
+pub use transfer::backfill::Backfill;
+pub use transfer::restore::{Import, Progress};
 
 const VERTICES: &str = "vertices";
 const EDGES: &str = "edges";
@@ -173,7 +155,7 @@ pub struct Location {
 /// by its number.
 pub const FORMAT: u32 = 5;
 /// The format of a store without such a file, which the release before reads, too.
-const WITHOUT_SEGMENTS: u32 = 4;
+const WITHOUT_VERTEX_FILES: u32 = 4;
 
 /// How long a start waits for another process to release the database.
 const LOCK_PATIENCE: Duration = Duration::from_secs(10);
@@ -186,14 +168,14 @@ pub struct Storage {
     db: DB,
     path: PathBuf,
     metrics: Arc<Metrics>,
-    segments: Segments,
+    vertex_files: VertexFiles,
     /// Whether rows may be in memory alone, and not in the log. It is held during each write.
     unlogged: Mutex<bool>,
     sync_marker: SyncMarker,
     /// The records since the newest kept proof; nothing until they are counted.
     range: Mutex<Option<Range>>,
     sweep: Mutex<Sweep>,
-    states: Mutex<snapshot::States>,
+    states: Mutex<consensus::snapshot::States>,
     /// The second of the chain's time before which `recent` has no rows.
     forgotten: AtomicU64,
     /// Held by whoever moves the place at which the records begin.
@@ -226,9 +208,9 @@ impl Storage {
         metrics: Arc<Metrics>,
     ) -> Result<Self, StorageError> {
         Format1Store::refuse(path)?;
-        power_loss::recover(path)?;
+        recovery::power_loss::recover(path)?;
         let found = files::look(path)?;
-        background::start();
+        db::background::start();
         let mut db_options = db_options(options);
         db_options.create_if_missing(found == files::Found::Nothing);
         db_options.create_missing_column_families(found.is_new());
@@ -249,13 +231,13 @@ impl Storage {
             }
         };
         let mut storage = Self::of(db, path, metrics);
-        storage.segments.full = options.write_buffer_bytes as u64 / 4;
+        storage.vertex_files.full = options.write_buffer_bytes as u64 / 4;
         storage.check_files()?;
         storage.upgrade(&cache)?;
         let storage = storage.of_this_format()?;
         storage.compress_quickly()?;
         storage.flush_places_early(options)?;
-        storage.open_segments()?;
+        storage.open_vertex_files()?;
         storage.open_topics()?;
         if let Some(base) = storage.base()? {
             storage.pruned.store(base.sequence.0, Ordering::Relaxed);
@@ -271,7 +253,7 @@ impl Storage {
             db,
             path: path.to_owned(),
             metrics,
-            segments: Segments::of(path),
+            vertex_files: VertexFiles::of(path),
             unlogged: Mutex::default(),
             sync_marker: SyncMarker::of(path),
             range: Mutex::new(None),
@@ -391,7 +373,7 @@ impl Storage {
         // A snapshot deletes vertices, so all rows before and after it keep their order.
         self.write_waiting()?;
         self.commit(self.batch(turn)?, turn.sync)?;
-        self.free_segments(&pruning)
+        self.free_vertex_files(&pruning)
     }
 
     /// Writes a turn of a node that copies old records and signs nothing. Without the log, each byte

@@ -6,8 +6,8 @@
 //! no other node may have them any more for a repair.
 
 use super::{
-    CONSENSUS, Location, PAYLOADS, Storage, StorageError, VERTICES, lanes::slot_of, snapshot::Base,
-    votes::STATE,
+    CONSENSUS, Location, PAYLOADS, Storage, StorageError, VERTICES, consensus::snapshot::Base,
+    consensus::votes::STATE, tail::lanes::slot_of,
 };
 use crate::sync::lock;
 use cretoai_types::{ChainState, Genesis, Hash, Height, NodeId, Outcome, Sequence, encode};
@@ -83,7 +83,7 @@ impl Storage {
         if let Some(limit) = retention.bytes {
             self.free_tables(limit)?;
         }
-        self.free_segments(&lock(&self.pruning))?;
+        self.free_vertex_files(&lock(&self.pruning))?;
         Ok(more)
     }
 

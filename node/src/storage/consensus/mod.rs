@@ -1,0 +1,7 @@
+//! The `consensus` column family: votes, certificates, evidence, snapshots and the restart state.
+
+pub(super) mod evidence;
+pub(super) mod proofs;
+pub(super) mod recover;
+pub(super) mod snapshot;
+pub(super) mod votes;

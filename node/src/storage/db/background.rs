@@ -1,0 +1,60 @@
+//! RocksDB's threads for flushes and compactions.
+//!
+//! Their work comes in bursts and can wait for seconds, and a decision cannot. The rule: on busy
+//! processors they yield to the node's other threads, but still get a share. With RocksDB's own
+//! lowest priority they would get none, until writes have to stop for them.
+
+use rocksdb::Env;
+use std::{sync::Once, thread};
+
+/// How much nicer these threads are than the node. A flush has seconds until writes need its
+/// memory, and a compaction has as long as 16 flushes take.
+const FLUSHES: i32 = 5;
+const COMPACTIONS: i32 = 15;
+
+/// Starts them, before the first database of this process would. A thread is as nice as the one
+/// that starts it.
+pub(in crate::storage) fn start() {
+    static STARTED: Once = Once::new();
+    STARTED.call_once(|| {
+        let start = || -> anyhow::Result<()> {
+            let mut env = Env::new()?;
+            rustix::process::nice(FLUSHES)?;
+            env.set_high_priority_background_threads(1);
+            rustix::process::nice(COMPACTIONS - FLUSHES)?;
+            env.set_background_threads(1);
+            Ok(())
+        };
+        if let Ok(Ok(Err(error))) = thread::Builder::new().spawn(start).map(|it| it.join()) {
+            tracing::warn!(
+                %error,
+                "cannot lower the priority of flushes and compactions; they may delay decisions"
+            );
+        }
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::start;
+    use rustix::process::{Pid, getpriority_process};
+    use std::fs;
+
+    #[test]
+    fn flushes_and_compactions_yield_and_the_caller_does_not() {
+        let own = getpriority_process(None).unwrap();
+        start();
+        let nice_of = |name: &str| {
+            let mut threads = fs::read_dir("/proc/self/task").unwrap().map(|it| it.unwrap());
+            let comm = |it: &fs::DirEntry| fs::read_to_string(it.path().join("comm"));
+            let found = threads.find(|it| comm(it).is_ok_and(|comm| comm.trim() == name)).unwrap();
+            let id = found.file_name().to_string_lossy().parse().unwrap();
+            getpriority_process(Pid::from_raw(id)).unwrap()
+        };
+        assert_eq!(nice_of("rocksdb:high"), (own + 5).min(19));
+        assert_eq!(nice_of("rocksdb:low"), (own + 15).min(19));
+        assert_eq!(getpriority_process(None).unwrap(), own);
+    }
+}

@@ -1,0 +1,6 @@
+//! RocksDB itself: its options, background threads, page cache use and size.
+
+pub(super) mod background;
+pub(super) mod options;
+pub(super) mod page_cache;
+pub(super) mod sizes;
