@@ -14,6 +14,8 @@
 //! | `address`, `options` | base URLs, and the settings of a client |
 //! | `connector`, `proxy`, `tls` | connections: proxies, CAs and client certificates |
 //! | `backoff` | `Retry-After` |
+//! | `race` | hedged requests |
+//! | `submission` | a payload with its key and validity |
 //! | `client` | several servers, and the rule of retrying |
 //! | `signed_point` | points in the history of chains that a quorum signed, and the servers that lack them |
 //! | `events` | a stream of records |
@@ -29,21 +31,25 @@ mod events;
 mod key;
 mod options;
 mod proxy;
+mod race;
 mod server;
 mod signed_point;
+mod submission;
 mod text;
 mod tls;
 
 pub use address::redacted;
 pub use agree::agree;
-pub use client::{Client, Naming, Rule, Submission, encoded, race};
+pub use client::Client;
 pub use connector::{Connector, Transport};
 pub use events::{Event, Events};
 pub use key::idempotency_key;
 pub use options::Options;
 pub use proxy::Proxies;
+pub use race::{Rule, race};
 pub use server::{Answer, Credentials, Error, Server};
 pub use signed_point::SignedPoint;
+pub use submission::{Naming, Submission, encoded};
 pub use text::decode_text;
 pub use tls::{CaVerifier, Identity, tls_config};
 

@@ -1,0 +1,243 @@
+#![allow(clippy::unwrap_used)]
+
+use super::*;
+use crate::Naming;
+use cretoai_types::{Hash, Sequence};
+use std::{
+    io::{Read, Write},
+    net::TcpListener,
+    sync::mpsc,
+};
+
+/// A server that answers each connection with the next of these texts, and reports the
+/// requests.
+fn server(answers: Vec<&'static str>) -> (String, mpsc::Receiver<String>) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = format!("http://{}", listener.local_addr().unwrap());
+    let (sender, receiver) = mpsc::channel();
+    std::thread::spawn(move || {
+        for answer in answers {
+            let (mut socket, _) = listener.accept().unwrap();
+            let mut request = vec![0; 4_096];
+            let mut length = socket.read(&mut request).unwrap();
+            while request.starts_with(b"POST") && !request[..length].ends_with(b"hello") {
+                length += socket.read(&mut request[length..]).unwrap();
+            }
+            sender.send(String::from_utf8_lossy(&request[..length]).into_owned()).unwrap();
+            socket.write_all(answer.as_bytes()).unwrap();
+        }
+    });
+    (address, receiver)
+}
+
+const FINAL: &str = "HTTP/1.1 200 OK\r\nContent-Length: 29\r\nConnection: close\r\n\r\n\
+                     {\"id\":\"aa\", \"status\":\"final\"}";
+const BUSY: &str = "HTTP/1.1 503 Busy\r\nContent-Length: 2\r\nConnection: close\r\n\r\n{}";
+
+fn client(servers: &[String]) -> Client {
+    Client::new(servers, &Credentials::default()).unwrap()
+}
+
+fn submission() -> Submission {
+    let naming = Naming { key: [7; 16], valid_until_ms: 1 };
+    Submission { data: Bytes::from_static(b"hello"), topic: Some("a b".into()), naming }
+}
+
+#[tokio::test]
+async fn the_same_bytes_and_name_go_to_the_next_server_when_one_fails() {
+    // No server listens at the first address.
+    let nobody = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let (busy, first) = server(vec![BUSY]);
+    let (good, second) = server(vec![FINAL]);
+    let client = client(&[format!("http://{nobody}"), busy, good]);
+    let limit = Duration::from_secs(20);
+    let told = client.submit(&submission(), true, limit).await.unwrap();
+    assert!(told.is_final(), "{told:?}");
+    let (first, second) = (first.recv().unwrap(), second.recv().unwrap());
+    let after_host = |request: &str| {
+        let lines = request.lines().filter(|line| !line.to_lowercase().starts_with("host"));
+        lines.collect::<Vec<&str>>().join("\n")
+    };
+    assert_eq!(after_host(&first), after_host(&second));
+    assert!(first.contains("topic=a%20b"), "{first}");
+    assert!(first.to_lowercase().contains(&format!("idempotency-key: {}", "07".repeat(16))));
+    assert!(first.ends_with("hello"), "{first}");
+}
+
+#[tokio::test]
+async fn a_payload_stays_pending_when_no_server_can_answer_any_more() {
+    let pending = "HTTP/1.1 202 Accepted\r\nContent-Length: 31\r\nConnection: close\r\n\r\n\
+                   {\"id\":\"aa\", \"status\":\"pending\"}";
+    // Nobody listens after the last of these answers.
+    let (address, _requests) = server(vec![pending, BUSY]);
+    let limit = Duration::from_secs(2);
+    let told = client(&[address]).submit(&submission(), true, limit).await.unwrap();
+    assert!(!told.is_final(), "{told:?}");
+}
+
+#[tokio::test]
+async fn a_refusal_that_will_not_change_is_told_at_once() {
+    let refusal = "HTTP/1.1 404 Not Found\r\nContent-Length: 4\r\nConnection: close\r\n\r\nnone";
+    let (address, _requests) = server(vec![refusal]);
+    let answer = client(&[address]).get("/v1/payloads/x").await.unwrap();
+    assert_eq!(answer.status, 404);
+    assert!(answer.success().unwrap_err().to_string().contains("none"));
+}
+
+#[tokio::test]
+async fn a_large_answer_takes_its_time_over_a_slow_link() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = format!("http://{}", listener.local_addr().unwrap());
+    std::thread::spawn(move || {
+        // A second request gets no answer.
+        let (mut socket, _) = listener.accept().unwrap();
+        assert_ne!(socket.read(&mut [0; 4_096]).unwrap(), 0);
+        socket.write_all(b"HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n").unwrap();
+        for part in [b"a", b"b", b"c"] {
+            std::thread::sleep(ANSWER * 2 / 5);
+            socket.write_all(part).unwrap();
+        }
+    });
+    let answer = client(&[address]).get("/v1/receipts/aa").await.unwrap();
+    assert_eq!(&answer.body[..], b"abc");
+}
+
+#[tokio::test]
+async fn a_large_payload_takes_its_time_over_a_slow_link() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = format!("http://{}", listener.local_addr().unwrap());
+    std::thread::spawn(move || {
+        // A second request gets no answer.
+        let (mut socket, _) = listener.accept().unwrap();
+        let (mut request, mut part) = (Vec::new(), [0; 4_096]);
+        while !request.ends_with(b"hello") {
+            let read = socket.read(&mut part).unwrap();
+            assert_ne!(read, 0);
+            request.extend_from_slice(&part[..read]);
+        }
+        std::thread::sleep(ANSWER + Duration::from_secs(1));
+        socket.write_all(FINAL.as_bytes()).unwrap();
+    });
+    let data = [vec![0; 100_000], b"hello".to_vec()].concat().into();
+    let large = Submission { data, ..submission() };
+    let told = client(&[address]).submit(&large, true, Duration::from_secs(20)).await.unwrap();
+    assert!(told.is_final(), "{told:?}");
+}
+
+#[tokio::test]
+async fn an_answer_that_breaks_off_is_asked_for_elsewhere() {
+    let (broken, _first) = server(vec!["HTTP/1.1 200 OK\r\nContent-Length: 29\r\n\r\n{"]);
+    let (good, _second) = server(vec![FINAL]);
+    let answer = client(&[broken, good]).get("/v1/payloads/aa").await.unwrap();
+    assert_eq!(answer.body.len(), 29);
+}
+
+#[tokio::test]
+async fn a_broken_stream_is_taken_up_after_the_last_record() {
+    let one = "HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\nConnection: close\r\n\r\n\
+               id: 7\nevent: record\ndata: seven\n\n: alive\n\nid: 8\n\nid: 9\nevent: rec";
+    let two = "HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\nConnection: close\r\n\r\n\
+               id: 9\nevent: record\ndata: nine\n\nevent: end\ndata: {}\n\n";
+    let (address, requests) = server(vec![one, two]);
+    let mut taken = Vec::new();
+    let take = |data: &str| {
+        taken.push(data.to_owned());
+        Ok::<bool, Error>(taken.len() < 2)
+    };
+    client(&[address]).follow(Some(7), Some("a&b"), take).await.unwrap();
+    assert_eq!(taken, ["seven", "nine"]);
+    let request = requests.recv().unwrap();
+    assert!(request.starts_with("GET /v1/stream?from=7&topic=a%26b "), "{request}");
+    assert!(requests.recv().unwrap().starts_with("GET /v1/stream?from=9"));
+}
+
+#[tokio::test]
+async fn a_stream_is_not_taken_up_in_another_history() {
+    let record = |sequence: u64, hash: &str| {
+        format!(
+            "id: {sequence}\nevent: record\ndata: {{\"sequence\":{sequence},\"epoch\":0,\
+             \"chainHash\":\"{hash}\",\"timeMs\":1,\"payloads\":[]}}\n\n"
+        )
+    };
+    let both = record(7, "a") + &record(8, "b");
+    let head = "HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\nConnection: close";
+    let stream = |body: String| -> &'static str { format!("{head}\r\n\r\n{body}").leak() };
+    let streams = [record(7, "a"), both, record(8, "c")].map(stream).to_vec();
+    let (address, _requests) = server(streams);
+    let mut taken = 0;
+    let take = |_: &str| {
+        taken += 1;
+        Ok::<bool, Error>(true)
+    };
+    let error = client(&[address]).follow(Some(7), None, take).await.unwrap_err();
+    assert!(matches!(error, Error::RolledBack { .. }), "{error}");
+    assert_eq!(taken, 2, "no record comes twice");
+}
+
+#[tokio::test]
+async fn a_reader_of_a_wrong_address_is_told_so() {
+    let nobody = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let mut hasty = client(&[format!("http://{nobody}")]);
+    hasty.patience = Duration::from_millis(300);
+    let follow = hasty.follow(Some(7), None, |_| Ok::<bool, Error>(true));
+    let told = tokio::time::timeout(Duration::from_secs(20), follow).await;
+    assert!(matches!(told.unwrap(), Err(Error::Broken { .. })));
+}
+
+/// An answer with this body. The client reads it until the server closes the connection.
+fn told(body: &str) -> &'static str {
+    format!("HTTP/1.1 200 OK\r\nConnection: close\r\n\r\n{body}").leak()
+}
+
+#[tokio::test]
+async fn a_server_that_rolled_back_gives_way_to_one_that_has_the_known_history() {
+    let known =
+        SignedPoint { chain_id: Hash([1; 32]), sequence: Sequence(7), chain_hash: Hash([2; 32]) };
+    let status = |sequence: u64| {
+        told(&format!(
+            r#"{{"chainId":"{}","sequence":{sequence},"name":"","keyFingerprint":"","epoch":0,
+            "role":"Validator","view":0,"chainHash":"","timeMs":0,"peers":[],"recent":[],
+            "version":"","ready":true,"waitingFor":""}}"#,
+            known.chain_id
+        ))
+    };
+    let record = |hash: Hash| {
+        told(&format!(
+            r#"{{"records":[{{"sequence":7,"epoch":0,"chainHash":"{hash}","timeMs":1,
+            "payloads":[]}}],"next":8}}"#
+        ))
+    };
+    let (behind, _behind) = server(vec![status(6)]);
+    let (other, _other) = server(vec![status(7), record(Hash([3; 32]))]);
+    let (good, requests) = server(vec![status(9), record(known.chain_hash), FINAL, FINAL]);
+    let mut cautious = client(&[behind, other, good]).expecting(vec![known]);
+    // The client makes no second try while the first one runs, even on a busy machine.
+    cautious.again = Duration::from_secs(20);
+    for _ in 0..2 {
+        assert_eq!(cautious.get("/v1/payloads/aa").await.unwrap().status, 200);
+    }
+    let asked: Vec<String> = requests.try_iter().collect();
+    let asked: Vec<&str> = asked.iter().filter_map(|request| request.split(' ').nth(1)).collect();
+    let records = "/v1/records?from=7&limit=1";
+    assert_eq!(asked, ["/v1/status", records, "/v1/payloads/aa", "/v1/payloads/aa"]);
+
+    // A signed point of one chain does not concern the servers of another chain.
+    let (elsewhere, _elsewhere) = server(vec![status(1), FINAL]);
+    let of_another = SignedPoint { chain_id: Hash([9; 32]), ..known };
+    let cautious = client(&[elsewhere]).expecting(vec![of_another]);
+    assert_eq!(cautious.get("/v1/payloads/aa").await.unwrap().status, 200);
+}
+
+#[test]
+fn only_another_server_may_have_a_better_certificate() {
+    let [one, other] = ["https://a", "https://b"].map(str::to_owned);
+    let refused = Error::Untrusted { server: one.clone(), reason: String::new() };
+    assert!(!client(std::slice::from_ref(&one)).may_pass(&refused));
+    assert!(client(&[one, other]).may_pass(&refused));
+}
+
+#[test]
+fn a_client_needs_a_server() {
+    let none = Client::new(&[], &Credentials::default());
+    assert!(matches!(none, Err(Error::NoServer)));
+}

@@ -1,0 +1,85 @@
+//! A payload as a client submits it.
+
+use crate::{
+    OCTETS,
+    server::{Error, request},
+};
+use bytes::Bytes;
+use cretoai_types::Payload;
+use hyper::{
+    Method, Request,
+    header::{CONTENT_TYPE, HeaderName},
+};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
+const VALID_UNTIL: HeaderName = HeaderName::from_static("valid-until");
+
+/// The name of a payload, and the time until which it may execute. Both are part of its id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Naming {
+    /// The idempotency key.
+    pub key: [u8; 16],
+    /// Unix milliseconds.
+    pub valid_until_ms: u64,
+}
+
+impl Naming {
+    /// The name and time of a payload.
+    #[must_use]
+    pub const fn of(payload: &Payload) -> Self {
+        Self { key: payload.key, valid_until_ms: payload.valid_until_ms }
+    }
+
+    /// A new random name, for a payload that may execute within this time.
+    #[must_use]
+    pub fn valid_for(time: Duration) -> Self {
+        let until = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default() + time;
+        let valid_until_ms = u64::try_from(until.as_millis()).unwrap_or(u64::MAX);
+        Self { key: rand::random(), valid_until_ms }
+    }
+
+    /// From now until the payload can no longer execute.
+    #[must_use]
+    pub fn time_left(&self) -> Duration {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        Duration::from_millis(self.valid_until_ms).saturating_sub(now)
+    }
+}
+
+/// A payload as it is sent, the same in every try.
+#[derive(Clone, Debug)]
+pub struct Submission {
+    /// The bytes.
+    pub data: Bytes,
+    /// The topic under which it is filed.
+    pub topic: Option<String>,
+    /// Its name and time.
+    pub naming: Naming,
+}
+
+impl Submission {
+    /// The request that submits it and waits for its outcome at most `wait`.
+    ///
+    /// # Errors
+    /// There is none: every text has a form in a query.
+    pub fn request(&self, wait: Duration) -> Result<Request<Bytes>, Error> {
+        let mut path = format!("/v1/payloads?wait={}", wait.as_millis());
+        if let Some(topic) = &self.topic {
+            path += &format!("&topic={}", encoded(topic));
+        }
+        let (key, until) = (hex::encode(self.naming.key), self.naming.valid_until_ms.to_string());
+        let headers = [
+            (CONTENT_TYPE, OCTETS),
+            (IDEMPOTENCY_KEY, key.as_str()),
+            (VALID_UNTIL, until.as_str()),
+        ];
+        request(Method::POST, &path, &headers, self.data.clone())
+    }
+}
+
+/// Text as a path or a query carries it.
+pub fn encoded(text: &str) -> impl std::fmt::Display {
+    utf8_percent_encode(text, NON_ALPHANUMERIC)
+}
