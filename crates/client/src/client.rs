@@ -8,6 +8,7 @@ use crate::{
     OCTETS, Options, SignedPoint,
     api::PayloadStatus,
     backoff::Backoff,
+    coalesce::{Coalesced, Coalescer, Destination},
     race::{PAUSE, Rule, race},
     server::{Answer, Credentials, Error, JSON, Server, foreign, is_passing, media_type, request},
     signed_point::meet,
@@ -45,12 +46,33 @@ fn sending(request: &Request<Bytes>) -> Duration {
     Duration::from_millis(request.body().len() as u64 / SLOW)
 }
 
+/// The body of a response: still to be read, or taken from the response to a batch.
+enum Received {
+    Streaming(Incoming),
+    Whole(Bytes),
+}
+
+/// A submission that may go in a batch, and how long the server waits for its outcome.
+type Batchable<'a> = Option<(&'a Submission, Duration)>;
+
 /// Whether a success has a content type that no route of the API sends, as a sign-in page has.
 fn is_foreign(request: &Request<Bytes>, response: &Response<Incoming>) -> bool {
     let is_known = |found: &str| [OCTETS, "application/json", "text/event-stream"].contains(&found);
     request.uri().path().starts_with("/v1/")
         && response.status().is_success()
         && media_type(response.headers()).is_some_and(|found| !is_known(&found))
+}
+
+/// Reads the rest of a response.
+async fn finish(server: &Server, response: Response<Received>) -> Result<Answer, Error> {
+    let (head, body) = response.into_parts();
+    match body {
+        Received::Streaming(body) => server.finish(Response::from_parts(head, body), ANSWER).await,
+        Received::Whole(body) => {
+            let server = server.shared_address();
+            Ok(Answer { server, status: head.status, headers: head.headers, body })
+        }
+    }
 }
 
 /// Servers of one chain: nodes, gateways, or a Service before them.
@@ -68,6 +90,7 @@ pub struct Client {
     /// Called once in each long wait for a server.
     tell: fn(&Error),
     has_told: Arc<AtomicBool>,
+    coalescer: Option<Arc<Coalescer>>,
 }
 
 impl Client {
@@ -100,6 +123,7 @@ impl Client {
             met,
             tell: |_| {},
             has_told: Arc::default(),
+            coalescer: options.coalescing.then(|| Coalescer::new(|batch| ANSWER + sending(batch))),
         })
     }
 
@@ -159,23 +183,48 @@ impl Client {
         first: usize,
         nth: usize,
         request: &Request<Bytes>,
+        batchable: Batchable<'_>,
         backoff: &Backoff,
-    ) -> Result<(usize, Response<Incoming>), Error> {
+    ) -> Result<(usize, Response<Received>), Error> {
         let (at, server) = self.server(first, nth).ok_or(Error::NoServer)?;
         if backoff.is_waiting(at) {
             // The race moves on by itself, and keeps the response that asked for the delay.
             return std::future::pending().await;
         }
         self.meet(at, server).await?;
-        let response =
-            server.begin(request.clone(), ANSWER.max(self.again) + sending(request)).await?;
+        let response = self.send(at, server, request, batchable).await?;
         if is_passing(response.status()) {
             backoff.note(at, response.headers());
         }
+        Ok((at, response))
+    }
+
+    /// Sends a request, or its payload in a batch.
+    async fn send(
+        &self,
+        at: usize,
+        server: &Server,
+        request: &Request<Bytes>,
+        batchable: Batchable<'_>,
+    ) -> Result<Response<Received>, Error> {
+        let limit = ANSWER.max(self.again) + sending(request);
+        let (server, authorization) = server.with_current_token(limit).await?;
+        let _in_flight = match self.coalescer.as_ref().zip(batchable) {
+            Some((coalescer, (submission, wait))) => {
+                let destination = Destination { server: at, wait, authorization };
+                match coalescer.submit(&server, destination, submission).await {
+                    Coalesced::Response(response) => return Ok(response?.map(Received::Whole)),
+                    Coalesced::Alone(in_flight) => in_flight,
+                }
+            }
+            None => None,
+        };
+        // Boxed, so that attempts in a batch do not carry its size.
+        let response = Box::pin(server.begin(request.clone(), limit)).await?;
         if is_foreign(request, &response) {
             return Err(foreign(server.address(), response.headers()));
         }
-        Ok((at, response))
+        Ok(response.map(Received::Streaming))
     }
 
     /// Tries a request by the rule. A server that answers `pending` works, so the next try goes to
@@ -184,8 +233,10 @@ impl Client {
         &self,
         request: &Request<Bytes>,
         limit: Duration,
-        pending: impl Fn(&Answer) -> bool,
+        batchable: Batchable<'_>,
     ) -> Result<Answer, Error> {
+        let waits = batchable.is_some_and(|(_, wait)| !wait.is_zero());
+        let pending = |answer: &Answer| waits && answer.status == StatusCode::ACCEPTED;
         let until = Instant::now() + limit;
         let rule = Rule {
             again: self.again + sending(request),
@@ -197,10 +248,10 @@ impl Client {
         loop {
             let (first, since) = (self.first.load(Ordering::Relaxed), Instant::now());
             let ask = |nth| async move {
-                let told = self.attempt(first, nth, request, backoff).await;
+                let told = self.attempt(first, nth, request, batchable, backoff).await;
                 told.inspect_err(|error| self.failed(since, error))
             };
-            let stays = |told: &Result<(usize, Response<Incoming>), Error>| match told {
+            let stays = |told: &Result<(usize, Response<Received>), Error>| match told {
                 Ok((_, answer)) => !is_passing(answer.status()),
                 Err(Error::Form { .. }) if self.servers.len() == 1 => true,
                 Err(error) => !self.may_pass(error),
@@ -209,7 +260,7 @@ impl Client {
                 let server = self.server(first, 0).map_or("", |(_, server)| server.address());
                 Err(Error::Silent { server: server.to_owned(), limit })
             };
-            let ends = |told: &Result<(usize, Response<Incoming>), Error>| {
+            let ends = |told: &Result<(usize, Response<Received>), Error>| {
                 stays(told) || backoff.outlasts(until)
             };
             let told = race(rule, until, ask, ends).await.unwrap_or_else(silent);
@@ -223,7 +274,7 @@ impl Client {
             let (_, server) = self.server(at, 0).ok_or(Error::NoServer)?;
             // No other server is asked meanwhile. Over a slow link, a large answer would otherwise
             // come several times at once.
-            let answer = match server.finish(answer, ANSWER).await {
+            let answer = match finish(server, answer).await {
                 Err(error) if error.is_passing() && Instant::now() < until => {
                     self.first.store(at + 1, Ordering::Relaxed);
                     sleep(PAUSE).await;
@@ -248,7 +299,7 @@ impl Client {
     /// # Errors
     /// No server answers.
     pub async fn get(&self, path: &str) -> Result<Answer, Error> {
-        self.call(&request(Method::GET, path, &[], Bytes::new())?, self.patience, |_| false).await
+        self.call(&request(Method::GET, path, &[], Bytes::new())?, self.patience, None).await
     }
 
     /// Asks for a path, as JSON.
@@ -256,7 +307,7 @@ impl Client {
     /// # Errors
     /// No server answers.
     pub async fn get_json(&self, path: &str) -> Result<Answer, Error> {
-        self.call(&request(Method::GET, path, &JSON, Bytes::new())?, self.patience, |_| false).await
+        self.call(&request(Method::GET, path, &JSON, Bytes::new())?, self.patience, None).await
     }
 
     /// Posts a body that is not idempotent, such as one for the intake. It goes to the next server
@@ -267,11 +318,14 @@ impl Client {
     pub async fn post(&self, path: &str, content_type: &str, body: Bytes) -> Result<Answer, Error> {
         let request = request(Method::POST, path, &[(CONTENT_TYPE, content_type)], body)?;
         let limit = self.patience + sending(&request);
-        Self { again: limit, ..self.clone() }.call(&request, limit, |_| false).await
+        Self { again: limit, ..self.clone() }.call(&request, limit, None).await
     }
 
     /// Submits a payload until its outcome is known or `limit` is over; then it is pending. With
     /// `wait` false the answer comes when a server has taken the payload in.
+    ///
+    /// Concurrent calls on a client and its clones share batch requests, unless
+    /// [`Options::coalescing`] is off. Each keeps its own result, limit and retries.
     ///
     /// # Errors
     /// No server answers, or the payload is refused.
@@ -281,8 +335,7 @@ impl Client {
         wait: bool,
         limit: Duration,
     ) -> Result<PayloadStatus, Error> {
-        let request = submission.request(if wait { WAIT } else { Duration::ZERO })?;
-        let pending = |answer: &Answer| wait && answer.status == StatusCode::ACCEPTED;
-        self.call(&request, limit, pending).await?.json()
+        let wait = if wait { WAIT } else { Duration::ZERO };
+        self.call(&submission.request(wait)?, limit, Some((submission, wait))).await?.json()
     }
 }

@@ -16,6 +16,7 @@
 //! | `backoff` | `Retry-After` |
 //! | `race` | hedged requests |
 //! | `submission` | a payload with its key and validity |
+//! | `coalesce` | concurrent submissions in batch requests |
 //! | `client` | several servers, and the rule of retrying |
 //! | `signed_point` | points in the history of chains that a quorum signed, and the servers that lack them |
 //! | `events` | a stream of records |
@@ -26,6 +27,7 @@ mod agree;
 pub mod api;
 mod backoff;
 mod client;
+mod coalesce;
 mod connector;
 mod events;
 mod key;

@@ -20,6 +20,7 @@ pub struct Options {
     pub(crate) identity: Option<Identity>,
     pub(crate) token_source: Option<TokenSource>,
     pub(crate) connect_timeout: Duration,
+    pub(crate) coalescing: bool,
 }
 
 impl std::fmt::Debug for Options {
@@ -38,6 +39,7 @@ impl Options {
             identity: None,
             token_source: None,
             connect_timeout: CONNECT,
+            coalescing: true,
         }
     }
 
@@ -67,6 +69,13 @@ impl Options {
     #[must_use]
     pub fn connect_timeout(self, connect_timeout: Duration) -> Self {
         Self { connect_timeout, ..self }
+    }
+
+    /// Whether concurrent calls of [`Client::submit`](crate::Client::submit) share batch requests.
+    /// The default is true.
+    #[must_use]
+    pub fn coalescing(self, coalescing: bool) -> Self {
+        Self { coalescing, ..self }
     }
 }
 

@@ -28,7 +28,9 @@ pub async fn race<T, F: Future<Output = T>>(
     stays: impl Fn(&T) -> bool,
 ) -> Option<T> {
     let mut tries = FuturesUnordered::new();
-    let (mut begun, mut next, mut newest) = (0_usize, Instant::now(), None);
+    // A timer would delay the first attempt by up to a millisecond.
+    tries.push(ask(0));
+    let (mut begun, mut next, mut newest) = (1_usize, Instant::now() + rule.again, None);
     loop {
         tokio::select! {
             biased;
@@ -40,7 +42,7 @@ pub async fn race<T, F: Future<Output = T>>(
                 let round = begun.is_multiple_of(rule.servers.max(1));
                 next = next.min(Instant::now() + if round { PAUSE } else { Duration::ZERO });
             }
-            () = sleep_until(next), if begun == 0 || next < until => {
+            () = sleep_until(next), if next < until => {
                 let rounds = u32::try_from(begun / rule.servers.max(1)).unwrap_or(u32::MAX);
                 tries.push(ask(begun));
                 begun += 1;

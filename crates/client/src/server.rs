@@ -27,7 +27,7 @@ use hyper_util::{
     rt::{TokioExecutor, TokioTimer},
 };
 use serde::de::DeserializeOwned;
-use std::{error::Error as StdError, io, net::IpAddr, sync::Arc, time::Duration};
+use std::{borrow::Cow, error::Error as StdError, io, net::IpAddr, sync::Arc, time::Duration};
 use tokio::time::timeout;
 
 /// How long sent bytes may stay unconfirmed by the other side.
@@ -403,6 +403,26 @@ impl Server {
         Arc::clone(&self.base)
     }
 
+    /// The `Authorization` header of the next request.
+    async fn authorization(&self, limit: Duration) -> Result<Option<HeaderValue>, Error> {
+        let Some(source) = &self.token_source else { return Ok(self.authorization.clone()) };
+        let token = timeout(limit, source()).await.unwrap_or_else(|late| Err(late.into()));
+        bearer(&token.map_err(|error| Error::Request(format!("no token: {error}")))?).map(Some)
+    }
+
+    /// If there is a token source: its current token, and this server with that token fixed.
+    pub(crate) async fn with_current_token(
+        &self,
+        limit: Duration,
+    ) -> Result<(Cow<'_, Self>, Option<HeaderValue>), Error> {
+        if self.token_source.is_none() {
+            return Ok((Cow::Borrowed(self), None));
+        }
+        let token = self.authorization(limit).await?;
+        let fixed = Self { authorization: token.clone(), token_source: None, ..self.clone() };
+        Ok((Cow::Owned(fixed), token))
+    }
+
     /// Sends a request whose URI is a path, and gives the answer as soon as its head is there.
     pub(crate) async fn begin(
         &self,
@@ -416,12 +436,8 @@ impl Server {
             .map_err(|error: hyper::http::uri::InvalidUri| Error::Request(error.to_string()))?;
         let agent = concat!("cretoai/", env!("CARGO_PKG_VERSION"));
         head.headers.insert(USER_AGENT, HeaderValue::from_static(agent));
-        if let Some(source) = &self.token_source {
-            let token = timeout(limit, source()).await.unwrap_or_else(|late| Err(late.into()));
-            let token = token.map_err(|error| Error::Request(format!("no token: {error}")))?;
-            head.headers.insert(AUTHORIZATION, bearer(&token)?);
-        } else if let Some(value) = &self.authorization {
-            head.headers.insert(AUTHORIZATION, value.clone());
+        if let Some(value) = self.authorization(limit).await? {
+            head.headers.insert(AUTHORIZATION, value);
         }
         if let Some(value) = &self.proxy_authorization {
             head.headers.insert(PROXY_AUTHORIZATION, value.clone());
