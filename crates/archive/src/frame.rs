@@ -5,7 +5,10 @@
 //! [`MAX_FRAME`] for one.
 
 use borsh::{BorshDeserialize, BorshSerialize};
-use cretoai_types::{CheckpointCertificate, DecodeError, Outcome, Record, Vertex, decode, encode};
+use cretoai_types::{
+    CheckpointCertificate, CompactVertex, DecodeError, Item, Outcome, Payload, Record, Vertex,
+    VertexHeader, decode, encode,
+};
 
 /// The largest encoding of a frame, in bytes. A vertex has at most 256 KiB of payloads, 2,048
 /// outcomes and its header; a record fits a frame of the peers' protocol.
@@ -22,6 +25,19 @@ pub struct OrderedVertex {
     pub outcomes: Vec<Outcome>,
 }
 
+/// A vertex as a record ordered it, without its signature.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct UnsignedVertex {
+    /// The header.
+    pub header: VertexHeader,
+    /// The payloads, in execution order.
+    pub payloads: Vec<Payload>,
+    /// The system items.
+    pub items: Vec<Item>,
+    /// The outcomes of its payloads, in order.
+    pub outcomes: Vec<Outcome>,
+}
+
 /// A piece of an archive.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub enum Frame {
@@ -32,6 +48,9 @@ pub enum Frame {
     /// The checkpoint after the record, if the node keeps one. A restored node serves receipts with
     /// it.
     Checkpoint(Box<CheckpointCertificate>),
+    /// The next vertex of the record, without its signature. Only the certified chain hash proves
+    /// it. Readers that know only protocol 1 reject this frame.
+    Unsigned(Box<UnsignedVertex>),
 }
 
 /// The bytes hold no frames.
@@ -49,6 +68,42 @@ pub enum FrameError {
 }
 
 impl Frame {
+    /// The frame for a vertex with or without a signature.
+    #[must_use]
+    pub fn of_vertex(vertex: CompactVertex, outcomes: Vec<Outcome>) -> Self {
+        let CompactVertex { header, signature, payloads, items } = vertex;
+        match signature {
+            Some(signature) => {
+                let vertex = Vertex { header, signature, payloads, items };
+                Self::Vertex(Box::new(OrderedVertex { vertex, outcomes }))
+            }
+            None => Self::Unsigned(Box::new(UnsignedVertex { header, payloads, items, outcomes })),
+        }
+    }
+
+    /// The vertex and its outcomes, if this is either kind of vertex frame.
+    #[must_use]
+    pub fn into_vertex(self) -> Option<(CompactVertex, Vec<Outcome>)> {
+        match self {
+            Self::Vertex(ordered) => Some((ordered.vertex.into(), ordered.outcomes)),
+            Self::Unsigned(unsigned) => {
+                let UnsignedVertex { header, payloads, items, outcomes } = *unsigned;
+                Some((CompactVertex { header, signature: None, payloads, items }, outcomes))
+            }
+            Self::Record(_) | Self::Checkpoint(_) => None,
+        }
+    }
+
+    /// The header and the payloads, if this is either kind of vertex frame.
+    #[must_use]
+    pub fn vertex(&self) -> Option<(&VertexHeader, &[Payload])> {
+        match self {
+            Self::Vertex(ordered) => Some((&ordered.vertex.header, &ordered.vertex.payloads)),
+            Self::Unsigned(unsigned) => Some((&unsigned.header, &unsigned.payloads)),
+            Self::Record(_) | Self::Checkpoint(_) => None,
+        }
+    }
+
     /// The frame with its length before it.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {

@@ -5,6 +5,9 @@
 //! checkpoint that a quorum signed. The [`Frame`]s are the records up to that checkpoint, with
 //! their vertices. [`Replay`] verifies both with the chain id alone.
 //!
+//! A [`Segment`] stores frames in compressed [`Block`]s with an index. The node's store, catch-up
+//! and backups share that format; `docs/reference/segments.md` describes it.
+//!
 //! The rule: an archive holds only decisions of the chain and certificates that quorums signed for
 //! others to see. It holds no key, no single vote and no node's own view.
 
@@ -12,8 +15,13 @@ mod error;
 mod frame;
 mod lineage;
 mod replay;
+mod segment;
 
 pub use error::ArchiveError;
-pub use frame::{Frame, FrameError, Frames, MAX_FRAME, OrderedVertex};
-pub use lineage::{ChainProof, Era, Lineage};
-pub use replay::{Finished, Placed, Replay, Taken};
+pub use frame::{Frame, FrameError, Frames, MAX_FRAME, OrderedVertex, UnsignedVertex};
+pub use lineage::{ChainProof, Era, Increment, Lineage};
+pub use replay::{Finished, Placed, PlacedUnsigned, Replay, Taken};
+pub use segment::{
+    Block, BlockEncoder, BlockInfo, Blocks, Decoded, LaneRange, MAX_BLOCK, ReadAt, Segment,
+    SegmentError, SegmentFrames, SegmentInfo, StoredVertex, Writer,
+};

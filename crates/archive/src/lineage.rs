@@ -41,6 +41,90 @@ pub struct Era {
     pub chain_hash: Hash,
 }
 
+/// What a chain has certified since a reader's last request: the response of continuous archiving.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct Increment {
+    /// The chain.
+    pub chain_id: Hash,
+    /// The first record that the node keeps.
+    pub first: Sequence,
+    /// The epoch ends that the reader lacks, up to the epoch of the checkpoint.
+    pub epochs: Vec<EpochStep>,
+    /// The node's stable checkpoint.
+    pub checkpoint: Option<CheckpointCertificate>,
+    /// Blocks with the next records. They end at a certificate, at most at the checkpoint.
+    pub blocks: Vec<u8>,
+}
+
+impl Era {
+    /// An era whose end is not known yet. Only checkpoint frames certify its records.
+    #[must_use]
+    pub const fn open(
+        domain: Domain,
+        validators: Validators,
+        opening: Sequence,
+        previous: Hash,
+    ) -> Self {
+        let (end, chain_hash) = (Sequence(u64::MAX), Hash::ZERO);
+        Self { domain, validators, opening, previous, end, chain_hash }
+    }
+}
+
+/// The start of a chain's newest epoch, from which later certificates are verified.
+#[derive(Clone, Debug)]
+pub(crate) struct Frontier {
+    pub(crate) chain_id: Hash,
+    pub(crate) validators: Validators,
+    opening: Sequence,
+    previous: Hash,
+}
+
+impl Frontier {
+    /// Verifies the following epoch ends and a checkpoint after them, and returns their eras.
+    pub(crate) fn advance(
+        &mut self,
+        epochs: &[EpochStep],
+        checkpoint: Option<&CheckpointCertificate>,
+        verifier: &dyn Verifier,
+    ) -> Result<Vec<Era>, ArchiveError> {
+        let mut eras = Vec::new();
+        for step in epochs {
+            let (epoch, state) = (self.validators.epoch, &step.certificate.state);
+            let wrong = |why: String| ArchiveError::Epoch { epoch, why };
+            let signed = step.certificate.verify(self.chain_id, &self.validators, verifier);
+            signed.map_err(|why| wrong(why.to_string()))?;
+            if state.successor != Some(step.validators.hash()) {
+                return Err(wrong("it names other validators for the next epoch".to_owned()));
+            }
+            eras.push(self.era(state)?);
+            self.validators = step.validators.clone();
+            (self.opening, self.previous) = (state.sequence, state.chain_hash);
+        }
+        if let Some(checkpoint) = checkpoint {
+            let sequence = checkpoint.state.sequence;
+            checkpoint
+                .verify(self.chain_id, &self.validators, verifier)
+                .map_err(|why: CertificateError| ArchiveError::Checkpoint { sequence, why })?;
+            eras.push(self.era(&checkpoint.state)?);
+        }
+        Ok(eras)
+    }
+
+    fn era(&self, end: &CheckpointState) -> Result<Era, ArchiveError> {
+        if end.sequence < self.opening {
+            return Err(ArchiveError::Gap { expected: self.opening, found: end.sequence });
+        }
+        Ok(Era {
+            domain: Domain { chain_id: self.chain_id, epoch: self.validators.epoch },
+            validators: self.validators.clone(),
+            opening: self.opening,
+            previous: self.previous,
+            end: end.sequence,
+            chain_hash: end.chain_hash,
+        })
+    }
+}
+
 impl ChainProof {
     /// The hash of the validators of `epoch`, if the newest checkpoint is of that epoch or a later
     /// one. An epoch that is only announced does not count: its predecessor alone vouches for it.
@@ -85,44 +169,22 @@ impl ChainProof {
         self.genesis
             .verify(verifier)
             .map_err(|why| ArchiveError::Genesis { chain: chain_id, why })?;
-        let mut validators = genesis.validators();
-        let (mut opening, mut previous) = (genesis.opening(), chain_id);
-        let mut eras = Vec::new();
-        let mut close = |validators: &Validators, certificate: &CheckpointCertificate| {
-            let state = &certificate.state;
-            if state.sequence < opening {
-                return Err(ArchiveError::Gap { expected: opening, found: state.sequence });
+        let (validators, opening) = (genesis.validators(), genesis.opening());
+        let mut frontier = Frontier { chain_id, validators, opening, previous: chain_id };
+        frontier.advance(&self.epochs, self.checkpoint.as_ref(), verifier)
+    }
+
+    /// The start of the newest epoch. The proof must have been verified.
+    pub(crate) fn frontier(&self) -> Frontier {
+        let genesis = &self.genesis.genesis;
+        let chain_id = genesis.chain_id();
+        let (validators, opening, previous) = match self.epochs.last() {
+            Some(EpochStep { certificate, validators }) => {
+                (validators.clone(), certificate.state.sequence, certificate.state.chain_hash)
             }
-            eras.push(Era {
-                domain: Domain { chain_id, epoch: validators.epoch },
-                validators: validators.clone(),
-                opening,
-                previous,
-                end: state.sequence,
-                chain_hash: state.chain_hash,
-            });
-            (opening, previous) = (state.sequence, state.chain_hash);
-            Ok(())
+            None => (genesis.validators(), genesis.opening(), chain_id),
         };
-        for step in &self.epochs {
-            let epoch = validators.epoch;
-            let wrong = |why: String| ArchiveError::Epoch { epoch, why };
-            let signed = step.certificate.verify(chain_id, &validators, verifier);
-            signed.map_err(|why| wrong(why.to_string()))?;
-            if step.certificate.state.successor != Some(step.validators.hash()) {
-                return Err(wrong("it names other validators for the next epoch".to_owned()));
-            }
-            close(&validators, &step.certificate)?;
-            validators = step.validators.clone();
-        }
-        if let Some(checkpoint) = &self.checkpoint {
-            let sequence = checkpoint.state.sequence;
-            checkpoint
-                .verify(chain_id, &validators, verifier)
-                .map_err(|why: CertificateError| ArchiveError::Checkpoint { sequence, why })?;
-            close(&validators, checkpoint)?;
-        }
-        Ok(eras)
+        Frontier { chain_id, validators, opening, previous }
     }
 }
 
@@ -141,6 +203,28 @@ impl Lineage {
             newest.checkpoint = Some(checkpoint);
         }
         self
+    }
+
+    /// The first epoch of the newest chain whose end is not here.
+    #[must_use]
+    pub fn next_epoch(&self) -> Epoch {
+        self.0.last().map_or(Epoch(0), |newest| newest.frontier().validators.epoch)
+    }
+
+    /// Adds the certificates of an increment, unless it belongs to another chain or is not newer.
+    /// This verifies nothing.
+    pub fn extend(&mut self, increment: &Increment) {
+        let (next, is_same_chain) =
+            (self.next_epoch(), self.chain_id() == Some(increment.chain_id));
+        let (Some(newest), Some(checkpoint)) = (self.0.last_mut(), &increment.checkpoint) else {
+            return;
+        };
+        let sequence = |certificate: &CheckpointCertificate| certificate.state.sequence;
+        if is_same_chain && newest.checkpoint.as_ref().map(sequence) < Some(sequence(checkpoint)) {
+            let new = increment.epochs.iter().filter(|end| end.certificate.state.epoch >= next);
+            newest.epochs.extend(new.cloned());
+            newest.checkpoint = Some(checkpoint.clone());
+        }
     }
 
     /// Verifies all certificates, and that they lead to the chain `chain_id`.

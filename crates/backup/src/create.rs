@@ -280,7 +280,7 @@ async fn records(
         let frames = frames.map_err(|error| wrong(error.to_string()))?;
         let last = frames.iter().rev().find_map(|frame| match frame {
             Frame::Record(record) => Some(record.proposal.sequence),
-            Frame::Vertex(_) | Frame::Checkpoint(_) => None,
+            Frame::Vertex(_) | Frame::Unsigned(_) | Frame::Checkpoint(_) => None,
         });
         let last = last.ok_or_else(|| wrong(format!("record {from} did not come")))?;
         let replayed = spawn_blocking(move || {
