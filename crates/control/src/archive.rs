@@ -6,11 +6,20 @@
 //! | `GET /v1/archive` | control | | [`Read`]: how far the reader is; 409 without an open archive |
 //! | `DELETE /v1/archive` | control, reader | | 204: the copy is gone |
 //! | `GET /v1/archive/lineage` | reader | | the encoded lineage |
-//! | `GET /v1/archive/records?from=N` | reader | | frames: whole records from N on; 404 `pruned` if the node deleted record N |
+//! | `GET /v1/archive/records?from=N` | reader | | frames: whole records from N on; 404 `pruned` if the node deleted record N; 409 `blocks_only` |
+//! | `GET /v1/archive/info` | reader | | [`ArchiveInfo`] |
+//! | `GET /v1/archive/blocks?from=N` | reader | | segment blocks: whole records from N on; 404 `pruned` |
+//! | `GET /v1/archive/snapshot` | reader | | the encoded snapshot; empty if there is none |
+//! | `PUT /v1/archiver` | control | [`OpenArchive`] | 204: this key may read the live database until the node restarts |
+//! | `DELETE /v1/archiver` | control | | 204 |
+//! | `GET /v1/archiver/lineage` | control, archiver | | the encoded lineage |
+//! | `GET /v1/archiver/increment?after=N&epoch=E` | control, archiver | | the encoded increment; 404 `pruned` |
 //! | `PUT /v1/restore` | control | [`OpenRestore`] | 204: the node takes an archive of this chain from this writer |
 //! | `GET /v1/restore` | control | | [`Restored`]; 404 before there is one |
 //! | `PUT /v1/restore/lineage` | writer | the encoded lineage | [`Restored`]: up to where the node has it already |
 //! | `PUT /v1/restore/records` | writer | frames: whole records | [`Restored`] |
+//! | `PUT /v1/restore/plan` | writer | [`RestorePlan`] | [`Restored`]; 507 `no_space` |
+//! | `PUT /v1/restore/blocks` | writer | segment blocks: whole records | [`Restored`] |
 //!
 //! The rule: reader and writer are keys that are made for one backup or one restore. Such a key
 //! admits to these paths and to nothing else, and it is no key of the chain.
@@ -22,7 +31,7 @@ use crate::{
     tls::{self, Expect},
 };
 use cretoai_types::Hash;
-use http::{Method, Request, header};
+use http::{Method, Request, StatusCode, header};
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Bytes, Incoming};
 use hyper_util::rt::TokioIo;
@@ -35,6 +44,22 @@ pub const ARCHIVE_PATH: &str = "/v1/archive";
 pub const LINEAGE_PATH: &str = "/v1/archive/lineage";
 /// The path of the records.
 pub const RECORDS_PATH: &str = "/v1/archive/records";
+/// The path that describes the open archive.
+pub const INFO_PATH: &str = "/v1/archive/info";
+/// The path of the records as segment blocks.
+pub const BLOCKS_PATH: &str = "/v1/archive/blocks";
+/// The path of the snapshot.
+pub const SNAPSHOT_PATH: &str = "/v1/archive/snapshot";
+/// The path that admits the continuous archiver.
+pub const ARCHIVER_PATH: &str = "/v1/archiver";
+/// The path of the live database's certificates.
+pub const ARCHIVER_LINEAGE_PATH: &str = "/v1/archiver/lineage";
+/// The path of newly certified records.
+pub const INCREMENT_PATH: &str = "/v1/archiver/increment";
+/// The path that takes the plan of a restore.
+pub const RESTORE_PLAN_PATH: &str = "/v1/restore/plan";
+/// The path that takes segment blocks.
+pub const RESTORE_BLOCKS_PATH: &str = "/v1/restore/blocks";
 /// The path that lets an archive in.
 pub const RESTORE_PATH: &str = "/v1/restore";
 /// The path that takes the certificates.
@@ -73,6 +98,33 @@ pub struct Read {
     pub end: u64,
 }
 
+/// The extent and the format of an open archive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ArchiveInfo {
+    /// Whether it must be read as segment blocks. Otherwise it is read as frames, which releases
+    /// that know only protocol 1 can restore.
+    pub blocks: bool,
+    /// The first record.
+    pub first: u64,
+    /// The last record.
+    pub end: u64,
+}
+
+/// What a restore is going to send.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct RestorePlan {
+    /// The first record to restore. The node reports earlier ones as pruned.
+    pub first: u64,
+    /// The bytes still to send: compressed if `sealed`, and otherwise those of the frames.
+    pub bytes: u64,
+    /// The payloads still to send.
+    pub payloads: u64,
+    /// Whether the node stores the records as segments. Sending blocks requires it.
+    pub sealed: bool,
+}
+
 /// Lets an archive in.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
@@ -105,14 +157,33 @@ pub struct Restored {
 pub struct ArchiveClient {
     key: SecretKey,
     address: SocketAddr,
-    node: Hash,
+    node: Option<Hash>,
+}
+
+/// Maps the response of a node that does not know a path to `None`. Such a node denies a reader or
+/// writer every path but those it knows.
+fn if_supported<T>(response: Result<T, ControlError>) -> Result<Option<T>, ControlError> {
+    match response {
+        Err(ControlError::Refused {
+            status: StatusCode::FORBIDDEN | StatusCode::NOT_FOUND,
+            ..
+        }) => Ok(None),
+        other => other.map(Some),
+    }
 }
 
 impl ArchiveClient {
     /// The node at `address` whose key has the fingerprint `node`, for the holder of `key`.
     #[must_use]
     pub const fn new(key: SecretKey, address: SocketAddr, node: Hash) -> Self {
-        Self { key, address, node }
+        Self { key, address, node: Some(node) }
+    }
+
+    /// The node at `address`, whatever its key. The caller verifies all that it reads against the
+    /// chain id.
+    #[must_use]
+    pub const fn unpinned(key: SecretKey, address: SocketAddr) -> Self {
+        Self { key, address, node: None }
     }
 
     /// Opens the archive for the holder of the key `reader`, as the holder of the control key. One
@@ -171,6 +242,72 @@ impl ArchiveClient {
         self.call(Method::GET, &path, Bytes::new(), MAX_SEGMENT).await
     }
 
+    /// Describes the open archive. Returns `None` for a node that knows only protocol 1.
+    ///
+    /// # Errors
+    /// [`ControlError`].
+    pub async fn info(&self) -> Result<Option<ArchiveInfo>, ControlError> {
+        let response = self.call(Method::GET, INFO_PATH, Bytes::new(), MAX_BODY).await;
+        if_supported(response)?.map(|body| self.read_json(&body)).transpose()
+    }
+
+    /// Segment blocks from the sequence `from` on: about [`SEGMENT`] bytes, up to a certificate or
+    /// the end of the archive.
+    ///
+    /// # Errors
+    /// As for [`Self::records`].
+    pub async fn blocks(&self, from: u64) -> Result<Bytes, ControlError> {
+        let path = format!("{BLOCKS_PATH}?from={from}");
+        self.call(Method::GET, &path, Bytes::new(), MAX_SEGMENT).await
+    }
+
+    /// The newest snapshot of the archive, encoded, if the node has one.
+    ///
+    /// # Errors
+    /// [`ControlError`].
+    pub async fn snapshot(&self) -> Result<Option<Bytes>, ControlError> {
+        let response = self.call(Method::GET, SNAPSHOT_PATH, Bytes::new(), SEGMENT).await;
+        Ok(if_supported(response)?.filter(|body| !body.is_empty()))
+    }
+
+    /// Lets the holder of the key `reader` read certified records from the live database, in place
+    /// of the previous one and until the node restarts. Requires the control key.
+    ///
+    /// # Errors
+    /// [`ControlError`].
+    pub async fn admit_archiver(&self, reader: Hash) -> Result<(), ControlError> {
+        let request = OpenArchive { reader: reader.to_string() };
+        self.call(Method::PUT, ARCHIVER_PATH, self.json(&request)?, MAX_BODY).await?;
+        Ok(())
+    }
+
+    /// Revokes the archiver's access. Requires the control key.
+    ///
+    /// # Errors
+    /// [`ControlError`].
+    pub async fn dismiss_archiver(&self) -> Result<(), ControlError> {
+        self.call(Method::DELETE, ARCHIVER_PATH, Bytes::new(), MAX_BODY).await?;
+        Ok(())
+    }
+
+    /// The certificates up to the stable checkpoint, encoded. This needs no open archive.
+    ///
+    /// # Errors
+    /// [`ControlError`].
+    pub async fn live_lineage(&self) -> Result<Bytes, ControlError> {
+        self.call(Method::GET, ARCHIVER_LINEAGE_PATH, Bytes::new(), MAX_LINEAGE).await
+    }
+
+    /// The certified records after the sequence `after`, and the ends of the epochs from `epoch`
+    /// on, as an encoded increment. This needs no open archive.
+    ///
+    /// # Errors
+    /// As for [`Self::records`].
+    pub async fn increment(&self, after: u64, epoch: u64) -> Result<Bytes, ControlError> {
+        let path = format!("{INCREMENT_PATH}?after={after}&epoch={epoch}");
+        self.call(Method::GET, &path, Bytes::new(), MAX_SEGMENT + MAX_LINEAGE).await
+    }
+
     /// Closes the archive: the copy is removed, and this key is admitted no more.
     ///
     /// # Errors
@@ -194,6 +331,23 @@ impl ArchiveClient {
     /// [`ControlError`].
     pub async fn put_records(&self, records: Bytes) -> Result<Restored, ControlError> {
         self.put(RESTORE_RECORDS_PATH, records).await
+    }
+
+    /// Announces what the restore will send, after each [`Self::put_lineage`]. Returns `None` for a
+    /// node that knows only protocol 1.
+    ///
+    /// # Errors
+    /// [`ControlError::Refused`] with the code `no_space` if it does not fit, and every other kind.
+    pub async fn plan_restore(&self, plan: &RestorePlan) -> Result<Option<Restored>, ControlError> {
+        if_supported(self.put(RESTORE_PLAN_PATH, self.json(plan)?).await)
+    }
+
+    /// Sends the next records of an archive as segment blocks.
+    ///
+    /// # Errors
+    /// [`ControlError`].
+    pub async fn put_blocks(&self, blocks: Bytes) -> Result<Restored, ControlError> {
+        self.put(RESTORE_BLOCKS_PATH, blocks).await
     }
 
     async fn put(&self, path: &str, body: Bytes) -> Result<Restored, ControlError> {
@@ -222,7 +376,7 @@ impl ArchiveClient {
         most: usize,
     ) -> Result<Bytes, ControlError> {
         let address = self.address;
-        let expect = Expect::fingerprint(self.node);
+        let expect = self.node.map_or(Expect::Any, Expect::fingerprint);
         let config = Arc::new(tls::client_config(&self.key, expect, CONTROL_ALPN)?);
         let request = Request::builder()
             .method(method)
