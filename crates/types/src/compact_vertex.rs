@@ -9,6 +9,10 @@ use crate::{
     vertex::{payload_ids, verify_body},
 };
 use borsh::{BorshDeserialize, BorshSerialize};
+use std::sync::LazyLock;
+
+/// Stands in for a dropped signature. It verifies under no key.
+static PLACEHOLDER: LazyLock<Signature> = LazyLock::new(|| [0; Signature::SIZE].into());
 
 /// A vertex whose signature is optional. Without one, it counts only if a record under a
 /// checkpoint certificate names its id. It is never acknowledged as new, and is never evidence.
@@ -61,11 +65,21 @@ impl CompactVertex {
         let Self { header, signature, payloads, items } = self;
         Some(Vertex { header, signature: signature?, payloads, items })
     }
+
+    /// The vertex, with an all-zero placeholder for a dropped signature. Such a vertex must not be
+    /// sent to a peer: see [`Vertex::is_signed`].
+    #[must_use]
+    pub fn into_vertex(self) -> Vertex {
+        let Self { header, signature, payloads, items } = self;
+        let signature = signature.unwrap_or_else(|| PLACEHOLDER.clone());
+        Vertex { header, signature, payloads, items }
+    }
 }
 
 impl From<Vertex> for CompactVertex {
     fn from(vertex: Vertex) -> Self {
+        let is_signed = vertex.is_signed();
         let Vertex { header, signature, payloads, items } = vertex;
-        Self { header, signature: Some(signature), payloads, items }
+        Self { header, signature: is_signed.then_some(signature), payloads, items }
     }
 }

@@ -3,6 +3,7 @@
 //! state.
 
 use crate::{
+    compact_vertex::CompactVertex,
     crypto::{PublicKey, Signature, Signer, Verifier},
     domain::Domain,
     hash::Hash,
@@ -78,9 +79,17 @@ impl Vertex {
     pub fn body_bytes(&self) -> usize {
         self.header.payload_bytes as usize + items_bytes(&self.items)
     }
+
+    /// Whether `signature` is more than the placeholder of [`CompactVertex::into_vertex`]. The
+    /// signature is not verified.
+    #[must_use]
+    pub fn is_signed(&self) -> bool {
+        self.signature.as_bytes() != &[0; Signature::SIZE]
+    }
 }
 
 /// A vertex whose form, body and signature were checked, with the ids that were computed for it.
+/// Only one that a checkpoint certifies may lack the signature.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CheckedVertex {
     vertex: Arc<Vertex>,
@@ -170,6 +179,29 @@ impl CheckedVertex {
         }
         let id = header.id(domain);
         Ok(Self::of(vertex, id, payload_ids))
+    }
+
+    /// Checks the body of a vertex whose id a record under a checkpoint certificate names. The
+    /// caller compares that id, and verifies the signature if there is one.
+    ///
+    /// # Errors
+    /// The header belongs to another epoch, or the body does not match it.
+    pub fn certified(vertex: CompactVertex, domain: &Domain) -> Result<Self, VertexError> {
+        let payload_ids = vertex.verify_body(domain)?;
+        let id = vertex.header.id(domain);
+        Ok(Self::of(vertex.into_vertex(), id, payload_ids))
+    }
+
+    /// The author's signature, unless compaction dropped it.
+    #[must_use]
+    pub fn signature(&self) -> Option<&Signature> {
+        self.vertex.is_signed().then_some(&self.vertex.signature)
+    }
+
+    /// A copy with the signature, if there is one.
+    #[must_use]
+    pub fn to_compact(&self) -> CompactVertex {
+        self.vertex().clone().into()
     }
 
     /// Wraps a vertex from the node's own store, which was checked before it was written.
