@@ -12,6 +12,7 @@ use crate::{
         Rotated, STATUS_PATH, decode_base64, encode_base64,
     },
     keys::{MlDsa87, SecretKey},
+    report::NodeReport,
     tls::{self, Expect, TlsError},
 };
 use cretoai_types::{
@@ -381,6 +382,17 @@ impl ControlClient {
         &self,
         address: SocketAddr,
     ) -> Result<(PublicKey, NodeStatus), ControlError> {
+        self.report(address).await.map(|(key, report)| (key, report.status))
+    }
+
+    /// Like [`Self::identify`], with the fields that only nodes report.
+    ///
+    /// # Errors
+    /// [`ControlError`].
+    pub async fn report(
+        &self,
+        address: SocketAddr,
+    ) -> Result<(PublicKey, NodeReport), ControlError> {
         let (key, answer) = self
             .call(address, Expect::Any, Method::GET, STATUS_PATH, "application/json", vec![])
             .await?;

@@ -13,4 +13,5 @@ pub mod archive;
 pub mod client;
 pub mod keys;
 pub mod peer_address;
+pub mod report;
 pub mod tls;

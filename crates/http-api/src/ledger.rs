@@ -2,6 +2,7 @@
 
 use crate::{ApiError, Found, Search, commit::resubmit_until_final};
 use cretoai_client::api::{EvidenceList, NodeStatus, Place, RecordPage, VertexView};
+use cretoai_control::report::NodeReport;
 use cretoai_intake::Rules;
 use cretoai_types::{Epoch, EpochStep, Hash, Height, NodeId, Payload, Receipt, Sequence, Topic};
 use futures::{
@@ -139,6 +140,11 @@ pub trait ApiBackend: Send + Sync + 'static {
 
     /// The server's account of itself.
     fn status(&self) -> NodeStatus;
+
+    /// [`Self::status`], with the fields that only nodes report.
+    fn report(&self) -> NodeReport {
+        self.status().into()
+    }
 }
 
 /// A page of records ends after the record that brings it to so many payloads.

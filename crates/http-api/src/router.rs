@@ -6,6 +6,7 @@ use crate::{
 };
 use axum::{Json, extract::State};
 use cretoai_client::api::NodeStatus;
+use cretoai_control::report::NodeReport;
 use std::sync::Arc;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
@@ -52,6 +53,6 @@ pub fn router(
             body = NodeStatus),
     ),
 )]
-async fn status(State(api): State<Arc<Api>>) -> Json<NodeStatus> {
-    Json(api.ledger.status())
+async fn status(State(api): State<Arc<Api>>) -> Json<NodeReport> {
+    Json(api.ledger.report())
 }

@@ -14,6 +14,7 @@ use cretoai_client::api::{
     EvidenceList, NodeStatus, OrderedPayload, OutcomeWord, RecordPage, RecordView, VertexView,
     executed_at,
 };
+use cretoai_control::report::NodeReport;
 use cretoai_http_api::{
     Answer, Description, EPOCHS_BYTES, Found, Layered, Ledger, Lookup, PAGE_PAYLOADS, Progress,
     Search, Submitted, router as serve,
@@ -353,5 +354,9 @@ impl Ledger for LocalBackend {
 
     fn status(&self) -> NodeStatus {
         self.server.status()
+    }
+
+    fn report(&self) -> NodeReport {
+        self.server.report()
     }
 }

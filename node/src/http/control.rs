@@ -19,14 +19,14 @@ use cretoai_control::{
     api::{
         ATTEST_PATH, AttestRequest, Attestation, CONSENT_PATH, CONTROL_ALPN, Consent,
         ConsentRequest, DATAGRAMS_PATH, Datagrams, DatagramsRequest, EPOCHS_PATH, GATEWAY_PATH,
-        GENESIS_PATH, Gateway, LEARNERS_PATH, Learners, MAX_BODY, NodeStatus, RECONFIG_PATH,
-        ROTATE_PATH, RotateRequest, Rotated, STATUS_PATH, attest_message, decode_base64,
-        encode_base64,
+        GENESIS_PATH, Gateway, LEARNERS_PATH, Learners, MAX_BODY, RECONFIG_PATH, ROTATE_PATH,
+        RotateRequest, Rotated, STATUS_PATH, attest_message, decode_base64, encode_base64,
     },
     archive::{
         ARCHIVE_PATH, LINEAGE_PATH, RECORDS_PATH, RESTORE_LINEAGE_PATH, RESTORE_RECORDS_PATH,
     },
     keys::SecretKey,
+    report::NodeReport,
     tls::{TlsError, peer_key, server_config},
 };
 use cretoai_serve::PeerCertificate;
@@ -123,8 +123,8 @@ pub fn router(server: Arc<ServerState>) -> Router {
         .with_state(server)
 }
 
-async fn status(State(server): State<Arc<ServerState>>) -> Json<NodeStatus> {
-    Json(server.status())
+async fn status(State(server): State<Arc<ServerState>>) -> Json<NodeReport> {
+    Json(server.report())
 }
 
 async fn attest(

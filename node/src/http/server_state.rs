@@ -15,6 +15,7 @@ use anyhow::Context;
 use cretoai_control::{
     api::{NodeStatus, Preflight, Role},
     keys::{MlDsa87, SecretKey},
+    report::NodeReport,
 };
 use cretoai_http_api::unix_ms;
 use cretoai_types::{GenesisError, Hash, NodeId, SignedGenesis};
@@ -256,10 +257,19 @@ impl ServerState {
 
     /// The node's account of itself, with or without a ledger.
     pub fn status(&self) -> NodeStatus {
+        self.report().status
+    }
+
+    /// The response to `GET /v1/status`.
+    pub fn report(&self) -> NodeReport {
         let gateway = self.gateway().map(|key| key.to_string());
         let config = lock(&self.config).map(|hash| hash.to_string());
         if let Some(ledger) = self.ledger() {
-            return NodeStatus { gateway, config, ..ledger.status() };
+            let report = ledger.report();
+            return NodeReport {
+                status: NodeStatus { gateway, config, ..report.status },
+                ..report
+            };
         }
         let chain_id = self.chain_id();
         let waiting_for = match chain_id {
@@ -278,5 +288,6 @@ impl ServerState {
             waiting_for: waiting_for.into(),
             ..NodeStatus::default()
         }
+        .into()
     }
 }

@@ -9,7 +9,7 @@ use crate::{
     storage::{Decided, OrderedVertex, Receipted, StorageError},
 };
 use cretoai_client::api::{EvidenceList, NodeStatus};
-use cretoai_control::keys::SecretKey;
+use cretoai_control::{keys::SecretKey, report::NodeReport};
 use cretoai_entry::EntryView;
 use cretoai_serve::Caller;
 use cretoai_types::{
@@ -167,6 +167,11 @@ pub trait NodeHandle: Send + Sync + 'static {
     /// The status that this node reports. Never waits for the disk, because probes are answered on
     /// the threads that ask for it.
     fn status(&self) -> NodeStatus;
+
+    /// [`Self::status`], with the chain's protocol version and the volume.
+    fn report(&self) -> NodeReport {
+        self.status().into()
+    }
 
     /// The reason to restart this process, if there is one: its engine or its disk has stalled.
     fn death(&self) -> Option<String> {

@@ -20,6 +20,7 @@ mod event;
 pub(crate) mod fair_queue;
 mod fetch_server;
 mod genesis_store;
+mod growth;
 pub mod handle;
 mod health;
 mod node;
@@ -247,6 +248,7 @@ impl Runtime for NodeRuntime {
             Arc::clone(&vitals),
         );
         tokio::spawn(follow(Arc::downgrade(&node), config.clone(), running.clone()));
+        tokio::spawn(Node::measure_volume(Arc::downgrade(&node)));
         let reserve = config.storage.reserve_mb << 20;
         let backfill = backfill
             .map(|it| BackfillThread::spawn(it, Arc::clone(&storage), transport.clone(), reserve))

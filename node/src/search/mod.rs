@@ -33,7 +33,7 @@ use tokio::{
 };
 
 /// The directory of the index, in the node's data directory.
-const DIRECTORY: &str = "search-index";
+pub(crate) const DIRECTORY: &str = "search-index";
 /// How often new records are indexed while no search waits for them.
 const INTERVAL: Duration = Duration::from_millis(250);
 const RETRY: Duration = Duration::from_secs(10);

@@ -3,6 +3,7 @@
 mod publisher;
 mod queries;
 mod shutdown;
+mod volume;
 
 use super::{
     backfill::BackfillThread,
@@ -17,7 +18,7 @@ use super::{
 };
 use crate::{config::Config, metrics::Metrics, sync::lock, transport::Transport};
 use cretoai_consensus::engine::Engine;
-use cretoai_control::keys::SecretKey;
+use cretoai_control::{keys::SecretKey, report::StorageStatus};
 use cretoai_types::{Genesis, Hash, Sequence};
 use std::{
     sync::{Arc, Mutex, OnceLock},
@@ -50,6 +51,8 @@ pub struct Node {
     threads: OnceLock<Mutex<Option<Threads>>>,
     pending: Mutex<Pending>,
     snapshot: Mutex<Snapshot>,
+    /// The newest measurement of the volume.
+    volume: Mutex<Option<StorageStatus>>,
     /// The first record, as long as none is pruned.
     first: Sequence,
     /// The newest executed sequence, durable; nothing once the node stops.
@@ -94,6 +97,7 @@ impl Node {
             threads: OnceLock::new(),
             pending: Mutex::default(),
             snapshot: Mutex::new(snapshot),
+            volume: Mutex::default(),
             first,
             newest: watch::Sender::new(Some(engine.state().sequence)),
         })

@@ -14,6 +14,7 @@ use crate::{
 use bytes::Bytes;
 use cretoai_client::api::{EvidenceList, NodeStatus};
 use cretoai_consensus::Message;
+use cretoai_control::report::NodeReport;
 use cretoai_entry::EntryView;
 use cretoai_serve::Caller;
 use cretoai_types::{
@@ -266,6 +267,12 @@ impl NodeHandle for Node {
             (status.ready, status.waiting_for) = (false, ailment);
         }
         status
+    }
+
+    fn report(&self) -> NodeReport {
+        let chain_protocol = Some(lock(&self.snapshot).validators.protocol);
+        let storage = *lock(&self.volume);
+        NodeReport { status: self.status(), chain_protocol, storage }
     }
 
     fn death(&self) -> Option<String> {

@@ -1,0 +1,68 @@
+//! A node's whole response to `GET /v1/status`.
+//!
+//! [`NodeStatus`] is part of the client library, whose callers may construct it, so newer fields
+//! are kept beside it.
+
+use crate::api::NodeStatus;
+use serde::{Deserialize, Serialize};
+
+/// A [`NodeStatus`] with the fields that only nodes report.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct NodeReport {
+    /// The fields that gateways report too.
+    #[serde(flatten)]
+    pub status: NodeStatus,
+    /// The protocol version of the node's epoch.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub chain_protocol: Option<u32>,
+    /// The node's volume.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub storage: Option<StorageStatus>,
+}
+
+impl From<NodeStatus> for NodeReport {
+    fn from(status: NodeStatus) -> Self {
+        Self { status, ..Self::default() }
+    }
+}
+
+/// The usage of a node's volume, and its forecast.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct StorageStatus {
+    /// The bytes that the store and its indexes take.
+    pub used_bytes: u64,
+    /// The free bytes above the reserve.
+    pub available_bytes: u64,
+    /// The lasting growth. Absent while it is unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub growth_bytes_per_day: Option<u64>,
+    /// The whole days until the node rejects payloads. Absent if the growth is unknown or zero,
+    /// or if retention ends it first.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub days_until_full: Option<u64>,
+    /// The progress, while older records are converted to segments.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub conversion: Option<Conversion>,
+}
+
+/// The progress of the conversion to segments.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Conversion {
+    /// The records that are in segments.
+    pub sealed_records: u64,
+    /// The certified records that are not in segments yet.
+    pub remaining_records: u64,
+}
+
+impl Conversion {
+    /// The share of sealed records, rounded down.
+    #[must_use]
+    pub fn percent(self) -> u8 {
+        let sealed = u128::from(self.sealed_records);
+        let percent = (sealed * 100).checked_div(sealed + u128::from(self.remaining_records));
+        percent.and_then(|percent| u8::try_from(percent).ok()).unwrap_or(100)
+    }
+}

@@ -1,0 +1,54 @@
+//! The task that keeps the storage figures of the node's status current.
+
+use super::Node;
+use crate::{
+    runtime::{
+        growth::{INTERVAL, Meter, Reading},
+        handle::NodeHandle,
+    },
+    sync::lock,
+};
+use cretoai_http_api::unix_ms;
+use std::{io, sync::Weak};
+
+impl Node {
+    /// Measures the volume until the node is dropped.
+    pub(in crate::runtime) async fn measure_volume(node: Weak<Self>) {
+        let mut meter = Meter::default();
+        loop {
+            let measured = Weak::clone(&node);
+            let task = tokio::task::spawn_blocking(move || {
+                // The node is not held while its files are listed, so that it can stop.
+                let reading = measured.upgrade()?.reading();
+                let status = reading.and_then(|reading| meter.measure(&reading));
+                let status = status.inspect_err(|error| {
+                    tracing::debug!(%error, "failed to measure the volume");
+                });
+                let node = measured.upgrade()?;
+                *lock(&node.volume) = status.ok();
+                Some(meter)
+            });
+            let Ok(Some(returned)) = task.await else { return };
+            meter = returned;
+            tokio::time::sleep(INTERVAL).await;
+        }
+    }
+
+    fn reading(&self) -> io::Result<Reading> {
+        let (storage, status) = (self.store.storage(), self.status());
+        let protocol = lock(&self.snapshot).validators.protocol;
+        let config = self.running.borrow().clone();
+        let will_prune = config.storage.retention.age_ms.is_some() && self.pruned().is_none();
+        let oldest = will_prune.then(|| storage.decision(self.first).ok().flatten()).flatten();
+        Ok(Reading {
+            config,
+            caught_up: status.ready || status.storage_low,
+            protocol,
+            first: status.first,
+            sequence: status.sequence,
+            oldest_age_ms: oldest.map(|it| unix_ms().saturating_sub(it.record.proposal.time_ms)),
+            free_bytes: storage.free_bytes()?,
+            conversion: None,
+        })
+    }
+}
