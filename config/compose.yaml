@@ -98,6 +98,20 @@ services:
     profiles: [four]
     volumes: ["node-3:/data"]
 
+  # Raises the protocol version of a new chain once its nodes are ready, and leaves any other chain
+  # as it is. To raise that: docker compose -f config/compose.yaml run --rm protocol 2
+  protocol:
+    <<: *program
+    user: "0:0"
+    entrypoint: [/usr/bin/cretoai-node, protocol, --dir, /chain, --node, "{name}:9000"]
+    command: [--if-new]
+    volumes: ["chain:/chain", "admin:/chain/admin:ro", "control:/chain/control:ro"]
+    depends_on:
+      node-0: {condition: service_started}
+      node-1: {condition: service_started}
+      node-2: {condition: service_started}
+      node-3: {condition: service_started, required: false}
+
   # The client endpoint. It retries a payload on another node if one does not respond, and trusts no
   # single node.
   gateway:
@@ -111,6 +125,7 @@ services:
     stop_grace_period: 20s
     depends_on:
       init: {condition: service_completed_successfully}
+      protocol: {condition: service_completed_successfully, required: false}
     volumes: ["chain:/chain:ro"]
     ports: ["127.0.0.1:${CRETO_CLIENT_PORT-8080}:8080"]
 
@@ -138,7 +153,7 @@ configs:
 volumes:
   # The signed genesis.
   chain:
-  # The admin key and the control key, which only `init` mounts.
+  # The admin key and the control key, which only `init` and `protocol` mount.
   admin:
   control:
   node-0:

@@ -49,7 +49,8 @@ def test_a_payload_is_submitted_read_followed_and_proven() -> None:
         assert ledger.evidence()["total"] == 0
         with pytest.raises(Refused):
             ledger.evidence_file(0)
-        assert ledger.epochs() == bytes(4), "an empty list"
+        ends = int.from_bytes(ledger.epochs()[:4], "little")
+        assert ends == ledger.status()["epoch"], "one end for each earlier epoch"
 
 
 def test_each_payload_of_a_batch_has_its_own_outcome() -> None:

@@ -41,7 +41,8 @@ test("a payload is submitted, read, followed and proven", { skip }, async () => 
   assert.ok((await ledger.status()).sequence >= status.sequence);
   assert.equal((await ledger.evidence()).total, 0);
   await assert.rejects(ledger.evidenceFile(0), Refused);
-  assert.deepEqual(await ledger.epochs(), new Uint8Array(4), "an empty list");
+  const ends = Buffer.from(await ledger.epochs()).readUInt32LE(0);
+  assert.equal(ends, (await ledger.status()).epoch, "one end for each earlier epoch");
 });
 
 test("each payload of a batch has its own outcome", { skip }, async () => {

@@ -226,9 +226,10 @@ try {
     await receipt.getByText("Verified by this browser").waitFor();
   }
   const pin = page.getByLabel("Trusted epoch");
+  const [, genuine, epoch] = /pin ((\d+):\w{64})/.exec(proven);
   const pins = [
-    [`0:${"0".repeat(64)}`, "but the pin is"],
-    [/pin (0:\w{64})/.exec(proven)[1], "validators of epoch 0, pin"],
+    [`${epoch}:${"0".repeat(64)}`, "but the pin is"],
+    [genuine, `validators of epoch ${epoch}, pin`],
   ];
   for (const [value, verdict] of pins) {
     await pin.fill(value);

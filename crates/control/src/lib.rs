@@ -15,3 +15,4 @@ pub mod keys;
 pub mod peer_address;
 pub mod report;
 pub mod tls;
+pub mod upgrade;

@@ -4,9 +4,10 @@
 //! Only the process is shared.
 
 use super::{
-    init::{self, Host, Layout},
+    init::{self, ADMIN_KEY, CONTROL_KEY, Host, Layout},
     print,
     probe::ask,
+    protocol,
 };
 use crate::{
     config::Config,
@@ -17,6 +18,7 @@ use crate::{
 use anyhow::{Context, bail};
 use clap::Args;
 use cretoai_client::{API_PORT, Client, Credentials, api::NodeStatus};
+use cretoai_control::{keys::SecretKey, upgrade::raise};
 use cretoai_intake::{IntakeArguments, Rules};
 use cretoai_types::{FaultModel, SignedGenesis};
 use std::{
@@ -57,6 +59,10 @@ pub struct DevArguments {
     /// address.
     #[arg(long = "allowed-host", value_name = "NAME")]
     pub allowed_hosts: Vec<String>,
+    /// Raise the chain to this protocol version, which is irreversible [default: the newest one for
+    /// a new chain; a chain that is already in --dir keeps its version].
+    #[arg(long, value_name = "VERSION", value_parser = protocol::version)]
+    pub protocol: Option<u32>,
     /// The rules of intake topics.
     #[command(flatten)]
     pub intake: IntakeArguments,
@@ -104,9 +110,7 @@ pub fn run(arguments: &DevArguments) -> anyhow::Result<()> {
         .enable_all()
         .build()
         .context("starting the runtime")?;
-    let hosts = &arguments.allowed_hosts;
-    let ended =
-        runtime.block_on(run_all(folder, &genesis, hosts, &rules, temporary.is_some(), began));
+    let ended = runtime.block_on(run_all(folder, &genesis, arguments, &rules, began));
     shut_down(runtime);
     ended
 }
@@ -115,6 +119,7 @@ pub fn run(arguments: &DevArguments) -> anyhow::Result<()> {
 struct Place {
     name: String,
     clients: SocketAddr,
+    control: SocketAddr,
     metrics: SocketAddr,
     kill: Arc<Notify>,
 }
@@ -127,9 +132,8 @@ fn url(port: SocketAddr) -> String {
 async fn run_all(
     folder: &Path,
     genesis: &SignedGenesis,
-    allowed_hosts: &[String],
+    arguments: &DevArguments,
     rules: &Rules,
-    temporary: bool,
     began: Instant,
 ) -> anyhow::Result<()> {
     let mut terminate = signal(SignalKind::terminate()).context("listening for SIGTERM")?;
@@ -143,8 +147,12 @@ async fn run_all(
         let clients = init::api_address(config.network.listen_addr)?;
         let (name, metrics) = (config.node.id.clone(), config.metrics_address());
         let kill = Arc::new(Notify::new());
-        places.push(Place { name, clients, metrics, kill: Arc::clone(&kill) });
-        let (genesis, hosts) = (genesis.clone(), allowed_hosts.to_vec());
+        let mut control = config.network.listen_addr;
+        if let Host::Address(ip) = Host::Address(control.ip()).dialled() {
+            control.set_ip(ip);
+        }
+        places.push(Place { name, clients, control, metrics, kill: Arc::clone(&kill) });
+        let (genesis, hosts) = (genesis.clone(), arguments.allowed_hosts.clone());
         running.spawn(supervise(
             config,
             genesis,
@@ -160,7 +168,7 @@ async fn run_all(
             Some(ended) => ended.context("a node's task failed")?,
             None => Ok(()),
         },
-        told = serve(&places, genesis, temporary.then_some(folder), began, drill) => told,
+        told = serve(&places, genesis, folder, arguments, began, drill) => told,
         _ = terminate.recv() => Ok(()),
         _ = interrupt.recv() => Ok(()),
     };
@@ -238,13 +246,15 @@ async fn leader(places: &[Place]) -> anyhow::Result<&Place> {
 async fn serve(
     places: &[Place],
     genesis: &SignedGenesis,
-    temporary: Option<&Path>,
+    folder: &Path,
+    arguments: &DevArguments,
     began: Instant,
     mut drill: Signal,
 ) -> anyhow::Result<()> {
     for place in places {
         ready(place, began + PATIENCE).await?;
     }
+    raise_protocol(places, genesis, folder, arguments.protocol).await?;
     let quorum = genesis.genesis.quorum();
     let mut text = format!(
         "{} nodes are ready after {:.1} s: a decision needs {} of them, and {} may be faulty\n\
@@ -269,9 +279,9 @@ async fn serve(
     }
     text +=
         &format!("Kill the leader, to try a failover:\n  kill -USR1 {}\n\n", std::process::id());
-    text += &match temporary {
-        Some(folder) => format!("Ctrl-C stops the nodes and removes {}.\n", folder.display()),
-        None => "Ctrl-C stops the nodes; the chain stays.\n".into(),
+    text += &match arguments.folder {
+        None => format!("Ctrl-C stops the nodes and removes {}.\n", folder.display()),
+        Some(_) => "Ctrl-C stops the nodes; the chain stays.\n".into(),
     };
     print(&text)?;
     loop {
@@ -281,6 +291,32 @@ async fn serve(
             Err(error) => tracing::warn!("no leader was killed: {error:#}"),
         }
     }
+}
+
+/// Raises the chain to the `requested` version, or a new chain to the newest one if its admin key
+/// is still in `directory`.
+async fn raise_protocol(
+    places: &[Place],
+    genesis: &SignedGenesis,
+    directory: &Path,
+    requested: Option<u32>,
+) -> anyhow::Result<()> {
+    let (admin, control) = (directory.join(ADMIN_KEY), directory.join(CONTROL_KEY));
+    let pending = protocol::pending(directory)?.filter(|_| admin.exists() && control.exists());
+    let Some(version) = requested.or(pending) else { return Ok(()) };
+    let (admin, control) = (SecretKey::load(admin)?, SecretKey::load(control)?);
+    let addresses: Vec<SocketAddr> = places.iter().map(|place| place.control).collect();
+    let raised = raise(&control, &admin, &genesis.genesis, &addresses, version, PATIENCE).await;
+    let current = raised.context("raising the protocol version")?.protocol;
+    if requested.is_some_and(|requested| current > requested) {
+        bail!(
+            "--protocol {version}: the chain in {} runs version {current}, which cannot be \
+             lowered; leave --protocol out, or name an empty --dir",
+            directory.display()
+        );
+    }
+    protocol::clear_pending(directory);
+    Ok(())
 }
 
 async fn ready(place: &Place, end: Instant) -> anyhow::Result<()> {

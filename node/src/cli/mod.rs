@@ -5,6 +5,7 @@ pub mod dev;
 pub mod evidence_file;
 pub mod init;
 mod probe;
+pub mod protocol;
 
 use crate::{
     config::{Config, reload::ConfigFile},
@@ -24,6 +25,7 @@ use db::DbArguments;
 use dev::DevArguments;
 use init::InitArguments;
 use probe::ask;
+use protocol::ProtocolArguments;
 use std::{
     io::{IsTerminal, Read, Write},
     net::{AddrParseError, SocketAddr},
@@ -53,6 +55,8 @@ pub enum Command {
     Init(InitArguments),
     /// Run a whole chain on this machine in one process, to build against.
     Dev(DevArguments),
+    /// Raise the protocol version of a running chain that has no operator. This is irreversible.
+    Protocol(ProtocolArguments),
     /// Exit 0 if the node on this machine is alive.
     Health(ProbeArguments),
     /// Exit 0 if the node on this machine is a caught-up validator with a quorum. Otherwise say
@@ -215,6 +219,7 @@ pub fn main() -> anyhow::Result<()> {
             raise_file_limit()?;
             dev::run(&arguments)
         }
+        Command::Protocol(arguments) => protocol::run(&arguments),
         Command::Health(arguments) => probe(arguments.address, "/health"),
         Command::Ready(arguments) => probe(arguments.address, "/ready"),
         Command::Keys { command: KeysCommand::Show { config } } => show_key(&config),

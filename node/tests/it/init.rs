@@ -56,7 +56,7 @@ pub(crate) fn init(folder: &Path, arguments: &[&str]) -> Output {
     command().arg("init").args(arguments).arg(folder).output().unwrap()
 }
 
-fn logged(command: &mut Command, log: &Path) -> Process {
+pub(crate) fn logged(command: &mut Command, log: &Path) -> Process {
     let log = File::create(log).unwrap();
     Process(command.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap())
 }

@@ -22,6 +22,7 @@ mod migration;
 mod nat;
 mod power_loss;
 mod process;
+mod protocol;
 mod pruned;
 mod recent;
 mod records;

@@ -7,11 +7,14 @@
 
 mod layout;
 
+use super::protocol::PENDING_FILE;
 use crate::config::Config;
 use anyhow::{Context, bail};
 use clap::{Args, ValueEnum};
 use cretoai_control::keys::{MlDsa87, SecretKey};
-use cretoai_types::{AdminPolicy, FaultModel, Genesis, GenesisMember, MAX_MEMBERS, SignedGenesis};
+use cretoai_types::{
+    AdminPolicy, FaultModel, Genesis, GenesisMember, MAX_MEMBERS, PROTOCOL, SignedGenesis,
+};
 pub use layout::{Host, Layout, api_address, node_name};
 use std::{
     fmt::Write as _,
@@ -26,8 +29,8 @@ use std::{
 /// The signed genesis, in the folder of the chain and in the data folder of each node.
 pub const GENESIS_FILE: &str = "genesis";
 const CONFIG_FILE: &str = "node.toml";
-const ADMIN_KEY: &str = "admin/admin.key";
-const CONTROL_KEY: &str = "control/control.key";
+pub(super) const ADMIN_KEY: &str = "admin/admin.key";
+pub(super) const CONTROL_KEY: &str = "control/control.key";
 /// The largest genesis, in bytes. One of 31 members has 230 KiB.
 const MAX_GENESIS: u64 = 1 << 20;
 
@@ -201,6 +204,7 @@ fn write_all(
             give(&home, owner)?;
         }
     }
+    write_new(&folder.join(PENDING_FILE), format!("{PROTOCOL}\n").as_bytes())?;
     write_new(&folder.join(GENESIS_FILE), &signed.encode())?;
     Ok(signed)
 }
@@ -327,12 +331,15 @@ fn next_steps(folder: &Path, layout: &Layout, signed: &SignedGenesis) -> anyhow:
     }
     write!(
         text,
-        "\nThen submit a payload:\n  curl -s -H 'Content-Type: application/octet-stream' \
+        "\nOnce all of them run, raise the protocol version, which lets them store far less:\n  \
+         cretoai-node protocol {PROTOCOL} --dir {}\n\n\
+         Then submit a payload:\n  curl -s -H 'Content-Type: application/octet-stream' \
          --data-binary hello http://{}/v1/payloads\n\n\
          {} signs changes to the chain: move it away from the nodes.\n\
          {} gives access to their control ports: only the operators of the nodes should have it.\n\
          Never restore a node's directory from a copy after the node has run: its key would vote \
          twice.\n",
+        folder.display(),
         layout.client_address(0),
         folder.join(ADMIN_KEY).display(),
         folder.join(CONTROL_KEY).display()

@@ -1,0 +1,92 @@
+//! Raising the protocol version without an operator: `protocol` and `dev`, as real processes.
+
+use crate::{
+    cluster::{http, until},
+    host,
+    init::{Process, command, finalised, init, logged, run},
+};
+use cretoai_control::{keys::SecretKey, report::NodeReport};
+use std::{fs, net::SocketAddr, path::Path};
+
+async fn report(at: SocketAddr) -> NodeReport {
+    serde_json::from_slice(&http(at, "GET /v1/status", b"").await.1).unwrap()
+}
+
+/// The output of `cretoai-node protocol`, or its error.
+fn protocol(directory: &Path, arguments: &[&str]) -> Result<String, String> {
+    let output = command().arg("protocol").args(arguments).arg("--dir").arg(directory).output();
+    let output = output.unwrap();
+    let text = |bytes| String::from_utf8(bytes).unwrap();
+    if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn protocol_raises_a_running_chain_once_every_validator_consents() {
+    let volume = tempfile::tempdir().unwrap();
+    let directory = volume.path().join("chain");
+    let hosts = [1, 2, 3, 4].map(|node| host(20, node));
+    let made = init(&directory, &["--host", &hosts.join(",")]);
+    let hint = format!("cretoai-node protocol 2 --dir {}\n", directory.display());
+    assert!(String::from_utf8(made.stdout).unwrap().contains(&hint));
+    let clients = hosts.each_ref().map(|host| format!("{host}:8080").parse().unwrap());
+    let mut nodes: Vec<Process> = (0..3).map(|node| run(&directory, node)).collect();
+    for client in &clients[..3] {
+        finalised(*client, b"before").await;
+    }
+
+    let refusal = |arguments: &[&str]| protocol(&directory, arguments).unwrap_err();
+    assert!(refusal(&["2", "--timeout", "0"]).contains("node-3 is missing"));
+    assert!(refusal(&["3"]).contains("versions 1 to 2"));
+    let other = volume.path().join("other.key");
+    SecretKey::create(&other).unwrap();
+    assert!(refusal(&["2", "--admin-key", other.to_str().unwrap()]).contains("cannot sign"));
+    // A directory of an earlier release has no marker.
+    fs::remove_file(directory.join("pending-protocol")).unwrap();
+    nodes.push(run(&directory, 3));
+    assert!(protocol(&directory, &["--if-new"]).unwrap().contains("unchanged"));
+    assert_eq!(report(clients[0]).await.chain_protocol, Some(1));
+
+    assert_eq!(protocol(&directory, &["2"]).unwrap(), "the chain now runs protocol version 2\n");
+    for client in clients {
+        let report = report(client).await;
+        assert_eq!((report.chain_protocol, report.status.epoch), (Some(2), 1));
+    }
+    finalised(clients[3], b"after").await;
+    let node = format!("{}:9000", hosts[1]);
+    assert!(protocol(&directory, &["2", "--node", &node]).unwrap().contains("already runs"));
+    assert!(refusal(&["1"]).contains("cannot be lowered"));
+
+    let storage = report(clients[0]).await.storage.unwrap();
+    assert!(storage.used_bytes > 0, "{storage:?}");
+    assert_eq!((storage.growth_bytes_per_day, storage.days_until_full), (None, None));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn if_new_raises_a_new_chain_whose_nodes_are_still_starting() {
+    let volume = tempfile::tempdir().unwrap();
+    let address = host(20, 5);
+    assert!(init(volume.path(), &["--nodes", "1", "--host", &address]).status.success());
+    let _node = run(volume.path(), 0);
+    assert!(protocol(volume.path(), &["--if-new"]).unwrap().contains("now runs"));
+    assert!(protocol(volume.path(), &["--if-new"]).unwrap().contains("not new"));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn dev_raises_a_new_chain_and_an_existing_one_only_on_request() {
+    let volume = tempfile::tempdir().unwrap();
+    let (address, log) = (host(20, 6), volume.path().join("log"));
+    let version = async |directory: &str, arguments: &[&str]| {
+        let mut dev = command();
+        dev.args(["dev", "--nodes", "1", "--host", &address]).args(arguments);
+        let _running = logged(dev.arg("--dir").arg(volume.path().join(directory)), &log);
+        until("the banner", async || {
+            fs::read_to_string(&log).unwrap().contains("nodes are ready").then_some(())
+        })
+        .await;
+        report(format!("{address}:8080").parse().unwrap()).await.chain_protocol
+    };
+    assert_eq!(version("new", &[]).await, Some(2));
+    assert_eq!(version("kept", &["--protocol", "1"]).await, Some(1));
+    assert_eq!(version("kept", &[]).await, Some(1));
+    assert_eq!(version("kept", &["--protocol", "2"]).await, Some(2));
+}
