@@ -14,7 +14,6 @@
 //! The rule of the engine is kept in one place, `engine_thread`: a turn's writes are durable
 //! before its messages leave, and a write that fails ends the process.
 
-mod backfill;
 mod engine_thread;
 mod event;
 pub(crate) mod fair_queue;
@@ -23,6 +22,7 @@ mod genesis_store;
 mod growth;
 pub mod handle;
 mod health;
+mod history;
 mod node;
 pub(crate) mod outbox;
 mod pending;
@@ -42,7 +42,6 @@ use crate::{
     transport::{Heard, Inbound, KnownEpochs, Seeker, Transport},
 };
 use anyhow::Context;
-use backfill::BackfillThread;
 use cretoai_consensus::{
     Message,
     engine::{self, Engine},
@@ -56,6 +55,7 @@ use fetch_server::Requests;
 use genesis_store::Store;
 use handle::Runtime;
 use health::{Vitals, Watch};
+use history::BackfillThread;
 use node::{Node, Threads};
 use outbox::Outbox;
 use reconfig::Orders;

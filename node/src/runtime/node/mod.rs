@@ -6,11 +6,11 @@ mod shutdown;
 mod volume;
 
 use super::{
-    backfill::BackfillThread,
     event::Events,
     fetch_server::Requests,
     genesis_store::Store,
     health::{Vitals, Watch},
+    history::BackfillThread,
     pending::Pending,
     reconfig::Orders,
     status::{NodeFacts, Snapshot},

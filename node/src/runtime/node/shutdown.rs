@@ -2,7 +2,7 @@
 
 use super::{Node, Threads};
 use crate::{
-    runtime::{backfill::BackfillThread, event::Event, safety::stop_for_safety},
+    runtime::{event::Event, history::BackfillThread, safety::stop_for_safety},
     sync::lock,
 };
 use std::time::Duration;
