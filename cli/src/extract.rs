@@ -2,26 +2,31 @@
 //!
 //! No response is trusted. The file gets its name only after it has passed the offline verifier.
 
-mod records;
 mod rows;
 mod spool;
 pub(crate) mod verify;
 
 use crate::{
+    RECEIPT_WAIT,
+    epochs::Form,
     print,
-    prover::{Prover, fetch_receipt},
+    prover::{Prover, fetch_genesis},
 };
 use anyhow::{Context, Result, bail, ensure};
-use cretoai_client::{
-    Client,
-    api::{NodeStatus, RecordPage, RecordView},
+use cretoai_client::{Client, encoded};
+use cretoai_types::{EpochPin, Genesis, Hash, Topic};
+use cretoai_verify::{
+    Restored,
+    extract::{Cursor, Header, Page, parse_time},
+    follow_restores,
 };
-use cretoai_types::{EpochPin, Genesis, Topic};
-use cretoai_verify::extract::{Scope, write_header};
-use jiff::{Timestamp, civil::Date, tz::TimeZone};
-use records::{Records, executed_id, fetch, fetch_record};
+use jiff::Timestamp;
 use spool::Spool;
-use std::path::{Path, PathBuf};
+use std::{
+    io::Write,
+    path::{Path, PathBuf},
+    time::{Duration, Instant},
+};
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
@@ -42,22 +47,8 @@ pub(crate) struct Options {
     /// A trusted epoch and the hash of its validators, which the server must prove.
     #[arg(long, value_name = "EPOCH:HASH")]
     pin: Option<EpochPin>,
-}
-
-/// Unix milliseconds. Rounding up selects the same records as the exact time would, at both ends.
-fn parse_time(text: &str) -> Result<u64, String> {
-    let text = text.trim();
-    let time = if text.len() == "2026-03-01".len() {
-        let midnight = text.parse::<Date>().and_then(|date| date.to_zoned(TimeZone::UTC));
-        midnight.map(|midnight| midnight.timestamp())
-    } else {
-        text.parse::<Timestamp>()
-    };
-    let help =
-        "use a date such as 2026-03-01, or a time with its offset such as 2026-03-01T08:00:00Z";
-    let nanoseconds = time.map_err(|_| help)?.as_nanosecond();
-    let nanoseconds = u128::try_from(nanoseconds).map_err(|_| "it is before 1970")?;
-    u64::try_from(nanoseconds.div_ceil(1_000_000)).map_err(|error| error.to_string())
+    #[command(flatten)]
+    form: Form,
 }
 
 fn date(time_ms: u64) -> String {
@@ -81,38 +72,46 @@ pub(crate) async fn run(
     }
     let file = options.file.clone().unwrap_or_else(|| default_file(&options.topic));
     let mut spool = Spool::new(&file)?;
-    let prover = Prover::new(client, home, options.pin).await?;
-    let genesis = &prover.genesis;
-    let earliest = genesis.origin.as_ref().map_or(0, |origin| origin.time_ms.saturating_add(1));
-    let since_ms = options.since.unwrap_or(earliest);
+    let prover = Prover::new(client, home, options.pin, &options.form).await?;
+    let mut page = fetch_page(client, options, None).await?;
+    let Header { scope, receipt } = Header::read("the server's extract".as_ref(), &page.bytes[..])?;
+    let restored = prover.genesis.origin.as_ref().map_or(0, |it| it.time_ms.saturating_add(1));
     ensure!(
-        since_ms >= earliest && options.until.is_none_or(|until| until > earliest),
-        "this chain was restored from a backup, and an extract cannot reach back across a \
-         restore; the earliest --since is {}",
-        date(earliest)
+        scope.topic == options.topic
+            && options.since.map_or(scope.since_ms <= restored, |since| scope.since_ms == since)
+            && scope.until_ms.is_none_or(|until| options.until == Some(until)),
+        "the server sent an extract of another topic or period"
     );
-    let start = first_since(client, genesis, since_ms).await?;
-    let end = match options.until {
-        Some(until) => Some(first_since(client, genesis, until).await?),
-        None => None,
-    };
-    let newest = fetch::<NodeStatus>(client, "/v1/status").await?.sequence;
-    let end = end.unwrap_or(newest.saturating_add(1));
-    let (last, id) = last_record(client, start, end, newest).await?;
-    let receipt = fetch_receipt(client, &id).await?;
-    prover.verify(&receipt).await.context("the server's receipt proves nothing")?;
-    let until_ms = options.until.filter(|until| *until <= last.time_ms);
-    let scope = Scope { topic: options.topic.clone(), since_ms, until_ms };
-
-    write_header(&mut spool, &scope, &receipt)?;
-    let first = start.saturating_sub(1).max(genesis.opening().next().0);
-    Records::new(client, genesis, &receipt, first).await?.write(&scope, &mut spool).await?;
     let mut checks = cretoai_verify::Options::default();
-    checks.pin = options.pin;
-    let summary = checks.verify_extract(&file, spool.read()?, genesis, |_| Ok(()))?;
+    let mut chains = lineage(client, &prover.genesis, receipt.chain_id).await?;
+    let genesis = chains.pop().context("the server has no genesis")?;
+    if chains.is_empty() {
+        prover.verify(&receipt).await.context("the server's receipt proves nothing")?;
+        (checks.pin, checks.trust) = (options.pin, Some(prover.trust().await));
+    } else {
+        let is_kept = matches!(follow_restores(&receipt, &chains), Some(Restored::Kept { .. }));
+        ensure!(is_kept, "the server's extract is not part of its restored chain");
+        ensure!(options.pin.is_none(), "the period ends before a restore, so --pin cannot apply");
+    }
+    loop {
+        spool.write_all(&page.bytes)?;
+        let Some(cursor) = page.next else { break };
+        page = fetch_page(client, options, Some(cursor)).await?;
+        let position = |cursor: Cursor| (cursor.sequence, cursor.frames);
+        let advances = |next: Cursor| position(next) > position(cursor) && next.last == cursor.last;
+        ensure!(page.next.is_none_or(advances), "the server's pages do not advance");
+    }
+    let summary = checks.verify_extract(&file, spool.read()?, &genesis, |_| Ok(()))?;
     spool.commit()?;
 
-    if let (Some(until), None) = (options.until, until_ms) {
+    if !chains.is_empty() {
+        eprintln!(
+            "cretoai: warning: the extract ends before a restore; verify it with that chain's \
+             genesis (GET /v1/genesis?chain={}), and the newer ones as --restored",
+            receipt.chain_id
+        );
+    }
+    if let (Some(until), None) = (options.until, scope.until_ms) {
         eprintln!(
             "cretoai: warning: the chain has no payload at or after {}, so the extract is \
              open-ended; to close the period, submit any payload after that time and repeat",
@@ -138,33 +137,46 @@ fn report(text: &str, file: Option<&Path>) -> Result<()> {
     print(text.as_bytes())
 }
 
-/// The first sequence whose time is at least `time_ms`. It may not be decided yet.
-async fn first_since(client: &Client, genesis: &Genesis, time_ms: u64) -> Result<u64> {
-    if time_ms <= genesis.created_ms {
-        return Ok(genesis.opening().next().0);
+/// The geneses from the server's chain back to that of an extract.
+async fn lineage(client: &Client, newest: &Genesis, chain_id: Hash) -> Result<Vec<Genesis>> {
+    let mut chains = vec![newest.clone()];
+    while let Some(last) = chains.last().filter(|last| last.chain_id() != chain_id) {
+        let Some(origin) = &last.origin else {
+            bail!("the server sent an extract of another chain, {chain_id}")
+        };
+        let older = fetch_genesis(client, Some(origin.chain_id)).await?;
+        ensure!(older.chain_id() == origin.chain_id, "the server sent another older genesis");
+        chains.push(older);
     }
-    let page: RecordPage = fetch(client, &format!("/v1/records?time={time_ms}&limit=1")).await?;
-    Ok(page.records.first().map_or(page.next, |record| record.sequence))
+    Ok(chains)
 }
 
-/// The record that ends the extract, and the id of a payload that has a receipt in it: the first
-/// such record from `end` on or, on a quiet chain, the newest one from `start` on.
-async fn last_record(
-    client: &Client,
-    start: u64,
-    end: u64,
-    newest: u64,
-) -> Result<(RecordView, String)> {
-    for sequence in (end..=newest).chain((start..end).rev()) {
-        let record = fetch_record(client, sequence).await?;
-        if let Some(id) = executed_id(&record).map(str::to_owned) {
-            return Ok((record, id));
+/// Gets a page, and waits for a server that lags behind the others.
+async fn fetch_page(client: &Client, options: &Options, cursor: Option<Cursor>) -> Result<Page> {
+    let query = [
+        options.since.map(|since| format!("since={since}")),
+        options.until.map(|until| format!("until={until}")),
+        options.form.short.then(|| "form=short".to_owned()),
+        cursor.map(|cursor| format!("cursor={cursor}")),
+    ];
+    let query = query.into_iter().flatten().collect::<Vec<_>>().join("&");
+    let path = format!("/v1/extracts/{}?{query}", encoded(options.topic.as_str()));
+    let start = Instant::now();
+    loop {
+        let response = client.get(&path).await?;
+        match response.problem().map(|problem| problem.code).as_deref() {
+            Some("no_such_path") => bail!("{} makes no extracts; upgrade it", response.server),
+            Some("unknown_record" | "unknown_payload" | "receipt_not_ready")
+                if start.elapsed() < RECEIPT_WAIT => {}
+            _ => {
+                let next = response.header(Cursor::HEADER).map(str::parse).transpose();
+                let next = next.map_err(anyhow::Error::msg)?;
+                return Ok(Page { bytes: response.octets()?.into(), next });
+            }
         }
+        client.prefer_next_server();
+        tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    bail!(
-        "the server shows no payload in or after the period, so nothing proves it yet; submit any \
-         payload after the period and repeat, with a token that may read all topics"
-    )
 }
 
 #[cfg(test)]
@@ -172,17 +184,6 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
-
-    #[test]
-    fn times_are_dates_or_rfc_3339_and_round_up() {
-        let midnight = 1_772_323_200_000;
-        assert_eq!(parse_time("2026-03-01"), Ok(midnight));
-        assert_eq!(parse_time(" 2026-03-01 01:00:00+01:00\n"), Ok(midnight));
-        assert_eq!(parse_time("2026-03-01T00:00:00.0001Z"), Ok(midnight + 1));
-        for wrong in ["2026-03-01T08:00:00", "2026-02-30", "01.03.2026", "1969-12-31", ""] {
-            assert!(parse_time(wrong).is_err(), "{wrong}");
-        }
-    }
 
     #[test]
     fn default_file_stays_in_the_working_directory() {

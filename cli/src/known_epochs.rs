@@ -6,8 +6,8 @@
 
 use crate::files;
 use anyhow::{Result, anyhow};
-use cretoai_types::{EpochChain, EpochPin, Hash, decode, encode};
-use cretoai_verify::Verified;
+use cretoai_types::{Epoch, EpochChain, EpochPin, Hash, decode, encode};
+use cretoai_verify::{Error, Verified};
 use std::{
     fs,
     io::ErrorKind,
@@ -56,8 +56,30 @@ pub(crate) fn check(
     pin: Option<EpochPin>,
     source: Source,
 ) -> Result<Verified> {
-    let Some(home) = home else { return Ok(verified) };
     let new = verified.epochs().clone();
+    reconcile(home, &new, pin, source, verified, Verified::with_epochs)
+}
+
+/// Checks a server's epochs against the known ones, and stores them if they pass.
+pub(crate) fn check_served(
+    home: Option<&Path>,
+    new: &EpochChain,
+    pin: Option<EpochPin>,
+) -> Result<()> {
+    reconcile(home, new, pin, Source::Server, (), |(), _| Ok(()))
+}
+
+/// Compares `new` with each stored chain that it does not outrank, and passes `subject` through
+/// `check` with each of them.
+fn reconcile<T>(
+    home: Option<&Path>,
+    new: &EpochChain,
+    pin: Option<EpochPin>,
+    source: Source,
+    subject: T,
+    check: impl Fn(T, &EpochChain) -> Result<T, Error>,
+) -> Result<T> {
+    let Some(home) = home else { return Ok(subject) };
     let file = path(home, new.chain_id());
     let stored = load(&file);
     let satisfies_pin = |chain: &EpochChain| pin.is_some_and(|pin| chain.check_pin(pin).is_ok());
@@ -65,35 +87,43 @@ pub(crate) fn check(
         old.clone().filter(|old| {
             // A pin does not bind the path to its validators, so a forged path can satisfy it too.
             let is_outranked = is_outranked
-                || (satisfies_pin(&new) && (source == Source::Server || !satisfies_pin(old)));
+                || (satisfies_pin(new) && (source == Source::Server || !satisfies_pin(old)));
             !is_outranked || new.clone().merge(old).is_ok()
         })
     };
     let mut confirmed = retain(&stored.0, false);
     let known = retain(&stored.1, source == Source::Server);
-    let verified = confirmed.iter().chain(&known).try_fold(verified, Verified::with_epochs);
-    let verified = verified.map_err(|error| {
+    let mut merged = new.clone();
+    let subject = confirmed.iter().chain(&known).try_fold(subject, |subject, old| {
+        merged.merge(old)?;
+        check(subject, old)
+    });
+    let subject = subject.map_err(|error| {
         anyhow!(
             "{error} (earlier runs stored epochs in {}; to replace forged ones, run `cretoai \
              receipt` with the --pin that the chain's operators publish, or remove that file)",
             file.display()
         )
     })?;
+    // The file holds chains from the genesis only.
+    if new.oldest() > Epoch(0) {
+        return Ok(subject);
+    }
     if known != stored.1 {
         eprintln!("cretoai: warning: replaced conflicting epochs in {}", file.display());
     }
     // Epochs that stop short of the pin may be forged, and add nothing to it.
-    if pin.is_some() && !satisfies_pin(&new) {
-        return Ok(verified);
+    if pin.is_some() && !satisfies_pin(new) {
+        return Ok(subject);
     }
     if source == Source::Server || pin == Some(new.newest()) {
-        confirmed.get_or_insert_with(|| new.clone()).merge(&new)?;
+        confirmed.get_or_insert_with(|| new.clone()).merge(new)?;
     }
-    let updated = (confirmed, Some(verified.epochs().clone()));
+    let updated = (confirmed, Some(merged));
     if updated != stored
         && let Err(error) = files::write_state(&file, &encode(&updated))
     {
         eprintln!("cretoai: warning: cannot store the verified epochs: {error:#}");
     }
-    Ok(verified)
+    Ok(subject)
 }

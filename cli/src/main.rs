@@ -3,6 +3,7 @@
 
 mod bench;
 mod connection;
+mod epochs;
 mod extract;
 mod files;
 mod known_epochs;
@@ -28,13 +29,17 @@ use std::{
     io::{Read, Write},
     path::{Path, PathBuf},
     process::ExitCode,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 /// How long after its first submission a payload may still execute.
 const VALID: Duration = Duration::from_secs(30);
 /// The least time for an answer. Servers still say whether a payload executed after its time.
 const ANSWER: Duration = Duration::from_secs(5);
+/// How long a server may lag behind the one that executed a payload.
+const LAG: Duration = Duration::from_secs(2);
+/// How long a receipt may take to exist.
+const RECEIPT_WAIT: Duration = Duration::from_secs(10);
 /// The most that a file may have: as much as a server's answer, which may be a receipt.
 const LARGEST_FILE: u64 = LARGEST_ANSWER as u64;
 /// The most bytes of a payload.
@@ -126,6 +131,8 @@ enum Verb {
     Search(search::Options),
     /// Saves the receipt of a payload and a proof file, which `verify` reads.
     Receipt(receipt::Options),
+    /// Saves or updates the trust file: the epochs that short receipts leave out.
+    Epochs(epochs::Options),
     /// Records the SHA-256 digests of files, and saves a proof file beside each.
     Notarize(notarize::Options),
     /// Writes one file that proves all payloads of a topic in a period.
@@ -233,7 +240,7 @@ async fn run(arguments: &Arguments) -> Result<()> {
             printed?;
         }
         Verb::Get { id } => {
-            let answer = about(&client, "payloads", id, json).await?.success()?;
+            let answer = about(&client, "payloads", id, "", json).await?.success()?;
             let is_pending = answer.status == 202;
             let printed = if json {
                 line::<PayloadStatus>(answer)
@@ -275,6 +282,9 @@ async fn run(arguments: &Arguments) -> Result<()> {
         }
         Verb::Receipt(options) => {
             receipt::run(&client, options, arguments.home().as_deref(), json).await?;
+        }
+        Verb::Epochs(options) => {
+            epochs::run(&client, options, arguments.home().as_deref(), json).await?;
         }
         Verb::Notarize(options) => {
             notarize::run(&client, options, arguments.home().as_deref(), json).await?;
@@ -342,18 +352,19 @@ fn record(data: &str) -> Result<String> {
 }
 
 /// The answer of a server about a payload, even if the server hears of it only now.
-async fn about(client: &Client, what: &str, id: &str, json: bool) -> Result<Answer> {
-    let path = format!("/v1/{what}/{}", encoded(id));
-    for round in 0..20 {
+async fn about(client: &Client, what: &str, id: &str, query: &str, json: bool) -> Result<Answer> {
+    let path = format!("/v1/{what}/{}{query}", encoded(id));
+    let start = Instant::now();
+    while start.elapsed() < RECEIPT_WAIT {
         let answer = if json { client.get_json(&path).await? } else { client.get(&path).await? };
         let code = answer.problem().map_or_else(String::new, |problem| problem.code);
         // A server may be a moment behind the one that called the payload final.
-        let is_behind = code == "unknown_payload" && round < 4;
+        let is_behind = code == "unknown_payload" && start.elapsed() < LAG;
         if !is_behind && code != "receipt_not_ready" {
             return Ok(answer);
         }
         client.prefer_next_server();
-        tokio::time::sleep(Duration::from_millis(500)).await;
+        tokio::time::sleep((start.elapsed() / 2).min(Duration::from_millis(500))).await;
     }
     bail!("payload {id} has no receipt yet; it exists after the next decision, so ask again later")
 }

@@ -1,13 +1,15 @@
 //! `cretoai notarize`: records the SHA-256 digests of files, and saves a proof beside each.
 
 use crate::{
-    VALID, files, print,
+    VALID,
+    epochs::Form,
+    files, print,
     prover::{Prover, build_proof, fetch_receipt},
 };
 use anyhow::{Context, Result, ensure};
 use cretoai_client::{Client, Naming, Submission};
 use cretoai_types::{EpochPin, Topic};
-use cretoai_verify::{Document, Verified, read_file};
+use cretoai_verify::{Document, Proof, Verified, read_file};
 use futures::{StreamExt, stream};
 use serde_json::json;
 use std::{
@@ -16,7 +18,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The number of files in flight. Each waits about a second for its receipt.
+/// The number of files in flight.
 const CONCURRENCY: usize = 16;
 
 #[derive(clap::Args)]
@@ -33,6 +35,8 @@ pub(crate) struct Options {
     /// Replaces existing proof files. What they proved is lost.
     #[arg(long)]
     force: bool,
+    #[command(flatten)]
+    form: Form,
 }
 
 pub(crate) async fn run(
@@ -41,7 +45,7 @@ pub(crate) async fn run(
     home: Option<&Path>,
     json: bool,
 ) -> Result<()> {
-    let prover = &Prover::new(client, home, options.pin).await?;
+    let prover = &Prover::new(client, home, options.pin, &options.form).await?;
     let mut seen = BTreeSet::new();
     let paths = options.files.iter().filter(|path| seen.insert(*path));
     let mut results = stream::iter(paths)
@@ -74,13 +78,18 @@ async fn notarize(
 ) -> Result<Verified> {
     let file = path.to_owned();
     let document = tokio::task::spawn_blocking(move || Document::read(File::open(file)?)).await??;
-    let check = |proof: &[u8]| Verified::new(proof, &prover.genesis)?.with_data(&document);
+    let check = async |proof: &[u8]| {
+        let trust = prover.trust().await;
+        Verified::with_trust(proof, &prover.genesis, &trust)?.with_data(&document)
+    };
     let target = proof_path(path);
     if target.exists() && !options.force {
         let exists = || format!("{} exists; move it away, or use --force", target.display());
-        let old = check(&read_file(&target)?).with_context(exists)?;
+        let bytes = read_file(&target)?;
+        let old = Proof::decode(&bytes).with_context(exists)?;
+        prover.verify(&old.receipt).await.with_context(exists)?;
+        let old = check(&bytes).await.with_context(exists)?;
         ensure!(old.receipt().leaf.topic == options.topic, "{}: it has another topic", exists());
-        prover.verify(old.receipt()).await.with_context(exists)?;
         return Ok(old);
     }
     let submission = Submission {
@@ -92,10 +101,10 @@ async fn notarize(
     let id = &status.id;
     let saved = async {
         ensure!(status.is_final(), "it is not final yet");
-        let receipt = fetch_receipt(client, id).await?;
+        let receipt = fetch_receipt(client, id, options.form.short).await?;
         prover.verify(&receipt).await.context("the server's receipt proves nothing")?;
         let bytes = build_proof(client, receipt).await?.encode();
-        let verified = check(&bytes)?;
+        let verified = check(&bytes).await?;
         files::write(&target, &bytes).map(|()| verified)
     };
     saved.await.with_context(|| {

@@ -5,6 +5,7 @@
 
 use crate::{
     about,
+    epochs::{self, Form},
     known_epochs::{self, Source},
     signed_points,
 };
@@ -13,20 +14,16 @@ use cretoai_client::{
     Client, OCTETS,
     api::{NodeStatus, PayloadStatus, RecordView, VertexView},
 };
-use cretoai_control::keys::MlDsa87;
 use cretoai_types::{
-    Domain, EpochChain, EpochPin, EpochStep, Genesis, Hash, Height, NodeId, Proposal, Receipt,
-    ReceiptProof, Tip, View, decode,
+    Domain, EpochPin, Genesis, Hash, Height, NodeId, Proposal, Receipt, ReceiptProof, Tip, View,
 };
-use cretoai_verify::{Proof, Verified, verify_genesis};
-use std::path::Path;
+use cretoai_verify::{Proof, TrustFile, Verified, verify_genesis};
+use futures::lock::Mutex;
+use std::{path::Path, sync::Arc};
 
 /// The most views that are tried for a proposal's origin view. A view lasts up to a minute under
 /// load, so these cover at least a year of one epoch.
 const MAX_VIEWS: usize = 1 << 20;
-
-/// The most pages of `GET /v1/epochs` that are read. A receipt could not hold more epochs.
-const MAX_PAGES: usize = 256;
 
 /// A server's chain.
 pub(crate) struct Prover<'a> {
@@ -35,11 +32,23 @@ pub(crate) struct Prover<'a> {
     pin: Option<EpochPin>,
     /// The genesis that the server sent. Only a pin, or the user's own copy, authenticates it.
     pub(crate) genesis: Genesis,
+    /// The user's trust file, and the epochs of that file and of the server so far.
+    trust_file: Option<&'a Path>,
+    trust: Mutex<Arc<TrustFile>>,
+}
+
+/// Fetches and verifies the server's genesis, or that of a chain that it continues.
+pub(crate) async fn fetch_genesis(client: &Client, older: Option<Hash>) -> Result<Genesis> {
+    let path = older.map_or_else(|| "/v1/genesis".into(), |id| format!("/v1/genesis?chain={id}"));
+    let response = client.get(&path).await?.success()?;
+    let signed = verify_genesis(&response.body);
+    Ok(signed.with_context(|| format!("GET {path} of {}", response.server))?.genesis)
 }
 
 /// Fetches a payload's receipt, waiting until it exists. It is decoded but not verified.
-pub(crate) async fn fetch_receipt(client: &Client, id: &str) -> Result<Receipt> {
-    let response = about(client, "receipts", id, false).await?.success()?;
+pub(crate) async fn fetch_receipt(client: &Client, id: &str, short: bool) -> Result<Receipt> {
+    let query = if short { "?form=short" } else { "" };
+    let response = about(client, "receipts", id, query, false).await?.success()?;
     let not_a_receipt = || format!("{} did not send a receipt", response.server);
     let receipt = Receipt::decode(&response.body).with_context(not_a_receipt)?;
     if let Some(kind) = response.header("content-type").filter(|kind| !kind.starts_with(OCTETS)) {
@@ -59,36 +68,41 @@ impl<'a> Prover<'a> {
         client: &'a Client,
         home: Option<&'a Path>,
         pin: Option<EpochPin>,
+        form: &'a Form,
     ) -> Result<Self> {
-        let response = client.get("/v1/genesis").await?.success()?;
-        let signed = verify_genesis(&response.body);
-        let signed = signed.with_context(|| format!("GET /v1/genesis of {}", response.server))?;
-        Ok(Self { client, home, pin, genesis: signed.genesis })
+        let (genesis, trust_file) = (fetch_genesis(client, None).await?, form.epochs.as_deref());
+        let stored = trust_file.map_or(Ok(None), |path| epochs::load(path, &genesis, pin))?;
+        let trust = Mutex::new(Arc::new(stored.unwrap_or_else(|| TrustFile::new(&genesis))));
+        Ok(Self { client, home, pin, genesis, trust_file, trust })
     }
 
     /// Verifies a receipt against the server's epochs, the pin and the epochs of earlier runs.
     pub(crate) async fn verify(&self, receipt: &Receipt) -> Result<Verified> {
-        let verified = Verified::new(&receipt.encode(), &self.genesis)?;
-        let epochs = self.epochs(receipt.epochs.clone()).await?;
-        let verified = verified.with_epochs(&epochs)?.with_pin(self.pin)?;
+        let mut shared = self.trust.lock().await;
+        let trust = Arc::make_mut(&mut shared);
+        let known = trust.chain().newest().epoch.0 as usize;
+        // A long receipt verifies by itself, so the server's epochs only add to it.
+        let is_complete = !receipt.is_short() && self.trust_file.is_none();
+        if is_complete && receipt.chain_id == trust.chain().chain_id() {
+            trust.extend(receipt.epochs.iter().skip(known).cloned())?;
+        }
+        match epochs::update(self.client, trust).await {
+            Err(error) if is_complete && error.is::<cretoai_client::Error>() => {}
+            result => result?,
+        }
+        let verified = Verified::with_trust(&receipt.encode(), &self.genesis, trust)?;
+        let verified = verified.with_pin(self.pin)?;
         // Unlike an old receipt, a server must have reached the pin.
-        self.pin.map_or(Ok(()), |pin| epochs.check_pin(pin))?;
+        self.pin.map_or(Ok(()), |pin| trust.chain().check_pin(pin))?;
         let verified = known_epochs::check(self.home, verified, self.pin, Source::Server)?;
+        self.trust_file.map_or(Ok(()), |path| epochs::save(path, trust))?;
         signed_points::note(self.home, &verified);
         Ok(verified)
     }
 
-    /// Extends epoch steps by as many as the server provides.
-    async fn epochs(&self, mut steps: Vec<EpochStep>) -> Result<EpochChain> {
-        for _ in 0..MAX_PAGES {
-            let response = self.client.get(&format!("/v1/epochs?from={}", steps.len())).await;
-            let page = response.and_then(|response| response.success()).ok();
-            match page.and_then(|page| decode::<Vec<EpochStep>>(&page.body).ok()) {
-                Some(page) if !page.is_empty() => steps.extend(page),
-                _ => break,
-            }
-        }
-        EpochChain::verify(&self.genesis, &steps, &MlDsa87).context("the server's epochs")
+    /// The epochs that the verified receipts needed.
+    pub(crate) async fn trust(&self) -> Arc<TrustFile> {
+        Arc::clone(&*self.trust.lock().await)
     }
 }
 
@@ -96,7 +110,8 @@ impl<'a> Prover<'a> {
 /// and leaves the time out.
 pub(crate) async fn build_proof(client: &Client, receipt: Receipt) -> Result<Proof> {
     let id = receipt.leaf.payload;
-    let status: PayloadStatus = about(client, "payloads", &id.to_string(), true).await?.json()?;
+    let status: PayloadStatus =
+        about(client, "payloads", &id.to_string(), "", true).await?.json()?;
     let payload = status.payload().filter(|payload| payload.id(receipt.chain_id) == id);
     let payload = payload.with_context(|| format!("the server did not send payload {id}"))?;
     let proposal = proposal(client, &receipt).await.inspect_err(|error| {
@@ -119,7 +134,12 @@ async fn proposal(client: &Client, receipt: &Receipt) -> Result<Proposal> {
             (&certificate.state.tips, is_current.then_some(status.view))
         }
     };
-    let authors: Vec<NodeId> = match receipt.epochs.last() {
+    let page = if receipt.is_short() {
+        epochs::fetch_page(client, epoch.0 - 1).await?
+    } else {
+        Vec::new()
+    };
+    let authors: Vec<NodeId> = match page.first().or(receipt.epochs.last()) {
         Some(step) => step.validators.ids().collect(),
         None => (0..).map(NodeId).take(later_tips.len()).collect(),
     };

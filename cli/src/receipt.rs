@@ -1,9 +1,10 @@
 //! `cretoai receipt`: saves the receipt of a payload, and a proof file beside it.
 //!
-//! The receipt file holds the server's bytes, which every released verifier reads. Nothing is
-//! written before they are known to be the receipt of the requested payload.
+//! The receipt file holds the server's bytes, whose long form every released verifier reads. Nothing
+//! is written before they are known to be the receipt of the requested payload.
 
 use crate::{
+    epochs::Form,
     files, print,
     prover::{Prover, build_proof, fetch_receipt},
 };
@@ -27,6 +28,8 @@ pub(crate) struct Options {
     /// A trusted epoch and the hash of its validators, which the server must prove.
     #[arg(long, value_name = "EPOCH:HASH")]
     pin: Option<EpochPin>,
+    #[command(flatten)]
+    form: Form,
 }
 
 pub(crate) async fn run(
@@ -35,11 +38,13 @@ pub(crate) async fn run(
     home: Option<&Path>,
     json: bool,
 ) -> Result<()> {
-    let Options { id, file, proof, pin } = options;
+    let Options { id, file, proof, pin, form } = options;
     let file = file.clone().unwrap_or_else(|| format!("{id}.receipt").into());
     ensure!(proof.as_ref() != Some(&file), "--proof and --file must name different files");
-    let receipt = fetch_receipt(client, id).await?;
-    check(client, &receipt, home, *pin).await?;
+    let is_taken = |path: &PathBuf| *path == file || Some(path) == proof.as_ref();
+    ensure!(!form.epochs.as_ref().is_some_and(is_taken), "--epochs must name a file of its own");
+    let receipt = fetch_receipt(client, id, form.short).await?;
+    check(client, &receipt, home, *pin, form).await?;
     files::write(&file, &receipt.encode())?;
     let is_stream = file.starts_with("/dev") || file.starts_with("/proc");
     let saved = match proof {
@@ -67,8 +72,9 @@ async fn check(
     receipt: &Receipt,
     home: Option<&Path>,
     pin: Option<EpochPin>,
+    form: &Form,
 ) -> Result<()> {
-    let why = match Prover::new(client, home, pin).await {
+    let why = match Prover::new(client, home, pin, form).await {
         Ok(prover) if prover.genesis.chain_id() == receipt.chain_id => {
             let verified = prover.verify(receipt).await;
             return verified.map(drop).context("the server's receipt proves nothing");
@@ -77,6 +83,7 @@ async fn check(
             bail!("the server sent a receipt of another chain, {}", receipt.chain_id)
         }
         Ok(_) => format!("it needs the genesis of chain {}, before the restore", receipt.chain_id),
+        Err(error) if form.epochs.is_some() => return Err(error),
         Err(error) => format!("{error:#}"),
     };
     ensure!(pin.is_none(), "cannot check the receipt against --pin: {why}");

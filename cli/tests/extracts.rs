@@ -1,8 +1,8 @@
-//! `extract` against a server that replays a shared vector's chain, and `verify` of extracts.
+//! `extract` against a server that replays the shared vectors, and `verify` of extracts.
 
 #![allow(clippy::unwrap_used, missing_docs)]
 
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::{
     fs,
     io::{BufRead, BufReader, Write},
@@ -20,16 +20,11 @@ fn read_json(name: &str) -> Value {
     serde_json::from_slice(&fs::read(vector(name)).unwrap()).unwrap()
 }
 
-/// Serves `server.json` after `edit`. A string names a file, and a body with a `code` is a 404.
-fn serve(edit: impl FnOnce(&mut Value)) -> String {
-    let mut routes = read_json("server.json");
-    // Like a gateway that has just started, the status has no time.
-    let status = cretoai_client::api::NodeStatus {
-        sequence: routes["/v1/status"]["sequence"].as_u64().unwrap(),
-        ..Default::default()
-    };
-    routes["/v1/status"] = json!(status);
-    edit(&mut routes);
+/// Serves an extract in two pages, with the genesis and the epochs of its chain.
+fn serve(extract: &str, genesis: &str) -> String {
+    let read = |name: &str| fs::read(vector(name)).unwrap();
+    let (file, genesis, epochs) = (read(extract), read(genesis), read("chain.epochs"));
+    let has_epochs = genesis == read("chain.genesis");
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = format!("http://{}", listener.local_addr().unwrap());
     thread::spawn(move || {
@@ -37,46 +32,23 @@ fn serve(edit: impl FnOnce(&mut Value)) -> String {
             let mut stream = stream.unwrap();
             let lines = BufReader::new(&stream).lines().map_while(Result::ok);
             let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
-            let Some(target) = head.first().and_then(|line| line.split(' ').nth(1)) else {
-                continue;
-            };
-            let (status, kind, body) = match respond(&routes, target) {
-                Value::String(name) => (200, "octet-stream", fs::read(vector(&name)).unwrap()),
-                body if body["code"].is_string() => (404, "problem+json", body.to_string().into()),
-                body => (200, "json", body.to_string().into()),
+            let (first, second) = file.split_at(file.len() - 10);
+            let (cursor, body) = match head[0].split(' ').nth(1).unwrap() {
+                "/v1/genesis" => ("", &genesis[..]),
+                "/v1/epochs?from=0" if has_epochs => ("", &epochs[..]),
+                target if target.starts_with("/v1/epochs") => ("", &[0; 4][..]),
+                target if target.ends_with("cursor=1.0.7") => ("", second),
+                _ => ("x-creto-cursor: 1.0.7\r\n", first),
             };
             let head = format!(
-                "HTTP/1.1 {status} -\r\nconnection: close\r\ncontent-type: application/{kind}\r\n\
-                 content-length: {}\r\n\r\n",
+                "HTTP/1.1 200 OK\r\nconnection: close\r\n{cursor}content-length: {}\r\n\
+                 content-type: application/octet-stream\r\n\r\n",
                 body.len()
             );
-            // A client that fails drops its other requests.
-            drop(stream.write_all(&[head.as_bytes(), &body].concat()));
+            stream.write_all(&[head.as_bytes(), body].concat()).unwrap();
         }
     });
     address
-}
-
-fn problem(code: &str) -> Value {
-    json!({"type": "", "title": "", "status": 404, "detail": code, "code": code})
-}
-
-/// Lists have at most two records, so that every extract takes several pages.
-fn respond(routes: &Value, target: &str) -> Value {
-    let Some(query) = target.strip_prefix("/v1/records?") else {
-        return routes.get(target).cloned().unwrap_or_else(|| problem("not_found"));
-    };
-    let number = |name: &str| {
-        let value = query.split('&').find_map(|pair| pair.strip_prefix(name));
-        value.map_or(1, |value| value.parse::<u64>().unwrap())
-    };
-    let records: Vec<&Value> = (number("from=")..)
-        .map_while(|sequence| routes.get(format!("/v1/records/{sequence}")))
-        .filter(|record| record["timeMs"].as_u64() >= Some(number("time=")))
-        .take(number("limit=").min(2) as usize)
-        .collect();
-    let last = records.last().copied().unwrap_or(&routes["/v1/status"]);
-    json!({"records": records, "next": last["sequence"].as_u64().unwrap() + 1})
 }
 
 fn run(directory: &Path, arguments: &[&str]) -> Output {
@@ -100,30 +72,44 @@ const SINCE: &str = "2026-09-21T14:13:24.234Z";
 const PERIOD: [&str; 4] = ["--since", SINCE, "--until", "2026-09-21T14:13:27.234Z"];
 
 #[test]
-fn extract_across_epochs_equals_the_shared_vector() {
-    let expected = fs::read(vector("epochs.extract")).unwrap();
-    assert!(extract(&serve(|_| ()), &PERIOD).unwrap() == expected);
+fn extract_is_the_concatenation_of_its_pages() {
+    let short = [&PERIOD[..], &["--short"]].concat();
+    for (name, genesis, period) in [
+        ("epochs.extract", "chain.genesis", &PERIOD[..]),
+        ("short.extract", "chain.genesis", &short),
+        ("open.extract", "chain.genesis", &[]),
+        ("open.extract", "chain.genesis", &["--until", "2030-01-01"]),
+        ("restores.extract", "restored.genesis", &[]),
+    ] {
+        let expected = fs::read(vector(name)).unwrap();
+        assert!(extract(&serve(name, genesis), period).unwrap() == expected, "{name}");
+    }
 }
 
 #[test]
-fn extract_of_a_period_that_the_chain_has_not_passed_is_open_ended() {
-    let (server, expected) = (serve(|_| ()), fs::read(vector("open.extract")).unwrap());
-    assert!(extract(&server, &[]).unwrap() == expected);
-    assert!(extract(&server, &["--until", "2030-01-01"]).unwrap() == expected);
-    let error = extract(&server, &["--since", "2030-01-01"]).unwrap_err();
-    assert!(error.contains("no payload in or after"), "{error}");
+fn extract_fails_if_the_server_hides_something_or_changes_the_period() {
+    let third = ["--since", SINCE, "--until", "2026-09-21T14:13:25.234Z"];
+    for (name, period, cause) in [
+        ("entry-removed.extract", &third[..], "was changed"),
+        ("valid.extract", &PERIOD, "another topic or period"),
+        ("valid.extract", &third[2..], "another topic or period"),
+        ("unused.extract", &third, "another topic or period"),
+        ("restores.extract", &[], "another chain"),
+    ] {
+        let error = extract(&serve(name, "chain.genesis"), period).unwrap_err();
+        assert!(error.contains(cause), "{name}: {error}");
+    }
 }
 
 #[test]
-fn extract_fails_if_the_server_hides_or_lacks_something() {
-    let narrowed = serve(|routes| {
-        routes["/v1/records/4"]["payloads"].as_array_mut().unwrap().remove(1);
-    });
-    assert!(extract(&narrowed, &PERIOD).unwrap_err().contains("all topics"));
-    let pruned = serve(|routes| routes["/v1/vertices/0/3"] = problem("pruned"));
-    assert!(extract(&pruned, &PERIOD).unwrap_err().contains("later --since"));
-    let restored = serve(|routes| routes["/v1/genesis"] = json!("restored.genesis"));
-    assert!(extract(&restored, &["--since", "2020-01-01"]).unwrap_err().contains("restore"));
+fn entries_equal_the_shared_rows() {
+    let (file, genesis) = (vector("envelopes.extract"), vector("chain.genesis"));
+    let output = run(Path::new("."), &["verify", &file, "--genesis", &genesis, "--entries", "-"]);
+    let rows = |bytes: &[u8]| {
+        let rows = serde_json::Deserializer::from_slice(bytes).into_iter::<Value>();
+        rows.map(Result::unwrap).collect::<Vec<_>>()
+    };
+    assert_eq!(rows(&output.stdout), rows(&fs::read(vector("entries.jsonl")).unwrap()));
 }
 
 #[test]

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, missing_docs)]
 
 use cretoai_client::api::{NodeStatus, PayloadStatus};
-use cretoai_types::{EpochPin, Payload, Receipt, encode};
+use cretoai_types::{EpochPin, EpochStep, Payload, Receipt, decode, encode};
 use cretoai_verify::{Document, Proof};
 use serde_json::{Value, json};
 use std::{
@@ -146,6 +146,67 @@ fn receipt_saves_the_plain_receipt_and_a_proof_beside_it() {
     let output = user.verify(&name, &["--payload", &vector("data.txt")]).unwrap();
     assert!(output.contains("recorded at 2026-") && output.contains("the given data"), "{output}");
     assert!(user.verify(&name, &["--data", &vector("other.txt")]).is_err());
+}
+
+/// A server with the short receipt of epoch 2, and these steps in pages of one.
+fn short_routes(epochs: &str) -> (String, Routes) {
+    let (id, mut routes) = receipt_routes(&bytes("short.receipt"));
+    let receipt = routes.remove(&format!("/v1/receipts/{id}")).unwrap();
+    routes.insert(format!("/v1/receipts/{id}?form=short"), receipt);
+    routes.insert("/v1/epochs".to_owned(), (OCTETS, vec![0; 4]));
+    let steps = decode(&bytes(epochs));
+    let steps: Vec<EpochStep> =
+        steps.unwrap_or_else(|_| Receipt::decode(&bytes(epochs)).unwrap().epochs);
+    for step in steps {
+        let path = format!("/v1/epochs?from={}", step.certificate.state.epoch);
+        routes.insert(path, (OCTETS, encode(&vec![step])));
+    }
+    (id, routes)
+}
+
+#[test]
+fn short_receipt_verifies_with_the_updated_trust_file() {
+    let ((id, routes), user) = (short_routes("two.epochs"), User::new());
+    let (server, behind) = (serve(routes), serve(short_routes("chain.epochs").1));
+    user.run(&["-s", &behind, "epochs", "--file", "trust"]).unwrap();
+    user.run(&["-s", &server, "receipt", &id, "--short", "--file", "a"]).unwrap();
+    assert_eq!(user.read("a"), Some(bytes("short.receipt")));
+    let error = user.verify("a", &["--epochs", "trust"]).unwrap_err();
+    assert!(error.contains("epoch 2") && error.contains("`cretoai epochs"), "{error}");
+    user.run(&["-s", &server, "receipt", &id, "--short", "--epochs", "trust"]).unwrap();
+    let output = user.run(&["-s", &behind, "epochs", "--file", "trust"]).unwrap();
+    assert!(output.contains(&pin_of("epoch-2.receipt")), "{output}");
+    user.verify("a", &["--epochs", "trust"]).unwrap();
+}
+
+#[test]
+fn trust_file_from_a_pin_needs_that_pin() {
+    let (user, server) = (User::new(), serve(short_routes("from-pin.epochs").1));
+    let (pin, short) = (pin_of("epoch-2.receipt"), vector("short.receipt"));
+    user.run(&["-s", &server, "epochs", "--from-pin", "--pin", &pin]).unwrap();
+    assert_eq!(user.read("chain.epochs"), Some(bytes("from-pin.epochs")));
+    user.verify(&short, &["--epochs", "chain.epochs", "--pin", &pin]).unwrap();
+    assert!(user.verify(&short, &["--epochs", "chain.epochs"]).unwrap_err().contains("--pin"));
+}
+
+#[test]
+fn epochs_overwrites_neither_another_history_nor_another_file() {
+    let fork = serve(short_routes("fork.receipt").1);
+    for (old, cause) in [
+        ("two.epochs", "conflicting epoch chains"),
+        ("epoch-0.receipt", "it is a receipt"),
+        ("cut.epochs", "cut short"),
+    ] {
+        let user = User::new();
+        user.write("trust", &bytes(old));
+        let error = user.run(&["-s", &fork, "epochs", "--file", "trust"]).unwrap_err();
+        assert!(error.contains(cause), "{error}");
+        assert_eq!(user.read("trust"), Some(bytes(old)));
+    }
+    let user = User::new();
+    user.run(&["-s", &serve(short_routes("two.epochs").1), "epochs"]).unwrap();
+    let error = user.run(&["-s", &fork, "epochs", "--file", "new"]).unwrap_err();
+    assert!(error.contains("conflicting epoch chains") && user.read("new").is_none(), "{error}");
 }
 
 #[test]

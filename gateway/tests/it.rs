@@ -6,6 +6,7 @@
 mod callers;
 mod entries;
 mod epochs;
+mod extracts;
 mod partial_history;
 mod process;
 mod world;

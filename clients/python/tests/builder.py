@@ -77,6 +77,7 @@ class Chain:
         protocol: int = 1,
         origin: bytes | None = None,
         possessed: str | None = None,
+        created_ms: int = TIME_MS - 1000,
     ) -> None:
         def member(owner: int, pod: str) -> bytes:
             named = digest("possession v1", blob((possessed or name).encode()), blob(pod.encode()))
@@ -88,16 +89,19 @@ class Chain:
         pods = names or [f"node-{n}" for n in range(len(members))]
         listed = vector([member(*pair) for pair in zip(members, pods, strict=True)])
         body = b"\1" + blob(name.encode()) + self.policy + listed + self.shared
-        body += number(TIME_MS - 1000) + option(origin)
+        body += number(created_ms) + option(origin)
+        self.unsigned = body
         self.id = digest("genesis v1", body)
         message = b"creto genesis signature v1" + self.id
         signatures = [bytes([n]) + secret(admins[n % len(admins)]).sign(message) for n in signed]
         self.genesis = body + vector(signatures)
 
     def validators(self, epoch: int, ids: Sequence[int]) -> bytes:
+        """The chain is raised to protocol 2 in epoch 1."""
+        shared = self.shared[:-4] + number(2, 4) if epoch else self.shared
         members = [number(n, 4) + blob(f"node-{n}".encode()) + public(n) + number(0) for n in ids]
         next_id = number(max(ids, default=0) + 1, 4)
-        return number(epoch) + vector(members) + next_id + self.policy + self.shared + number(0, 4)
+        return number(epoch) + vector(members) + next_id + self.policy + shared + number(0, 4)
 
     def pin(self, epoch: int, ids: Sequence[int]) -> str:
         return f"{epoch}:{digest('validators v1', self.validators(epoch, ids)).hex()}"
@@ -118,9 +122,9 @@ class Chain:
         state += bytes(32) + option(successor)
         return state + vector([self.sign(n, "checkpoint v1", epoch, state) for n in signers])
 
-    def epochs(self, ends: Sequence[End]) -> bytes:
+    def epochs(self, ends: Sequence[End], start: int = 0) -> bytes:
         steps = []
-        for epoch, end in enumerate(ends):
+        for epoch, end in enumerate(ends[start:], start):
             validators = self.validators(epoch + 1, end.successors)
             successor = digest("validators v1", validators)
             closing = self.checkpoint(epoch, end.sequence, end.chain_hash, end.signers, successor)
@@ -143,6 +147,7 @@ class Chain:
         following: int = 0,
         by: str = "checkpoint",
         time_ms: int = TIME_MS,
+        short: bool = False,
     ) -> "Signed":
         """`by` is `commit`, `checkpoint`, or `last` for the checkpoint that ends the epoch."""
         epoch, previous = len(ends), digest("test previous")
@@ -166,7 +171,7 @@ class Chain:
             successor = bytes(32) if by == "last" else None
             proof = b"\1" + self.checkpoint(epoch, last, chain_hash, signers, successor)
         path = number(0, 4) + number(1, 4) + vector([])
-        receipt = b"\1" + self.id + self.epochs(ends) + number(sequence) + leaf + path
+        receipt = b"\1" + self.id + self.epochs([] if short else ends) + number(sequence) + leaf + path
         return Signed(receipt + previous + link + vector([link] * following) + proof, own)
 
 

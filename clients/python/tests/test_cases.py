@@ -8,8 +8,17 @@ from pathlib import Path
 from typing import Any, cast
 
 import pytest
-from builder import KEY, TIME_MS, VALID_UNTIL, Chain, tips
-from cretoai import Client, InvalidReceipt, Receipt, fetch_proof, notarize, verify, verify_proof
+from builder import KEY, TIME_MS, VALID_UNTIL, Chain, End, tips
+from cretoai import (
+    Client,
+    InvalidReceipt,
+    Receipt,
+    fetch_epochs,
+    fetch_proof,
+    notarize,
+    verify,
+    verify_proof,
+)
 from cretoai.receipt import decode
 
 CASES = Path(__file__).parents[2] / "vectors" / "cases"
@@ -102,3 +111,32 @@ def test_notarized_large_file_verifies_with_its_time(by: str) -> None:
         verify_proof(proof, ledger.chain.genesis, data[:-1] + b"\1")
     with pytest.raises(InvalidReceipt, match="sent the receipt of payload"):
         fetch_proof(cast(Client, ledger), "00" * 32)
+
+
+class EpochServer:
+    """Returns one step at a time."""
+
+    def __init__(self, chain: Chain, ends: list[End]) -> None:
+        self.chain, self.ends = chain, ends
+
+    def epochs(self, start: int) -> bytes:
+        return self.chain.epochs(self.ends[: start + 1], start)
+
+
+def test_trust_file_is_extended_but_never_replaced_by_a_fork() -> None:
+    chain, ends = Chain(), [End(10, [0], [1]), End(20, [1], [2]), End(30, [2], [3])]
+    short, pin = chain.prove(35, [3], ends, short=True).receipt, chain.pin(2, [2])
+
+    def fetch(ends: list[End], known: bytes | None = None, **options: Any) -> bytes:
+        return fetch_epochs(cast(Client, EpochServer(chain, ends)), chain.genesis, known, **options)
+
+    whole = fetch(ends, fetch(ends[:1]))
+    assert verify(short, chain.genesis, epochs=whole).epoch == 3
+    assert fetch(ends[:1], whole) == whole
+    tail = fetch(ends, pin=pin, from_pin=True)
+    assert len(tail) < len(whole) and verify(short, chain.genesis, epochs=tail, pin=pin).epoch == 3
+    fork = [End(9, [0], [1]), *ends[1:]]
+    with pytest.raises(InvalidReceipt, match="conflicting epoch chains"):
+        fetch(fork, fetch(ends[:1]))
+    with pytest.raises(InvalidReceipt, match="has not reached"):
+        fetch(ends[:1], pin=pin)

@@ -33,7 +33,7 @@ ODD_GENESES: list[dict[str, Any]] = [
     *({"required": required} for required in (0, 2)),
     {"admins": [99, 99]},
     *({"admins": range(50, 50 + count)} for count in (10, 11)),
-    *({"protocol": protocol} for protocol in (0, 2)),
+    *({"protocol": protocol} for protocol in (0, 2, 3)),
     *({"parameters": (64, window, *PARAMETERS[2:])} for window in (127, 128)),
     *({"parameters": (*PARAMETERS[:4], recent)} for recent in (30, 31)),
     {"parameters": (64, 256, 0, 1, 31)},
@@ -90,17 +90,20 @@ def make_case(random: Random, options: dict[str, Any]) -> tuple[dict[str, bytes]
         following=random.choice([0] * 12 + [1, 1, 2, 2048, 2049]),
         by=random.choice(["commit", "commit", "checkpoint", "last"]),
         time_ms=random.choice([TIME_MS, 0, random.randrange(2**48), random.randrange(2**64)]),
+        short=random.random() < 0.4,
     )
     file = random.choice([signed.receipt, signed.proof(), signed.proof(timed=False)])
     files = {"file": file, "genesis": chain.genesis}
-    if random.random() < 0.5:
+    if random.random() < 0.7:
         other = ends if random.random() < 0.8 else history(random, first, 2)[0]
         newer = chain.prove(10 * len(ends) + 5, members, ends).receipt
-        files["epochs"] = random.choice([chain.epochs(other), newer])
+        start = random.choice([1, max(epoch - 1, 0)])
+        files["epochs"] = random.choice([chain.epochs(other), chain.epochs(other, start), newer])
     if random.random() < 0.15:
         name = random.choice(sorted(files))
         files[name] = damaged(random, files[name])
     pins = [chain.pin(len(ends), members), chain.pin(0, first), chain.pin(epoch, [5, 6])]
+    pins += [chain.pin(epoch, own)] * 2
     return files, random.choice([None, None, None, *pins, pins[0], chain.pin(2**64 - 1, [0])])
 
 

@@ -4,7 +4,8 @@ import json
 from pathlib import Path
 
 import pytest
-from cretoai import Extract, Extracted, InvalidReceipt, verify_extract
+from cretoai import Entry, Extract, Extracted, InvalidReceipt, verify_extract
+from write_extracts import row
 
 EXTRACTS = Path(__file__).parents[2] / "vectors" / "extracts"
 INDEX = json.loads((EXTRACTS / "index.json").read_text())
@@ -38,3 +39,11 @@ def test_extract_with_a_changed_byte_or_cut_anywhere_is_refused() -> None:
         for wrong in (valid[:at], valid[:at] + bytes([valid[at] ^ 1]) + valid[at + 1 :]):
             with pytest.raises(InvalidReceipt):
                 verify_extract(wrong, genesis)
+
+
+def test_entries_equal_the_shared_rows() -> None:
+    found: list[Entry] = []
+    genesis = (EXTRACTS / "chain.genesis").read_bytes()
+    verify_extract(EXTRACTS / "envelopes.extract", genesis, on_entry=found.append)
+    lines = (EXTRACTS / "entries.jsonl").read_text().splitlines()
+    assert [row(entry) for entry in found] == [json.loads(line) for line in lines]

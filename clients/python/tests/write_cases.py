@@ -90,6 +90,44 @@ def epochs(chain: Chain) -> None:
     refuse("before a restored chain", "100 is before epoch 0", restored, "once.genesis")
 
 
+def short_receipts(chain: Chain) -> None:
+    """The history is that of `epochs`, and epoch 2 ends at 30."""
+    ends = [End(10, [0], [1]), End(20, [1], [2]), End(30, [2], [3])]
+    pin, later = chain.pin(2, [2]), chain.pin(3, [3])
+    signed = chain.prove(25, [2], ends[:2], data=DATA, by="commit", short=True)
+    short, proof = save("short.receipt", signed.receipt), save("short.proof", signed.proof())
+    whole = chain.epochs(ends[:2])
+    trust, tail = save("two.epochs", whole), save("from-pin.epochs", chain.epochs(ends, 1))
+    accept("short", pin, short, epochs=trust)
+    accept("short proof", "the given data", proof, epochs=trust, pin=pin, data="data.txt")
+    accept("short with a long receipt", pin, short, epochs="epoch-2.receipt")
+    accept("short from a pin", "its end, sequence 30", short, epochs=tail, pin=pin)
+    accept("long from a pin", "its end, sequence 30", "epoch-2.receipt", epochs=tail, pin=pin)
+    accept("long before a pin", "closed epoch 0; to rule", "epoch-0.receipt", epochs=tail, pin=pin)
+    needs = "needs the validators of epoch 2"
+    refuse("short alone", needs, short, pin=pin)
+    refuse("short with older epochs", needs, short, epochs="chain.epochs")
+    refuse("short as the epochs", needs, "epoch-0.receipt", epochs=short)
+    refuse("short against the pin", "but the pin is", short, epochs=trust, pin=chain.pin(1, [7]))
+    refuse("short with a fork", "certificate", short, epochs="fork.receipt")
+    refuse("short of another chain", "but the genesis is", short, "once.genesis")
+    refuse("trust file without its pin", "starts at epoch 2", short, epochs=tail)
+    refuse("trust file after the pin", "needs the pin", short, epochs=tail, pin=chain.pin(1, [1]))
+    refuse("trust file of another pin", "but the pin is", short, epochs=tail, pin=chain.pin(2, [7]))
+    refuse("short before the pin", "starts at a later pin", short, epochs=tail, pin=later)
+    refuse("fork against a pinned file", "conflicting epoch", "fork.receipt", epochs=tail, pin=pin)
+    for name, cause, sequence in [("early", "20 is before epoch 2", 20), ("late", "past the", 31)]:
+        outside = chain.prove(sequence, [2], ends[:2], short=True)
+        file = save(f"short-{name}.receipt", outside.receipt)
+        refuse(f"short and {name}", cause, file, epochs=tail, pin=pin)
+    refuse("trust file as the receipt", "it is a trust file", trust)
+    refuse("trust file cut short", "cut short", short, epochs=save("cut.epochs", whole[:300]))
+    newline = save("newline.epochs", chain.epochs(ends[:1]) + b"\n")
+    refuse("trust file with a newline", "a line break follows", short, epochs=newline)
+    refuse("error as the trust file", "trust file: it is a server's", short, epochs="problem.json")
+    refuse("genesis as the trust file", "it is a genesis", short, epochs="chain.genesis")
+
+
 def proofs(chain: Chain) -> None:
     data, other = save("data.txt", DATA), save("other.txt", DATA.replace(b".", b"?"))
     signed = chain.prove(data=DATA, by="commit")
@@ -177,7 +215,7 @@ def main() -> None:
     CASES.mkdir(exist_ok=True)
     chain = Chain()
     save("chain.genesis", chain.genesis)
-    for write in (outcomes, epochs, proofs, geneses):
+    for write in (outcomes, epochs, proofs, short_receipts, geneses):
         write(chain)
     wrong_files()
     save("index.json", json.dumps(index, indent=1) + "\n")

@@ -1,10 +1,10 @@
 """Writes `clients/vectors/extracts`: `PYTHONPATH=src python tests/write_extracts.py`.
 
-Signatures are randomised, so a run replaces every file. `server.json` has the API's responses for
-the same chain, from which `cretoai extract` must build the same bytes.
+Signatures are randomised, so a run replaces every file.
 """
 
 import base64
+import hashlib
 import json
 from collections.abc import Callable, Sequence
 from copy import deepcopy
@@ -12,10 +12,10 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from builder import KEY, TIME_MS, VALID_UNTIL, Chain, End, blob, digest, number, option, vector
-from cretoai import verify_extract
+from cretoai import Entry, verify_extract
+from cretoai.receipt import date
 
 EXTRACTS = Path(__file__).parents[2] / "vectors" / "extracts"
-OUTCOMES = ("executed", "duplicate", "expired")
 Payload = tuple[str | None, bytes, int]
 """A topic, data, and the tag of an outcome."""
 
@@ -68,10 +68,15 @@ class Record:
 
 
 class Ledger:
-    def __init__(self, chain: Chain, opening: int = 0) -> None:
-        self.chain, self.records = chain, []
+    def __init__(
+        self, chain: Chain, older: "Ledger | None" = None, first: Sequence[bytes] = ()
+    ) -> None:
+        """A ledger that continues `older` after its fourth record, or starts with `first`."""
+        self.chain, self.older, self.records = chain, older, []
+        opening = older.records[3].sequence if older else 0
         previous, heights = chain.id, [0, 0]
-        for nth, (lanes, payloads) in enumerate(HISTORY, 1):
+        for nth, (lanes, usual) in enumerate(HISTORY, 1):
+            payloads = [("audit", data, 0) for data in first] if first and nth == 1 else usual
             sequence = opening + nth
             order = sorted(
                 (height - heights[lane], (lane + sequence) % len(lanes), vertex(lane, height))
@@ -80,7 +85,8 @@ class Ledger:
             )
             heights[: len(lanes)] = lanes
             root, _ = merkle([id for _, _, id in order])
-            record = Record(sequence, int(nth > 4), previous, time_of(nth), lanes, root, payloads)
+            time_ms = time_of(sequence)
+            record = Record(sequence, int(nth > 4), previous, time_ms, lanes, root, payloads)
             self.records.append(record)
             previous = self.chain_hash(record)
         end = self.records[3]
@@ -89,6 +95,16 @@ class Ledger:
             chain.epochs([End(end.sequence, [0], [0, 1], self.chain_hash(end))]),
         ]
         self.receipts = {nth: self.receipt(self.records[nth - 1]) for nth in (4, 7)}
+
+    def restored(self) -> "Ledger":
+        last = self.records[3]
+        end = self.chain.checkpoint(0, last.sequence, self.chain_hash(last), [])
+        origin = self.chain.id + end + number(last.time_ms + 500)
+        return Ledger(Chain(name="extracts", origin=origin, created_ms=last.time_ms + 500), self)
+
+    def geneses(self) -> list[bytes]:
+        """Those of the older chains, newest first."""
+        return [self.older.chain.unsigned, *self.older.geneses()] if self.older else []
 
     def id(self, payload: Payload) -> bytes:
         topic = option(None if payload[0] is None else blob(payload[0].encode()))
@@ -136,7 +152,7 @@ class Ledger:
         """The frames. `rehash` repairs the chain hashes after `edit`, as a forger would."""
         records = deepcopy(self.records[span[0] - 1 : span[1]])
         edit(records)
-        frames = [scope(topic, since, until), self.receipts[span[1]]]
+        frames = [scope(topic, since, until), self.receipts[span[1]], vector(self.geneses())]
         for nth, record in enumerate(records):
             if rehash and nth:
                 record.previous = self.chain_hash(records[nth - 1])
@@ -150,41 +166,6 @@ class Ledger:
                 is_selected = is_inside and name == topic and outcome == 0
                 frames.append(leaf + option(content if is_selected else None))
         return frames
-
-    def server(self) -> dict[str, object]:
-        routes: dict[str, object] = {
-            "/v1/genesis": "chain.genesis",
-            "/v1/status": {"sequence": len(HISTORY), "timeMs": time_of(len(HISTORY))},
-            f"/v1/receipts/{self.id(HISTORY[6][1][0]).hex()}": "last.receipt",
-        }
-        for lane, tip in enumerate(HISTORY[-1][0]):
-            for height in range(1, tip + 1):
-                place = {"author": lane, "height": height, "id": vertex(lane, height).hex()}
-                unused = {"sequence": 0, "timestampMs": 0, "payloads": []}
-                routes[f"/v1/vertices/{lane}/{height}"] = place | unused
-        for record in self.records:
-            views = []
-            for index, payload in enumerate(record.payloads):
-                (topic, data, outcome), id = payload, self.id(payload).hex()
-                view = {"index": index, "id": id, "topic": topic, "outcome": OUTCOMES[outcome]}
-                views.append(view | ({"executedAt": 3} if outcome == 1 else {}))
-                routes[f"/v1/payloads/{id}"] = {
-                    "id": id,
-                    "status": "final",
-                    "idempotencyKey": KEY.hex(),
-                    "validUntil": VALID_UNTIL,
-                    "topic": topic,
-                    "data": base64.b64encode(data).decode(),
-                }
-            routes[f"/v1/records/{record.sequence}"] = {
-                "sequence": record.sequence,
-                "epoch": record.epoch,
-                "chainHash": self.chain_hash(record).hex(),
-                "timeMs": record.time_ms,
-                "lanes": record.lanes,
-                "payloads": views,
-            }
-        return routes
 
 
 def scope(topic: str, since: int, until: int | None) -> bytes:
@@ -209,6 +190,71 @@ def save_json(name: str, items: dict[str, object]) -> None:
 index: dict[str, object] = {}
 
 
+def envelope(event: bytes, *members: str, kind: str = "text/plain") -> bytes:
+    """An entry as the intake writes it, up to the members that hold the event."""
+    head = '{"specversion":"1.0","type":"ai.creto.entry.v1","source":"urn:creto:intake","id":"a-0"'
+    digest = f'"sha256":"{hashlib.sha256(event).hexdigest()}","size":{len(event)}'
+    named = f'"sender":"billing","datacontenttype":"{kind}"'
+    return (",".join([head, named, digest, *members]) + "}").encode()
+
+
+def envelopes(id_of: Callable[[Payload], bytes]) -> list[tuple[str | None, bytes]]:
+    """Payloads, and the kinds of their entries. A part that an event claims has none."""
+
+    def part(id: str, data: str) -> bytes:
+        head = '{"specversion":"1.0","type":"ai.creto.entry.part.v1"'
+        return f'{head},"id":"{id}","data_base64":"{data}"}}'.encode()
+
+    def in_parts(event: bytes, *parts: bytes) -> bytes:
+        ids = " ".join(id_of(("audit", data, 0)).hex() for data in parts)
+        return envelope(event, f'"parts":"{ids}"')
+
+    nested = ' {"id": [1e400, {"id": "\\ud800,\\""}]} '
+    text, one, two = envelope(b"paid", '"data":"paid"'), part("a.0", "YQ=="), part("a.1", "Yg==")
+    return [
+        ("event", text),
+        ("event", envelope(nested.encode(), f'"data":{nested}', kind="Application/X+JSON; a")),
+        ("event", envelope(b"\xff", '"subject":"\\u00fc"', '"data_base64":"/w=="')),
+        ("event", envelope(b"", r'"attributes":"{\"a\":\"b\"}"', '"x":1,"x":2', '"data":""')),
+        ("event", envelope(b"x", '"subject":null', '"data":"x"')),
+        ("withheld", envelope(b"", '"hmacsha256":"ab"')),
+        (None, one),
+        (None, two),
+        ("incomplete", in_parts(b"aa", one, one)),
+        ("incomplete", in_parts(b"ba", one, two)),
+        ("event", in_parts(b"ab", one, two)),
+        ("incomplete", in_parts(b"ab", one, part("a.1", ""))),
+        ("raw", text.replace(b'"paid"', b'"void"')),
+        ("raw", text.replace(b'"size":4', b'"size":4.0')),
+        ("raw", text.replace(b'"sender":"billing"', b'"sender":"a","sender":"b"')),
+        ("raw", text.replace(b'"billing"', b'"\\ud800"')),
+        ("raw", text.replace(b'"billing"', b"7")),
+        ("raw", text.replace(b"entry.v1", b"entry.v2")),
+        ("raw", text.replace(b"entry.v1", b"entry.\\u00761")),
+        ("raw", text[:-1]),
+        ("raw", envelope(b"x", '"x":NaN', '"data":"x"')),
+        ("raw", envelope(b"x", '"attributes":"[]"', '"data":"x"')),
+        ("raw", envelope(b"\xff", '"data_base64":"/x=="')),
+        ("raw", envelope(b"x", '"parts":"1 2"')),
+        ("raw", part("a.b", "YQ==")),
+        ("part", part("b.+01", "YQ==")),
+    ]
+
+
+def row(entry: Entry) -> dict[str, object]:
+    """An entry as `cretoai verify --entries` writes it."""
+    content = {}
+    if entry.data is not None:
+        try:
+            content = {"data": entry.data.decode()}
+        except UnicodeDecodeError:
+            content = {"dataBase64": base64.b64encode(entry.data).decode()}
+    names = ("sequence", "index", "id", "kind", "digest", "envelope", "sender", "subject")
+    fields = {name: getattr(entry, name) for name in names} | {"time": date(entry.time_ms)}
+    fields |= {"contentType": entry.content_type, "attributes": entry.attributes or None}
+    return {name: value for name, value in fields.items() if value is not None} | content
+
+
 def accept(name: str, file: str, data: list[bytes], **more: str) -> None:
     case, found = {"file": file, "genesis": "chain.genesis"} | more, []
     result = verify_extract(
@@ -230,6 +276,46 @@ def refuse(name: str, cause: str, content: str | bytes | list[bytes], **more: st
     index[name] = {"file": content, "genesis": "chain.genesis", **more, "refuses": cause}
 
 
+def restores(ledger: Ledger, valid: str) -> None:
+    once = ledger.restored()
+    twice, four = once.restored(), [b"first", b"before", b"=1+1", b"\xff", b"a"]
+    genesis = save("restored.genesis", twice.chain.genesis)
+    start = time_of(8) + 501
+    after = save("restored.extract", join(twice.extract((1, 4), start, None)))
+    accept("after a restore", after, four, genesis=genesis)
+    early = twice.extract((1, 4), start - 1, None)
+    refuse("start before a restore", "do not reach back", early, genesis=genesis)
+    refuse("other chain", "but the genesis is", valid, genesis=genesis)
+
+    def across(*ledgers: Ledger, edit: Callable[[list[Record]], object] = len) -> list[bytes]:
+        *older, newest = ledgers
+        frames = newest.extract((1, 4), 0, None)
+        before = [one.extract((1, 4), 0, None, edit=edit, rehash=True)[3:] for one in older]
+        return frames[:3] + [frame for records in before for frame in records] + frames[3:]
+
+    frames, changed = across(ledger, once, twice), "was changed, or the next one is missing"
+    accept("across restores", save("restores.extract", join(frames)), four * 3, genesis=genesis)
+    forged = across(ledger, once, twice, edit=lambda records: records[2].payloads.pop())
+    for name, cause, wrong in [
+        ("entry removed before a restore", changed, forged),
+        ("records removed before a restore", changed, across(ledger, once, twice, edit=list.pop)),
+        ("chain removed", changed, across(ledger, twice)),
+        ("genesis removed", "do not reach back", [*frames[:2], vector([]), *frames[3:]]),
+        ("genesis changed", "older genesis", [*frames[:2], vector(once.geneses())]),
+    ]:
+        refuse(name, cause, wrong, genesis=genesis)
+
+
+def entries(chain: Chain) -> None:
+    cases, found = envelopes(Ledger(chain).id), list[Entry]()
+    data = [payload for _, payload in cases]
+    file = join(Ledger(chain, first=data).extract((1, 4), 0, time_of(2)))
+    accept("envelopes", save("envelopes.extract", file), data)
+    verify_extract(file, chain.genesis, on_entry=found.append)
+    assert [entry.kind for entry in found] == [kind for kind, _ in cases if kind]
+    save("entries.jsonl", "".join(f"{json.dumps(row(entry))}\n" for entry in found).encode())
+
+
 def main() -> None:
     EXTRACTS.mkdir(exist_ok=True)
     chain = Chain(name="extracts")
@@ -237,7 +323,6 @@ def main() -> None:
     extract = ledger.extract
     save("chain.genesis", chain.genesis)
     newer = save("last.receipt", ledger.receipts[7])
-    save_json("server.json", ledger.server())
 
     frames, third = extract(), [b"=1+1", b"\xff"]
     valid = save("valid.extract", join(frames))
@@ -284,14 +369,13 @@ def main() -> None:
     refuse("version 2", "version 2", b"creto extract\2")
     refuse("receipt", "not an extract", newer)
 
-    origin = chain.id + chain.checkpoint(0, 20, bytes(32), []) + number(TIME_MS - 5000)
-    restored = Ledger(Chain(name="extracts", origin=origin), 20)
-    genesis = save("restored.genesis", restored.chain.genesis)
-    after = save("restored.extract", join(restored.extract((1, 4), TIME_MS - 4999)))
-    accept("after a restore", after, [b"first", b"before", *third], genesis=genesis)
-    across = restored.extract((1, 4), TIME_MS - 5000)
-    refuse("across a restore", "do not reach back", across, genesis=genesis)
-    refuse("other chain", "but the genesis is", valid, genesis=genesis)
+    short = extract((2, 7), until=time_of(6))
+    short[1] = short[1].replace(ledger.steps[1], vector([]))
+    trust = save("chain.epochs", ledger.steps[1])
+    accept("short", save("short.extract", join(short)), inside, epochs=trust)
+    refuse("short alone", "needs the validators of epoch 1", "short.extract")
+    restores(ledger, valid)
+    entries(chain)
     save_json("index.json", index)
 
 

@@ -189,6 +189,7 @@ export function readCommit(reader) {
   const votes = readSignatures(reader);
   return {
     next,
+    epoch: certificate.epoch,
     sequence: certificate.sequence,
     signers: votes.length,
     /**

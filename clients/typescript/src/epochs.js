@@ -12,7 +12,9 @@ import { MAX_MEMBERS, readCheckpoint, readValidators } from "./certificates.js";
 import { equal, refuse } from "./encoding.js";
 
 /** @import { Reader } from "./encoding.js" */
+/** @import { Validators } from "./certificates.js" */
 /** @import { Genesis } from "./genesis.js" */
+/** @typedef {ReturnType<typeof readCheckpoint>} Checkpoint */
 
 /**
  * For each closed epoch, the checkpoint that ended it and the validators of the next one.
@@ -37,67 +39,88 @@ export function parsePin(pin) {
 }
 
 /** @param {number} epoch */
-function conflict(epoch) {
+export function conflict(epoch) {
   refuse(
     `conflicting epoch chains: the validators of epoch ${epoch} signed two different histories`,
   );
 }
 
-/** The verified epochs of a chain, from epoch 0 on. */
+/**
+ * @param {Checkpoint} a
+ * @param {Checkpoint} b
+ */
+export function isSameEnd(a, b) {
+  const hasSameHashes = equal(a.chainHash, b.chainHash) && equal(a.successor, b.successor);
+  return a.sequence === b.sequence && hasSameHashes;
+}
+
+/** The verified epochs of a chain, from the genesis or, if the steps start later, from a pin. */
 export class EpochChain {
   /**
    * @param {Genesis} genesis
    * @param {ReturnType<typeof readSteps>} steps
+   * @param {ReturnType<typeof parsePin>} [pin]
    */
-  constructor(genesis, steps) {
-    this.opening = genesis.opening;
-    this.ends = steps.map(({ end }) => end);
-    this.validators = [genesis.validators, ...steps.map(({ successors }) => successors)];
-    this.newest = genesis.validators;
-    for (const [epoch, { end, successors }] of steps.entries()) {
+  constructor(genesis, steps, pin) {
+    /** @type {Validators} */
+    let validators = genesis.validators;
+    let [opening, rest] = [genesis.opening, steps];
+    if (steps[0]?.end.epoch) {
+      const at = steps.findIndex(({ successors }) => successors.epoch === pin?.epoch);
+      const pinned =
+        steps[at] ??
+        refuse(
+          `it starts at epoch ${steps[0].successors.epoch} and not at the genesis, so it needs ` +
+            "the pin of one of its epochs; pass the pin that it was saved with",
+        );
+      [validators, opening, rest] = [pinned.successors, pinned.end.sequence, steps.slice(at + 1)];
+    }
+    this.oldest = Number(validators.epoch);
+    this.newest = this.oldest + rest.length;
+    this.validators = new Map([[this.oldest, validators]]);
+    this.openings = new Map([[this.oldest, opening]]);
+    /** @type {Map<number, Checkpoint>} */
+    this.ends = new Map();
+    if (pin && rest !== steps) this.checkPin(pin);
+    for (const { end, successors } of rest) {
+      const epoch = Number(validators.epoch);
       const wrong = `epoch ${epoch} does not verify`;
-      if (successors.epoch !== BigInt(epoch + 1) || !equal(end.successor, successors.hash)) {
+      if (successors.epoch !== validators.epoch + 1n || !equal(end.successor, successors.hash)) {
         refuse(`${wrong}: it names other validators for the next epoch`);
       }
-      end.verify(this.newest, genesis.chainId);
+      end.verify(validators, genesis.chainId);
       if (!successors.isValid) {
         refuse(
           `${wrong}: the next epoch does not have 1 to ${MAX_MEMBERS} validators in order of ` +
             "their ids",
         );
       }
-      const opening = this.openingOf(epoch);
       if (end.sequence < opening) {
         refuse(
           `${wrong}: it ends at sequence ${end.sequence}, but starts after sequence ${opening}`,
         );
       }
-      this.newest = successors;
+      [validators, opening] = [successors, end.sequence];
+      this.ends.set(epoch, end);
+      this.validators.set(epoch + 1, validators);
+      this.openings.set(epoch + 1, opening);
     }
   }
 
   /**
-   * The sequence before an epoch's first record.
-   *
-   * @param {number} epoch
-   */
-  openingOf(epoch) {
-    return this.ends[epoch - 1]?.sequence ?? this.opening;
-  }
-
-  /**
-   * The longer of two chains that agree.
+   * Adds the later epochs of a chain that agrees with this one, which starts at the genesis.
    *
    * @param {EpochChain} other
-   * @returns {EpochChain}
    */
-  merged(other) {
-    for (const [epoch, a] of this.ends.entries()) {
-      const b = other.ends[epoch] ?? a;
-      const isSame = equal(a.chainHash, b.chainHash) && equal(a.successor, b.successor);
-      if (a.sequence !== b.sequence || !isSame) conflict(epoch);
+  merge(other) {
+    const shared = this.validators.get(other.oldest);
+    if (!shared) return;
+    if (!equal(shared.hash, other.validators.get(other.oldest)?.hash)) conflict(other.oldest - 1);
+    for (const [epoch, end] of other.ends) {
+      if (!isSameEnd(this.ends.get(epoch) ?? end, end)) conflict(epoch);
     }
-    return other.ends.length > this.ends.length ? other : this;
+    this.ends = new Map([...other.ends, ...this.ends]);
+    this.validators = new Map([...other.validators, ...this.validators]);
   }
 
   /**
@@ -106,7 +129,7 @@ export class EpochChain {
    * @param {ReturnType<typeof parsePin>} pin
    */
   checkPin({ epoch, hash }) {
-    const validators = this.validators[Number(epoch)];
+    const validators = this.validators.get(Number(epoch));
     const found = validators && bytesToHex(validators.hash);
     if (found && found !== hash) {
       refuse(
@@ -123,7 +146,7 @@ export class EpochChain {
    * @param {bigint} certified
    */
   checkRecords(epoch, records, certified) {
-    const [opening, end] = [this.openingOf(epoch), this.ends[epoch]];
+    const [opening, end] = [this.openings.get(epoch) ?? 0n, this.ends.get(epoch)];
     const early = records.find(({ sequence }) => sequence <= opening)?.sequence;
     if (early !== undefined) {
       refuse(`sequence ${early} is before epoch ${epoch}, which starts after sequence ${opening}`);

@@ -8,10 +8,13 @@
 import { bytesToHex, utf8ToBytes } from "@noble/hashes/utils.js";
 import { proposalDigest, readProposal } from "./certificates.js";
 import { Reader, asBytes, equal, quoted, refuse, tagged, u64 } from "./encoding.js";
-import { decodeGenesis, decodeReceipt } from "./files.js";
+import { Entries } from "./envelope.js";
+import { decodeReceipt } from "./files.js";
 import { hashPayload, readLeaf, readTopic } from "./formats.js";
-import { date, toJSON, verify } from "./receipt.js";
+import { readUnsignedGenesis } from "./genesis.js";
+import { date, toJSON, verifiedGenesis, verify } from "./receipt.js";
 
+/** @import { Entry } from "./envelope.js" */
 /** @import { Receipt, VerifyOptions } from "./receipt.js" */
 
 /**
@@ -108,8 +111,8 @@ class Frames {
    * @template T
    * @param {(reader: Reader) => T} read
    */
-  async value(read) {
-    const reader = new Reader(await this.bytes(MAX_FRAME));
+  async value(read, limit = MAX_FRAME) {
+    const reader = new Reader(await this.bytes(limit));
     const value = read(reader);
     if (reader.at !== reader.data.length) refuse("it is damaged: a frame has extra bytes");
     return value;
@@ -137,6 +140,56 @@ class Tree {
     while (this.peaks.length > 1) this.merge();
     const top = this.peaks[0] ?? new Uint8Array(32);
     return tagged("creto merkle root v1", u64(BigInt(this.leaves)), top);
+  }
+}
+
+/** The receipt's chain and those that it continues, newest first. */
+class Lineage {
+  /**
+   * @param {ReturnType<typeof readUnsignedGenesis>} genesis
+   * @param {Reader} reader
+   */
+  constructor(genesis, reader) {
+    const older = reader.list(() => readUnsignedGenesis(reader));
+    this.chains = [genesis, ...older];
+    if (older.some(({ chainId }, nth) => !equal(this.chains[nth]?.origin?.chainId, chainId))) {
+      refuse("an older genesis in it was changed");
+    }
+  }
+
+  /** @param {bigint} sequence */
+  chainOf(sequence) {
+    return this.chains.find(({ opening }) => opening < sequence);
+  }
+
+  /**
+   * Whether no record before `first` can be in the period.
+   *
+   * @param {bigint} since
+   * @param {ReturnType<typeof readHead>} first
+   */
+  coversStart(since, first) {
+    const chain = this.chainOf(first.sequence);
+    if (!chain) return false;
+    // The records that a restored chain inherits are not later than its origin's time.
+    const isAfterOrigin = chain.origin === undefined || chain.origin.timeMs < since;
+    return first.timeMs < since || (equal(first.previous, chain.chainId) && isAfterOrigin);
+  }
+
+  /**
+   * The next record's previous chain hash. Where a chain was restored, that is its id.
+   *
+   * @param {bigint} sequence
+   * @param {Uint8Array} chainHash
+   */
+  nextPrevious(sequence, chainHash) {
+    let previous = chainHash;
+    for (const { chainId, origin } of [...this.chains].reverse()) {
+      if (origin?.checkpoint.sequence !== sequence) continue;
+      if (!equal(origin.checkpoint.chainHash, previous)) return undefined;
+      previous = chainId;
+    }
+    return previous;
   }
 }
 
@@ -207,12 +260,14 @@ async function readRecord(frames, { topic, since, until }, chainId, head, sink) 
 }
 
 /**
- * Verifies an extract. `onPayload` gets the payloads in order and is awaited, before the file is
- * known to be valid: discard all of them if the result rejects.
+ * Verifies an extract. `onPayload` gets the payloads in order, and `onEntry` the entries that
+ * `cretoai verify --entries` writes. Both are awaited, before the file is known to be valid:
+ * discard everything if the result rejects.
  *
  * @param {Source} extract
  * @param {Uint8Array | ArrayBuffer | string} genesis The file, or its ConfigMap's YAML or JSON.
- * @param {VerifyOptions & { onPayload?: (payload: Extracted) => unknown }} [options]
+ * @param {VerifyOptions & { onPayload?: (payload: Extracted) => unknown,
+ *   onEntry?: (entry: Entry) => unknown }} [options]
  * @returns {Promise<Extract>} Rejects with `InvalidReceipt` for the first thing that is wrong.
  */
 export async function verifyExtract(extract, genesis, options) {
@@ -242,33 +297,36 @@ async function verifyFrames(frames, genesis, options) {
   const receipt = verify(bytes, genesis, options);
   const { sequence: last, previous, record } = file.receipt;
   const signed = tagged("creto record v2", previous, u64(last), record);
-  const { chainId, origin } = decodeGenesis(
-    typeof genesis === "string" ? utf8ToBytes(genesis) : asBytes(genesis, "genesis"),
-  );
+  const anchor = verifiedGenesis(genesis);
+  const lineage = await frames.value((reader) => new Lineage(anchor, reader), MAX_RECEIPT);
 
   let head = await frames.value(readHead);
-  // The records that a restored chain inherits are not later than its origin's time.
-  const isAfterOrigin = origin === undefined || origin.timeMs < since;
-  if (head.timeMs >= since && !(equal(head.previous, chainId) && isAfterOrigin)) {
+  if (!lineage.coversStart(since, head)) {
     refuse("its records do not reach back to the start of its period");
   }
   const first = head.sequence;
   let payloads = 0;
-  const sink = (/** @type {Extracted} */ payload) => {
+  const [entries, onEntry] = [new Entries(), options?.onEntry];
+  const sink = async (/** @type {Extracted} */ payload) => {
     payloads += 1;
-    return options?.onPayload?.(payload);
+    await options?.onPayload?.(payload);
+    if (onEntry) for (const entry of entries.add(payload)) await onEntry(entry);
   };
   for (let isLast = false; !isLast; ) {
     const { sequence } = head;
+    const broken = `record ${sequence} was changed, or the next one is missing`;
+    const { chainId } = lineage.chainOf(sequence) ?? refuse(broken);
     const chainHash = await readRecord(frames, scope, chainId, head, sink);
     isLast = sequence >= last;
     if (!isLast) head = await frames.value(readHead);
-    if (!equal(chainHash, isLast ? signed : head.previous)) {
-      refuse(`record ${sequence} was changed, or the next one is missing`);
-    }
+    const isLinked = isLast
+      ? equal(chainHash, signed)
+      : equal(lineage.nextPrevious(sequence, chainHash), head.previous);
+    if (!isLinked) refuse(broken);
   }
   if (await frames.hasMore()) refuse("extra bytes follow its end");
   if (head.timeMs < (until ?? since)) refuse("its records do not reach the end of its period");
+  for (const entry of entries.release()) await onEntry?.(entry);
 
   const end = until === undefined ? `through sequence ${last}` : `until before ${date(until)}`;
   const statement =

@@ -5,6 +5,7 @@
  */
 
 import { InvalidReceipt, Reader, VERSION, quoted, refuse } from "./encoding.js";
+import { readSteps } from "./epochs.js";
 import { PROOF_MAGIC, readProof, readReceipt } from "./formats.js";
 import { readGenesis } from "./genesis.js";
 
@@ -75,21 +76,22 @@ function decodeFile(data, read, failure) {
       : `${rest.length} extra bytes follow its end`;
   } catch (error) {
     if (!(error instanceof InvalidReceipt)) throw error;
-    const isCurrent = data[expectsProof ? PROOF_MAGIC.length : 0] === VERSION;
+    const isCurrent =
+      Object.is(read, readSteps) || data[expectsProof ? PROOF_MAGIC.length : 0] === VERSION;
     damage = isCurrent ? `it is damaged: ${error.message}` : error.message;
     if (reader.at === data.length) damage = "it is cut short; copy or download it again";
   }
-  return refuse(`${failure}: ${identify(data, expectsProof) ?? damage}`);
+  return refuse(`${failure}: ${identify(data, read) ?? damage}`);
 }
 
 /**
  * What the bytes are, if they are recognisably something else than was expected.
  *
  * @param {Uint8Array} data
- * @param {boolean} expectsProof
+ * @param {(reader: Reader) => unknown} expected
  */
-function identify(data, expectsProof) {
-  const [first] = data;
+function identify(data, expected) {
+  const [[first], expectsProof] = [data, expected === readProof];
   const head = data.subarray(0, 512);
   if (first === undefined) return "it is empty";
   if (head.every((byte) => byte === 0)) return "it holds only zero bytes";
@@ -117,6 +119,10 @@ function identify(data, expectsProof) {
   if (has(data, PROOF_MAGIC)) return expectsProof ? undefined : "it is a proof file";
   if (decodes(data, readReceipt)) return "it is a receipt";
   if (decodes(data, readGenesis)) return "it is a genesis";
+  // A number of steps and an epoch, both below 2^24.
+  if (data[3] === 0 && has(data, [0, 0, 0, 0, 0], 7)) {
+    return expected === readSteps ? undefined : "it is a trust file";
+  }
   if (!text && !expectsProof && first >= 1 && first <= 31) return undefined;
   return text ?? "it is binary data of another format";
 }
@@ -157,6 +163,15 @@ function identifyText(data) {
 export function decodeReceipt(data) {
   if (has(data, PROOF_MAGIC)) return decodeFile(data, readProof, "it is not a valid proof file");
   return { receipt: decodeFile(data, readReceipt, "it is not a valid receipt") };
+}
+
+/**
+ * The steps of a trust file, unverified.
+ *
+ * @param {Uint8Array} data
+ */
+export function decodeSteps(data, failure = "it is not a valid trust file") {
+  return decodeFile(data, readSteps, failure);
 }
 
 /**

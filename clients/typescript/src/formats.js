@@ -28,8 +28,12 @@ export function readReceipt(reader) {
   const following = reader.list(() => reader.take(3 * 32));
   const certificate = reader.tag(2) ? readCheckpoint(reader) : readCommit(reader);
   const path = { index, leaves, siblings };
+  const epoch = steps.length || Number(certificate.epoch);
+  // A short receipt leaves out the epochs before its own.
+  const isShort = steps.length < epoch;
   return {
     chainId, steps, sequence, leaf, leafBytes, path, previous, record, following, certificate,
+    epoch, isShort,
   };
 }
 

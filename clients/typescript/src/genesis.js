@@ -20,7 +20,7 @@ import { quoted, refuse, tagged, u32, u64 } from "./encoding.js";
 
 const MAX_ADMINS = 10;
 const MAX_NAME = 253;
-const PROTOCOL = 1;
+const PROTOCOL = 2;
 
 /** @param {string} text */
 function string(text) {
@@ -44,6 +44,16 @@ function invalid(why) {
  * @param {Reader} reader
  */
 export function readGenesis(reader) {
+  const genesis = readUnsignedGenesis(reader);
+  const signatures = reader.list(() => ({
+    position: reader.u8(),
+    signature: reader.take(SIGNATURE_BYTES),
+  }));
+  return { ...genesis, signatures };
+}
+
+/** @param {Reader} reader */
+export function readUnsignedGenesis(reader) {
   const start = reader.at;
   reader.version();
   const name = reader.text();
@@ -59,15 +69,12 @@ export function readGenesis(reader) {
     protocol: reader.u32(),
   }));
   const createdMs = reader.u64();
-  const origin = reader.option(() => {
-    reader.hash();
-    return { checkpoint: readCheckpoint(reader), timeMs: reader.u64() };
-  });
-  const chainId = tagged("creto genesis v1", reader.data.subarray(start, reader.at));
-  const signatures = reader.list(() => ({
-    position: reader.u8(),
-    signature: reader.take(SIGNATURE_BYTES),
+  const origin = reader.option(() => ({
+    chainId: reader.hash(),
+    checkpoint: readCheckpoint(reader),
+    timeMs: reader.u64(),
   }));
+  const chainId = tagged("creto genesis v1", reader.data.subarray(start, reader.at));
 
   // The genesis does not hold the validators of epoch 0 in their encoding, which a pin hashes.
   const count = u32(members.length);
@@ -78,8 +85,7 @@ export function readGenesis(reader) {
   const validators = { epoch: 0n, keys, toleratesLies, isValid: true, hash };
   const opening = origin?.checkpoint.sequence ?? 0n;
   return {
-    chainId, name, admins, members, parameters, protocol, createdMs, origin, opening, signatures,
-    validators,
+    chainId, name, admins, members, parameters, protocol, createdMs, origin, opening, validators,
   };
 }
 

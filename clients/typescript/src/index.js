@@ -11,3 +11,4 @@ export { Client, OtherHistory, Refused, UnexpectedResponse, Unreachable } from "
 export { verifyExtract } from "./extract.js";
 export { fetchProof, notarize, verifyProof } from "./proof.js";
 export { InvalidReceipt, payloadId, verify } from "./receipt.js";
+export { fetchEpochs } from "./trust.js";

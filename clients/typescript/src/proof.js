@@ -12,6 +12,7 @@ import { VERSION, asBytes, equal, refuse, u32, u64 } from "./encoding.js";
 import { decodeReceipt } from "./files.js";
 import { PROOF_MAGIC, hashPayload } from "./formats.js";
 import { payloadId, verify } from "./receipt.js";
+import { fetchPage } from "./trust.js";
 
 /** @import { Client } from "./client.js" */
 /** @import { RawReceipt } from "./formats.js" */
@@ -94,14 +95,17 @@ export async function verifyProof(proof, genesis, data, options) {
 
 /**
  * Builds the proof file of an executed payload. Check it with `verifyProof`. If the server cannot
- * prove the record's time, the file leaves it out, and its `timeMs` is undefined.
+ * prove the record's time, the file leaves it out, and its `timeMs` is undefined. A `short` one
+ * has a constant size, and is verified with a trust file from `fetchEpochs`.
  *
  * @param {Client} client
  * @param {string} id
+ * @param {{ short?: boolean }} [options]
  * @returns {Promise<Uint8Array>}
  */
-export async function fetchProof(client, id) {
-  const [status, bytes] = [await client.payload(id), await client.receipt(id)];
+export async function fetchProof(client, id, { short } = {}) {
+  const status = await client.payload(id);
+  const bytes = await (short ? client.shortReceipt(id) : client.receipt(id));
   const { receipt } = decodeReceipt(bytes);
   const found = bytesToHex(receipt.leaf.payload);
   if (found !== id.trim().toLowerCase()) {
@@ -129,18 +133,20 @@ export async function fetchProof(client, id) {
  * @param {Client} client
  * @param {RawReceipt} receipt
  */
-async function fetchProposal(client, { chainId, steps, sequence, previous, record, certificate }) {
+async function fetchProposal(client, receipt) {
+  const { chainId, epoch, isShort, steps, sequence, previous, record, certificate } = receipt;
   const { timeMs, lanes = [] } = await client.record(Number(sequence));
   let start = 0n;
   if ("next" in certificate) {
     start = certificate.next.view;
   } else {
     const status = await client.status();
-    const isCurrent = status.chainId === bytesToHex(chainId) && status.epoch === steps.length;
+    const isCurrent = status.chainId === bytesToHex(chainId) && status.epoch === epoch;
     if (isCurrent) start = BigInt(status.view);
   }
   const later = "next" in certificate ? certificate.next.tips : certificate.tips;
-  const authors = [...(steps.at(-1)?.successors.keys ?? later).keys()];
+  const step = isShort ? (await fetchPage(client, epoch - 1)).steps[0] : steps.at(-1);
+  const authors = [...(step?.successors.keys ?? later).keys()];
   const tips = [];
   for (const [lane, author] of authors.entries()) {
     const [height, tip] = [lanes[lane] ?? 0, later[lane]];
@@ -155,7 +161,7 @@ async function fetchProposal(client, { chainId, steps, sequence, previous, recor
   for (let distance = 0n, tried = 0; tried < MAX_VIEWS; distance += 1n) {
     for (const view of [start - distance, start + distance + 1n].filter((view) => view >= 0n)) {
       const proposal = concatBytes(before, u64(view), after);
-      const digest = proposalDigest(chainId, BigInt(steps.length), proposal);
+      const digest = proposalDigest(chainId, BigInt(epoch), proposal);
       if (equal(digest, record.subarray(0, 32))) return proposal;
       tried += 1;
       // A long search must not block the event loop.
@@ -170,11 +176,11 @@ async function fetchProposal(client, { chainId, steps, sequence, previous, recor
  *
  * @param {Client} client
  * @param {Data} data
- * @param {{ topic?: string }} [options]
+ * @param {{ topic?: string, short?: boolean }} [options]
  * @returns {Promise<Uint8Array>}
  */
-export async function notarize(client, data, options = {}) {
+export async function notarize(client, data, { short, ...options } = {}) {
   const { digest } = await readDocument(data);
   const { id } = await client.submit(digest, options);
-  return fetchProof(client, id);
+  return fetchProof(client, id, { short });
 }

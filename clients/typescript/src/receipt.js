@@ -11,10 +11,10 @@
 
 import { bytesToHex, hexToBytes, utf8ToBytes } from "@noble/hashes/utils.js";
 import { proposalDigest } from "./certificates.js";
-import { InvalidReceipt, Reader, asBytes, equal, quoted, refuse, tagged, u64 } from "./encoding.js";
-import { EpochChain, parsePin, readSteps } from "./epochs.js";
-import { decodeGenesis, decodeReceipt, decodes } from "./files.js";
-import { hashPayload, merkleRoot } from "./formats.js";
+import { InvalidReceipt, asBytes, equal, quoted, refuse, tagged, u64 } from "./encoding.js";
+import { EpochChain, parsePin } from "./epochs.js";
+import { decodeGenesis, decodeReceipt, decodeSteps, decodes } from "./files.js";
+import { PROOF_MAGIC, hashPayload, merkleRoot, readReceipt } from "./formats.js";
 import { verifyGenesis } from "./genesis.js";
 
 export { InvalidReceipt, quoted };
@@ -54,8 +54,9 @@ const LAST_DATE_MS = 253_370_764_800_000n;
 
 /**
  * What to check a receipt against, besides the genesis. With `pin`, as `EPOCH:HASH`, other
- * validators in that epoch are refused. `epochs` is a newer receipt or proof file, or the result of
- * `Client.epochs()`; with it, a record past the end of its epoch is refused.
+ * validators in that epoch are refused. `epochs` is a trust file from `fetchEpochs`, or a newer
+ * long receipt. A short receipt needs it, and with it a record past the end of its epoch is
+ * refused. It is verified once for many calls.
  *
  * @typedef {{ pin?: string, epochs?: Uint8Array }} VerifyOptions
  */
@@ -136,8 +137,9 @@ export function payloadId(chainId, { idempotencyKey, validUntil, topic, data }) 
  */
 let cached;
 
-/** @param {Uint8Array} data */
-function verifiedGenesis(data) {
+/** @param {Uint8Array | ArrayBuffer | string} source */
+export function verifiedGenesis(source) {
+  const data = typeof source === "string" ? utf8ToBytes(source) : asBytes(source, "genesis");
   if (!cached || !equal(cached.file, data)) {
     const file = data.slice();
     const genesis = decodeGenesis(file);
@@ -163,13 +165,31 @@ function chainHashes({ sequence: first, previous, record, following }) {
 }
 
 /**
- * Verifies what a file proves by itself.
+ * The trust file, if it has the validators that a short receipt leaves out.
+ *
+ * @param {number} epoch
+ * @param {EpochChain} [trust]
+ */
+function trustedEpochs(epoch, trust) {
+  if (trust?.validators.has(epoch)) return trust;
+  return refuse(
+    trust && epoch < trust.oldest
+      ? `it is a short receipt of epoch ${epoch}, but the trust file starts at a later pin; add ` +
+          "a complete one from `cretoai epochs` or `fetchEpochs`"
+      : `it is a short receipt, and needs the validators of epoch ${epoch}; add a current trust ` +
+          "file from `cretoai epochs` or `fetchEpochs`",
+  );
+}
+
+/**
+ * Verifies a file, and returns its epochs. Those of a short one are `trust`.
  *
  * @param {{ receipt: RawReceipt, proposal?: RawProof["proposal"], key?: Uint8Array }} file
  * @param {Genesis} genesis
+ * @param {EpochChain} [trust]
  */
-function verifySignatures({ receipt, proposal, key }, genesis) {
-  const { chainId, leaf, path, record, certificate } = receipt;
+function verifySignatures({ receipt, proposal, key }, genesis, trust) {
+  const { chainId, leaf, path, record, certificate, epoch, isShort } = receipt;
   if (!equal(chainId, genesis.chainId)) {
     const [found, expected] = [chainId, genesis.chainId].map(bytesToHex);
     refuse(`it is from chain ${found}, but the genesis is that of chain ${expected}`);
@@ -181,32 +201,50 @@ function verifySignatures({ receipt, proposal, key }, genesis) {
     refuse("the record does not contain this outcome");
   }
   const records = chainHashes(receipt);
-  const epochs = new EpochChain(genesis, receipt.steps);
-  const [validators, last] = [epochs.newest, records.at(-1)];
+  const epochs = isShort ? trustedEpochs(epoch, trust) : new EpochChain(genesis, receipt.steps);
+  const validators = epochs.validators.get(epoch) ?? refuse(`epoch ${epoch} does not verify`);
+  const last = records.at(-1);
   if (!last || !certificate.covers(last.sequence, last.chainHash, validators, chainId)) {
     refuse("the certificate covers other records");
   }
   certificate.verify(validators, chainId);
-  epochs.checkRecords(receipt.steps.length, records, certificate.sequence);
+  epochs.checkRecords(epoch, records, certificate.sequence);
   const digest = proposal && proposalDigest(chainId, validators.epoch, proposal.bytes);
   if (digest && !equal(digest, record.subarray(0, 32))) {
     refuse("its time is not that of the record");
   }
   const isFinal = leaf.outcome === "executed" || leaf.outcome === "duplicate";
   if (key && !isFinal) refuse("its receipt does not show that the payload executed");
-  return { epochs, records, isFinal };
+  return { epochs, validators, records, isFinal };
 }
 
 /**
- * The epochs in a receipt, a proof file, or a response of `GET /v1/epochs`.
+ * The trust file that was verified last.
+ *
+ * @type {{ file: Uint8Array, key: string, epochs: EpochChain } | undefined}
+ */
+let cachedTrust;
+
+/**
+ * The epochs in a trust file, or in a long receipt or proof file.
  *
  * @param {Uint8Array} data
  * @param {Genesis} genesis
+ * @param {ReturnType<typeof parsePin>} [pin]
  */
-function verifyEpochs(data, genesis) {
+export function verifyEpochs(data, genesis, pin) {
+  const key = `${bytesToHex(genesis.chainId)} ${pin?.epoch} ${pin?.hash}`;
+  if (cachedTrust?.key === key && equal(cachedTrust.file, data)) return cachedTrust.epochs;
+  // The result keeps views of these bytes, which the caller may change.
+  const file = new Uint8Array(data);
   try {
-    if (decodes(data, readSteps)) return new EpochChain(genesis, readSteps(new Reader(data)));
-    return verifySignatures(decodeReceipt(data), genesis).epochs;
+    const isProof = equal(file.subarray(0, PROOF_MAGIC.length), PROOF_MAGIC);
+    const epochs =
+      isProof || decodes(file, readReceipt)
+        ? verifySignatures(decodeReceipt(file), genesis).epochs
+        : new EpochChain(genesis, decodeSteps(file), pin);
+    cachedTrust = { file, key, epochs };
+    return epochs;
   } catch (error) {
     if (error instanceof InvalidReceipt) refuse(`epochs: ${error.message}`);
     throw error;
@@ -224,20 +262,18 @@ function verifyEpochs(data, genesis) {
  */
 export function verify(receipt, genesis, options) {
   const pin = options?.pin == null ? undefined : parsePin(options.pin);
-  const anchor = verifiedGenesis(
-    typeof genesis === "string" ? utf8ToBytes(genesis) : asBytes(genesis, "genesis"),
-  );
+  const anchor = verifiedGenesis(genesis);
   const file = decodeReceipt(asBytes(receipt, "receipt"));
-  const { chainId, steps, sequence, leaf, certificate } = file.receipt;
-  const { epochs: own, records, isFinal } = verifySignatures(file, anchor);
-  const epoch = steps.length;
-  let known = own;
-  if (options?.epochs != null) {
-    known = own.merged(verifyEpochs(asBytes(options.epochs, "epochs"), anchor));
+  const { chainId, epoch, isShort, sequence, leaf, certificate } = file.receipt;
+  const given = options?.epochs;
+  const trust = given == null ? undefined : verifyEpochs(asBytes(given, "epochs"), anchor, pin);
+  const { epochs: known, validators, records, isFinal } = verifySignatures(file, anchor, trust);
+  if (trust && !isShort) {
+    known.merge(trust);
     known.checkRecords(epoch, records, certificate.sequence);
   }
   if (pin) known.checkPin(pin);
-  const end = known.ends[epoch];
+  const end = known.ends.get(epoch);
   const isLast = "successor" in certificate && certificate.successor !== undefined;
   const timeMs = "key" in file ? file.proposal?.timeMs : undefined;
   const statement = {
@@ -250,9 +286,9 @@ export function verify(receipt, genesis, options) {
     executedAt: leaf.executedAt,
     isFinal,
     epoch,
-    pin: `${epoch}:${bytesToHex(own.newest.hash)}`,
+    pin: `${epoch}:${bytesToHex(validators.hash)}`,
     signers: certificate.signers,
-    validators: own.newest.keys.size,
+    validators: validators.keys.size,
     isEpochClosed: isLast || end !== undefined || (pin !== undefined && pin.epoch > epoch),
     timeMs: timeMs === undefined ? undefined : Number(timeMs),
     dataMatch: undefined,

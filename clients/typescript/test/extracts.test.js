@@ -43,3 +43,16 @@ test("an extract with a changed byte is refused", async () => {
     await assert.rejects(verifyExtract(valid.with(at, valid[at] ^ 1), genesis), InvalidReceipt);
   }
 });
+
+test("the entries of an extract equal the shared rows", async () => {
+  const rows = [];
+  const onEntry = ({ sequence, timeMs, data, ...fields }) => {
+    const text = data && Buffer.from(data).toString();
+    const isText = !data || Buffer.from(text).equals(data);
+    const content = isText ? { data: text } : { dataBase64: Buffer.from(data).toString("base64") };
+    rows.push({ ...fields, ...content, sequence: Number(sequence), time: new Date(timeMs) });
+  };
+  await verifyExtract(read("envelopes.extract"), read("chain.genesis"), { onEntry });
+  const lines = readFileSync(path("entries.jsonl"), "utf8").trim().split("\n");
+  assert.deepEqual(JSON.parse(JSON.stringify(rows)), JSON.parse(`[${lines}]`));
+});

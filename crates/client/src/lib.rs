@@ -37,13 +37,13 @@ mod race;
 mod server;
 mod signed_point;
 mod submission;
-mod text;
 mod tls;
 
 pub use address::redacted;
 pub use agree::agree;
 pub use client::Client;
 pub use connector::{Connector, Transport};
+pub use cretoai_types::decode_text;
 pub use events::{Event, Events};
 pub use key::idempotency_key;
 pub use options::Options;
@@ -52,7 +52,6 @@ pub use race::{Rule, race};
 pub use server::{Answer, Credentials, Error, Server};
 pub use signed_point::SignedPoint;
 pub use submission::{Naming, Submission, encoded};
-pub use text::decode_text;
 pub use tls::{CaVerifier, Identity, tls_config};
 
 use hyper::header::HeaderName;

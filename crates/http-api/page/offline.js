@@ -5,8 +5,9 @@
  * @module
  */
 
+import { readSteps } from "./epochs.js";
 import { verifyExtract } from "./extract.js";
-import { decodeGenesis } from "./files.js";
+import { decodeGenesis, decodes } from "./files.js";
 import { verifyProof } from "./proof.js";
 import { InvalidReceipt, verify } from "./receipt.js";
 
@@ -14,7 +15,7 @@ const at = (id) => document.getElementById(id);
 const LARGEST_GENESIS = 1 << 20;
 const LARGEST_RECEIPT = 65 << 20;
 
-/** The newest file of each role: `evidence`, `data` and `genesis`. */
+/** The newest file of each role: `evidence`, `data`, `genesis` and `epochs`. */
 let files = {};
 let newest = 0;
 
@@ -26,8 +27,11 @@ async function roleOf(file) {
   if ((await startsWith(file, "creto proof")) || (await startsWith(file, "creto extract"))) {
     return "evidence";
   }
+  if (file.name.endsWith(".epochs")) return "epochs";
+  const isSmall = file.size <= LARGEST_GENESIS;
+  if (isSmall && decodes(await bytesOf(file), readSteps)) return "epochs";
   try {
-    if (file.size <= LARGEST_GENESIS && decodeGenesis(await bytesOf(file))) return "genesis";
+    if (isSmall && decodeGenesis(await bytesOf(file))) return "genesis";
   } catch (error) {
     if (!(error instanceof InvalidReceipt)) throw error;
   }
@@ -43,8 +47,9 @@ function showVerdict(mood, title, text) {
 }
 
 /** The lines of the result, and whether it leaves anything open. */
-async function check({ evidence, data }, genesis) {
-  const options = { pin: at("offline-pin").value.trim() || undefined };
+async function check({ evidence, data, epochs }, genesis) {
+  const pin = at("offline-pin").value.trim() || undefined;
+  const options = { pin, epochs: epochs && (await bytesOf(epochs)) };
   if (await startsWith(evidence, "creto extract")) {
     const { report, untilMs, receipt } = await verifyExtract(evidence, genesis, options);
     const unused = data ? `\n${data.name} was not compared with the extract` : "";
@@ -60,16 +65,17 @@ async function check({ evidence, data }, genesis) {
 
 async function update(fetchGenesis) {
   newest += 1;
-  const [mine, { evidence, data, genesis }] = [newest, files];
+  const [mine, { evidence, data, genesis, epochs }] = [newest, files];
   if (!evidence) {
-    if (data || genesis) showVerdict("waits", "Nothing to verify yet", "Add a proof or extract.");
+    const hasOthers = data || genesis || epochs;
+    if (hasOthers) showVerdict("waits", "Nothing to verify yet", "Add a proof or extract.");
     return;
   }
   const names = data ? `${evidence.name} with ${data.name}` : evidence.name;
   showVerdict("waits", `Verifying ${names}`, "");
   try {
     const trusted = await (genesis ? bytesOf(genesis) : fetchGenesis());
-    const [report, isQualified] = await check({ evidence, data }, trusted);
+    const [report, isQualified] = await check({ evidence, data, epochs }, trusted);
     const source = genesis ? `the genesis is ${genesis.name}` : "the genesis is this server's";
     const mood = isQualified ? "waits" : "good";
     if (mine === newest) showVerdict(mood, `Verified ${names}`, `${report}\n${source}`);
@@ -90,7 +96,7 @@ export function acceptFiles(fetchGenesis) {
         added[role] = file;
       }
       // The previous document belongs to the previous proof.
-      if (added.evidence && files.evidence) files = { genesis: files.genesis };
+      if (added.evidence && files.evidence) files = { ...files, data: undefined };
       files = { ...files, ...added };
     } catch (error) {
       newest += 1;

@@ -7,6 +7,7 @@
 import { sha256 } from "@noble/hashes/sha2.js";
 import { bytesToHex } from "@noble/hashes/utils.js";
 import { decodeEnvelope } from "./envelope.js";
+import { decodeReceipt } from "./files.js";
 import { fetchEvent, ledger } from "./ledger.js";
 import { fetchProof } from "./proof.js";
 import { InvalidReceipt, payloadId, quoted, verify } from "./receipt.js";
@@ -25,6 +26,7 @@ import {
   showResult,
   utc,
 } from "./text.js";
+import { fetchEpochs } from "./trust.js";
 
 /** The payloads of a record that are listed at once. */
 const LISTED = 50;
@@ -33,6 +35,14 @@ let newest = 0;
 /** The id of the payload that is shown. */
 let current;
 let serverGenesis;
+/** The trust file of the server's chain, as far as it was fetched. */
+let serverEpochs;
+
+async function updateEpochs() {
+  serverGenesis ??= await ledger.genesis();
+  serverEpochs = await fetchEpochs(ledger, serverGenesis, { known: serverEpochs });
+  return serverEpochs;
+}
 
 /** What to verify against: a genesis, a sentence about its source, and the trusted epoch. */
 async function trustAnchor() {
@@ -57,19 +67,16 @@ async function prove(id, payload, isNewest) {
   show("waits", "Fetching the receipt", "It exists once a quorum has signed what follows.");
   let source;
   try {
-    const receipt = await ledger.receipt(id);
+    const receipt = await ledger.shortReceipt(id);
     const anchor = await trustAnchor();
     ({ source } = anchor);
-    // They show whether the receipt's epoch has closed. A token may not be allowed to read them.
-    const [status, epochs] = await Promise.all([ledger.status(), ledger.epochs()]).catch(() => []);
+    // A restored chain also serves receipts of its predecessor, which have their own epochs.
+    const { chainId, isShort } = decodeReceipt(receipt).receipt;
+    const isCurrent = (await ledger.status()).chainId === bytesToHex(chainId);
+    const epochs = isShort || isCurrent ? await updateEpochs() : undefined;
     if (!isNewest()) return;
     const began = performance.now();
-    // A restored chain also serves receipts of its predecessor, which had other epochs.
-    const chainId = bytesToHex(receipt.subarray(1, 33));
-    const proven = verify(receipt, anchor.genesis, {
-      pin: anchor.pin,
-      epochs: status?.chainId === chainId ? epochs : undefined,
-    });
+    const proven = verify(receipt, anchor.genesis, { pin: anchor.pin, epochs });
     const isOurs =
       proven.payload === id &&
       proven.outcome === payload.outcome &&
@@ -116,7 +123,7 @@ function entryFacts({ subject, sender, datacontenttype, attributes, parts, size,
     Subject: link("subject", subject),
     Sender: sender && [link("sender", sender), stated],
     "Content type": datacontenttype && escaped(datacontenttype),
-    Attributes: attributes && escaped(attributes),
+    Attributes: attributes && escaped(JSON.stringify(attributes)),
     "SHA-256": link("sha256", digests.sha256),
     "HMAC-SHA-256": link("sha256", digests.hmacsha256),
     Size: Number.isInteger(size) ? count(size, "byte") : "only a digest is stored",
@@ -128,7 +135,8 @@ async function showPayload(id, isNewest) {
   const payload = await ledger.payload(id);
   if (!isNewest()) return;
   const bytes = fromBase64(payload.data ?? "");
-  const envelope = decodeEnvelope(bytes);
+  const decoded = decodeEnvelope(bytes);
+  const envelope = decoded?.part ? undefined : decoded;
   const isOrdered = payload.sequence != null;
   showFacts(at("facts"), {
     Outcome: payload.outcome ?? "not ordered yet",
@@ -142,9 +150,11 @@ async function showPayload(id, isNewest) {
   at("data").hidden = !content?.length;
   at("data").textContent = content ? readable(content) : "";
   const name = id.slice(0, 16);
-  const hasData = payload.data != null;
+  const [hasData, short] = [payload.data != null, { short: true }];
   const downloads = [
     hasData && download("Download proof", `${name}.proof`, () => fetchProof(ledger, id)),
+    hasData && download("Short proof", `${name}.proof`, () => fetchProof(ledger, id, short)),
+    hasData && download("Trust file", "chain.epochs", updateEpochs),
     hasData && download("Download payload", `${name}.payload`, () => bytes),
     envelope?.sha256 && download("Download event", `${name}.event`, () => eventOf(id, envelope)),
   ];

@@ -5,19 +5,19 @@ use crate::{
     ApiError,
     caching::tagged,
     openapi::{Binary, Refusal},
-    parameters::{LARGEST, bad_query, number},
+    parameters::{LARGEST, bad, bad_query, number},
     request::Api,
     spelling::{PAGED, check_spelling},
 };
 use axum::{
     Extension, Json,
     extract::{Query, State, rejection::QueryRejection},
-    http::{HeaderValue, Uri, header},
+    http::{HeaderValue, StatusCode, Uri, header},
     response::{IntoResponse, Response},
 };
 use cretoai_client::api::{ValidatorList, ValidatorView};
 use cretoai_serve::Caller;
-use cretoai_types::{Epoch, Member, SignedGenesis, encode};
+use cretoai_types::{Epoch, Genesis, Hash, Member, SignedGenesis, encode};
 use serde::Deserialize;
 use std::sync::Arc;
 use utoipa::IntoParams;
@@ -39,6 +39,20 @@ struct EpochsQuery {
     from: Option<String>,
 }
 
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct GenesisQuery {
+    /// The id of a chain from which this one was restored. The default is this chain.
+    #[param(pattern = "^[0-9a-fA-F]{64}$")]
+    chain: Option<String>,
+}
+
+/// The genesis of the server's chain.
+pub(crate) fn own_genesis(api: &Api) -> Result<Genesis, ApiError> {
+    let signed = SignedGenesis::decode(&api.ledger.genesis()?);
+    Ok(signed.map_err(|e| ApiError::internal(format!("the genesis: {e}")))?.genesis)
+}
+
 /// The genesis file of the chain, with which receipts are verified.
 ///
 /// A client that takes the genesis from a server trusts that server. The chain id is the hash of
@@ -47,19 +61,35 @@ struct EpochsQuery {
     get,
     path = "/v1/genesis",
     tag = "records",
+    params(GenesisQuery),
     responses(
         (status = 200, description = "The signed genesis",
             body = inline(Binary), content_type = "application/octet-stream",
             headers(("ETag" = String))),
         (status = 304, description = "Not modified"),
-        Refusal<503>,
+        Refusal<400>, Refusal<404>, Refusal<500>, Refusal<503>,
     )
 )]
 async fn genesis(
     State(api): State<Arc<Api>>,
+    query: Result<Query<GenesisQuery>, QueryRejection>,
     caller: Option<Extension<Caller>>,
 ) -> Result<Response, ApiError> {
-    let genesis = api.ledger.genesis()?;
+    let Query(query) = query.map_err(bad_query)?;
+    let parse = |text: String| text.parse().map_err(|_| bad("chain", &text, "a chain id"));
+    let chain: Option<Hash> = query.chain.map(parse).transpose()?;
+    let genesis = match chain {
+        Some(chain) if chain != own_genesis(&api)?.chain_id() => {
+            let older = api.ledger.older_genesis(chain).await?;
+            older.map(|older| older.encode()).ok_or_else(|| {
+                let detail = format!("this server does not have the genesis of chain {chain}");
+                ApiError::new(StatusCode::NOT_FOUND, "unknown_chain", detail)
+                    .field("chain")
+                    .fix("check the id, or get the genesis from the chain's operators")
+            })?
+        }
+        _ => api.ledger.genesis()?,
+    };
     let kind = [(header::CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"))];
     Ok((kind, tagged(&genesis), api.held(caller, genesis)?).into_response())
 }
@@ -114,11 +144,7 @@ async fn list_validators(State(api): State<Arc<Api>>) -> Result<Json<ValidatorLi
     let before = Epoch(api.ledger.status().epoch.saturating_sub(1));
     let validators = match api.ledger.epochs(before).await?.pop() {
         Some(end) => end.validators,
-        None => {
-            let genesis = SignedGenesis::decode(&api.ledger.genesis()?);
-            let genesis = genesis.map_err(|e| ApiError::internal(format!("the genesis: {e}")))?;
-            genesis.genesis.validators()
-        }
+        None => own_genesis(&api)?.validators(),
     };
     let view = |member: &Member| ValidatorView {
         id: member.id.0,

@@ -168,6 +168,15 @@ impl ApiError {
             .fix(format!("start at {first}, or ask a server that keeps older records"))
     }
 
+    /// The server has not executed the last record that a cursor names.
+    pub fn unknown_record(sequence: Sequence) -> Self {
+        let detail = format!("this server does not have record {sequence} yet");
+        Self::new(StatusCode::NOT_FOUND, "unknown_record", detail)
+            .field("cursor")
+            .fix("ask again after Retry-After, or ask another server")
+            .retry_after_ms(1_000)
+    }
+
     /// Nothing proves the place of a payload yet.
     pub fn receipt_not_ready(id: &Hash) -> Self {
         let detail = format!(

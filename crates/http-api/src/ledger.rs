@@ -4,7 +4,10 @@ use crate::{ApiError, Found, Search, commit::resubmit_until_final};
 use cretoai_client::api::{EvidenceList, NodeStatus, Place, RecordPage, VertexView};
 use cretoai_control::report::NodeReport;
 use cretoai_intake::Rules;
-use cretoai_types::{Epoch, EpochStep, Hash, Height, NodeId, Payload, Receipt, Sequence, Topic};
+use cretoai_types::{
+    Epoch, EpochStep, Hash, Height, NodeId, Payload, Receipt, Sequence, SignedGenesis, Topic,
+};
+use cretoai_verify::extract::{Cursor, Page, Scope};
 use futures::{
     FutureExt,
     future::{BoxFuture, ready},
@@ -68,8 +71,18 @@ pub trait ApiBackend: Send + Sync + 'static {
     /// The state of the payload with this id.
     fn lookup(&self, id: Hash) -> Answer<'_, Option<Lookup>>;
 
-    /// The receipt of a payload.
+    /// The receipt of a payload. It may be short if [`Self::epochs`] has its epochs.
     fn receipt(&self, id: Hash) -> Answer<'_, Box<Receipt>>;
+
+    /// The frames of an extract's records from a cursor on.
+    fn extract_page(&self, _scope: Scope, _cursor: Cursor) -> Answer<'_, Page> {
+        ready(Err(ApiError::not_ready("this server makes no extracts"))).boxed()
+    }
+
+    /// The genesis of a chain that this one continues, if the server has it.
+    fn older_genesis(&self, _chain_id: Hash) -> Answer<'_, Option<SignedGenesis>> {
+        ready(Ok(None)).boxed()
+    }
 
     /// Records in order, from this sequence on: at most `limit`, and none after the one that brings
     /// them to [`PAGE_PAYLOADS`]. With a topic, records without such payloads are passed over.

@@ -1,8 +1,8 @@
-//! Looking a payload up, and its receipt.
+//! Looking a payload up.
 
 use crate::{
     ApiError, Lookup, Topics,
-    caching::{FOR_EVER, tagged, wants_json},
+    caching::{FOR_EVER, wants_json},
     ledger::allowed,
     openapi::{Binary, Refusal},
     outcomes::{OUTCOME, early_before, expired, place_headers},
@@ -17,13 +17,13 @@ use axum::{
 };
 use cretoai_client::api::{OutcomeWord, PayloadStatus, Place};
 use cretoai_serve::Caller;
-use cretoai_types::{Hash, Outcome, Topic};
+use cretoai_types::{Hash, Outcome};
 use std::sync::Arc;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
 /// The paths with their documents.
 pub(crate) fn documented() -> OpenApiRouter<Arc<Api>> {
-    OpenApiRouter::new().routes(routes!(look_up)).routes(routes!(receipt))
+    OpenApiRouter::new().routes(routes!(look_up))
 }
 
 /// The topic of a payload whose bytes are not at hand, from the record that ordered it.
@@ -123,47 +123,4 @@ async fn look_up(
     };
     head.insert(header::CONTENT_TYPE, HeaderValue::from_static(kind));
     Ok((head, api.held(caller, data)?).into_response())
-}
-
-/// Returns the proof of a payload's outcome, as a file for `cretoai verify`.
-#[utoipa::path(
-    get,
-    path = "/v1/receipts/{id}",
-    tag = "payloads",
-    params(
-        ("id" = String, Path, pattern = "^[0-9a-fA-F]{64}$",
-            description = "The payload's id, from the response to its submission"),
-    ),
-    responses(
-        (status = 200, description = "The receipt, which verifies with the chain's genesis alone",
-            body = inline(Binary), content_type = "application/octet-stream",
-            headers(("Content-Disposition" = String), ("ETag" = String))),
-        (status = 304, description = "Not modified"),
-        Refusal<400>, Refusal<404>, Refusal<500>, Refusal<503>,
-    )
-)]
-async fn receipt(
-    State(api): State<Arc<Api>>,
-    id: Result<Path<String>, PathRejection>,
-    caller: Option<Extension<Caller>>,
-    topics: Option<Extension<Topics>>,
-) -> Result<Response, ApiError> {
-    let Path(id) = id.map_err(bad_path)?;
-    let hash = payload_id(&id)?;
-    let receipt = api.ledger.receipt(hash).await?;
-    if !allowed(topics.as_deref(), receipt.leaf.topic.as_ref().map(Topic::as_str)) {
-        return Err(api.ledger.unknown_payload(&hash));
-    }
-    let is_last = receipt.leaf.outcome.is_final();
-    let receipt = receipt.encode();
-    let name = HeaderValue::from_str(&format!("attachment; filename=\"{hash}.receipt\""));
-    let mut head = tagged(&receipt);
-    head.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
-    let name = name.map_err(|e| ApiError::internal(e.to_string()))?;
-    head.insert(header::CONTENT_DISPOSITION, name);
-    if is_last {
-        // Receipts of one payload may differ in their proofs, but each stays valid for ever.
-        head.insert(header::CACHE_CONTROL, FOR_EVER);
-    }
-    Ok((head, api.held(caller, receipt)?).into_response())
 }

@@ -17,7 +17,7 @@ use utoipa::{
     IntoResponses, OpenApi, PartialSchema, ToSchema,
     openapi::{
         Content, Header, OpenApi as Written, Ref, RefOr, Response as Documented, ResponseBuilder,
-        schema::{KnownFormat, ObjectBuilder, Schema, SchemaFormat, Type},
+        schema::{ArrayBuilder, KnownFormat, ObjectBuilder, Schema, SchemaFormat, Type},
         security::{Http, HttpAuthScheme, SecurityRequirement, SecurityScheme},
     },
 };
@@ -110,9 +110,27 @@ fn refuse(document: &mut Written, responses: &BTreeMap<String, RefOr<Documented>
     }
 }
 
+/// Adds what a gateway's middleware returns, which no handler declares.
+fn describe_gateway(document: &mut Written) {
+    let components = document.components.get_or_insert_default();
+    if let Some(RefOr::T(Schema::Object(status))) = components.schemas.get_mut("NodeStatus") {
+        let warnings = ArrayBuilder::new().items(String::schema()).description(Some(
+            "Risks in a gateway's token configuration. Absent if there are none, and at a node.",
+        ));
+        status.properties.insert("warnings".to_owned(), warnings.into());
+    }
+    let problem = Content::new(Some(Ref::from_schema_name("Problem")));
+    let forbidden = ResponseBuilder::new().content(Problem::CONTENT_TYPE, problem).description(
+        "403 `forbidden_origin`: a gateway with CORS received a preflight request (OPTIONS, on any \
+         path) from an origin that it does not allow",
+    );
+    components.responses.insert("ForbiddenOrigin".to_owned(), forbidden.build().into());
+}
+
 /// The document as JSON with line breaks, in the form of `docs/openapi.json`.
 fn text(mut document: Written, description: Description) -> String {
     description.title.clone_into(&mut document.info.title);
+    describe_gateway(&mut document);
     if description.tokens {
         let bearer = Http::new(HttpAuthScheme::Bearer);
         let components = document.components.get_or_insert_default();

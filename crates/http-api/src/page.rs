@@ -13,7 +13,7 @@ const INDEX: &str = include_str!("../page/index.html");
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 
 /// The files that the page loads: path, content type and content.
-const FILES: [(&str, &str, &str); 26] = [
+const FILES: [(&str, &str, &str); 27] = [
     ("/page/style.css", "text/css; charset=utf-8", include_str!("../page/style.css")),
     ("/page/icon.svg", "image/svg+xml", include_str!("../page/icon.svg")),
     ("/page/page.js", SCRIPT, include_str!("../page/page.js")),
@@ -21,7 +21,8 @@ const FILES: [(&str, &str, &str); 26] = [
     ("/page/offline.js", SCRIPT, include_str!("../page/offline.js")),
     ("/page/score.js", SCRIPT, include_str!("../page/score.js")),
     ("/page/entries.js", SCRIPT, include_str!("../page/entries.js")),
-    ("/page/envelope.js", SCRIPT, include_str!("../page/envelope.js")),
+    ("/page/envelope.js", SCRIPT, include_str!("../../../clients/typescript/src/envelope.js")),
+    ("/page/trust.js", SCRIPT, include_str!("../../../clients/typescript/src/trust.js")),
     ("/page/ledger.js", SCRIPT, include_str!("../page/ledger.js")),
     ("/page/records.js", SCRIPT, include_str!("../page/records.js")),
     ("/page/text.js", SCRIPT, include_str!("../page/text.js")),

@@ -29,7 +29,7 @@ pub(crate) fn bad_path(rejection: PathRejection) -> ApiError {
         .fix("percent-encode UTF-8 in the path")
 }
 
-fn bad(field: &'static str, text: &str, wanted: &str) -> ApiError {
+pub(crate) fn bad(field: &'static str, text: &str, wanted: &str) -> ApiError {
     let shown: String = text.chars().take(80).collect();
     let detail = format!("{field}={shown:?} is not {wanted}");
     ApiError::new(StatusCode::BAD_REQUEST, "bad_parameter", detail)

@@ -12,7 +12,7 @@ use cretoai_serve::{Budget, Caller};
 use serde::Serialize;
 use std::{
     net::{IpAddr, Ipv4Addr},
-    sync::Arc,
+    sync::{Arc, atomic::AtomicU64},
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
@@ -35,6 +35,8 @@ pub(crate) struct Api {
     pub(crate) answering: Arc<Budget>,
     pub(crate) streams: Arc<Streams>,
     pub(crate) intake: Capacity,
+    /// From this epoch on, the epochs alone are known to exceed the size limit of a receipt.
+    pub(crate) oversized_epoch: AtomicU64,
 }
 
 impl Api {
@@ -47,6 +49,7 @@ impl Api {
             answering: Budget::new(ANSWERING),
             streams: Arc::default(),
             intake: Capacity::default(),
+            oversized_epoch: AtomicU64::new(u64::MAX),
         }
     }
 

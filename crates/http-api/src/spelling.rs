@@ -44,7 +44,20 @@ const STREAM_START: Guarded = Guarded {
     synonyms: &["time", "timems"],
     fix: "use ?from= with a sequence; GET /v1/records finds the one of a time or a vertex",
 };
+const SINCE: Guarded = Guarded {
+    name: Some("since"),
+    stem: "since",
+    synonyms: &["from", "start", "begin", "after"],
+    fix: "use ?since= for the start of the period",
+};
+const UNTIL: Guarded = Guarded {
+    name: Some("until"),
+    stem: "until",
+    synonyms: &["to", "end", "before"],
+    fix: "use ?until= for the end of the period",
+};
 
+pub(crate) const EXTRACT: &[Guarded] = &[SINCE, UNTIL];
 pub(crate) const SUBMIT: &[Guarded] = &[TOPIC, KEY, VALID_UNTIL];
 pub(crate) const RECORDS: &[Guarded] = &[FROM, TOPIC, TIME, VERTEX];
 pub(crate) const STREAM: &[Guarded] = &[FROM, TOPIC, STREAM_START];

@@ -19,7 +19,10 @@ use http_body_util::BodyExt;
 use serde_json::{Value, json};
 use std::{
     collections::HashSet,
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicUsize, Ordering},
+    },
     time::Duration,
 };
 use tokio::sync::watch;
@@ -35,6 +38,9 @@ struct Backend {
     submitted: Mutex<Vec<Payload>>,
     /// Records that precede the first one here.
     missing: u64,
+    /// The receipt of every payload, a step that stands for each epoch, and how often that was read.
+    receipt: Option<(Receipt, EpochStep)>,
+    epoch_reads: AtomicUsize,
 }
 
 fn ok<'a, T: Send + 'a>(value: T) -> Answer<'a, T> {
@@ -57,7 +63,8 @@ impl ApiBackend for Backend {
         ok(None)
     }
     fn receipt(&self, id: Hash) -> Answer<'_, Box<Receipt>> {
-        ready(Err(self.unknown_payload(&id))).boxed()
+        let receipt = self.receipt.as_ref().map(|(receipt, _)| Box::new(receipt.clone()));
+        ready(receipt.ok_or_else(|| self.unknown_payload(&id))).boxed()
     }
     fn records(&self, from: Sequence, _: usize, _: Option<Topic>) -> Answer<'_, RecordPage> {
         ok(RecordPage { records: Vec::new(), next: from.0, newest: None })
@@ -75,8 +82,11 @@ impl ApiBackend for Backend {
     fn genesis(&self) -> Result<Vec<u8>, ApiError> {
         Ok(Vec::new())
     }
-    fn epochs(&self, _: Epoch) -> Answer<'_, Vec<EpochStep>> {
-        ok(Vec::new())
+    fn epochs(&self, from: Epoch) -> Answer<'_, Vec<EpochStep>> {
+        self.epoch_reads.fetch_add(1, Ordering::Relaxed);
+        let mut steps: Vec<_> = self.receipt.iter().map(|(_, step)| step.clone()).collect();
+        steps.iter_mut().for_each(|step| step.validators.epoch = from.next());
+        ok(steps)
     }
     fn first(&self) -> Result<Sequence, ApiError> {
         Ok(Sequence(self.missing + 1))
@@ -141,6 +151,35 @@ impl Api {
 fn batch(data: &[&str]) -> String {
     let payloads: Vec<Value> = data.iter().map(|data| json!({ "data": data })).collect();
     json!({ "payloads": payloads }).to_string()
+}
+
+#[tokio::test]
+async fn oversized_long_receipt_is_refused_for_good_and_the_short_one_reads_no_epoch() {
+    let vector = include_bytes!("../../../clients/vectors/cases/epoch-2.receipt");
+    let mut receipt = Receipt::decode(vector).unwrap();
+    let mut step = std::mem::take(&mut receipt.epochs).remove(0);
+    step.validators.members[0].name = "x".repeat(1 << 20);
+    if let cretoai_types::ReceiptProof::Checkpoint(certificate) = &mut receipt.proof {
+        certificate.state.epoch = Epoch(1_000);
+    }
+    let path = format!("/v1/receipts/{}", receipt.leaf.payload);
+    let backend = Arc::new(Backend { receipt: Some((receipt, step)), ..Backend::default() });
+    let description = Description { title: "", tokens: false, rates: false };
+    let router = router(backend.clone(), 0, description);
+    for (query, status, words, reads) in [
+        ("?form=short", 200, "", 0),
+        ("?form=tiny", 400, "long or short", 0),
+        ("", 400, "?form=short", 64),
+        ("?form=long", 400, "receipt_too_large", 64),
+    ] {
+        let request = Request::get(format!("{path}{query}")).body(Body::empty()).unwrap();
+        let (head, body) = router.answer(request).await.into_parts();
+        let body = body.collect().await.unwrap().to_bytes();
+        assert!(String::from_utf8_lossy(&body).contains(words), "{query}");
+        assert!(!head.headers.contains_key("retry-after"));
+        let found = (head.status.as_u16(), backend.epoch_reads.load(Ordering::Relaxed));
+        assert_eq!(found, (status, reads), "{query}");
+    }
 }
 
 #[tokio::test]

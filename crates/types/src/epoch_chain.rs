@@ -68,16 +68,27 @@ pub struct EpochEnd {
     pub successor: Hash,
 }
 
-/// The verified epochs of a chain, from epoch 0 to the newest known one. It takes 72 bytes for
-/// each epoch. Decoding verifies nothing, so decode only what the reader itself has stored.
+impl From<&EpochStep> for EpochEnd {
+    fn from(step: &EpochStep) -> Self {
+        Self {
+            sequence: step.certificate.state.sequence,
+            chain_hash: step.certificate.state.chain_hash,
+            successor: step.validators.hash(),
+        }
+    }
+}
+
+/// The verified epochs of a chain, from epoch 0 or a pinned one to the newest known one. It takes
+/// 72 bytes for each epoch. Decoding verifies nothing, so decode only what the reader has stored.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct EpochChain {
     chain_id: Hash,
-    /// The sequence before the first record of epoch 0.
+    oldest: Epoch,
+    /// The sequence before the first record of the oldest epoch.
     opening: Sequence,
-    /// The hash of the validators of epoch 0.
+    /// The hash of the validators of the oldest epoch.
     first: Hash,
-    /// The end of each closed epoch, by epoch. Their sequences never decrease.
+    /// The end of each closed epoch from the oldest on. Their sequences never decrease.
     ends: Vec<EpochEnd>,
 }
 
@@ -128,34 +139,60 @@ impl EpochChain {
         steps: &[EpochStep],
         verifier: &dyn Verifier,
     ) -> Result<Self, ReceiptError> {
-        let (chain_id, first) = (genesis.chain_id(), genesis.validators());
-        let (mut validators, mut opening) = (&first, genesis.opening());
+        let (mut chain, first) = (Self::from_verified(genesis, &[]), genesis.validators());
+        let mut validators = &first;
         for step in steps {
-            step.verify(chain_id, validators, verifier)?;
-            let end = step.certificate.state.sequence;
-            if end < opening {
-                let why = format!("it ends at sequence {end}, but starts after sequence {opening}");
-                return Err(ReceiptError::Epoch { epoch: validators.epoch, why });
-            }
-            (validators, opening) = (&step.validators, end);
+            chain.push(validators, step, verifier)?;
+            validators = &step.validators;
         }
-        Ok(Self::from_verified(genesis, steps))
+        Ok(chain)
+    }
+
+    /// Verifies and appends the end of the newest epoch, whose validators are `ended`.
+    ///
+    /// # Errors
+    /// [`ReceiptError::Epoch`]. Then nothing changes.
+    pub fn push(
+        &mut self,
+        ended: &Validators,
+        step: &EpochStep,
+        verifier: &dyn Verifier,
+    ) -> Result<(), ReceiptError> {
+        step.verify(self.chain_id, ended, verifier)?;
+        let opening = self.ends.last().map_or(self.opening, |end| end.sequence);
+        let end = step.certificate.state.sequence;
+        if end < opening {
+            let why = format!("it ends at sequence {end}, but starts after sequence {opening}");
+            return Err(ReceiptError::Epoch { epoch: ended.epoch, why });
+        }
+        self.ends.push(step.into());
+        Ok(())
     }
 
     /// The epoch chain of steps that the caller has verified, from the end of epoch 0 on.
     #[must_use]
     pub fn from_verified(genesis: &Genesis, steps: &[EpochStep]) -> Self {
-        let end = |step: &EpochStep| EpochEnd {
-            sequence: step.certificate.state.sequence,
-            chain_hash: step.certificate.state.chain_hash,
-            successor: step.validators.hash(),
-        };
         Self {
             chain_id: genesis.chain_id(),
+            oldest: Epoch(0),
             opening: genesis.opening(),
             first: genesis.validators().hash(),
-            ends: steps.iter().map(end).collect(),
+            ends: steps.iter().map(EpochEnd::from).collect(),
         }
+    }
+
+    /// The epoch chain that starts with the validators of a step, which the caller has compared
+    /// with a pin. The step's certificate is not verified; it only bounds the epoch from below.
+    #[must_use]
+    pub fn from_pinned(chain_id: Hash, step: &EpochStep) -> Self {
+        let EpochEnd { sequence: opening, successor: first, .. } = step.into();
+        Self { chain_id, oldest: step.validators.epoch, opening, first, ends: Vec::new() }
+    }
+
+    /// The oldest epoch: 0, unless the chain starts at a pin.
+    #[must_use]
+    pub const fn oldest(&self) -> Epoch {
+        self.oldest
     }
 
     /// The chain id.
@@ -168,21 +205,21 @@ impl EpochChain {
     #[must_use]
     pub fn newest(&self) -> EpochPin {
         let validators = self.ends.last().map_or(self.first, |end| end.successor);
-        EpochPin { epoch: Epoch(self.ends.len() as u64), validators }
+        EpochPin { epoch: Epoch(self.oldest.0.saturating_add(self.ends.len() as u64)), validators }
     }
 
     /// The end of an epoch, if it is known to be closed.
     #[must_use]
     pub fn end(&self, epoch: Epoch) -> Option<&EpochEnd> {
-        self.ends.get(usize::try_from(epoch.0).ok()?)
+        self.ends.get(usize::try_from(epoch.0.checked_sub(self.oldest.0)?).ok()?)
     }
 
     /// The sequence before an epoch's first, and the hash of its validators.
     fn start(&self, epoch: Epoch) -> Option<(Sequence, Hash)> {
-        match epoch.0.checked_sub(1) {
-            None => Some((self.opening, self.first)),
-            Some(before) => self.end(Epoch(before)).map(|end| (end.sequence, end.successor)),
+        if epoch == self.oldest {
+            return Some((self.opening, self.first));
         }
+        self.end(Epoch(epoch.0.checked_sub(1)?)).map(|end| (end.sequence, end.successor))
     }
 
     /// Checks that the chain reaches the pinned epoch and has the pinned validators there.
@@ -219,18 +256,33 @@ impl EpochChain {
         }
     }
 
-    /// Adds the epochs that only `other` has. On an error nothing changes.
+    /// Adds the epochs that only `other` has. On an error nothing changes, nor does it if the
+    /// chains have no epoch in common.
     ///
     /// # Errors
-    /// [`EpochError::Conflict`] unless one chain is a prefix of the other.
+    /// [`EpochError::Conflict`] if the chains differ in an epoch that both have.
     pub fn merge(&mut self, other: &Self) -> Result<(), EpochError> {
         if self.chain_id != other.chain_id {
             return Err(EpochError::OtherChain { expected: self.chain_id, found: other.chain_id });
         }
-        if let Some(epoch) = self.ends.iter().zip(&other.ends).position(|(a, b)| a != b) {
-            return Err(EpochError::Conflict(Epoch(epoch as u64)));
+        if other.oldest < self.oldest {
+            let mut merged = other.clone();
+            merged.merge(self)?;
+            if merged.newest().epoch >= self.oldest {
+                *self = merged;
+            }
+            return Ok(());
         }
-        self.ends.extend(other.ends.iter().skip(self.ends.len()));
+        let Some((_, first)) = self.start(other.oldest) else { return Ok(()) };
+        if first != other.first {
+            return Err(EpochError::Conflict(Epoch(other.oldest.0.saturating_sub(1))));
+        }
+        let shared = self.ends.get((other.oldest.0 - self.oldest.0) as usize..).unwrap_or_default();
+        if let Some(nth) = shared.iter().zip(&other.ends).position(|(a, b)| a != b) {
+            return Err(EpochError::Conflict(Epoch(other.oldest.0 + nth as u64)));
+        }
+        let shared = shared.len();
+        self.ends.extend(other.ends.iter().skip(shared));
         Ok(())
     }
 }

@@ -31,6 +31,8 @@ pub enum FileKind {
     Genesis,
     /// A proof file, which wraps a receipt.
     Proof,
+    /// A trust file: a list of [`EpochStep`](crate::EpochStep), which has no version byte.
+    Epochs,
 }
 
 impl FileKind {
@@ -41,7 +43,7 @@ impl FileKind {
     pub fn decode<T: BorshDeserialize>(self, bytes: &[u8]) -> Result<T, DecodeError> {
         let magic = if self == Self::Proof { PROOF_MAGIC } else { &[] };
         let mut rest = bytes.strip_prefix(magic).unwrap_or_default();
-        let is_current = rest.first() == Some(&VERSION);
+        let is_current = self == Self::Epochs || rest.first() == Some(&VERSION);
         let damage = match decode_first(&mut rest) {
             Ok(value) if rest.is_empty() => return Ok(value),
             Ok(_) if rest.iter().all(|byte| b"\r\n".contains(byte)) => {
@@ -84,6 +86,10 @@ impl FileKind {
             }
             [VERSION, rest @ ..] if decode::<Receipt>(rest).is_ok() => "it is a receipt".to_owned(),
             _ if decode::<SignedGenesis>(bytes).is_ok() => "it is a genesis".to_owned(),
+            // A number of steps and an epoch, both below 2^24.
+            [_, _, _, 0, _, _, _, 0, 0, 0, 0, 0, ..] => {
+                return (self != Self::Epochs).then(|| "it is a trust file".to_owned());
+            }
             [first, ..] => match text(bytes) {
                 None if self != Self::Proof && is_version(*first) => return None,
                 text => text.unwrap_or_else(|| "it is binary data of another format".to_owned()),

@@ -33,7 +33,8 @@ use borsh::{BorshDeserialize, BorshSerialize};
 use std::fmt;
 
 /// The most bytes of an encoded receipt that servers give and programs read. A receipt grows with
-/// each epoch of its chain: by 27 KiB with 4 validators, and by 180 KiB with 31.
+/// each epoch of its chain, unless it is [short](Receipt::is_short): by 27 KiB with 4 validators,
+/// and by 180 KiB with 31.
 pub const MAX_RECEIPT: usize = 64 << 20;
 
 /// The most records between the record of the payload and the certificate: those of two checkpoint
@@ -59,7 +60,7 @@ pub enum ReceiptProof {
 pub struct Receipt {
     /// The chain id: the hash of the genesis.
     pub chain_id: Hash,
-    /// The ends of all epochs before that of the record.
+    /// The ends of all epochs before that of the record, or none in a short receipt.
     pub epochs: Vec<EpochStep>,
     /// The sequence that ordered the payload.
     pub sequence: Sequence,
@@ -94,8 +95,29 @@ impl Receipt {
         if self.chain_id != chain_id {
             return Err(ReceiptError::OtherChain { receipt: self.chain_id, genesis: chain_id });
         }
+        if self.is_short() {
+            let why = "a short receipt lacks its validators; verify it with a trust file".into();
+            return Err(ReceiptError::Epoch { epoch: self.epoch(), why });
+        }
         let epochs = EpochChain::verify(genesis, &self.epochs, verifier)?;
-        let validators = self.validators(genesis);
+        self.verify_with(&epochs, &self.validators(genesis), verifier)
+    }
+
+    /// Verifies the receipt against epochs that the caller has verified, and ignores its own.
+    /// `validators` are those of [`Self::epoch`] in `epochs`.
+    ///
+    /// # Errors
+    /// The first thing that is wrong.
+    pub fn verify_with(
+        &self,
+        epochs: &EpochChain,
+        validators: &Validators,
+        verifier: &dyn Verifier,
+    ) -> Result<(), ReceiptError> {
+        let chain_id = epochs.chain_id();
+        if self.chain_id != chain_id {
+            return Err(ReceiptError::OtherChain { receipt: self.chain_id, genesis: chain_id });
+        }
         let domain = Domain { chain_id, epoch: validators.epoch };
         if self.path.index != self.leaf.index
             || self.path.root(self.leaf.hash()) != Some(self.record.outcomes)
@@ -120,7 +142,7 @@ impl Receipt {
                 if !about {
                     return Err(ReceiptError::OtherRecord);
                 }
-                certificate.verify(chain_id, &validators, verifier)
+                certificate.verify(chain_id, validators, verifier)
             }
             ReceiptProof::Checkpoint(certificate) => {
                 if (certificate.state.sequence, certificate.state.chain_hash)
@@ -128,11 +150,11 @@ impl Receipt {
                 {
                     return Err(ReceiptError::OtherRecord);
                 }
-                certificate.verify(chain_id, &validators, verifier)
+                certificate.verify(chain_id, validators, verifier)
             }
         }
         .map_err(ReceiptError::Certificate)?;
-        self.check_epochs(&epochs).map_err(|error| ReceiptError::Epoch {
+        self.check_epochs(epochs).map_err(|error| ReceiptError::Epoch {
             epoch: validators.epoch,
             why: error.to_string(),
         })
@@ -163,7 +185,17 @@ impl Receipt {
     /// The epoch whose validators signed the record.
     #[must_use]
     pub const fn epoch(&self) -> Epoch {
-        Epoch(self.epochs.len() as u64)
+        match (self.epochs.len(), &self.proof) {
+            (0, ReceiptProof::Commit { certificate, .. }) => certificate.epoch,
+            (0, ReceiptProof::Checkpoint(certificate)) => certificate.state.epoch,
+            (ended, _) => Epoch(ended as u64),
+        }
+    }
+
+    /// Whether the receipt leaves out the epochs before its own. In epoch 0 both forms are equal.
+    #[must_use]
+    pub const fn is_short(&self) -> bool {
+        self.epochs.is_empty() && self.epoch().0 > 0
     }
 
     /// The number of validators that signed the certificate.
@@ -192,7 +224,8 @@ impl Receipt {
         })
     }
 
-    /// The validators of the record's epoch, as the receipt names them.
+    /// The validators of the record's epoch, as the receipt names them. A short receipt names
+    /// none, and the result is then those of the genesis.
     #[must_use]
     pub fn validators(&self, genesis: &Genesis) -> Validators {
         self.epochs.last().map_or_else(|| genesis.validators(), |step| step.validators.clone())

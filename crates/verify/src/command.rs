@@ -1,8 +1,8 @@
 //! The flags and the steps that all `verify` commands share.
 
 use crate::{
-    Document, Error, FileError, Proof, Restored, Verified, follow_restores, verify_epochs,
-    verify_genesis,
+    Document, Error, FileError, MAX_TRUST_FILE, Proof, Restored, TrustFile, Verified,
+    follow_restores, verify_genesis,
 };
 use cretoai_types::{EpochPin, Genesis, MAX_RECEIPT, PROOF_MAGIC};
 use std::{
@@ -10,6 +10,7 @@ use std::{
     fs::File,
     io::{self, Read},
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 /// The size limit of a file: that of a receipt, and room for the rest of a proof file.
@@ -27,10 +28,13 @@ pub struct Options {
     /// epoch is refused.
     #[arg(long, value_name = "EPOCH:HASH")]
     pub pin: Option<EpochPin>,
-    /// A newer receipt or proof file, or a response of GET /v1/epochs. A record past the end of
-    /// its epoch is refused.
+    /// A trust file from `cretoai epochs`, or a newer long receipt. A short receipt needs it. A
+    /// record past the end of its epoch is refused.
     #[arg(long, value_name = "FILE")]
     pub epochs: Option<PathBuf>,
+    /// A trust file that is already verified. It replaces `epochs`.
+    #[arg(skip)]
+    pub trust: Option<Arc<TrustFile>>,
     /// The genesis of a chain that was restored from this one; fails unless the payload is part of
     /// that chain. Repeat it for each restore.
     #[arg(long, value_name = "FILE")]
@@ -73,13 +77,13 @@ impl Options {
         genesis: &Genesis,
     ) -> Result<Report, FileError> {
         let invalid = |error: Error| error.of(file);
-        let mut verified = Verified::new(bytes, genesis).map_err(invalid)?;
-        if let Some(path) = &self.epochs {
-            let known =
-                verify_epochs(&read_file(path)?, genesis).map_err(|error| error.of(path))?;
-            verified = verified.with_epochs(&known).map_err(invalid)?;
-        }
-        verified = verified.with_pin(self.pin).map_err(invalid)?;
+        let trust = match (&self.trust, &self.epochs) {
+            (Some(trust), _) => Arc::clone(trust),
+            (None, Some(path)) => Arc::new(read_trust_file(path, genesis, self.pin)?),
+            (None, None) => Arc::new(TrustFile::new(genesis)),
+        };
+        let verified = Verified::with_trust(bytes, genesis, &trust);
+        let mut verified = verified.and_then(|it| it.with_pin(self.pin)).map_err(invalid)?;
         if let Some(path) = &self.data {
             let document = open(path).and_then(Document::read).map_err(unreadable(path))?;
             verified = verified.with_data(&document).map_err(invalid)?;
@@ -119,6 +123,24 @@ fn proof_beside(path: &Path, receipt: &[u8]) -> Option<Vec<u8>> {
 /// When the file is unreadable, is something else, or does not verify.
 pub fn read_genesis(path: &Path) -> Result<Genesis, FileError> {
     Ok(verify_genesis(&read_file(path)?).map_err(|error| error.of(path))?.genesis)
+}
+
+/// Reads and verifies a trust file, as [`TrustFile::decode`] does. `-` is standard input.
+///
+/// # Errors
+/// When the file is unreadable, is something else, or does not verify.
+pub fn read_trust_file(
+    path: &Path,
+    genesis: &Genesis,
+    pin: Option<EpochPin>,
+) -> Result<TrustFile, FileError> {
+    let mut bytes = Vec::new();
+    let read = open(path).and_then(|it| it.take(MAX_TRUST_FILE as u64 + 1).read_to_end(&mut bytes));
+    if read.map_err(unreadable(path))? > MAX_TRUST_FILE {
+        let why = format!("it has more than {MAX_TRUST_FILE} bytes; start a new one at a pin");
+        return Err(unreadable(path)(io::Error::new(io::ErrorKind::FileTooLarge, why)));
+    }
+    TrustFile::decode(&bytes, genesis, pin).map_err(|error| error.of(path))
 }
 
 /// Reads a receipt, a proof file or a genesis. `-` is standard input.

@@ -1,6 +1,6 @@
 //! Why a file proves nothing. Each message includes its cause, so no error has a source.
 
-use cretoai_types::{EpochError, GenesisError, Hash, PinError, ReceiptError};
+use cretoai_types::{Epoch, EpochError, GenesisError, Hash, PinError, ReceiptError};
 use std::{io, path::PathBuf};
 
 /// Why verification failed.
@@ -19,6 +19,27 @@ pub enum Error {
     /// The bytes are not a proof file.
     #[error("it is not a valid proof file: {0}")]
     NotAProof(String),
+    /// The bytes are not a trust file.
+    #[error("it is not a valid trust file: {0}")]
+    NotEpochs(String),
+    /// A trust file starts after the genesis, and no pin names one of its epochs.
+    #[error(
+        "it starts at epoch {0} and not at the genesis, so it needs the pin of one of its epochs; \
+         pass the --pin that it was saved with"
+    )]
+    NeedsPin(Epoch),
+    /// A short receipt is from an epoch after all known ones.
+    #[error(
+        "it is a short receipt, and needs the validators of epoch {0}; save or update a trust \
+         file with `cretoai epochs --file FILE`, and pass it with --epochs"
+    )]
+    UnknownEpoch(Epoch),
+    /// A short receipt is from before the pin at which the trust file starts.
+    #[error(
+        "it is a short receipt of epoch {0}, but the trust file starts at a later pin; save a \
+         complete one with `cretoai epochs --file NEW`, and pass it with --epochs"
+    )]
+    BeforePin(Epoch),
     /// The proposal in a proof file is not that of the receipt's record.
     #[error("its time is not that of the record")]
     Time,

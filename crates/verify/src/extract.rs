@@ -3,9 +3,16 @@
 //! An extract holds an unbroken run of records with all their outcomes, and a receipt from the last
 //! one. The receipt's chain hash covers every earlier record, in any epoch. Record times never
 //! decrease, so a record before the period and one after it prove that no other record is in it.
+//! The genesis of a restored chain names the chain hash that it continues, so the run can cross it.
 
 mod format;
+mod page;
 mod verifier;
+mod writer;
 
-pub use format::{Content, EXTRACT_MAGIC, RecordHead, Scope, write_frame, write_header};
+pub use format::{
+    Content, EXTRACT_MAGIC, Header, RecordHead, Scope, frame, parse_time, write_header,
+};
+pub use page::{Cursor, Page};
 pub use verifier::{Extracted, Summary};
+pub use writer::{Writer, Written};

@@ -5,8 +5,8 @@
 
 use crate::Error;
 use cretoai_control::{api::decode_base64, keys::MlDsa87};
-use cretoai_types::SignedGenesis;
-use std::{borrow::Cow, collections::BTreeSet};
+use cretoai_types::{SignedGenesis, decode_text_lossy};
+use std::collections::BTreeSet;
 
 /// A shorter value of a key `genesis` is a label or a name.
 const SHORTEST_VALUE: usize = 64;
@@ -17,7 +17,7 @@ const SHORTEST_VALUE: usize = 64;
 /// [`Error::NotAGenesis`], which says what the bytes are instead.
 pub fn decode_genesis(bytes: &[u8]) -> Result<SignedGenesis, Error> {
     SignedGenesis::decode(bytes).or_else(|error| {
-        let text = text(bytes);
+        let text = decode_text_lossy(bytes);
         if !text.contains("binaryData") && !text.contains("ConfigMap") {
             return Err(Error::NotAGenesis(error.reason));
         }
@@ -36,19 +36,6 @@ pub fn verify_genesis(bytes: &[u8]) -> Result<SignedGenesis, Error> {
     let signed = decode_genesis(bytes)?;
     signed.verify(&MlDsa87).map_err(Error::Genesis)?;
     Ok(signed)
-}
-
-/// The bytes as text: UTF-16 if they start with its byte order mark, otherwise UTF-8.
-fn text(bytes: &[u8]) -> Cow<'_, str> {
-    let utf16 = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = rest.as_chunks().0.iter().copied().map(unit).collect();
-        Cow::Owned(String::from_utf16_lossy(&units))
-    };
-    match bytes {
-        [0xFF, 0xFE, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xFE, 0xFF, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        _ => String::from_utf8_lossy(bytes),
-    }
 }
 
 fn from_config_map(text: &str) -> Result<Vec<u8>, &'static str> {

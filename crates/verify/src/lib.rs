@@ -12,12 +12,14 @@ pub mod extract;
 mod genesis;
 mod proof;
 mod restore;
+mod trust;
 mod verified;
 
-pub use command::{Options, Report, read_file, read_genesis};
+pub use command::{Options, Report, read_file, read_genesis, read_trust_file};
 pub use document::{Document, Match};
 pub use error::{Error, FileError};
 pub use genesis::{decode_genesis, verify_genesis};
 pub use proof::Proof;
 pub use restore::{Restored, follow_restores};
-pub use verified::{Verified, verify_epochs};
+pub use trust::{MAX_TRUST_FILE, TrustFile};
+pub use verified::Verified;

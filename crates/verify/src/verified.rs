@@ -1,10 +1,9 @@
 //! A verified receipt or proof file, and the further checks that narrow what it leaves open.
 
-use crate::{Document, Error, Match, Proof};
+use crate::{Document, Error, Match, Proof, TrustFile};
 use cretoai_control::keys::MlDsa87;
 use cretoai_types::{
-    Domain, EpochChain, EpochPin, EpochStep, Genesis, PROOF_MAGIC, PinError, Receipt, ReceiptProof,
-    decode,
+    Domain, EpochChain, EpochPin, Genesis, PROOF_MAGIC, PinError, Receipt, ReceiptProof,
 };
 use jiff::Timestamp;
 use std::fmt;
@@ -49,28 +48,36 @@ pub struct Verified {
     data: Option<(Match, String)>,
 }
 
-/// Verifies the epochs in a receipt, a proof file, or a response of `GET /v1/epochs`.
-///
-/// # Errors
-/// When the bytes are none of these, or their epochs do not follow from the genesis.
-pub fn verify_epochs(bytes: &[u8], genesis: &Genesis) -> Result<EpochChain, Error> {
-    if let Ok(steps) = decode::<Vec<EpochStep>>(bytes) {
-        return Ok(EpochChain::verify(genesis, &steps, &MlDsa87)?);
-    }
-    Ok(Verified::new(bytes, genesis)?.epochs)
-}
-
 impl Verified {
-    /// Verifies a receipt or a proof file against a genesis.
+    /// Verifies a long receipt or proof file against a genesis.
     ///
     /// # Errors
     /// The first thing that is wrong.
     pub fn new(bytes: &[u8], genesis: &Genesis) -> Result<Self, Error> {
+        Self::with_trust(bytes, genesis, &TrustFile::new(genesis))
+    }
+
+    /// Verifies a receipt or proof file of either form against a genesis and its trust file. For a
+    /// short one, only the receipt's own signatures are verified.
+    ///
+    /// # Errors
+    /// The first thing that is wrong.
+    pub fn with_trust(bytes: &[u8], genesis: &Genesis, trust: &TrustFile) -> Result<Self, Error> {
         let file = File::decode(bytes)?;
         let receipt = file.receipt();
-        receipt.verify(genesis, &MlDsa87)?;
+        let (epoch, known) = (receipt.epoch(), trust.chain());
+        let (validators, epochs) = if receipt.is_short() && receipt.chain_id == genesis.chain_id() {
+            let is_old = epoch < known.oldest();
+            let missing = if is_old { Error::BeforePin(epoch) } else { Error::UnknownEpoch(epoch) };
+            let validators = trust.validators(epoch).ok_or(missing)?;
+            receipt.verify_with(known, validators, &MlDsa87)?;
+            (validators.clone(), known.clone())
+        } else {
+            receipt.verify(genesis, &MlDsa87)?;
+            (receipt.validators(genesis), EpochChain::from_verified(genesis, &receipt.epochs))
+        };
         if let File::Proof(proof) = &file {
-            let domain = Domain { chain_id: receipt.chain_id, epoch: receipt.epoch() };
+            let domain = Domain { chain_id: receipt.chain_id, epoch };
             if proof.proposal.as_ref().is_some_and(|p| p.digest(&domain) != receipt.record.digest) {
                 return Err(Error::Time);
             }
@@ -78,9 +85,8 @@ impl Verified {
                 return Err(Error::NotExecuted);
             }
         }
-        let epochs = EpochChain::from_verified(genesis, &receipt.epochs);
-        let validators = receipt.validators(genesis).members.len();
-        Ok(Self { epoch: epochs.newest(), validators, epochs, file, trusted: None, data: None })
+        let (epoch, validators) = (EpochPin::of(&validators), validators.members.len());
+        Self { file, epoch, validators, epochs, trusted: None, data: None }.with_epochs(known)
     }
 
     /// Checks the receipt against epochs that are known from elsewhere.

@@ -47,12 +47,14 @@ fn shared_cases_have_the_expected_results() {
 
 #[test]
 fn extract_with_a_changed_byte_or_cut_anywhere_is_refused() {
-    let case = &cases()["first epoch"];
-    let bytes = file(case);
-    for at in (0..100).chain((100..bytes.len()).step_by(23)) {
-        let mut changed = bytes.clone();
-        changed[at] ^= 1;
-        assert!(verify(case, &changed).is_err(), "byte {at}");
-        assert!(verify(case, &bytes[..at]).is_err(), "{at} bytes");
+    for (name, step) in [("first epoch", 23), ("across restores", 211)] {
+        let case = &cases()[name];
+        let bytes = file(case);
+        for at in (0..100).chain((100..bytes.len()).step_by(step)) {
+            let mut changed = bytes.clone();
+            changed[at] ^= 1;
+            assert!(verify(case, &changed).is_err(), "byte {at}");
+            assert!(verify(case, &bytes[..at]).is_err(), "{at} bytes");
+        }
     }
 }

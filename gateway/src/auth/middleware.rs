@@ -166,12 +166,12 @@ impl Guard {
             return Err(self.reject(request, no_token()));
         };
         let holder = holder.map_err(|rejection| self.reject(request, rejection))?;
-        let reads = matches!(*request.method(), Method::GET | Method::HEAD | Method::OPTIONS);
-        let (role, word) = if reads { (Role::Read, "read") } else { (Role::Submit, "submit") };
-        if !holder.roles.contains(&role) {
+        let roles = Role::permitting(request.method(), request.uri().path());
+        let Some(&role) = roles.iter().find(|role| holder.roles.contains(role)) else {
+            let word = roles.first().map_or("", |role| role.as_str());
             let detail = format!("{:?} does not have the role {word}", &*holder.name);
             return Err(self.reject(request, Check::Role.failed(detail)));
-        }
+        };
         let charged = holder.at(address(request));
         request.extensions_mut().insert(charged);
         let (guard, topics) = (Arc::clone(self), holder.topics.clone());

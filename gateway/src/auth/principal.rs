@@ -1,6 +1,7 @@
 //! A caller that is known, and its rights.
 
 use anyhow::{Context, Result, ensure};
+use axum::http::Method;
 use cretoai_http_api::Topics;
 use cretoai_serve::Caller;
 use cretoai_types::{Hash, Topic};
@@ -17,8 +18,33 @@ use std::{
 pub(crate) enum Role {
     /// Submit payloads.
     Submit,
-    /// Read payloads, records, receipts and everything else.
+    /// Read payloads, records, receipts and everything else but extracts.
     Read,
+    /// Make extracts, which show the ids and topic names of all payloads in their records.
+    Extract,
+}
+
+impl Role {
+    /// The roles that permit a request. A refusal names the first.
+    pub(crate) fn permitting(method: &Method, path: &str) -> &'static [Self] {
+        match path {
+            _ if !matches!(*method, Method::GET | Method::HEAD | Method::OPTIONS) => {
+                &[Self::Submit]
+            }
+            _ if path.starts_with("/v1/extracts/") => &[Self::Extract],
+            // An extract is verified against these.
+            "/v1/genesis" | "/v1/epochs" | "/v1/status" => &[Self::Read, Self::Extract],
+            _ => &[Self::Read],
+        }
+    }
+
+    pub(crate) const fn as_str(self) -> &'static str {
+        match self {
+            Self::Submit => "submit",
+            Self::Read => "read",
+            Self::Extract => "extract",
+        }
+    }
 }
 
 /// A caller that is known.
@@ -35,7 +61,7 @@ impl Holder {
         roles: BTreeSet<Role>,
         topics: Option<BTreeSet<String>>,
     ) -> Result<Self> {
-        ensure!(!roles.is_empty(), "{name:?} has no roles; name submit, read or both");
+        ensure!(!roles.is_empty(), "{name:?} has no roles; name submit, read or extract");
         for topic in topics.iter().flatten() {
             Topic::new(topic.as_str()).with_context(|| format!("topic {topic:?} of {name:?}"))?;
         }

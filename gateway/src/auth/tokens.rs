@@ -228,7 +228,7 @@ mod tests {
         };
         for (line, words) in [
             ("sha256 = 'secret'", "sha256sum"),
-            ("roles = []", "submit, read or both"),
+            ("roles = []", "submit, read or extract"),
             ("roles = ['admin']", "admin"),
             ("topics = ['']", "topic"),
             ("token = 'secret'", "token"),

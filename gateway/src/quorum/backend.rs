@@ -9,7 +9,7 @@
 //! | the receipt of a payload that executed in this epoch | the gateway verified it |
 //! | any other receipt | the same, and `w` nodes name the same outcome |
 //! | what came before a restore | `w` nodes give the same answer, because the ids are the old chain's |
-//! | records, vertices, evidence, searches | `w` nodes give the same answer |
+//! | records, vertices, evidence, searches, extracts | `w` nodes give the same answer |
 
 use super::{follower::Chain, members::Node};
 use crate::{client, metrics::Metrics};
@@ -25,8 +25,10 @@ use cretoai_http_api::{
 };
 use cretoai_intake::Rules;
 use cretoai_types::{
-    Epoch, EpochStep, Hash, Height, NodeId, Origin, Payload, Receipt, Sequence, Topic,
+    Epoch, EpochStep, Hash, Height, NodeId, Origin, Payload, Receipt, Sequence, SignedGenesis,
+    Topic,
 };
+use cretoai_verify::extract::{Cursor, Page, Scope};
 use futures::FutureExt;
 use std::{
     sync::{
@@ -157,6 +159,14 @@ impl Ledger for QuorumBackend {
 
     fn receipt(&self, id: Hash) -> Answer<'_, Box<Receipt>> {
         self.proof(id).boxed()
+    }
+
+    fn extract_page(&self, scope: Scope, cursor: Cursor) -> Answer<'_, Page> {
+        self.agreed_page(scope, cursor).boxed()
+    }
+
+    fn older_genesis(&self, chain_id: Hash) -> Answer<'_, Option<SignedGenesis>> {
+        self.find_genesis(chain_id).map(Ok).boxed()
     }
 
     fn records(

@@ -6,7 +6,7 @@ use super::{
 };
 use axum::http::StatusCode;
 use cretoai_client::{
-    agree,
+    Answer, agree,
     api::{Problem, RecordPage, RecordView},
     encoded,
 };
@@ -38,6 +38,16 @@ impl QuorumBackend {
         path: &str,
         part: impl Fn(T, u64) -> Option<T> + Send + Sync,
     ) -> Result<T, ApiError> {
+        self.read_with(path, |response| response.json().ok(), part).await
+    }
+
+    /// As [`Self::read`], for a response that `parse` decodes.
+    pub(super) async fn read_with<T: PartialEq + Send>(
+        &self,
+        path: &str,
+        parse: impl Fn(Answer) -> Option<T> + Send + Sync,
+        part: impl Fn(T, u64) -> Option<T> + Send + Sync,
+    ) -> Result<T, ApiError> {
         self.ready()?;
         let abstained = AtomicBool::new(false);
         for round in 0..ROUNDS {
@@ -48,13 +58,13 @@ impl QuorumBackend {
             let refusals = Mutex::new(Vec::new());
             let ask = |nth: usize| {
                 let (node, part, refusals) = (nodes.get(nth), &part, &refusals);
-                let abstained = &abstained;
+                let (abstained, parse) = (&abstained, &parse);
                 async move {
                     let answer = node?.server.get(path, READ).await.ok()?;
                     if let Some(problem) = answer.problem().filter(|told| told.code == "pruned") {
                         refusals.lock().unwrap_or_else(PoisonError::into_inner).push(problem);
                     }
-                    let vote = part(answer.json().ok()?, self.chain.first_of(node?.id));
+                    let vote = part(parse(answer)?, self.chain.first_of(node?.id));
                     abstained.fetch_or(vote.is_none(), Ordering::Relaxed);
                     vote
                 }

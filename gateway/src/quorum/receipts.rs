@@ -2,21 +2,51 @@
 
 use super::{
     backend::{NEXT, QuorumBackend, READ},
+    follower::Chain,
     members::Node,
     read::disagree,
 };
 use cretoai_control::keys::MlDsa87;
 use cretoai_http_api::{ApiError, Ledger, Lookup};
-use cretoai_types::{EpochChain, Genesis, Hash, Outcome, Receipt};
+use cretoai_types::{Epoch, Hash, Outcome, Receipt};
 use futures::{StreamExt, stream::FuturesUnordered};
 use std::sync::Arc;
-use tokio::time::{sleep, timeout};
+use tokio::{
+    task::spawn_blocking,
+    time::{sleep, timeout},
+};
 
-/// Whether a receipt verifies and agrees with the trusted epoch chain.
-fn is_valid(receipt: &Receipt, genesis: &Genesis, trusted: &EpochChain) -> bool {
-    receipt.verify(genesis, &MlDsa87).is_ok()
-        && EpochChain::from_verified(genesis, &receipt.epochs).merge(trusted).is_ok()
-        && receipt.check_epochs(trusted).is_ok()
+/// What the gateway's own epochs say about a node's receipt.
+enum Checked {
+    /// It proves the payload's outcome by itself.
+    Final(Box<Receipt>),
+    /// It counts only if `w` nodes name the same outcome.
+    Unconfirmed(Box<Receipt>),
+    /// It names an epoch that the gateway has not proved yet.
+    Ahead,
+}
+
+/// Verifies only the receipt's own certificate. Its epochs, which a node of 0.1 sends in any case,
+/// are dropped in favour of the gateway's.
+fn check(chain: &Chain, id: Hash, bytes: &[u8]) -> Option<Checked> {
+    let mut receipt = Box::new(Receipt::decode(bytes).ok().filter(|it| it.leaf.payload == id)?);
+    if receipt.chain_id != chain.id {
+        return (!receipt.is_short()).then_some(Checked::Unconfirmed(receipt));
+    }
+    receipt.epochs = Vec::new();
+    let (epoch, epochs) = (receipt.epoch(), chain.epoch_chain());
+    if epoch > epochs.newest().epoch {
+        return Some(Checked::Ahead);
+    }
+    let validators = match epoch.0.checked_sub(1) {
+        None => chain.genesis.validators(),
+        Some(before) => chain.epochs(Epoch(before), 0).pop()?.validators,
+    };
+    receipt.verify_with(&epochs, &validators, &MlDsa87).ok()?;
+    // A payload executes only once. But the keys of a closed epoch can sign any record, so the
+    // current validators have to confirm its receipts.
+    let is_final = receipt.leaf.outcome == Outcome::Executed && epoch == epochs.newest().epoch;
+    Some(if is_final { Checked::Final(receipt) } else { Checked::Unconfirmed(receipt) })
 }
 
 impl QuorumBackend {
@@ -41,12 +71,12 @@ impl QuorumBackend {
     /// one answer is read at a time, because a receipt may be large.
     pub(super) async fn proof(&self, id: Hash) -> Result<Box<Receipt>, ApiError> {
         self.ready()?;
-        let path = &format!("/v1/receipts/{id}");
+        let path = &format!("/v1/receipts/{id}?form=short");
         let ask = |node: Node| async move {
             let begun = node.server.open(path, READ).await;
             (node, begun)
         };
-        let (mut unknown, mut waits) = (0, false);
+        let (mut unknown, mut waits, mut is_ahead) = (0, false, false);
         let mut searched = None;
         let mut nodes = self.nodes().into_iter();
         let mut asked = FuturesUnordered::new();
@@ -68,23 +98,18 @@ impl QuorumBackend {
                 Some(problem) => waits |= problem.code == "receipt_not_ready",
                 None => {
                     let chain = Arc::clone(&self.chain);
-                    let verified = tokio::task::spawn_blocking(move || {
-                        let receipt = Receipt::decode(&answer.body).ok()?;
-                        let is_own = receipt.chain_id == chain.id;
-                        let epochs = chain.epoch_chain();
-                        let holds = !is_own || is_valid(&receipt, &chain.genesis, &epochs);
-                        // A payload executes only once. But the keys of a closed epoch can sign
-                        // any record, so the current validators have to confirm its receipts.
-                        let suffices = is_own
-                            && receipt.leaf.outcome == Outcome::Executed
-                            && receipt.epochs.len() as u64 >= epochs.newest().epoch.0;
-                        let is_wanted = holds && receipt.leaf.payload == id;
-                        is_wanted.then(|| (suffices, Box::new(receipt)))
-                    });
-                    if let Ok(Some((suffices, receipt))) = verified.await
-                        && (suffices || self.is_confirmed(&receipt).await)
-                    {
-                        return Ok(receipt);
+                    match spawn_blocking(move || check(&chain, id, &answer.body)).await {
+                        Ok(Some(Checked::Final(receipt))) => return Ok(receipt),
+                        Ok(Some(Checked::Unconfirmed(receipt))) => {
+                            if self.is_confirmed(&receipt).await {
+                                return Ok(receipt);
+                            }
+                        }
+                        Ok(Some(Checked::Ahead)) => {
+                            is_ahead = true;
+                            continue;
+                        }
+                        Ok(None) | Err(_) => {}
                     }
                     tracing::warn!(node = %node.name, "a node returned an invalid receipt");
                 }
@@ -99,7 +124,7 @@ impl QuorumBackend {
             }
         }
         Err(match searched {
-            _ if waits => ApiError::receipt_not_ready(&id),
+            _ if waits || is_ahead => ApiError::receipt_not_ready(&id),
             Some(Ok(Some(Lookup::Final { .. } | Lookup::Void(_)))) => {
                 ApiError::receipt_not_ready(&id)
             }

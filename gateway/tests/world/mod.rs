@@ -31,6 +31,7 @@ use cretoai_types::{
     PublicKey, Receipt, ReceiptProof, RecordLink, Sequence, SignedGenesis, Topic, Validators,
     outcomes_root,
 };
+use cretoai_verify::extract::{Cursor, Page, Scope};
 use futures::FutureExt;
 use std::{
     collections::BTreeSet,
@@ -373,6 +374,12 @@ impl Ledger for Node {
                 Ok(receipt)
             },
         ))
+    }
+
+    /// The topic, in place of frames.
+    fn extract_page(&self, scope: Scope, _: Cursor) -> Answer<'_, Page> {
+        let bytes = if self.lies() { "forged" } else { scope.topic.as_str() }.into();
+        ready(Ok(Page { bytes, next: None }))
     }
 
     /// One entry for each record of the range.

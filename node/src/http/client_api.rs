@@ -21,11 +21,13 @@ use cretoai_http_api::{
 };
 use cretoai_intake::Rules;
 use cretoai_types::{
-    Epoch, EpochStep, Hash, Height, NodeId, OutcomeLeaf, Payload, Receipt, Sequence, Topic,
+    Epoch, EpochStep, Hash, Height, NodeId, OutcomeLeaf, Payload, Receipt, Sequence, SignedGenesis,
+    Topic,
 };
+use cretoai_verify::extract::{Cursor, Page, Scope};
 use futures::{FutureExt, future::ready};
 use std::{sync::Arc, time::Duration};
-use tokio::sync::watch;
+use tokio::{sync::watch, time::Instant};
 
 /// The number of lookups at a time. Each reads the disk and decodes a vertex, and the engine needs
 /// a processor.
@@ -37,6 +39,9 @@ const PAGE_BYTES: usize = 8 << 20;
 const PERMIT_WAIT: Duration = Duration::from_secs(2);
 /// How long a late retry waits for a decision that tells whether its payload may still execute.
 const DECISION_WAIT: Duration = Duration::from_secs(1);
+/// How long a request for a receipt waits for the certificate of its record. It exceeds the delay
+/// of a checkpoint on a quiet chain.
+const RECEIPT_WAIT: Duration = Duration::from_millis(1_500);
 
 /// The router of port 8080. `default_wait_ms` is how long a submission waits for its outcome unless
 /// it says otherwise.
@@ -221,13 +226,38 @@ impl Ledger for LocalBackend {
 
     fn receipt(&self, id: Hash) -> Answer<'_, Box<Receipt>> {
         async move {
-            match self.read(move |ledger| ledger.receipt(&id)).await? {
-                Receipted::Unknown => Err(self.unknown_payload(&id)),
-                Receipted::NotYet(_) => Err(ApiError::receipt_not_ready(&id)),
-                Receipted::Ready(receipt) => Ok(receipt),
+            let start = Instant::now();
+            loop {
+                match self.read(move |ledger| ledger.receipt(&id)).await? {
+                    Receipted::Unknown => return Err(self.unknown_payload(&id)),
+                    Receipted::Ready(receipt) => return Ok(receipt),
+                    Receipted::NotYet(_) if start.elapsed() >= RECEIPT_WAIT => {
+                        return Err(ApiError::receipt_not_ready(&id));
+                    }
+                    // The delay adds at most an eighth to the wait, beyond the timer's tick.
+                    Receipted::NotYet(_) => tokio::time::sleep(start.elapsed() / 8).await,
+                }
             }
         }
         .boxed()
+    }
+
+    fn extract_page(&self, scope: Scope, at: Cursor) -> Answer<'_, Page> {
+        async move {
+            let page = self.read(move |ledger| ledger.extract_page(&scope, at)).await?;
+            let first = self.ledger()?.first();
+            page.ok_or_else(|| {
+                if at.sequence < first {
+                    return ApiError::pruned("cursor", first).fix("choose a later start");
+                }
+                ApiError::unknown_record(at.last)
+            })
+        }
+        .boxed()
+    }
+
+    fn older_genesis(&self, chain_id: Hash) -> Answer<'_, Option<SignedGenesis>> {
+        self.read(move |ledger| ledger.older_genesis(chain_id)).boxed()
     }
 
     fn records(

@@ -16,6 +16,7 @@ use cretoai_types::{
     Epoch, EpochStep, Hash, Height, NodeId, Origin, Payload, PublicKey, Ready, Sequence,
     SignedGenesis, SignedReconfig, Topic, Void,
 };
+use cretoai_verify::extract::{Cursor, Page, Scope};
 use std::{future::Future, sync::Arc, time::Duration};
 use tokio::sync::{oneshot, watch};
 
@@ -51,11 +52,27 @@ pub trait NodeHandle: Send + Sync + 'static {
     /// [`Unreadable`].
     fn lookup(&self, id: &Hash) -> Result<Option<Lookup>, Unreadable>;
 
-    /// The receipt for a payload. May read the disk.
+    /// The receipt for a payload, which may be short. May read the disk.
     ///
     /// # Errors
     /// [`Unreadable`].
     fn receipt(&self, id: &Hash) -> Result<Receipted, Unreadable>;
+
+    /// As [`crate::storage::Storage::extract_page`].
+    ///
+    /// # Errors
+    /// [`Unreadable`].
+    fn extract_page(&self, _scope: &Scope, _at: Cursor) -> Result<Option<Page>, Unreadable> {
+        Ok(None)
+    }
+
+    /// As [`crate::storage::Storage::older_genesis`].
+    ///
+    /// # Errors
+    /// [`Unreadable`].
+    fn older_genesis(&self, _chain_id: Hash) -> Result<Option<SignedGenesis>, Unreadable> {
+        Ok(None)
+    }
 
     /// The decision of a sequence, or nothing if this node has not executed it. A reader that names
     /// a topic needs no other payloads. May read the disk.

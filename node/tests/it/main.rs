@@ -11,6 +11,7 @@ mod crash;
 mod damage;
 mod discovery;
 mod epochs;
+mod extracts;
 mod http;
 mod http_limits;
 mod http_outcomes;

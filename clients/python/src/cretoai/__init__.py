@@ -5,13 +5,16 @@
 
 from .async_client import AsyncClient
 from .client import Client, OtherHistory, Refused, UnexpectedResponse, Unreachable
-from .extract import Extract, Extracted, verify_extract
+from .entries import Entry, Extracted
+from .extract import Extract, verify_extract
 from .proof import fetch_proof, notarize, verify_proof
 from .receipt import InvalidReceipt, Receipt, payload_id, verify
+from .trust import fetch_epochs
 
 __all__ = [
     "AsyncClient",
     "Client",
+    "Entry",
     "Extract",
     "Extracted",
     "InvalidReceipt",
@@ -20,6 +23,7 @@ __all__ = [
     "Refused",
     "UnexpectedResponse",
     "Unreachable",
+    "fetch_epochs",
     "fetch_proof",
     "notarize",
     "payload_id",

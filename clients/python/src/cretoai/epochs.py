@@ -5,10 +5,13 @@ epoch signed two histories. Length proves nothing then, so a conflict is an erro
 """
 
 import re
+from copy import copy
 
 from .certificates import MAX_MEMBERS, Checkpoint, Validators, read_checkpoint, read_validators
 from .encoding import Reader, refuse
 from .genesis import Genesis
+
+NOT_EPOCHS = "it is not a valid trust file"
 
 Step = tuple[Checkpoint, Validators]
 """The checkpoint that ended an epoch, and the validators of the next one."""
@@ -32,18 +35,42 @@ def conflict(epoch: int) -> str:
     )
 
 
-class EpochChain:
-    """The verified epochs of a chain, from epoch 0 on."""
+def is_same_end(a: Checkpoint, b: Checkpoint) -> bool:
+    return (a.sequence, a.chain_hash, a.successor) == (b.sequence, b.chain_hash, b.successor)
 
-    def __init__(self, genesis: Genesis, steps: list[Step]) -> None:
-        self.validators = [genesis.validators]
-        self.openings = [genesis.opening]
-        self.ends: list[Checkpoint] = []
-        for epoch, (end, successors) in enumerate(steps):
+
+class EpochChain:
+    """The verified epochs of a chain, from the genesis or, if `steps` start later, from `pin`."""
+
+    def __init__(
+        self, genesis: Genesis, steps: list[Step], pin: tuple[int, bytes] | None = None
+    ) -> None:
+        self.chain_id = genesis.chain_id
+        self.steps: list[Step] = []
+        self.validators = {0: genesis.validators}
+        self.openings = {0: genesis.opening}
+        self.ends: dict[int, Checkpoint] = {}
+        self.oldest = self.newest = 0
+        if steps and steps[0][0].epoch > 0:
+            epochs = [successors.epoch for _, successors in steps]
+            if pin is None or pin[0] not in epochs:
+                refuse(
+                    f"it starts at epoch {epochs[0]} and not at the genesis, so it needs the pin "
+                    "of one of its epochs; pass the pin that it was saved with"
+                )
+            (end, pinned), *steps = steps[epochs.index(pin[0]) :]
+            self.steps, self.oldest, self.newest = [(end, pinned)], pin[0], pin[0]
+            self.validators, self.openings = {pin[0]: pinned}, {pin[0]: end.sequence}
+            self.check_pin(*pin)
+        self.extend(steps)
+
+    def extend(self, steps: list[Step]) -> None:
+        """Verifies and appends the steps that follow the newest epoch."""
+        for epoch, (end, successors) in enumerate(steps, self.newest):
             wrong = f"epoch {epoch} does not verify"
             if successors.epoch != epoch + 1 or end.successor != successors.hash:
                 refuse(f"{wrong}: it names other validators for the next epoch")
-            end.verify(self.validators[epoch], genesis.chain_id)
+            end.verify(self.validators[epoch], self.chain_id)
             if not successors.is_valid:
                 refuse(
                     f"{wrong}: the next epoch does not have 1 to {MAX_MEMBERS} validators in "
@@ -54,20 +81,26 @@ class EpochChain:
                     f"{wrong}: it ends at sequence {end.sequence}, "
                     f"but starts after sequence {self.openings[epoch]}"
                 )
-            self.ends.append(end)
-            self.openings.append(end.sequence)
-            self.validators.append(successors)
+            self.steps.append((end, successors))
+            self.ends[epoch], self.newest = end, epoch + 1
+            self.openings[epoch + 1], self.validators[epoch + 1] = end.sequence, successors
 
     def merged(self, other: "EpochChain") -> "EpochChain":
-        """The longer of two chains that agree."""
-        for epoch, (a, b) in enumerate(zip(self.ends, other.ends, strict=False)):
-            if (a.sequence, a.chain_hash, a.successor) != (b.sequence, b.chain_hash, b.successor):
+        """This chain, which starts at the genesis, with the later epochs of one that agrees."""
+        if other.oldest > self.newest:
+            return self
+        if self.validators[other.oldest].hash != other.validators[other.oldest].hash:
+            refuse(conflict(other.oldest - 1))
+        for epoch in range(other.oldest, min(self.newest, other.newest)):
+            if not is_same_end(self.ends[epoch], other.ends[epoch]):
                 refuse(conflict(epoch))
-        return other if len(other.ends) > len(self.ends) else self
+        merged = copy(self)
+        merged.validators, merged.ends = other.validators | self.validators, other.ends | self.ends
+        return merged
 
     def check_pin(self, epoch: int, pinned: bytes) -> None:
         """Refuses other validators in the pinned epoch. A chain that ends before it passes."""
-        if epoch < len(self.validators) and self.validators[epoch].hash != pinned:
+        if epoch in self.validators and self.validators[epoch].hash != pinned:
             refuse(
                 f"the validators of epoch {epoch} have hash {self.validators[epoch].hash.hex()}, "
                 f"but the pin is {epoch}:{pinned.hex()}"
@@ -80,7 +113,7 @@ class EpochChain:
             refuse(
                 f"sequence {first} is before epoch {epoch}, which starts after sequence {opening}"
             )
-        if epoch >= len(self.ends):
+        if epoch not in self.ends:
             return
         end = self.ends[epoch]
         if dict(records).get(end.sequence, end.chain_hash) != end.chain_hash:

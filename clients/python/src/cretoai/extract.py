@@ -7,11 +7,14 @@ import io
 import os
 from collections.abc import Callable
 from dataclasses import dataclass
+from itertools import pairwise
 from typing import BinaryIO
 
 from .certificates import Proposal, proposal_digest, read_proposal
 from .encoding import Reader, quoted, read_version, refuse, tagged, u64
+from .entries import Entries, Entry, Extracted
 from .files import as_bytes
+from .genesis import Genesis, read_unsigned_genesis
 from .receipt import Receipt, chain_hashes, date, decode, verified_genesis, verify
 from .receipt_format import OUTCOMES, PROOF_MAGIC, hash_payload, read_topic
 
@@ -19,17 +22,6 @@ EXTRACT_MAGIC = b"creto extract"
 MAX_RECEIPT = 64 << 20
 MAX_FRAME = 256 << 10
 MAX_LEAVES = 1 << 21
-
-
-@dataclass(frozen=True, slots=True)
-class Extracted:
-    """A payload of an extract. It is proved only once the whole file has verified."""
-
-    sequence: int
-    index: int
-    time_ms: int
-    id: str
-    data: bytes
 
 
 @dataclass(frozen=True, slots=True)
@@ -150,6 +142,37 @@ class Tree:
         return tagged("creto merkle root v1", u64(self.leaves), top)
 
 
+class Lineage:
+    """The receipt's chain and those that it continues, newest first."""
+
+    def __init__(self, genesis: Genesis, frame: Reader) -> None:
+        self.chains = [genesis, *frame.list(lambda: read_unsigned_genesis(frame))]
+        frame.end()
+        if any(newer.origin_id != older.chain_id for newer, older in pairwise(self.chains)):
+            refuse("an older genesis in it was changed")
+
+    def chain_of(self, sequence: int) -> Genesis | None:
+        return next((chain for chain in self.chains if chain.opening < sequence), None)
+
+    def covers_start(self, since: int, first: Proposal) -> bool:
+        """Whether no record before `first` can be in the period."""
+        chain = self.chain_of(first.sequence)
+        if chain is None:
+            return False
+        # The records that a restored chain inherits are not later than its origin's time.
+        is_after_origin = chain.origin is None or chain.origin[1] < since
+        return first.time_ms < since or (first.previous == chain.chain_id and is_after_origin)
+
+    def next_previous(self, sequence: int, chain_hash: bytes) -> bytes | None:
+        """The next record's previous chain hash. Where a chain was restored, that is its id."""
+        for chain in reversed(self.chains):
+            if chain.origin and chain.opening == sequence:
+                if chain.origin[0].chain_hash != chain_hash:
+                    return None
+                chain_hash = chain.chain_id
+        return chain_hash
+
+
 def verify_extract(
     extract: bytes | bytearray | memoryview | BinaryIO | os.PathLike[str],
     genesis: bytes | str,
@@ -157,15 +180,19 @@ def verify_extract(
     pin: str | None = None,
     epochs: bytes | None = None,
     on_payload: Callable[[Extracted], object] | None = None,
+    on_entry: Callable[[Entry], object] | None = None,
 ) -> Extract:
     """Verifies an extract: its bytes, a file that is open for binary reading, or a `Path`.
 
     `genesis`, `pin` and `epochs` are those of `verify`. `on_payload` gets the payloads in order,
-    before the file is known to be valid: discard all of them if this raises `InvalidReceipt`.
+    and `on_entry` the entries that `cretoai verify --entries` writes. Both are called before the
+    file is known to be valid: discard everything if this raises `InvalidReceipt`.
     """
     if isinstance(extract, os.PathLike):
         with open(extract, "rb") as file:
-            return verify_extract(file, genesis, pin=pin, epochs=epochs, on_payload=on_payload)
+            return verify_extract(
+                file, genesis, pin=pin, epochs=epochs, on_payload=on_payload, on_entry=on_entry
+            )
     if isinstance(extract, bytes | bytearray | memoryview):
         extract = io.BytesIO(extract)
     if not hasattr(extract, "read"):
@@ -178,16 +205,17 @@ def verify_extract(
     receipt = verify(data, genesis, pin=pin, epochs=epochs)
     last, signed = chain_hashes(decode(data)[0])[0]
     anchor = verified_genesis(genesis.encode() if isinstance(genesis, str) else bytes(genesis))
-    chain_id, since, until = anchor.chain_id, frames.since, frames.until
+    lineage, since, until = Lineage(anchor, frames.next(MAX_RECEIPT)), frames.since, frames.until
+    entries = Entries(on_entry) if on_entry else None
 
     epoch, proposal, vertices, leaves = frames.head()
-    # The records that a restored chain inherits are not later than its origin's time.
-    is_after_origin = anchor.origin is None or anchor.origin[1] < since
-    if proposal.time_ms >= since and not (proposal.previous == chain_id and is_after_origin):
+    if not lineage.covers_start(since, proposal):
         refuse("its records do not reach back to the start of its period")
     first, payloads = proposal.sequence, 0
     while True:
         tree, sequence = Tree(), proposal.sequence
+        broken = f"record {sequence} was changed, or the next one is missing"
+        chain_id = (lineage.chain_of(sequence) or refuse(broken)).chain_id
         for _ in range(leaves):
             leaf, payload = frames.outcome(chain_id, proposal)
             tree.add(leaf)
@@ -195,16 +223,21 @@ def verify_extract(
                 payloads += 1
                 if on_payload:
                     on_payload(payload)
+                if entries:
+                    entries.add(payload)
         link = proposal_digest(chain_id, epoch, proposal.data) + vertices + tree.root()
         chain_hash = tagged("creto record v2", proposal.previous, u64(sequence), link)
-        if sequence < last:
-            epoch, proposal, vertices, leaves = frames.head()
-        if chain_hash != (proposal.previous if sequence < last else signed):
-            refuse(f"record {sequence} was changed, or the next one is missing")
         if sequence >= last:
+            if chain_hash != signed:
+                refuse(broken)
             break
+        epoch, proposal, vertices, leaves = frames.head()
+        if proposal.previous != lineage.next_previous(sequence, chain_hash):
+            refuse(broken)
     if extract.read(1):
         refuse("extra bytes follow its end")
     if proposal.time_ms < (since if until is None else until):
         refuse("its records do not reach the end of its period")
+    if entries:
+        entries.finish()
     return Extract(frames.topic, since, until, payloads, first, last, proposal.time_ms, receipt)

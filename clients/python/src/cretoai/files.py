@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from .encoding import VERSION, InvalidReceipt, Reader, quoted, refuse
+from .epochs import read_steps
 from .genesis import Genesis, read_signed_genesis
 from .receipt_format import PROOF_MAGIC, read_proof, read_receipt
 
@@ -41,7 +42,7 @@ def decode_file(data: bytes, read: Callable[[Reader], T], failure: str) -> T:
     except InvalidReceipt as error:
         if reader.at == len(data):
             damage = "it is cut short; copy or download it again"
-        elif data.removeprefix(PROOF_MAGIC)[0] == VERSION:
+        elif read is read_steps or data.removeprefix(PROOF_MAGIC)[0] == VERSION:
             damage = f"it is damaged: {error}"
         else:
             damage = str(error)
@@ -52,12 +53,12 @@ def decode_file(data: bytes, read: Callable[[Reader], T], failure: str) -> T:
         damage = f"{len(rest)} extra bytes follow its end"
         if not rest.strip(b"\r\n"):
             damage = f"a line break follows its end; {SAVE_BYTES}"
-    refuse(f"{failure}: {identify(data, expects_proof=read is read_proof) or damage}")
+    refuse(f"{failure}: {identify(data, read) or damage}")
 
 
-def identify(data: bytes, *, expects_proof: bool) -> str | None:
+def identify(data: bytes, expected: Callable[[Reader], object]) -> str | None:
     """What the bytes are, if they are recognisably something else than was expected."""
-    head, feeds = data[:512], data.count(b"\n")
+    head, feeds, expects_proof = data[:512], data.count(b"\n"), expected is read_proof
     if not data:
         return "it is empty"
     if not any(head):
@@ -83,6 +84,9 @@ def identify(data: bytes, *, expects_proof: bool) -> str | None:
         return "it is a receipt"
     if decodes(data, read_signed_genesis):
         return "it is a genesis"
+    # A number of steps and an epoch, both below 2^24.
+    if data[3:4] + data[7:12] == bytes(6):
+        return None if expected is read_steps else "it is a trust file"
     if not text and not expects_proof and 1 <= data[0] <= 31:
         return None
     return text or "it is binary data of another format"

@@ -1,6 +1,6 @@
 """The genesis: the trust anchor of a chain, whose hash is the chain id."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import NoReturn
 
 from .certificates import (
@@ -17,7 +17,7 @@ from .encoding import Reader, has_controls, read_version, refuse, tagged, u32, u
 
 MAX_ADMINS = 10
 MAX_NAME = 253
-PROTOCOL = 1
+PROTOCOL = 2
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,6 +43,8 @@ class Genesis:
     """For a restored chain, the old chain's last checkpoint and the least time."""
     signatures: list[tuple[int, bytes]]
     validators: Validators
+    origin_id: bytes | None = None
+    """For a restored chain, the old chain's id."""
 
     @property
     def opening(self) -> int:
@@ -112,12 +114,14 @@ def string(text: str) -> bytes:
 
 
 def read_signed_genesis(reader: Reader) -> Genesis:
+    genesis = read_unsigned_genesis(reader)
+    signatures = reader.list(lambda: (reader.number(1), reader.take(SIGNATURE_BYTES)))
+    return replace(genesis, signatures=signatures)
+
+
+def read_unsigned_genesis(reader: Reader) -> Genesis:
     def member() -> Member:
         return Member(reader.text(), reader.take(KEY_BYTES), reader.take(SIGNATURE_BYTES))
-
-    def origin() -> tuple[Checkpoint, int]:
-        reader.hash()
-        return read_checkpoint(reader), reader.number(8)
 
     start = reader.at
     read_version(reader)
@@ -127,9 +131,9 @@ def read_signed_genesis(reader: Reader) -> Genesis:
     (model, parameters, protocol), shared = reader.with_bytes(
         lambda: (reader.tag(2), [reader.number(8) for _ in range(5)], reader.number(4))
     )
-    created_ms, restored = reader.number(8), reader.option(origin)
+    created_ms, origin_id = reader.number(8), reader.option(reader.hash)
+    restored = (read_checkpoint(reader), reader.number(8)) if origin_id else None
     chain_id = tagged("creto genesis v1", reader.data[start : reader.at])
-    signatures = reader.list(lambda: (reader.number(1), reader.take(SIGNATURE_BYTES)))
 
     # The genesis does not hold the validators of epoch 0 in their encoding, which a pin hashes.
     count = u32(len(members))
@@ -137,4 +141,4 @@ def read_signed_genesis(reader: Reader) -> Genesis:
     digest = tagged("creto validators v1", u64(0), count, *listed, count, policy, shared, u32(0))
     validators = Validators(0, {n: one.key for n, one in enumerate(members)}, model == 0, digest)
     fields = (name, required, admins, members, parameters, protocol, created_ms, restored)
-    return Genesis(chain_id, *fields, signatures, validators)
+    return Genesis(chain_id, *fields, [], validators, origin_id)

@@ -14,6 +14,7 @@ from .encoding import VERSION, Reader, refuse, u32, u64
 from .files import as_bytes
 from .receipt import Receipt, decode, payload_id, verify
 from .receipt_format import PROOF_MAGIC, RawReceipt, hash_payload
+from .trust import fetch_page
 
 MAX_PAYLOAD = 128 * 1024
 # The most views that are tried for a proposal's origin view: at least a year of one epoch.
@@ -72,12 +73,14 @@ def verify_proof(
     )
 
 
-def fetch_proof(client: Client, id: str) -> bytes:
+def fetch_proof(client: Client, id: str, *, short: bool = False) -> bytes:
     """Builds the proof file of an executed payload. Check it with `verify_proof`.
 
+    A `short` one has a constant size, and is verified with a trust file from `fetch_epochs`.
     If the server cannot prove the record's time, this warns and leaves the time out.
     """
-    status, data = client.payload(id), client.receipt(id)
+    status = client.payload(id)
+    data = client.short_receipt(id) if short else client.receipt(id)
     receipt, _ = decode(data)
     found = receipt.leaf.payload.hex()
     if found != id.strip().lower():
@@ -100,7 +103,7 @@ def fetch_proposal(client: Client, receipt: RawReceipt) -> bytes:
 
     The API has all of its fields but the origin view, which is searched until the digest matches.
     """
-    record, epoch = client.record(receipt.sequence), len(receipt.steps)
+    record, epoch = client.record(receipt.sequence), receipt.epoch
     if isinstance(receipt.proof, Commit):
         later = read_proposal(Reader(receipt.proof.proposal))
         later_tips, start = later.tips, later.view
@@ -108,7 +111,8 @@ def fetch_proposal(client: Client, receipt: RawReceipt) -> bytes:
         status = client.status()
         is_current = (status.get("chainId"), status["epoch"]) == (receipt.chain_id.hex(), epoch)
         later_tips, start = receipt.proof.tips, status["view"] if is_current else 0
-    authors = list(receipt.steps[-1][1].keys) if receipt.steps else range(len(later_tips))
+    steps = fetch_page(client, epoch - 1)[0][:1] if receipt.is_short else receipt.steps
+    authors = list(steps[-1][1].keys) if steps else range(len(later_tips))
     tips = []
     for author, height, tip in zip(authors, record.get("lanes", []), later_tips, strict=False):
         # The certificate has the tip of an idle lane, whose vertex retention may have deleted.
@@ -128,7 +132,7 @@ def fetch_proposal(client: Client, receipt: RawReceipt) -> bytes:
     raise LookupError(f"the server's record {receipt.sequence} does not match the receipt")
 
 
-def notarize(client: Client, data: Data, *, topic: str | None = None) -> bytes:
+def notarize(client: Client, data: Data, *, topic: str | None = None, short: bool = False) -> bytes:
     """Records the SHA-256 digest of a document of any size, and returns its proof file."""
     _, digest = read_document(data)
-    return fetch_proof(client, client.submit(digest.encode(), topic=topic)["id"])
+    return fetch_proof(client, client.submit(digest.encode(), topic=topic)["id"], short=short)

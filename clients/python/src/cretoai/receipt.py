@@ -27,7 +27,7 @@ from .certificates import (
     verify_quorum,
 )
 from .encoding import VERSION, InvalidReceipt, Reader, quoted, refuse, tagged, u64
-from .epochs import EpochChain, parse_pin, read_steps
+from .epochs import NOT_EPOCHS, EpochChain, parse_pin, read_steps
 from .files import as_bytes, decode_file, decode_genesis, decodes
 from .genesis import Genesis
 from .receipt_format import (
@@ -222,8 +222,25 @@ def chain_hashes(receipt: RawReceipt) -> list[tuple[int, bytes]]:
     return hashes
 
 
-def verify_signatures(receipt: RawReceipt, proof: RawProof | None, genesis: Genesis) -> EpochChain:
-    """Verifies what a file proves by itself, and returns its epochs."""
+def trusted_epochs(epoch: int, trust: EpochChain | None) -> EpochChain:
+    """The trust file, if it has the validators that a short receipt leaves out."""
+    if trust and epoch < trust.oldest:
+        refuse(
+            f"it is a short receipt of epoch {epoch}, but the trust file starts at a later pin; "
+            "get a complete one from `fetch_epochs`, and pass it as `epochs`"
+        )
+    if not trust or epoch > trust.newest:
+        refuse(
+            f"it is a short receipt, and needs the validators of epoch {epoch}; get or update a "
+            "trust file with `fetch_epochs` or `cretoai epochs`, and pass it as `epochs`"
+        )
+    return trust
+
+
+def verify_signatures(
+    receipt: RawReceipt, proof: RawProof | None, genesis: Genesis, trust: EpochChain | None = None
+) -> EpochChain:
+    """Verifies a file, and returns its epochs. Those of a short one are `trust`."""
     chain_id, certificate, record = receipt.chain_id, receipt.proof, receipt.links[0]
     if chain_id != genesis.chain_id:
         refuse(
@@ -235,7 +252,7 @@ def verify_signatures(receipt: RawReceipt, proof: RawProof | None, genesis: Gene
     if not is_in_record or len(receipt.links) > MAX_FOLLOWING + 1:
         refuse("the record does not contain this outcome")
     last, chain_hash = chain_hashes(receipt)[-1]
-    epoch = len(receipt.steps)
+    epoch = receipt.epoch
     if isinstance(certificate, Commit):
         covers = (
             certificate.phase == COMMIT
@@ -247,8 +264,9 @@ def verify_signatures(receipt: RawReceipt, proof: RawProof | None, genesis: Gene
         covers = (certificate.sequence, certificate.chain_hash) == (last, chain_hash)
     if not covers:
         refuse("the certificate covers other records")
-    epochs = EpochChain(genesis, receipt.steps)
-    certificate.verify(epochs.validators[-1], chain_id)
+    is_short = receipt.is_short
+    epochs = trusted_epochs(epoch, trust) if is_short else EpochChain(genesis, receipt.steps)
+    certificate.verify(epochs.validators[epoch], chain_id)
     epochs.check_records(epoch, chain_hashes(receipt), certificate.sequence)
     proposal = proof.proposal if proof else None
     if proposal and proposal_digest(chain_id, epoch, proposal.data) != record[:32]:
@@ -258,12 +276,14 @@ def verify_signatures(receipt: RawReceipt, proof: RawProof | None, genesis: Gene
     return epochs
 
 
-def verify_epochs(data: bytes, genesis: Genesis) -> EpochChain:
-    """The epochs in a receipt, a proof file, or a response of `GET /v1/epochs`."""
+@lru_cache(maxsize=2)
+def verify_epochs(data: bytes, genesis: bytes, pin: tuple[int, bytes] | None) -> EpochChain:
+    """The epochs in a trust file, or in a long receipt or proof file."""
+    anchor = verified_genesis(genesis)
     try:
-        if decodes(data, read_steps):
-            return EpochChain(genesis, read_steps(Reader(data)))
-        return verify_signatures(*decode(data), genesis)
+        if data.startswith(PROOF_MAGIC) or decodes(data, read_receipt):
+            return verify_signatures(*decode(data), anchor)
+        return EpochChain(anchor, decode_file(data, read_steps, NOT_EPOCHS), pin)
     except InvalidReceipt as error:
         refuse(f"epochs: {error}")
 
@@ -274,26 +294,28 @@ def verify(
     """Verifies a receipt or a proof file, and returns its statement.
 
     `genesis` is the genesis file, or the YAML or JSON of its ConfigMap. With `pin`, as
-    `EPOCH:HASH`, any history with other validators in that epoch is refused. `epochs` is a newer
-    receipt or proof file, or the result of `Client.epochs()`; with it, a record past the end of
-    its epoch is refused.
+    `EPOCH:HASH`, any history with other validators in that epoch is refused. `epochs` is a trust
+    file from `fetch_epochs`, or a newer long receipt. A short receipt needs it, and with it a
+    record past the end of its epoch is refused. It is verified once for many calls.
 
     Raises `InvalidReceipt` with the first thing that is wrong.
     """
     trusted = None if pin is None else parse_pin(pin)
     if isinstance(genesis, str):
         genesis = genesis.encode()
-    anchor = verified_genesis(as_bytes(genesis, "genesis"))
+    genesis = as_bytes(genesis, "genesis")
+    anchor = verified_genesis(genesis)
     raw, proof = decode(as_bytes(receipt, "receipt"))
-    known = verify_signatures(raw, proof, anchor)
-    epoch, certificate, leaf = len(raw.steps), raw.proof, raw.leaf
-    if epochs is not None:
-        known = known.merged(verify_epochs(as_bytes(epochs, "epochs"), anchor))
+    trust = None if epochs is None else verify_epochs(as_bytes(epochs, "epochs"), genesis, trusted)
+    known = verify_signatures(raw, proof, anchor, trust)
+    epoch, certificate, leaf = raw.epoch, raw.proof, raw.leaf
+    if trust and not raw.is_short:
+        known = known.merged(trust)
         known.check_records(epoch, chain_hashes(raw), certificate.sequence)
     if trusted is not None:
         known.check_pin(*trusted)
     is_last = isinstance(certificate, Checkpoint) and certificate.successor is not None
-    has_ended = epoch < len(known.ends)
+    has_ended = epoch in known.ends
     return Receipt(
         raw.chain_id.hex(),
         raw.sequence,

@@ -43,6 +43,15 @@ class RawReceipt:
     """The record, and those that follow it."""
     proof: Commit | Checkpoint
 
+    @property
+    def epoch(self) -> int:
+        return len(self.steps) or self.proof.epoch
+
+    @property
+    def is_short(self) -> bool:
+        """Whether the epochs before the receipt's own are left out."""
+        return not self.steps and self.epoch > 0
+
 
 @dataclass(frozen=True, slots=True)
 class RawProof:

@@ -1,13 +1,15 @@
 //! The file format: magic bytes, a version, and frames with a length prefix.
 //!
 //! ```text
-//! scope, receipt, { record head, { leaf and content } for each outcome } for each record
+//! scope, receipt, older geneses, { record head, { leaf and content } for each outcome } for each record
 //! ```
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use cretoai_types::{
-    Epoch, Hash, Outcome, OutcomeLeaf, Proposal, Receipt, TaggedHasher, Topic, encode,
+    Epoch, Genesis, Hash, Outcome, OutcomeLeaf, Payload, Proposal, Receipt, TaggedHasher, Topic,
+    encode,
 };
+use jiff::{Timestamp, civil::Date, tz::TimeZone};
 use std::io::{self, Write};
 
 /// The first bytes of an extract.
@@ -41,6 +43,35 @@ impl Scope {
     }
 }
 
+/// Parses an end of a period: RFC 3339, or a date for its midnight in UTC. The result is in Unix
+/// milliseconds. Rounding up selects the same records as the exact time would, at both ends.
+///
+/// # Errors
+/// A sentence that names the accepted forms.
+pub fn parse_time(text: &str) -> Result<u64, String> {
+    let text = text.trim();
+    let time = if text.len() == "2026-03-01".len() {
+        let midnight = text.parse::<Date>().and_then(|date| date.to_zoned(TimeZone::UTC));
+        midnight.map(|midnight| midnight.timestamp())
+    } else {
+        text.parse::<Timestamp>()
+    };
+    let help =
+        "use a date such as 2026-03-01, or a time with its offset such as 2026-03-01T08:00:00Z";
+    let nanoseconds = time.map_err(|_| help)?.as_nanosecond();
+    let nanoseconds = u128::try_from(nanoseconds).map_err(|_| "it is before 1970")?;
+    u64::try_from(nanoseconds.div_ceil(1_000_000)).map_err(|error| error.to_string())
+}
+
+/// The scope and the receipt of an extract, unverified.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Header {
+    /// The topic and the period.
+    pub scope: Scope,
+    /// The receipt from the last record.
+    pub receipt: Receipt,
+}
+
 /// A record without its outcomes, which follow in one frame each.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct RecordHead {
@@ -65,22 +96,49 @@ pub struct Content {
     pub data: Vec<u8>,
 }
 
-/// Writes everything that precedes the first record.
-///
-/// # Errors
-/// The writer's.
-pub fn write_header(out: &mut impl Write, scope: &Scope, receipt: &Receipt) -> io::Result<()> {
-    out.write_all(EXTRACT_MAGIC)?;
-    out.write_all(&[VERSION])?;
-    write_frame(out, &(scope, scope.checksum()))?;
-    // Borsh prefixes a vector of bytes with its length, which makes it a frame.
-    receipt.encode().serialize(out)
+impl From<Payload> for Content {
+    fn from(Payload { key, valid_until_ms, data, .. }: Payload) -> Self {
+        Self { key, valid_until_ms, data }
+    }
 }
 
-/// Writes a [`RecordHead`], or a pair of an [`OutcomeLeaf`] and an optional [`Content`].
+/// Writes everything that precedes the first record. `older` are the geneses of the chains that the
+/// receipt's chain continues, newest first.
 ///
 /// # Errors
 /// The writer's.
-pub fn write_frame(out: &mut impl Write, value: &impl BorshSerialize) -> io::Result<()> {
-    encode(value).serialize(out)
+pub fn write_header(
+    out: &mut impl Write,
+    scope: &Scope,
+    receipt: &Receipt,
+    older: &[&Genesis],
+) -> io::Result<()> {
+    out.write_all(EXTRACT_MAGIC)?;
+    out.write_all(&[VERSION])?;
+    out.write_all(&frame(&(scope, scope.checksum())))?;
+    // Borsh prefixes a vector of bytes with its length, which makes it a frame.
+    receipt.encode().serialize(out)?;
+    out.write_all(&frame(&older))
+}
+
+/// The frame of a [`RecordHead`], or of a pair of an [`OutcomeLeaf`] and an optional [`Content`].
+#[must_use]
+pub fn frame(value: &impl BorshSerialize) -> Vec<u8> {
+    encode(&encode(value))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn times_are_dates_or_rfc_3339_and_round_up() {
+        let midnight = 1_772_323_200_000;
+        assert_eq!(parse_time("2026-03-01"), Ok(midnight));
+        assert_eq!(parse_time(" 2026-03-01 01:00:00+01:00\n"), Ok(midnight));
+        assert_eq!(parse_time("2026-03-01T00:00:00.0001Z"), Ok(midnight + 1));
+        for wrong in ["2026-03-01T08:00:00", "2026-02-30", "01.03.2026", "1969-12-31", ""] {
+            assert!(parse_time(wrong).is_err(), "{wrong}");
+        }
+    }
 }

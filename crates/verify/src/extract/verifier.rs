@@ -1,11 +1,11 @@
 //! Verifies an extract in one pass. It holds one frame and the leaf hashes of one record.
 
-use super::format::{Content, EXTRACT_MAGIC, RecordHead, Scope, VERSION};
+use super::format::{Content, EXTRACT_MAGIC, Header, RecordHead, Scope, VERSION};
 use crate::{Error, FileError, Options, Report, verified::date};
 use borsh::BorshDeserialize;
 use cretoai_types::{
-    Domain, Genesis, Hash, MAX_RECEIPT, OutcomeLeaf, PROOF_MAGIC, Payload, Proposal, RecordLink,
-    Sequence, decode, merkle_root, quoted,
+    Domain, Genesis, Hash, MAX_RECEIPT, OutcomeLeaf, PROOF_MAGIC, Payload, Proposal, Receipt,
+    RecordLink, Sequence, decode, merkle_root, quoted,
 };
 use std::{
     fmt,
@@ -13,7 +13,7 @@ use std::{
     path::Path,
 };
 
-/// The size limit of every frame but the receipt's.
+/// The size limit of every frame but the receipt and the geneses.
 const MAX_FRAME: usize = 256 << 10;
 /// More outcomes than any decision can order.
 const MAX_LEAVES: u32 = 1 << 21;
@@ -116,8 +116,8 @@ impl<R: Read> Frames<'_, R> {
         self.take(length)
     }
 
-    fn value<T: BorshDeserialize>(&mut self) -> Result<T, FileError> {
-        let bytes = self.bytes(MAX_FRAME)?;
+    fn value<T: BorshDeserialize>(&mut self, limit: usize) -> Result<T, FileError> {
+        let bytes = self.bytes(limit)?;
         decode(&bytes).map_err(|error| self.refuse(format!("it is damaged: {}", error.reason)))
     }
 
@@ -128,7 +128,7 @@ impl<R: Read> Frames<'_, R> {
         self.require(version == VERSION, || {
             format!("it is of version {version}, and this program reads version {VERSION}")
         })?;
-        let (scope, checksum): (Scope, Hash) = self.value()?;
+        let (scope, checksum): (Scope, Hash) = self.value(MAX_FRAME)?;
         self.require(checksum == scope.checksum(), || "its topic or period was changed".into())?;
         let is_empty = scope.until_ms.is_some_and(|until| until <= scope.since_ms);
         self.require(!is_empty, || "its period is empty".to_owned())?;
@@ -149,7 +149,7 @@ impl<R: Read> Frames<'_, R> {
         })?;
         let mut hashes = Vec::new();
         for _ in 0..head.leaves {
-            let (leaf, content): (OutcomeLeaf, Option<Content>) = self.value()?;
+            let (leaf, content): (OutcomeLeaf, Option<Content>) = self.value(MAX_FRAME)?;
             hashes.push(leaf.hash());
             let (id, index) = (leaf.payload, leaf.index);
             match (scope.selects(&leaf, time_ms), content) {
@@ -179,11 +179,58 @@ impl<R: Read> Frames<'_, R> {
     }
 }
 
-/// Whether no record before `first` can be in the period. The records that a restored chain
-/// inherits are not later than its origin's time.
-fn covers_start(scope: &Scope, genesis: &Genesis, first: &Proposal) -> bool {
-    let is_after_origin = genesis.origin.as_ref().is_none_or(|it| it.time_ms < scope.since_ms);
-    first.time_ms < scope.since_ms || (first.prev == genesis.chain_id() && is_after_origin)
+/// The receipt's chain and those that it continues, newest first, with their ids.
+struct Lineage(Vec<(Hash, Genesis)>);
+
+impl Lineage {
+    /// Returns nothing unless each older genesis is the origin of the one before.
+    fn new(genesis: &Genesis, older: Vec<Genesis>) -> Option<Self> {
+        let chains = std::iter::once(genesis.clone()).chain(older);
+        let chains: Vec<_> = chains.map(|genesis| (genesis.chain_id(), genesis)).collect();
+        let is_linked = chains.iter().zip(chains.iter().skip(1)).all(|((_, newer), (id, _))| {
+            newer.origin.as_ref().is_some_and(|origin| origin.chain_id == *id)
+        });
+        is_linked.then_some(Self(chains))
+    }
+
+    /// The chain that decided a sequence.
+    fn chain_of(&self, sequence: Sequence) -> Option<&(Hash, Genesis)> {
+        self.0.iter().find(|(_, genesis)| genesis.opening() < sequence)
+    }
+
+    /// Whether no record before `first` can be in the period. The records that a restored chain
+    /// inherits are not later than its origin's time.
+    fn covers_start(&self, scope: &Scope, first: &Proposal) -> bool {
+        self.chain_of(first.sequence).is_some_and(|(id, genesis)| {
+            let is_after_origin =
+                genesis.origin.as_ref().is_none_or(|origin| origin.time_ms < scope.since_ms);
+            first.time_ms < scope.since_ms || (first.prev == *id && is_after_origin)
+        })
+    }
+
+    /// The previous chain hash of the record after this one. Where a chain was restored, that is
+    /// its id, and the record must be the one that its origin names.
+    fn next_previous(&self, sequence: Sequence, chain_hash: Hash) -> Option<Hash> {
+        self.0.iter().rev().try_fold(chain_hash, |hash, (id, genesis)| match &genesis.origin {
+            Some(origin) if origin.sequence() == sequence => {
+                (origin.checkpoint.state.chain_hash == hash).then_some(*id)
+            }
+            _ => Some(hash),
+        })
+    }
+}
+
+impl Header {
+    /// Reads the start of the extract in `reader`, which errors call `path`.
+    ///
+    /// # Errors
+    /// It is not the start of an extract.
+    pub fn read(path: &Path, reader: impl Read) -> Result<Self, FileError> {
+        let mut frames = Frames { path, reader };
+        let scope = frames.scope()?;
+        let receipt = Receipt::decode(&frames.bytes(MAX_RECEIPT)?);
+        Ok(Self { scope, receipt: receipt.map_err(|error| Error::from(error).of(path))? })
+    }
 }
 
 impl Options {
@@ -207,33 +254,38 @@ impl Options {
         frames.require(!bytes.starts_with(PROOF_MAGIC), || "its receipt is a proof file".into())?;
         let report = self.verify_bytes(path, &bytes, genesis)?;
         let receipt = report.verified.receipt();
-        let (chain_id, last) = (receipt.chain_id, receipt.sequence);
+        let last = receipt.sequence;
+        let lineage = Lineage::new(genesis, frames.value(MAX_RECEIPT)?);
+        let lineage = lineage.ok_or_else(|| frames.refuse("an older genesis in it was changed"))?;
         let mut payloads = 0;
         let mut counted = |payload| {
             payloads += 1;
             sink(payload)
         };
-        let mut head: RecordHead = frames.value()?;
-        frames.require(covers_start(&scope, genesis, &head.proposal), || {
+        let mut head: RecordHead = frames.value(MAX_FRAME)?;
+        frames.require(lineage.covers_start(&scope, &head.proposal), || {
             "its records do not reach back to the start of its period".to_owned()
         })?;
         let first = head.proposal.sequence;
         loop {
             let Proposal { sequence, prev, .. } = head.proposal;
+            let broken = || format!("record {sequence} was changed, or the next one is missing");
+            let &(chain_id, _) =
+                lineage.chain_of(sequence).ok_or_else(|| frames.refuse(broken()))?;
             let link = RecordLink {
                 digest: head.proposal.digest(&Domain { chain_id, epoch: head.epoch }),
                 vertices: head.vertices,
                 outcomes: frames.outcomes(&scope, chain_id, &head, &mut counted)?,
             };
             let chain_hash = link.chain_hash(prev, sequence);
-            let broken = || format!("record {sequence} was changed, or the next one is missing");
             if sequence >= last {
                 let signed = receipt.record.chain_hash(receipt.previous, last);
                 frames.require(chain_hash == signed, broken)?;
                 break;
             }
-            head = frames.value()?;
-            frames.require(head.proposal.prev == chain_hash, broken)?;
+            head = frames.value(MAX_FRAME)?;
+            let previous = lineage.next_previous(sequence, chain_hash);
+            frames.require(Some(head.proposal.prev) == previous, broken)?;
         }
         frames.end()?;
         let last_time_ms = head.proposal.time_ms;

@@ -19,8 +19,9 @@ use cretoai_entry::EntryView;
 use cretoai_serve::Caller;
 use cretoai_types::{
     Epoch, EpochStep, Hash, Height, NodeId, Origin, Payload, PublicKey, Ready, Sequence,
-    SignedReconfig, Topic, Validators, encode,
+    SignedGenesis, SignedReconfig, Topic, Validators, encode,
 };
+use cretoai_verify::extract::{Cursor, Page, Scope};
 use tokio::sync::watch;
 
 impl Node {
@@ -133,7 +134,15 @@ impl NodeHandle for Node {
     }
 
     fn receipt(&self, id: &Hash) -> Result<Receipted, Unreadable> {
-        Ok(self.store.storage().receipt(&self.genesis, id)?)
+        Ok(self.store.storage().short_receipt(&self.genesis, id)?)
+    }
+
+    fn extract_page(&self, scope: &Scope, at: Cursor) -> Result<Option<Page>, Unreadable> {
+        Ok(self.store.storage().extract_page(self.facts.chain_id, scope, at)?)
+    }
+
+    fn older_genesis(&self, chain_id: Hash) -> Result<Option<SignedGenesis>, Unreadable> {
+        Ok(self.store.storage().older_genesis(chain_id)?)
     }
 
     fn decided(

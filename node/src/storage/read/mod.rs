@@ -1,6 +1,7 @@
 //! Reads of the decided chain, for clients and peers.
 
 pub(super) mod entries;
+pub(super) mod extract;
 pub(super) mod fetch;
 pub(super) mod history;
 pub(super) mod receipt;

@@ -20,12 +20,30 @@ pub enum Receipted {
 }
 
 impl Storage {
-    /// The receipt for the newest outcome of a payload. Reads the vertices of one record, and the
-    /// records up to the next proof.
+    /// The long receipt for the newest outcome of a payload. Reads all earlier epochs.
     ///
     /// # Errors
     /// When the store cannot be read.
     pub fn receipt(&self, genesis: &Genesis, payload: &Hash) -> Result<Receipted, StorageError> {
+        let mut receipted = self.short_receipt(genesis, payload)?;
+        if let Receipted::Ready(receipt) = &mut receipted
+            && receipt.is_short()
+        {
+            receipt.epochs = self.epochs_before(genesis, receipt.epoch())?;
+        }
+        Ok(receipted)
+    }
+
+    /// The receipt for the newest outcome of a payload, without its epochs unless it is from an
+    /// older chain. Reads the vertices of one record, and the records up to the next proof.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn short_receipt(
+        &self,
+        genesis: &Genesis,
+        payload: &Hash,
+    ) -> Result<Receipted, StorageError> {
         let Some(location) = self.location(payload)? else { return Ok(Receipted::Unknown) };
         let sequence = location.sequence;
         let finalized = self.record(sequence)?;
@@ -47,7 +65,7 @@ impl Storage {
         let before = |step: &&EpochStep| step.validators.epoch <= finalized.epoch;
         let epochs = match past {
             Some((_, chain)) => chain.epochs.iter().take_while(before).cloned().collect(),
-            None => self.epochs_before(genesis, finalized.epoch)?,
+            None => Vec::new(),
         };
         Ok(Receipted::Ready(Box::new(Receipt {
             chain_id,

@@ -160,6 +160,15 @@ async fn a_new_chain_goes_on_from_the_backup_of_an_old_one() {
         assert!(receipt.is_kept_by(&new.genesis.genesis));
     }
     verify_by_command(&again.1, &old_genesis, &new.genesis);
+    // An extract has the payloads of both chains.
+    let path = "GET /v1/extracts/backed%20up";
+    let mut file = http(own.clients, path, b"").await.1;
+    let header = cretoai_verify::extract::Header::read("x".as_ref(), &file[..]).unwrap();
+    let records = format!("{path}?cursor=1.0.{}", header.receipt.sequence);
+    file.extend(http(own.clients, &records, b"").await.1);
+    let (checks, genesis) = (cretoai_verify::Options::default(), &new.genesis.genesis);
+    let summary = checks.verify_extract("x".as_ref(), &file[..], genesis, |_| Ok(())).unwrap();
+    assert_eq!(summary.payloads as usize, ids.len() + later.len());
 
     let both = new.backup(2, &repository).await.unwrap();
     assert_eq!(both.payloads as usize, ids.len() + later.len());

@@ -6,15 +6,30 @@ use std::borrow::Cow;
 /// other bytes.
 #[must_use]
 pub fn decode_text(bytes: &[u8]) -> Option<Cow<'_, str>> {
+    let (text, is_valid) = decode(bytes);
+    is_valid.then_some(text)
+}
+
+/// As [`decode_text`], but invalid sequences are replaced or dropped.
+#[must_use]
+pub fn decode_text_lossy(bytes: &[u8]) -> Cow<'_, str> {
+    decode(bytes).0
+}
+
+/// The text, and whether all bytes were valid.
+fn decode(bytes: &[u8]) -> (Cow<'_, str>, bool) {
     let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let (pairs, []) = bytes.as_chunks::<2>() else { return None };
-        let text = char::decode_utf16(pairs.iter().copied().map(unit));
-        text.collect::<Result<String, _>>().ok().map(Cow::Owned)
+        let (pairs, odd) = bytes.as_chunks::<2>();
+        let chars = || char::decode_utf16(pairs.iter().copied().map(unit));
+        let text: String = chars().map(|c| c.unwrap_or(char::REPLACEMENT_CHARACTER)).collect();
+        (Cow::Owned(text), odd.is_empty() && chars().all(|c| c.is_ok()))
     };
     match bytes {
         [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
         [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => str::from_utf8(rest).ok().map(Cow::Borrowed),
+        [0xef, 0xbb, 0xbf, rest @ ..] | rest => {
+            (String::from_utf8_lossy(rest), str::from_utf8(rest).is_ok())
+        }
     }
 }
 
@@ -31,5 +46,6 @@ mod tests {
         }
         assert_eq!(decode_text(b"a\xe9"), None);
         assert_eq!(decode_text(b"\xff\xfea"), None);
+        assert_eq!(decode_text_lossy(b"\xff\xfea\0\n"), "a");
     }
 }

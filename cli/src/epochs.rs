@@ -1,0 +1,129 @@
+//! `cretoai epochs`: saves and updates the trust file that short receipts are verified with.
+
+use crate::{files, known_epochs, print, prover::fetch_genesis};
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use cretoai_client::Client;
+use cretoai_types::{Epoch, EpochEnd, EpochError, EpochPin, EpochStep, FileKind, Genesis, encode};
+use cretoai_verify::{Error, MAX_TRUST_FILE, TrustFile, read_genesis};
+use serde_json::json;
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
+
+#[derive(clap::Args)]
+pub(crate) struct Options {
+    /// The trust file. An existing one is verified and extended.
+    #[arg(long, default_value = "chain.epochs")]
+    file: PathBuf,
+    /// The chain's genesis, or the YAML or JSON of its ConfigMap. The default is the server's.
+    #[arg(long, value_name = "FILE")]
+    genesis: Option<PathBuf>,
+    /// A trusted epoch and the hash of its validators, which the server must prove.
+    #[arg(long, value_name = "EPOCH:HASH")]
+    pin: Option<EpochPin>,
+    /// Starts a new file at the pinned epoch instead of the genesis. Every use then needs the pin.
+    #[arg(long, requires = "pin")]
+    from_pin: bool,
+}
+
+/// The flags of commands that can save short receipts.
+#[derive(clap::Args)]
+pub(crate) struct Form {
+    /// Leaves out the epoch chain, so that the size is constant. `verify` then needs --epochs.
+    #[arg(long)]
+    pub(crate) short: bool,
+    /// The trust file to create or update. Without it, --short reads all epochs from the server.
+    #[arg(long, value_name = "FILE", requires = "short")]
+    pub(crate) epochs: Option<PathBuf>,
+}
+
+pub(crate) async fn run(
+    client: &Client,
+    options: &Options,
+    home: Option<&Path>,
+    json: bool,
+) -> Result<()> {
+    let Options { file, genesis, pin, from_pin } = options;
+    let served = fetch_genesis(client, None).await?;
+    let genesis = genesis.as_deref().map_or_else(|| Ok(served.clone()), read_genesis)?;
+    let (chain_id, served) = (genesis.chain_id(), served.chain_id());
+    ensure!(chain_id == served, "the server has chain {served}, but the genesis is of {chain_id}");
+    let mut trust = match (load(file, &genesis, *pin)?, pin.filter(|_| *from_pin)) {
+        (Some(trust), _) => trust,
+        (None, Some(pin)) if pin.epoch.0 > 1 => {
+            let page = fetch_page(client, pin.epoch.0 - 1).await?;
+            ensure!(!page.is_empty(), "the server has not reached the pinned epoch {}", pin.epoch);
+            TrustFile::from_steps(page, &genesis, Some(pin)).context("the server's epochs")?
+        }
+        (None, _) => TrustFile::new(&genesis),
+    };
+    update(client, &mut trust).await?;
+    pin.map_or(Ok(()), |pin| trust.chain().check_pin(pin))?;
+    known_epochs::check_served(home, trust.chain(), *pin)?;
+    save(file, &trust)?;
+    let (name, oldest, newest) = (file.display(), trust.chain().oldest(), trust.chain().newest());
+    let text = if json {
+        let (file, chain, pin) = (name.to_string(), chain_id.to_string(), newest.to_string());
+        let (first, last) = (oldest.0, newest.epoch.0);
+        json!({"file": file, "chainId": chain, "firstEpoch": first, "epoch": last, "pin": pin})
+            .to_string()
+    } else {
+        format!("{name}: epochs {oldest} to {} of chain {chain_id}, pin {newest}", newest.epoch)
+    };
+    if file == Path::new("/dev/stdout") {
+        eprintln!("{text}");
+        return Ok(());
+    }
+    print(format!("{text}\n").as_bytes())
+}
+
+/// The trust file that is to be updated, if it exists. Any other file is an error and is kept.
+pub(crate) fn load(
+    path: &Path,
+    genesis: &Genesis,
+    pin: Option<EpochPin>,
+) -> Result<Option<TrustFile>> {
+    if !path.metadata().is_ok_and(|old| old.is_file() && old.len() > 0) {
+        return Ok(None);
+    }
+    let kept = || format!("not updating {}; move it away, or name another file", path.display());
+    let bytes = fs::read(path).with_context(|| format!("reading {}", path.display()))?;
+    let steps = FileKind::Epochs.decode(&bytes);
+    let steps = steps.map_err(|error| Error::NotEpochs(error.reason));
+    let trust = steps.and_then(|steps| TrustFile::from_steps(steps, genesis, pin));
+    trust.map(Some).with_context(kept)
+}
+
+/// Writes the file, unless it has these epochs already.
+pub(crate) fn save(path: &Path, trust: &TrustFile) -> Result<()> {
+    let bytes = trust.encode();
+    let is_current = path.is_file() && fs::read(path).is_ok_and(|old| old == bytes);
+    if is_current { Ok(()) } else { files::write(path, &bytes) }
+}
+
+/// One response of `GET /v1/epochs`, unverified.
+pub(crate) async fn fetch_page(client: &Client, from: u64) -> Result<Vec<EpochStep>> {
+    let body = client.get(&format!("/v1/epochs?from={from}")).await?.octets()?;
+    let page = FileKind::Epochs.decode(&body);
+    page.map_err(|error| anyhow!("the server did not send epochs: {}", error.reason))
+}
+
+/// Appends the epochs that the server has beyond the newest one. The last known step is requested
+/// again, so that a server with another history is an error even if it has nothing newer.
+pub(crate) async fn update(client: &Client, trust: &mut TrustFile) -> Result<()> {
+    let mut overlap = trust.steps().last().map(EpochEnd::from);
+    let mut bytes = 0;
+    loop {
+        let from = trust.chain().newest().epoch.0 - u64::from(overlap.is_some());
+        let page = fetch_page(client, from).await?;
+        let Some(first) = page.first() else { return Ok(()) };
+        let known = overlap.take();
+        if known.is_some_and(|known| known != first.into()) {
+            bail!(EpochError::Conflict(Epoch(from)));
+        }
+        bytes += encode(&page).len();
+        ensure!(bytes <= MAX_TRUST_FILE, "the server has too many epochs; use --from-pin");
+        trust.extend(page.into_iter().skip(known.iter().len())).context("the server's epochs")?;
+    }
+}

@@ -1,0 +1,230 @@
+/**
+ * The entries of an extract: its payloads with envelopes decoded and parts reassembled.
+ *
+ * Every payload appears once: as an entry, or within the event that it is a part of. The rules are
+ * those of `cretoai verify --entries`; `docs/reference/intake.md` has the envelope.
+ *
+ * @module
+ */
+
+import { sha256 } from "@noble/hashes/sha2.js";
+import { bytesToHex, concatBytes, utf8ToBytes } from "@noble/hashes/utils.js";
+import { equal } from "./encoding.js";
+
+/** @import { Extracted } from "./extract.js" */
+
+/**
+ * An entry of an extract. It is proved only once the whole file has verified.
+ *
+ * @typedef {object} Entry
+ * @property {bigint} sequence The sequence of its record.
+ * @property {number} index Its position in that record.
+ * @property {number} timeMs The record's Unix time.
+ * @property {string} id The id of its payload.
+ * @property {"event" | "withheld" | "raw" | "incomplete" | "part"} kind What it holds.
+ * @property {string} digest `sha256:HEX`, or `hmac-sha256:HEX` if the event is withheld.
+ * @property {Uint8Array} [data] The content, unless the event is withheld or incomplete.
+ * @property {string} [envelope] The id of its envelope.
+ * @property {string} [sender] The caller, as the gateway named it.
+ * @property {string} [subject] What the event is about.
+ * @property {string} [contentType] The event's media type.
+ * @property {Record<string, string>} [attributes] The attributes of a binary CloudEvent.
+ */
+
+/**
+ * The members of an entry's envelope, with the bytes of an inline event as `event`.
+ *
+ * @typedef {{ id: string, sender: string, datacontenttype: string, subject?: string,
+ *   attributes?: Record<string, string>, sha256?: string, hmacsha256?: string, size?: number,
+ *   parts?: string[], event?: Uint8Array }} Envelope
+ */
+
+const PREFIX = utf8ToBytes('{"specversion":"1.0","type":"ai.creto.entry.');
+const MAX_EVENT = 32 << 20;
+// Parts that wait for their entries. Beyond these limits the oldest become entries of their own.
+const [BUFFERED, BUFFERED_PARTS] = [8 * MAX_EVENT, 8192];
+const CONSTANTS = ["specversion", "type", "source"];
+const STRINGS = [
+  "sender", "subject", "datacontenttype", "attributes", "sha256", "hmacsha256", "parts",
+  "data_base64",
+];
+const MEMBERS = [...CONSTANTS, ...STRINGS, "id", "size", "data"];
+const TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|[[\]{}:,]/g;
+const JSON_TYPE = /^\s*(application\/json|[^;]*\+json)\s*(;|$)/i;
+
+/** @returns {never} */
+function malformed() {
+  throw new SyntaxError("it is not an envelope");
+}
+
+/**
+ * The value, if it is a string without lone surrogates.
+ *
+ * @param {unknown} value
+ */
+function string(value) {
+  return typeof value === "string" && !/\p{Cs}/u.test(value) ? value : malformed();
+}
+
+/** @param {string | undefined} text */
+function unsigned(text) {
+  return text && /^\+?[0-9]+$/.test(text) && BigInt(text) < 1n << 64n ? BigInt(text) : malformed();
+}
+
+/** @param {string | undefined} text */
+function fromBase64(text) {
+  const binary = atob(string(text));
+  if (btoa(binary) !== text) malformed();
+  return Uint8Array.from(binary, (char) => char.charCodeAt(0));
+}
+
+/** @param {Uint8Array} bytes */
+const digestOf = (bytes) => bytesToHex(sha256(bytes));
+
+/**
+ * The JSON text of an envelope's members.
+ *
+ * @param {string} text
+ */
+function splitMembers(text) {
+  JSON.parse(text);
+  /** @type {Record<string, string | undefined>} */
+  const members = {};
+  let [depth, name, start] = [0, "", 1];
+  for (const { 0: token, index } of text.matchAll(TOKEN)) {
+    if (depth === 1 && ":,}".includes(token)) {
+      const piece = text.slice(start, index).trim();
+      start = index + 1;
+      if (token === ":") name = string(JSON.parse(piece));
+      else if (MEMBERS.includes(name)) members[name] = name in members ? malformed() : piece;
+    }
+    depth += Number("{[".includes(token)) - Number("}]".includes(token));
+  }
+  return members;
+}
+
+/**
+ * @param {Uint8Array} payload
+ * @returns {Envelope | { part: string, event: Uint8Array }}
+ */
+function readEnvelope(payload) {
+  const raw = splitMembers(new TextDecoder("utf-8", { fatal: true }).decode(payload));
+  const text = (/** @type {string} */ name) => string(JSON.parse(raw[name] ?? '""'));
+  const isSet = (/** @type {string} */ name) => (raw[name] ?? "null") !== "null";
+  if (CONSTANTS.some((name) => !/^"[^\\]*$/.test(raw[name] ?? '""'))) malformed();
+  const found = Object.fromEntries(STRINGS.filter(isSet).map((name) => [name, text(name)]));
+  const [id, type] = [text("id"), text("type")];
+  const size = isSet("size") ? Number(unsigned(raw.size)) : undefined;
+  if (type === "ai.creto.entry.part.v1") {
+    const [, entry, number] = /^(.*)\.([^.]*)$/s.exec(id) ?? [];
+    return { part: `${entry}.${unsigned(number)}`, event: fromBase64(found.data_base64) };
+  }
+  const attributes = JSON.parse(found.attributes ?? "{}");
+  const isObject = typeof attributes === "object" && attributes && !Array.isArray(attributes);
+  if (type !== "ai.creto.entry.v1" || !isObject) malformed();
+  const pairs = Object.entries(attributes).flat().map(string);
+  const metadata = {
+    id,
+    sender: string(found.sender),
+    datacontenttype: string(found.datacontenttype),
+    subject: found.subject,
+    attributes: pairs.length > 0 ? attributes : undefined,
+  };
+  if (found.hmacsha256 !== undefined) return { ...metadata, hmacsha256: found.hmacsha256 };
+  if (size === undefined || size > MAX_EVENT) malformed();
+  const envelope = { ...metadata, sha256: string(found.sha256), size };
+  if (found.parts !== undefined) {
+    const parts = found.parts.toLowerCase().split(" ");
+    return parts.every((id) => /^[0-9a-f]{64}$/.test(id)) ? { ...envelope, parts } : malformed();
+  }
+  let event;
+  if (found.data_base64 !== undefined) event = fromBase64(found.data_base64);
+  // A JSON event is embedded verbatim, just before the closing brace.
+  else if (JSON_TYPE.test(metadata.datacontenttype)) event = payload.slice(-1 - size, -1);
+  else event = utf8ToBytes(isSet("data") ? text("data") : malformed());
+  return isEventOf(envelope, event) ? { ...envelope, event } : malformed();
+}
+
+/**
+ * @param {Envelope} envelope
+ * @param {Uint8Array} event
+ */
+function isEventOf(envelope, event) {
+  return event.length === envelope.size && digestOf(event) === envelope.sha256;
+}
+
+/**
+ * The envelope of an entry or of a part. Any other payload has none, which includes an envelope
+ * that is malformed or whose event does not match its digest.
+ *
+ * @param {Uint8Array} payload
+ */
+export function decodeEnvelope(payload) {
+  if (!equal(payload.subarray(0, PREFIX.length), PREFIX)) return undefined;
+  try {
+    return readEnvelope(payload);
+  } catch {
+    return undefined;
+  }
+}
+
+/** Turns payloads into entries. */
+export class Entries {
+  /**
+   * The parts that no entry has claimed, oldest first, by their payload ids.
+   *
+   * @type {Map<string, Extracted & { envelope: string }>}
+   */
+  #parts = new Map();
+  #bytes = 0;
+
+  /**
+   * @param {Extracted} payload
+   * @returns {Generator<Entry>}
+   */
+  *add(payload) {
+    const found = decodeEnvelope(payload.data);
+    if (!found) {
+      yield { ...payload, kind: "raw", digest: `sha256:${digestOf(payload.data)}` };
+    } else if ("part" in found) {
+      this.#parts.set(payload.id, { ...payload, data: found.event, envelope: found.part });
+      this.#bytes += found.event.length;
+      yield* this.release(BUFFERED, BUFFERED_PARTS);
+    } else {
+      const { id: envelope, sender, subject, datacontenttype: contentType, attributes } = found;
+      const data = found.parts ? this.#assemble(found, found.parts) : found.event;
+      const entry = { ...payload, envelope, sender, subject, contentType, attributes, data };
+      yield found.hmacsha256 === undefined
+        ? { ...entry, kind: data ? "event" : "incomplete", digest: `sha256:${found.sha256}` }
+        : { ...entry, kind: "withheld", digest: `hmac-sha256:${found.hmacsha256}` };
+    }
+  }
+
+  /**
+   * Yields the oldest unclaimed parts, until the rest is within these limits.
+   *
+   * @returns {Generator<Entry>}
+   */
+  *release(bytes = 0, parts = 0) {
+    for (const [id, part] of this.#parts) {
+      if (this.#bytes <= bytes && this.#parts.size <= parts) return;
+      this.#parts.delete(id);
+      this.#bytes -= part.data.length;
+      yield { ...part, kind: "part", digest: `sha256:${digestOf(part.data)}` };
+    }
+  }
+
+  /**
+   * @param {Envelope} envelope
+   * @param {string[]} ids
+   */
+  #assemble(envelope, ids) {
+    const pieces = [...new Set(ids)].flatMap((id) => this.#parts.get(id) ?? []);
+    if (pieces.length < ids.length) return undefined;
+    const event = concatBytes(...pieces.map(({ data }) => data));
+    if (!isEventOf(envelope, event)) return undefined;
+    for (const id of ids) this.#parts.delete(id);
+    this.#bytes -= event.length;
+    return event;
+  }
+}

@@ -1,0 +1,185 @@
+//! Extracts, in pages. The first page fixes the records and has their receipt; the others hold
+//! frames. The server keeps no state between them, so any server can continue.
+
+use crate::{
+    ApiError, Topics,
+    epochs::own_genesis,
+    openapi::{Binary, Refusal},
+    parameters::{bad, bad_path, bad_query, readable_topic, timestamp},
+    receipts::Form,
+    request::Api,
+    spelling::{EXTRACT, check_spelling},
+};
+use axum::{
+    Extension,
+    extract::{
+        Path, Query, State,
+        rejection::{PathRejection, QueryRejection},
+    },
+    http::{StatusCode, Uri, header},
+    response::{AppendHeaders, IntoResponse, Response},
+};
+use cretoai_client::api::{OutcomeWord, RecordView};
+use cretoai_serve::Caller;
+use cretoai_types::{Genesis, Hash, Sequence, Topic};
+use cretoai_verify::extract::{Cursor, Page, Scope, write_header};
+use serde::Deserialize;
+use std::sync::Arc;
+use utoipa::IntoParams;
+use utoipa_axum::{router::OpenApiRouter, routes};
+
+/// The most records on each side of the period's end that are searched for a payload.
+const SEARCHED: usize = 4_096;
+
+/// The paths with their documents.
+pub(crate) fn documented() -> OpenApiRouter<Arc<Api>> {
+    OpenApiRouter::new().routes(routes!(extract))
+}
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct ExtractQuery {
+    /// The start of the period, inclusive: Unix milliseconds or RFC 3339. The default is the start
+    /// of the chain.
+    #[param(value_type = Option<u64>, minimum = 0)]
+    since: Option<String>,
+    /// Its end, exclusive. Without one, the extract ends with the newest payload.
+    #[param(value_type = Option<u64>, minimum = 0)]
+    until: Option<String>,
+    /// `short` leaves out the epoch chain. The default is `long`.
+    #[param(pattern = "^(long|short)$")]
+    form: Option<String>,
+    /// `X-Creto-Cursor` of the previous page. The other parameters must stay the same.
+    #[param(pattern = "^[0-9]+[.][0-9]+[.][0-9]+$")]
+    cursor: Option<String>,
+}
+
+/// Returns one page of an extract: the file that proves all payloads of a topic in a period.
+///
+/// Repeat the request with `cursor` while the response has `X-Creto-Cursor`, and concatenate the
+/// bodies. The file shows the ids and topic names of other payloads, so a gateway requires the role
+/// `extract`.
+#[utoipa::path(
+    get,
+    path = "/v1/extracts/{topic}",
+    tag = "entries",
+    params(
+        ("topic" = String, Path, min_length = 1, max_length = 64, example = "audit",
+            description = "The topic"),
+        ExtractQuery,
+    ),
+    responses(
+        (status = 200, description = "The next bytes of the file",
+            body = inline(Binary), content_type = "application/octet-stream",
+            headers(("X-Creto-Cursor" = String))),
+        Refusal<400>, Refusal<404>, Refusal<500>, Refusal<503>,
+    )
+)]
+async fn extract(
+    State(api): State<Arc<Api>>,
+    uri: Uri,
+    topic: Result<Path<String>, PathRejection>,
+    query: Result<Query<ExtractQuery>, QueryRejection>,
+    caller: Option<Extension<Caller>>,
+    topics: Option<Extension<Topics>>,
+) -> Result<Response, ApiError> {
+    let (Path(name), Query(query)) = (topic.map_err(bad_path)?, query.map_err(bad_query)?);
+    check_spelling(&uri, EXTRACT)?;
+    let topic = readable_topic(Some(&name), topics.as_deref())?;
+    let topic = topic.ok_or_else(|| bad("topic", &name, "a topic"))?;
+    let since = time("since", query.since.as_deref())?;
+    let until_ms = time("until", query.until.as_deref())?;
+    let form = Form::parse(query.form.as_deref())?;
+    let page = match &query.cursor {
+        Some(text) => {
+            let cursor = text.parse().map_err(|_| bad("cursor", text, "an X-Creto-Cursor"))?;
+            let scope = Scope { topic, since_ms: since.unwrap_or(0), until_ms };
+            api.ledger.extract_page(scope, cursor).await?
+        }
+        None => first_page(&api, topic, since, until_ms, form).await?,
+    };
+    let cursor = AppendHeaders(page.next.map(|next| (Cursor::HEADER, next.to_string())));
+    let kind = [(header::CONTENT_TYPE, "application/octet-stream")];
+    Ok((kind, cursor, api.held(caller, page.bytes)?).into_response())
+}
+
+fn time(field: &'static str, text: Option<&str>) -> Result<Option<u64>, ApiError> {
+    let wanted = "Unix milliseconds or an RFC 3339 time with a zone";
+    text.map(|text| timestamp(text).map_err(|_| bad(field, text, wanted))).transpose()
+}
+
+/// The server's chain and those that it continues, newest first, as far as it has them.
+async fn lineage(api: &Api) -> Result<Vec<Genesis>, ApiError> {
+    let mut chains = vec![own_genesis(api)?];
+    while let Some(id) = chains.last().and_then(|it| it.origin.as_ref()).map(|it| it.chain_id) {
+        let Some(older) = api.ledger.older_genesis(id).await? else { break };
+        chains.push(older.genesis);
+    }
+    Ok(chains)
+}
+
+async fn first_page(
+    api: &Api,
+    topic: Topic,
+    since: Option<u64>,
+    until: Option<u64>,
+    form: Form,
+) -> Result<Page, ApiError> {
+    let (chains, kept) = (lineage(api).await?, api.ledger.first()?);
+    // Only the first record of a chain proves by itself that no earlier one is in the period.
+    let opened = chains.iter().find(|genesis| genesis.opening().next() == kept);
+    let earliest = opened.map(|it| it.origin.as_ref().map_or(0, |it| it.time_ms.saturating_add(1)));
+    let since_ms = since.or(earliest).unwrap_or(0);
+    if let Some(until) = until.filter(|until| *until <= since_ms) {
+        return Err(bad("until", &until.to_string(), &format!("a time after {since_ms}")));
+    }
+    let start = if since_ms == 0 { kept } else { api.ledger.first_since(kept, since_ms).await? };
+    if start <= kept && earliest.is_none_or(|earliest| since_ms < earliest) {
+        return Err(ApiError::pruned("since", kept).fix(
+            "an extract needs its period and the record before it; choose a later start, or make \
+             it from a backup",
+        ));
+    }
+    let first = Sequence(start.0.saturating_sub(1)).max(kept);
+    let newest = *api.ledger.newest()?.borrow();
+    let newest = newest.ok_or_else(|| ApiError::not_ready("this server is stopping"))?;
+    let end = match until {
+        Some(until) => api.ledger.first_since(start, until).await?,
+        None => newest.next(),
+    };
+    let (record, id) = last_record(api, start, end).await?;
+    let receipt = form.apply(api, *api.ledger.receipt(id).await?).await?;
+    if receipt.sequence.0 != record.sequence || chains.iter().all(|it| it.opening() >= first) {
+        return Err(ApiError::not_ready("this server cannot prove all records of the period yet"));
+    }
+    let until_ms = until.filter(|until| *until <= record.time_ms);
+    let older = chains.iter().skip_while(|it| it.chain_id() != receipt.chain_id).skip(1);
+    let (scope, mut bytes) = (Scope { topic, since_ms, until_ms }, Vec::new());
+    write_header(&mut bytes, &scope, &receipt, &older.collect::<Vec<_>>())
+        .map_err(|error| ApiError::internal(format!("the extract: {error}")))?;
+    Ok(Page { bytes, next: Some(Cursor { sequence: first, frames: 0, last: receipt.sequence }) })
+}
+
+/// The record that ends the extract, and a payload whose receipt is from it: the first such record
+/// from `end` on or, on a quiet chain, the newest one from `start` on.
+async fn last_record(
+    api: &Api,
+    start: Sequence,
+    end: Sequence,
+) -> Result<(RecordView, Hash), ApiError> {
+    let (later, earlier) = ((end.0..).take(SEARCHED), (start.0..end.0).rev().take(SEARCHED));
+    for sequences in [later.collect::<Vec<_>>(), earlier.collect()] {
+        for sequence in sequences {
+            let mut page = api.ledger.records(Sequence(sequence), 1, None).await?;
+            let Some(record) = page.records.pop() else { break };
+            let executed = record.payloads.iter().find(|it| it.outcome == OutcomeWord::Executed);
+            if let Some(id) = executed.and_then(|payload| payload.id.parse().ok()) {
+                return Ok((record, id));
+            }
+        }
+    }
+    let detail = "the chain has no payload in or after the period, so nothing proves it yet";
+    Err(ApiError::new(StatusCode::NOT_FOUND, "period_not_reached", detail)
+        .field("since")
+        .fix("submit any payload, and repeat the request"))
+}

@@ -1,0 +1,206 @@
+//! Makes an extract from a stream of records, in the memory of one record.
+//!
+//! The receipt precedes the records in the file, but is known last, so the records go through a
+//! spool. Nothing is verified here.
+
+use super::format::{Content, RecordHead, Scope, frame, write_header};
+use cretoai_types::{
+    CheckpointCertificate, Domain, Epoch, EpochStep, Genesis, Hash, MAX_RECEIPT, MerklePath,
+    Outcome, OutcomeLeaf, Payload, Receipt, ReceiptProof, Record, RecordLink,
+};
+use std::io::{self, BufWriter, ErrorKind, Read, Seek, Write};
+
+/// What [`Writer::finish`] wrote.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Written {
+    /// The scope. It has no end if no certified payload is at or after the requested one.
+    pub scope: Scope,
+    /// The chain whose genesis verifies the file: that of its last record.
+    pub chain_id: Hash,
+}
+
+/// The record whose payloads are being added.
+struct Open {
+    domain: Domain,
+    head: RecordHead,
+    link: RecordLink,
+    first: Option<OutcomeLeaf>,
+    hashes: Vec<Hash>,
+    frames: Vec<u8>,
+}
+
+/// A record that can end the extract, and its receipt without the certificate.
+struct End {
+    domain: Domain,
+    head: RecordHead,
+    link: RecordLink,
+    leaf: OutcomeLeaf,
+    path: MerklePath,
+    following: Vec<RecordLink>,
+    /// The length of the spool after the record.
+    length: u64,
+}
+
+/// Writes an extract. Feed it consecutive records from any one before the period, or from the first
+/// record of the oldest chain.
+pub struct Writer<'a, S: Write> {
+    scope: Scope,
+    chains: &'a [(&'a Genesis, &'a [EpochStep])],
+    spool: BufWriter<S>,
+    length: u64,
+    /// The frames of the latest record before the period, until the period starts.
+    before: Vec<u8>,
+    open: Option<Open>,
+    pending: Option<End>,
+    certified: Option<(End, CheckpointCertificate)>,
+}
+
+impl<'a, S: Read + Write + Seek> Writer<'a, S> {
+    /// `chains` has the genesis and the epochs of each chain, oldest first. `spool` is an empty
+    /// temporary file.
+    pub fn new(scope: Scope, chains: &'a [(&'a Genesis, &'a [EpochStep])], spool: S) -> Self {
+        let (spool, before) = (BufWriter::new(spool), Vec::new());
+        Self { scope, chains, spool, length: 0, before, open: None, pending: None, certified: None }
+    }
+
+    /// Starts the next record.
+    ///
+    /// # Errors
+    /// The spool's.
+    pub fn record(&mut self, domain: Domain, record: &Record) -> io::Result<()> {
+        self.close()?;
+        let (link, proposal) = (record.link(&domain), record.proposal.clone());
+        let head = RecordHead { epoch: domain.epoch, proposal, vertices: link.vertices, leaves: 0 };
+        let (hashes, frames) = (Vec::new(), Vec::new());
+        self.open = Some(Open { domain, head, link, first: None, hashes, frames });
+        Ok(())
+    }
+
+    /// Adds the next payload of the record, in the order of execution.
+    ///
+    /// # Errors
+    /// No record was started.
+    pub fn payload(&mut self, id: Hash, payload: &Payload, outcome: Outcome) -> io::Result<()> {
+        let open = self.open.as_mut().ok_or_else(|| invalid("a payload precedes its record"))?;
+        let (index, topic) = (open.head.leaves, payload.topic.clone());
+        let leaf = OutcomeLeaf { index, topic, payload: id, outcome };
+        let is_selected = self.scope.selects(&leaf, open.head.proposal.time_ms);
+        let content = is_selected.then(|| Content::from(payload.clone()));
+        open.frames.extend(frame(&(&leaf, content)));
+        open.head.leaves += 1;
+        open.hashes.push(leaf.hash());
+        open.first.get_or_insert(leaf);
+        Ok(())
+    }
+
+    /// Adds the certificate of the latest record, after its payloads.
+    ///
+    /// # Errors
+    /// The spool's.
+    pub fn certificate(&mut self, certificate: &CheckpointCertificate) -> io::Result<()> {
+        self.close()?;
+        self.certify(certificate);
+        Ok(())
+    }
+
+    /// Whether the period is closed, so that further records change nothing.
+    pub fn is_complete(&self) -> bool {
+        self.certified.as_ref().is_some_and(|(end, _)| self.is_past_period(end))
+    }
+
+    fn is_past_period(&self, end: &End) -> bool {
+        self.scope.until_ms.is_some_and(|until| until <= end.head.proposal.time_ms)
+    }
+
+    fn certify(&mut self, certificate: &CheckpointCertificate) {
+        let is_covered = |end: &mut End| {
+            let last = end.head.proposal.sequence.0.saturating_add(end.following.len() as u64);
+            (certificate.state.epoch, certificate.state.sequence.0) == (end.domain.epoch, last)
+        };
+        if let Some(end) = self.pending.take_if(is_covered) {
+            self.certified = Some((end, certificate.clone()));
+        }
+    }
+
+    /// The certificate that ends an epoch or a chain with this hash. A stream may leave it out.
+    fn boundary(&self, epoch: Epoch, chain_hash: Hash) -> Option<&'a CheckpointCertificate> {
+        let chains = self.chains;
+        let origins = chains.iter().filter_map(|(genesis, _)| genesis.origin.as_ref());
+        let steps = chains.iter().filter_map(|(_, steps)| steps.get(epoch.0 as usize));
+        let mut ends = origins.map(|it| &it.checkpoint).chain(steps.map(|it| &it.certificate));
+        ends.find(|end| end.state.chain_hash == chain_hash)
+    }
+
+    fn close(&mut self) -> io::Result<()> {
+        let Some(Open { domain, head, link, first, hashes, frames }) = self.open.take() else {
+            return Ok(());
+        };
+        if self.is_complete() {
+            return Ok(());
+        }
+        let chain_hash = link.chain_hash(head.proposal.prev, head.proposal.sequence);
+        let bytes = [frame(&head), frames].concat();
+        if head.proposal.time_ms < self.scope.since_ms {
+            self.before = bytes;
+            return Ok(());
+        }
+        let is_closed = self.pending.as_ref().is_some_and(|end| self.is_past_period(end));
+        if !is_closed {
+            for bytes in [std::mem::take(&mut self.before), bytes] {
+                self.spool.write_all(&bytes)?;
+                self.length += bytes.len() as u64;
+            }
+        }
+        if let Some((leaf, path)) = first.filter(|_| !is_closed).zip(MerklePath::of(&hashes, 0)) {
+            let (following, length) = (Vec::new(), self.length);
+            self.pending = Some(End { domain, head, link, leaf, path, following, length });
+        } else if let Some(end) = &mut self.pending {
+            end.following.push(link);
+        }
+        if let Some(certificate) = self.boundary(domain.epoch, chain_hash) {
+            self.certify(certificate);
+        }
+        Ok(())
+    }
+
+    /// Writes the file, which ends with a certified record. A `short` one leaves out the epochs.
+    ///
+    /// # Errors
+    /// No certified payload is in or after the period, or an I/O error.
+    pub fn finish(mut self, short: bool, out: &mut impl Write) -> io::Result<Written> {
+        self.close()?;
+        let until_ms = self.scope.until_ms.filter(|_| self.is_complete());
+        let (end, certificate) = self.certified.ok_or_else(|| {
+            invalid("no certified payload is in or after the period, so nothing proves it yet")
+        })?;
+        let Domain { chain_id, epoch } = end.domain;
+        let mut chains = self.chains.iter().rev().skip_while(|it| it.0.chain_id() != chain_id);
+        let steps = chains.next().and_then(|(_, steps)| steps.get(..epoch.0 as usize));
+        let steps = steps.ok_or_else(|| invalid("the last record's epochs are missing"))?;
+        let receipt = Receipt {
+            chain_id,
+            epochs: if short { Vec::new() } else { steps.to_vec() },
+            sequence: end.head.proposal.sequence,
+            leaf: end.leaf,
+            path: end.path,
+            previous: end.head.proposal.prev,
+            record: end.link,
+            following: end.following,
+            proof: ReceiptProof::Checkpoint(certificate),
+        };
+        if receipt.encode().len() > MAX_RECEIPT {
+            return Err(invalid("the chain has too many epochs for a long extract; use --short"));
+        }
+        let scope = Scope { until_ms, ..self.scope };
+        let older: Vec<&Genesis> = chains.map(|(genesis, _)| *genesis).collect();
+        write_header(out, &scope, &receipt, &older)?;
+        let mut spool = self.spool.into_inner().map_err(io::IntoInnerError::into_error)?;
+        spool.rewind()?;
+        io::copy(&mut spool.take(end.length), out)?;
+        Ok(Written { scope, chain_id })
+    }
+}
+
+fn invalid(why: &str) -> io::Error {
+    io::Error::new(ErrorKind::InvalidInput, why)
+}

@@ -1,0 +1,43 @@
+//! The parts of an extract that come from nodes: its pages, and the geneses of older chains.
+
+use super::backend::{NEXT, QuorumBackend, READ};
+use cretoai_client::{Answer, agree, encoded};
+use cretoai_http_api::ApiError;
+use cretoai_types::{Hash, SignedGenesis};
+use cretoai_verify::{
+    extract::{Cursor, Page, Scope},
+    verify_genesis,
+};
+
+impl QuorumBackend {
+    /// A page that `w` nodes return identically.
+    pub(super) async fn agreed_page(&self, scope: Scope, cursor: Cursor) -> Result<Page, ApiError> {
+        self.ready()?;
+        if cursor.last.0 > self.chain.sequence() {
+            return Err(ApiError::unknown_record(cursor.last));
+        }
+        let (topic, since) = (encoded(scope.topic.as_str()), scope.since_ms);
+        let until = scope.until_ms.map_or_else(String::new, |until| format!("&until={until}"));
+        let path = format!("/v1/extracts/{topic}?cursor={cursor}&since={since}{until}");
+        let parse = |response: Answer| {
+            let next = response.header(Cursor::HEADER).map(str::parse).transpose().ok()?;
+            Some(Page { bytes: response.octets().ok()?.into(), next })
+        };
+        self.read_with(&path, parse, |page, _| Some(page)).await
+    }
+
+    /// The genesis of an older chain. Its hash is the chain id, so one node suffices.
+    pub(super) async fn find_genesis(&self, chain_id: Hash) -> Option<SignedGenesis> {
+        self.chain.genesis.origin.as_ref()?;
+        let (nodes, path) = (self.nodes(), &format!("/v1/genesis?chain={chain_id}"));
+        let ask = |nth: usize| {
+            let node = nodes.get(nth);
+            async move {
+                let body = node?.server.get(path, READ).await.ok()?.octets().ok()?;
+                let signed = tokio::task::spawn_blocking(move || verify_genesis(&body)).await;
+                signed.ok()?.ok().filter(|signed| signed.genesis.chain_id() == chain_id)
+            }
+        };
+        agree(1, nodes.len(), NEXT, ask).await.ok()
+    }
+}
