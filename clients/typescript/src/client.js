@@ -21,6 +21,7 @@ import {
   text,
 } from "./arguments.js";
 import { events, json, octets, payloadStatus } from "./bodies.js";
+import { Coalescer } from "./coalescing.js";
 import { PAUSE, Rotation, bearer, parseServer } from "./servers.js";
 import {
   Refused,
@@ -42,6 +43,7 @@ export { Refused, UnexpectedResponse, Unreachable } from "./transport.js";
 
 /** @import { components } from "./api.js" */
 /** @import { Parser } from "./bodies.js" */
+/** @import { Payload, Reply } from "./coalescing.js" */
 /** @import { Server } from "./servers.js" */
 /** @typedef {components["schemas"]["PayloadStatus"]} PayloadStatus */
 /** @typedef {components["schemas"]["BatchedPayload"]} BatchedPayload */
@@ -100,6 +102,7 @@ export class OtherHistory extends Error {
  *   method?: string,
  *   headers?: Record<string, string>,
  *   body?: Uint8Array<ArrayBuffer>,
+ *   payload?: Payload,
  * }} Call
  */
 
@@ -119,6 +122,7 @@ export class Client {
   #servers;
   #token;
   #fetch;
+  #coalescer;
   #first = 0;
 
   /**
@@ -126,11 +130,13 @@ export class Client {
    * @param {{
    *   token?: string | (() => string | Promise<string>),
    *   fetch?: (url: URL, request: RequestInit) => Promise<Response>,
+   *   coalesce?: boolean,
    * }} [options] A `token` function is called for each request. `fetch` replaces the default one,
-   *   for example to present a client certificate.
+   *   for example to present a client certificate. Concurrent `submit` calls share batch requests,
+   *   unless `coalesce` is false.
    */
   constructor(servers, options) {
-    const { token, fetch = defaultFetch } = checkedOptions(options);
+    const { token, fetch = defaultFetch, coalesce = true } = checkedOptions(options);
     this.#servers = [servers].flat().map(parseServer);
     if (!this.#servers.length) {
       throw new TypeError("name at least one server, such as http://prod-api:8080");
@@ -141,6 +147,7 @@ export class Client {
     }
     this.#token = token;
     this.#fetch = fetch;
+    this.#coalescer = coalesce ? new Coalescer() : undefined;
   }
 
   /**
@@ -162,12 +169,14 @@ export class Client {
     const key = idempotencyKey ?? randomKey();
     /** @type {Record<string, string>} */
     const headers = { "Content-Type": "application/octet-stream", "Idempotency-Key": key };
+    const body = payloadBytes(data);
+    const payload = { data: body, topic, idempotencyKey: key, validUntil: 0 };
     const stamp = () => {
-      const until = validUntil ?? Date.now() + VALID;
-      headers["Valid-Until"] = String(until);
-      return until;
+      payload.validUntil = validUntil ?? Date.now() + VALID;
+      headers["Valid-Until"] = String(payload.validUntil);
+      return payload.validUntil;
     };
-    const request = { method: "POST", headers, body: payloadBytes(data), signal: options?.signal };
+    const request = { method: "POST", headers, body, payload, signal: options?.signal };
     const call = { path: "/v1/payloads", query: { wait: WAIT, topic }, ...request };
     const restamp = validUntil === undefined ? stamp : undefined;
     try {
@@ -443,13 +452,14 @@ export class Client {
       const { server } = rotation;
       // The last record comes once more, to be compared.
       const query = { from: last?.sequence === next - 1 ? next - 1 : next, topic };
-      const send = await this.#prepare(server, { path: "/v1/stream", query, signal });
+      const authorization = await this.#authorization(server, signal);
       const watchdog = new Watchdog(signal);
       let [opened, backoff] = [false, 0];
       /** @type {unknown} */
       let cause;
       try {
-        const response = await send(watchdog, ANSWER);
+        const call = { path: "/v1/stream", query };
+        const response = await this.#open(server, authorization, call, watchdog, ANSWER);
         backoff = retryAfter(response);
         if (!response.ok) throw refusal(response, await readAll(response, watchdog));
         if (mediaType(response) !== "text/event-stream") throw unexpected(server.base, response);
@@ -525,25 +535,66 @@ export class Client {
   }
 
   /**
-   * Gets the token for one attempt, and returns the function that makes it. An error of the token
-   * function is thus not taken for one of the network.
+   * The header for one attempt. It is obtained first, so that an error of the token function is not
+   * taken for one of the network.
    *
    * @param {Server} server
-   * @param {Call} call
+   * @param {AbortSignal} [signal]
    */
-  async #prepare(server, { path, query, method, headers, body, signal }) {
+  async #authorization(server, signal) {
     signal?.throwIfAborted();
     const token = typeof this.#token === "function" ? this.#token() : this.#token;
-    const authorization = bearer(await abortable(token, signal)) ?? server.basic;
+    return bearer(await abortable(token, signal)) ?? server.basic;
+  }
+
+  /**
+   * Sends a request, and returns as soon as the headers of the response are there.
+   *
+   * @param {Server} server
+   * @param {string | undefined} authorization
+   * @param {Call} call
+   * @param {Watchdog} watchdog
+   * @param {number} limit
+   */
+  #open(server, authorization, { path, query, method, headers, body }, watchdog, limit) {
     if (authorization) headers = { ...headers, Authorization: authorization };
     const url = new URL(server.base + path);
     for (const [name, value] of Object.entries(query)) {
       if (value !== undefined && value !== null) url.searchParams.set(name, String(value));
     }
-    return (/** @type {Watchdog} */ watchdog, /** @type {number} */ limit) => {
-      watchdog.allow(limit + (body?.length ?? 0) / SLOW);
-      return exchange(this.#fetch, url, { method, headers, body, signal: watchdog.signal });
+    watchdog.allow(limit + (body?.length ?? 0) / SLOW);
+    return exchange(this.#fetch, url, { method, headers, body, signal: watchdog.signal });
+  }
+
+  /**
+   * Makes one attempt. That of a single payload may go in a batch.
+   *
+   * @param {Server} server
+   * @param {string | undefined} authorization
+   * @param {Call} call
+   * @param {number} limit
+   * @returns {Promise<Reply>}
+   */
+  #attempt(server, authorization, call, limit) {
+    const send = async (/** @type {Call} */ request) => {
+      const watchdog = new Watchdog(request.signal);
+      try {
+        const response = await this.#open(server, authorization, request, watchdog, limit);
+        return { response, body: await readAll(response, watchdog) };
+      } finally {
+        watchdog.close();
+      }
     };
+    if (!this.#coalescer || !call.payload) return send(call);
+    const batch = { path: "/v1/payloads:batch", query: { wait: WAIT }, method: "POST" };
+    const headers = { "Content-Type": "application/json" };
+    return this.#coalescer.submit(
+      `${server.base} ${limit} ${authorization}`,
+      call.payload,
+      () => send(call),
+      (body, signal) => send({ ...batch, headers, body, signal }),
+      call.signal,
+    );
   }
 
   /**
@@ -567,12 +618,11 @@ export class Client {
     let pending, failure;
     for (let tries = 1; ; tries += 1) {
       const { server } = rotation;
-      const send = await this.#prepare(server, call);
-      const watchdog = new Watchdog(call.signal);
+      const authorization = await this.#authorization(server, call.signal);
+      const limit = tries > count ? ANSWER : FIRST_ANSWER;
       let [backoff, limited] = [0, false];
       try {
-        const response = await send(watchdog, tries > count ? ANSWER : FIRST_ANSWER);
-        const body = await readAll(response, watchdog);
+        const { response, body } = await this.#attempt(server, authorization, call, limit);
         backoff = retryAfter(response);
         if (!response.ok) throw refusal(response, body);
         const result = parse(body, mediaType(response));
@@ -592,8 +642,6 @@ export class Client {
         } else if (!(failure instanceof Refused)) {
           failure = new Unreachable(`no server of ${rotation} responds`, { cause: error });
         }
-      } finally {
-        watchdog.close();
       }
       if (!limited) [end, restamp] = [restamped, undefined];
       const [delay, now] = [rotation.advance(backoff), Date.now()];

@@ -47,7 +47,7 @@ export function isPassing({ status }) {
   return status === 408 || status === 429 || status >= 500;
 }
 
-/** @param {Response} response */
+/** @param {Pick<Response, "headers">} response */
 export function mediaType(response) {
   return (response.headers.get("content-type") ?? "").replace(/;.*/, "").trim().toLowerCase();
 }
@@ -55,7 +55,7 @@ export function mediaType(response) {
 /**
  * The milliseconds that `Retry-After` asks for, or 0.
  *
- * @param {Response} response
+ * @param {Pick<Response, "headers">} response
  */
 export function retryAfter(response) {
   const text = response.headers.get("retry-after") ?? "";
@@ -66,7 +66,7 @@ export function retryAfter(response) {
 /**
  * The error in a response. A proxy may have sent something else than a problem document.
  *
- * @param {Response} response
+ * @param {Pick<Response, "status">} response
  * @param {Uint8Array} body
  */
 export function refusal({ status }, body) {
@@ -84,7 +84,7 @@ export function refusal({ status }, body) {
  * The error for a successful response that the ledger would not send.
  *
  * @param {string} server
- * @param {Response} response
+ * @param {Pick<Response, "headers" | "redirected" | "url">} response
  */
 export function unexpected(server, response) {
   const from = response.redirected ? `${server}, redirected to ${redacted(response.url)},` : server;

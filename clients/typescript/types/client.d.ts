@@ -10,12 +10,15 @@ export class Client {
      * @param {{
      *   token?: string | (() => string | Promise<string>),
      *   fetch?: (url: URL, request: RequestInit) => Promise<Response>,
+     *   coalesce?: boolean,
      * }} [options] A `token` function is called for each request. `fetch` replaces the default one,
-     *   for example to present a client certificate.
+     *   for example to present a client certificate. Concurrent `submit` calls share batch requests,
+     *   unless `coalesce` is false.
      */
     constructor(servers: string | URL | (string | URL)[], options?: {
         token?: string | (() => string | Promise<string>);
         fetch?: (url: URL, request: RequestInit) => Promise<Response>;
+        coalesce?: boolean;
     });
     /**
      * Submits a payload until it is final, or until it can no longer execute.
@@ -170,6 +173,7 @@ export type Call = Abortable & {
     method?: string;
     headers?: Record<string, string>;
     body?: Uint8Array<ArrayBuffer>;
+    payload?: Payload;
 };
 export type PayloadStatus = components["schemas"]["PayloadStatus"];
 export type BatchedPayload = components["schemas"]["BatchedPayload"];
@@ -189,5 +193,6 @@ export type SubmitOptions = Abortable & {
     idempotencyKey?: string | null;
     validUntil?: number | null;
 };
+import type { Payload } from "./coalescing.js";
 import type { components } from "./api.js";
 export { Refused, UnexpectedResponse, Unreachable } from "./transport.js";

@@ -12,28 +12,28 @@ export function redacted(url: string): string;
 export function isPassing({ status }: {
     status: number;
 }): boolean;
-/** @param {Response} response */
-export function mediaType(response: Response): string;
+/** @param {Pick<Response, "headers">} response */
+export function mediaType(response: Pick<Response, "headers">): string;
 /**
  * The milliseconds that `Retry-After` asks for, or 0.
  *
- * @param {Response} response
+ * @param {Pick<Response, "headers">} response
  */
-export function retryAfter(response: Response): number;
+export function retryAfter(response: Pick<Response, "headers">): number;
 /**
  * The error in a response. A proxy may have sent something else than a problem document.
  *
- * @param {Response} response
+ * @param {Pick<Response, "status">} response
  * @param {Uint8Array} body
  */
-export function refusal({ status }: Response, body: Uint8Array): Refused;
+export function refusal({ status }: Pick<Response, "status">, body: Uint8Array): Refused;
 /**
  * The error for a successful response that the ledger would not send.
  *
  * @param {string} server
- * @param {Response} response
+ * @param {Pick<Response, "headers" | "redirected" | "url">} response
  */
-export function unexpected(server: string, response: Response): UnexpectedResponse;
+export function unexpected(server: string, response: Pick<Response, "headers" | "redirected" | "url">): UnexpectedResponse;
 /**
  * Waits for a promise, or rejects as soon as the signal aborts.
  *

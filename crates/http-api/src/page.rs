@@ -31,6 +31,7 @@ const FILES: [(&str, &str, &str); 27] = [
     ("/page/bodies.js", SCRIPT, include_str!("../../../clients/typescript/src/bodies.js")),
     ("/page/servers.js", SCRIPT, include_str!("../../../clients/typescript/src/servers.js")),
     ("/page/transport.js", SCRIPT, include_str!("../../../clients/typescript/src/transport.js")),
+    ("/page/coalescing.js", SCRIPT, include_str!("../../../clients/typescript/src/coalescing.js")),
     ("/page/client.js", SCRIPT, include_str!("../../../clients/typescript/src/client.js")),
     ("/page/receipt.js", SCRIPT, include_str!("../../../clients/typescript/src/receipt.js")),
     (

@@ -1,9 +1,11 @@
-"""The HTTP API for asyncio. Cancelling a task ends its request or stream at once."""
+"""The HTTP API for asyncio. Cancelling a task ends its call or stream at once."""
 
 import asyncio
 import inspect
+import time
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable
 from contextlib import suppress
+from functools import partial
 from types import TracebackType
 from typing import Self, TypeVar, cast
 from uuid import UUID
@@ -12,6 +14,7 @@ import httpx
 
 from ._arguments import authorization
 from ._calls import PAYLOAD_STATUS, Call, Calls, Follower, Outcome, Request
+from ._coalescing import Batch, Coalescer
 from ._connections import Verify, settings
 from ._responses import document, evidence_bytes, octets
 from .api import (
@@ -37,9 +40,12 @@ class AsyncClient(Calls):
         *servers: str,
         token: str | Callable[[], str | Awaitable[str]] | None = None,
         verify: Verify = None,
+        coalesce: bool = True,
     ) -> None:
         super().__init__(servers)
         self._token = token
+        self._coalescer = Coalescer(coalesce)
+        self._batches: set[asyncio.Task[Outcome]] = set()
         self.http = httpx.AsyncClient(**settings(self.servers, token, verify))
 
     async def __aenter__(self) -> Self:
@@ -52,6 +58,9 @@ class AsyncClient(Calls):
 
     async def aclose(self) -> None:
         """Closes all connections."""
+        for task in self._batches:
+            task.cancel()
+        await asyncio.gather(*self._batches, return_exceptions=True)
         await self.http.aclose()
 
     async def submit(
@@ -177,7 +186,31 @@ class AsyncClient(Calls):
                 continue
             headers = step.options["headers"] | await self._authorization()
             options = step.options | {"headers": headers}
-            try:
-                outcome = await self.http.request(step.method, step.url, **options)
-            except httpx.RequestError as error:
-                outcome = error
+            outcome = await self._attempt(Request(step.method, step.url, options))
+
+    async def _attempt(self, request: Request) -> Outcome:
+        with self._coalescer.offer(request) as (reply, opened):
+            if opened is not None:
+                # A task of its own, so that cancelling this call leaves the others alone.
+                task = asyncio.create_task(self._send_batch(opened))
+                self._batches.add(task)
+                task.add_done_callback(partial(self._complete, opened))
+            outcome = None if reply is None else await asyncio.wrap_future(reply)
+            return await self._send(request) if outcome is None else outcome
+
+    async def _send_batch(self, batch: Batch) -> Outcome:
+        await asyncio.sleep(batch.departure - time.monotonic())
+        request = self._coalescer.depart(batch)
+        return None if request is None else await self._send(request)
+
+    def _complete(self, batch: Batch, task: asyncio.Task[Outcome]) -> None:
+        self._batches.discard(task)
+        # Each call then sends its own request, and gets its own exception.
+        has_failed = task.cancelled() or task.exception() is not None
+        self._coalescer.complete(batch, None if has_failed else task.result())
+
+    async def _send(self, request: Request) -> Outcome:
+        try:
+            return await self.http.request(request.method, request.url, **request.options)
+        except httpx.RequestError as error:
+            return error

@@ -39,6 +39,7 @@ from ._calls import (
     Outcome,
     Request,
 )
+from ._coalescing import Batch, Coalescer
 from ._connections import Verify, authorities, settings
 from ._responses import (
     OtherHistory,
@@ -102,19 +103,25 @@ class Client(Calls):
     is a PEM file with the trusted CAs, or a TLS context, which may also hold a client certificate.
 
     Threads may share a client. After a fork or unpickling it opens connections of its own.
+    Concurrent `submit` calls share batch requests, unless `coalesce` is false.
     """
 
     def __init__(
-        self, *servers: str, token: str | Callable[[], str] | None = None, verify: Verify = None
+        self,
+        *servers: str,
+        token: str | Callable[[], str] | None = None,
+        verify: Verify = None,
+        coalesce: bool = True,
     ) -> None:
         super().__init__(servers)
-        self._token, self._verify = token, verify
+        self._token, self._verify, self._coalesce = token, verify, coalesce
         self._connect()
 
     def _connect(self) -> None:
         self.http = httpx.Client(**settings(self.servers, self._token, self._verify))
         self._closed = threading.Event()
         self._streams: set[httpx.Response] = set()
+        self._coalescer = Coalescer(self._coalesce)
         self._pid = os.getpid()
 
     def _session(self) -> httpx.Client:
@@ -128,7 +135,10 @@ class Client(Calls):
     def __reduce__(self) -> tuple[Any, ...]:
         if isinstance(self._verify, ssl.SSLContext):
             raise TypeError("an SSLContext cannot be pickled; pass the CA file's path as verify")
-        return partial(type(self), token=self._token, verify=self._verify), tuple(self.servers)
+        options: dict[str, Any] = {"token": self._token, "verify": self._verify}
+        # A subclass need not know this argument.
+        options |= {} if self._coalesce else {"coalesce": False}
+        return partial(type(self), **options), tuple(self.servers)
 
     def __enter__(self) -> Self:
         return self
@@ -301,7 +311,30 @@ class Client(Calls):
                 time.sleep(step)
                 continue
             options = step.options | {"headers": step.options["headers"] | self._authorization()}
-            try:
-                outcome = self._session().request(step.method, step.url, **options)
-            except httpx.RequestError as error:
-                outcome = error
+            outcome = self._attempt(Request(step.method, step.url, options))
+
+    def _attempt(self, request: Request) -> Outcome:
+        # After a fork, this also replaces the parent's batches and lock.
+        self._session()
+        coalescer = self._coalescer
+        with coalescer.offer(request) as (reply, opened):
+            if opened is not None:
+                self._send_batch(coalescer, opened)
+            outcome = None if reply is None else reply.result()
+            return self._send(request) if outcome is None else outcome
+
+    def _send_batch(self, coalescer: Coalescer, batch: Batch) -> None:
+        """If this thread is interrupted, the others send their own requests."""
+        outcome: Outcome = None
+        try:
+            time.sleep(max(0.0, batch.departure - time.monotonic()))
+            if request := coalescer.depart(batch):
+                outcome = self._send(request)
+        finally:
+            coalescer.complete(batch, outcome)
+
+    def _send(self, request: Request) -> Outcome:
+        try:
+            return self._session().request(request.method, request.url, **request.options)
+        except httpx.RequestError as error:
+            return error

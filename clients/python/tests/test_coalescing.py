@@ -1,0 +1,177 @@
+"""Concurrent submissions share batch requests, and each keeps its own result."""
+
+import asyncio
+import json
+import os
+import pickle
+import threading
+from base64 import b64decode, b64encode
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextvars import ContextVar
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from typing import Any
+from urllib.parse import parse_qs, urlsplit
+
+import pytest
+from cretoai import AsyncClient, Client, Refused, _coalescing
+
+
+class Handler(BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+    server: "Ledger"
+
+    def do_POST(self) -> None:
+        body, url = self.rfile.read(int(self.headers["Content-Length"])), urlsplit(self.path)
+        if url.path.endswith(":batch"):
+            payloads = json.loads(body)["payloads"]
+            self.server.batches.append((self.headers["Authorization"], payloads))
+            status, document = self.server.batch_status, {}
+            if status == 200:
+                results = map(self.server.result, payloads)
+                document["answers"] = [
+                    {"status": code, "payload" if code < 300 else "problem": one}
+                    for code, one in results
+                ]
+        else:
+            payload = {
+                "data": b64encode(body).decode(),
+                "idempotencyKey": self.headers["Idempotency-Key"],
+                "validUntil": int(self.headers["Valid-Until"]),
+            }
+            topic = {"topic": topic for topic in parse_qs(url.query).get("topic", [])}
+            status, document = self.server.result(payload | topic)
+        content = json.dumps(document).encode()
+        self.send_response(status)
+        self.send_header("Content-Length", str(len(content)))
+        self.end_headers()
+        self.wfile.write(content)
+
+
+class Ledger(ThreadingHTTPServer):
+    """A server whose result for a payload depends on its data."""
+
+    request_queue_size = 128
+    batch_status = 200
+
+    def __init__(self) -> None:
+        super().__init__(("127.0.0.1", 0), Handler)
+        self.url = f"http://127.0.0.1:{self.server_port}"
+        self.batches: list[tuple[str | None, list[Any]]] = []
+        self.seen: dict[bytes, list[Any]] = {}
+        self.stuck, self.release = threading.Event(), threading.Event()
+
+    def result(self, payload: Any) -> tuple[int, Any]:
+        data = b64decode(payload["data"])
+        self.seen.setdefault(data, []).append(payload)
+        if data == b"stuck":
+            self.stuck.set()
+            self.release.wait(20)
+        if data in (b"", b"forbidden"):
+            return 403 if data else 400, {"code": data.decode() or "empty", "detail": "no"}
+        if data == b"pending" and len(self.seen[data]) == 1:
+            return 202, payload | {"status": "pending"}
+        return 200, payload | {"status": "final"}
+
+
+@pytest.fixture
+def ledger(monkeypatch: pytest.MonkeyPatch) -> Iterator[Ledger]:
+    # Long enough for all calls of a test to begin on a busy machine.
+    monkeypatch.setattr(_coalescing, "LINGER", 0.2)
+    monkeypatch.setattr(_coalescing, "MAX_LINGER", 0.2)
+    with Ledger() as server:
+        threading.Thread(target=server.serve_forever, args=[0.01], daemon=True).start()
+        yield server
+        server.release.set()
+        server.shutdown()
+
+
+def submit_all(url: str, data: list[bytes], **options: Any) -> list[Any]:
+    async def main() -> list[Any]:
+        async with AsyncClient(url, **options) as client:
+            calls = [client.submit(one, topic=f"t{n}") for n, one in enumerate(data)]
+            return await asyncio.gather(*calls, return_exceptions=True)
+
+    return asyncio.run(main())
+
+
+def test_equal_calls_share_a_batch_and_stay_separate(ledger: Ledger) -> None:
+    results = submit_all(ledger.url, [b"equal"] * 10)
+    assert [result["topic"] for result in results] == [f"t{n}" for n in range(10)]
+    assert len({result["idempotencyKey"] for result in results}) == 10
+    assert [len(payloads) for _, payloads in ledger.batches] == [9]
+
+
+def test_errors_and_retries_affect_only_their_own_call(ledger: Ledger) -> None:
+    results = submit_all(ledger.url, [b"first", b"forbidden", b"", b"pending", b"last"])
+    words = [one.problem["code"] if isinstance(one, Refused) else one["status"] for one in results]
+    assert words == ["final", "forbidden", "empty", "final", "final"]
+    first, retry = ledger.seen[b"pending"]
+    assert first == retry
+    assert len(ledger.seen[b"last"]) == 1
+
+
+def test_missing_batch_route_falls_back_to_single_requests(ledger: Ledger) -> None:
+    ledger.batch_status = 404
+    assert all(result["status"] == "final" for result in submit_all(ledger.url, [b"a"] * 5))
+    assert len(ledger.batches) == 1
+
+
+def test_coalescing_can_be_turned_off(ledger: Ledger) -> None:
+    assert len(submit_all(ledger.url, [b"a"] * 5, coalesce=False)) == len(ledger.seen[b"a"])
+    copy = pickle.loads(pickle.dumps(Client(ledger.url, coalesce=False)))
+    with ThreadPoolExecutor(5) as pool:
+        list(pool.map(copy.submit, [b"a"] * 5))
+    assert not ledger.batches
+
+
+def test_cancelled_call_is_not_sent_and_its_batch_leaves(ledger: Ledger) -> None:
+    async def main() -> None:
+        async with AsyncClient(ledger.url) as client:
+            data = [b"first", b"cancelled", b"a", b"b"]
+            tasks = [asyncio.create_task(client.submit(one)) for one in data]
+            await asyncio.sleep(0)
+            tasks.pop(1).cancel()
+            await asyncio.gather(*tasks)
+
+    asyncio.run(main())
+    assert set(ledger.seen) == {b"first", b"a", b"b"}
+    assert len(ledger.batches) == 1
+
+
+def test_calls_with_different_tokens_share_no_batch(ledger: Ledger) -> None:
+    tenant: ContextVar[str] = ContextVar("tenant")
+
+    async def main() -> None:
+        async with AsyncClient(ledger.url, token=tenant.get) as client:
+
+            async def submit(name: str) -> None:
+                tenant.set(name)
+                await client.submit(name)
+
+            await asyncio.gather(*map(submit, "ab" * 4))
+
+    asyncio.run(main())
+    sent = {token: {b64decode(one["data"]) for one in batch} for token, batch in ledger.batches}
+    assert sent == {"Bearer a": {b"a"}, "Bearer b": {b"b"}}
+
+
+@pytest.mark.filterwarnings("ignore:.*fork.*:DeprecationWarning")
+def test_threads_and_a_forked_child_pass_a_pending_request(ledger: Ledger) -> None:
+    with Client(ledger.url) as client, ThreadPoolExecutor(9) as pool:
+        stuck = pool.submit(client.submit, b"stuck")
+        assert ledger.stuck.wait(20)
+        calls = [pool.submit(client.submit, f"{n}") for n in range(8)]
+        # The child inherits a lock that nobody will release.
+        with client._coalescer.lock:
+            if not (child := os.fork()):
+                try:
+                    os._exit(client.submit(b"child")["status"] != "final")
+                finally:
+                    os._exit(1)
+        assert [b64decode(call.result()["data"]) for call in calls] == [b"%d" % n for n in range(8)]
+        assert os.waitpid(child, 0)[1] == 0
+        assert ledger.batches
+        assert not stuck.done()
+        ledger.release.set()
+    assert all(len(payloads) == 1 for payloads in ledger.seen.values())
