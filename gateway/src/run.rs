@@ -270,6 +270,7 @@ pub async fn run_until(
     }
     let limits = Limits {
         drain: DRAIN,
+        http2_streams: Limits::HTTP2_STREAMS,
         head: Duration::from_millis(arguments.idle_timeout_ms),
         ipv6_prefix: arguments.ipv6_prefix,
         ..Limits::new(CLIENTS)

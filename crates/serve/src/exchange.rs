@@ -69,6 +69,11 @@ impl Exchange {
         self.begun.fetch_add(1, Ordering::AcqRel);
     }
 
+    /// Counts an HTTP/2 stream as a request at work on its connection.
+    pub(crate) fn begin_stream(&self) {
+        self.begun.fetch_add(1, Ordering::AcqRel);
+    }
+
     /// Notes whether the answer that begins is a stream of events.
     pub(crate) fn answer(&self, streams: bool) {
         self.streams.store(streams, Ordering::Release);

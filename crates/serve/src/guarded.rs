@@ -55,6 +55,7 @@ pub(crate) struct Guarded<S: Socket> {
     /// The refusal that goes out instead of hyper's head.
     instead: Option<Bytes>,
     linger: Option<(Pin<Box<Sleep>>, usize)>,
+    is_http1: bool,
 }
 
 impl<S: Socket> Guarded<S> {
@@ -69,7 +70,14 @@ impl<S: Socket> Guarded<S> {
             clean: Some(0),
             instead: None,
             linger: None,
+            is_http1: true,
         }
+    }
+
+    /// For HTTP/2, which has neither half-closed connections nor heads to replace.
+    pub(crate) const fn multiplexed(mut self) -> Self {
+        self.is_http1 = false;
+        self
     }
 
     /// Gives the reader of a stream more time than the reader of any other answer.
@@ -122,7 +130,7 @@ impl<S: Socket> Guarded<S> {
     /// Whether hyper writes an answer of its own, without a question to the service since the last
     /// answer.
     fn speaks_for_itself(&self) -> bool {
-        self.clean == Some(self.exchange.begun())
+        self.is_http1 && self.clean == Some(self.exchange.begun())
     }
 
     /// Writes `bytes`, or a document in their place.
@@ -161,7 +169,8 @@ impl<S: Socket> AsyncRead for Guarded<S> {
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.inner).poll_read(cx, buffer))?;
-        if buffer.filled().len() == before && self.exchange.half_close(cx.waker()) {
+        if self.is_http1 && buffer.filled().len() == before && self.exchange.half_close(cx.waker())
+        {
             return Poll::Pending;
         }
         Poll::Ready(Ok(()))

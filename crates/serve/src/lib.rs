@@ -1,5 +1,5 @@
-//! HTTP/1.1 served to strangers, with or without TLS, and what their servers need of the system: a
-//! log and open files.
+//! HTTP/1.1 and HTTP/2 for untrusted clients, with or without TLS, and what their servers need of
+//! the system: a log and open files.
 //!
 //! The rule: no caller can keep what others need. The number of connections is bounded, and an
 //! address has at most its share of them. A full port closes the oldest connection without a
@@ -9,9 +9,11 @@
 
 mod body;
 mod budget;
+mod common;
 mod exchange;
 mod files;
 mod guarded;
+mod http2;
 mod limits;
 mod listener;
 pub mod logging;
@@ -20,7 +22,8 @@ mod refusal;
 
 pub use body::{Arriving, Leaving};
 pub use budget::{Budget, Charge};
+pub use common::{PeerCertificate, Watch};
 pub use files::{FilesError, raise_file_limit};
 pub use limits::Limits;
-pub use listener::{BindError, Listener, PeerCertificate, Watch};
+pub use listener::{BindError, Listener};
 pub use places::Caller;

@@ -15,6 +15,9 @@ pub struct Limits {
     pub grace: Duration,
     /// Whether a connection may carry more than one request.
     pub keep_alive: bool,
+    /// Concurrent streams on one HTTP/2 connection; 0 turns HTTP/2 off. Each stream also counts as
+    /// a connection.
+    pub http2_streams: u32,
     /// How long the head of a request may take, and how long a connection may idle.
     pub head: Duration,
     /// How long a connection with TLS may send nothing at all.
@@ -52,6 +55,8 @@ pub struct Limits {
 impl Limits {
     /// The default IPv6 prefix length: a host usually has a whole /64.
     pub const IPV6_PREFIX: u8 = 64;
+    /// The value of [`Self::http2_streams`] for a port that serves clients.
+    pub const HTTP2_STREAMS: u32 = 256;
 
     /// Bounds for this many connections; a quarter of them for one address.
     #[must_use]
@@ -62,6 +67,7 @@ impl Limits {
             ipv6_prefix: Self::IPV6_PREFIX,
             grace: Duration::from_millis(100),
             keep_alive: true,
+            http2_streams: 0,
             // Load balancers use an idle connection again for up to a minute.
             head: Duration::from_secs(75),
             first_byte: Duration::from_secs(1),

@@ -2,8 +2,10 @@
 
 use crate::{
     body::{Arriving, Leaving},
+    common::{PeerCertificate, Watch, closed, is_event_stream, report},
     exchange::{Exchange, SERVED},
     guarded::{Guarded, Socket},
+    http2::{self, Session},
     limits::Limits,
     places::{Handshake, Places, Seat, Taken},
     refusal,
@@ -13,12 +15,11 @@ use http_body::Body;
 use hyper::{
     Request, Response,
     body::Incoming,
-    header::{CONNECTION, CONTENT_TYPE, HeaderValue},
+    header::{CONNECTION, HeaderValue},
     server::conn::http1,
     service::service_fn,
 };
 use hyper_util::rt::{TokioIo, TokioTimer};
-use rustls::pki_types::CertificateDer;
 use socket2::SockRef;
 use std::{convert::Infallible, error::Error, io, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{
@@ -32,8 +33,6 @@ use tokio_rustls::TlsAcceptor;
 
 /// The first byte of a TLS handshake. No request of HTTP begins with it.
 const HANDSHAKE: u8 = 0x16;
-/// The content type of a stream of events.
-const EVENTS: &str = "text/event-stream";
 /// The pause in accepting connections after an error.
 const REST: Duration = Duration::from_millis(20);
 
@@ -45,27 +44,6 @@ pub struct BindError {
     key: &'static str,
     source: io::Error,
 }
-
-/// Counts connections: the open ones, and those that are refused or closed early. Reasons are fixed
-/// words.
-pub trait Watch: Send + Sync + 'static {
-    /// So many connections are open now.
-    fn open(&self, _connections: usize) {}
-
-    /// `reason` is `share`, `busy`, `evicted`, `stalled`, `silent`, `timeout`, or the result of
-    /// [`Self::why`].
-    fn refused(&self, reason: &'static str);
-
-    /// The word for a TLS handshake that failed.
-    fn why(&self, _error: &io::Error) -> &'static str {
-        "handshake"
-    }
-}
-
-/// The certificate, or raw public key, that a caller proved in its TLS handshake. Requests carry it
-/// as an extension.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PeerCertificate(pub CertificateDer<'static>);
 
 /// A bound port that is not served yet.
 pub struct Listener {
@@ -103,7 +81,10 @@ impl Listener {
 
     /// Offers TLS with this configuration, beside plain HTTP.
     #[must_use]
-    pub fn offer_tls(mut self, config: rustls::ServerConfig) -> Self {
+    pub fn offer_tls(mut self, mut config: rustls::ServerConfig) -> Self {
+        if self.limits.http2_streams > 0 {
+            config.alpn_protocols = vec![http2::ALPN.to_vec(), b"http/1.1".to_vec()];
+        }
         self.tls = Some(TlsAcceptor::from(Arc::new(config)));
         self
     }
@@ -124,7 +105,7 @@ impl Listener {
         mut closing: watch::Receiver<bool>,
     ) where
         F: Fn(Request<Arriving>) -> R + Clone + Send + Sync + 'static,
-        R: Future<Output = Response<B>> + Send,
+        R: Future<Output = Response<B>> + Send + 'static,
         B: Body<Data = Bytes> + Unpin + Send + 'static,
         B::Error: Into<Box<dyn Error + Send + Sync>>,
     {
@@ -223,8 +204,8 @@ impl Connection {
     /// lies in a box, so that a silent caller does without it.
     async fn serve<F, R, B>(&mut self, stream: TcpStream, seat: &Seat, service: F)
     where
-        F: Fn(Request<Arriving>) -> R + Send + Sync,
-        R: Future<Output = Response<B>> + Send,
+        F: Fn(Request<Arriving>) -> R + Send + Sync + 'static,
+        R: Future<Output = Response<B>> + Send + 'static,
         B: Body<Data = Bytes> + Unpin + Send + 'static,
         B::Error: Into<Box<dyn Error + Send + Sync>>,
     {
@@ -249,13 +230,17 @@ impl Connection {
     /// Speaks TLS or plain HTTP with a caller, as its first byte says.
     async fn speak<F, R, B>(&mut self, first: [u8; 1], stream: TcpStream, seat: &Seat, service: F)
     where
-        F: Fn(Request<Arriving>) -> R + Send + Sync,
-        R: Future<Output = Response<B>> + Send,
+        F: Fn(Request<Arriving>) -> R + Send + Sync + 'static,
+        R: Future<Output = Response<B>> + Send + 'static,
         B: Body<Data = Bytes> + Unpin + Send + 'static,
         B::Error: Into<Box<dyn Error + Send + Sync>>,
     {
         let Some(tls) = self.tls.clone().filter(|_| first == [HANDSHAKE]) else {
             if self.plain {
+                if self.limits.http2_streams > 0 && http2::has_preface(&stream).await {
+                    let session = self.session(seat, None);
+                    return Box::pin(session.serve(stream, service, &mut self.closing)).await;
+                }
                 return self.requests(stream, None, seat, service).await;
             }
             self.watch.refused("handshake");
@@ -267,11 +252,19 @@ impl Connection {
                 drop(turn);
                 let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
                 let peer = shown.map(|shown| PeerCertificate(shown.clone().into_owned()));
+                if stream.get_ref().1.alpn_protocol() == Some(http2::ALPN) {
+                    let session = self.session(seat, peer);
+                    return Box::pin(session.serve(stream, service, &mut self.closing)).await;
+                }
                 self.requests(stream, peer, seat, service).await;
             }
             Ok(Err(error)) => self.watch.refused(self.watch.why(&error)),
             Err(_) => self.watch.refused("timeout"),
         }
+    }
+
+    fn session(&self, seat: &Seat, peer: Option<PeerCertificate>) -> Arc<Session> {
+        Session::new(self.limits, seat, peer, Arc::clone(&self.watch))
     }
 
     /// Answers a caller that does not speak TLS.
@@ -307,8 +300,8 @@ impl Connection {
         seat: &Seat,
         service: F,
     ) where
-        F: Fn(Request<Arriving>) -> R + Send + Sync,
-        R: Future<Output = Response<B>> + Send,
+        F: Fn(Request<Arriving>) -> R + Send + Sync + 'static,
+        R: Future<Output = Response<B>> + Send + 'static,
         B: Body<Data = Bytes> + Unpin + Send + 'static,
         B::Error: Into<Box<dyn Error + Send + Sync>>,
     {
@@ -366,18 +359,7 @@ impl Connection {
                 }
             }
         };
-        if let Err(error) = ended {
-            let stalled = error
-                .source()
-                .and_then(|source| source.downcast_ref::<io::Error>())
-                .is_some_and(|source| source.kind() == io::ErrorKind::TimedOut);
-            if stalled {
-                self.watch.refused("stalled");
-            } else if error.is_timeout() {
-                self.watch.refused("silent");
-            }
-            tracing::debug!(%error, "a client's connection broke");
-        }
+        report(&*self.watch, ended);
     }
 }
 
@@ -388,7 +370,7 @@ fn leave<B>(
     exchange: Arc<Exchange>,
     age: Duration,
 ) -> Response<Leaving<B>> {
-    exchange.answer(answer.headers().get(CONTENT_TYPE).is_some_and(|kind| kind == EVENTS));
+    exchange.answer(is_event_stream(answer.headers()));
     if !exchange.is_whole() || exchange.age() >= age {
         answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
@@ -401,11 +383,6 @@ fn prepare(stream: &TcpStream, limits: &Limits) -> io::Result<()> {
     socket.set_send_buffer_size(limits.send_buffer)?;
     // The limit also covers the bytes that the system holds after the connection is closed.
     socket.set_tcp_user_timeout(Some(limits.stall))
-}
-
-/// Resolves when the port closes, even if its owner is gone.
-async fn closed(closing: &mut watch::Receiver<bool>) {
-    if closing.wait_for(|closing| *closing).await.is_err() {}
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::{Duration, Instant},
 };
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 
 /// How long a reader may make no progress, and a TLS handshake may take, before its place or memory
 /// may go to another caller.
@@ -54,6 +54,8 @@ pub(crate) struct Places {
     limits: Limits,
     table: Mutex<Table>,
     pub(crate) freed: Notify,
+    /// Bounds the HTTP/2 streams that have no slot and are being refused.
+    pub(crate) refusals: Arc<Semaphore>,
 }
 
 #[derive(Debug, Default)]
@@ -97,7 +99,7 @@ pub(crate) struct Seat {
     number: u64,
     pub(crate) caller: Caller,
     pub(crate) exchange: Arc<Exchange>,
-    places: Arc<Places>,
+    pub(crate) places: Arc<Places>,
 }
 
 /// A TLS handshake in progress.
@@ -203,7 +205,8 @@ impl Table {
 
 impl Places {
     pub(crate) fn new(limits: Limits) -> Arc<Self> {
-        Arc::new(Self { limits, table: Mutex::default(), freed: Notify::new() })
+        let refusals = Arc::new(Semaphore::new(limits.places.min(Semaphore::MAX_PERMITS)));
+        Arc::new(Self { limits, table: Mutex::default(), freed: Notify::new(), refusals })
     }
 
     fn table(&self) -> MutexGuard<'_, Table> {

@@ -4,8 +4,28 @@
 //! here on its way out.
 
 use bytes::Bytes;
+use hyper::{
+    Response, StatusCode,
+    header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue, RETRY_AFTER},
+};
 
 /// `field` names the wrong part of the request, if one is.
+fn document(
+    status: u16,
+    reason: &str,
+    code: &str,
+    field: Option<&str>,
+    detail: &str,
+    fix: &str,
+) -> String {
+    let field = field.map_or_else(String::new, |field| format!("\"field\":\"{field}\","));
+    format!(
+        "{{\"type\":\"urn:cretoai:problem:{code}\",\"title\":\"{reason}\",\"status\":{status},\
+         \"detail\":\"{detail}\",\"code\":\"{code}\",{field}\"fix\":\"{fix}\"}}"
+    )
+}
+
+/// A whole HTTP/1.1 response with a problem document.
 fn answer(
     status: u16,
     reason: &str,
@@ -15,11 +35,7 @@ fn answer(
     fix: &str,
     head: &str,
 ) -> Bytes {
-    let field = field.map_or_else(String::new, |field| format!("\"field\":\"{field}\","));
-    let body = format!(
-        "{{\"type\":\"urn:cretoai:problem:{code}\",\"title\":\"{reason}\",\"status\":{status},\
-         \"detail\":\"{detail}\",\"code\":\"{code}\",{field}\"fix\":\"{fix}\"}}"
-    );
+    let body = document(status, reason, code, field, detail, fix);
     Bytes::from(format!(
         "HTTP/1.1 {status} {reason}\r\nContent-Type: application/problem+json\r\n\
          Content-Length: {}\r\nCache-Control: no-store\r\nConnection: close\r\n{head}\r\n{body}",
@@ -72,6 +88,24 @@ pub(crate) fn of_share() -> Bytes {
         "use fewer connections, or try again after Retry-After",
         "Retry-After: 1\r\n",
     )
+}
+
+/// The refusal of an HTTP/2 stream for which there is no connection slot.
+pub(crate) fn of_stream() -> Response<Bytes> {
+    let (status, code) = (StatusCode::SERVICE_UNAVAILABLE, "too_many_connections");
+    let detail = "this address or this server has reached its limit of concurrent requests";
+    let fix = "use fewer concurrent streams, or try again after Retry-After";
+    let body = document(status.as_u16(), "Service Unavailable", code, None, detail, fix);
+    let mut response = Response::new(Bytes::from(body));
+    *response.status_mut() = status;
+    let headers = [
+        (CONTENT_TYPE, "application/problem+json"),
+        (CACHE_CONTROL, "no-store"),
+        (RETRY_AFTER, "1"),
+    ];
+    let headers = headers.map(|(name, value)| (name, HeaderValue::from_static(value)));
+    response.headers_mut().extend(headers);
+    response
 }
 
 /// The refusal of plain HTTP at a port that speaks TLS alone.
