@@ -19,6 +19,9 @@ const SOURCE: &str = "urn:creto:intake";
 /// The bytes of an event in one part. In Base64 they leave room for the envelope.
 const PART_BYTES: usize = 93 << 10;
 
+/// The size of most envelopes without their event.
+const USUAL_OVERHEAD: usize = 320;
+
 /// What the intake records about an event.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Metadata {
@@ -118,8 +121,9 @@ impl Wire<'_> {
     }
 
     fn encode(&self, data: Option<&[u8]>) -> Vec<u8> {
+        let mut bytes = Vec::with_capacity(USUAL_OVERHEAD + data.map_or(0, <[u8]>::len));
         // Strings and numbers always serialize.
-        let mut bytes = serde_json::to_vec(self).unwrap_or_default();
+        serde_json::to_writer(&mut bytes, self).unwrap_or_default();
         if let Some(data) = data {
             bytes.pop();
             bytes.extend_from_slice(b",\"data\":");

@@ -10,6 +10,10 @@ use std::fmt;
 
 /// Rejects valid JSON that is nested deeper than common parsers allow.
 pub(crate) fn check_depth(json: &str) -> Result<(), Rejection> {
+    // Most events have too few brackets, and counting them is much faster than the scan.
+    if json.bytes().filter(|byte| matches!(byte, b'[' | b'{')).count() <= MAX_DEPTH {
+        return Ok(());
+    }
     let (mut depth, mut in_string, mut escaped) = (0_usize, false, false);
     for byte in json.bytes() {
         match byte {
@@ -89,6 +93,10 @@ pub(crate) fn members<'a, const N: usize>(
 }
 
 pub(crate) fn member<'a>(json: &'a str, name: &str) -> Option<&'a str> {
+    // Without escapes, a member's name is in the text as it is.
+    if !json.contains(name) && !json.contains('\\') {
+        return None;
+    }
     let [value] = members(json, [name])?;
     value
 }

@@ -32,9 +32,9 @@ use tokio::{
 use tokio_rustls::TlsConnector;
 use tower::ServiceExt;
 
-const CERTIFICATES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/certificates");
+pub const CERTIFICATES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/certificates");
 
-fn pem(name: &str) -> String {
+pub fn pem(name: &str) -> String {
     std::fs::read_to_string(format!("{CERTIFICATES}/{name}")).unwrap()
 }
 
@@ -228,8 +228,8 @@ async fn a_provider_may_sign_with_a_new_key() {
     assert_ne!(read(&gateway, old).await, 200, "the provider has withdrawn that key");
 }
 
-/// The first line of the answer to a client with this certificate, if it gets one.
-async fn first_line(gateway: &Gateway, certificate: Option<&str>) -> Option<String> {
+/// The TLS settings of a client that trusts the gateway, with this certificate or none.
+pub fn tls_client(certificate: Option<&str>) -> ClientConfig {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(chain("authority.pem"));
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
@@ -237,12 +237,17 @@ async fn first_line(gateway: &Gateway, certificate: Option<&str>) -> Option<Stri
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_root_certificates(roots);
-    let config = match certificate {
+    match certificate {
         Some(name) => config
             .with_client_auth_cert(chain(&format!("{name}.pem")), secret(&format!("{name}.key")))
             .unwrap(),
         None => config.with_no_client_auth(),
-    };
+    }
+}
+
+/// The first line of the answer to a client with this certificate, if it gets one.
+async fn first_line(gateway: &Gateway, certificate: Option<&str>) -> Option<String> {
+    let config = tls_client(certificate);
     let tcp = TcpStream::connect(gateway.clients).await.unwrap();
     let name = "localhost".try_into().unwrap();
     let mut stream = TlsConnector::from(Arc::new(config)).connect(name, tcp).await.ok()?;

@@ -875,8 +875,10 @@ pub fn server(at: SocketAddr) -> Server {
 pub async fn gateway(world: &World, arguments: &[&str]) -> (Client, Gateway) {
     let folder = tempfile::tempdir().unwrap();
     let nodes = world.arguments(folder.path());
-    let fixed = ["cretoai-api", "--listen=127.0.0.1:0", "--metrics-listen=127.0.0.1:0"];
-    let all = fixed.into_iter().chain(nodes.iter().map(String::as_str));
+    let fixed = ["cretoai-api", "--metrics-listen=127.0.0.1:0"];
+    let has_listen = arguments.iter().any(|argument| argument.starts_with("--listen="));
+    let listen = (!has_listen).then_some("--listen=127.0.0.1:0");
+    let all = fixed.into_iter().chain(listen).chain(nodes.iter().map(String::as_str));
     let arguments = Arguments::parse_from(all.chain(arguments.iter().copied()));
     let (stop, stopped) = oneshot::channel();
     let (tell, told) = oneshot::channel::<Listening>();

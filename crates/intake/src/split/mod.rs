@@ -145,7 +145,7 @@ pub fn split(format: &Format, body: Bytes, subject: Option<&str>) -> Result<Even
         Format::JsonLines => {
             for (number, line) in lines(without_bom(&body)?) {
                 if !line.trim_ascii().is_empty() {
-                    document(line, &format!("line {number}"))?;
+                    document(line, format_args!("line {number}"))?;
                     out.push(line, subject_in(line))?;
                 }
             }
@@ -187,17 +187,19 @@ fn without_bom(body: &[u8]) -> Result<&[u8], Rejection> {
 
 /// The lines that are not empty, without their LF or CRLF, and their numbers from 1.
 fn lines(body: &[u8]) -> impl Iterator<Item = (usize, &[u8])> {
-    let lines = body.split(|byte| *byte == b'\n');
+    let lines = memchr::memchr_iter(b'\n', body)
+        .chain([body.len()])
+        .scan(0, |start, end| body.get(std::mem::replace(start, end + 1)..end));
     let lines = lines.map(|line| line.strip_suffix(b"\r").unwrap_or(line));
     (1..).zip(lines).filter(|(_, line)| !line.is_empty())
 }
 
-fn not_json(what: &str, why: impl std::fmt::Display) -> Rejection {
+fn not_json(what: impl std::fmt::Display, why: impl std::fmt::Display) -> Rejection {
     Rejection::Malformed(format!("{what} is not valid JSON: {why}"))
 }
 
 /// Checks that `bytes` are one JSON value.
-fn document<'a>(bytes: &'a [u8], what: &str) -> Result<&'a str, Rejection> {
+fn document(bytes: &[u8], what: impl std::fmt::Display + Copy) -> Result<&str, Rejection> {
     let text = str::from_utf8(bytes).map_err(|e| not_json(what, e))?;
     json::check_depth(text)?;
     serde_json::from_str::<&RawValue>(text).map_err(|e| not_json(what, e))?;
