@@ -240,6 +240,15 @@ pub async fn run_until(
     let metrics = Arc::new(Metrics::new().context("setting up metrics")?);
     let named = arguments.nodes.into_iter().map(|node| (node.name, node.address)).collect();
     let key = arguments.key.as_deref().map(own_key).transpose().context("--key")?;
+    match &key {
+        Some(key) => {
+            tracing::info!(fingerprint = %key.public_key().fingerprint(), "loaded the key")
+        }
+        None if arguments.tokens.is_some() => tracing::warn!(
+            "--tokens is set without --key: nodes reject intake entries that name a sender"
+        ),
+        None => {}
+    }
     let addresses = Addresses { template: arguments.node_address, named, key };
     let chain = Chain::new(signed.genesis, addresses.clone(), Arc::clone(&metrics))?;
 

@@ -97,14 +97,14 @@ pub async fn run_until<R: Runtime>(
     options: Options,
     stop: impl Future<Output = &'static str>,
 ) -> anyhow::Result<()> {
-    run_with_intake::<R>(config, options, Rules::default(), stop).await
+    run_with_intake::<R>(config, options, None, stop).await
 }
 
 /// As [`run_until`], with the topics that `dev` reserves for the intake.
 pub(crate) async fn run_with_intake<R: Runtime>(
     config: Config,
     options: Options,
-    rules: Rules,
+    rules: impl Into<Option<Rules>>,
     stop: impl Future<Output = &'static str>,
 ) -> anyhow::Result<()> {
     if ATTACKS {
@@ -200,8 +200,12 @@ pub(crate) async fn run_with_intake<R: Runtime>(
     let probes_router = probes::router(Arc::clone(&server), &config.metrics);
     let wait_ms = config.consensus.finality_timeout_ms.saturating_mul(10);
     let index = SearchIndex::new(&config.node.data_dir);
-    let api =
-        client_api::router_with(Arc::clone(&server), wait_ms, rules, Some(Arc::clone(&index)));
+    let api = client_api::router_with(
+        Arc::clone(&server),
+        wait_ms,
+        rules.into(),
+        Some(Arc::clone(&index)),
+    );
     for (whom, port, router) in [
         ("metrics and probes", probes_port, Layered::from(probes_router)),
         ("the operator", control_port, control::router(Arc::clone(&server)).into()),

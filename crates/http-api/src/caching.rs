@@ -33,6 +33,12 @@ pub(crate) fn tagged(content: &[u8]) -> HeaderMap {
     tag.into_iter().chain([(header::CACHE_CONTROL, WHILE_IT_HOLDS)]).collect()
 }
 
+/// Adds the headers that every response has.
+pub(crate) fn add_defaults(headers: &mut HeaderMap) {
+    headers.entry(header::CACHE_CONTROL).or_insert(const { HeaderValue::from_static("no-store") });
+    headers.insert(header::X_CONTENT_TYPE_OPTIONS, const { HeaderValue::from_static("nosniff") });
+}
+
 /// Leaves out the body if the client already has it. Marks every answer without a caching header as
 /// not to be stored. Forbids browsers to guess the type of an answer, because strangers choose the
 /// bytes of payloads, which come from the same origin as the pages. Forbids other pages to show one
@@ -43,8 +49,7 @@ pub(crate) async fn marked(router: Layered, request: Request) -> Response {
     let known: Vec<HeaderValue> = tags.filter(|_| reads).cloned().collect();
     let mut response = router.answer(request).await;
     let headers = response.headers_mut();
-    headers.entry(header::CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
-    headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    add_defaults(headers);
     if headers.get(header::CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(HTML)) {
         // Browsers enforce it beside a policy that the page has of its own.
         headers.append(header::CONTENT_SECURITY_POLICY, UNFRAMED);

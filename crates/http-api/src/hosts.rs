@@ -15,7 +15,10 @@ use futures::{
     FutureExt,
     future::{BoxFuture, ready},
 };
-use std::{net::IpAddr, sync::Arc};
+use std::{
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+};
 
 /// The host names under which a port is served. The default are all names.
 #[derive(Clone, Debug, Default)]
@@ -41,6 +44,9 @@ impl Hosts {
         let Some((allowed, host)) = self.0.as_ref().zip(headers.get(header::HOST)) else {
             return Ok(());
         };
+        if host.to_str().is_ok_and(|host| host.parse::<SocketAddr>().is_ok()) {
+            return Ok(());
+        }
         let host = String::from_utf8_lossy(host.as_bytes()).to_ascii_lowercase();
         let authority = host.parse::<Authority>().ok();
         let name = authority.as_ref().map_or(host.as_str(), Authority::host);

@@ -24,6 +24,17 @@ impl Layered {
         Self(Arc::new(move |request: Request| layer(self.clone(), request).boxed()))
     }
 
+    /// The same with a shortcut ahead of it, which takes the requests that `is_for` selects.
+    pub(crate) fn with_shortcut<F: Future<Output = Response> + Send + 'static>(
+        self,
+        is_for: fn(&Request) -> bool,
+        respond: impl Fn(Request) -> F + Send + Sync + 'static,
+    ) -> Self {
+        Self(Arc::new(move |request: Request| {
+            if is_for(&request) { respond(request).boxed() } else { self.answer(request) }
+        }))
+    }
+
     /// The answer to a request.
     pub fn answer(&self, request: Request) -> BoxFuture<'static, Response> {
         (self.0)(request)

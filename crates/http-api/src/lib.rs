@@ -53,4 +53,4 @@ pub use openapi::Description;
 pub use request::unix_ms;
 pub use router::router;
 pub use search::{Found, Search};
-pub use writer::RELAYED;
+pub use writer::{AuthenticatedGateway, RELAYED};

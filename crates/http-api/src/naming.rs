@@ -9,7 +9,7 @@ use crate::{ApiError, parameters::timestamp};
 use axum::http::{HeaderMap, StatusCode};
 use cretoai_client::{Naming, api::BatchedPayload, idempotency_key};
 use cretoai_types::Hash;
-use std::collections::HashMap;
+use std::{borrow::Cow, collections::HashMap};
 
 /// The longest time ahead for `Valid-Until`: less than the chain's window, so that no payload is
 /// ordered too early.
@@ -29,14 +29,17 @@ fn bad(field: &'static str, text: &str, why: &str) -> ApiError {
 }
 
 /// The value of a header that may come once.
-fn header(headers: &HeaderMap, field: &'static str) -> Result<Option<String>, ApiError> {
+fn header<'a>(
+    headers: &'a HeaderMap,
+    field: &'static str,
+) -> Result<Option<Cow<'a, str>>, ApiError> {
     let values = headers.get_all(field).iter();
     let mut values = values.map(|value| String::from_utf8_lossy(value.as_bytes()));
     match (values.next(), values.next()) {
         (Some(one), Some(other)) => {
             Err(bad(field, &format!("{one}, {other}"), "is not one value").fix("send it once"))
         }
-        (value, _) => Ok(value.map(Into::into)),
+        (value, _) => Ok(value),
     }
 }
 

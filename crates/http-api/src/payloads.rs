@@ -2,7 +2,7 @@
 
 use crate::ApiError;
 use axum::{
-    body::{Body, Bytes},
+    body::{Body, Bytes, HttpBody},
     http::{HeaderMap, HeaderValue, StatusCode, header},
 };
 use cretoai_serve::Charge;
@@ -105,25 +105,37 @@ fn unfinished(form: &Form, arrived: usize) -> ApiError {
     slow(StatusCode::PAYLOAD_TOO_LARGE, detail, &fix)
 }
 
-/// Reads at least one byte, and not more than the form allows. Each byte is charged when it
-/// arrives, so that an announced length costs other callers nothing.
+/// The length that a request announces.
+pub(crate) fn announced(headers: &HeaderMap) -> Option<u64> {
+    headers.get(header::CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
+}
+
+/// As [`read_announced`], with the length in these headers.
 pub(crate) async fn read_body(
     form: &Form,
     headers: &HeaderMap,
-    mut body: Body,
+    body: Body,
     charge: &mut Charge,
 ) -> Result<Bytes, ApiError> {
-    let announced: Option<u64> = headers
-        .get(header::CONTENT_LENGTH)
-        .and_then(|value| value.to_str().ok())
-        .and_then(|value| value.parse().ok());
+    read_announced(form, announced(headers), body, charge).await.map(Bytes::from)
+}
+
+/// Reads at least one byte, and not more than the form allows. Each byte is charged when it
+/// arrives, so that an announced length costs other callers nothing.
+pub(crate) async fn read_announced(
+    form: &Form,
+    announced: Option<u64>,
+    mut body: Body,
+    charge: &mut Charge,
+) -> Result<Vec<u8>, ApiError> {
     if announced.is_some_and(|bytes| bytes > form.most as u64) {
         return Err(too_large(form));
     }
-    let end = Instant::now() + form.limit();
-    let mut span = Instant::now() + SPAN;
+    let began = Instant::now();
+    let (end, mut span) = (began + form.limit(), began + SPAN);
     let (mut data, mut in_span) = (Vec::new(), 0);
-    loop {
+    // Waiting for the end of a body that is complete would take another poll and a timer.
+    while !body.is_end_stream() {
         let frame = match timeout_at(span.min(end), body.frame()).await {
             Ok(None) => break,
             Ok(Some(Ok(frame))) => frame,
@@ -162,7 +174,7 @@ pub(crate) async fn read_body(
             .field("body")
             .fix(format!("send at least 1 byte; the body is {}", form.what)));
     }
-    Ok(data.into())
+    Ok(data)
 }
 
 #[cfg(test)]

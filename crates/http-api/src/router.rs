@@ -25,6 +25,7 @@ pub fn router(
     default_wait_ms: u64,
     description: Description,
 ) -> Layered {
+    let api = Arc::new(Api::new(ledger, default_wait_ms));
     let paths = OpenApiRouter::new()
         .merge(submit::documented())
         .merge(batch::documented())
@@ -43,8 +44,10 @@ pub fn router(
         .merge(page::router())
         .fallback(async || ApiError::no_such_path(PATHS))
         .method_not_allowed_fallback(async || ApiError::wrong_method(PATHS))
-        .with_state(Arc::new(Api::new(ledger, default_wait_ms)));
-    Layered::from(paths).within(marked)
+        .with_state(Arc::clone(&api));
+    // Single submissions are most requests, and need nothing of axum's routing and extractors.
+    let submit = move |request| submit::submit(State(Arc::clone(&api)), request);
+    Layered::from(paths).within(marked).with_shortcut(submit::is_submission, submit)
 }
 
 /// Returns the status that this server reports. No other server confirms it.

@@ -86,7 +86,8 @@ pub(crate) fn check_spelling(uri: &Uri, guarded: &[Guarded]) -> Result<(), ApiEr
         if names.clone().any(is_exact) {
             continue;
         }
-        if let Some(name) = names.clone().find(|name| parameter.is_near(name)) {
+        let is_known = |name: &str| guarded.iter().any(|other| other.name == Some(name));
+        if let Some(name) = names.clone().find(|name| !is_known(name) && parameter.is_near(name)) {
             let detail = format!("this route has no query parameter {name:?}");
             let error = ApiError::new(StatusCode::BAD_REQUEST, "bad_query", detail);
             return Err(error.field(parameter.name.unwrap_or("query")).fix(parameter.fix));

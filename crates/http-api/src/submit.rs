@@ -1,21 +1,23 @@
 //! Submitting a payload, and waiting for its outcome.
 
+mod head;
+
 use crate::{
-    ApiError, Lookup, Progress, Submitted, json,
-    naming::{named, naming, naming_header},
+    ApiError, Lookup, Progress, Submitted,
+    caching::add_defaults,
+    json,
+    naming::named,
     openapi::{Binary, Refusal},
     outcomes::{early, expired, late, maybe_pruned, not_kept, undecided},
-    parameters::{bad_query, permitted_topic},
-    payloads::{JSON, PAYLOAD, check_content_type, has_type_of, read_body},
-    request::{Api, of},
-    spelling::{SUBMIT, check_spelling},
+    parameters::permitted_topic,
+    payloads::{JSON, PAYLOAD, read_announced},
+    request::Api,
     writer::Writer,
 };
 use axum::{
-    Extension, Json,
     body::Body,
-    extract::{Query, Request, State, rejection::QueryRejection},
-    http::{HeaderMap, HeaderValue, StatusCode, header, request::Parts},
+    extract::{Request, State},
+    http::{HeaderValue, Method, StatusCode, header},
     response::{IntoResponse, Response},
 };
 use cretoai_client::{
@@ -25,13 +27,15 @@ use cretoai_client::{
 use cretoai_serve::{Caller, Charge};
 use cretoai_types::{Hash, Outcome, Payload, Sequence, Topic, VALIDITY_WINDOW_MS};
 use futures::future::join_all;
-use serde::Deserialize;
+use head::{Head, SubmitQuery, bad_payload};
 use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
-use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
+
+/// Room for the JSON of any status.
+const RESPONSE_BYTES: usize = 512;
 
 /// The status of a payload with its code, or its refusal.
 pub(crate) type Settled = Result<(StatusCode, PayloadStatus), ApiError>;
@@ -41,73 +45,42 @@ pub(crate) fn documented() -> OpenApiRouter<Arc<Api>> {
     OpenApiRouter::new().routes(routes!(submit))
 }
 
-#[derive(Debug, Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
-struct SubmitQuery {
-    /// How long to wait for the outcome, in milliseconds. With 0 the response comes at once.
-    #[param(value_type = Option<u64>, maximum = 60_000)]
-    wait: Option<String>,
-    /// The topic of the payload. It is part of the payload's id, so send the same in every retry.
-    #[param(min_length = 1, max_length = 64)]
-    topic: Option<String>,
-}
-
 impl Api {
-    async fn take_in(
-        &self,
-        query: &SubmitQuery,
-        caller: Caller,
-        writer: &Writer,
-        request: Request,
-    ) -> Settled {
-        let now_ms = self.ledger.time_ms()?;
-        let (Parts { headers, .. }, body) = request.into_parts();
-        if has_type_of(&headers, &JSON) {
-            return self.take_in_json(query, caller, writer, headers, body).await;
-        }
-        check_content_type(&headers, &PAYLOAD)?;
-        let wait = self.wait(query.wait.as_deref())?;
-        let topic = permitted_topic(query.topic.as_deref(), writer.topics.as_ref())?;
-        let naming = naming(&headers, now_ms)?;
+    async fn respond(&self, head: Head) -> Result<Response, ApiError> {
+        let Head { caller, writer, wait, prefix, form, announced, body } = head;
         let mut charge = self.receiving.charge(caller);
-        let data = read_body(&PAYLOAD, &headers, body, &mut charge).await?;
-        // The headers are part of the buffer that the connection read them into. The next request,
-        // of whichever client, gets it while this client waits.
-        drop((charge, headers));
-        writer.check(topic.as_ref(), &data)?;
+        let limits = if form.is_some() { &PAYLOAD } else { &JSON };
+        let data = read_announced(limits, announced, body, &mut charge).await?;
+        drop(charge);
         // The body may have taken seconds.
-        let now_ms = self.ledger.time_ms()?;
-        self.settle(caller, topic, naming, data.into(), now_ms, wait).await
-    }
-
-    /// Takes in a payload as JSON, which also has its topic, key and time.
-    async fn take_in_json(
-        &self,
-        query: &SubmitQuery,
-        caller: Caller,
-        writer: &Writer,
-        headers: HeaderMap,
-        body: Body,
-    ) -> Settled {
-        check_content_type(&headers, &JSON)?;
-        let wait = self.wait(query.wait.as_deref())?;
-        let bad = |field, detail: String| {
-            ApiError::new(StatusCode::BAD_REQUEST, "bad_payload", detail).field(field).fix(
-                "send {\"data\": \"BASE64\"}, with topic, idempotencyKey and validUntil beside it",
-            )
+        let (now_ms, topic, naming, data) = match form {
+            Some((topic, naming)) => {
+                writer.check(topic.as_ref(), &data)?;
+                (self.ledger.time_ms()?, topic, naming, data)
+            }
+            None => {
+                let one = json::object(&data);
+                drop(data);
+                let bad = |why| bad_payload("data", format!("the body is not a payload: {why}"));
+                let (one, now_ms) = (one.map_err(bad)?, self.ledger.time_ms()?);
+                let (topic, naming, data) = unpacked(one, &writer, now_ms)?;
+                (now_ms, topic, naming, data)
+            }
         };
-        let topic = query.topic.as_ref().map(|_| "topic");
-        if let Some(field) = topic.or_else(|| naming_header(&headers)) {
-            return Err(bad(field, format!("{field} must be inside the JSON body")));
+        let (code, status) = self.settle(caller, topic, naming, data, now_ms, wait).await?;
+        let mut body = Vec::with_capacity(RESPONSE_BYTES);
+        serde_json::to_writer(&mut body, &status).map_err(|e| ApiError::internal(e.to_string()))?;
+        let mut response = Response::new(Body::from(body));
+        *response.status_mut() = code;
+        let headers = response.headers_mut();
+        headers
+            .insert(header::CONTENT_TYPE, const { HeaderValue::from_static("application/json") });
+        if code == StatusCode::ACCEPTED {
+            let location = HeaderValue::try_from(format!("{prefix}/v1/payloads/{}", status.id));
+            let location = location.map_err(|e| ApiError::internal(e.to_string()))?;
+            headers.insert(header::LOCATION, location);
         }
-        let mut charge = self.receiving.charge(caller);
-        let text = read_body(&JSON, &headers, body, &mut charge).await?;
-        let one = json::object(&text);
-        let one = one.map_err(|why| bad("data", format!("the body is not a payload: {why}")))?;
-        drop((charge, headers, text));
-        let now_ms = self.ledger.time_ms()?;
-        let (topic, naming, data) = unpacked(one, writer, now_ms)?;
-        self.settle(caller, topic, naming, data, now_ms, wait).await
+        Ok(response)
     }
 
     /// Settles the payloads of a batch that came at `now_ms`. The ledger gets them together.
@@ -310,17 +283,6 @@ fn repeated(place: Place) -> Place {
     Place { outcome: Outcome::Duplicate { executed_at: place.sequence }, ..place }
 }
 
-/// The path prefix that a reverse proxy removed. Anything that could name another host is ignored.
-fn forwarded_prefix(headers: &HeaderMap) -> String {
-    let is_path = |prefix: &&str| {
-        let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"/-._~%".contains(&byte);
-        prefix.starts_with('/') && !prefix.starts_with("//") && prefix.bytes().all(is_plain)
-    };
-    let prefix = headers.get("x-forwarded-prefix").and_then(|value| value.to_str().ok());
-    let prefix = prefix.filter(|prefix| prefix.len() <= 256).filter(is_path);
-    prefix.unwrap_or_default().trim_end_matches('/').to_owned()
-}
-
 /// Submits a payload, and waits for its outcome.
 ///
 /// 200 says that the payload executed, by this or an earlier submission (`duplicate`). 202 says
@@ -357,31 +319,29 @@ fn forwarded_prefix(headers: &HeaderMap) -> String {
         Refusal<415>, Refusal<429>, Refusal<500>, Refusal<503>, Refusal<507>,
     )
 )]
-async fn submit(
+pub(crate) fn submit(
     State(api): State<Arc<Api>>,
-    query: Result<Query<SubmitQuery>, QueryRejection>,
-    caller: Option<Extension<Caller>>,
-    writer: Writer,
     request: Request,
-) -> Result<Response, ApiError> {
-    let answer = async {
-        let Query(query) = query.map_err(bad_query)?;
-        check_spelling(request.uri(), SUBMIT)?;
-        let prefix = forwarded_prefix(request.headers());
-        let taken = api.take_in(&query, of(caller), &writer, request);
-        let (code, status) = taken.await?;
-        if code != StatusCode::ACCEPTED {
-            return Ok((code, Json(status)).into_response());
-        }
-        let location = HeaderValue::from_str(&format!("{prefix}/v1/payloads/{}", status.id));
-        let location = location.map_err(|e| ApiError::internal(e.to_string()))?;
-        Ok((code, [(header::LOCATION, location)], Json(status)).into_response())
-    };
-    let answer = answer.await;
-    if answer.is_err() {
-        api.ledger.count_refusal();
+) -> impl Future<Output = Response> {
+    // An `async fn` would hold a copy of the request for as long as its client waits.
+    let head = Head::read(&api, request);
+    async move {
+        let response = match head {
+            Ok(head) => api.respond(head).await,
+            Err(error) => Err(error),
+        };
+        let mut response = response.unwrap_or_else(|error| {
+            api.ledger.count_refusal();
+            error.into_response()
+        });
+        add_defaults(response.headers_mut());
+        response
     }
-    answer
+}
+
+/// Whether [`submit`] is the handler of this request.
+pub(crate) fn is_submission(request: &Request) -> bool {
+    request.method() == Method::POST && request.uri().path() == "/v1/payloads"
 }
 
 #[cfg(test)]

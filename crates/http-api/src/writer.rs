@@ -1,13 +1,15 @@
 //! What a caller may write through the payload routes.
 //!
 //! Only the intake writes envelopes, so that an entry's sender is the server's statement and not
-//! the caller's. A node makes an exception for a request that a gateway marks with [`RELAYED`].
+//! the caller's. A node makes an exception for a request that is marked with [`RELAYED`], and
+//! accepts a sender only from an [`AuthenticatedGateway`].
 
 use crate::{ApiError, Topics, request::Api};
 use axum::{
     extract::FromRequestParts,
     http::{HeaderName, StatusCode, request::Parts},
 };
+use cretoai_entry::{ANONYMOUS, Stored};
 use cretoai_intake::Rules;
 use cretoai_types::Topic;
 use std::{convert::Infallible, sync::Arc};
@@ -15,35 +17,59 @@ use std::{convert::Infallible, sync::Arc};
 /// The header with which a gateway passes the entries of its intake to a node.
 pub const RELAYED: HeaderName = HeaderName::from_static("x-creto-relayed-entries");
 
+/// Marks a request whose caller proved the key of the node's gateway. A layer before the router
+/// adds it to the extensions.
+#[derive(Clone, Copy, Debug)]
+pub struct AuthenticatedGateway;
+
+/// Whether a request relays entries, and from whom.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Relay {
+    No,
+    /// It may name no sender. Such a caller could get the same entries from the node's own intake.
+    Unauthenticated,
+    Authenticated,
+}
+
 /// The write permissions of a request.
 pub(crate) struct Writer {
     pub(crate) topics: Option<Topics>,
     rules: Option<Rules>,
-    is_relay: bool,
+    relay: Relay,
 }
 
 impl FromRequestParts<Arc<Api>> for Writer {
     type Rejection = Infallible;
 
     async fn from_request_parts(parts: &mut Parts, api: &Arc<Api>) -> Result<Self, Infallible> {
-        Ok(Self {
-            topics: parts.extensions.get::<Topics>().cloned(),
-            rules: api.ledger.intake_rules(),
-            is_relay: api.ledger.accepts_relayed_entries() && parts.headers.contains_key(RELAYED),
-        })
+        Ok(Self::of(parts, api))
     }
 }
 
 impl Writer {
+    pub(crate) fn of(parts: &Parts, api: &Api) -> Self {
+        let is_marked = api.ledger.accepts_relayed_entries() && parts.headers.contains_key(RELAYED);
+        let relay = match (is_marked, parts.extensions.get::<AuthenticatedGateway>()) {
+            (false, _) => Relay::No,
+            (true, None) => Relay::Unauthenticated,
+            (true, Some(_)) => Relay::Authenticated,
+        };
+        let topics = parts.extensions.get::<Topics>().cloned();
+        Self { topics, rules: api.ledger.intake_rules(), relay }
+    }
+
     /// Rejects a raw payload that a reader could mistake for an entry.
     pub(crate) fn check(&self, topic: Option<&Topic>, data: &[u8]) -> Result<(), ApiError> {
         let is_reserved = |topic: &&Topic| self.rules.iter().any(|all| all.get(topic).is_some());
-        let (code, field, detail) = if self.is_relay {
+        let (code, field, detail) = if self.relay == Relay::Authenticated {
             return Ok(());
         } else if let Some(topic) = topic.filter(is_reserved) {
             let detail = format!("topic {:?} is reserved for the intake", topic.as_str());
             ("reserved_topic", "topic", detail)
         } else if cretoai_entry::is_reserved(data) {
+            if self.relay == Relay::Unauthenticated {
+                return check_anonymous(data);
+            }
             let detail = "the payload is an entry envelope, which only the intake writes";
             ("reserved_envelope", "data", detail.to_owned())
         } else {
@@ -52,5 +78,22 @@ impl Writer {
         Err(ApiError::new(StatusCode::BAD_REQUEST, code, detail)
             .field(field)
             .fix("send the event to POST /v1/intake/{topic}"))
+    }
+}
+
+/// Accepts a well-formed entry without a sender, or a part, which is meaningless without its entry.
+fn check_anonymous(data: &[u8]) -> Result<(), ApiError> {
+    match cretoai_entry::read(data) {
+        Some(Stored::Entry(entry)) if entry.metadata.sender == ANONYMOUS => Ok(()),
+        Some(Stored::Part(_)) => Ok(()),
+        _ => {
+            let detail = "this node accepts an entry with a sender only from its own gateway";
+            Err(ApiError::new(StatusCode::BAD_REQUEST, "reserved_envelope", detail)
+                .field("data")
+                .fix(
+                    "start the gateway with --key, and write that key's fingerprint to the file \
+                 `gateway` in each node's data directory; on Kubernetes, wait for the operator",
+                ))
+        }
     }
 }

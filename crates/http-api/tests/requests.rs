@@ -8,8 +8,10 @@ use axum::{
 };
 use cretoai_client::api::{EvidenceList, NodeStatus, RecordPage, VertexView};
 use cretoai_control::api::encode_base64;
+use cretoai_entry::{ANONYMOUS, Metadata};
 use cretoai_http_api::{
-    Answer, ApiBackend, ApiError, Description, Lookup, Progress, Submitted, router,
+    Answer, ApiBackend, ApiError, AuthenticatedGateway, Description, Lookup, Progress, RELAYED,
+    Submitted, router,
 };
 use cretoai_types::{
     Epoch, EpochStep, Hash, Height, MAX_PAYLOAD_DATA, NodeId, Payload, Receipt, Sequence, Topic,
@@ -41,6 +43,7 @@ struct Backend {
     /// The receipt of every payload, a step that stands for each epoch, and how often that was read.
     receipt: Option<(Receipt, EpochStep)>,
     epoch_reads: AtomicUsize,
+    accepts_relays: bool,
 }
 
 fn ok<'a, T: Send + 'a>(value: T) -> Answer<'a, T> {
@@ -50,6 +53,9 @@ fn ok<'a, T: Send + 'a>(value: T) -> Answer<'a, T> {
 impl ApiBackend for Backend {
     fn time_ms(&self) -> Result<u64, ApiError> {
         Ok(NOW)
+    }
+    fn accepts_relayed_entries(&self) -> bool {
+        self.accepts_relays
     }
     fn is_too_late(&self, _: Payload) -> Answer<'_, bool> {
         ok(true)
@@ -349,4 +355,36 @@ async fn documented_examples_are_accepted_and_bytes_are_binary() {
     assert_eq!(api.submitted().len(), 2);
     let genesis = &document["paths"]["/v1/genesis"]["get"]["responses"]["200"]["content"];
     assert_eq!(genesis[OCTETS.1]["schema"], json!({"type": "string", "format": "binary"}));
+}
+
+#[tokio::test]
+async fn relayed_entry_names_a_sender_only_if_its_gateway_is_authenticated() {
+    let entry = |sender: &str| {
+        Metadata { sender: sender.into(), ..Metadata::default() }.inline(b"paid").unwrap()
+    };
+    let mut two_senders = entry(ANONYMOUS);
+    two_senders.pop();
+    two_senders.extend(br#","sender":"shop"}"#);
+    let reordered = br#"{"sender":"shop","type":"ai.creto.entry.v1"}"#.to_vec();
+    for (accepts_relays, is_authenticated, data, status) in [
+        (true, true, entry("shop"), 202),
+        (true, false, entry(ANONYMOUS), 202),
+        (true, false, entry("shop"), 400),
+        (true, false, two_senders, 400),
+        (true, false, reordered, 400),
+        (false, true, entry("shop"), 400),
+        (false, false, entry(ANONYMOUS), 400),
+    ] {
+        let api = Api(Arc::new(Backend { accepts_relays, ..Backend::default() }));
+        let request = Request::post("/v1/payloads").header(OCTETS.0, OCTETS.1).header(RELAYED, "1");
+        let mut request = request.body(data.into()).unwrap();
+        if is_authenticated {
+            request.extensions_mut().insert(AuthenticatedGateway);
+        }
+        let reply = api.send(request).await;
+        assert_eq!(reply.status, status, "{}", reply.text);
+        assert_eq!(api.submitted().len(), usize::from(status == 202));
+        assert_eq!(reply.headers["cache-control"], "no-store");
+        assert_eq!(reply.headers["x-content-type-options"], "nosniff");
+    }
 }

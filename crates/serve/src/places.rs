@@ -26,6 +26,12 @@ const BETWEEN: Duration = Duration::from_micros(80);
 pub struct Caller(IpAddr);
 
 impl Caller {
+    /// The caller at exactly this address, for one that a gateway has masked already.
+    #[must_use]
+    pub fn exact(address: IpAddr) -> Self {
+        Self(address.to_canonical())
+    }
+
     fn with_prefix(address: IpAddr, ipv6_prefix: u8) -> Self {
         Self(match address.to_canonical() {
             IpAddr::V6(v6) => {

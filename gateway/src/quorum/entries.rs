@@ -37,7 +37,11 @@ fn refused(problem: &Problem) -> Refused {
     if problem.status == StatusCode::TOO_MANY_REQUESTS.as_u16() || problem.code == "overloaded" {
         return Refused::Busy;
     }
-    Refused::Unavailable(problem.detail.clone())
+    Refused::Unavailable(match problem.code.as_str() {
+        // The fix is for those who run the gateway, and only the node knows it.
+        "reserved_envelope" => problem.sentence(),
+        _ => problem.detail.clone(),
+    })
 }
 
 fn batch_request(payloads: &[&Payload]) -> Option<Request<Bytes>> {

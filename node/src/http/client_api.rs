@@ -46,14 +46,15 @@ const RECEIPT_WAIT: Duration = Duration::from_millis(1_500);
 /// The router of port 8080. `default_wait_ms` is how long a submission waits for its outcome unless
 /// it says otherwise.
 pub fn router(server: Arc<ServerState>, default_wait_ms: u64) -> Layered {
-    router_with(server, default_wait_ms, Rules::default(), None)
+    router_with(server, default_wait_ms, None, None)
 }
 
-/// As [`router`], with rules for the intake and an index for searches.
+/// As [`router`], with an index for searches. `rules` are those of a node that is its own intake, as
+/// those of `dev` are. Such a node accepts no relayed entries.
 pub fn router_with(
     server: Arc<ServerState>,
     default_wait_ms: u64,
-    rules: Rules,
+    rules: Option<Rules>,
     index: Option<Arc<SearchIndex>>,
 ) -> Layered {
     let permits = Permits::new(LOOKUPS);
@@ -67,7 +68,7 @@ pub fn router_with(
 struct LocalBackend {
     server: Arc<ServerState>,
     permits: Arc<Permits>,
-    rules: Rules,
+    rules: Option<Rules>,
     index: Option<Arc<SearchIndex>>,
 }
 
@@ -198,11 +199,11 @@ impl Ledger for LocalBackend {
     }
 
     fn intake_rules(&self) -> Option<Rules> {
-        Some(self.rules.clone())
+        self.rules.clone()
     }
 
     fn accepts_relayed_entries(&self) -> bool {
-        true
+        self.rules.is_none()
     }
 
     fn search(&self, search: Search) -> Answer<'_, Found> {

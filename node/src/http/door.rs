@@ -13,7 +13,7 @@ use axum::{
 };
 use cretoai_client::CLIENT_ADDRESS;
 use cretoai_control::tls::{TlsError, peer_key, server_config};
-use cretoai_http_api::{Layered, Rights};
+use cretoai_http_api::{AuthenticatedGateway, Layered, Rights};
 use cretoai_serve::{Caller, PeerCertificate};
 use cretoai_types::{Hash, PublicKey};
 use std::{
@@ -121,14 +121,19 @@ pub(super) async fn guard(
     let client = request.headers().get(CLIENT_ADDRESS).filter(|_| is_gateway);
     let client = client.and_then(|client| client.to_str().ok()?.parse::<IpAddr>().ok());
     if let Some(client) = client {
-        request.extensions_mut().insert(Caller::from(client));
+        request.extensions_mut().insert(Caller::exact(client));
+    }
+    if is_gateway {
+        request.extensions_mut().insert(AuthenticatedGateway);
     }
     let node = Arc::clone(&server);
     let submits = request.method() == Method::POST;
     let is_admitted = move || server.gateway().is_none_or(|gateway| key == Some(gateway));
     if is_admitted() || request.uri().path() == "/v1/status" {
         // A stream that began before there was a gateway ends.
-        request.extensions_mut().insert(Rights(Arc::new(is_admitted)));
+        if !submits {
+            request.extensions_mut().insert(Rights(Arc::new(is_admitted)));
+        }
         let mut answer = remember(api, request).await;
         // This connection always leads here, and the client's next one may lead to another node. A
         // gateway chooses its nodes itself.

@@ -5,7 +5,9 @@ use clap::Parser;
 use cretoai_client::{Answer, Credentials, Server};
 use cretoai_control::{api::encode_base64, client::ControlClient, keys::SecretKey};
 use cretoai_entry::{EntryPage, EntryView, Metadata, salted, sha256};
-use hyper::Request;
+use cretoai_types::PublicKey;
+use hyper::{Request, client::conn::http2::handshake};
+use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::{Value, json};
 use std::{net::SocketAddr, time::Duration};
 use tempfile::TempDir;
@@ -16,6 +18,7 @@ use tokio::{
 };
 
 const SALT: &str = "a salt of sufficient length";
+const GATEWAY_SEED: [u8; 32] = [43; 32];
 const TEXT: (&str, &str) = ("content-type", "text/plain");
 const JSON: (&str, &str) = ("content-type", "application/json");
 const OCTETS: (&str, &str) = ("content-type", "application/octet-stream");
@@ -26,6 +29,7 @@ struct Cluster {
     all: Vec<Addresses>,
     running: Vec<Running>,
     admin: SecretKey,
+    keys: Vec<PublicKey>,
     volume: TempDir,
 }
 
@@ -99,10 +103,13 @@ async fn cluster() -> Cluster {
     let (genesis, tokens) = (volume.path().join("genesis"), volume.path().join("tokens"));
     std::fs::write(&genesis, signed.encode()).unwrap();
     std::fs::write(&tokens, token("root", "") + &token("shop", "topics=['orders']")).unwrap();
+    let key = volume.path().join("gateway.key");
+    std::fs::write(&key, GATEWAY_SEED).unwrap();
     let mut flags = vec![
         "cretoai-api".to_owned(),
         format!("--genesis={}", genesis.display()),
         format!("--tokens={}", tokens.display()),
+        format!("--key={}", key.display()),
         "--listen=127.0.0.1:0".into(),
         "--metrics-listen=127.0.0.1:0".into(),
         "--intake-subject=orders=/order".into(),
@@ -110,7 +117,7 @@ async fn cluster() -> Cluster {
         format!("--intake-salt={SALT}"),
     ];
     for (member, own) in signed.genesis.members.iter().zip(&all) {
-        flags.push(format!("--node={}=http://{}", member.name, own.clients));
+        flags.push(format!("--node={}=https://{}", member.name, own.clients));
     }
     let (bound, listening) = oneshot::channel();
     tokio::spawn(cretoai_gateway::run_until(
@@ -120,7 +127,20 @@ async fn cluster() -> Cluster {
     ));
     let gateway = listening.await.unwrap();
     Caller::new(gateway, "root").search("").await;
-    Cluster { gateway, all, running, admin, volume }
+    let cluster = Cluster { gateway, all, running, admin, keys, volume };
+    cluster.admit_gateway(true).await;
+    cluster
+}
+
+impl Cluster {
+    /// Makes the nodes serve only the gateway, or everybody.
+    async fn admit_gateway(&self, is_admitted: bool) {
+        let control = ControlClient::new(&self.admin).unwrap();
+        let gateway = SecretKey::from_seed(&GATEWAY_SEED).unwrap().public_key().fingerprint();
+        for (node, key) in self.all.iter().zip(&self.keys).take(self.running.len()) {
+            control.admit_gateway(node.control, key, is_admitted.then_some(gateway)).await.unwrap();
+        }
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -200,10 +220,17 @@ async fn large_binary_and_personal_events_are_stored_by_their_rules() {
     let response = root.get(&format!("/v1/entries/{}", entry.id)).await;
     assert_eq!(code(&response), (404, "digest_only".into()));
 
+    cluster.admit_gateway(false).await;
     let node = Caller::new(cluster.all[0].clients, "none");
     node.ingest("direct", &[JSON], b"[1, 1]").await;
+    let socket = TokioIo::new(TcpStream::connect(cluster.all[0].clients).await.unwrap());
+    let (mut http2, connection) = handshake(TokioExecutor::new(), socket).await.unwrap();
+    tokio::spawn(connection);
+    let request = Request::post("http://localhost/v1/intake/direct").header(TEXT.0, TEXT.1);
+    let response = http2.send_request(request.body("over HTTP/2".to_owned()).unwrap()).await;
+    assert_eq!(response.unwrap().status(), 200);
     let entries = node.search("topic=direct&sender=anonymous").await;
-    assert_eq!(entries.len(), 2);
+    assert_eq!(entries.len(), 3);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -216,7 +243,8 @@ async fn raw_write_cannot_imitate_an_entry_and_a_bad_request_stores_nothing() {
     let one = json!({ "data": encode_base64(&forged), "topic": "any" });
     let batch = json!({ "payloads": [one] }).to_string();
     let reserved = (400, "reserved_envelope".to_owned());
-    for (server, extra) in [(&root, RELAYED), (&node, ("accept", "*/*"))] {
+    cluster.admit_gateway(false).await;
+    for (server, extra) in [(&root, RELAYED), (&node, RELAYED), (&node, ("accept", "*/*"))] {
         let path = "/v1/payloads?topic=any";
         assert_eq!(code(&server.try_post(path, &[OCTETS, extra], &forged).await), reserved);
         let response =
@@ -227,6 +255,9 @@ async fn raw_write_cannot_imitate_an_entry_and_a_bad_request_stores_nothing() {
         let results: Value = response.json().unwrap();
         assert_eq!(results["answers"][0]["problem"]["code"], "reserved_envelope");
     }
+    // A gateway that the nodes do not know cannot name a sender either.
+    let response = root.try_post("/v1/intake/any", &[TEXT], b"x").await;
+    assert!(response.status == 503 && response.message().contains("--key"), "{response:?}");
     let response = root.try_post("/v1/payloads?topic=orders", &[OCTETS], b"raw").await;
     assert_eq!(code(&response), (400, "reserved_topic".into()));
 
@@ -253,11 +284,15 @@ async fn without_a_quorum_the_intake_responds_503_and_a_deleted_index_is_rebuilt
     for node in cluster.running.split_off(2) {
         node.stop().await;
     }
-    for server in [&root, &Caller::new(cluster.all[0].clients, "none")] {
+    for (server, is_gateway) in
+        [(&root, true), (&Caller::new(cluster.all[0].clients, "none"), false)]
+    {
+        cluster.admit_gateway(is_gateway).await;
         let response = server.try_post("/v1/intake/lost", &[TEXT], b"during").await;
         assert_eq!((response.status.as_u16(), response.header("retry-after")), (503, Some("1")));
     }
 
+    cluster.admit_gateway(true).await;
     let volume = cluster.volume.path();
     let nodes = std::fs::read_dir(volume).unwrap().map(|entry| entry.unwrap().path());
     let mut indexes: Vec<_> =
@@ -269,6 +304,7 @@ async fn without_a_quorum_the_intake_responds_503_and_a_deleted_index_is_rebuilt
         (root.try_post("/v1/intake/later", &[TEXT], b"after").await.status == 200).then_some(())
     })
     .await;
+    cluster.admit_gateway(false).await;
     let restarted = Caller::new(cluster.all[3].clients, "none");
     until("the restarted node", async || restarted.texts("topic=later").await.pop()).await;
     assert_eq!(restarted.texts("topic=log").await, ["before"]);

@@ -39,7 +39,8 @@ async fn only_the_gateway_may_ask_for_clients_of_other_addresses() {
     let ports = ports(Some(Arc::clone(&ledger))).await;
     let (node, control) = (key(0).public_key().clone(), ControlClient::new(&key(200)).unwrap());
     let address = format!("https://{}", ports.clients);
-    let [own, client] = [[127, 0, 0, 1], [10, 0, 0, 7]].map(IpAddr::from);
+    // With --ipv6-prefix, a gateway tells the hosts of one /64 apart.
+    let (own, client) = (IpAddr::from([127, 0, 0, 1]), IpAddr::from([0xfd00, 0, 0, 0, 0, 0, 0, 7]));
     let server = Server::known(&address, &key(50), Expect::Key(node.clone())).unwrap();
     let server = server.on_behalf_of(client);
     let submit = async || {
@@ -51,7 +52,7 @@ async fn only_the_gateway_may_ask_for_clients_of_other_addresses() {
     assert_eq!(submit().await, Some(Caller::from(own)));
     let gateway = key(50).public_key().fingerprint();
     control.admit_gateway(ports.control, &node, Some(gateway)).await.unwrap();
-    assert_eq!(submit().await, Some(Caller::from(client)));
+    assert_eq!(submit().await, Some(Caller::exact(client)));
 }
 
 #[tokio::test]
@@ -125,5 +126,20 @@ async fn a_gateway_may_open_many_connections_at_once() {
     let ask = (0..32).map(|_| server.get("/v1/records", Duration::from_secs(10)));
     for answer in futures::future::join_all(ask).await {
         assert_eq!(answer.unwrap().status.as_u16(), 200);
+    }
+}
+
+#[tokio::test]
+async fn node_with_its_own_intake_accepts_no_relayed_entry() {
+    let ports = ports(Some(Arc::default())).await;
+    let metadata = cretoai_entry::Metadata { sender: "anonymous".into(), ..Default::default() };
+    for (rules, is_refused) in [(None, false), (Some(cretoai_intake::Rules::default()), true)] {
+        let request = hyper::Request::post("/v1/payloads?wait=0")
+            .header("content-type", "application/octet-stream")
+            .header(cretoai_http_api::RELAYED, "1")
+            .body(metadata.inline(b"paid").unwrap().into());
+        let router = client_api::router_with(Arc::clone(&ports.server), 0, rules, None);
+        let status = router.answer(request.unwrap()).await.status();
+        assert_eq!((status == 400, status.is_success()), (is_refused, !is_refused));
     }
 }
