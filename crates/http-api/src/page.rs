@@ -13,7 +13,7 @@ const INDEX: &str = include_str!("../page/index.html");
 const SCRIPT: &str = "text/javascript; charset=utf-8";
 
 /// The files that the page loads: path, content type and content.
-const FILES: [(&str, &str, &str); 27] = [
+const FILES: &[(&str, &str, &str)] = &[
     ("/page/style.css", "text/css; charset=utf-8", include_str!("../page/style.css")),
     ("/page/icon.svg", "image/svg+xml", include_str!("../page/icon.svg")),
     ("/page/page.js", SCRIPT, include_str!("../page/page.js")),
@@ -70,8 +70,11 @@ pub(crate) fn router<S: Clone + Send + Sync + 'static>() -> Router<S> {
         let headers = [(header::CONTENT_TYPE, kind), (header::CONTENT_SECURITY_POLICY, policy)];
         (headers, tag, INDEX).into_response()
     };
-    FILES.into_iter().fold(Router::new().route("/", get(index)), |router, (path, kind, content)| {
-        let tag = tagged(content.as_bytes());
-        router.route(path, get(async move || ([(header::CONTENT_TYPE, kind)], tag, content)))
-    })
+    FILES.iter().copied().fold(
+        Router::new().route("/", get(index)),
+        |router, (path, kind, content)| {
+            let tag = tagged(content.as_bytes());
+            router.route(path, get(async move || ([(header::CONTENT_TYPE, kind)], tag, content)))
+        },
+    )
 }
