@@ -10,7 +10,7 @@ pub mod reload;
 mod traces;
 pub mod trusted_checkpoint;
 
-use crate::storage::{Retention, StorageOptions, own_write_buffer};
+use crate::storage::{Retention, Sealing, StorageOptions, own_write_buffer};
 use cretoai_control::peer_address::{Host, PeerAddress};
 use cretoai_types::{FaultModel, Hash, Quorum};
 pub use nat::{NatSection, StunServer, TurnServer};
@@ -160,6 +160,12 @@ pub struct StorageSection {
     pub max_replay: Option<u64>,
     /// The part of the records that is kept.
     pub retention: Retention,
+    /// Certified records are sealed into a segment once there are this many.
+    pub seal_records: u64,
+    /// Fewer are sealed once the oldest is this old, in seconds.
+    pub seal_after_secs: u64,
+    /// The size up to which segments are merged, MiB.
+    pub segment_mb: u64,
 }
 
 /// `[crypto]`. `signature_algorithm` has one value, "ml-dsa-87", and `hash_algorithm` one,
@@ -200,6 +206,20 @@ impl Config {
         StorageOptions {
             cache_bytes: mib(self.storage.cache_size_mb),
             write_buffer_bytes: own_write_buffer(&self.node.id, write_buffer),
+        }
+    }
+
+    /// The thresholds of sealing.
+    #[must_use]
+    pub fn sealing(&self) -> Sealing {
+        let storage = &self.storage;
+        // Retention rewrites the oldest segment to free a thirty-second of its size limit.
+        let under_retention = storage.retention.bytes.map_or(u64::MAX, |limit| limit / 16);
+        Sealing {
+            records: storage.seal_records,
+            age_ms: storage.seal_after_secs * 1_000,
+            segment_bytes: (storage.segment_mb << 20).min(under_retention.max(1 << 20)),
+            reserve: storage.reserve_mb << 20,
         }
     }
 
@@ -435,6 +455,9 @@ fn storage(mut section: Section, data_dir: &Path) -> Result<StorageSection, Conf
             bytes: limit(section.number("retention_mb", 0, 0..=1 << 30)?, 1 << 20),
         },
         max_replay: limit(section.number("max_replay", 0, 0..=1_000_000_000)?, 1),
+        seal_records: section.number("seal_records", 1_024, 1..=1_000_000_000)?,
+        seal_after_secs: section.number("seal_after_secs", 3_600, 0..=1_000_000_000)?,
+        segment_mb: section.number("segment_mb", 64, 1..=1_024)?,
     };
     section.finish()?;
     Ok(storage)

@@ -5,6 +5,7 @@
 
 mod exemplars;
 mod peers;
+mod segments;
 mod sizes;
 
 use crate::{guest::is_guest, process::version::VERSION};
@@ -15,6 +16,7 @@ use prometheus::{
     Encoder, Gauge, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, IntGaugeVec,
     Opts, Registry, TextEncoder, core::Collector, process_collector::ProcessCollector,
 };
+pub use segments::SegmentMetrics;
 pub use sizes::SizeMetrics;
 use std::time::Duration;
 
@@ -59,6 +61,8 @@ pub struct Metrics {
     pub clock_offset: Gauge,
     /// The sizes of the engine's collections.
     pub sizes: SizeMetrics,
+    /// Sealed history.
+    pub segments: SegmentMetrics,
     /// Members heard from recently, this node included.
     pub quorum_participating: IntGauge,
     /// Seconds of one fsynced batch.
@@ -218,6 +222,7 @@ impl Metrics {
                 "This clock minus the median of the members' clocks",
             )?,
             sizes: SizeMetrics::new(r)?,
+            segments: SegmentMetrics::new(r)?,
             evidence: labelled(
                 r,
                 "cretoai_evidence_total",
@@ -325,7 +330,7 @@ impl Metrics {
             rocksdb_size_bytes: gauge(
                 r,
                 "cretoai_rocksdb_size_bytes",
-                "Bytes of the database's tables",
+                "Bytes of the store: tables, vertex files and segments",
             )?,
             rocksdb_pending_compaction_bytes: gauge(
                 r,

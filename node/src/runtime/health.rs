@@ -37,6 +37,12 @@ const DISK_EVERY: Duration = Duration::from_secs(1);
 const PRUNE_EVERY: Duration = Duration::from_secs(1);
 const PRUNE_AGAIN: Duration = Duration::from_millis(200);
 
+/// The interval between looks for records to seal, the pause between steps while there are more,
+/// and the backoff after an error.
+const SEAL_EVERY: Duration = Duration::from_millis(500);
+const SEAL_AGAIN: Duration = Duration::from_millis(5);
+const SEAL_RETRY: Duration = Duration::from_secs(30);
+
 const SERVING: u8 = 0;
 const LEAVING: u8 = 1;
 const CLOSED: u8 = 2;
@@ -238,6 +244,20 @@ impl Watch {
                 TICK
             }
         })?;
+        let (sealed, config, errors) =
+            (Arc::clone(&storage), running.clone(), metrics.segments.errors.clone());
+        watch.spawn("creto-seal", move || {
+            let sealing = config.borrow().sealing();
+            match sealed.seal(&sealing) {
+                Ok(true) => SEAL_AGAIN,
+                Ok(false) => SEAL_EVERY,
+                Err(error) => {
+                    errors.inc();
+                    tracing::error!(%error, "failed to seal records; retrying");
+                    SEAL_RETRY
+                }
+            }
+        })?;
         let pruned = Arc::clone(&storage);
         watch.spawn("creto-prune", move || {
             let retention = running.borrow().storage.retention;
@@ -272,6 +292,11 @@ impl Watch {
             }
             let sizes = storage.sizes();
             metrics.rocksdb_size_bytes.set(number(sizes.tables));
+            metrics.segments.count.set(number(sizes.segments));
+            metrics.segments.bytes.set(number(sizes.segment_bytes));
+            metrics.segments.damaged.set(number(storage.damaged_segments().len() as u64));
+            metrics.segments.sealed_sequence.set(number(storage.sealed().0));
+            metrics.segments.backlog.set(number(storage.seal_backlog()));
             metrics.rocksdb_pending_compaction_bytes.set(number(sizes.pending_compaction));
             metrics.rocksdb_running_compactions.set(number(sizes.running_compactions));
             DISK_EVERY

@@ -6,6 +6,7 @@
 //! | `creto-engine` | takes events, runs the engine's turns, writes, then sends and answers |
 //! | `creto-serve` | answers peers' fetches from the store, within a rate |
 //! | `creto-watch`, `creto-disk` | watch the engine's progress and the free space |
+//! | `creto-seal`, `creto-prune` | seal certified records into segments; apply retention |
 //! | `creto-backfill` | copies the restored history, if the node joined after a restore |
 //! | `creto-log` | writes the log |
 //! | `creto-net` | the members' network: reads, decodes and verifies their messages |

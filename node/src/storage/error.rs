@@ -36,6 +36,29 @@ pub enum StorageError {
         /// The damage.
         what: String,
     },
+    /// A segment file is missing or damaged. Only reads of its records fail.
+    #[error(
+        "records {first} to {last} cannot be read from {path}: {what}; other validators have them, \
+         and `cretoai-node db repair` restores them"
+    )]
+    Segment {
+        /// The file.
+        path: PathBuf,
+        /// Its first record.
+        first: Sequence,
+        /// Its last record.
+        last: Sequence,
+        /// The damage.
+        what: String,
+    },
+    /// A new segment could not be written or failed its verification. The store is unchanged.
+    #[error("cannot write a segment of the store at {path}: {what}")]
+    Seal {
+        /// The database.
+        path: PathBuf,
+        /// The reason.
+        what: String,
+    },
     /// Retention deleted the record, or a snapshot took its place.
     #[error("the record of sequence {0} was deleted while it was read")]
     Deleted(Sequence),
@@ -124,6 +147,9 @@ impl StorageError {
     pub(crate) fn brief(&self) -> String {
         match self {
             Self::Damaged { what, .. } => what.clone(),
+            Self::Segment { first, last, what, .. } => {
+                format!("the segment of records {first} to {last}: {what}")
+            }
             Self::RocksDb { source, .. } => source.to_string(),
             other => other.to_string(),
         }
@@ -132,7 +158,7 @@ impl StorageError {
     /// Whether the error shows that data on the disk has changed since it was written.
     #[must_use]
     pub const fn is_damage(&self) -> bool {
-        matches!(self, Self::Damaged { .. })
+        matches!(self, Self::Damaged { .. } | Self::Segment { .. })
     }
 }
 

@@ -2,7 +2,9 @@
 //!
 //! | column family | key | value |
 //! |---|---|---|
-//! | `vertices`, `edges`, `metadata`, `index_height`, `index_timestamp` | see `lanes` | the vertices of each lane |
+//! | `vertices`, `metadata`, `index_height` | see `lanes` | the vertices of each lane |
+//! | `edges`, `index_timestamp` | | empty; release 0.1 needs the families |
+//! | `metadata`, too | see `sealed` | the catalog of segments |
 //! | `index_height`, too | see `topics` | the records of each topic |
 //! | `finalized` | sequence | [`Finalized`] |
 //! | `payloads` | payload id | [`Location`] |
@@ -12,7 +14,8 @@
 //! The first six are the specification's. Numbers in keys are big-endian, values are canonical
 //! borsh. One turn of the engine is one write batch, and batches are written in the order of turns,
 //! so a prefix of them survives a crash. Large vertices lie in files of their own, and their rows
-//! may come with a later turn: see `vertex_files`.
+//! may come with a later turn: see `vertex_files`. From protocol 2 on, certified records move from
+//! this tail into segment files: see `sealed`.
 
 mod consensus;
 mod db;
@@ -20,6 +23,7 @@ mod error;
 mod read;
 mod recovery;
 mod retention;
+mod sealed;
 mod tail;
 mod tools;
 mod transfer;
@@ -36,12 +40,13 @@ use consensus::votes::{
 use cretoai_archive::ChainProof;
 use cretoai_consensus::engine::{Execution, Turn, Write};
 use cretoai_types::{
-    CheckedVertex, DecodeError, EncodedVertex, Epoch, Hash, Height, NodeId, Outcome, OutcomeLeaf,
-    Payload, Record, Sequence, Tip, decode, decode_first, encode, outcome_leaves,
+    CheckedVertex, DecodeError, Epoch, Hash, Height, NodeId, Outcome, OutcomeLeaf, Payload, Record,
+    Sequence, Tip, decode, encode, outcome_leaves,
 };
 pub use db::options::{StorageOptions, own_write_buffer};
-use db::options::{cache, db_options, families, family_options};
+use db::options::{cache, db_options, families, families_with, family_options};
 pub use db::page_cache::Released;
+use db::reclaim::Unfreed;
 pub use db::sizes::Sizes;
 pub use error::StorageError;
 use error::is_locked;
@@ -49,16 +54,18 @@ pub use read::history::{Decided, OrderedVertex};
 pub use read::receipt::Receipted;
 use recovery::files;
 pub use recovery::power_loss::TornTail;
+use recovery::power_loss::{self, Recovery};
 use recovery::wal::SyncMarker;
 pub use retention::Retention;
-use retention::Unfreed;
-use rocksdb::{DB, FlushOptions, IteratorMode, WriteBatch, WriteOptions};
+use rocksdb::{DB, FlushOptions, WriteBatch, WriteOptions};
+use sealed::catalog::Segments;
+pub use sealed::{catalog::OpenSegment, settings::Sealing};
 use std::{
     collections::HashMap,
     path::{Path, PathBuf},
     sync::{
         Arc, Mutex, MutexGuard, OnceLock,
-        atomic::{AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU64},
     },
     time::{Duration, Instant},
 };
@@ -109,6 +116,17 @@ pub struct Finalized<O = Vec<Vec<Outcome>>> {
     pub outcomes: O,
 }
 
+/// A record without its vertices and outcomes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoredRecord {
+    /// The epoch that decided it.
+    pub epoch: Epoch,
+    /// The record.
+    pub record: Record,
+    /// The chain hash after it.
+    pub chain_hash: Hash,
+}
+
 /// The authors and heights of vertices.
 fn places_of<'v>(vertices: impl IntoIterator<Item = &'v CheckedVertex>) -> Vec<(NodeId, Height)> {
     vertices.into_iter().map(|vertex| (vertex.header().author, vertex.header().height)).collect()
@@ -150,11 +168,13 @@ pub struct Location {
     pub outcome: Outcome,
 }
 
-/// The newest format of rows and of the objects in them. A store gets it with its first file of
-/// large vertices. The opening brings a store of format 3 to format 4. Any other format is refused
-/// by its number.
-pub const FORMAT: u32 = 5;
-/// The format of a store without such a file, which the release before reads, too.
+/// The newest format of rows and of the objects in them. A store gets it with its first segment or
+/// unsigned vertex, and release 0.1 refuses it from then on. Opening upgrades a store of format 3
+/// to format 4. Any other format is refused by its number.
+pub const FORMAT: u32 = 6;
+/// The format of a store with files of large vertices.
+const WITH_VERTEX_FILES: u32 = 5;
+/// The format of a new store.
 const WITHOUT_VERTEX_FILES: u32 = 4;
 
 /// How long a start waits for another process to release the database.
@@ -169,6 +189,14 @@ pub struct Storage {
     path: PathBuf,
     metrics: Arc<Metrics>,
     vertex_files: VertexFiles,
+    segments: Segments,
+    /// A lower bound of the format row. It is held while the format is raised.
+    format: Mutex<u32>,
+    /// The id of the chain, once its genesis was read.
+    chain_id: OnceLock<Hash>,
+    /// No record after this sequence has a payload with a topic.
+    last_with_topic: AtomicU64,
+    has_dropped_indexes: AtomicBool,
     /// Whether rows may be in memory alone, and not in the log. It is held during each write.
     unlogged: Mutex<bool>,
     sync_marker: SyncMarker,
@@ -207,8 +235,15 @@ impl Storage {
         options: StorageOptions,
         metrics: Arc<Metrics>,
     ) -> Result<Self, StorageError> {
-        Format1Store::refuse(path)?;
-        recovery::power_loss::recover(path)?;
+        // One pass over the MANIFEST suffices for an intact database with all column families.
+        let plan = Recovery::plan(path).ok();
+        let has_all_families = plan.as_ref().is_some_and(|plan| plan.has_all_families);
+        if !has_all_families {
+            Format1Store::refuse(path)?;
+        }
+        if !plan.is_some_and(|plan| plan.is_empty() && plan.corrupt_wal.is_none()) {
+            power_loss::recover(path)?;
+        }
         let found = files::look(path)?;
         db::background::start();
         let mut db_options = db_options(options);
@@ -217,7 +252,9 @@ impl Storage {
         let cache = cache(options.cache_bytes);
         let began = Instant::now();
         let db = loop {
-            match DB::open_cf_descriptors(&db_options, path, families(&cache, path)) {
+            let families =
+                if has_all_families { families_with(&cache, true) } else { families(&cache, path) };
+            match DB::open_cf_descriptors(&db_options, path, families) {
                 Ok(db) => break db,
                 // A pod that was deleted by force may still be ending while its successor starts.
                 Err(error)
@@ -237,14 +274,12 @@ impl Storage {
         let storage = storage.of_this_format()?;
         storage.compress_quickly()?;
         storage.flush_places_early(options)?;
+        storage.segments.size_cache(options.cache_bytes);
+        storage.load_catalog()?;
+        storage.open_segments()?;
         storage.open_vertex_files()?;
         storage.open_topics()?;
-        if let Some(base) = storage.base()? {
-            storage.pruned.store(base.sequence.0, Ordering::Relaxed);
-            // Some of what was deleted before this start may still take space.
-            let mut unfreed = lock(&storage.unfreed);
-            base.tips.iter().for_each(|(author, tip)| unfreed.add(*author, tip.height));
-        }
+        storage.note_unfreed()?;
         Ok(storage)
     }
 
@@ -254,6 +289,11 @@ impl Storage {
             path: path.to_owned(),
             metrics,
             vertex_files: VertexFiles::of(path),
+            segments: Segments::default(),
+            format: Mutex::default(),
+            chain_id: OnceLock::new(),
+            last_with_topic: AtomicU64::new(u64::MAX),
+            has_dropped_indexes: AtomicBool::default(),
             unlogged: Mutex::default(),
             sync_marker: SyncMarker::of(path),
             range: Mutex::new(None),
@@ -292,6 +332,9 @@ impl Storage {
     /// The error for a missing part of a record. It is damage, unless retention deleted the whole
     /// record after the reader had found it.
     fn missing(&self, sequence: Sequence, what: String) -> StorageError {
+        if self.pruned().is_some_and(|first| sequence < first) {
+            return StorageError::Deleted(sequence);
+        }
         match self.base() {
             Ok(Some(base)) if sequence <= base.sequence => StorageError::Deleted(sequence),
             Ok(_) => self.damaged(format!("{what} is missing")),
@@ -373,6 +416,7 @@ impl Storage {
         // A snapshot deletes vertices, so all rows before and after it keep their order.
         self.write_waiting()?;
         self.commit(self.batch(turn)?, turn.sync)?;
+        self.free_segments(&pruning)?;
         self.free_vertex_files(&pruning)
     }
 
@@ -413,6 +457,14 @@ impl Storage {
         writes: impl Iterator<Item = &'t Write>,
     ) -> Result<(), StorageError> {
         let mut decided = HashMap::new();
+        // A turn of a node that catches up has many decisions. Only the last one's state lasts.
+        let last = turn.writes.iter().rev().find_map(|write| match write {
+            Write::Execution(execution) => Some(&execution.record.proposal),
+            _ => None,
+        });
+        if let Some(last) = last {
+            self.forget_expired(batch, last.time_ms)?;
+        }
         for write in writes {
             match write {
                 Write::Vertex(vertex) => self.put_vertex(batch, vertex)?,
@@ -432,7 +484,11 @@ impl Storage {
                 Write::Proof(sequence, proof) => self.put_late_proof(batch, *sequence, proof)?,
                 Write::RangeProof(proof) => self.put_kept(batch, proof)?,
                 Write::Execution(execution) => {
-                    self.put_execution(batch, &mut decided, turn, execution)?
+                    self.put_execution(batch, &mut decided, turn, execution)?;
+                    if last.is_some_and(|last| last.sequence == execution.record.proposal.sequence)
+                    {
+                        self.put_signed(batch, STATE, &execution.state)?;
+                    }
                 }
                 Write::Epoch { certificate, validators, state } => {
                     self.put_epoch(batch, certificate, validators, state)?
@@ -517,7 +573,6 @@ impl Storage {
         };
         let vertices = execution.vertices.iter().map(|(vertex, _)| vertex.as_ref());
         self.put_finalized(batch, decided, &finalized, vertices)?;
-        self.put_signed(batch, STATE, &execution.state)?;
         if let Some(successor) = &execution.successor {
             self.put_signed(batch, SUCCESSOR, successor.as_ref())?;
         }
@@ -601,73 +656,5 @@ impl Storage {
             decided.insert(id, location.outcome);
         }
         Ok(takes_place.then_some((id, location)))
-    }
-
-    /// The newest decision, if there is one.
-    ///
-    /// # Errors
-    /// When the store cannot be read.
-    pub fn newest(&self) -> Result<Option<Finalized>, StorageError> {
-        let mut newest = self.db.iterator_cf(&self.family(FINALIZED)?, IteratorMode::End);
-        let Some(entry) = newest.next() else { return Ok(None) };
-        let (_, bytes) = entry.map_err(|e| self.failed(e))?;
-        decode(&bytes).map(Some).map_err(|e| self.unreadable(&e))
-    }
-
-    /// The decision of a sequence.
-    ///
-    /// # Errors
-    /// When the store cannot be read.
-    pub fn finalized(&self, sequence: Sequence) -> Result<Option<Finalized>, StorageError> {
-        self.get(FINALIZED, &sequence.0.to_be_bytes())
-    }
-
-    /// The decision of a sequence, without the outcomes of its payloads.
-    ///
-    /// # Errors
-    /// When the store cannot be read.
-    pub fn decision(&self, sequence: Sequence) -> Result<Option<Finalized<()>>, StorageError> {
-        let found = self.db.get_pinned_cf(&self.family(FINALIZED)?, sequence.0.to_be_bytes());
-        let found = found.map_err(|e| self.failed(e))?;
-        found.map(|bytes| self.without_outcomes(&bytes)).transpose()
-    }
-
-    /// Decodes a decision up to its outcomes.
-    fn without_outcomes(&self, mut bytes: &[u8]) -> Result<Finalized<()>, StorageError> {
-        decode_first(&mut bytes).map_err(|e| self.unreadable(&e))
-    }
-
-    /// The decision of a sequence whose record must be here.
-    fn record(&self, sequence: Sequence) -> Result<Finalized, StorageError> {
-        let missing = || self.missing(sequence, format!("the record of sequence {sequence}"));
-        self.finalized(sequence)?.ok_or_else(missing)
-    }
-
-    /// The place of a payload, if it was ordered and its record is still here.
-    ///
-    /// # Errors
-    /// When the store cannot be read.
-    pub fn location(&self, id: &Hash) -> Result<Option<Location>, StorageError> {
-        let Some(location) = self.get::<Location>(PAYLOADS, &id.0)? else { return Ok(None) };
-        let base = self.base()?.map_or(Sequence(0), |base| base.sequence);
-        Ok(Some(location).filter(|location| location.sequence > base))
-    }
-
-    /// The payload at a location.
-    ///
-    /// # Errors
-    /// When the store cannot be read, or the vertex is not there.
-    pub fn payload(&self, location: &Location) -> Result<Payload, StorageError> {
-        let Location { sequence, vertex, position, .. } = *location;
-        let missing = || {
-            let what = format!("payload {position} of vertex {vertex} of sequence {sequence}");
-            self.missing(sequence, what)
-        };
-        let place = self.decision(sequence)?.and_then(|decision| decision.place(vertex as usize));
-        let (author, tip) = place.ok_or_else(missing)?;
-        let bytes = self.encoded_vertex(sequence, author, tip)?;
-        let vertex = EncodedVertex::parse(&bytes).map_err(|e| self.unreadable(&e))?;
-        let payload = vertex.payloads.get(position as usize).ok_or_else(missing)?;
-        payload.decode().map_err(|e| self.unreadable(&e))
     }
 }

@@ -6,43 +6,19 @@
 //! no other node may have them any more for a repair.
 
 use super::{
-    CONSENSUS, Location, PAYLOADS, Storage, StorageError, VERTICES, consensus::snapshot::Base,
-    consensus::votes::STATE, tail::lanes::slot_of,
+    CONSENSUS, Location, PAYLOADS, Storage, StorageError, consensus::snapshot::Base,
+    consensus::votes::STATE, tail::lanes::place,
 };
 use crate::sync::lock;
-use cretoai_types::{ChainState, Genesis, Hash, Height, NodeId, Outcome, Sequence, encode};
+use cretoai_types::{ChainState, Genesis, Hash, Outcome, Sequence};
 use rocksdb::WriteBatch;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::{Duration, Instant},
-};
+use std::collections::BTreeSet;
 
 /// The most records and payloads that go in one batch, where one record may exceed the second.
 const RECORDS: u64 = 256;
 const PAYLOADS_AT_ONCE: usize = 1 << 16;
 /// The places that are looked at while a turn waits.
 const PLACES: usize = 64;
-/// The part of the largest size that deleted vertices may still take, and for how long. RocksDB
-/// writes the keys of most other vertices anew to free their space.
-const UNFREED: u64 = 32;
-const FREE_WITHIN: Duration = Duration::from_secs(600);
-
-/// The deleted vertices that still take space.
-#[derive(Debug, Default)]
-pub(super) struct Unfreed {
-    /// The highest height in each lane.
-    heights: BTreeMap<NodeId, Height>,
-    bytes: u64,
-    since: Option<Instant>,
-}
-
-impl Unfreed {
-    pub(super) fn add(&mut self, author: NodeId, height: Height) {
-        let highest = self.heights.entry(author).or_default();
-        *highest = height.max(*highest);
-        self.since.get_or_insert_with(Instant::now);
-    }
-}
 
 /// The part of the records that node.toml asks to keep. At the least, all that a joining node needs
 /// stays.
@@ -80,6 +56,7 @@ impl Storage {
     /// When the store cannot be read or written.
     pub fn prune(&self, retention: Retention) -> Result<bool, StorageError> {
         let more = self.delete_due(retention)?;
+        self.free_segments(&lock(&self.pruning))?;
         if let Some(limit) = retention.bytes {
             self.free_tables(limit)?;
         }
@@ -103,7 +80,7 @@ impl Storage {
             if last > needed.state.sequence {
                 return Ok(false);
             }
-            if let Some(readable) = undamaged(self.finalized(last))? {
+            if let Some(readable) = undamaged(self.record_at(last))? {
                 break readable;
             }
             last = last.next();
@@ -136,13 +113,15 @@ impl Storage {
         for sequence in (first.0..=last.0).map(Sequence) {
             let Some(finalized) = undamaged(self.finalized(sequence))? else { continue };
             let decided_by = self.domain_of(chain_id, sequence, finalized.epoch)?.chain_id;
+            unfreed.bytes += self.sealed_size(sequence).unwrap_or_default();
             for ((author, tip), outcomes) in finalized.places().zip(&finalized.outcomes) {
                 unfreed.add(author, tip.height);
                 if decided_by == chain_id {
                     authors.insert(author);
                 }
-                let Some(vertex) = undamaged(self.vertex(author, tip))? else { continue };
-                unfreed.bytes += encode(&vertex).len() as u64;
+                let vertex = self.compact_of(sequence, author, tip).map(Some);
+                let Some(vertex) = undamaged(vertex)? else { continue };
+                unfreed.bytes += self.stored_size(&place(author, tip))?;
                 payloads += outcomes.len();
                 self.delete_topics(&mut batch, sequence, &vertex.payloads)?;
                 for (payload, outcome) in vertex.payloads.iter().zip(outcomes) {
@@ -155,10 +134,8 @@ impl Storage {
                 }
                 // Delete the vertices of an older chain one by one. Deleting a range of heights
                 // would also delete vertices of this chain.
-                if decided_by == chain_id {
-                    self.delete_time(&mut batch, author, tip, &vertex)?;
-                } else {
-                    self.delete_vertex(&mut batch, author, tip)?;
+                if decided_by != chain_id {
+                    self.delete_rows(&mut batch, &place(author, tip))?;
                 }
             }
             newest = Some(finalized);
@@ -224,24 +201,6 @@ impl Storage {
         }
         Ok(())
     }
-
-    /// Gives the space of deleted vertices back, once that is due.
-    fn free_tables(&self, limit: u64) -> Result<(), StorageError> {
-        let unfreed = {
-            let mut unfreed = lock(&self.unfreed);
-            let is_old = unfreed.since.is_some_and(|since| since.elapsed() >= FREE_WITHIN);
-            if unfreed.bytes < limit / UNFREED && !is_old {
-                return Ok(());
-            }
-            std::mem::take(&mut *unfreed)
-        };
-        let family = self.family(VERTICES)?;
-        for (id, highest) in unfreed.heights {
-            let (from, to) = (slot_of(id, Height(0)), slot_of(id, highest.next()));
-            self.db.compact_range_cf(&family, Some(from), Some(to));
-        }
-        Ok(())
-    }
 }
 
 #[cfg(test)]
@@ -250,7 +209,7 @@ mod tests {
 
     use super::*;
     use crate::{metrics::Metrics, storage::StorageOptions};
-    use cretoai_types::Tip;
+    use cretoai_types::encode;
     use std::sync::Arc;
 
     #[test]
@@ -274,43 +233,5 @@ mod tests {
         storage.delete_open(&[early, executed], Sequence(5)).unwrap();
         let place = |id: Hash| storage.location(&id).unwrap().map(|place| place.sequence);
         assert_eq!((place(early), place(executed)), (None, Some(Sequence(9))));
-    }
-
-    #[test]
-    fn a_restart_forgets_no_deleted_vertex_that_still_takes_space() {
-        let folder = tempfile::tempdir().unwrap();
-        let options = StorageOptions { cache_bytes: 8 << 20, write_buffer_bytes: 8 << 20 };
-        // Each start writes the rows from before into tables.
-        let open = || {
-            let metrics = Arc::new(Metrics::new().unwrap());
-            Storage::open(folder.path(), options, metrics).unwrap()
-        };
-        let tip = Tip { height: Height(1), id: Hash([7; 32]) };
-        let storage = open();
-        let mut batch = WriteBatch::default();
-        let key = [slot_of(NodeId(3), tip.height).as_slice(), &tip.id.0].concat();
-        let data: Vec<u8> = (0..100_000).map(|_| rand::random()).collect();
-        storage.put(&mut batch, VERTICES, &key, &data).unwrap();
-        storage.commit(batch, false).unwrap();
-        drop(storage);
-
-        let storage = open();
-        let mut batch = WriteBatch::default();
-        let base = Base {
-            sequence: Sequence(1),
-            chain_hash: Hash::ZERO,
-            time_ms: 0,
-            tips: vec![(NodeId(3), tip)],
-            joined_ms: None,
-        };
-        storage.delete_below(&mut batch, &base, []).unwrap();
-        storage.commit(batch, false).unwrap();
-        drop(storage);
-
-        let storage = open();
-        assert!(storage.sizes().tables > 50_000);
-        lock(&storage.unfreed).since = Instant::now().checked_sub(FREE_WITHIN);
-        storage.free_tables(1 << 40).unwrap();
-        assert!(storage.sizes().tables < 50_000);
     }
 }

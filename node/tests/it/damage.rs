@@ -155,7 +155,7 @@ fn a_damaged_store_is_made_whole_from_the_others_and_remembers_what_it_signed() 
         vec![BODIES],
         vec![SEGMENTS],
         vec!["finalized"],
-        vec!["vertices", "finalized", "payloads", "metadata", "index_height", "edges"],
+        vec!["vertices", "finalized", "payloads", "metadata", "index_height"],
     ] {
         let bytes = if families == [SEGMENTS] { 30_000 } else { 3_000 };
         let (mut cluster, ids) = decided_of(60, bytes);

@@ -207,7 +207,7 @@ fn the_records_of_an_earlier_chain_go_like_all_others_and_leave_no_row() {
     };
     assert_eq!(rows("metadata"), vertices.iter().sum::<usize>());
     assert_eq!(rows("payloads"), payloads.iter().sum::<usize>());
-    assert_eq!(rows("index_timestamp"), rows("vertices"));
+    assert_eq!(rows("index_timestamp"), 0);
     // One row says up to where the records are filed.
     let topics = rocksdb::IteratorMode::From(&[255], rocksdb::Direction::Forward);
     let topics = db.iterator_cf(&db.cf_handle("index_height").unwrap(), topics).count();

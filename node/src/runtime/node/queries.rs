@@ -30,7 +30,7 @@ impl Node {
         let storage = self.store.storage();
         let Some(location) = storage.location(id)? else { return Ok(None) };
         let payload = storage.payload(&location)?;
-        let Some(decision) = storage.decision(location.sequence)? else { return Ok(None) };
+        let Some(decision) = storage.record_at(location.sequence)? else { return Ok(None) };
         let place = Place {
             sequence: location.sequence,
             index: location.index,
@@ -171,7 +171,7 @@ impl NodeHandle for Node {
     }
 
     fn time_of(&self, sequence: Sequence) -> Result<Option<u64>, Unreadable> {
-        let decision = self.store.storage().decision(sequence)?;
+        let decision = self.store.storage().record_at(sequence)?;
         Ok(decision.map(|decision| decision.record.proposal.time_ms))
     }
 

@@ -5,14 +5,14 @@
 //! |---|---|---|
 //! | `certificate/` sequence | commit certificate | until a stable checkpoint covers it |
 //! | `kept-certificate/` sequence | commit certificate | with its record, where no checkpoint proves the records before it |
-//! | `checkpoint-certificate/` sequence | the checkpoint of an interval or of an epoch's end | with its record |
+//! | `checkpoint-certificate/` sequence | the checkpoint of an interval or of an epoch's end | until its record is sealed with it, or pruned |
 //! | `stable` | the stable checkpoint, even one that a pause made | until the next |
 //! | `epoch-certificate/` epoch | the checkpoint that ended it | for ever |
 //!
 //! The rule: a proof is kept within [`MAX_RECORDS`] records and within one frame of any sequence,
 //! so that every range can be served as long as its records are here.
 
-use crate::storage::{CONSENSUS, Finalized, Storage, StorageError, consensus::votes::STABLE};
+use crate::storage::{CONSENSUS, Storage, StorageError, consensus::votes::STABLE};
 use crate::sync::lock;
 use borsh::BorshDeserialize;
 use cretoai_consensus::{
@@ -89,9 +89,9 @@ impl Storage {
     /// # Errors
     /// When the store cannot be read.
     pub fn proof(&self, sequence: Sequence) -> Result<Option<Proof>, StorageError> {
-        match self.proof_but_stable(sequence)? {
-            None => Ok(self.stable_at(sequence)?.map(Proof::Checkpoint)),
-            proof => Ok(proof),
+        match self.commit_at(sequence)? {
+            None => Ok(self.checkpoint_at(sequence)?.map(Proof::Checkpoint)),
+            certificate => Ok(certificate.map(Proof::Commit)),
         }
     }
 
@@ -101,12 +101,20 @@ impl Storage {
         &self,
         sequence: Sequence,
     ) -> Result<Option<Proof>, StorageError> {
-        for key in [recent(sequence), kept(sequence)] {
-            if let Some(certificate) = self.get(CONSENSUS, &key)? {
-                return Ok(Some(Proof::Commit(certificate)));
-            }
+        if let Some(certificate) = self.commit_at(sequence)? {
+            return Ok(Some(Proof::Commit(certificate)));
         }
-        Ok(self.get(CONSENSUS, &checkpoint(sequence))?.map(Proof::Checkpoint))
+        match self.get(CONSENSUS, &checkpoint(sequence))? {
+            None => Ok(self.sealed_checkpoint_at(sequence)?.map(Proof::Checkpoint)),
+            certificate => Ok(certificate.map(Proof::Checkpoint)),
+        }
+    }
+
+    fn commit_at(&self, sequence: Sequence) -> Result<Option<Certificate>, StorageError> {
+        match self.get(CONSENSUS, &recent(sequence))? {
+            None => self.get(CONSENSUS, &kept(sequence)),
+            certificate => Ok(certificate),
+        }
     }
 
     /// The checkpoint certificate of a sequence, if one is kept.
@@ -114,10 +122,36 @@ impl Storage {
         &self,
         sequence: Sequence,
     ) -> Result<Option<CheckpointCertificate>, StorageError> {
-        match self.get(CONSENSUS, &checkpoint(sequence))? {
-            None => self.stable_at(sequence),
+        if let Some(certificate) = self.get(CONSENSUS, &checkpoint(sequence))? {
+            return Ok(Some(certificate));
+        }
+        // The stable checkpoint is never older than a segment, and needs no segment to be intact.
+        let stable = if sequence < self.sealed() { None } else { self.stable_at(sequence)? };
+        match stable {
+            None => self.sealed_checkpoint_at(sequence),
             certificate => Ok(certificate),
         }
+    }
+
+    /// The first sequence in `first..=last` whose checkpoint certificate is a row.
+    pub(in crate::storage) fn next_checkpoint_row(
+        &self,
+        first: Sequence,
+        last: Sequence,
+    ) -> Result<Option<Sequence>, StorageError> {
+        let found: Option<CheckpointCertificate> = self.first_proof(checkpoint, first, last)?;
+        Ok(found.map(|certificate| certificate.state.sequence))
+    }
+
+    /// Deletes the rows of the checkpoint certificates in `first..=last`.
+    pub(in crate::storage) fn delete_checkpoints(
+        &self,
+        batch: &mut WriteBatch,
+        first: Sequence,
+        last: Sequence,
+    ) -> Result<(), StorageError> {
+        batch.delete_range_cf(&self.family(CONSENSUS)?, checkpoint(first), checkpoint(last.next()));
+        Ok(())
     }
 
     fn stable_at(&self, sequence: Sequence) -> Result<Option<CheckpointCertificate>, StorageError> {
@@ -158,7 +192,8 @@ impl Storage {
         let at = |certificate: &CheckpointCertificate| certificate.state.sequence;
         let stable = self.stable()?.filter(|stable| (first..=last).contains(&at(stable)));
         let found = self.first_proof(checkpoint, first, last)?;
-        Ok(found.into_iter().chain(stable).min_by_key(at))
+        let sealed = self.sealed_checkpoint(first, last)?;
+        Ok(found.into_iter().chain(sealed).chain(stable).min_by_key(at))
     }
 
     /// The first proof of one kind between two sequences, which count as well.
@@ -390,16 +425,17 @@ impl Storage {
                 .map_err(|e| self.failed(e))
         };
         let opening = self.before_first()?;
-        let proven = last == opening || self.proof(last)?.is_some();
+        let proven = last == opening || self.is_sealed(last) || self.proof(last)?.is_some();
         let mut range = Range { kept: opening, last, proven, bytes: 0 };
         let oldest = last.0.saturating_sub(MAX_RECORDS as u64).max(opening.0);
         for sequence in (oldest + 1..=last.0).rev().map(Sequence) {
-            if held(kept(sequence))? || held(checkpoint(sequence))? {
+            // The newest segment ends with a certificate.
+            if held(kept(sequence))? || held(checkpoint(sequence))? || self.is_sealed(sequence) {
                 range.kept = sequence;
                 return Ok(range);
             }
-            let Some(Finalized { record, .. }) = self.finalized(sequence)? else { break };
-            range.bytes += encode(&record).len();
+            let Some(row) = self.tail_decision(sequence)? else { break };
+            range.bytes += encode(&row.record).len();
         }
         range.kept = Sequence(oldest);
         Ok(range)

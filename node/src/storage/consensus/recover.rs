@@ -1,10 +1,11 @@
 //! The state that the engine gets back when a node starts.
 
 use crate::storage::{
-    CONSENSUS, Storage, StorageError,
+    CONSENSUS, METADATA, Storage, StorageError, VertexMetadata,
     consensus::votes::{
         COMMIT, NEW_VIEW, PREPARE, PREPARED, PROPOSED, STALE, STATE, SUCCESSOR, VIEW_CHANGE,
     },
+    tail::lanes::place,
 };
 use cretoai_consensus::engine::{Certified, Limits, Recovered};
 use cretoai_types::{
@@ -12,6 +13,14 @@ use cretoai_types::{
     Sequence, Tip, Validators, Vertex, Vote,
 };
 use std::sync::Arc;
+
+/// `None` for what is in a damaged segment, which must not keep a node from starting.
+fn unless_segment<T>(read: Result<Option<T>, StorageError>) -> Result<Option<T>, StorageError> {
+    match read {
+        Err(StorageError::Segment { .. }) => Ok(None),
+        read => read,
+    }
+}
 
 impl Storage {
     /// Reads the state after the newest decision, and the newest signatures of the node with this
@@ -87,7 +96,10 @@ impl Storage {
     ) -> Result<Option<Certified>, StorageError> {
         for sequence in (opening.next().0..=executed.0).rev().map(Sequence) {
             if let Some(proof) = self.proof(sequence)? {
-                let chain_hash = self.record(sequence)?.chain_hash;
+                let chain_hash = match self.stable()?.filter(|it| it.state.sequence == sequence) {
+                    Some(stable) if self.is_sealed(sequence) => stable.state.chain_hash,
+                    _ => self.required_record(sequence)?.chain_hash,
+                };
                 return Ok(Some(Certified { sequence, chain_hash, proof }));
             }
         }
@@ -109,18 +121,23 @@ impl Storage {
                 into.push(Arc::new(CheckedVertex::trusted(vertex, domain)));
             }
         };
-        if let Some(tip) = self.vertex(author, decided)? {
+        if let Some(tip) = unless_segment(self.vertex(author, decided))? {
             recall(tip);
         }
         let mut height = decided.height.next();
         loop {
-            let slot = self.slot(author, height)?;
+            let slot = self.tail_slots(author, height, height)?;
             if slot.is_empty() {
                 return Ok(());
             }
             for tip in slot {
                 let missing = || self.damaged(format!("vertex {} is indexed but missing", tip.id));
-                recall(self.vertex(author, tip)?.ok_or_else(missing)?);
+                // An unsigned vertex counts only together with the record that orders it.
+                if let Some(vertex) =
+                    self.tail_vertex(author, tip)?.ok_or_else(missing)?.into_signed()
+                {
+                    recall(vertex);
+                }
             }
             height = height.next();
         }
@@ -138,13 +155,13 @@ impl Storage {
         let mut height =
             Height(decided.height.0.saturating_sub(Limits::default().lane as u64)).next();
         loop {
-            let slot = self.slot(author, height)?;
+            let slot = self.tail_slots(author, height, height)?;
             if slot.is_empty() && height > decided.height {
                 return Ok(left);
             }
             for tip in slot {
                 // Most of them are decided, and their payloads need not be read.
-                if self.metadata(author, tip)?.is_some() {
+                if self.get::<VertexMetadata>(METADATA, &place(author, tip))?.is_some() {
                     continue;
                 }
                 let vertex = self.vertex(author, tip)?;
@@ -157,7 +174,8 @@ impl Storage {
         }
     }
 
-    /// Chain hashes of the newest `count` decisions, oldest first.
+    /// Chain hashes of the newest `count` decisions, oldest first. They begin after a damaged
+    /// segment.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -169,7 +187,10 @@ impl Storage {
         let first = executed.0.saturating_sub(count).max(self.before_first()?.0) + 1;
         let mut hashes = Vec::new();
         for sequence in (first..=executed.0).map(Sequence) {
-            hashes.push((sequence, self.record(sequence)?.chain_hash));
+            match unless_segment(self.required_record(sequence).map(Some))? {
+                Some(record) => hashes.push((sequence, record.chain_hash)),
+                None => hashes.clear(),
+            }
         }
         Ok(hashes)
     }

@@ -10,10 +10,8 @@
 //! records that follow.
 
 use crate::storage::{
-    CONSENSUS, EDGES, FINALIZED, INDEX_HEIGHT, INDEX_TIMESTAMP, METADATA, PAYLOADS, Storage,
-    StorageError, VERTICES,
+    CONSENSUS, FINALIZED, PAYLOADS, Storage, StorageError,
     consensus::votes::{STATE, validators},
-    tail::lanes::slot_of,
 };
 use crate::sync::lock;
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -283,9 +281,6 @@ impl Storage {
         self.forget_recent(batch)?;
         self.forget_topics(batch)?;
         batch.delete_range_cf(&self.family(PAYLOADS)?, &[0; 32][..], &[u8::MAX; 33][..]);
-        // Authors claim the times, so the rows of the last minute may be of later records.
-        let [from, to] = [0, state.time_ms.saturating_sub(REMEMBERED_MS)].map(u64::to_be_bytes);
-        batch.delete_range_cf(&self.family(INDEX_TIMESTAMP)?, from, to);
         *lock(&self.range) = None;
         let members = state.conduct.iter().map(|conduct| conduct.id);
         let base = Base {
@@ -327,16 +322,11 @@ impl Storage {
         };
         let named = gone.keys().chain(tips.keys()).copied();
         let authors: BTreeSet<NodeId> = named.chain(authors).collect();
-        for family in [VERTICES, EDGES, METADATA, INDEX_HEIGHT] {
-            let family = self.family(family)?;
-            for author in &authors {
-                let from = gone.get(author).copied().unwrap_or_default().next();
-                // Nothing more is decided in the lane of a validator that left.
-                let end = tips.get(author).map_or(Height(u64::MAX), |tip| tip.next());
-                if from < end {
-                    batch.delete_range_cf(&family, slot_of(*author, from), slot_of(*author, end));
-                }
-            }
+        for author in authors {
+            let from = gone.get(&author).copied().unwrap_or_default().next();
+            // Nothing more is decided in the lane of a validator that left.
+            let end = tips.get(&author).map_or(Height(u64::MAX), |tip| tip.next());
+            self.delete_heights(batch, author, from..end)?;
         }
         // This is told before the batch is written. Otherwise a reader that finds nothing could take
         // a deleted record for one that never was.

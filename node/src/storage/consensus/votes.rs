@@ -23,6 +23,7 @@
 //! next epoch erases them.
 
 use crate::storage::{CONSENSUS, FORMAT, Storage, StorageError, WITHOUT_VERTEX_FILES};
+use crate::sync::lock;
 use cretoai_consensus::engine::{Mark, Turn, Write};
 use cretoai_types::{
     ChainState, Checkpoint, CheckpointCertificate, Epoch, Genesis, Hash, Phase, Prepared, Proposal,
@@ -62,6 +63,28 @@ impl Storage {
     /// When the store cannot be read.
     pub fn genesis(&self) -> Result<Option<SignedGenesis>, StorageError> {
         self.get(CONSENSUS, GENESIS)
+    }
+
+    /// The id of the chain, once the genesis was accepted.
+    pub(in crate::storage) fn chain_id(&self) -> Result<Option<Hash>, StorageError> {
+        if let Some(chain_id) = self.chain_id.get() {
+            return Ok(Some(*chain_id));
+        }
+        let genesis = self.genesis()?;
+        Ok(genesis.map(|signed| *self.chain_id.get_or_init(|| signed.genesis.chain_id())))
+    }
+
+    /// Raises the format row to at least `format`. Call it before committing the batch that needs
+    /// the format: a crash keeps a prefix of the batches.
+    pub(in crate::storage) fn raise_format(&self, format: u32) -> Result<(), StorageError> {
+        let mut known = lock(&self.format);
+        if *known < format && self.get::<u32>(CONSENSUS, FORMAT_KEY)? < Some(format) {
+            let mut batch = WriteBatch::default();
+            self.put(&mut batch, CONSENSUS, FORMAT_KEY, &encode(&format))?;
+            self.commit_alike(batch)?;
+        }
+        *known = format.max(*known);
+        Ok(())
     }
 
     /// The sequence before the chain's first decision.
@@ -136,8 +159,8 @@ impl Storage {
     /// # Errors
     /// When it cannot be written.
     pub fn put_genesis(&self, genesis: &SignedGenesis, owner: Hash) -> Result<(), StorageError> {
+        self.raise_format(WITHOUT_VERTEX_FILES)?;
         let mut batch = WriteBatch::default();
-        self.put(&mut batch, CONSENSUS, FORMAT_KEY, &encode(&WITHOUT_VERTEX_FILES))?;
         self.put(&mut batch, CONSENSUS, OWNER, &encode(&owner))?;
         self.put(&mut batch, CONSENSUS, GENESIS, &genesis.encode())?;
         self.commit(batch, true)

@@ -1,11 +1,11 @@
-//! RocksDB's threads for flushes and compactions.
+//! The threads for flushes, compactions and sealing.
 //!
 //! Their work comes in bursts and can wait for seconds, and a decision cannot. The rule: on busy
 //! processors they yield to the node's other threads, but still get a share. With RocksDB's own
 //! lowest priority they would get none, until writes have to stop for them.
 
 use rocksdb::Env;
-use std::{sync::Once, thread};
+use std::{io, panic::resume_unwind, sync::Once, thread};
 
 /// How much nicer these threads are than the node. A flush has seconds until writes need its
 /// memory, and a compaction has as long as 16 flushes take.
@@ -32,6 +32,20 @@ pub(in crate::storage) fn start() {
             );
         }
     });
+}
+
+/// Runs `work` at the priority of compactions, and waits for it. It must not take a lock for which
+/// a turn waits: on busy CPUs it would hold that for long.
+pub(in crate::storage) fn run<T: Send>(work: impl FnOnce() -> T + Send) -> io::Result<T> {
+    thread::scope(|scope| {
+        let lowered = || {
+            // `start` has logged it if the priority cannot be lowered.
+            rustix::process::nice(COMPACTIONS).unwrap_or_default();
+            work()
+        };
+        let worker = thread::Builder::new().name("creto-seal-work".to_owned());
+        Ok(worker.spawn_scoped(scope, lowered)?.join().unwrap_or_else(|panic| resume_unwind(panic)))
+    })
 }
 
 #[cfg(test)]

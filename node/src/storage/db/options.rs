@@ -1,13 +1,13 @@
 //! The options of RocksDB and of its column families, each with its reason.
 
 use crate::storage::{
-    CONSENSUS, EDGES, Extent, FAMILIES, INDEX_HEIGHT, METADATA, PAYLOADS, RECENT, Storage,
-    StorageError, VERTICES,
+    CONSENSUS, Extent, FAMILIES, INDEX_HEIGHT, METADATA, PAYLOADS, RECENT, Storage, StorageError,
+    VERTICES,
 };
 use cretoai_types::NodeId;
 use rocksdb::{
-    BlockBasedOptions, Cache, ColumnFamilyDescriptor, DB, DBCompressionType, DBRecoveryMode,
-    LruCacheOptions, Options,
+    BlockBasedIndexType, BlockBasedOptions, Cache, ColumnFamilyDescriptor, DB, DBCompressionType,
+    DBRecoveryMode, LruCacheOptions, Options,
 };
 use std::path::Path;
 
@@ -59,7 +59,7 @@ pub(in crate::storage) fn db_options(options: StorageOptions) -> Options {
 /// with the same bytes: the last one of its lane, or the last place of a payload.
 fn with_hints(name: &str) -> Result<Options, rocksdb::Error> {
     let bytes = match name {
-        VERTICES | EDGES | METADATA | INDEX_HEIGHT => size_of::<NodeId>(),
+        VERTICES | METADATA | INDEX_HEIGHT => size_of::<NodeId>(),
         PAYLOADS => 0,
         _ => return Ok(Options::default()),
     };
@@ -72,6 +72,12 @@ pub(in crate::storage) fn family_options(cache: &Cache, name: &str) -> Options {
     table.set_block_cache(cache);
     table.set_bloom_filter(10.0, false);
     table.set_cache_index_and_filter_blocks(true);
+    if name == PAYLOADS {
+        // Once the filters outgrow the cache, a lookup reads 4 KiB of one instead of all of it.
+        table.set_index_type(BlockBasedIndexType::TwoLevelIndexSearch);
+        table.set_partition_filters(true);
+        table.set_pin_top_level_index_and_filter(true);
+    }
     // Without them the store is only slower.
     let mut family = with_hints(name).unwrap_or_default();
     // With RocksDB's default of 2, all writes stop if a flush is still under way at the next one.
@@ -85,6 +91,14 @@ pub(in crate::storage) fn family_options(cache: &Cache, name: &str) -> Options {
         PAYLOADS | CONSENSUS | RECENT => DBCompressionType::None,
         _ => DBCompressionType::Lz4,
     });
+    if name == PAYLOADS {
+        // Nearly all rows end up there, and a third of each is zeros.
+        family.set_bottommost_compression_type(DBCompressionType::Lz4);
+    } else if name != RECENT {
+        // New rows lie all over the key range, so each compaction of level 0 rewrites the whole
+        // next level. RocksDB's default is 256 MiB.
+        family.set_max_bytes_for_level_base(16 << 20);
+    }
     if matches!(name, PAYLOADS | RECENT) {
         // No client reads ranges of them, so they may have more young tables than the default of 4.
         // Ids are random, so merging a few tables writes the whole family again. Writes slow down
@@ -123,13 +137,19 @@ fn vertices_options(cache: &Cache) -> Options {
 pub(in crate::storage) fn families(cache: &Cache, path: &Path) -> Vec<ColumnFamilyDescriptor> {
     // A list that cannot be read stops the opening as well, with its reason.
     let held = DB::list_cf(&Options::default(), path).unwrap_or_default();
+    families_with(cache, held.is_empty() || held.iter().any(|held| held == RECENT))
+}
+
+/// The same for a caller that knows whether the database has `recent`.
+pub(in crate::storage) fn families_with(
+    cache: &Cache,
+    has_recent: bool,
+) -> Vec<ColumnFamilyDescriptor> {
     let options = |name| match name {
         VERTICES => vertices_options(cache),
         _ => family_options(cache, name),
     };
-    let names = FAMILIES
-        .into_iter()
-        .filter(|name| *name != RECENT || held.is_empty() || held.iter().any(|held| held == name));
+    let names = FAMILIES.into_iter().filter(|name| *name != RECENT || has_recent);
     names.map(|name| ColumnFamilyDescriptor::new(name, options(name))).collect()
 }
 

@@ -6,7 +6,10 @@
 //! The rule: each file leaves the cache once, when it is no longer among the newest. What a reader
 //! brings back stays for as long as the system likes.
 
-use crate::storage::{Storage, VERTICES, recovery::files::BLOB, tail::vertex_files};
+use crate::storage::{
+    Storage, VERTICES,
+    recovery::files::{BLOB, VERTEX_FILE, numbered},
+};
 use rustix::fs::{Advice, fadvise};
 use std::{collections::BTreeMap, fs::File, io, path::PathBuf};
 
@@ -34,12 +37,12 @@ impl Storage {
         let Ok(family) = self.family(VERTICES) else { return Ok(()) };
         let blobs = self.db.property_int_value_cf(&family, "rocksdb.live-blob-file-size");
         let blobs = blobs.ok().flatten().unwrap_or_default();
-        let now = [(BLOB, blobs), (vertex_files::ENDING, self.vertex_files.number())];
+        let now = [(BLOB, blobs), (VERTEX_FILE, self.vertex_files.number())];
         for (kind, (ending, now)) in released.0.iter_mut().zip(now) {
             if std::mem::replace(&mut kind.seen, now) == now {
                 continue;
             }
-            let paths = kind.next(vertex_files::numbered(self.path(), ending)?);
+            let paths = kind.next(numbered(self.path(), ending)?);
             // Retention may have deleted a file meanwhile.
             for file in paths.iter().filter_map(|path| File::open(path).ok()) {
                 fadvise(file, 0, None, Advice::DontNeed)?;

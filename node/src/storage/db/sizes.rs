@@ -1,13 +1,18 @@
 //! The size of the database, and the space that is left for it.
 
 use crate::storage::{FAMILIES, Storage};
+use crate::sync::lock;
 use rustix::fs::{StatVfsMountFlags, statvfs};
 
 /// The sizes that RocksDB reports for its files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Sizes {
-    /// Bytes of all tables, and of the vertices in files beside them.
+    /// Bytes of all tables, vertex files and segments.
     pub tables: u64,
+    /// The number of segments.
+    pub segments: u64,
+    /// Their part of `tables`.
+    pub segment_bytes: u64,
     /// Bytes that compactions still have to rewrite, by RocksDB's estimate.
     pub pending_compaction: u64,
     /// Compactions that run.
@@ -27,8 +32,15 @@ impl Storage {
         // the deleted ones out.
         let vertices = of("rocksdb.live-blob-file-size")
             .saturating_sub(of("rocksdb.live-blob-file-garbage-size"));
+        let (segments, segment_bytes) = {
+            let catalog = lock(&self.segments.catalog);
+            (catalog.count() as u64, catalog.bytes)
+        };
+        let files = self.vertex_files.bytes() + segment_bytes;
         Sizes {
-            tables: of("rocksdb.total-sst-files-size") + vertices + self.vertex_files.bytes(),
+            tables: of("rocksdb.total-sst-files-size") + vertices + files,
+            segments,
+            segment_bytes,
             pending_compaction: of("rocksdb.estimate-pending-compaction-bytes"),
             running_compactions: self
                 .db

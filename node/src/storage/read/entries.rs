@@ -3,6 +3,7 @@
 use crate::storage::{Storage, StorageError};
 use cretoai_entry::{Cursor, EntryView};
 use cretoai_types::{EncodedVertex, Hash, Outcome, Sequence};
+use std::sync::atomic::Ordering;
 
 impl Storage {
     /// Calls `each` with the entries of a record, in order. With `wanted`, which is
@@ -18,6 +19,11 @@ impl Storage {
         wanted: Option<&[u32]>,
         each: &mut dyn FnMut(EntryView),
     ) -> Result<Option<Hash>, StorageError> {
+        let Some(stored) = self.record_at(sequence)? else { return Ok(None) };
+        // The bound is read after the record, whose write raised it first.
+        if sequence.0 > self.last_with_topic.load(Ordering::Acquire) {
+            return Ok(Some(stored.chain_hash));
+        }
         let Some(finalized) = self.finalized(sequence)? else { return Ok(None) };
         let chain_id = self.domain_of(chain_id, sequence, finalized.epoch)?.chain_id;
         let time_ms = finalized.record.proposal.time_ms;

@@ -1,13 +1,13 @@
 //! The chain as it was decided, read in order.
 
 use crate::storage::{
-    Finalized, METADATA, Storage, StorageError, VertexMetadata, tail::lanes::slot_of,
+    Finalized, METADATA, Storage, StorageError, VertexMetadata, tail::lanes::Place,
 };
 use cretoai_types::{
     EncodedVertex, Epoch, Hash, Height, NodeId, OutcomeLeaf, Sequence, SignedGenesis, Topic,
     VertexHeader, decode,
 };
-use rocksdb::{Direction, IteratorMode};
+
 use std::ops::Range;
 
 /// The decision of one sequence.
@@ -143,18 +143,20 @@ impl Storage {
         height: Height,
     ) -> Result<Option<Sequence>, StorageError> {
         let opening = self.opening()?;
-        let prefix = slot_of(author, height);
-        let from = IteratorMode::From(&prefix, Direction::Forward);
-        for row in self.db.iterator_cf(&self.family(METADATA)?, from) {
+        for row in self.lane_rows(METADATA, author, height, height)? {
             let (key, value) = row.map_err(|e| self.failed(e))?;
-            if !key.starts_with(&prefix) {
-                break;
+            // A client may name any lane, also one among the keys of the files' rows.
+            if key.len() != size_of::<Place>() {
+                continue;
             }
             let found: VertexMetadata = decode(&value).map_err(|e| self.unreadable(&e))?;
             // Skip the records of an older chain that this one continues. Its lanes are others.
             if found.finalized > opening {
                 return Ok(Some(found.finalized));
             }
+        }
+        if let Some(sequence) = self.sealed_slot(author, height, |stored| stored.sequence)? {
+            return Ok(Some(sequence));
         }
         // The base is read last: it moves in the batch that deletes the rows below it.
         let Some(base) = self.base()? else { return Ok(None) };

@@ -1,5 +1,6 @@
 //! Reads of the decided chain, for clients and peers.
 
+mod chain;
 pub(super) mod entries;
 pub(super) mod extract;
 pub(super) mod fetch;

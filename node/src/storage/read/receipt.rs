@@ -1,11 +1,10 @@
 //! Receipts, made from the records and proofs in the store.
 
-use crate::storage::{FINALIZED, Finalized, Storage, StorageError};
+use crate::storage::{Storage, StorageError};
 use cretoai_types::{
     Domain, Epoch, EpochStep, Genesis, Hash, MAX_FOLLOWING, MerklePath, OutcomeLeaf, Proof,
     Receipt, ReceiptProof, RecordLink, Sequence, encode,
 };
-use rocksdb::{Direction, IteratorMode};
 
 /// Whether there is a receipt for a payload.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -89,23 +88,18 @@ impl Storage {
     ) -> Result<Option<(Vec<RecordLink>, ReceiptProof)>, StorageError> {
         let Some(proof) = self.nearest_proof(sequence)? else {
             let far = Sequence(sequence.0.saturating_add(MAX_FOLLOWING as u64)).next();
-            if self.decision(far)?.is_some_and(|far| far.epoch == domain.epoch) {
+            if self.record_at(far)?.is_some_and(|far| far.epoch == domain.epoch) {
                 return Err(self.missing(sequence, format!("the proof of sequence {sequence}")));
             }
             return Ok(None);
         };
         let wanted = sequence.next().0..=proof.sequence().0;
-        let first = wanted.start().to_be_bytes();
-        let from = IteratorMode::From(&first, Direction::Forward);
-        let rows = self.db.iterator_cf(&self.family(FINALIZED)?, from);
         let mut records = Vec::new();
-        for (sequence, row) in wanted.clone().zip(rows) {
-            let (_, bytes) = row.map_err(|e| self.failed(e))?;
-            let Finalized { epoch, record, .. } = self.without_outcomes(&bytes)?;
-            if (epoch, record.proposal.sequence.0) != (domain.epoch, sequence) {
-                break;
+        for sequence in wanted.clone().map(Sequence) {
+            match self.record_at(sequence)? {
+                Some(stored) if stored.epoch == domain.epoch => records.push(stored.record),
+                _ => break,
             }
-            records.push(record);
         }
         // A proof may be here before the records up to it. The next epoch proves none of this one.
         if records.len() != wanted.count() {

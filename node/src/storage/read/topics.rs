@@ -16,6 +16,7 @@ use cretoai_types::{CheckedVertex, Genesis, Payload, Sequence, Topic, encode};
 use rocksdb::{Direction, IteratorMode, ReadOptions, WriteBatch};
 use std::{
     collections::BTreeSet,
+    sync::atomic::Ordering,
     time::{Duration, Instant},
 };
 use tracing::{info, warn};
@@ -69,7 +70,10 @@ impl Storage {
         sequence: Sequence,
         payloads: impl IntoIterator<Item = &'p Payload>,
     ) -> Result<(), StorageError> {
-        keys(sequence, payloads).try_for_each(|key| self.put(batch, INDEX_HEIGHT, &key, &[]))
+        keys(sequence, payloads).try_for_each(|key| {
+            self.last_with_topic.fetch_max(sequence.0, Ordering::Release);
+            self.put(batch, INDEX_HEIGHT, &key, &[])
+        })
     }
 
     /// Notes that a record has its rows, as all before it have. If an earlier release began the
@@ -125,10 +129,19 @@ impl Storage {
         Ok(true)
     }
 
-    /// Notes in an empty store that no record lacks its rows.
+    /// Notes that any stored record may have a topic, and in an empty store that no record lacks
+    /// its rows.
     pub(in crate::storage) fn open_topics(&self) -> Result<(), StorageError> {
-        let mut records = self.db.iterator_cf(&self.family(FINALIZED)?, IteratorMode::Start);
-        if records.next().is_some() {
+        let mut rows = self.db.raw_iterator_cf(&self.family(FINALIZED)?);
+        rows.seek_to_last();
+        if rows.status().is_err() {
+            // Whoever reads the damaged records reports them.
+            return Ok(());
+        }
+        let newest = rows.key().and_then(<[u8]>::last_chunk).copied().map_or(0, u64::from_be_bytes);
+        let newest = newest.max(self.sealed().0);
+        self.last_with_topic.store(newest, Ordering::Release);
+        if newest > 0 {
             return Ok(());
         }
         self.filed(WriteBatch::default(), Sequence(0))

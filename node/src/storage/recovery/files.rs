@@ -5,13 +5,14 @@
 //! RocksDB opens most of them only when they are read. `power_loss` checks the MANIFEST and the
 //! WAL.
 
-use crate::storage::{Storage, StorageError, VERTICES, tail::vertex_files};
+use crate::storage::{Storage, StorageError, VERTICES};
 use rocksdb::LiveFile;
 use rustix::fs::{FlockOperation, fcntl_lock};
 use std::{
+    collections::BTreeMap,
     fs::{self, File},
     io,
-    path::Path,
+    path::{Path, PathBuf},
 };
 
 /// The content of a folder.
@@ -36,6 +37,43 @@ impl Found {
 
 /// The ending of RocksDB's files of vertices.
 pub(in crate::storage) const BLOB: &str = ".blob";
+/// The ending of the store's own files of large vertices.
+pub(in crate::storage) const VERTEX_FILE: &str = ".vertices";
+/// The subdirectory of the segments.
+pub(in crate::storage) const SEGMENTS: &str = "segments";
+
+/// The files with this ending in a folder, by their numbers.
+pub(in crate::storage) fn numbered(
+    folder: &Path,
+    ending: &str,
+) -> io::Result<BTreeMap<u64, PathBuf>> {
+    let mut files = BTreeMap::new();
+    for entry in fs::read_dir(folder)? {
+        let path = entry?.path();
+        let name = path.file_name().and_then(|name| name.to_str()?.strip_suffix(ending));
+        files.extend(name.and_then(|name| name.parse().ok()).map(|number| (number, path)));
+    }
+    Ok(files)
+}
+
+/// The length of these files together.
+pub(in crate::storage) fn length_of(files: &BTreeMap<u64, PathBuf>) -> u64 {
+    files.values().filter_map(|path| Some(fs::metadata(path).ok()?.len())).sum()
+}
+
+/// Hard-links a file, or copies it to another file system.
+pub(in crate::storage) fn link(from: &Path, to: &Path) -> io::Result<()> {
+    match fs::hard_link(from, to) {
+        Err(error) if error.kind() == io::ErrorKind::CrossesDevices => fs::copy(from, to).map(drop),
+        linked => linked,
+    }
+}
+
+/// Whether an error says that a file is cut off, or that the disk cannot read it.
+pub(in crate::storage) fn is_lost(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::UnexpectedEof
+        || rustix::io::Errno::from_io_error(error) == Some(rustix::io::Errno::IO)
+}
 
 /// The sorted names of the files in a directory.
 pub(in crate::storage) fn names(path: &Path) -> io::Result<Vec<String>> {
@@ -53,7 +91,7 @@ pub(in crate::storage) fn look(path: &Path) -> Result<Found, StorageError> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Found::Nothing),
         files => files.map_err(folder)?,
     };
-    let endings = [".sst", ".log", vertex_files::ENDING];
+    let endings = [".sst", ".log", VERTEX_FILE, SEGMENTS];
     let data = files.iter().find(|file| endings.iter().any(|ending| file.ends_with(ending)));
     // An interrupted first start leaves CURRENT or its first MANIFEST, and has stored nothing yet.
     if !files.iter().any(|file| file == "CURRENT") {
@@ -122,8 +160,8 @@ impl Storage {
         };
         let noted = || (number("rocksdb.num-blob-files"), number("rocksdb.live-blob-file-size"));
         let before = noted();
-        let found = vertex_files::numbered(self.path(), BLOB).map_err(|e| self.in_folder(e))?;
-        let (files, bytes) = (found.len() as u64, vertex_files::length_of(&found));
+        let found = numbered(self.path(), BLOB).map_err(|e| self.in_folder(e))?;
+        let (files, bytes) = (found.len() as u64, length_of(&found));
         if (files < before.0 || bytes < before.1) && noted() == before {
             return Err(self.damaged(format!(
                 "its .blob files have {bytes} bytes in {files} files, and were {} bytes in {}",

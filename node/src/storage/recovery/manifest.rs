@@ -62,6 +62,11 @@ impl Manifest {
         Some(manifest)
     }
 
+    /// Whether the database has every column family of this release, beside the default one.
+    pub(in crate::storage) fn has_all_families(&self) -> bool {
+        self.families.len() > FAMILIES.len()
+    }
+
     /// Whether an edit adds a column family or table that exists. RocksDB never writes one, so it
     /// is a misplaced copy of an earlier page, whose checksum is still valid.
     fn is_repeated(&self, edit: &Edit) -> bool {
@@ -116,7 +121,7 @@ impl Manifest {
             return Err(format!("the records before it need {table:06}.sst, which is missing"));
         }
         // Column families are created before the first write.
-        if self.families.len() <= FAMILIES.len() && wals.values().any(|length| *length > 0) {
+        if !self.has_all_families() && wals.values().any(|length| *length > 0) {
             return Err("the records before it lack a column family".to_owned());
         }
         let first = self.first_wal();

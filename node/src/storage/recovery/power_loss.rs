@@ -3,17 +3,16 @@
 //! Until an fsync returns, any page of a write may be missing or hold garbage, and a new directory
 //! entry may be absent. RocksDB tolerates only a log that is too short. This module finds the valid
 //! prefix of the MANIFEST and of the WAL, and discards the rest unless something proves that it was
-//! synced (see `manifest` and `wal`). Tables and vertex files need no repair: nothing refers to
-//! their bytes before these are synced.
+//! synced (see `manifest` and `wal`). Tables, vertex files and segments need no repair: nothing
+//! refers to their bytes before these are synced.
 //!
 //! Invariant: no file changes unless the whole database is recoverable.
 
 use crate::storage::{
     LOCK_PATIENCE, StorageError,
-    recovery::files::{self, hold},
+    recovery::files::{self, hold, numbered},
     recovery::manifest::Manifest,
     recovery::wal,
-    tail::vertex_files::{self, numbered},
 };
 use cretoai_http_api::unix_ms;
 use std::{
@@ -59,13 +58,12 @@ pub(in crate::storage) struct Recovery {
     orphaned_current: bool,
     /// Corruption of synced batches in the WAL. Then nothing else is set.
     pub(in crate::storage) corrupt_wal: Option<String>,
+    /// Whether the MANIFEST names every column family of this release.
+    pub(in crate::storage) has_all_families: bool,
 }
 
-/// Recovers the database in `path` if a power loss left it torn.
+/// Recovers the database in `path`, which a first plan found torn.
 pub(in crate::storage) fn recover(path: &Path) -> Result<(), StorageError> {
-    if Recovery::plan(path).is_ok_and(|plan| plan.is_empty() && plan.corrupt_wal.is_none()) {
-        return Ok(());
-    }
     // A process that still runs may be in the middle of a write, so plan again under its lock.
     let began = Instant::now();
     let _lock = loop {
@@ -106,6 +104,7 @@ impl Recovery {
             // A newer RocksDB wrote it. The one in this release decides whether it can be opened.
             return Ok(Self::default());
         };
+        plan.has_all_families = manifest.has_all_families();
         let wals = numbered(path, ".log").map_err(failed)?;
         let lengths = wals.iter().map(|(number, wal)| Ok((*number, fs::metadata(wal)?.len())));
         let lengths: BTreeMap<u64, u64> = lengths.collect::<io::Result<_>>().map_err(failed)?;
@@ -198,7 +197,7 @@ impl Recovery {
                 io::copy(&mut File::open(from)?.take(tail.offset), &mut File::create(to)?)?;
             } else if let Some(manifest) = self.fallback.as_ref().filter(|_| name == "CURRENT") {
                 fs::write(to, format!("{manifest}\n"))?;
-            } else if !name.ends_with(vertex_files::ENDING) {
+            } else if !name.ends_with(files::VERTEX_FILE) {
                 symlink(from, to)?;
             }
         }

@@ -2,18 +2,13 @@
 //!
 //! | family | key | value |
 //! |---|---|---|
-//! | `vertices` | place | [`Vertex`], or where it lies: see `vertex_files` |
-//! | `edges` | place, place of a parent in another lane | nothing |
+//! | `vertices` | place | the vertex, or where it lies: see `vertex_files` |
 //! | `metadata` | place | [`VertexMetadata`], once the vertex is decided |
 //! | `index_height` | place | nothing |
-//! | `index_timestamp` | the author's timestamp (ms), place | nothing |
 //!
 //! A place is (author, height, vertex id). The parent in the own lane is one height below. A vertex
-//! is written once and never moved: a decision adds a row in `metadata` and rewrites nothing. The
-//! old part of a lane is therefore one range of each family.
-//!
-//! An author may claim any time, and name parents that there will never be. So retention deletes
-//! the rows of `index_timestamp` one by one, and the key of an edge begins with the vertex itself.
+//! is written once, and a decision only adds a row in `metadata`. The old part of a lane is
+//! therefore one range of each family, which sealing or retention deletes.
 //!
 //! The rule for leftovers, which are losing branches and vertices that were undecided when their
 //! epoch ended: a vertex is deleted once a stable checkpoint decided its height without it. The
@@ -21,20 +16,31 @@
 //! already, and not in the batch that is being written.
 
 use crate::storage::{
-    CONSENSUS, EDGES, Extent, INDEX_HEIGHT, INDEX_TIMESTAMP, METADATA, Storage, StorageError,
-    VERTICES,
+    CONSENSUS, Extent, FORMAT, INDEX_HEIGHT, METADATA, Storage, StorageError, VERTICES,
 };
 use borsh::{BorshDeserialize, BorshSerialize};
 use cretoai_consensus::engine::{Turn, Write};
-use cretoai_types::{CheckedVertex, Hash, Height, NodeId, Sequence, Tip, Vertex, decode, encode};
-use rocksdb::{DBPinnableSlice, Direction, IteratorMode, WriteBatch};
+use cretoai_types::{
+    CheckedVertex, CompactVertex, DecodeError, Hash, Height, NodeId, Sequence, Tip, Vertex, decode,
+    encode,
+};
+use rocksdb::{
+    DB, DBIteratorWithThreadMode, DBPinnableSlice, IteratorMode, ReadOptions, WriteBatch,
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
-    ops::Deref,
+    ops::{Deref, Range},
 };
 
 /// The key of the heights up to which leftovers of each lane were deleted.
 const SWEPT: &[u8] = b"swept";
+
+/// The column families that have a row for each vertex.
+const PER_VERTEX: [&str; 3] = [VERTICES, METADATA, INDEX_HEIGHT];
+
+/// Precedes the [`CompactVertex`] in the row of an unsigned vertex. A [`Vertex`] begins with its
+/// epoch, which is never this large.
+const UNSIGNED: &[u8] = &[u8::MAX; 8];
 
 /// The place of a vertex in the chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
@@ -48,7 +54,21 @@ pub struct VertexMetadata {
 /// The encoding of a vertex, where it was read to.
 pub(in crate::storage) enum Encoded<'db> {
     Row(DBPinnableSlice<'db>),
-    Extent(Vec<u8>),
+    Owned(Vec<u8>),
+}
+
+impl Encoded<'_> {
+    /// Whether these bytes encode a [`Vertex`].
+    pub(in crate::storage) fn is_signed(&self) -> bool {
+        !self.starts_with(UNSIGNED)
+    }
+
+    pub(in crate::storage) fn decode(&self) -> Result<CompactVertex, DecodeError> {
+        match self.strip_prefix(UNSIGNED) {
+            Some(compact) => decode(compact),
+            None => decode::<Vertex>(self).map(CompactVertex::from),
+        }
+    }
 }
 
 impl Deref for Encoded<'_> {
@@ -57,7 +77,7 @@ impl Deref for Encoded<'_> {
     fn deref(&self) -> &[u8] {
         match self {
             Self::Row(bytes) => bytes,
-            Self::Extent(bytes) => bytes,
+            Self::Owned(bytes) => bytes,
         }
     }
 }
@@ -89,25 +109,27 @@ fn read_place(author: NodeId, key: &[u8]) -> Option<Tip> {
     Some(Tip { height: Height(u64::from_be_bytes(*height)), id: Hash(id.try_into().ok()?) })
 }
 
-/// The key of a vertex by the time that its author claims.
-fn time_of(vertex: &Vertex, own: &Place) -> Vec<u8> {
-    [vertex.header.timestamp_ms.to_be_bytes().as_slice(), own].concat()
-}
-
-/// The rows that lead to a vertex.
-fn indices(vertex: &Vertex, own: &Place) -> Vec<(&'static str, Vec<u8>)> {
-    let links = vertex.header.links.iter();
-    let edges = links.map(|link| (EDGES, [own.as_slice(), &place(link.author, link.tip)].concat()));
-    edges.chain([(INDEX_HEIGHT, own.to_vec()), (INDEX_TIMESTAMP, time_of(vertex, own))]).collect()
-}
-
 impl Storage {
     pub(in crate::storage) fn put_vertex(
         &self,
         batch: &mut WriteBatch,
         vertex: &CheckedVertex,
     ) -> Result<(), StorageError> {
-        self.put_rows(batch, vertex, &encode(vertex.vertex()))
+        self.put_rows(batch, vertex, &self.row_of(vertex)?)
+    }
+
+    /// Encodes a vertex. Raises the format for one without a signature.
+    pub(in crate::storage) fn row_of(
+        &self,
+        vertex: &CheckedVertex,
+    ) -> Result<Vec<u8>, StorageError> {
+        if vertex.signature().is_some() {
+            return Ok(encode(vertex.vertex()));
+        }
+        self.raise_format(FORMAT)?;
+        let Vertex { header, payloads, items, .. } = vertex.vertex();
+        // The encoding of a `CompactVertex`, without a copy of the payloads.
+        Ok([UNSIGNED, &encode(&(header, None::<()>, payloads, items))].concat())
     }
 
     /// Writes the rows of a vertex. `row` is its own: the vertex, or its extent.
@@ -120,11 +142,8 @@ impl Storage {
         self.metrics.vertices_stored.inc();
         let own = place(vertex.header().author, vertex.tip());
         self.put(batch, VERTICES, &own, row)?;
-        for (family, key) in indices(vertex.vertex(), &own) {
-            self.metrics.edges_stored.inc_by(u64::from(family == EDGES));
-            self.put(batch, family, &key, &[])?;
-        }
-        Ok(())
+        self.metrics.edges_stored.inc_by(vertex.header().links.len() as u64);
+        self.put(batch, INDEX_HEIGHT, &own, &[])
     }
 
     /// Writes a vertex of a chain that this one continues. The height index is left out: it serves
@@ -136,12 +155,7 @@ impl Storage {
         metadata: VertexMetadata,
     ) -> Result<(), StorageError> {
         let own = place(vertex.header().author, vertex.tip());
-        self.put(batch, VERTICES, &own, &encode(vertex.vertex()))?;
-        for (family, key) in indices(vertex.vertex(), &own) {
-            if family != INDEX_HEIGHT {
-                self.put(batch, family, &key, &[])?;
-            }
-        }
+        self.put(batch, VERTICES, &own, &self.row_of(vertex)?)?;
         self.put_decided(batch, vertex, metadata)
     }
 
@@ -156,16 +170,24 @@ impl Storage {
         self.put(batch, METADATA, &own, &encode(&metadata))
     }
 
-    /// A vertex by its place.
-    ///
-    /// # Errors
-    /// When the store cannot be read.
-    pub fn vertex(&self, author: NodeId, tip: Tip) -> Result<Option<Vertex>, StorageError> {
+    /// A vertex that is in the tail.
+    pub(in crate::storage) fn tail_vertex(
+        &self,
+        author: NodeId,
+        tip: Tip,
+    ) -> Result<Option<CompactVertex>, StorageError> {
         if let Some(waiting) = self.vertex_files.waiting(author, tip) {
-            return Ok(Some(waiting.vertex().clone()));
+            return Ok(Some(waiting.to_compact()));
         }
         let bytes = self.encoded(&place(author, tip))?;
-        bytes.map(|bytes| decode(&bytes).map_err(|e| self.unreadable(&e))).transpose()
+        bytes.map(|bytes| bytes.decode().map_err(|e| self.unreadable(&e))).transpose()
+    }
+
+    /// The bytes that a vertex takes in the tail.
+    pub(in crate::storage) fn stored_size(&self, place: &Place) -> Result<u64, StorageError> {
+        let row = self.db.get_pinned_cf(&self.family(VERTICES)?, place);
+        let row = row.map_err(|e| self.failed(e))?;
+        Ok(row.map_or(0, |row| Extent::of(&row).map_or(row.len() as u64, |it| it.length().into())))
     }
 
     /// The encoding of a vertex that has its rows.
@@ -179,68 +201,37 @@ impl Storage {
         let Some(found) = row()? else { return Ok(None) };
         let Some(extent) = Extent::of(&found) else { return Ok(Some(Encoded::Row(found))) };
         match self.read_extent(extent)? {
-            Some(bytes) => Ok(Some(Encoded::Extent(bytes))),
+            Some(bytes) => Ok(Some(Encoded::Owned(bytes))),
             None if row()?.as_deref() == Some(&found) => Err(self.lacks_file(extent)),
-            // Retention has deleted the vertex since, or has moved it out of its file.
+            // The vertex was sealed, pruned or moved out of its file meanwhile.
             None => self.encoded(place),
         }
     }
 
-    /// A vertex that a record names and that must be here.
-    pub(in crate::storage) fn vertex_of(
+    /// The rows of a family for some heights of a lane. The bound keeps an iterator out of the
+    /// deleted rows of the next lane.
+    pub(in crate::storage) fn lane_rows(
         &self,
-        sequence: Sequence,
+        family: &'static str,
         author: NodeId,
-        tip: Tip,
-    ) -> Result<Vertex, StorageError> {
-        let bytes = self.encoded_vertex(sequence, author, tip)?;
-        decode(&bytes).map_err(|e| self.unreadable(&e))
+        first: Height,
+        last: Height,
+    ) -> Result<DBIteratorWithThreadMode<'_, DB>, StorageError> {
+        let mut options = ReadOptions::default();
+        let end = [slot_of(author, last.max(first)).as_slice(), &[u8::MAX; 33]].concat();
+        options.set_iterate_range(slot_of(author, first).to_vec()..end);
+        Ok(self.db.iterator_cf_opt(&self.family(family)?, options, IteratorMode::Start))
     }
 
-    /// The encoding of such a vertex.
-    pub(in crate::storage) fn encoded_vertex(
-        &self,
-        sequence: Sequence,
-        author: NodeId,
-        tip: Tip,
-    ) -> Result<Encoded<'_>, StorageError> {
-        let missing =
-            || self.missing(sequence, format!("vertex {} of sequence {sequence}", tip.id));
-        self.encoded(&place(author, tip))?.ok_or_else(missing)
-    }
-
-    /// The place of a vertex in the chain, if a sequence decided it.
-    ///
-    /// # Errors
-    /// When the store cannot be read.
-    pub fn metadata(
-        &self,
-        author: NodeId,
-        tip: Tip,
-    ) -> Result<Option<VertexMetadata>, StorageError> {
-        self.get(METADATA, &place(author, tip))
-    }
-
-    /// The vertices in a slot of a lane: one, or more if their author forked or an epoch ended.
-    pub(in crate::storage) fn slot(
-        &self,
-        author: NodeId,
-        height: Height,
-    ) -> Result<Vec<Tip>, StorageError> {
-        self.slots(author, height, height)
-    }
-
-    /// The vertices of a lane from one height up to another, by height.
-    pub(in crate::storage) fn slots(
+    /// The tail's vertices of a lane from one height up to another, by height.
+    pub(in crate::storage) fn tail_slots(
         &self,
         author: NodeId,
         first: Height,
         last: Height,
     ) -> Result<Vec<Tip>, StorageError> {
-        let prefix = slot_of(author, first);
         let mut tips = self.vertex_files.waiting_at(author, first..=last);
-        let from = IteratorMode::From(&prefix, Direction::Forward);
-        for entry in self.db.iterator_cf(&self.family(INDEX_HEIGHT)?, from) {
+        for entry in self.lane_rows(INDEX_HEIGHT, author, first, last)? {
             let (key, _) = entry.map_err(|e| self.failed(e))?;
             match read_place(author, &key) {
                 Some(tip) if tip.height <= last => tips.push(tip),
@@ -273,7 +264,7 @@ impl Storage {
             // Nothing more is decided in the lane of a validator that left.
             let up_to = tips.get(author).copied().unwrap_or(Height(u64::MAX));
             for tip in self.undecided(*author, from, up_to)? {
-                self.delete_vertex(batch, *author, tip)?;
+                self.delete_rows(batch, &place(*author, tip))?;
             }
         }
         self.put(batch, CONSENSUS, SWEPT, &encode(&tips))
@@ -286,11 +277,7 @@ impl Storage {
         above: Height,
         up_to: Height,
     ) -> Result<Vec<Tip>, StorageError> {
-        let first = slot_of(author, above.next());
-        let rows = |family| -> Result<_, StorageError> {
-            let from = IteratorMode::From(&first, Direction::Forward);
-            Ok(self.db.iterator_cf(&self.family(family)?, from))
-        };
+        let rows = |family| self.lane_rows(family, author, above.next(), up_to);
         let (stored, mut decided) = (rows(INDEX_HEIGHT)?, rows(METADATA)?);
         let mut next = decided.next().transpose().map_err(|e| self.failed(e))?;
         let mut found = Vec::new();
@@ -324,7 +311,7 @@ impl Storage {
             return Ok(());
         }
         let mut delete = |from: &[u8], to: &[u8]| -> Result<(), StorageError> {
-            for family in [VERTICES, EDGES, METADATA] {
+            for family in [VERTICES, METADATA] {
                 batch.delete_range_cf(&self.family(family)?, from, to);
             }
             Ok(())
@@ -341,39 +328,35 @@ impl Storage {
             let mut from = slot_of(*author, decided.height.next()).to_vec();
             for place in &kept {
                 delete(&from, place)?;
-                // The keys of its edges begin with its own key.
-                from = [place.as_slice(), &[u8::MAX; 45]].concat();
+                from = [place.as_slice(), &[0]].concat();
             }
             delete(&from, &slot_of(NodeId(author.0 + 1), Height(0)))?;
         }
         Ok(())
     }
 
-    /// Deletes the one row of a vertex that lies in no range of its lane.
-    pub(in crate::storage) fn delete_time(
+    /// Deletes all rows of one vertex.
+    pub(in crate::storage) fn delete_rows(
         &self,
         batch: &mut WriteBatch,
-        author: NodeId,
-        tip: Tip,
-        vertex: &Vertex,
+        place: &Place,
     ) -> Result<(), StorageError> {
-        batch.delete_cf(&self.family(INDEX_TIMESTAMP)?, time_of(vertex, &place(author, tip)));
+        for family in PER_VERTEX {
+            batch.delete_cf(&self.family(family)?, place);
+        }
         Ok(())
     }
 
-    /// Deletes one vertex with all its rows.
-    pub(in crate::storage) fn delete_vertex(
+    /// Deletes the rows of all vertices at some heights of a lane.
+    pub(in crate::storage) fn delete_heights(
         &self,
         batch: &mut WriteBatch,
         author: NodeId,
-        tip: Tip,
+        heights: Range<Height>,
     ) -> Result<(), StorageError> {
-        let Some(vertex) = self.vertex(author, tip)? else { return Ok(()) };
-        let own = place(author, tip);
-        batch.delete_cf(&self.family(VERTICES)?, own);
-        batch.delete_cf(&self.family(METADATA)?, own);
-        for (family, key) in indices(&vertex, &own) {
-            batch.delete_cf(&self.family(family)?, key);
+        let (from, to) = (slot_of(author, heights.start), slot_of(author, heights.end));
+        for family in PER_VERTEX.into_iter().filter(|_| from < to) {
+            batch.delete_range_cf(&self.family(family)?, from, to);
         }
         Ok(())
     }

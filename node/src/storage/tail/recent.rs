@@ -43,18 +43,28 @@ impl Storage {
                 }
             }
         }
-        let now = proposal.time_ms / 1_000;
+        // The upgrade calls this for older and older decisions.
+        for (second, executed) in seconds.split_off(&self.forget_expired(batch, proposal.time_ms)?)
+        {
+            let key = [second.to_be_bytes(), proposal.sequence.0.to_be_bytes()].concat();
+            self.put(batch, RECENT, &key, &encode(&executed))?;
+        }
+        Ok(())
+    }
+
+    /// Forgets the payloads that are invalid at `time_ms`. Returns the first second that has rows.
+    pub(in crate::storage) fn forget_expired(
+        &self,
+        batch: &mut WriteBatch,
+        time_ms: u64,
+    ) -> Result<u64, StorageError> {
+        let now = time_ms / 1_000;
         let before = self.forgotten.fetch_max(now, Ordering::Relaxed);
         if before < now {
             let family = self.family(RECENT)?;
             batch.delete_range_cf(&family, before.to_be_bytes(), now.to_be_bytes());
         }
-        // The upgrade calls this for older and older decisions.
-        for (second, executed) in seconds.split_off(&now.max(before)) {
-            let key = [second.to_be_bytes(), proposal.sequence.0.to_be_bytes()].concat();
-            self.put(batch, RECENT, &key, &encode(&executed))?;
-        }
-        Ok(())
+        Ok(now.max(before))
     }
 
     /// Forgets all of them: a node that begins at a snapshot learns what executed since.

@@ -14,8 +14,8 @@
 //! only after its turn, because this node's own must be durable before anybody gets it.
 
 use crate::storage::{
-    CONSENSUS, FORMAT, METADATA, Storage, StorageError, VERTICES,
-    consensus::votes::FORMAT_KEY,
+    METADATA, Storage, StorageError, VERTICES, WITH_VERTEX_FILES,
+    recovery::files::{VERTEX_FILE, is_lost, length_of, link, numbered},
     retention::undamaged,
     tail::lanes::{Place, place, slot_of},
 };
@@ -30,7 +30,7 @@ use std::{
     io::{self, ErrorKind, Write as _},
     ops::RangeInclusive,
     os::unix::fs::FileExt,
-    path::{Path, PathBuf},
+    path::Path,
     sync::{
         Arc, Mutex, MutexGuard,
         atomic::{AtomicU64, Ordering},
@@ -38,8 +38,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-/// The ending of the files' names.
-pub(in crate::storage) const ENDING: &str = ".vertices";
 /// The beginning of the keys of their contents. These lie behind all lanes, and are too short to be
 /// taken for a slot that a client names.
 const FILE_KEY: &[u8] = &[u8::MAX];
@@ -67,8 +65,12 @@ pub(in crate::storage) struct Extent {
 }
 
 impl Extent {
-    /// The length of its encoding. The signature of a vertex alone is longer.
+    /// The length of its encoding. The header of a vertex alone is longer.
     pub(in crate::storage) const SIZE: usize = 25;
+
+    pub(in crate::storage) const fn length(self) -> u32 {
+        self.length
+    }
 
     /// The extent in a row of `vertices`, unless the row is the vertex itself.
     pub(in crate::storage) fn of(row: &[u8]) -> Option<Self> {
@@ -121,7 +123,7 @@ struct Newest {
 impl VertexFiles {
     /// The files in a folder. If it cannot be listed, RocksDB has not opened it either.
     pub(in crate::storage) fn of(folder: &Path) -> Self {
-        let files = numbered(folder, ENDING).unwrap_or_default();
+        let files = numbered(folder, VERTEX_FILE).unwrap_or_default();
         let number = files.last_key_value().map_or(1, |(last, _)| last.saturating_add(1));
         Self {
             newest: Mutex::default(),
@@ -201,27 +203,8 @@ fn needs(turn: &Turn, waiting: &Waiting) -> bool {
     (turn.sync && !is_alone) || turn.writes.iter().any(needs)
 }
 
-/// The files with this ending in a folder, by their numbers.
-pub(in crate::storage) fn numbered(
-    folder: &Path,
-    ending: &str,
-) -> io::Result<BTreeMap<u64, PathBuf>> {
-    let mut files = BTreeMap::new();
-    for entry in fs::read_dir(folder)? {
-        let path = entry?.path();
-        let name = path.file_name().and_then(|name| name.to_str()?.strip_suffix(ending));
-        files.extend(name.and_then(|name| name.parse().ok()).map(|number| (number, path)));
-    }
-    Ok(files)
-}
-
-/// The length of these files together.
-pub(in crate::storage) fn length_of(files: &BTreeMap<u64, PathBuf>) -> u64 {
-    files.values().filter_map(|path| Some(fs::metadata(path).ok()?.len())).sum()
-}
-
 fn name(number: u64) -> String {
-    format!("{number:06}{ENDING}")
+    format!("{number:06}{VERTEX_FILE}")
 }
 
 fn key(number: u64) -> Vec<u8> {
@@ -250,7 +233,8 @@ impl Storage {
         }
         let mut waiting = lock(&self.vertex_files.waiting).clone();
         for vertex in vertices {
-            let extent = self.append(&mut newest, vertex).map_err(|e| self.in_folder(e))?;
+            let row = self.row_of(vertex)?;
+            let extent = self.append(&mut newest, vertex, row).map_err(|e| self.in_folder(e))?;
             let place = place(vertex.header().author, vertex.tip());
             waiting.insert(place, (Arc::clone(vertex), extent));
         }
@@ -283,7 +267,12 @@ impl Storage {
     }
 
     /// Appends a vertex to the newest file, without an fsync.
-    fn append(&self, newest: &mut Newest, vertex: &CheckedVertex) -> io::Result<Extent> {
+    fn append(
+        &self,
+        newest: &mut Newest,
+        vertex: &CheckedVertex,
+        encoded: Vec<u8>,
+    ) -> io::Result<Extent> {
         newest.contents.sequence = self.last_written();
         let file = match &mut newest.file {
             Some(file) => file,
@@ -294,7 +283,7 @@ impl Storage {
                 none.insert(file)
             }
         };
-        let encoded = encode(vertex.vertex());
+
         let compressed = compressed(&encoded);
         let bytes = compressed.as_ref().unwrap_or(&encoded);
         file.write_all(bytes)?;
@@ -330,7 +319,7 @@ impl Storage {
         self.put(batch, METADATA, &key(self.vertex_files.number()), &encode(&newest.contents))?;
         if !newest.is_named {
             // Releases without these files would take an extent for a damaged vertex.
-            self.put(batch, CONSENSUS, FORMAT_KEY, &encode(&FORMAT))?;
+            self.raise_format(WITH_VERTEX_FILES)?;
         }
         (newest.waiting, newest.is_named) = (0, true);
         Ok(synced)
@@ -392,7 +381,7 @@ impl Storage {
     /// Makes a checked store ready for vertices. Deletes the files that a crash left before their
     /// first row or after their last record.
     pub(in crate::storage) fn open_vertex_files(&self) -> Result<(), StorageError> {
-        let mut unnamed = numbered(&self.path, ENDING).map_err(|e| self.in_folder(e))?;
+        let mut unnamed = numbered(&self.path, VERTEX_FILE).map_err(|e| self.in_folder(e))?;
         for row in self.contents()? {
             unnamed.remove(&row?.0);
         }
@@ -400,12 +389,13 @@ impl Storage {
         self.free_vertex_files(&lock(&self.pruning))
     }
 
-    /// Deletes the files that are older than all records here. Damage is noted, and keeps its file.
+    /// Deletes the files that are older than all records in the tail. Damage is noted, and keeps its file.
     pub(in crate::storage) fn free_vertex_files(
         &self,
         _pruning: &MutexGuard<'_, ()>,
     ) -> Result<(), StorageError> {
-        let Some(base) = self.base()?.map(|base| base.sequence) else { return Ok(()) };
+        let sealed = Some(self.sealed()).filter(|sealed| *sealed > Sequence(0));
+        let Some(base) = self.base()?.map(|base| base.sequence).max(sealed) else { return Ok(()) };
         let mut newest = lock(&self.vertex_files.newest);
         // Deleted payloads would stay on the disk for as long as their file takes new ones.
         if newest.file.is_some() && newest.first < base && newest.waiting == 0 {
@@ -458,14 +448,8 @@ impl Storage {
 
     /// Gives all files a second name in another folder, or a copy on another file system.
     pub(in crate::storage) fn link_vertex_files(&self, folder: &Path) -> io::Result<()> {
-        for (number, path) in numbered(&self.path, ENDING)? {
-            let second = folder.join(name(number));
-            match fs::hard_link(&path, &second) {
-                Err(error) if error.kind() == ErrorKind::CrossesDevices => {
-                    fs::copy(path, second)?;
-                }
-                linked => linked?,
-            }
+        for (number, path) in numbered(&self.path, VERTEX_FILE)? {
+            link(&path, &folder.join(name(number)))?;
         }
         Ok(())
     }
@@ -481,10 +465,4 @@ impl Storage {
             .unwrap_or(0);
         Ok(())
     }
-}
-
-/// Whether an error says that a file is cut off, or that the disk cannot read it.
-fn is_lost(error: &io::Error) -> bool {
-    error.kind() == ErrorKind::UnexpectedEof
-        || rustix::io::Errno::from_io_error(error) == Some(rustix::io::Errno::IO)
 }

@@ -13,8 +13,8 @@ use crate::storage::{
 };
 use cretoai_control::keys::MlDsa87;
 use cretoai_types::{
-    ChainState, CheckedVertex, Domain, Genesis, Hash, NodeId, Outcome, Sequence, Tip, merkle_root,
-    outcomes_root,
+    ChainState, CheckedVertex, CompactVertex, Domain, Genesis, Hash, Outcome, Sequence, Tip,
+    merkle_root, outcomes_root,
 };
 use rocksdb::{Cache, DB, IteratorMode, Options, ReadOptions};
 use std::{
@@ -108,7 +108,7 @@ pub struct Verified {
     pub payloads: u64,
     /// Rows that were read.
     pub rows: u64,
-    /// Bytes in them.
+    /// Bytes in them and in segments.
     pub bytes: u64,
     /// The faults, in the order of the chain, at most [`MAX_FAULTS`].
     pub faults: Vec<String>,
@@ -156,6 +156,11 @@ impl Storage {
             .map_err(|source| StorageError::of(path, source))?;
         let metrics = Metrics::new().map_err(|error| folder(io::Error::other(error)))?;
         let storage = Self::of(db, path, Arc::new(metrics)).of_this_format()?;
+        storage.segments.size_cache(options.cache_bytes);
+        // `verify` reports the damaged rows.
+        if storage.load_catalog().is_err() {
+            storage.scan_segments()?;
+        }
         db_options.set_paranoid_checks(true);
         Ok(Stopped { storage, strict: db_options, opened, recovery, _lock: lock, _log: log })
     }
@@ -194,6 +199,15 @@ impl Storage {
         for name in FAMILIES.into_iter().filter(|name| self.db.cf_handle(name).is_some()) {
             if let Err(error) = self.read_all(name, &mut verified) {
                 verified.fault(format!("rows of {name} cannot be read: {}", error.brief()));
+            }
+        }
+        for info in self.segments() {
+            let segment = self.segment(info.last).transpose();
+            let checked =
+                segment.map(|it| it?.verify(|_| Ok(())).map_err(|e| self.segment_failed(&info, e)));
+            match checked {
+                Some(Err(error)) => verified.fault(error.brief()),
+                _ => verified.bytes += info.bytes,
             }
         }
         let state = self.state(genesis)?;
@@ -299,7 +313,11 @@ impl Storage {
         }
         let mut vertices = Vec::with_capacity(record.vertices.len());
         for (author, tip) in finalized.places() {
-            vertices.push(self.sound_vertex(&domain, author, tip)?);
+            vertices.push(self.sound_vertex(
+                &domain,
+                self.compact_of(sequence, author, tip)?,
+                tip,
+            )?);
         }
         if vertices.len() != record.vertices.len() {
             return Err(self.damaged("the positions of its vertices are missing"));
@@ -315,13 +333,11 @@ impl Storage {
     pub(in crate::storage) fn sound_vertex(
         &self,
         domain: &Domain,
-        author: NodeId,
+        vertex: CompactVertex,
         tip: Tip,
     ) -> Result<CheckedVertex, StorageError> {
         let id = &tip.id;
-        let vertex = self.vertex(author, tip)?;
-        let vertex = vertex.ok_or_else(|| self.damaged(format!("vertex {id} is missing")))?;
-        let vertex = CheckedVertex::trusted(vertex, domain);
+        let vertex = CheckedVertex::trusted(vertex.into_vertex(), domain);
         if is_sound(&vertex, id) {
             Ok(vertex)
         } else {
@@ -337,7 +353,7 @@ impl Storage {
         if let Err(error) = stable.verify(genesis.chain_id(), &validators, &MlDsa87) {
             return Err(self.damaged(error.to_string()));
         }
-        match self.finalized(state.sequence)? {
+        match self.record_at(state.sequence)? {
             Some(finalized) if finalized.chain_hash != state.chain_hash => {
                 Err(self.damaged("a quorum signed another chain"))
             }

@@ -235,7 +235,9 @@ impl Stopped {
             for height in (below + 1..=tip.height.0).map(Height) {
                 let slot = self.slot(author, height).unwrap_or_default();
                 for tip in slot.into_iter().filter(|tip| wanted.contains(&tip.id)) {
-                    if let Ok(vertex) = self.sound_vertex(domain, author, tip) {
+                    if let Ok(Some(vertex)) = self.compact_vertex(author, tip)
+                        && let Ok(vertex) = self.sound_vertex(domain, vertex, tip)
+                    {
                         found.insert(tip.id, vertex);
                     }
                 }

@@ -27,6 +27,7 @@ impl Storage {
         Checkpoint::new(&self.db)
             .and_then(|checkpoint| checkpoint.create_checkpoint(folder))
             .map_err(|error| StorageError::of(folder, error))?;
+        self.link_segments(folder).map_err(|e| self.in_folder(e))?;
         self.link_vertex_files(folder).map_err(|e| self.in_folder(e))
     }
 
@@ -43,7 +44,9 @@ impl Storage {
         let families = families(&cache, folder);
         let db = DB::open_cf_descriptors_read_only(&options, folder, families, false)
             .map_err(|error| StorageError::of(folder, error))?;
-        Self::of(db, folder, metrics).of_this_format()
+        let storage = Self::of(db, folder, metrics).of_this_format()?;
+        storage.load_catalog()?;
+        Ok(storage)
     }
 
     /// The certificates that lead from the first genesis to the stable checkpoint.

@@ -104,7 +104,7 @@ impl Storage {
     }
 
     /// The base, if a backfill was the last to move it.
-    fn backfill_base(&self) -> Result<Option<Base>, StorageError> {
+    pub(in crate::storage) fn backfill_base(&self) -> Result<Option<Base>, StorageError> {
         let noted: Option<Sequence> = self.get(CONSENSUS, BACKFILL)?;
         Ok(self.base()?.filter(|base| Some(base.sequence) == noted))
     }

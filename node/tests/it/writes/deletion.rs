@@ -126,7 +126,7 @@ fn a_node_that_begins_at_a_snapshot_keeps_no_vertex_of_an_earlier_chain_and_all_
     drop(storage);
     let db = raw(folder.path());
     // One row of the height index says up to where the records are filed.
-    for (family, left) in [("vertices", 2), ("edges", 2), ("index_height", 3), ("metadata", 0)] {
+    for (family, left) in [("vertices", 2), ("edges", 0), ("index_height", 3), ("metadata", 0)] {
         let rows = db.iterator_cf(&db.cf_handle(family).unwrap(), rocksdb::IteratorMode::Start);
         assert_eq!(rows.count(), left, "{family}");
     }
