@@ -1,11 +1,14 @@
-//! `cretoai-node db`: shows the content of a stopped node's database, checks it, and repairs it.
+//! `cretoai-node db`: shows the content of a stopped node's database, checks, repairs and
+//! compacts it.
 //!
-//! The rule: an existing database is never changed. `repair` makes another one beside it, and
-//! replaces the old one once the new one is whole.
+//! Only `compact` changes an existing database. `repair` makes another one beside it, and replaces
+//! the old one once the new one is whole.
 
+mod compact;
 mod export;
 mod format1;
 mod import;
+mod owner;
 mod peers;
 mod repair;
 
@@ -56,6 +59,9 @@ enum StoreCommand {
     /// Print the chain, its newest sequence, the node's newest signatures, and the space that each
     /// part takes.
     Stats,
+    /// Seal all certified records into segments and compact the rest, to reach the lasting size at
+    /// once. A running node does the same in the background. Needs protocol 2.
+    Compact,
     /// Print the decided payloads in order, one decision a line, as JSON.
     Export(export::ExportArguments),
     /// Rebuild a damaged database with the help of the other validators. They must be running, and
@@ -104,13 +110,16 @@ pub fn run(arguments: &DbArguments) -> anyhow::Result<()> {
             StoreCommand::Verify => format1::verify(&store),
             StoreCommand::Stats => format1::stats(&store, &path),
             StoreCommand::Export(wanted) => export::run(&store, wanted),
-            StoreCommand::Repair { .. } => Err(StorageError::Format { path, found: 1 }.into()),
+            StoreCommand::Compact | StoreCommand::Repair { .. } => {
+                Err(StorageError::Format { path, found: 1 }.into())
+            }
         };
     }
     let node = Node::open(config)?;
     match command {
         StoreCommand::Verify => verify(&node),
         StoreCommand::Stats => print(&stats(&node)?),
+        StoreCommand::Compact => compact::run(node),
         StoreCommand::Export(wanted) => export::run(&node, wanted),
         StoreCommand::Repair { force } => repair::run(&node, *force),
     }
@@ -161,6 +170,7 @@ fn stats(node: &Node) -> anyhow::Result<String> {
     let state = stopped.state(genesis)?;
     let members = stopped.validators(genesis, state.epoch)?.map_or(0, |v| v.members.len());
     let stable = stopped.stable()?.map_or(0, |stable| stable.state.sequence.0);
+    let sizes = stopped.sizes();
     let mark = stopped.mark()?.unwrap_or_default();
     let vote = mark.vote.map_or_else(
         || "no vote".to_owned(),
@@ -169,7 +179,8 @@ fn stats(node: &Node) -> anyhow::Result<String> {
     Ok(format!(
         "database     {}\nchain        {}\nepoch        {}, {members} validators\n\
          sequence     {}, stable at {stable}\nchain hash   {}\n\
-         last signed  {vote}; vertex {}; checkpoint {}\nfree         {}\n\n{}",
+         last signed  {vote}; vertex {}; checkpoint {}\n\
+         sealed       up to {}, in {} segments ({})\nfree         {}\n\n{}",
         config.storage.path.display(),
         genesis.chain_id(),
         state.epoch,
@@ -177,6 +188,9 @@ fn stats(node: &Node) -> anyhow::Result<String> {
         state.chain_hash,
         mark.height,
         mark.checkpoint,
+        stopped.sealed(),
+        sizes.segments,
+        size(sizes.segment_bytes),
         size(stopped.free_bytes()?),
         family_table(&stopped.family_sizes())
     ))

@@ -1,20 +1,16 @@
 //! `cretoai-node db repair`.
 
-use super::{Node, Progress, checked, peers::Peers, print};
+use super::{Node, Progress, checked, owner::give_to_owner_of, peers::Peers, print};
 use crate::{
     metrics::Metrics,
     storage::{Rebuilt, Storage},
 };
 use anyhow::{Context, bail};
 use cretoai_serve::logging;
-use rustix::{
-    fs::{CWD, RenameFlags, renameat_with},
-    process::geteuid,
-};
+use rustix::fs::{CWD, RenameFlags, renameat_with};
 use std::{
     fs::{self, File},
-    io::{self, ErrorKind},
-    os::unix::fs::{MetadataExt, chown},
+    io::ErrorKind,
     path::{Path, PathBuf},
     sync::Arc,
     time::{SystemTime, UNIX_EPOCH},
@@ -74,31 +70,18 @@ fn without(made: &Path, error: anyhow::Error) -> anyhow::Error {
     }
 }
 
-/// Gives a database to the owner of another one.
-fn give_to_owner_of(path: &Path, made: &Path) -> io::Result<()> {
-    let owner = fs::metadata(path)?;
-    let give = |path: &Path| chown(path, Some(owner.uid()), Some(owner.gid()));
-    for file in fs::read_dir(made)? {
-        give(&file?.path())?;
-    }
-    give(made)
-}
-
 /// Swaps the two, so that there is a database at every moment, and returns where the old one is.
 fn put_in_place(path: &Path, made: &Path) -> anyhow::Result<PathBuf> {
     let seconds = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_secs());
     let kept = beside(path, &format!("damaged-{seconds}"))?;
-    // The node may run as another user, who could not open a database of root.
-    if geteuid().is_root() {
-        give_to_owner_of(path, made).with_context(|| {
-            format!(
-                "the rebuilt database is in {}, but its owner cannot be changed to that of {}: \
+    give_to_owner_of(path, made).with_context(|| {
+        format!(
+            "the rebuilt database is in {}, but its owner cannot be changed to that of {}: \
                  chown it, move the old database away and put the new one in its place",
-                made.display(),
-                path.display()
-            )
-        })?;
-    }
+            made.display(),
+            path.display()
+        )
+    })?;
     renameat_with(CWD, made, CWD, path, RenameFlags::EXCHANGE).with_context(|| {
         format!(
             "the rebuilt database is in {}, but this file system cannot swap it with {}: move the \
@@ -127,6 +110,8 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
+    use rustix::process::geteuid;
+    use std::os::unix::fs::{MetadataExt, chown};
 
     #[test]
     fn a_failed_rebuild_leaves_nothing() {
