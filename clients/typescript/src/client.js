@@ -297,6 +297,17 @@ export class Client {
   }
 
   /**
+   * The receipt without its epochs. `verify` needs the trust file from `fetchEpochs`.
+   *
+   * @param {string} id
+   * @param {Abortable} [options]
+   * @returns {Promise<Uint8Array>}
+   */
+  async shortReceipt(id, options) {
+    return this.#about(`/v1/receipts/${encodeURIComponent(id)}?form=short`, octets, options);
+  }
+
+  /**
    * The genesis of the chain, for `verify`. Trusting it means trusting this server. Compare the
    * chain id with the one that the chain's operators name.
    *
@@ -519,7 +530,7 @@ export class Client {
       }
       // Another server may hold older or newer records.
       this.#first += 1;
-      await pause(PAUSE, signal);
+      await pause(Math.min(PAUSE, (Date.now() - begin) / 2), signal);
     }
   }
 

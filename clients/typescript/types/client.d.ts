@@ -69,6 +69,14 @@ export class Client {
      */
     receipt(id: string, options?: Abortable): Promise<Uint8Array>;
     /**
+     * The receipt without its epochs. `verify` needs the trust file from `fetchEpochs`.
+     *
+     * @param {string} id
+     * @param {Abortable} [options]
+     * @returns {Promise<Uint8Array>}
+     */
+    shortReceipt(id: string, options?: Abortable): Promise<Uint8Array>;
+    /**
      * The genesis of the chain, for `verify`. Trusting it means trusting this server. Compare the
      * chain id with the one that the chain's operators name.
      *

@@ -224,20 +224,20 @@ class Calls:
             yield PAUSE
         return [newest[index] for index in range(len(payloads))]
 
-    def _about(self, what: str, id: str, parse: Parser[T]) -> Call[T]:
+    def _about(self, what: str, id: str, parse: Parser[T], form: str | None = None) -> Call[T]:
         """What a server knows about a payload, even if it learns that only now."""
         path = f"/v1/{what}/{quote(id, safe='')}"
         begin = time.monotonic()
         limits = {"receipt_not_ready": PATIENCE, "unknown_payload": BEHIND}
         while True:
             try:
-                return (yield from self._get(path, parse))
+                return (yield from self._get(path, parse, form=form))
             except Refused as refused:
                 if time.monotonic() >= begin + limits.get(refused.problem["code"], 0):
                     raise
             # Another server may hold older or newer records.
             self.first += 1
-            yield PAUSE
+            yield min(PAUSE, (time.monotonic() - begin) / 2)
 
     def _get(self, path: str, parse: Parser[T], start: int | None = None, **query: Any) -> Call[T]:
         arguments.text("topic", query.get("topic"))

@@ -93,6 +93,10 @@ class AsyncClient(Calls):
         """As `Client.receipt`."""
         return await self._run(self._about("receipts", id, octets))
 
+    async def short_receipt(self, id: str) -> bytes:
+        """As `Client.short_receipt`."""
+        return await self._run(self._about("receipts", id, octets, "short"))
+
     async def genesis(self) -> bytes:
         """As `Client.genesis`."""
         return await self._run(self._get("/v1/genesis", octets))

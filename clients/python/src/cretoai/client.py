@@ -208,6 +208,10 @@ class Client(Calls):
         """The receipt of a payload, for `verify`. It exists a moment after the payload is final."""
         return self._run(self._about("receipts", id, octets))
 
+    def short_receipt(self, id: str) -> bytes:
+        """The receipt without its epochs. `verify` needs the trust file from `fetch_epochs`."""
+        return self._run(self._about("receipts", id, octets, "short"))
+
     def genesis(self) -> bytes:
         """The genesis of the chain, for `verify`. Trusting it means trusting this server.
 
