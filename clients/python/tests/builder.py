@@ -171,7 +171,8 @@ class Chain:
             successor = bytes(32) if by == "last" else None
             proof = b"\1" + self.checkpoint(epoch, last, chain_hash, signers, successor)
         path = number(0, 4) + number(1, 4) + vector([])
-        receipt = b"\1" + self.id + self.epochs([] if short else ends) + number(sequence) + leaf + path
+        steps = self.epochs([] if short else ends)
+        receipt = b"\1" + self.id + steps + number(sequence) + leaf + path
         return Signed(receipt + previous + link + vector([link] * following) + proof, own)
 
 

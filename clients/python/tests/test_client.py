@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from cretoai import Client, Refused, Unreachable, payload_id, verify
+from cretoai import Client, Refused, Unreachable, fetch_epochs, fetch_proof, payload_id, verify
 
 SERVERS = os.environ.get("CRETO_SERVERS", "").split()
 pytestmark = pytest.mark.skipif(not SERVERS, reason="CRETO_SERVERS names no server")
@@ -42,6 +42,9 @@ def test_a_payload_is_submitted_read_followed_and_proven() -> None:
         assert genesis == Path(os.environ["CRETO_GENESIS"]).read_bytes()
         receipt = verify(ledger.receipt(status["id"]), genesis)
         assert (receipt.payload, receipt.sequence) == (status["id"], status["sequence"])
+        epochs, short = fetch_epochs(ledger, genesis), fetch_proof(ledger, status["id"], short=True)
+        proof = verify(short, genesis, epochs=epochs)
+        assert (proof.pin, proof.time_ms) == (receipt.pin, status["timeMs"]) and len(short) < 24_000
         assert payload_id(receipt.chain_id, read) == status["id"]
         read["data"] = base64.b64encode(b"forged").decode()
         assert payload_id(receipt.chain_id, read) != status["id"]

@@ -5,7 +5,9 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { test } from "node:test";
-import { Client, OtherHistory, Refused, Unreachable, payloadId, verify } from "../src/index.js";
+import {
+  Client, OtherHistory, Refused, Unreachable, fetchEpochs, fetchProof, payloadId, verify,
+} from "../src/index.js";
 
 const servers = process.env.CRETO_SERVERS?.split(" ");
 const skip = !servers && "CRETO_SERVERS names no server";
@@ -36,6 +38,12 @@ test("a payload is submitted, read, followed and proven", { skip }, async () => 
   assert.deepEqual(Buffer.from(genesis), readFileSync(process.env.CRETO_GENESIS));
   const receipt = verify(await ledger.receipt(status.id), genesis);
   assert.deepEqual([receipt.payload, receipt.sequence], [status.id, BigInt(status.sequence)]);
+  const epochs = await fetchEpochs(ledger, genesis, { pin: receipt.pin });
+  assert.deepEqual(await fetchEpochs(ledger, genesis, { known: epochs }), epochs);
+  const short = await fetchProof(ledger, status.id, { short: true });
+  const proof = verify(short, genesis, { epochs });
+  assert.deepEqual([proof.pin, proof.timeMs], [receipt.pin, status.timeMs]);
+  assert.ok(short.length < 24_000);
   assert.equal(payloadId(receipt.chainId, read), status.id);
   assert.notEqual(payloadId(receipt.chainId, { ...read, data: btoa("forged") }), status.id);
   assert.ok((await ledger.status()).sequence >= status.sequence);

@@ -145,7 +145,16 @@ async function verifyDownloads(page) {
 
   const files = [file("order.proof", proof), file("order.payload", payload)];
   await page.locator("#offline-files").setInputFiles(files);
-  await page.locator("#verdict").getByText("the payload is the given data").waitFor();
+  const verdict = (text) => page.locator("#verdict").getByText(text).waitFor();
+  await verdict("the payload is the given data");
+
+  const short = await download(page, "Short proof");
+  assert.ok(short.length < proof.length);
+  await page.locator("#offline-files").setInputFiles([file("short.proof", short), files[1]]);
+  await verdict("needs the validators of epoch 1");
+  const trust = await download(page, "Trust file");
+  await page.locator("#offline-files").setInputFiles([file("trust", trust)]);
+  await verdict("Verified short.proof with order.payload");
 }
 
 /** Behind a proxy that strips a prefix and requires a token, on a phone. */
@@ -263,8 +272,16 @@ try {
   await verdict.getByText("the payload is the digest of the given data").waitFor();
   await choose(file("b.txt", "dead"));
   await verdict.getByText("a.proof with b.txt proves nothing").waitFor();
-  await choose(vector("entry-removed.extract"), vector("chain.genesis"));
-  await verdict.getByText("was changed, or the next one is missing").waitFor();
+  // The shared extracts. The last one leaves their genesis in place.
+  const cases = Object.values(JSON.parse(readFileSync(`${vectors}/index.json`, "utf8")));
+  await choose(file("none.epochs", [0, 0, 0, 0]));
+  for (const one of cases.filter((one) => !one.pin && !one.epochs).reverse()) {
+    if (!one.file.endsWith(".extract")) continue;
+    await choose(vector(one.file), vector(one.genesis));
+    const title = one.refuses ? `${one.file} proves nothing` : `Verified ${one.file}`;
+    await verdict.getByText(title, { exact: true }).waitFor();
+    await verdict.getByText(one.refuses ?? one.says[0]).waitFor();
+  }
   const dataTransfer = await page.evaluateHandle((bytes) => {
     const transfer = new DataTransfer();
     transfer.items.add(new File([Uint8Array.from(bytes)], "march.extract"));

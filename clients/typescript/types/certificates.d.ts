@@ -90,6 +90,7 @@ export function readCommit(reader: Reader): {
             id: Uint8Array<ArrayBufferLike>;
         }[];
     };
+    epoch: bigint;
     sequence: bigint;
     signers: number;
     /**

@@ -1,5 +1,7 @@
 /** @import { Reader } from "./encoding.js" */
+/** @import { Validators } from "./certificates.js" */
 /** @import { Genesis } from "./genesis.js" */
+/** @typedef {ReturnType<typeof readCheckpoint>} Checkpoint */
 /**
  * For each closed epoch, the checkpoint that ended it and the validators of the next one.
  *
@@ -19,7 +21,7 @@ export function readSteps(reader: Reader): {
         }[];
         successor: Uint8Array<ArrayBufferLike> | undefined;
     };
-    successors: import("./certificates.js").Validators;
+    successors: Validators;
 }[];
 /**
  * The epoch and the hash in `EPOCH:HASH`.
@@ -30,42 +32,33 @@ export function parsePin(pin: string): {
     epoch: bigint;
     hash: string;
 };
-/** The verified epochs of a chain, from epoch 0 on. */
+/** @param {number} epoch */
+export function conflict(epoch: number): void;
+/**
+ * @param {Checkpoint} a
+ * @param {Checkpoint} b
+ */
+export function isSameEnd(a: Checkpoint, b: Checkpoint): boolean;
+/** The verified epochs of a chain, from the genesis or, if the steps start later, from a pin. */
 export class EpochChain {
     /**
      * @param {Genesis} genesis
      * @param {ReturnType<typeof readSteps>} steps
+     * @param {ReturnType<typeof parsePin>} [pin]
      */
-    constructor(genesis: Genesis, steps: ReturnType<typeof readSteps>);
-    opening: bigint;
-    ends: {
-        signers: number;
-        verify(validators: Validators, chainId: Uint8Array): void;
-        covers: (last: bigint, chainHash: Uint8Array) => boolean;
-        epoch: bigint;
-        sequence: bigint;
-        chainHash: Uint8Array<ArrayBufferLike>;
-        tips: {
-            height: bigint;
-            id: Uint8Array<ArrayBufferLike>;
-        }[];
-        successor: Uint8Array<ArrayBufferLike> | undefined;
-    }[];
-    validators: import("./certificates.js").Validators[];
-    newest: import("./certificates.js").Validators;
+    constructor(genesis: Genesis, steps: ReturnType<typeof readSteps>, pin?: ReturnType<typeof parsePin>);
+    oldest: number;
+    newest: number;
+    validators: Map<number, Validators>;
+    openings: Map<number, bigint>;
+    /** @type {Map<number, Checkpoint>} */
+    ends: Map<number, Checkpoint>;
     /**
-     * The sequence before an epoch's first record.
-     *
-     * @param {number} epoch
-     */
-    openingOf(epoch: number): bigint;
-    /**
-     * The longer of two chains that agree.
+     * Adds the later epochs of a chain that agrees with this one, which starts at the genesis.
      *
      * @param {EpochChain} other
-     * @returns {EpochChain}
      */
-    merged(other: EpochChain): EpochChain;
+    merge(other: EpochChain): void;
     /**
      * Refuses other validators in the pinned epoch. A chain that ends before it passes.
      *
@@ -84,5 +77,8 @@ export class EpochChain {
         chainHash: Uint8Array;
     }[], certified: bigint): void;
 }
+export type Checkpoint = ReturnType<typeof readCheckpoint>;
 import type { Reader } from "./encoding.js";
+import type { Validators } from "./certificates.js";
 import type { Genesis } from "./genesis.js";
+import { readCheckpoint } from "./certificates.js";

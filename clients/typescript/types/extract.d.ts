@@ -1,14 +1,17 @@
 /**
- * Verifies an extract. `onPayload` gets the payloads in order and is awaited, before the file is
- * known to be valid: discard all of them if the result rejects.
+ * Verifies an extract. `onPayload` gets the payloads in order, and `onEntry` the entries that
+ * `cretoai verify --entries` writes. Both are awaited, before the file is known to be valid:
+ * discard everything if the result rejects.
  *
  * @param {Source} extract
  * @param {Uint8Array | ArrayBuffer | string} genesis The file, or its ConfigMap's YAML or JSON.
- * @param {VerifyOptions & { onPayload?: (payload: Extracted) => unknown }} [options]
+ * @param {VerifyOptions & { onPayload?: (payload: Extracted) => unknown,
+ *   onEntry?: (entry: Entry) => unknown }} [options]
  * @returns {Promise<Extract>} Rejects with `InvalidReceipt` for the first thing that is wrong.
  */
 export function verifyExtract(extract: Source, genesis: Uint8Array | ArrayBuffer | string, options?: VerifyOptions & {
     onPayload?: (payload: Extracted) => unknown;
+    onEntry?: (entry: Entry) => unknown;
 }): Promise<Extract>;
 /**
  * An extract: its bytes, a `Blob` or `File`, or a stream of bytes such as `fs.createReadStream`.
@@ -83,4 +86,5 @@ export type Extract = {
     report: string;
 };
 import type { VerifyOptions } from "./receipt.js";
+import type { Entry } from "./envelope.js";
 import type { Receipt } from "./receipt.js";

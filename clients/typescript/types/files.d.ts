@@ -15,11 +15,36 @@ export function decodeReceipt(data: Uint8Array): RawProof | {
     receipt: RawReceipt;
 };
 /**
+ * The steps of a trust file, unverified.
+ *
+ * @param {Uint8Array} data
+ */
+export function decodeSteps(data: Uint8Array, failure?: string): {
+    end: {
+        signers: number;
+        verify(validators: Validators, chainId: Uint8Array): void;
+        covers: (last: bigint, chainHash: Uint8Array) => boolean;
+        epoch: bigint;
+        sequence: bigint;
+        chainHash: Uint8Array<ArrayBufferLike>;
+        tips: {
+            height: bigint;
+            id: Uint8Array<ArrayBufferLike>;
+        }[];
+        successor: Uint8Array<ArrayBufferLike> | undefined;
+    };
+    successors: import("./certificates.js").Validators;
+}[];
+/**
  * Reads a genesis from its bytes, or from the YAML or JSON of its ConfigMap.
  *
  * @param {Uint8Array} data
  */
 export function decodeGenesis(data: Uint8Array): {
+    signatures: {
+        position: number;
+        signature: Uint8Array<ArrayBufferLike>;
+    }[];
     chainId: Uint8Array<ArrayBufferLike>;
     name: string;
     admins: {
@@ -35,6 +60,7 @@ export function decodeGenesis(data: Uint8Array): {
     protocol: number;
     createdMs: bigint;
     origin: {
+        chainId: Uint8Array<ArrayBufferLike>;
         checkpoint: {
             signers: number;
             verify(validators: Validators, chainId: Uint8Array): void;
@@ -51,10 +77,6 @@ export function decodeGenesis(data: Uint8Array): {
         timeMs: bigint;
     } | undefined;
     opening: bigint;
-    signatures: {
-        position: number;
-        signature: Uint8Array<ArrayBufferLike>;
-    }[];
     validators: {
         epoch: bigint;
         keys: Map<number, Uint8Array<ArrayBufferLike>>;

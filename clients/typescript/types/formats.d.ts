@@ -58,11 +58,14 @@ export function readReceipt(reader: Reader): {
                 id: Uint8Array<ArrayBufferLike>;
             }[];
         };
+        epoch: bigint;
         sequence: bigint;
         signers: number;
         verify(validators: Validators, chainId: Uint8Array): void;
         covers(last: bigint, chainHash: Uint8Array, validators: Validators, chainId: Uint8Array): boolean;
     };
+    epoch: number;
+    isShort: boolean;
 };
 /** @param {Reader} reader */
 export function readProof(reader: Reader): {
@@ -138,11 +141,14 @@ export function readProof(reader: Reader): {
                     id: Uint8Array<ArrayBufferLike>;
                 }[];
             };
+            epoch: bigint;
             sequence: bigint;
             signers: number;
             verify(validators: Validators, chainId: Uint8Array): void;
             covers(last: bigint, chainHash: Uint8Array, validators: Validators, chainId: Uint8Array): boolean;
         };
+        epoch: number;
+        isShort: boolean;
     };
 };
 /**

@@ -4,6 +4,10 @@
  * @param {Reader} reader
  */
 export function readGenesis(reader: Reader): {
+    signatures: {
+        position: number;
+        signature: Uint8Array<ArrayBufferLike>;
+    }[];
     chainId: Uint8Array<ArrayBufferLike>;
     name: string;
     admins: {
@@ -19,6 +23,7 @@ export function readGenesis(reader: Reader): {
     protocol: number;
     createdMs: bigint;
     origin: {
+        chainId: Uint8Array<ArrayBufferLike>;
         checkpoint: {
             signers: number;
             verify(validators: Validators, chainId: Uint8Array): void;
@@ -35,10 +40,48 @@ export function readGenesis(reader: Reader): {
         timeMs: bigint;
     } | undefined;
     opening: bigint;
-    signatures: {
-        position: number;
-        signature: Uint8Array<ArrayBufferLike>;
+    validators: {
+        epoch: bigint;
+        keys: Map<number, Uint8Array<ArrayBufferLike>>;
+        toleratesLies: boolean;
+        isValid: boolean;
+        hash: Uint8Array<ArrayBufferLike>;
+    };
+};
+/** @param {Reader} reader */
+export function readUnsignedGenesis(reader: Reader): {
+    chainId: Uint8Array<ArrayBufferLike>;
+    name: string;
+    admins: {
+        required: number;
+        keys: Uint8Array<ArrayBufferLike>[];
+    };
+    members: {
+        name: string;
+        key: Uint8Array<ArrayBufferLike>;
+        proof: Uint8Array<ArrayBufferLike>;
     }[];
+    parameters: bigint[];
+    protocol: number;
+    createdMs: bigint;
+    origin: {
+        chainId: Uint8Array<ArrayBufferLike>;
+        checkpoint: {
+            signers: number;
+            verify(validators: Validators, chainId: Uint8Array): void;
+            covers: (last: bigint, chainHash: Uint8Array) => boolean;
+            epoch: bigint;
+            sequence: bigint;
+            chainHash: Uint8Array<ArrayBufferLike>;
+            tips: {
+                height: bigint;
+                id: Uint8Array<ArrayBufferLike>;
+            }[];
+            successor: Uint8Array<ArrayBufferLike> | undefined;
+        };
+        timeMs: bigint;
+    } | undefined;
+    opening: bigint;
     validators: {
         epoch: bigint;
         keys: Map<number, Uint8Array<ArrayBufferLike>>;

@@ -10,23 +10,28 @@
 export function verifyProof(proof: Uint8Array | ArrayBuffer, genesis: Uint8Array | ArrayBuffer | string, data: Data, options?: VerifyOptions): Promise<Receipt>;
 /**
  * Builds the proof file of an executed payload. Check it with `verifyProof`. If the server cannot
- * prove the record's time, the file leaves it out, and its `timeMs` is undefined.
+ * prove the record's time, the file leaves it out, and its `timeMs` is undefined. A `short` one
+ * has a constant size, and is verified with a trust file from `fetchEpochs`.
  *
  * @param {Client} client
  * @param {string} id
+ * @param {{ short?: boolean }} [options]
  * @returns {Promise<Uint8Array>}
  */
-export function fetchProof(client: Client, id: string): Promise<Uint8Array>;
+export function fetchProof(client: Client, id: string, { short }?: {
+    short?: boolean;
+}): Promise<Uint8Array>;
 /**
  * Records the SHA-256 digest of a document of any size, and returns its proof file.
  *
  * @param {Client} client
  * @param {Data} data
- * @param {{ topic?: string }} [options]
+ * @param {{ topic?: string, short?: boolean }} [options]
  * @returns {Promise<Uint8Array>}
  */
-export function notarize(client: Client, data: Data, options?: {
+export function notarize(client: Client, data: Data, { short, ...options }?: {
     topic?: string;
+    short?: boolean;
 }): Promise<Uint8Array>;
 /**
  * A document: its bytes, a `Blob` or `File`, or a stream of bytes such as `fs.createReadStream`.

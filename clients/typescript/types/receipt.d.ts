@@ -21,6 +21,60 @@ export function toJSON(this: object): {
  * @returns {string}
  */
 export function payloadId(chainId: string, { idempotencyKey, validUntil, topic, data }: import("./api.js").components["schemas"]["PayloadStatus"]): string;
+/** @param {Uint8Array | ArrayBuffer | string} source */
+export function verifiedGenesis(source: Uint8Array | ArrayBuffer | string): {
+    signatures: {
+        position: number;
+        signature: Uint8Array<ArrayBufferLike>;
+    }[];
+    chainId: Uint8Array<ArrayBufferLike>;
+    name: string;
+    admins: {
+        required: number;
+        keys: Uint8Array<ArrayBufferLike>[];
+    };
+    members: {
+        name: string;
+        key: Uint8Array<ArrayBufferLike>;
+        proof: Uint8Array<ArrayBufferLike>;
+    }[];
+    parameters: bigint[];
+    protocol: number;
+    createdMs: bigint;
+    origin: {
+        chainId: Uint8Array<ArrayBufferLike>;
+        checkpoint: {
+            signers: number;
+            verify(validators: Validators, chainId: Uint8Array): void;
+            covers: (last: bigint, chainHash: Uint8Array) => boolean;
+            epoch: bigint;
+            sequence: bigint;
+            chainHash: Uint8Array<ArrayBufferLike>;
+            tips: {
+                height: bigint;
+                id: Uint8Array<ArrayBufferLike>;
+            }[];
+            successor: Uint8Array<ArrayBufferLike> | undefined;
+        };
+        timeMs: bigint;
+    } | undefined;
+    opening: bigint;
+    validators: {
+        epoch: bigint;
+        keys: Map<number, Uint8Array<ArrayBufferLike>>;
+        toleratesLies: boolean;
+        isValid: boolean;
+        hash: Uint8Array<ArrayBufferLike>;
+    };
+};
+/**
+ * The epochs in a trust file, or in a long receipt or proof file.
+ *
+ * @param {Uint8Array} data
+ * @param {Genesis} genesis
+ * @param {ReturnType<typeof parsePin>} [pin]
+ */
+export function verifyEpochs(data: Uint8Array, genesis: Genesis, pin?: ReturnType<typeof parsePin>): EpochChain;
 /**
  * Verifies a receipt or a proof file, and returns its statement.
  *
@@ -108,13 +162,17 @@ export type Receipt = {
 };
 /**
  * What to check a receipt against, besides the genesis. With `pin`, as `EPOCH:HASH`, other
- * validators in that epoch are refused. `epochs` is a newer receipt or proof file, or the result of
- * `Client.epochs()`; with it, a record past the end of its epoch is refused.
+ * validators in that epoch are refused. `epochs` is a trust file from `fetchEpochs`, or a newer
+ * long receipt. A short receipt needs it, and with it a record past the end of its epoch is
+ * refused. It is verified once for many calls.
  */
 export type VerifyOptions = {
     pin?: string;
     epochs?: Uint8Array;
 };
+import type { Genesis } from "./genesis.js";
+import { parsePin } from "./epochs.js";
+import { EpochChain } from "./epochs.js";
 import { InvalidReceipt } from "./encoding.js";
 import { quoted } from "./encoding.js";
 export { InvalidReceipt, quoted };
