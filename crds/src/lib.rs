@@ -42,7 +42,8 @@ pub use spec::{
     RetentionPolicy, Rotation, Storage, Traces, Tuning,
 };
 pub use status::{
-    CretoClusterStatus, GatewayStatus, MemberStatus, OwnerStatus, QuorumStatus, Summary,
+    CretoClusterStatus, GatewayStatus, ImageStatus, MemberStatus, OwnerStatus, QuorumStatus,
+    StorageStatus, Summary,
 };
 
 /// The annotation of a CretoCluster by which a person asks for a higher protocol version.

@@ -524,6 +524,11 @@ pub struct Consensus {
     #[serde(default = "default_max_pending_vertices")]
     #[schemars(range(min = 100, max = 1_000_000))]
     pub max_pending_vertices: i32,
+    /// Most decisions per second under protocol version 2. A lower value saves traffic and disk
+    /// space, and adds latency. Nodes of release 0.1 do not start with it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 1000))]
+    pub max_decisions_per_second: Option<i32>,
 }
 
 impl Default for Consensus {
@@ -531,6 +536,7 @@ impl Default for Consensus {
         Self {
             finality_timeout_ms: default_finality_timeout_ms(),
             max_pending_vertices: default_max_pending_vertices(),
+            max_decisions_per_second: None,
         }
     }
 }

@@ -25,6 +25,9 @@ pub struct CretoClusterStatus {
     /// Epoch that f+1 or more nodes agree on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub epoch: Option<i64>,
+    /// Protocol version of the newest proven epoch.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub protocol_version: Option<i64>,
     /// View that f+1 or more nodes agree on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub view: Option<i64>,
@@ -51,6 +54,10 @@ pub struct CretoClusterStatus {
     /// Image that the nodes run, once all of them do: a cluster that names none keeps it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<String>,
+    /// Images that the nodes have run, the newest last.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 8))]
+    pub image_history: Vec<ImageStatus>,
     /// Number of validators, for `kubectl scale` and autoscalers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replicas: Option<i32>,
@@ -67,6 +74,9 @@ pub struct CretoClusterStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 32))]
     pub storage_size: Option<String>,
+    /// Growth of the validators' volumes, as far as it is known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub storage: Option<StorageStatus>,
     /// Time since which volumes are smaller than this generation asks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ungrown_since: Option<Time>,
@@ -112,6 +122,33 @@ pub struct QuorumStatus {
     pub participating: i32,
     /// Number of faulty validators, even malicious ones, that the chain tolerates.
     pub fault_tolerance: i32,
+}
+
+/// An image that the nodes have run.
+#[derive(KubeSchema, Clone, Debug, Default, Deserialize, Serialize, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct ImageStatus {
+    /// Name of the image.
+    pub image: String,
+    /// Newest protocol version that it supports.
+    pub protocol_version: i64,
+}
+
+/// Forecast for the volume that is full first, as its node reports it, to within a tenth.
+#[derive(KubeSchema, Clone, Debug, Default, Deserialize, Serialize, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct StorageStatus {
+    /// Lasting growth in bytes per day. It is known after an hour at the earliest.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub growth_bytes_per_day: Option<i64>,
+    /// Days until the node rejects payloads. Absent if the growth is unknown or zero, or if
+    /// retention ends it first.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub days_until_full: Option<i64>,
+    /// Percentage of records that the slowest validator has converted to segments, while one
+    /// converts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub conversion_percent: Option<i32>,
 }
 
 /// An owner of a multi-owner chain.

@@ -1475,6 +1475,15 @@ spec:
                     maximum: 60000.0
                     minimum: 50.0
                     type: integer
+                  maxDecisionsPerSecond:
+                    description: |-
+                      Most decisions per second under protocol version 2. A lower value saves traffic and disk
+                      space, and adds latency. Nodes of release 0.1 do not start with it.
+                    format: int32
+                    maximum: 1000.0
+                    minimum: 1.0
+                    nullable: true
+                    type: integer
                   maxPendingVertices:
                     default: 10000
                     description: Vertices that may wait for a decision before a node responds with 429.
@@ -2301,6 +2310,24 @@ spec:
                 description: "Image that the nodes run, once all of them do: a cluster that names none keeps it."
                 nullable: true
                 type: string
+              imageHistory:
+                description: Images that the nodes have run, the newest last.
+                items:
+                  description: An image that the nodes have run.
+                  properties:
+                    image:
+                      description: Name of the image.
+                      type: string
+                    protocolVersion:
+                      description: Newest protocol version that it supports.
+                      format: int64
+                      type: integer
+                  required:
+                  - image
+                  - protocolVersion
+                  type: object
+                maxItems: 8
+                type: array
               lastBackup:
                 description: Newest backup that was verified.
                 nullable: true
@@ -2425,6 +2452,11 @@ spec:
                   type: object
                 maxItems: 64
                 type: array
+              protocolVersion:
+                description: Protocol version of the newest proven epoch.
+                format: int64
+                nullable: true
+                type: integer
               quorum:
                 description: "Numbers of nodes: all, those that a decision needs, and those that participate."
                 nullable: true
@@ -2495,6 +2527,32 @@ spec:
                 format: int64
                 nullable: true
                 type: integer
+              storage:
+                description: Growth of the validators' volumes, as far as it is known.
+                nullable: true
+                properties:
+                  conversionPercent:
+                    description: |-
+                      Percentage of records that the slowest validator has converted to segments, while one
+                      converts.
+                    format: int32
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
+                    nullable: true
+                    type: integer
+                  daysUntilFull:
+                    description: |-
+                      Days until the node rejects payloads. Absent if the growth is unknown or zero, or if
+                      retention ends it first.
+                    format: int64
+                    nullable: true
+                    type: integer
+                  growthBytesPerDay:
+                    description: Lasting growth in bytes per day. It is known after an hour at the earliest.
+                    format: int64
+                    nullable: true
+                    type: integer
+                type: object
               storageSize:
                 description: "Size of the smallest validator volume: its request, or its capacity if that is less."
                 maxLength: 32

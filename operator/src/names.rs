@@ -32,6 +32,9 @@ pub const VALIDATORS: &str = "cretoai.io/validators";
 /// Annotation on the genesis: the image that all nodes ran last. A later CretoCluster that names no
 /// image goes on with it.
 pub const IMAGE: &str = "cretoai.io/image";
+/// Annotation on the genesis of a new chain: the protocol version that the operator raises it to
+/// without a request. It is created with the genesis, so no existing chain ever gets it.
+pub const BOOTSTRAP_PROTOCOL: &str = "cretoai.io/bootstrap-protocol-version";
 /// Annotation on the genesis of a restored chain: the backup and the point that were requested.
 pub const RESTORED_FROM: &str = "cretoai.io/restored-from";
 /// The well-known label with the zone of a Kubernetes node.

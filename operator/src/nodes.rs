@@ -5,6 +5,7 @@ use cretoai_control::{
     api::{Attestation, NodeStatus},
     client::{ControlClient, ControlError},
     keys::SecretKey,
+    report::NodeReport,
 };
 use cretoai_types::{
     Change, Epoch, EpochStep, Hash, NodeId, PublicKey, Ready, Signature, SignedGenesis,
@@ -67,6 +68,11 @@ pub trait NodeClient: Send + Sync {
 
     /// The status of the node at `address`, and the key that it proves.
     async fn identify(&self, address: SocketAddr) -> Result<(PublicKey, NodeStatus), NodeError>;
+
+    /// Like [`Self::identify`], with the node's storage figures.
+    async fn report(&self, address: SocketAddr) -> Result<(PublicKey, NodeReport), NodeError> {
+        self.identify(address).await.map(|(key, status)| (key, status.into()))
+    }
 
     /// The ends of epochs from `first` on, which prove themselves.
     async fn epoch_ends(
@@ -163,6 +169,10 @@ impl NodeClient for ControlClient {
 
     async fn identify(&self, address: SocketAddr) -> Result<(PublicKey, NodeStatus), NodeError> {
         in_time(address, self.identify(address)).await
+    }
+
+    async fn report(&self, address: SocketAddr) -> Result<(PublicKey, NodeReport), NodeError> {
+        in_time(address, self.report(address)).await
     }
 
     async fn epoch_ends(

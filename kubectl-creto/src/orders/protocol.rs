@@ -27,7 +27,12 @@ pub struct Protocol {
 /// Asks for a higher protocol version.
 pub async fn protocol(scope: &Scope, wanted: &Protocol) -> Result<(), Error> {
     let (name, protocol, trial) = (&wanted.name, wanted.protocol, wanted.trial);
-    tell_pause(&scope.cluster(name).await?);
+    let cluster = scope.cluster(name).await?;
+    let current = cluster.status.as_ref().and_then(|status| status.protocol_version).unwrap_or(1);
+    if current > i64::from(protocol) {
+        return Err(Error::ProtocolLowered { current, wanted: protocol });
+    }
+    tell_pause(&cluster);
     let risk = format!(
         "There is no way back: once protocol version {protocol} is in force, releases that do not \
          support it cannot run the chain of {name} any more."

@@ -173,7 +173,7 @@ pub fn account(seen: &Seen) -> Account {
         chain: chain(&status, heard),
         members,
         backup: facts::backup(seen, &status),
-        storage: facts::storage(seen),
+        storage: facts::storage(seen, status.storage.as_ref().filter(|_| fresh)),
         keys: facts::keys(seen, &status),
         operator: facts::operator(seen),
         waits,

@@ -133,7 +133,9 @@ fn about_member(seen: &Seen, account: &Account, member: &Member) -> Option<Step>
         ),
         "Silent" | "Unreachable" | "Down" => Step::new(
             format!("kubectl creto logs {name} {pod}{flags} --since 15m"),
-            format!("{pod} does not respond the operator; the last lines of its log may say why"),
+            format!(
+                "{pod} does not respond to the operator; the last lines of its log may say why"
+            ),
         ),
         "Stale" | "Foreign" if alerts => Step::new(
             format!(
@@ -185,6 +187,10 @@ fn about_reason(seen: &Seen, account: &Account, reason: &str) -> Option<Step> {
         "RolloutStalled" => Step::new(
             format!("kubectl creto logs {name}{flags} --since 15m"),
             "the newest template seems to be at fault: correct the spec, or set it back",
+        ),
+        "ImageTooOld" => Step::new(
+            format!("kubectl edit creto {name}{flags}"),
+            "set spec.image to an image that supports the chain's protocol version",
         ),
         "PodsRefused" => Step::new(
             format!("kubectl describe statefulset {name}{flags}"),
@@ -245,6 +251,9 @@ fn about_reason(seen: &Seen, account: &Account, reason: &str) -> Option<Step> {
     })
 }
 
+/// With fewer days until a volume is full, the next step is to enlarge it.
+const FULL_SOON_DAYS: i64 = 14;
+
 /// When nothing is broken.
 fn rest(seen: &Seen, account: &Account) -> Step {
     let (name, flags) = (&account.name, &seen.flags);
@@ -265,8 +274,16 @@ fn rest(seen: &Seen, account: &Account) -> Step {
     let status = seen.cluster.status.as_ref();
     let progressing = status.and_then(|status| condition(status, "Progressing"));
     let spoken = seen.answers.values().flatten().filter_map(|node| node.protocol).min();
+    let days = status.and_then(|status| status.storage.as_ref()?.days_until_full);
+    let offered = progressing.is_some_and(|found| found.reason == "ProtocolPending");
+    if days.is_some_and(|days| days < FULL_SOON_DAYS) && !offered {
+        return Step::new(
+            format!("kubectl edit creto {name}{flags}"),
+            "a volume is full soon: raise spec.storage.size, or limit spec.storage.records",
+        );
+    }
     if let Some(protocol) = spoken
-        && progressing.is_some_and(|found| found.reason == "ProtocolPending")
+        && offered
     {
         return Step::new(
             format!("kubectl creto protocol {name} {protocol}{flags}"),

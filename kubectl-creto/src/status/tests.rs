@@ -288,6 +288,24 @@ fn a_higher_protocol_version_is_offered_while_nothing_else_is_to_do() {
 }
 
 #[test]
+fn storage_shows_the_forecast_and_a_volume_that_is_full_soon_is_the_next_step() {
+    let with = |storage: Value| {
+        let mut seen = whole();
+        seen.cluster.status.as_mut().unwrap().storage = serde_json::from_value(storage).unwrap();
+        account(&seen)
+    };
+    let volumes = with(Value::Null).storage;
+    let slow = with(json!({ "growthBytesPerDay": 412 << 20, "daysUntilFull": 21 }));
+    assert_eq!(slow.storage, format!("{volumes}; each grows by 412 MiB a day; full in 21 days"));
+    let fast = with(json!({ "growthBytesPerDay": 5_i64 << 30, "daysUntilFull": 0 }));
+    assert!(fast.storage.ends_with("5.0 GiB a day; full within a day"), "{}", fast.storage);
+    assert_eq!(commands(&fast), ["kubectl edit creto prod -n team"]);
+    assert_ne!(commands(&slow), commands(&fast));
+    let converting = with(json!({ "conversionPercent": 40 }));
+    assert_eq!(converting.storage, format!("{volumes}; 40% converted to segments"));
+}
+
+#[test]
 fn a_rotation_names_whose_turn_has_yet_to_come() {
     let mut seen = whole();
     let rotation = &mut seen.cluster.spec.keys.rotation;

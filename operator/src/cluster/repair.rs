@@ -7,7 +7,7 @@
 use crate::{
     cluster::{
         identity::ChainIdentity,
-        plan::step::Step,
+        plan::{held_image, step::Step},
         validate::Settings,
         view::{Report, StatefulSet, View},
     },
@@ -48,6 +48,9 @@ pub fn objects(
     let quorum = view.quorum();
     let says_nothing =
         |report: &&Report| matches!(report, Report::Status(status) if status.config.is_none());
+    let held = held_image(view);
+    let service = view.live.get(&Key { kind: Kind::Service, name: view.cluster.names.api() });
+    let target_port = service.and_then(|service| service.pointer("/spec/ports/0/targetPort"));
     let blueprint = Blueprint {
         cluster: &view.cluster,
         identity,
@@ -61,6 +64,8 @@ pub fn objects(
         gateway_serves: resources::gateway_serves(&view.cluster, &view.live),
         service_waits: resources::unexposed(&view.cluster, &view.live).is_some(),
         running_image: view.running_image(),
+        kept_image: held.as_ref().map(|held| held.kept.as_str()),
+        numeric_target_port: target_port.is_some_and(Value::is_number),
         claim_size: stateful_set.and_then(StatefulSet::claim_size),
         running_config: stateful_set.and_then(StatefulSet::config),
         // If fewer than w nodes report no configuration, all of these may be faulty.

@@ -5,7 +5,10 @@ use crate::{
     names::{CONFIG_HASH, MANAGER, NODE_CONTAINER},
     resources::key::{Key, Kind},
 };
-use cretoai_control::api::NodeStatus;
+use cretoai_control::{
+    api::{NodeStatus, Role},
+    report::StorageStatus,
+};
 use cretoai_crds::CretoBackupStatus;
 use cretoai_roster::{epoch::ProvenEpoch, roster};
 use cretoai_types::{
@@ -41,6 +44,8 @@ pub struct View {
     pub genesis: GenesisFound,
     /// The restore request that is recorded on the genesis.
     pub restored_from: Option<String>,
+    /// The protocol version that the genesis asks for at bootstrap.
+    pub bootstrap_protocol: Option<u32>,
     /// The status of the CretoBackup that `spec.bootstrap` names, until the chain exists.
     pub recovery_backup: Option<CretoBackupStatus>,
     /// The files of the chain's owners, if there are several.
@@ -68,6 +73,8 @@ pub struct View {
     pub unordered: bool,
     /// The nodes' answers in this pass, by ordinal. A pod without address has no entry.
     pub reports: BTreeMap<usize, Report>,
+    /// The nodes' reports of their volumes, by ordinal.
+    pub storage: BTreeMap<usize, StorageStatus>,
     /// From the questions to the last answer, by the operator's clock, in Unix milliseconds.
     pub answered_ms: Range<u64>,
 }
@@ -270,6 +277,22 @@ impl View {
         let GenesisFound::Present { image: noted, .. } = &self.genesis else { return None };
         let known = self.cluster.status.image.as_deref().or(noted.as_deref());
         known.or_else(|| self.stateful_set()?.image())
+    }
+
+    /// The chain's protocol version. The status knows it while no node proves the newest epoch.
+    #[must_use]
+    pub fn protocol(&self) -> Option<u32> {
+        let known = self.cluster.status.protocol_version.and_then(|it| u32::try_from(it).ok());
+        let proven = self.epoch.as_ref().filter(|_| self.confirms_epoch(false));
+        known.max(proven.map(|epoch| epoch.validators.protocol))
+    }
+
+    /// The newest protocol version that the validator in this pod supports. It reports none before
+    /// it has opened its store.
+    #[must_use]
+    pub fn supported_protocol(&self, ordinal: usize) -> Option<u32> {
+        let Report::Status(status) = self.reports.get(&ordinal)? else { return None };
+        (status.role != Role::Waiting).then(|| status.protocol.unwrap_or(1))
     }
 
     /// The ordinals of the pods that are validators, as far as is known: those of the genesis until

@@ -74,6 +74,8 @@ fn text(blueprint: &Blueprint<'_>, spec: &CretoClusterSpec) -> String {
             }
         }
     }
+    let pacing = consensus.max_decisions_per_second;
+    let pacing = pacing.map(|limit| format!("max_decisions_per_second = {limit}\n"));
     let members = spec.members.as_ref().map(|members| {
         let address = members.address.as_ref();
         let nat = address.map(|at| format!("\n[network.nat]\nexternal_address = \"{at}\"\n"));
@@ -92,7 +94,7 @@ algorithm = "bft"
 quorum_threshold = {QUORUM_THRESHOLD}
 finality_timeout_ms = {finality_timeout_ms}
 max_pending_vertices = {max_pending_vertices}
-
+{pacing}
 [network]
 listen_addr = "{listen_addr}"
 quic_port = {PEER_PORT}
@@ -116,6 +118,7 @@ port = {METRICS_PORT}
 endpoint = "/metrics"
 {traces}"#,
         members = members.unwrap_or_default(),
+        pacing = pacing.unwrap_or_default(),
         traces = traces.unwrap_or_default(),
         cluster = names.cluster,
         listen_addr = SocketAddr::new(blueprint.settings.listen_ip, CONTROL_PORT),

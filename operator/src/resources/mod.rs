@@ -74,6 +74,10 @@ pub struct Blueprint<'a> {
     pub service_waits: bool,
     /// The image that the pods of the living chain run now, if it is known.
     pub running_image: Option<&'a str>,
+    /// The image that the pods keep because the wanted one is too old for the chain.
+    pub kept_image: Option<&'a str>,
+    /// Whether the live Service for clients names its target port by number.
+    pub numeric_target_port: bool,
     /// The size in the StatefulSet's claim template, which Kubernetes does not let anybody change.
     pub claim_size: Option<&'a str>,
     /// The hash of the configuration in the StatefulSet's pod template.
@@ -94,10 +98,8 @@ impl Blueprint<'_> {
     /// alone restarts nothing), else the operator's default.
     #[must_use]
     pub fn image(&self) -> &str {
-        self.cluster
-            .spec
-            .image
-            .as_deref()
+        self.kept_image
+            .or(self.cluster.spec.image.as_deref())
             .or(self.running_image)
             .unwrap_or(&self.settings.node_image)
     }

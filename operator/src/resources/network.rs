@@ -85,7 +85,9 @@ pub(super) fn api_service(blueprint: &Blueprint<'_>) -> Service {
             }
         }
         // Cloud load balancers recreate their target groups when the target port changes.
-        if gateway.service.kind == ServiceType::LoadBalancer || gateway.service.route.is_some() {
+        let is_exposed =
+            gateway.service.kind == ServiceType::LoadBalancer || gateway.service.route.is_some();
+        if is_exposed && blueprint.numeric_target_port {
             target = IntOrString::Int(API_PORT.into());
         }
         let annotations = metadata.annotations.insert(gateway.service.annotations.clone());

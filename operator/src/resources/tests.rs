@@ -85,6 +85,18 @@ fn every_field_is_known_to_kubernetes() {
 }
 
 #[test]
+fn decision_limit_is_in_node_toml_only_when_set() {
+    let node_toml = |consensus: Value| {
+        let objects = objects(json!({ "replicas": 4, "consensus": consensus }));
+        let (_, map) = objects.iter().find(|(key, _)| key.kind == Kind::ConfigMap).unwrap();
+        map["data"]["node.toml"].as_str().unwrap().to_owned()
+    };
+    assert!(!node_toml(json!({})).contains("max_decisions_per_second"));
+    let limited = node_toml(json!({ "maxDecisionsPerSecond": 10 }));
+    assert!(limited.contains("\nmax_decisions_per_second = 10\n\n[network]"), "{limited}");
+}
+
+#[test]
 fn what_is_looked_for_is_what_is_built() {
     let cluster = crate::testing::cluster(sample());
     let built: Vec<Key> = objects(sample()).into_keys().collect();
@@ -401,6 +413,8 @@ fn the_operators_labels_win() {
         gateway_serves: false,
         service_waits: false,
         running_image: Some("running:1"),
+        kept_image: None,
+        numeric_target_port: false,
         claim_size: Some("1Gi"),
         running_config: None,
         nodes_reload: true,

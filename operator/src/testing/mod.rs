@@ -319,6 +319,8 @@ pub(crate) fn objects_of(cluster: &Cluster) -> BTreeMap<Key, Value> {
         gateway_serves: false,
         service_waits: false,
         running_image: None,
+        kept_image: None,
+        numeric_target_port: false,
         claim_size: None,
         running_config: None,
         nodes_reload: true,

@@ -95,7 +95,7 @@ impl World {
             Step::Remove { key, .. } => {
                 self.live.remove(key);
             }
-            Step::RetryPods { .. } | Step::RestoreGenesis { .. } => {}
+            Step::RetryPods { .. } | Step::RestoreGenesis { .. } | Step::KeepProtocol(_) => {}
             Step::CreateGenesis(genesis) => {
                 let admin = &self.admin.as_ref().unwrap().0;
                 if self.genesis.is_some() {

@@ -165,6 +165,8 @@ impl World {
             pods: pods.collect(),
             foreign_pods: Vec::new(),
             restored_from: None,
+            bootstrap_protocol: None,
+            storage: BTreeMap::new(),
             recovery_backup: None,
             pods_refused: None,
             gateway_trouble: None,

@@ -9,11 +9,14 @@ use crate::{
         validate::Cluster,
         view::{AdminKey, GenesisFound, View},
     },
-    names::{CLUSTER_UID, GENESIS_KEY, IMAGE, RESTORED_FROM, SEED_KEY, retained_annotations},
+    names::{
+        BOOTSTRAP_PROTOCOL, CLUSTER_UID, GENESIS_KEY, IMAGE, RESTORED_FROM, SEED_KEY,
+        retained_annotations,
+    },
     resources::parts::{self, owner},
 };
 use cretoai_control::keys::{MlDsa87, SecretKey};
-use cretoai_types::{Genesis, Hash, SignedGenesis};
+use cretoai_types::{Genesis, Hash, PROTOCOL, SignedGenesis};
 use k8s_openapi::{
     ByteString,
     api::core::v1::{ConfigMap, PersistentVolumeClaim, Secret},
@@ -186,6 +189,10 @@ async fn store_genesis(
         recovery::annotation(view).filter(|_| view.genesis == GenesisFound::Missing)
     {
         annotations.insert(RESTORED_FROM.to_string(), request);
+    }
+    // Several owners raise the version together, and one who joins stores an existing genesis.
+    if view.genesis == GenesisFound::Missing && view.cluster.spec.owners().is_none() {
+        annotations.insert(BOOTSTRAP_PROTOCOL.to_string(), PROTOCOL.to_string());
     }
     let config_map = ConfigMap {
         metadata,

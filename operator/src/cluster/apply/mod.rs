@@ -16,7 +16,7 @@ use crate::{
         observe::Observation,
         plan::{Removal, Step},
     },
-    names::{IMAGE, MANAGER, RETRY},
+    names::{BOOTSTRAP_PROTOCOL, IMAGE, MANAGER, RETRY},
     nodes::NodeError,
     resources::Key,
 };
@@ -229,6 +229,10 @@ pub async fn apply(
         Step::SignOrder(order) => sign_order(client, seen, order).await,
         Step::NoteValidators(ordinals) => {
             note_validators(client, &seen.view.cluster, ordinals).await?;
+            Ok(None)
+        }
+        Step::KeepProtocol(version) => {
+            note(client, &seen.view.cluster, BOOTSTRAP_PROTOCOL, &version.to_string()).await?;
             Ok(None)
         }
         Step::NoteImage(image) => {

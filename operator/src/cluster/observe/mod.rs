@@ -17,7 +17,7 @@ use crate::{
         validate::Cluster,
         view::{AdminKey, Ceremony, GenesisFound, View, Volume},
     },
-    names::{CLUSTER_UID, RESTORED_FROM, ZONE, label_selector},
+    names::{BOOTSTRAP_PROTOCOL, CLUSTER_UID, RESTORED_FROM, ZONE, label_selector},
     nodes::{Connector, NodeClient},
     resources::{self, Key},
 };
@@ -109,6 +109,8 @@ pub async fn observe(
     }
     let restored_from =
         genesis.as_ref().and_then(|it| it.annotations().get(RESTORED_FROM).cloned());
+    let bootstrap_protocol =
+        genesis.as_ref().and_then(|it| it.annotations().get(BOOTSTRAP_PROTOCOL)?.parse().ok());
     let genesis = read_genesis(genesis.as_ref(), &cluster.uid);
     let mut view = View {
         admin_key,
@@ -124,6 +126,7 @@ pub async fn observe(
         },
         genesis,
         restored_from,
+        bootstrap_protocol,
         recovery_backup: recovery_backup(client, &cluster).await?,
         ceremony: Ceremony::default(),
         epoch: None,
@@ -137,6 +140,7 @@ pub async fn observe(
         gateway_warnings: None,
         unordered: false,
         reports: BTreeMap::new(),
+        storage: BTreeMap::new(),
         answered_ms: 0..0,
         cluster,
     };
@@ -197,7 +201,7 @@ pub async fn observe(
             view.genesis = regained;
         }
         let asked_ms = now_ms();
-        (view.reports, view.epoch) = ask(client, nodes.as_ref(), &view, known).await;
+        (view.reports, view.storage, view.epoch) = ask(client, nodes.as_ref(), &view, known).await;
         view.answered_ms = asked_ms..now_ms();
     }
     Ok(Observation { view, admin, nodes })

@@ -12,6 +12,7 @@ use cretoai_control::{
     api::{Attestation, AttestationError, NodeStatus, Preflight},
     client::ControlError,
     keys::MlDsa87,
+    report::StorageStatus,
 };
 use cretoai_roster::epoch::ProvenEpoch;
 use cretoai_types::PublicKey;
@@ -39,7 +40,7 @@ pub(super) async fn ask(
     nodes: &dyn NodeClient,
     view: &View,
     known: &KnownEpoch,
-) -> (BTreeMap<usize, Report>, Option<Arc<ProvenEpoch>>) {
+) -> (BTreeMap<usize, Report>, BTreeMap<usize, StorageStatus>, Option<Arc<ProvenEpoch>>) {
     let pods =
         || view.pods.iter().filter_map(|(at, pod)| Some((*at, pod, control_address(pod.ip?))));
     let GenesisFound::Present { genesis, made_for, .. } = &view.genesis else {
@@ -49,10 +50,10 @@ pub(super) async fn ask(
         });
         let mut reports = join_all(attested).await.into_iter().collect();
         try_datagrams(nodes, view, &mut reports).await;
-        return (reports, None);
+        return (reports, BTreeMap::new(), None);
     };
     let questions = pods().map(|(ordinal, pod, address)| async move {
-        (ordinal, pod, address, nodes.identify(address).await)
+        (ordinal, pod, address, nodes.report(address).await)
     });
     let answers = join_all(questions).await;
     let chain = genesis.genesis.chain_id();
@@ -60,20 +61,25 @@ pub(super) async fn ask(
     let before = known.lock().unwrap_or_else(PoisonError::into_inner).clone();
     let before = before.filter(|before| before.chain == chain).unwrap_or_else(first);
     let claims = answers.iter().filter_map(|(.., address, answer)| {
-        let (_, status) = answer.as_ref().ok()?;
-        Some((*address, status.epoch))
+        let (_, report) = answer.as_ref().ok()?;
+        Some((*address, report.status.epoch))
     });
     let epoch = newest_epoch(nodes, before, &claims.collect::<Vec<_>>(), known).await;
+    let storage = answers.iter().filter_map(|(ordinal, .., answer)| {
+        let (key, report) = answer.as_ref().ok()?;
+        epoch.validators.by_key(key).and(report.storage).map(|storage| (*ordinal, storage))
+    });
+    let storage = storage.collect();
     let judge = &Judge { client, nodes, view, uid: made_for, epoch: &epoch };
     let reports = answers.into_iter().map(|(ordinal, pod, address, answer)| async move {
         let report = match answer {
-            Ok((key, status)) => judge.report(ordinal, pod, address, key, status).await?,
+            Ok((key, report)) => judge.report(ordinal, pod, address, key, report.status).await?,
             Err(error) => Report::from(error),
         };
         Some((ordinal, report))
     });
     let reports = join_all(reports).await.into_iter().flatten().collect();
-    (reports, Some(epoch))
+    (reports, storage, Some(epoch))
 }
 
 /// Has the nodes find out by UDP whether they reach each other, once all of them wait for the

@@ -210,7 +210,7 @@ pub(super) fn steps(
         steps.extend(step);
     }
     if membership.progress.is_empty() {
-        let (may_order, wanted) = (marked && quiet(&steps), protocol::wanted(view, epoch));
+        let (may_order, wanted) = (marked && quiet(&steps), protocol::wanted(view, epoch, lives));
         steps.extend(change(view, epoch, budget, may_order, wanted, &mut membership));
     }
     // A machine may be away for weeks, and holds up nothing else.
@@ -482,10 +482,13 @@ fn marks(view: &View, epoch: &ProvenEpoch) -> Vec<Step> {
     }
     let members = view.validators();
     let mut steps = Vec::new();
-    if let GenesisFound::Present { validators, .. } = &view.genesis
-        && validators.as_ref() != Some(&members)
-    {
-        steps.push(Step::NoteValidators(members.clone()));
+    if let GenesisFound::Present { genesis, validators, .. } = &view.genesis {
+        // Without a note the members of the genesis count.
+        let first = genesis.genesis.members.iter();
+        let first = first.filter_map(|member| view.cluster.names.ordinal(&member.name));
+        if validators.clone().unwrap_or_else(|| first.collect()) != members {
+            steps.push(Step::NoteValidators(members.clone()));
+        }
     }
     let left = epoch.left.iter().filter_map(|name| view.cluster.names.ordinal(name));
     let retired = left.filter_map(|ordinal| view.volumes.get(&ordinal)).filter(|one| !one.retired);

@@ -9,6 +9,7 @@ mod birth;
 mod byzantine;
 mod ceremony;
 mod door;
+mod downgrade;
 mod external;
 mod membership;
 mod orders;
@@ -20,6 +21,7 @@ pub(super) mod step;
 mod volumes;
 mod window;
 
+pub(crate) use downgrade::held_image;
 pub use membership::Membership;
 pub(crate) use membership::validators;
 pub(crate) use orders::{policy_with, share_of};
@@ -37,6 +39,7 @@ use crate::{
     resources::{self, Key, Kind, Owner, Unready},
 };
 use birth::{attested, pushes};
+use cretoai_control::report::StorageStatus;
 use cretoai_crds::{GatewayStatus, OwnerStatus};
 use cretoai_roster::budget::{Budget, Denial};
 use cretoai_types::{AdminPolicy, Genesis};
@@ -93,6 +96,14 @@ pub struct Plan {
     pub outdated: Vec<String>,
     /// The image of the StatefulSet, if it is as wanted and its controller has seen that.
     pub settled_image: Option<String>,
+    /// The newest protocol version that this image supports, once all pods run it.
+    pub supported_protocol: Option<u32>,
+    /// The chain's protocol version.
+    pub protocol: Option<u32>,
+    /// Why `spec.image` is not rolled out.
+    pub image_held: Option<String>,
+    /// The validators' reports of their volumes.
+    pub storage: Vec<StorageStatus>,
     /// Why an outdated pod is not replaced now.
     pub rollout_waits: Option<Denial>,
     /// Why the API server did not evict the pod that was to be replaced.
@@ -180,6 +191,12 @@ pub fn plan(view: &View, settings: &Settings, now_ms: u64) -> Plan {
         outdated: Vec::new(),
         rollout_waits: None,
         settled_image: None,
+        supported_protocol: None,
+        protocol: view.protocol(),
+        image_held: held_image(view)
+            .filter(|_| view.cluster.spec.image.is_some())
+            .map(|held| held.message),
+        storage: view.storage.values().copied().collect(),
         eviction_waits: None,
         retries: false,
         unseen: true,
@@ -359,6 +376,7 @@ fn with_identity(
         |step| matches!(step, Step::Apply { wanted, .. } if wanted.key.kind == Kind::StatefulSet),
     );
     if let Some(epoch) = &view.epoch {
+        plan.steps.extend(protocol::cancel(view, epoch));
         plan.steps.extend(door::steps(view, epoch));
     }
     if let Some(signed) = &identity.born {
@@ -381,6 +399,9 @@ fn with_identity(
         .and_then(|_| view.stateful_set())
         .and_then(crate::cluster::view::StatefulSet::image)
         .map(str::to_string);
+    // The highest counts, so that no faulty node gets the running image held.
+    let supported = view.pods.keys().filter_map(|ordinal| view.supported_protocol(*ordinal));
+    plan.supported_protocol = supported.max().filter(|_| outdated.is_empty());
     plan.outdated = outdated.iter().map(|ordinal| view.cluster.names.pod(*ordinal)).collect();
     let known = view.cluster.status.sequence.unwrap_or_default();
     let budget = Budget {

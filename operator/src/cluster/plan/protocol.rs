@@ -1,8 +1,8 @@
-//! The protocol version. It rises only when a person asks for that, because no older release can
-//! run the chain afterwards, and only once all validators speak the higher one.
+//! The protocol version. No older release can run the chain once it has risen, so it rises only at
+//! bootstrap or on request, and only once all validators support the higher one.
 
-use super::step::Ordered;
-use crate::cluster::view::{Pod, Report, View};
+use super::step::{Ordered, Step};
+use crate::cluster::view::{Pod, View};
 use cretoai_crds::PROTOCOL_VERSION;
 use cretoai_roster::epoch::ProvenEpoch;
 use cretoai_types::Change;
@@ -16,10 +16,7 @@ fn spoken<'a>(
     let is_shared = view.cluster.spec.owners().is_some();
     epoch.validators.members.iter().filter_map(move |member| {
         let ordinal = view.cluster.names.ordinal(&member.name);
-        let newest = match ordinal.and_then(|ordinal| view.reports.get(&ordinal)) {
-            Some(Report::Status(status)) => Some(status.protocol.unwrap_or(1)),
-            _ => None,
-        };
+        let newest = ordinal.and_then(|ordinal| view.supported_protocol(ordinal));
         (ordinal.is_some() || !is_shared).then_some((member.name.as_str(), newest))
     })
 }
@@ -42,17 +39,38 @@ pub(super) fn told(protocol: u32) -> String {
     format!("protocol version {protocol} comes into force, and no older release runs the chain")
 }
 
-/// The higher protocol version that a person asks for.
+/// The version that a new chain is still to be raised to.
+fn pending(view: &View, epoch: &ProvenEpoch) -> Option<u32> {
+    view.bootstrap_protocol.filter(|pending| *pending > epoch.validators.protocol)
+}
+
+/// Cancels the raise at bootstrap if the chain starts its life with an older release, an external
+/// validator or a pinned version. It is an existing chain by the time that any of these changes.
+pub(super) fn cancel(view: &View, epoch: &ProvenEpoch) -> Option<Step> {
+    let pending = pending(view, epoch)?;
+    let is_lower = |version: Option<u32>| version.is_some_and(|version| version < pending);
+    let cancels = is_lower(view.cluster.protocol)
+        || spoken(view, epoch)
+            .any(|(name, newest)| is_lower(newest) || view.cluster.names.ordinal(name).is_none());
+    cancels.then_some(Step::KeepProtocol(epoch.validators.protocol))
+}
+
+/// The higher protocol version that a user asks for, or that a new chain can get now. `decides` is
+/// whether the chain has a quorum.
 ///
 /// # Errors
 /// The reason why the change waits.
 pub(super) fn wanted(
     view: &View,
     epoch: &ProvenEpoch,
+    decides: bool,
 ) -> Result<Option<(String, Ordered)>, String> {
     // A rollout may be on its way back to an older release.
     let is_newest = |pod: &Pod| pod.revision.as_deref() == view.revision();
-    let asked = view.cluster.protocol.filter(|asked| *asked > epoch.validators.protocol);
+    // A new chain waits silently for a late validator.
+    let is_possible = |protocol: &u32| decides && obstacle(view, epoch, *protocol).is_none();
+    let asked = view.cluster.protocol.or_else(|| pending(view, epoch).filter(is_possible));
+    let asked = asked.filter(|asked| *asked > epoch.validators.protocol);
     let Some(protocol) = asked.filter(|_| view.pods.values().all(is_newest)) else {
         return Ok(None);
     };

@@ -95,6 +95,8 @@ pub enum Step {
     NoteValidators(BTreeSet<usize>),
     /// Note on the genesis which image all nodes run.
     NoteImage(String),
+    /// Record on the genesis that the chain keeps this protocol version until a user raises it.
+    KeepProtocol(u32),
     /// Mark the volume of a validator that left, or take the mark away from one that joined.
     MarkVolume {
         /// Name of the claim.
@@ -238,6 +240,7 @@ impl Step {
             Self::AskOwners(_) => "ask_owners",
             Self::SignOrder(_) => "sign_order",
             Self::NoteValidators(_) => "note_validators",
+            Self::KeepProtocol(_) => "keep_protocol",
             Self::NoteImage(_) => "note_image",
             Self::MarkVolume { .. } => "mark_volume",
             Self::ExpandVolume { .. } => "expand_volume",
@@ -280,6 +283,7 @@ impl std::fmt::Display for Step {
             }
             Self::AskOwners(order) => write!(f, "ask the other owners: {}", order.told),
             Self::NoteValidators(ordinals) => write!(f, "note {} validators", ordinals.len()),
+            Self::KeepProtocol(version) => write!(f, "keep protocol version {version}"),
             Self::NoteImage(image) => write!(f, "note that all nodes run {image}"),
             Self::MarkVolume { claim, retired: Some(epoch) } => {
                 write!(f, "mark {claim} as retired in epoch {epoch}")

@@ -108,7 +108,7 @@ where
     K: Resource<DynamicType = ()>,
 {
     let place = Place::of(cluster.meta());
-    warn!(cluster = place.name, namespace = place.namespace, %error, "pass failed");
+    warn!(cluster = place.name, namespace = place.namespace, %error, "reconcile failed");
     Action::requeue(PACE)
 }
 

@@ -11,6 +11,7 @@ mod neighbours;
 mod nodes;
 mod optional;
 mod owners;
+mod protocol;
 mod quiet;
 mod signer;
 

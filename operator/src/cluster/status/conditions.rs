@@ -355,6 +355,9 @@ fn rollout(plan: &Plan) -> (&'static str, Reason, String) {
     if let Some(taken) = &plan.taken {
         return ("False", Reason::Refused(taken.reason), taken.message.clone());
     }
+    if let Some(held) = &plan.image_held {
+        return ("False", Reason::ImageTooOld, held.clone());
+    }
     if plan.unseen {
         let message = "waiting until the StatefulSet controller has seen the newest template";
         return ("True", Reason::RollingOut, message.to_string());
@@ -529,6 +532,7 @@ fn degraded(
         Reason::VolumesTooSmall
             | Reason::Attesting
             | Reason::RestoreFailed
+            | Reason::ImageTooOld
             | Reason::Refused(RefusalReason::InvalidSpec)
     );
     if may_stall && progressing.status == "False" {

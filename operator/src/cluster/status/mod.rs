@@ -12,6 +12,7 @@ mod hibernation;
 mod quorum;
 mod reason;
 mod spec;
+mod storage;
 mod transitions;
 
 pub use conditions::{find, has, since};
@@ -29,7 +30,7 @@ use crate::{
     names::label_selector,
 };
 use conditions::{conditions, findings, for_tools, sentence};
-use cretoai_crds::{CretoClusterStatus, QuorumStatus, Summary};
+use cretoai_crds::{CretoClusterStatus, ImageStatus, QuorumStatus, Summary};
 use cretoai_types::MAX_MEMBERS;
 use facts::{candidate_status, keep_keys, member_status, restored, take_facts};
 use k8s_openapi::{
@@ -41,6 +42,9 @@ use std::sync::Arc;
 
 /// Facts that are younger count although the newest look failed.
 const FACTS_STAY: SignedDuration = SignedDuration::from_secs(30);
+
+/// The most entries of `status.imageHistory`, as in the CRD.
+const IMAGE_HISTORY: usize = 8;
 
 /// The status after a pass. `errors` are the steps that failed.
 #[must_use]
@@ -109,6 +113,14 @@ pub fn derive(
     {
         status.image = Some(image.clone());
     }
+    if let Some((image, protocol)) = plan.settled_image.as_ref().zip(plan.supported_protocol) {
+        let history = &mut status.image_history;
+        history.retain(|seen| seen.image != *image);
+        history.push(ImageStatus { image: image.clone(), protocol_version: protocol.into() });
+        history.drain(..history.len().saturating_sub(IMAGE_HISTORY));
+    }
+    status.protocol_version = plan.protocol.map(i64::from);
+    status.storage = storage::summarise(&plan.storage, previous.storage.as_ref());
     status.updated_replicas = Some(count(plan.updated));
     if !plan.unseen {
         status.unproven_since = plan.unproven_since.and_then(time);

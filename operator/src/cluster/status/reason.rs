@@ -91,6 +91,8 @@ pub enum Reason {
     RolloutStalled,
     /// The quorum does not allow the next pod to be replaced.
     RolloutBlocked,
+    /// `spec.image` does not support the chain's protocol version.
+    ImageTooOld,
     /// A pod is not replaced, because somebody deleted its volume claim.
     VolumeDeleted,
     /// Volumes have not grown to the size that they ask for.
@@ -190,6 +192,7 @@ impl Reason {
             Self::SignatureAsked => "SignatureAsked",
             Self::ProtocolPending => "ProtocolPending",
             Self::RolloutStalled => "RolloutStalled",
+            Self::ImageTooOld => "ImageTooOld",
             Self::RolloutBlocked => "RolloutBlocked",
             Self::VolumeDeleted => "VolumeDeleted",
             Self::VolumesTooSmall => "VolumesTooSmall",

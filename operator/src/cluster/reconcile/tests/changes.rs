@@ -2,12 +2,12 @@
 
 use super::*;
 use cretoai_crds::PROTOCOL_VERSION;
-use cretoai_types::PROTOCOL;
+use cretoai_types::GENESIS_PROTOCOL;
 
 #[tokio::test]
 async fn the_protocol_version_rises_on_request_once_every_validator_speaks_the_higher_one() {
     let (server, nodes, resource, context) = settled().await;
-    let next = PROTOCOL + 1;
+    let next = GENESIS_PROTOCOL + 1;
     let progressing = async |newer: usize| {
         *nodes.newer.lock().unwrap() = newer;
         for _ in 0..3 {
@@ -26,13 +26,13 @@ async fn the_protocol_version_rises_on_request_once_every_validator_speaks_the_h
     let (status, reason, told) = progressing(4).await;
     assert_eq!((status.as_str(), reason.as_str()), ("False", "ProtocolPending"));
     assert!(told.contains(&format!("`kubectl creto protocol prod {next}`")), "{told}");
-    assert_eq!(nodes.protocol(), PROTOCOL, "nobody asked for it");
+    assert_eq!(nodes.protocol(), GENESIS_PROTOCOL, "nobody asked for it");
 
     let asked = json!({ PROTOCOL_VERSION: next.to_string() });
     server.lock().unwrap().objects.get_mut(CLUSTER).unwrap()["metadata"]["annotations"] = asked;
     let (_, reason, told) = progressing(3).await;
     assert!(reason == "ValidatorsBlocked" && told.contains("missing: prod-3;"), "{reason}: {told}");
-    assert_eq!(nodes.protocol(), PROTOCOL);
+    assert_eq!(nodes.protocol(), GENESIS_PROTOCOL);
     let (_, reason, told) = progressing(4).await;
     assert_eq!((reason.as_str(), nodes.protocol()), ("Settled", next), "{told}");
     let told = events(&server).join("\n");

@@ -7,10 +7,11 @@ use cretoai_control::{
     api::{Attestation, NodeStatus, Preflight, Role, encode_base64},
     client::ControlError,
     keys::{MlDsa87, SecretKey},
+    report::{NodeReport, StorageStatus},
 };
 use cretoai_types::{
     AdminPolicy, ChainState, Change, CheckpointCertificate, CheckpointState, Epoch, EpochStep,
-    Genesis, Hash, NodeId, PROTOCOL, PublicKey, Ready, Reconfig, Sequence, Signature,
+    GENESIS_PROTOCOL, Genesis, Hash, NodeId, PublicKey, Ready, Reconfig, Sequence, Signature,
     SignedGenesis, SignedReconfig, Validators,
 };
 use http::StatusCode;
@@ -39,6 +40,9 @@ pub(super) struct Nodes {
     pub(super) suspected: Arc<Mutex<Vec<String>>>,
     /// How many nodes, the first ones, speak the protocol version after the present one.
     pub(super) newer: Arc<Mutex<usize>>,
+    /// The node that is still opening its store.
+    pub(super) opening: Option<usize>,
+    pub(super) storage: Option<StorageStatus>,
     pub(super) posing_as: Option<usize>,
     /// The node that no datagram reaches.
     pub(super) deaf: Option<usize>,
@@ -64,6 +68,8 @@ impl Nodes {
             genesis: Arc::default(),
             suspected: Arc::default(),
             newer: Arc::default(),
+            opening: None,
+            storage: None,
             posing_as: None,
             deaf: None,
             busy: false,
@@ -82,7 +88,7 @@ impl Nodes {
 
     /// The newest protocol version that a node speaks.
     fn speaks(&self, ordinal: usize) -> u32 {
-        PROTOCOL + u32::from(ordinal < *self.newer.lock().unwrap())
+        GENESIS_PROTOCOL + u32::from(ordinal < *self.newer.lock().unwrap())
     }
 
     /// The protocol version in force.
@@ -245,7 +251,15 @@ impl NodeClient for Nodes {
         if let Some(chain) = self.chain.lock().unwrap().as_ref() {
             (status.epoch, status.stable) = (chain.validators.epoch.0, 5);
         }
+        if self.opening == Some(ordinal) {
+            (status.role, status.ready, status.protocol) = (Role::Waiting, false, None);
+        }
         Ok((self.keys[ordinal].public_key().clone(), status))
+    }
+
+    async fn report(&self, address: SocketAddr) -> Result<(PublicKey, NodeReport), NodeError> {
+        let (key, status) = self.identify(address).await?;
+        Ok((key, NodeReport { storage: self.storage, ..status.into() }))
     }
 
     async fn epoch_ends(

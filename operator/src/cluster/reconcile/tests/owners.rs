@@ -8,8 +8,8 @@ use cretoai_control::{
 };
 use cretoai_crds::PROTOCOL_VERSION;
 use cretoai_types::{
-    AdminPolicy, AdminSignatures, Approval, Change, Epoch, Genesis, Hash, NodeId, Offer, PROTOCOL,
-    Reconfig, SignedGenesis, SignedReconfig, Verifier, decode, encode,
+    AdminPolicy, AdminSignatures, Approval, Change, Epoch, GENESIS_PROTOCOL, Genesis, Hash, NodeId,
+    Offer, Reconfig, SignedGenesis, SignedReconfig, Verifier, decode, encode,
 };
 
 const CEREMONY: &str = "/api/v1/namespaces/apps/configmaps/prod-ceremony";
@@ -98,7 +98,7 @@ async fn an_operator_signs_the_genesis_of_four_owners_and_later_their_orders() {
     // Bob asks for a higher protocol version. Enough owners have signed, and every validator has to
     // agree.
     *nodes.newer.lock().unwrap() = 1;
-    let protocol = PROTOCOL + 1;
+    let protocol = GENESIS_PROTOCOL + 1;
     let order = Reconfig::new(Epoch(0), valid_ms, Change::Upgrade { protocol });
     let (message, consent) = (order.signing_message(chain), order.consent_message(chain, None));
     let admins = [200, 210, 220].map(key);
@@ -117,7 +117,7 @@ async fn an_operator_signs_the_genesis_of_four_owners_and_later_their_orders() {
     let asked: SignedReconfig = decode(&file("prod.order").expect("an order")).unwrap();
     let message = asked.reconfig.signing_message(chain);
     for (owner, seed) in [("bob", 200), ("carol", 210), ("dave", 220)] {
-        assert_eq!(nodes.protocol(), PROTOCOL, "{owner}'s validator has not agreed");
+        assert_eq!(nodes.protocol(), GENESIS_PROTOCOL, "{owner}'s validator has not agreed");
         let mut admins = policy.sign(&message, &[&key(seed)]);
         let agreed = key(seed + 1).sign(&consent);
         if owner == "bob" {

@@ -101,7 +101,7 @@ fn service_and_route_take_class_port_and_timeout_from_the_spec() {
     let service = &world.live[&key(Kind::Service)];
     assert_eq!(service["spec"]["loadBalancerClass"], "example.com/lb");
     let port = &service["spec"]["ports"][0];
-    assert_eq!((&port["port"], &port["targetPort"]), (&json!(443), &json!(8080)));
+    assert_eq!((&port["port"], &port["targetPort"]), (&json!(443), &json!("api")));
     let rule = &world.live[&key(Kind::HTTPRoute)]["spec"]["rules"][0];
     assert_eq!(rule["backendRefs"][0]["port"], 443);
     assert_eq!(rule["timeouts"]["request"], "0s");
@@ -110,6 +110,15 @@ fn service_and_route_take_class_port_and_timeout_from_the_spec() {
     let wanted = crate::resources::seal(Kind::Service, service.clone());
     let replaced = crate::resources::replacement(&wanted, &live);
     assert_eq!(replaced["spec"]["loadBalancerClass"], "example.com/lb");
+}
+
+#[test]
+fn existing_load_balancer_keeps_its_numeric_target_port() {
+    let mut world = exposed(json!({ "service": { "type": "LoadBalancer" } }));
+    let service = world.live.get_mut(&key(Kind::Service)).unwrap();
+    service["spec"]["ports"][0]["targetPort"] = json!(8080);
+    world.settle(6);
+    assert_eq!(world.live[&key(Kind::Service)]["spec"]["ports"][0]["targetPort"], 8080);
 }
 
 #[test]

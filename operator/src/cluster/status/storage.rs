@@ -1,0 +1,73 @@
+//! `status.storage`: the forecast of the volume that is full first.
+
+use cretoai_control::report::StorageStatus as Reported;
+use cretoai_crds::StorageStatus;
+
+/// Summarises the validators' reports. A figure stays as in `previous` until it is a tenth off, so
+/// that new measurements do not cause writes.
+pub(super) fn summarise(
+    reports: &[Reported],
+    previous: Option<&StorageStatus>,
+) -> Option<StorageStatus> {
+    let filling = reports.iter().filter(|report| report.days_until_full.is_some());
+    let first = filling.min_by_key(|report| report.days_until_full);
+    let first = first.or_else(|| reports.iter().max_by_key(|it| it.growth_bytes_per_day))?;
+    let previous = previous.cloned().unwrap_or_default();
+    let conversions = reports.iter().filter_map(|report| report.conversion);
+    let status = StorageStatus {
+        growth_bytes_per_day: damped(first.growth_bytes_per_day, previous.growth_bytes_per_day),
+        days_until_full: damped(first.days_until_full, previous.days_until_full),
+        conversion_percent: conversions.map(|conversion| conversion.percent().into()).min(),
+    };
+    (status != StorageStatus::default()).then_some(status)
+}
+
+fn damped(new: Option<u64>, old: Option<i64>) -> Option<i64> {
+    let new = i64::try_from(new?).unwrap_or(i64::MAX);
+    Some(old.filter(|old| old.abs_diff(new) <= new.unsigned_abs() / 10).unwrap_or(new))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+    use cretoai_control::report::Conversion;
+
+    fn report(growth: Option<u64>, days: Option<u64>) -> Reported {
+        Reported { growth_bytes_per_day: growth, days_until_full: days, ..Reported::default() }
+    }
+
+    fn figures(reports: &[Reported], previous: Option<&StorageStatus>) -> [Option<i64>; 2] {
+        let status = summarise(reports, previous).unwrap();
+        [status.growth_bytes_per_day, status.days_until_full]
+    }
+
+    #[test]
+    fn volume_that_is_full_first_counts_and_unknown_figures_are_absent() {
+        let unknown = report(None, None);
+        let reports = [report(Some(900), Some(80)), unknown, report(Some(800), Some(40))];
+        assert_eq!(figures(&reports, None), [Some(800), Some(40)]);
+        assert_eq!(figures(&[report(Some(0), None), unknown], None), [Some(0), None]);
+        let previous = summarise(&reports, None);
+        assert_eq!(summarise(&[unknown], previous.as_ref()), None);
+    }
+
+    #[test]
+    fn small_changes_leave_the_status_unchanged() {
+        let before = summarise(&[report(Some(1_000), Some(100))], None);
+        assert_eq!(summarise(&[report(Some(1_050), Some(95))], before.as_ref()), before);
+        let changed = figures(&[report(Some(1_200), Some(83))], before.as_ref());
+        assert_eq!(changed, [Some(1_200), Some(83)]);
+    }
+
+    #[test]
+    fn conversion_is_that_of_the_slowest_validator() {
+        let converting = |sealed_records, remaining_records| Reported {
+            conversion: Some(Conversion { sealed_records, remaining_records }),
+            ..Reported::default()
+        };
+        let status = summarise(&[converting(9, 1), Reported::default(), converting(1, 3)], None);
+        assert_eq!(status.unwrap().conversion_percent, Some(25));
+    }
+}
