@@ -38,6 +38,7 @@ configure() {
     credentials kube-proxy /CN=system:kube-proxy
     credentials kubelet "/O=system:nodes/CN=system:node:$node"
 
+    cp "$here"/config/audit-{policy,webhook}.yaml "$run"
     render containerd.toml "$run/containerd.toml"
     render 10-pods.conflist "$run/cni/10-pods.conflist"
     render kubelet.yaml "$run/kubelet.yaml"

@@ -8,10 +8,11 @@ use crate::{
     api::Client,
     figures::seconds,
     install::Installation,
-    k8s::{kubectl, program, restricted_namespace},
+    k8s::{kubectl, program, restricted_namespace, until},
     load::random_payload,
 };
 use anyhow::{Context, Result, bail, ensure};
+use cretoai_types::PROTOCOL;
 use std::time::{Duration, Instant};
 use tokio::process::Command;
 
@@ -44,6 +45,11 @@ pub async fn install(lab: &mut Lab) -> Result<String> {
         ensure!(columns.contains(column), "kubectl get creto has no column {column}:\n{columns}");
     }
     ensure!(columns.contains("4/4"), "kubectl get creto does not say 4/4:\n{columns}");
+    until(Duration::from_secs(20), "the new chain to run the newest protocol version", || async {
+        let version = lab.cluster.get().await?.status.and_then(|status| status.protocol_version);
+        Ok(if version == Some(PROTOCOL.into()) { Ok(()) } else { Err(format!("{version:?}")) })
+    })
+    .await?;
     agree(&lab.cluster, Duration::from_secs(20)).await?;
     Ok(format!(
         "helm install {}, apply to quorum {}, to 4/4 ready {}; \"{message}\"",

@@ -1,8 +1,9 @@
-//! The gateway on Kubernetes: switched on, used while a node and one of its own pods are killed,
+//! The gateway on Kubernetes: switched on, used while the leader and one of its own pods are killed,
 //! and switched off again.
 
 use super::{
     Skipped,
+    audit::Audit,
     check::{all_hold, leader, names},
     lab::{Known, Lab},
     objects,
@@ -118,7 +119,7 @@ async fn insist(address: SocketAddr) -> Result<(Known, u32)> {
     }
 }
 
-/// Submitted through the gateway while one node and one gateway are killed.
+/// Submitted through the gateway while the leader and one gateway are killed.
 pub async fn through(lab: &mut Lab) -> Result<String> {
     if lab.settings.gateway_image.is_none() {
         return Err(Skipped("CRETO_API_IMAGE is not set: cretoai-api was not built".into()).into());
@@ -142,8 +143,12 @@ pub async fn through(lab: &mut Lab) -> Result<String> {
     let on = began.elapsed();
     let service = cluster.service_address().await?;
     let gateways = pods(&cluster).await?;
+    let gone = gateways.first().map(ResourceExt::name_any).context("no gateway")?;
     let gateways = gateways.iter().filter_map(pod_ip).map(|ip| SocketAddr::new(ip, API_PORT));
-    let through = median(gateways.collect()).await?;
+    let gateways: Vec<SocketAddr> = gateways.collect();
+    let survivor = *gateways.get(1).context("no second gateway")?;
+    let through = median(gateways).await?;
+    let audit = Audit::start(lab, survivor).await?;
 
     let stop = Arc::new(AtomicBool::new(false));
     let clients: Vec<_> = (0..CLIENTS)
@@ -159,16 +164,13 @@ pub async fn through(lab: &mut Lab) -> Result<String> {
         })
         .collect();
     tokio::time::sleep(AROUND).await;
-    let (_, leads) = leader(&cluster).await?;
-    let victim = names(&cluster).await?.into_iter().find(|name| *name != leads);
-    let victim = victim.context("no follower")?;
+    let (_, victim) = leader(&cluster).await?;
     let uid = cluster.api::<Pod>().get(&victim).await?.uid().unwrap_or_default();
     let processes = process::of_pod(&uid, "cretoai-node");
     ensure!(!processes.is_empty(), "the process of {victim} is not seen from here");
     for pid in processes {
         process::kill(pid).await?;
     }
-    let gone = pods(&cluster).await?.first().map(ResourceExt::name_any).context("no gateway")?;
     let at_once = DeleteParams { grace_period_seconds: Some(0), ..DeleteParams::default() };
     cluster.api::<Pod>().delete(&gone, &at_once).await.context("killing a gateway")?;
     tokio::time::sleep(AROUND * 2).await;
@@ -181,6 +183,8 @@ pub async fn through(lab: &mut Lab) -> Result<String> {
             most = most.max(tries);
         }
     }
+    // The later scenarios need the gateway switched off, also if this fails.
+    let audited = audit.finish(lab).await;
     cluster.whole(Duration::from_secs(60)).await?;
 
     objects::routed(lab).await?;
@@ -203,11 +207,12 @@ pub async fn through(lab: &mut Lab) -> Result<String> {
     let count = known.len();
     lab.known.extend(known);
     lab.known.push(after);
+    let audited = audited?;
     Ok(format!(
         "two gateways serve, and nobody else reaches the nodes, {} after the change; p50 {} \
-         through them and {} at the nodes; {victim} killed, then {gone}: {count} payloads, none \
-         failed, {again} were sent again, at most {most} times in all; an HTTPRoute made and \
-         removed; off again",
+         through them and {} at the nodes; the leader {victim} killed, then {gone}: {count} \
+         payloads, none failed, {again} were sent again, at most {most} times in all; {audited}; \
+         an HTTPRoute made and removed; off again",
         seconds(on),
         milliseconds(through),
         milliseconds(direct),

@@ -5,6 +5,7 @@
 
 mod alertmanager;
 mod attacker;
+mod audit;
 mod backup;
 mod birth;
 mod check;
@@ -28,6 +29,7 @@ mod partition;
 mod payloads;
 mod plugin;
 mod prometheus;
+mod protocol;
 mod refusals;
 pub mod soak;
 mod standby;
@@ -130,7 +132,8 @@ const ALL: &[Scenario] = &[
     },
     Scenario {
         name: "gateway",
-        about: "payloads through the gateway while one node and one gateway are killed: none fails",
+        about: "payloads and kube-apiserver's audit events through the gateway while the leader \
+            and one gateway are killed: none fails, and a verified extract equals the audit log",
         limit: Duration::from_secs(300),
         play: |lab| gateway::through(lab).boxed_local(),
     },
