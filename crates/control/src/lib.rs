@@ -10,6 +10,7 @@
 
 pub mod api;
 pub mod archive;
+pub mod archiver;
 pub mod client;
 pub mod keys;
 pub mod peer_address;
