@@ -42,6 +42,30 @@ pub enum BackupError {
          object version or with `cretoai-backup import`, or use a node with all records ({0})"
     )]
     Irreplaceable(String),
+    /// The nodes have pruned records that no backup has, and the chain is at protocol 1.
+    #[error(
+        "the node has pruned the records before {0}, and no backup in this bucket has them; a \
+         backup that starts later needs protocol 2, so raise the protocol"
+    )]
+    Pruned(u64),
+    /// Continuously archived records are lost.
+    #[error(
+        "the archive is intact up to sequence {sequence}, but increment {next} is damaged or \
+         follows a missing one; to accept the loss, restore to sequence {sequence}"
+    )]
+    Gap {
+        /// The last sequence that can be read.
+        sequence: u64,
+        /// The first increment beyond it.
+        next: String,
+    },
+    /// A restore would discard a later chain of the same cluster.
+    #[error(
+        "this restore would roll the cluster back, so its manifest is probably stale: a later \
+         chain of it has {0}. Restore that chain, or confirm the rollback by setting \
+         spec.bootstrap.recovery.requestedAt (--requested-at) to the current time"
+    )]
+    Rollback(String),
     /// Two backups hold different histories of one chain.
     #[error(
         "backups {one} and {other} conflict: {why}. One of them is a fork, for example signed with \

@@ -3,10 +3,11 @@
 
 use crate::{
     BackupError,
+    content::Content,
     history::Trust,
     manifest::{MAX_OBJECT, Manifest, Object},
     repository::Repository,
-    verify::{Check, Verified, decode_lineage},
+    verify::{Check, Verified, check_snapshot, decode_lineage},
 };
 use bytes::Bytes;
 use cretoai_types::{EpochPin, Hash};
@@ -273,6 +274,9 @@ pub async fn import(repository: &Repository, path: &Path) -> Result<String, Back
         }
     }
     manifest.lineage.key = key;
+    if let Some(snapshot) = &mut manifest.snapshot {
+        snapshot.key = key;
+    }
     for segment in &mut manifest.segments {
         segment.object.key = key;
     }
@@ -334,8 +338,11 @@ pub fn verify_pinned(
     let lineage = decode_lineage(&id, &manifest, &content(&manifest.lineage)?)?;
     Trust { pin, confirmed: None }.check_pin(&format!("backup {id}"), &lineage)?;
     let mut check = Check::begin(&id, &manifest, &lineage)?;
+    if let Some(object) = &manifest.snapshot {
+        check_snapshot(&lineage, chain, &content(object)?).map_err(|why| damaged(path, why))?;
+    }
     for segment in &manifest.segments {
-        check.take(segment, &content(&segment.object)?, |_| ())?;
+        check.take(segment, &Content::of(segment, content(&segment.object)?.into()), drop)?;
     }
     // A file that was cut off is told only by reading it to its end.
     if let Some((name, _)) = next(path, &mut entries)? {
@@ -364,6 +371,8 @@ mod tests {
             sequence: 0,
             chain_hash: Hash([2; 32]),
             lineage,
+            snapshot: None,
+            start: None,
             segments: Vec::new(),
         }
     }

@@ -9,6 +9,10 @@
 //! | [`repository`] | what is there: objects named by their content, and manifests |
 //! | [`create`] | reads a node's archive and uploads what the bucket lacks |
 //! | [`verify`] | downloads a backup and replays it up to the certificate of a quorum |
+//! | [`archiver`] | uploads certified records continuously, and merges them into backups |
+//! | [`increment`] | the small objects that it writes |
+//! | [`timeline`] | a backup, and the increments that continue it |
+//! | [`extract`] | proves a topic's payloads from a bucket alone |
 //! | [`restore`] | brings a backup into empty nodes |
 //! | [`point`] | finds the place in a backup up to which it is restored |
 //! | [`prune`] | removes old backups, and objects that no manifest names |
@@ -19,12 +23,16 @@
 //! Nothing that is read is believed: neither the node, nor the bucket, nor the file.
 
 mod advice;
+pub mod archiver;
 pub mod bucket;
+mod content;
 pub mod create;
 pub mod environment;
 mod error;
+pub mod extract;
 pub mod file;
 mod http;
+pub mod increment;
 pub mod key;
 mod lock;
 pub mod manifest;
@@ -36,6 +44,7 @@ pub mod request;
 pub mod restore;
 mod reuse;
 pub mod rollback;
+pub mod timeline;
 mod trust;
 pub mod verify;
 

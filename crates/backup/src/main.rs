@@ -1,5 +1,11 @@
 //! `cretoai-backup`: the program that the operator's Jobs and people run.
 
+mod commands {
+    pub mod archive;
+    pub mod extract;
+    pub mod restore;
+}
+
 use anyhow::{Context, Result, bail};
 use clap::{Args, Parser, Subcommand};
 use cretoai_backup::{
@@ -8,13 +14,11 @@ use cretoai_backup::{
     environment::Environment,
     file,
     history::{Trust, resolve},
-    point::Point,
+    increment::continued_to,
     prune::{Retention, Tracked, prune_tracked},
     repository::Repository,
     request::{SERVICE_ACCOUNT, request},
-    restore::restore,
-    rollback,
-    verify::verify_within,
+    verify::{Reread, verify_with},
 };
 use cretoai_control::{archive::ArchiveClient, keys::SecretKey};
 use cretoai_serve::logging;
@@ -55,7 +59,11 @@ enum Command {
     /// quorum.
     Verify(VerifyArguments),
     /// Restore a backup into nodes that have no chain yet.
-    Restore(RestoreArguments),
+    Restore(commands::restore::Arguments),
+    /// Upload newly certified records continuously, until terminated.
+    Archive(commands::archive::Arguments),
+    /// Write a topic's payloads with the proof that none is missing, from the bucket alone.
+    Extract(commands::extract::Arguments),
     /// Remove old backups, at most 32 per run. Each cluster is counted separately and keeps its
     /// newest verified backup.
     Prune {
@@ -185,41 +193,6 @@ struct CreateArguments {
     node_name: String,
 }
 
-#[derive(Args)]
-struct RestoreArguments {
-    #[command(flatten)]
-    place: Place,
-    /// The backup ID, or `latest` for the verified backup with the most records.
-    id: String,
-    /// The chain hash at which it must end.
-    #[arg(long, value_name = "HASH")]
-    chain_hash: Option<Hash>,
-    /// Restore up to the last checkpoint that is not after this sequence.
-    #[arg(long, value_name = "NUMBER", conflicts_with = "time")]
-    sequence: Option<u64>,
-    /// Restore up to the last checkpoint that is not after this time, such as
-    /// 2026-12-17T16:45:00Z.
-    #[arg(long, value_name = "TIME")]
-    time: Option<Timestamp>,
-    /// A node: its port 9000, and the fingerprint of its key.
-    #[arg(long = "node", value_name = "ADDRESS=FINGERPRINT", required = true, value_parser = node)]
-    nodes: Vec<(SocketAddr, Hash)>,
-    /// The cluster that is restored. If it has a newer backup in the bucket, the result names that
-    /// in `newerBackup`.
-    #[arg(long, env = "CRETO_RESTORE_CLUSTER", value_name = "NAME")]
-    cluster: Option<String>,
-    /// The file with the key that the nodes let write.
-    #[arg(long, value_name = "FILE")]
-    writer: PathBuf,
-}
-
-fn node(text: &str) -> Result<(SocketAddr, Hash), String> {
-    let parsed = text
-        .split_once('=')
-        .and_then(|(address, key)| Some((address.parse().ok()?, key.parse().ok()?)));
-    parsed.ok_or_else(|| "a node is ADDRESS:PORT=FINGERPRINT".to_owned())
-}
-
 /// A key by its seed alone, as the operator makes it for one backup or restore, or from a key file.
 fn key(path: &Path) -> Result<SecretKey> {
     let content = std::fs::read(path).with_context(|| path.display().to_string())?;
@@ -242,6 +215,9 @@ struct VerifyArguments {
     /// The default replays everything.
     #[arg(long, env = "CRETO_BACKUP_REREAD_WITHIN", value_name = "DURATION")]
     reread_within: Option<SignedDuration>,
+    /// The most MiB of older objects to re-read. The result reports the rest as `rereadOverdue`.
+    #[arg(long, env = "CRETO_BACKUP_REREAD_LIMIT", value_name = "MIB", requires = "reread_within")]
+    reread_limit: Option<u64>,
     /// Then remove the backups of the same cluster that --keep and --max-age do not keep.
     #[arg(long)]
     prune: bool,
@@ -304,6 +280,7 @@ async fn run(command: Command) -> Result<Value> {
             let mut result = json!(created?);
             // Tells the operator which variables this image understands.
             result["version"] = json!(env!("CARGO_PKG_VERSION"));
+            result["bytesRead"] = json!(repository.bytes_read());
             result
         }
         Command::Verify(arguments) => {
@@ -312,49 +289,28 @@ async fn run(command: Command) -> Result<Value> {
                 id,
                 chain_hash,
                 reread_within,
+                reread_limit,
                 prune: prunes,
                 listed,
                 held,
                 keep,
             } = arguments;
             let (repository, id) = place.find(&id).await?;
-            let period = reread_within.unwrap_or_default();
-            let mut result = json!(verify_within(&repository, &id, chain_hash, period).await?);
+            let limit = reread_limit.map(|mib| mib.saturating_mul(1 << 20));
+            let reread = Reread { period: reread_within.unwrap_or_default(), limit };
+            let mut result = json!(verify_with(&repository, &id, chain_hash, reread).await?);
             if prunes {
                 // The backup is verified, even if the bucket lets nobody remove the old ones.
                 let tracked = Tracked { listed: &listed, held: &held };
                 let pruned = prune_tracked(&repository, keep.retention(), Some(&id), tracked).await;
                 result["pruned"] = json!(pruned);
             }
+            result["bytesRead"] = json!(repository.bytes_read());
             result
         }
-        Command::Restore(arguments) => {
-            let RestoreArguments {
-                mut place,
-                id,
-                chain_hash,
-                sequence,
-                time,
-                nodes,
-                cluster,
-                writer,
-            } = arguments;
-            place.confirmed = place.confirmed.or(chain_hash);
-            let key = key(&writer)?;
-            let client = |(address, node)| ArchiveClient::new(key.clone(), address, node);
-            let nodes = nodes.into_iter().map(client).collect();
-            let point = sequence.map(Point::Sequence).or(time.map(Point::Time));
-            let (repository, id) = place.find(&id).await?;
-            let mut result = json!(restore(&repository, &id, chain_hash, point, nodes).await?);
-            if let Some(cluster) = cluster {
-                let made_at = repository.manifest(&id).await?.made_at;
-                match newer_backup(&place.bucket, &cluster, made_at).await {
-                    Ok(newer) => result["newerBackup"] = json!(newer),
-                    Err(error) => tracing::warn!(%error, "cannot look for a newer backup"),
-                }
-            }
-            result
-        }
+        Command::Restore(arguments) => commands::restore::run(arguments).await?,
+        Command::Archive(arguments) => commands::archive::run(arguments).await?,
+        Command::Extract(arguments) => commands::extract::run(arguments).await?,
         Command::Prune { place, keep } => {
             let pruned =
                 prune_tracked(&place.open()?, keep.retention(), None, Tracked::default()).await;
@@ -406,13 +362,6 @@ async fn run(command: Command) -> Result<Value> {
     })
 }
 
-async fn newer_backup(bucket: &Bucket, cluster: &str, than: Timestamp) -> Result<Option<String>> {
-    let store = bucket.open_with(&Environment::of_process())?;
-    let chains = Repository::chains(&*store, &bucket.bucket, &bucket.prefix).await?;
-    let repositories = chains.into_iter().map(|chain| repository(bucket, chain));
-    Ok(rollback::newer_backup(&repositories.collect::<Result<Vec<_>>>()?, cluster, than).await?)
-}
-
 async fn list(bucket: &Bucket, chain: Option<Hash>) -> Result<Value> {
     let chains = match chain {
         Some(chain) => vec![chain],
@@ -425,13 +374,16 @@ async fn list(bucket: &Bucket, chain: Option<Hash>) -> Result<Value> {
     for chain in chains {
         let repository = repository(bucket, chain)?;
         let held = repository.held().await?;
+        let increments = repository.increments(repository.key_id()).await?;
         for (backup, missing) in repository.inventory().await? {
             all.push(match backup.manifest {
                 Ok(manifest) => json!({
                     "id": backup.id,
                     "chainId": chain.to_string(),
                     "cluster": manifest.cluster,
+                    "first": manifest.first,
                     "sequence": manifest.sequence,
+                    "archivedTo": continued_to(&manifest, &increments),
                     "payloads": manifest.payloads,
                     "size": manifest.stored,
                     "key": manifest.key,

@@ -5,12 +5,17 @@
 //! bucket.
 
 use crate::key::KeyId;
-use cretoai_types::Hash;
+use cretoai_archive::Replay;
+use cretoai_types::{Hash, Sequence};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-/// The version of the format.
+/// The version of a backup with only frames, from the first record on. Every release reads it.
 pub const VERSION: u32 = 1;
+/// The version of a backup with segment blocks, a snapshot or a later start.
+pub const VERSION_2: u32 = 2;
+/// The bytes that a node's indexes need for each payload, at least.
+const INDEX_BYTES: u64 = 56;
 /// The largest unpacked size of one object, in bytes. Objects are unpacked in memory.
 pub(crate) const MAX_OBJECT: u64 = 1 << 30;
 /// The hexadecimal digits of the hash in an id: 128 bits.
@@ -19,6 +24,19 @@ const DIGITS: usize = 32;
 const TIME: &str = "%Y%m%dt%H%M%S%3fz";
 /// The same in the ids of earlier releases.
 const SECONDS: &str = "%Y%m%dt%H%M%Sz";
+
+/// The suffix of the cluster name in merged backups, so that retention counts them separately.
+pub(crate) const MERGED: &str = " (continuous)";
+
+/// Whether a manifest with this cluster name was written by an archiver.
+pub(crate) fn is_merged(cluster: &str) -> bool {
+    cluster.ends_with(MERGED)
+}
+
+/// The cluster that a manifest with this cluster name belongs to.
+pub(crate) fn owner(cluster: &str) -> &str {
+    cluster.strip_suffix(MERGED).unwrap_or(cluster)
+}
 
 /// A hash as text.
 mod text {
@@ -73,15 +91,46 @@ pub struct Segment {
     /// The chain hash after that sequence.
     #[serde(with = "text")]
     pub chain_hash: Hash,
-    /// The number of payloads up to there, from the first of the chain on.
+    /// A running count of payloads up to there.
     pub payloads: u64,
+    /// Whether the object holds segment blocks instead of frames.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub blocks: bool,
+}
+
+impl Segment {
+    /// The position after its last record.
+    #[must_use]
+    pub const fn end(&self) -> Position {
+        Position { sequence: self.last, chain_hash: self.chain_hash, payloads: self.payloads }
+    }
+}
+
+/// A position between two records.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Position {
+    /// The sequence before it.
+    pub sequence: u64,
+    /// The chain hash after that sequence.
+    #[serde(with = "text")]
+    pub chain_hash: Hash,
+    /// The running count of payloads.
+    pub payloads: u64,
+}
+
+impl Position {
+    /// Moves a replay here.
+    pub(crate) fn resume(self, replay: Replay) -> Replay {
+        replay.after(Sequence(self.sequence), self.chain_hash, self.payloads)
+    }
 }
 
 /// The parts of a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Manifest {
-    /// The version of the format, [`VERSION`].
+    /// The version of the format, [`VERSION`] or [`VERSION_2`].
     pub version: u32,
     /// The chain.
     #[serde(with = "text")]
@@ -99,6 +148,12 @@ pub struct Manifest {
     pub chain_hash: Hash,
     /// The certificates, from the genesis to the last sequence.
     pub lineage: Object,
+    /// The certified state at a checkpoint, if the node had one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub snapshot: Option<Object>,
+    /// The position before the first record, if the chain's earlier records are missing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub start: Option<Position>,
     /// The records.
     pub segments: Vec<Segment>,
 }
@@ -110,6 +165,8 @@ pub struct Summary {
     pub cluster: String,
     /// When the archive was opened that it was read from.
     pub made_at: Timestamp,
+    /// The first sequence.
+    pub first: u64,
     /// The last sequence.
     pub sequence: u64,
     /// The chain hash after that sequence.
@@ -129,6 +186,7 @@ impl Manifest {
         Summary {
             cluster: self.cluster.clone(),
             made_at: self.made_at,
+            first: self.first(),
             sequence: self.sequence,
             chain_hash: self.chain_hash,
             payloads: self.payloads(),
@@ -155,12 +213,66 @@ impl Manifest {
     /// The number of payloads.
     #[must_use]
     pub fn payloads(&self) -> u64 {
-        self.segments.last().map_or(0, |segment| segment.payloads)
+        let end = self.segments.last().map_or(0, |segment| segment.payloads);
+        end.saturating_sub(self.start.map_or(0, |start| start.payloads))
+    }
+
+    /// The first sequence.
+    #[must_use]
+    pub fn first(&self) -> u64 {
+        self.start.map_or(1, |start| start.sequence.saturating_add(1))
+    }
+
+    /// The position before the segment `index`. `None` is the start of the chain.
+    pub(crate) fn before(&self, index: usize) -> Option<Position> {
+        let previous = index.checked_sub(1).and_then(|index| self.segments.get(index));
+        previous.map(Segment::end).or(self.start)
+    }
+
+    /// Drops the first `count` segments.
+    pub(crate) fn skip(&mut self, count: usize) {
+        let count = count.min(self.segments.len());
+        self.start = self.before(count);
+        self.segments.drain(..count);
+    }
+
+    /// Whether a node stores these records as segments when it restores them.
+    pub(crate) fn has_blocks(&self) -> bool {
+        self.segments.iter().any(|segment| segment.blocks)
+    }
+
+    /// The bytes that a node needs at least for the records from the segment `index` on.
+    pub(crate) fn restore_size_from(&self, index: usize) -> u64 {
+        let (bytes, payloads) = self.volume(index..self.segments.len());
+        bytes.saturating_add(payloads.saturating_mul(INDEX_BYTES))
+    }
+
+    /// The bytes that a node needs at least to restore the backup.
+    #[must_use]
+    pub fn restore_size(&self) -> u64 {
+        self.restore_size_from(0)
+    }
+
+    /// The bytes that a node stores for a range of segments, and their payloads.
+    pub(crate) fn volume(&self, range: std::ops::Range<usize>) -> (u64, u64) {
+        let payloads = |index| self.before(index).map_or(0, |position| position.payloads);
+        let count = payloads(range.end).saturating_sub(payloads(range.start));
+        let is_compressed = self.has_blocks();
+        let sizes = self.segments.get(range).unwrap_or_default().iter();
+        let sizes = sizes.map(|it| if is_compressed { it.object.stored } else { it.object.bytes });
+        (sizes.fold(0, u64::saturating_add), count)
+    }
+
+    /// Sets the lowest version that describes the content.
+    pub(crate) fn set_version(&mut self) {
+        let is_new = self.has_blocks() || self.start.is_some() || self.snapshot.is_some();
+        self.version = if is_new { VERSION_2 } else { VERSION };
     }
 
     /// All objects that it names.
     pub fn objects(&self) -> impl Iterator<Item = &Object> {
-        std::iter::once(&self.lineage).chain(self.segments.iter().map(|segment| &segment.object))
+        let segments = self.segments.iter().map(|segment| &segment.object);
+        std::iter::once(&self.lineage).chain(&self.snapshot).chain(segments)
     }
 
     /// The bytes that it takes in the bucket, shared with others or not.
@@ -179,9 +291,9 @@ impl Manifest {
             return Err("its content does not match the backup's id".to_owned());
         }
         let manifest: Self = serde_json::from_slice(bytes).map_err(|error| error.to_string())?;
-        if manifest.version != VERSION {
+        if !(VERSION..=VERSION_2).contains(&manifest.version) {
             return Err(format!(
-                "it has version {}, and this program reads version {VERSION}; use the program of \
+                "it has version {}, and this program reads up to {VERSION_2}; use the program of \
                  the release that made it",
                 manifest.version
             ));
@@ -219,7 +331,15 @@ mod tests {
             sequence: 9,
             chain_hash: Hash([2; 32]),
             lineage: object,
-            segments: vec![Segment { object, last: 9, chain_hash: Hash([2; 32]), payloads: 4 }],
+            snapshot: None,
+            start: None,
+            segments: vec![Segment {
+                object,
+                last: 9,
+                chain_hash: Hash([2; 32]),
+                payloads: 4,
+                blocks: false,
+            }],
         };
         let id = manifest.id();
         assert!(id.starts_with("20261217t164500007z-") && id.len() == 20 + DIGITS, "{id}");
@@ -238,9 +358,9 @@ mod tests {
         assert!(Manifest::read(&id, &manifest.encode()).unwrap_err().contains("id"));
         manifest.lineage.bytes = MAX_OBJECT + 1;
         assert!(Manifest::read(&manifest.id(), &manifest.encode()).unwrap_err().contains("large"));
-        manifest.version = 2;
+        manifest.version = 3;
         assert!(
-            Manifest::read(&manifest.id(), &manifest.encode()).unwrap_err().contains("version 2")
+            Manifest::read(&manifest.id(), &manifest.encode()).unwrap_err().contains("version 3")
         );
     }
 }

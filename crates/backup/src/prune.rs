@@ -4,7 +4,8 @@
 //! all its records, so a fork never displaces the real chain. Each cluster has its own count, in
 //! which only verified backups take part. The newest verified one, all newer ones, the longest one
 //! and held ones always stay, as does a backup whose manifest cannot be read. An object is removed
-//! once no manifest and no unfinished backup names it.
+//! once no manifest and no unfinished backup names it, and an increment once a verified backup has
+//! its records.
 
 use crate::{
     BackupError,
@@ -261,6 +262,9 @@ async fn remove(
             named.entry(object.name()).and_modify(|count| *count = count.saturating_sub(1));
         }
     }
+    if pruned.failure.is_none() {
+        remove_increments(repository, &backups, pruned).await?;
+    }
     if let Some(Listed { id, .. }) = backups.iter().find(|backup| backup.manifest.is_err()) {
         pruned.warn(&format!(
             "unused objects were kept: the manifest of backup {id} cannot be read; upgrade, or \
@@ -275,6 +279,25 @@ async fn remove(
         let is_named = named.get(&name).is_some_and(|count| *count > 0);
         if !is_named && age(&found, now) > ON_ITS_WAY.as_secs() {
             repository.remove_object(&name).await?;
+            pruned.objects += 1;
+        }
+    }
+    Ok(())
+}
+
+/// Removes the increments whose records are in a verified backup that stays.
+async fn remove_increments(
+    repository: &Repository,
+    backups: &[Listed],
+    pruned: &mut Pruned,
+) -> Result<(), BackupError> {
+    let key = repository.key_id();
+    let stay = backups.iter().filter(|it| it.verified && !pruned.backups.contains(&it.id));
+    let stay = stay.filter_map(|backup| backup.manifest.as_ref().ok());
+    let stay: Vec<_> = stay.filter(|summary| summary.key == key).collect();
+    for name in repository.increments(key).await? {
+        if stay.iter().any(|it| it.first <= name.first && name.last <= it.sequence) {
+            repository.remove_increment(&name).await?;
             pruned.objects += 1;
         }
     }
@@ -304,6 +327,8 @@ mod tests {
             sequence: 0,
             chain_hash: Hash::ZERO,
             lineage,
+            snapshot: None,
+            start: None,
             segments: Vec::new(),
         }
     }
@@ -318,6 +343,7 @@ mod tests {
         let manifest = Summary {
             cluster: String::new(),
             made_at,
+            first: 1,
             sequence: 0,
             chain_hash: Hash::ZERO,
             payloads: 0,
@@ -414,7 +440,13 @@ mod tests {
         }
         for (day, own) in [(1, objects[0]), (2, objects[2])] {
             let mut manifest = manifest(day, no_certificates(&bucket).await);
-            let segment = |object| Segment { object, last: 1, chain_hash: Hash::ZERO, payloads: 1 };
+            let segment = |object| Segment {
+                object,
+                last: 1,
+                chain_hash: Hash::ZERO,
+                payloads: 1,
+                blocks: false,
+            };
             manifest.segments.extend([objects[1], own].map(segment));
             let id = bucket.publish(&manifest).await.unwrap();
             bucket.mark_verified(&id).await.unwrap();

@@ -4,7 +4,8 @@
 //! PREFIX/CHAIN/objects/HASH       content by its BLAKE3 hash, one zstd frame
 //! PREFIX/CHAIN/objects/HASH.KEY   the same, encrypted with the key that has this id
 //! PREFIX/CHAIN/backups/ID.json    a manifest, never encrypted
-//! PREFIX/CHAIN/verified/ID        there once the backup was verified
+//! PREFIX/CHAIN/verified/ID        there once the backup was verified; holds the re-read cursor
+//! PREFIX/CHAIN/continuous/NAME    an increment, compressed and encrypted like an object
 //! PREFIX/CHAIN/held/ID            there while the backup is exempt from retention
 //! PREFIX/CHAIN/unfinished/NAME    the segments that a cluster's unfinished backup has
 //! ```
@@ -29,7 +30,10 @@ use object_store::{
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 use tracing::warn;
 
@@ -41,6 +45,9 @@ const FRESH_SECONDS: i64 = 12 * 3600;
 const READS: usize = 3;
 /// The most that a manifest may have.
 const MAX_MANIFEST: u64 = 256 << 20;
+
+/// The directory of increments.
+pub(crate) const INCREMENTS: &str = "continuous";
 
 /// A backup that is in the bucket.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,6 +69,7 @@ pub struct Repository {
     key: Option<BackupKey>,
     trust: Trust,
     locks: Option<Arc<Locks>>,
+    bytes_read: Arc<AtomicU64>,
 }
 
 impl Repository {
@@ -76,7 +84,14 @@ impl Repository {
         key: Option<BackupKey>,
     ) -> Self {
         let root = Path::from(format!("{prefix}/{chain}"));
-        Self { store, root, bucket: bucket.to_owned(), key, trust: Trust::default(), locks: None }
+        let (trust, bytes_read) = (Trust::default(), Arc::default());
+        Self { store, root, bucket: bucket.to_owned(), key, trust, locks: None, bytes_read }
+    }
+
+    /// The bytes of objects and manifests that this value and its clones have downloaded.
+    #[must_use]
+    pub fn bytes_read(&self) -> u64 {
+        self.bytes_read.load(Ordering::Relaxed)
     }
 
     /// Sets what is known about the chain from outside the bucket.
@@ -157,7 +172,11 @@ impl Repository {
         self.root.clone().join("unfinished").join(name)
     }
 
-    fn shown(&self, path: &Path) -> String {
+    pub(crate) fn increment_path(&self, name: &str) -> Path {
+        self.root.clone().join(INCREMENTS).join(name)
+    }
+
+    pub(crate) fn shown(&self, path: &Path) -> String {
         format!("{}/{path}", self.bucket)
     }
 
@@ -180,17 +199,38 @@ impl Repository {
     /// # Errors
     /// [`BackupError::Bucket`].
     pub async fn put(&self, content: Bytes, doubt: bool) -> Result<(Object, bool), BackupError> {
-        let (hash, bytes, key) = (Hash::of_bytes(&content), content.len() as u64, self.key.clone());
-        let object = Object { hash, bytes, stored: 0, key: self.key_id() };
+        let object = self.describe(&content);
         let path = self.object(&object.name());
-        match self.store.head(&path).await {
+        let existing = match self.store.head(&path).await {
             Ok(found) if is_fresh(&found) && !doubt => {
                 return Ok((Object { stored: found.size, ..object }, false));
             }
+            Ok(found) => Some(Object { stored: found.size, ..object }),
             // Ceph responds with 403 for a missing object if listing is limited to a prefix.
-            Ok(_) | Err(Error::NotFound { .. } | Error::PermissionDenied { .. }) => {}
+            Err(Error::NotFound { .. } | Error::PermissionDenied { .. }) => None,
             Err(error) => return Err(self.failed("looking for", &path, &error)),
+        };
+        match (self.write_at(path, object, content).await, existing) {
+            // What cannot be overwritten cannot be pruned either.
+            (Err(error), Some(existing)) if is_immutable(&error) => Ok((existing, false)),
+            (written, _) => Ok((written?, true)),
         }
+    }
+
+    /// The object that `content` becomes, without its size in the bucket.
+    pub(crate) fn describe(&self, content: &[u8]) -> Object {
+        let (hash, bytes) = (Hash::of_bytes(content), content.len() as u64);
+        Object { hash, bytes, stored: 0, key: self.key_id() }
+    }
+
+    /// Compresses, encrypts and writes the content of `object`.
+    pub(crate) async fn write_at(
+        &self,
+        path: Path,
+        object: Object,
+        content: Bytes,
+    ) -> Result<Object, BackupError> {
+        let (hash, key) = (object.hash, self.key.clone());
         let packed = tokio::task::spawn_blocking(move || {
             let mut packed = pack(&content)?;
             if let Some(key) = key {
@@ -206,7 +246,7 @@ impl Repository {
         let stored = packed.len() as u64;
         let written = self.store.put(&path, PutPayload::from(packed)).await;
         written.map_err(|error| self.failed("writing", &path, &error))?;
-        Ok((Object { stored, ..object }, true))
+        Ok(Object { stored, ..object })
     }
 
     /// Reads content, and checks that it matches its hash.
@@ -215,12 +255,15 @@ impl Repository {
     /// [`BackupError::Key`], [`BackupError::Missing`], [`BackupError::Damaged`] or
     /// [`BackupError::Bucket`].
     pub async fn get(&self, object: &Object) -> Result<Bytes, BackupError> {
-        whole(|| self.get_once(object)).await
+        self.get_at(self.object(&object.name()), object).await
     }
 
-    async fn get_once(&self, object: &Object) -> Result<Bytes, BackupError> {
+    pub(crate) async fn get_at(&self, path: Path, object: &Object) -> Result<Bytes, BackupError> {
+        whole(|| self.get_once(path.clone(), object)).await
+    }
+
+    async fn get_once(&self, path: Path, object: &Object) -> Result<Bytes, BackupError> {
         let key = self.key_of(object)?.cloned();
-        let path = self.object(&object.name());
         let (hash, length) = (object.hash, usize::try_from(object.bytes).unwrap_or(usize::MAX));
         let packed = self.read(&path, most_packed(length) + ADDED).await?;
         let damaged = |why| BackupError::Damaged { object: self.shown(&path), why };
@@ -249,6 +292,7 @@ impl Repository {
             let why = format!("it has {} bytes, and at most {most} were written", found.meta.size);
             return Err(BackupError::Damaged { object: self.shown(path), why });
         }
+        self.bytes_read.fetch_add(found.meta.size, Ordering::Relaxed);
         found.bytes().await.map_err(failed)
     }
 
@@ -262,7 +306,10 @@ impl Repository {
         Ok(listed.filter(|(name, _)| ours(name)).collect())
     }
 
-    async fn list(&self, folder: &str) -> Result<Vec<(String, ObjectMeta)>, BackupError> {
+    pub(crate) async fn list(
+        &self,
+        folder: &str,
+    ) -> Result<Vec<(String, ObjectMeta)>, BackupError> {
         let path = self.root.clone().join(folder);
         let listed = self.store.list(Some(&path)).try_collect::<Vec<_>>().await;
         let listed = listed.map_err(|error| self.failed("listing", &path, &error))?;
@@ -427,12 +474,27 @@ impl Repository {
     /// # Errors
     /// Those of [`Self::manifest`].
     pub async fn mark_verified(&self, id: &str) -> Result<(), BackupError> {
+        self.mark_reread(id, Timestamp::now()).await
+    }
+
+    /// Marks a backup as verified, with all re-reads done that were due up to `cursor`.
+    pub(crate) async fn mark_reread(&self, id: &str, cursor: Timestamp) -> Result<(), BackupError> {
         self.manifest(id).await?;
         let path = self.verified_path(id);
-        let now = Timestamp::now().to_string();
-        let written = self.store.put(&path, now.into_bytes().into()).await;
-        written.map_err(|error| self.failed("writing", &path, &error))?;
-        Ok(())
+        let written = self.store.put(&path, cursor.to_string().into_bytes().into()).await;
+        match written.map_err(|error| self.failed("writing", &path, &error)) {
+            // The marker of an earlier verification stays.
+            Err(error) if is_immutable(&error) => Ok(()),
+            written => written.map(drop),
+        }
+    }
+
+    /// The cursor of a verified backup, unless its marker is missing or unreadable.
+    pub(crate) async fn reread_cursor(&self, id: &str) -> Result<Option<Timestamp>, BackupError> {
+        match self.read(&self.verified_path(id), 64).await {
+            Err(error) if error.is_lost() => Ok(None),
+            text => Ok(String::from_utf8_lossy(&text?).parse().ok()),
+        }
     }
 
     /// Records that a backup no longer verifies.
@@ -491,7 +553,7 @@ impl Repository {
         self.remove(&self.object(name)).await
     }
 
-    async fn remove(&self, path: &Path) -> Result<(), BackupError> {
+    pub(crate) async fn remove(&self, path: &Path) -> Result<(), BackupError> {
         match self.store.delete(path).await {
             Ok(()) | Err(Error::NotFound { .. }) => Ok(()),
             Err(error) => Err(self.failed("removing", path, &error)),
@@ -507,6 +569,12 @@ pub(crate) fn note_of(cluster: &str) -> String {
 /// The seconds since an object was written.
 pub(crate) fn age(found: &ObjectMeta, now: Timestamp) -> i64 {
     now.as_second() - found.last_modified.timestamp()
+}
+
+/// Whether an Azure immutability policy or a Google retention policy refused an overwrite.
+fn is_immutable(error: &BackupError) -> bool {
+    let BackupError::Bucket { why, .. } = error else { return false };
+    ["BlobImmutableDueTo", "RetentionPolicyNotMet"].iter().any(|code| why.contains(code))
 }
 
 /// Whether no pruning takes the object soon.

@@ -6,30 +6,24 @@
 
 use crate::{
     BackupError,
-    history::{self, Trust},
-    manifest::Manifest,
+    content::Content,
+    history::Trust,
     point::{Mark, Point, Search},
     repository::Repository,
-    verify::{Check, Verified, decode_lineage, expect, read, segments},
+    timeline::{Retained, Timeline},
+    verify::{Check, Verified, expect},
 };
-use bytes::Bytes;
-use cretoai_archive::{Frame, Lineage};
-use cretoai_control::archive::ArchiveClient;
+use cretoai_archive::{Blocks, Lineage};
+use cretoai_control::archive::{ArchiveClient, RestorePlan, SEGMENT};
 use cretoai_types::{CheckpointCertificate, Hash, encode};
 use futures::{TryStreamExt, future::try_join_all};
-use std::{
-    pin::pin,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
-};
-use tracing::{info, warn};
+use std::pin::pin;
+use tracing::info;
 
 /// A node, and the last record that it has.
-struct Place {
+struct Target {
     client: ArchiveClient,
-    sequence: AtomicU64,
+    sequence: u64,
 }
 
 /// Brings the backup `id` into all `nodes`, whole or up to the last checkpoint before `point`. With
@@ -44,52 +38,61 @@ pub async fn restore(
     point: Option<Point>,
     nodes: Vec<ArchiveClient>,
 ) -> Result<Verified, BackupError> {
-    let manifest = repository.manifest(id).await?;
-    expect(id, &manifest, expected)?;
-    let backups = match repository.backups().await {
-        // Credentials for a restore may allow reading alone.
-        Err(BackupError::Bucket { why, .. }) if why.contains("403 Forbidden") => {
-            warn!(why, "cannot list the bucket, so conflicting backups go unnoticed");
-            Vec::new()
-        }
-        backups => backups?,
-    };
+    let timeline = open(repository, id, expected).await?;
+    restore_timeline(repository, timeline, point, Retained::default(), nodes).await
+}
+
+/// The timeline that a restore of `id` reads. With `expected`, it must end at that chain hash.
+///
+/// # Errors
+/// Those of [`Timeline::open`].
+pub async fn open(
+    repository: &Repository,
+    id: &str,
+    expected: Option<Hash>,
+) -> Result<Timeline, BackupError> {
     // Naming the chain hash selects one history.
     let trust = repository.trust();
-    let trusting = Trust { confirmed: expected.or(trust.confirmed), ..trust };
-    history::check(&repository.clone().with_trust(trusting), id, &manifest, &backups).await?;
-    let lineage = repository.get(&manifest.lineage).await?;
-    has_checkpoint(id, &decode_lineage(id, &manifest, &lineage)?)?;
+    let trust = Trust { confirmed: expected.or(trust.confirmed), ..trust };
+    let timeline = Timeline::open(&repository.clone().with_trust(trust), id).await?;
+    expect(&timeline.id, &timeline.manifest, expected)?;
+    Ok(timeline)
+}
+
+/// Like [`restore`], but starts at the records that `retained` keeps.
+///
+/// # Errors
+/// [`BackupError`]. The same call continues the restore.
+pub async fn restore_timeline(
+    repository: &Repository,
+    mut timeline: Timeline,
+    point: Option<Point>,
+    retained: Retained,
+    nodes: Vec<ArchiveClient>,
+) -> Result<Verified, BackupError> {
+    let last = last_checkpoint(&timeline.id, &timeline.lineage)?;
     let Some(point) = point else {
-        let places = Arc::new(begin(nodes, &lineage).await?);
-        return read(repository, id, &manifest, |segment, content| {
-            let places = Arc::clone(&places);
-            async move { bring(&places, segment.last, &content).await }
-        })
-        .await;
+        timeline.check_complete()?;
+        timeline.retain(repository, retained, last.state.sequence.0).await?;
+        let lineage = timeline.lineage.clone();
+        let check = send(repository, &timeline, &lineage, last.state.sequence.0, nodes).await?;
+        return check.finish();
     };
-    let (verified, checkpoint) = find(repository, id, &manifest, &lineage, point).await?;
-    let lineage = decode_lineage(id, &manifest, &lineage)?.up_to(checkpoint);
-    let places = begin(nodes, &encode(&lineage).into()).await?;
-    let mut segments = pin!(segments(repository, &manifest.segments));
-    while let Some((segment, content)) = segments.try_next().await? {
-        if segment.last >= verified.sequence {
-            let end = place_after(&content, verified.sequence);
-            bring(&places, verified.sequence, &content.slice(..end)).await?;
-            break;
-        }
-        bring(&places, segment.last, &content).await?;
-    }
+    let (verified, checkpoint) = find(repository, &timeline, last, point).await?;
+    timeline.retain(repository, retained, verified.sequence).await?;
+    let lineage = timeline.lineage.clone().up_to(checkpoint);
+    send(repository, &timeline, &lineage, verified.sequence, nodes).await?;
     Ok(verified)
 }
 
 /// Refuses a backup that no chain can continue. The nodes would take all of it, and their operator
 /// would wait for its checkpoint for ever.
-fn has_checkpoint(id: &str, lineage: &Lineage) -> Result<(), BackupError> {
-    let Some(newest) = lineage.0.last().filter(|chain| chain.checkpoint.is_none()) else {
-        return Ok(());
-    };
-    let fix = match &newest.genesis.genesis.origin {
+fn last_checkpoint(id: &str, lineage: &Lineage) -> Result<CheckpointCertificate, BackupError> {
+    let newest = lineage.0.last();
+    if let Some(checkpoint) = newest.and_then(|chain| chain.checkpoint.clone()) {
+        return Ok(checkpoint);
+    }
+    let fix = match newest.and_then(|chain| chain.genesis.genesis.origin.as_ref()) {
         Some(origin) => format!(
             "restore the one with which that chain began, of chain {} up to sequence {}",
             origin.chain_id,
@@ -100,23 +103,24 @@ fn has_checkpoint(id: &str, lineage: &Lineage) -> Result<(), BackupError> {
     Err(BackupError::Early { id: id.to_owned(), fix })
 }
 
-/// Verifies the whole backup, and finds the last checkpoint before `point`. Returns the part up to
-/// there.
+/// Verifies the timeline up to its `last` checkpoint, and finds the last one before `point`.
+/// Returns the part up to there.
 async fn find(
     repository: &Repository,
-    id: &str,
-    manifest: &Manifest,
-    lineage: &[u8],
+    timeline: &Timeline,
+    last: CheckpointCertificate,
     point: Point,
 ) -> Result<(Verified, CheckpointCertificate), BackupError> {
-    let lineage = decode_lineage(id, manifest, lineage)?;
-    let mut search = Search::begin(id, manifest, &lineage, point)?;
-    let mut check = Check::begin(id, manifest, &lineage)?;
-    let mut segments = pin!(segments(repository, &manifest.segments));
-    while let Some((segment, content)) = segments.try_next().await? {
+    let Timeline { id, manifest, lineage, .. } = timeline;
+    let search = Search::begin(id, manifest, lineage, point);
+    let mut search = search.or_else(|outside| timeline.check_complete().and(Err(outside)))?;
+    let mut check = Check::begin(id, manifest, lineage)?;
+    let mut contents = pin!(timeline.contents(repository, 0));
+    while let Some((segment, content)) = contents.try_next().await? {
         check.take(&segment, &content, |mark| search.pass(mark))?;
     }
     let whole = check.finish()?;
+    search.pass(Mark { checkpoint: last, payloads: whole.payloads, time: whole.time });
     let Mark { checkpoint, payloads, time } = search.end(id)?;
     let part = Verified {
         sequence: checkpoint.state.sequence.0,
@@ -128,39 +132,89 @@ async fn find(
     Ok((part, checkpoint))
 }
 
-/// Hands the certificates to the nodes.
-async fn begin(nodes: Vec<ArchiveClient>, lineage: &Bytes) -> Result<Vec<Place>, BackupError> {
-    let places = nodes.into_iter().map(|client| async move {
-        let sequence = client.put_lineage(lineage.clone()).await?.sequence;
-        Ok(Place { client, sequence: AtomicU64::new(sequence) })
-    });
-    try_join_all(places).await
-}
-
-/// Brings to each node the records that it lacks. They end with `last`.
-async fn bring(places: &[Place], last: u64, content: &Bytes) -> Result<(), BackupError> {
-    let brought = places.iter().map(|place| async move {
-        let has = place.sequence.load(Ordering::Relaxed);
-        if has < last {
-            let lacks = content.slice(place_after(content, has)..);
-            let restored = place.client.put_records(lacks).await?;
-            place.sequence.store(restored.sequence, Ordering::Relaxed);
+/// Sends each node the records up to `end` that it lacks. Returns the replay of those records.
+async fn send<'a>(
+    repository: &Repository,
+    timeline: &'a Timeline,
+    lineage: &Lineage,
+    end: u64,
+    nodes: Vec<ArchiveClient>,
+) -> Result<Check<'a>, BackupError> {
+    let manifest = &timeline.manifest;
+    let check = Check::begin(&timeline.id, manifest, &timeline.lineage)?;
+    let begun = nodes.into_iter().map(|client| begin(client, timeline, lineage, end));
+    let mut targets = try_join_all(begun).await?;
+    let done = targets.iter().map(|target| target.sequence).min().unwrap_or_default();
+    // The segment with the end is always read, because the result names its time.
+    let skipped = manifest.segments.partition_point(|it| it.last <= done && it.last < end);
+    let (mut check, mut batch) = (check.skip(skipped), Vec::new());
+    let mut contents = pin!(timeline.contents(repository, skipped));
+    let mut batched = 0;
+    while let Some((segment, content)) = contents.try_next().await? {
+        check.take(&segment, &content, drop)?;
+        let last = segment.last.min(end);
+        if content.blocks {
+            // Each request becomes a file on the node, so small objects are sent together.
+            batch.extend_from_slice(&content.bytes);
+            batched = last;
         }
-        Ok::<_, BackupError>(())
-    });
-    try_join_all(brought).await?;
-    info!(sequence = last, "restored");
-    Ok(())
-}
-
-/// Where the first record after `sequence` begins. The content was verified already.
-fn place_after(content: &[u8], sequence: u64) -> usize {
-    let mut at = 0;
-    while let Some(Ok(Some((frame, length)))) = content.get(at..).map(Frame::read) {
-        if matches!(&frame, Frame::Record(record) if record.proposal.sequence.0 > sequence) {
+        let is_full = batch.len() >= SEGMENT && ends_with_certificate(&content);
+        if !batch.is_empty() && (is_full || last == end || !content.blocks) {
+            let batch = Content::of_blocks(std::mem::take(&mut batch).into());
+            deliver(&mut targets, batched, &batch).await?;
+        }
+        if !content.blocks {
+            deliver(&mut targets, last, &content).await?;
+        }
+        if last == end {
             break;
         }
-        at += length;
     }
-    at
+    Ok(check)
+}
+
+fn ends_with_certificate(content: &Content) -> bool {
+    let last = Blocks::new(&*content.bytes).map_while(Result::ok).last();
+    last.is_some_and(|block| block.info().certified)
+}
+
+/// Sends a node the certificates and the plan. It refuses a plan that does not fit its volume.
+async fn begin(
+    client: ArchiveClient,
+    timeline: &Timeline,
+    lineage: &Lineage,
+    end: u64,
+) -> Result<Target, BackupError> {
+    let manifest = &timeline.manifest;
+    let sequence = client.put_lineage(encode(lineage).into()).await?.sequence;
+    let count = |sequence: u64| manifest.segments.partition_point(|it| it.last <= sequence);
+    let (bytes, payloads) = manifest.volume(count(sequence.min(end))..count(end));
+    let (first, sealed) = (manifest.first(), manifest.has_blocks());
+    match client.plan_restore(&RestorePlan { first, bytes, payloads, sealed }).await? {
+        Some(restored) => Ok(Target { client, sequence: restored.sequence }),
+        None if first == 1 && !sealed => Ok(Target { client, sequence }),
+        None => Err(BackupError::Settings(format!(
+            "restoring backup {} needs nodes of release 0.2.0 or later; upgrade them",
+            timeline.id
+        ))),
+    }
+}
+
+/// Sends each node the part of `content` up to `last` that it lacks.
+async fn deliver(targets: &mut [Target], last: u64, content: &Content) -> Result<(), BackupError> {
+    let behind = targets.iter_mut().filter(|target| target.sequence < last);
+    let delivered = behind.map(|target| async move {
+        let part = content.clip(target.sequence + 1..=last);
+        let part = part.map_err(|why| BackupError::Archive(why.to_string()))?;
+        let restored = if part.blocks {
+            target.client.put_blocks(part.bytes).await?
+        } else {
+            target.client.put_records(part.bytes).await?
+        };
+        target.sequence = restored.sequence;
+        Ok::<_, BackupError>(())
+    });
+    try_join_all(delivered).await?;
+    info!(sequence = last, "restored");
+    Ok(())
 }

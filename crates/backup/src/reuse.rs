@@ -2,7 +2,7 @@
 
 use crate::{
     BackupError,
-    manifest::{Manifest, Object, Segment},
+    manifest::{Manifest, Object, Position, Segment, VERSION, is_merged},
     repository::{Listed, Repository, age},
     verify::segments,
 };
@@ -10,7 +10,7 @@ use cretoai_archive::Lineage;
 use cretoai_control::archive::SEGMENT;
 use cretoai_types::decode;
 use futures::TryStreamExt;
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use std::pin::pin;
 use tracing::warn;
 
@@ -18,10 +18,26 @@ use tracing::warn;
 /// half of the time after which [`crate::prune`] removes that.
 const RESUMED: i64 = 3 * 86_400;
 
+/// The time for which another writer's newest backup may be waiting for its verification.
+const VERIFYING: SignedDuration = SignedDuration::from_hours(1);
+
+/// The writer of a new backup.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Writer {
+    /// Whether it may write manifest version 2.
+    pub(crate) blocks: bool,
+    /// Whether it is the continuous archiver.
+    pub(crate) is_archiver: bool,
+}
+
 /// The content of the bucket before a new backup.
 pub(crate) struct Known {
     /// The segments of the backup on which the new one builds. It has the key of new backups.
     pub(crate) segments: Vec<Segment>,
+    /// The position before them, if that backup lacks the start of the chain.
+    pub(crate) start: Option<Position>,
+    /// The newest backup without its segments up to the last lost one.
+    pub(crate) remainder: Option<Manifest>,
     /// The last one, if there is room in it. It is read again with the records that came since, as
     /// long as the node has all of it. So many small backups do not make many small segments.
     pub(crate) rest: Option<Segment>,
@@ -32,6 +48,8 @@ pub(crate) struct Known {
     pub(crate) lineages: Vec<Object>,
     /// Whether other objects may be damaged: the newest backup was not verified.
     pub(crate) doubt: bool,
+    /// The time of the newest verified backup that an archiver merged.
+    pub(crate) merged_at: Option<Timestamp>,
     /// The first missing, archived or damaged segment that has to be uploaded again.
     pub(crate) lost: Option<String>,
 }
@@ -45,13 +63,20 @@ struct Bases {
 }
 
 /// Finds the bases among the backups whose certificates do not contradict the node's `lineage`.
-async fn bases(repository: &Repository, lineage: &Lineage) -> Result<Bases, BackupError> {
+async fn bases(
+    repository: &Repository,
+    lineage: &Lineage,
+    writer: Writer,
+) -> Result<Bases, BackupError> {
     let mut forks = Vec::new();
     loop {
         let (mut newest, mut verified) = (None, None::<Manifest>);
         let look = |manifest: Manifest, is_verified: bool| {
             // The owners of a chain may share a bucket, and each may have a key of its own.
             if manifest.lineage.key != repository.key_id() || forks.contains(&manifest.lineage) {
+                return;
+            }
+            if manifest.version != VERSION && !writer.blocks {
                 return;
             }
             // A newer one may be from a lagging node, and lack records that are pruned by now.
@@ -83,12 +108,24 @@ async fn bases(repository: &Repository, lineage: &Lineage) -> Result<Bases, Back
 pub(crate) async fn known(
     repository: &Repository,
     lineage: &Lineage,
+    writer: Writer,
 ) -> Result<Known, BackupError> {
     let key = repository.key_id();
-    let Bases { newest, verified, all: backups } = bases(repository, lineage).await?;
+    let Bases { newest, verified, all: backups } = bases(repository, lineage, writer).await?;
     let may_be_ours =
         |backup: &&Listed| backup.manifest.as_ref().ok().is_none_or(|summary| summary.key == key);
-    let doubt = backups.iter().rfind(may_be_ours).is_some_and(|newest| !newest.verified);
+    // Scheduled backups and the archiver run concurrently, and neither vouches for the other.
+    let doubt = [false, true].into_iter().any(|merged| {
+        let is_of_kind = |backup: &&Listed| {
+            backup.manifest.as_ref().is_ok_and(|it| is_merged(&it.cluster)) == merged
+        };
+        let newest = backups.iter().filter(may_be_ours).rfind(is_of_kind);
+        newest.filter(|newest| !newest.verified).is_some_and(|newest| {
+            let age =
+                newest.manifest.as_ref().map(|it| Timestamp::now().duration_since(it.made_at));
+            merged == writer.is_archiver || age.ok().is_none_or(|age| age > VERIFYING)
+        })
+    });
     let objects = repository.objects().await?;
     let is_there = |segment: &Segment| {
         segment.object.key == key && objects.contains_key(&segment.object.name())
@@ -96,7 +133,9 @@ pub(crate) async fn known(
     let reach = |segments: &[Segment]| segments.last().map_or(0, |last| last.last);
     let lineages = [&newest, &verified].into_iter().flatten().map(|it| it.lineage).collect();
     let (mut known, mut lost) = (Vec::<Segment>::new(), Vec::new());
-    let unfinished = unfinished(repository).await?;
+    let mut unfinished = unfinished(repository).await?;
+    unfinished.retain(|manifest| manifest.version == VERSION || writer.blocks);
+    let (mut start, mut remainder) = (None, newest.clone());
     // The ends of two backups are different objects. If that of the newest one is damaged, the
     // other may hold records that the node has deleted.
     for manifest in [newest, verified].into_iter().flatten().chain(unfinished) {
@@ -112,13 +151,33 @@ pub(crate) async fn known(
         lost.extend(segments.get(usable).map(|segment| segment.last).zip(error));
         segments.truncate(usable);
         if reach(&segments) > reach(&known) {
-            known = segments;
+            (known, start) = (segments, manifest.start);
         }
     }
     let lost = lost.into_iter().find(|(last, _)| *last > reach(&known));
     let lost = lost.map(|(_, error)| error.to_string());
+    remainder = remainder.filter(|_| lost.is_some() && writer.blocks);
+    if let Some(manifest) = &mut remainder {
+        manifest
+            .skip(manifest.segments.iter().rposition(|it| !is_there(it)).map_or(0, |at| at + 1));
+        while doubt && let (sound, Some(_)) = sound(repository, &manifest.segments, &[]).await? {
+            manifest.skip(sound + 1);
+        }
+    }
     let rest = known.pop_if(|last| last.object.bytes < SEGMENT as u64);
-    Ok(Known { count: known.len(), segments: known, rest, lineages, doubt, lost })
+    let summaries = backups.iter().filter(|it| it.verified).flat_map(|it| &it.manifest);
+    let merged_at = summaries.filter(|it| is_merged(&it.cluster)).map(|it| it.made_at).max();
+    Ok(Known {
+        count: known.len(),
+        merged_at,
+        segments: known,
+        start,
+        remainder,
+        rest,
+        lineages,
+        doubt,
+        lost,
+    })
 }
 
 /// The unfinished backups with which a new one can still go on.

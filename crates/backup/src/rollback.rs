@@ -1,10 +1,10 @@
 //! Detects a restore that rolls a cluster back, such as one from a manifest left in Git.
 
-use crate::{BackupError, repository::Repository};
+use crate::{BackupError, manifest::owner, repository::Repository};
 use jiff::Timestamp;
 
 /// Describes the newest verified backup of `cluster` in `repositories` that was made after
-/// `restored_at`. The bucket is not trusted, so this can only be a warning.
+/// `restored_at`. The bucket is not trusted, so a person can overrule this.
 ///
 /// # Errors
 /// [`BackupError::Bucket`].
@@ -17,7 +17,7 @@ pub async fn newer_backup(
     for repository in repositories {
         for backup in repository.backups().await?.into_iter().filter(|backup| backup.verified) {
             let Ok(summary) = backup.manifest else { continue };
-            if summary.cluster == cluster && summary.made_at > restored_at {
+            if owner(&summary.cluster) == cluster && summary.made_at > restored_at {
                 newer.push((summary.made_at, summary.sequence, backup.id, repository.location()));
             }
         }

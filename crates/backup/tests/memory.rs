@@ -30,6 +30,7 @@ async fn many_backups_take_the_memory_of_one_manifest() {
         last: n.into(),
         chain_hash: Hash::ZERO,
         payloads: n.into(),
+        blocks: false,
     };
     for second in 0..BACKUPS {
         let manifest = Manifest {
@@ -41,6 +42,8 @@ async fn many_backups_take_the_memory_of_one_manifest() {
             sequence: SEGMENTS.into(),
             chain_hash: Hash::ZERO,
             lineage: object(0),
+            snapshot: None,
+            start: None,
             segments: (1..=SEGMENTS).map(segment).collect(),
         };
         bucket.publish(&manifest).await.unwrap();

@@ -7,11 +7,12 @@
 pub use crate::trust::Trust;
 use crate::{
     BackupError,
+    content::Content,
     manifest::{Manifest, Summary},
     repository::{Listed, Repository},
     verify::lineage,
 };
-use cretoai_archive::{Frame, Frames, Lineage, Replay};
+use cretoai_archive::{Lineage, Replay};
 use cretoai_control::keys::MlDsa87;
 use cretoai_types::{Hash, Sequence};
 use std::sync::Arc;
@@ -145,6 +146,9 @@ impl<'a> Records<'a> {
     }
 
     async fn chain_hash(&mut self, sequence: u64) -> Result<Option<Hash>, BackupError> {
+        if sequence.saturating_add(1) < self.manifest.first() {
+            return Ok(None);
+        }
         if sequence >= self.manifest.sequence {
             return Ok((sequence == self.manifest.sequence).then_some(self.manifest.chain_hash));
         }
@@ -153,12 +157,10 @@ impl<'a> Records<'a> {
         };
         let next = self.manifest.segments.iter().find(|segment| segment.last > sequence);
         if let (None, Some(segment)) = (find(&self.cached), next) {
-            let content = self.repository.get(&segment.object).await?;
+            let content = Content::of(segment, self.repository.get(&segment.object).await?);
             // Each record names the chain hash before it.
-            let hashes = Frames::of(&content).map_while(Result::ok).filter_map(|frame| {
-                let Frame::Record(record) = frame else { return None };
-                Some((record.proposal.sequence.0.checked_sub(1)?, record.proposal.prev))
-            });
+            let proposals = content.proposals();
+            let hashes = proposals.filter_map(|it| Some((it.sequence.0.checked_sub(1)?, it.prev)));
             self.cached = hashes.collect();
         }
         Ok(find(&self.cached))
@@ -178,6 +180,6 @@ impl<'a> Records<'a> {
             let why = format!("their chain hashes differ at sequence {}", theirs.sequence);
             return Err(conflict(id, other, why));
         }
-        Ok(ours == theirs.chain_hash)
+        Ok(ours == theirs.chain_hash && self.manifest.first() <= theirs.first())
     }
 }

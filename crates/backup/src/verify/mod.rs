@@ -2,20 +2,25 @@
 //! up to the checkpoint that a quorum signed. That needs the chain id and no key.
 //!
 //! An incremental verification replays only what no verified backup has, and re-reads a share of
-//! the older objects. Invariant: consecutive verifications read every object once per period.
+//! the older objects. Invariant: consecutive verifications read every object once per period,
+//! or report what the byte limit left out.
 
 pub mod history;
+mod reread;
+
+pub use reread::Reread;
 
 use crate::{
     BackupError,
+    content::{Content, Fault},
     manifest::{Manifest, Object, Segment},
     point::Mark,
     repository::{Listed, Repository},
 };
 use bytes::Bytes;
-use cretoai_archive::{ArchiveError, Frames, Lineage, Replay};
+use cretoai_archive::{ArchiveError, Lineage, Replay, Taken};
 use cretoai_control::keys::MlDsa87;
-use cretoai_types::{Hash, Sequence, decode};
+use cretoai_types::{Hash, Sequence, Snapshot, decode};
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use jiff::{SignedDuration, Timestamp};
 use serde::Serialize;
@@ -23,7 +28,7 @@ use std::sync::Arc;
 use tracing::{info, warn};
 
 /// Objects that are downloaded ahead.
-const AHEAD: usize = 2;
+pub(crate) const AHEAD: usize = 2;
 
 /// The facts that a verified backup proves.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -41,6 +46,9 @@ pub struct Verified {
     pub payloads: u64,
     /// The time of the last sequence.
     pub time: Option<Timestamp>,
+    /// The bytes that were due for re-reading, but exceeded the limit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reread_overdue: Option<u64>,
 }
 
 /// A backup that is being verified, segment after segment.
@@ -69,29 +77,57 @@ impl<'a> Check<'a> {
             );
             return Err(damaged(id, &manifest.lineage, why));
         }
-        Ok(Self { id, manifest, replay, time: None })
+        Ok(Self { id, manifest, replay, time: None }.skip(0))
+    }
+
+    /// Continues at the segment `index`. The certificate at the end confirms the position.
+    pub(crate) fn skip(self, index: usize) -> Self {
+        match self.manifest.before(index) {
+            Some(position) => Self { replay: position.resume(self.replay), ..self },
+            None => self,
+        }
     }
 
     /// Replays the next segment, and gives its checkpoints to `pass`.
     pub(crate) fn take(
         &mut self,
         segment: &Segment,
-        content: &[u8],
+        content: &Content,
         mut pass: impl FnMut(Mark),
     ) -> Result<(), BackupError> {
-        for frame in Frames::of(content) {
-            let frame =
-                frame.map_err(|error| damaged(self.id, &segment.object, error.to_string()))?;
-            let taken = self.replay.take(frame);
-            let taken = taken.map_err(|why| refused(self.id, &segment.object, why))?;
+        let (mut payloads, mut time) = (self.payloads(), self.time);
+        self.visit(segment, content, |taken| {
+            let outcomes =
+                taken.vertex.map(|it| it.outcomes).or(taken.unsigned.map(|it| it.outcomes));
+            payloads += outcomes.map_or(0, |outcomes| outcomes.len() as u64);
             if let Some(finished) = &taken.finished {
                 let time_ms = i64::try_from(finished.record.proposal.time_ms).ok();
-                self.time = time_ms.and_then(|ms| Timestamp::from_millisecond(ms).ok());
+                time = time_ms.and_then(|ms| Timestamp::from_millisecond(ms).ok());
             }
             if let Some(checkpoint) = taken.checkpoint {
-                pass(Mark { checkpoint, payloads: self.replay.payloads(), time: self.time });
+                pass(Mark { checkpoint, payloads, time });
             }
-        }
+        })?;
+        self.time = time;
+        Ok(())
+    }
+
+    /// The payloads since the start of the backup.
+    fn payloads(&self) -> u64 {
+        self.replay.payloads().saturating_sub(self.manifest.start.map_or(0, |it| it.payloads))
+    }
+
+    /// Replays the next segment, and gives each result to `visit`.
+    pub(crate) fn visit(
+        &mut self,
+        segment: &Segment,
+        content: &Content,
+        visit: impl FnMut(Taken),
+    ) -> Result<(), BackupError> {
+        content.replay(&mut self.replay, visit).map_err(|fault| match fault {
+            Fault::Damaged(why) => damaged(self.id, &segment.object, why),
+            Fault::Refused(why) => refused(self.id, &segment.object, why),
+        })?;
         let (sequence, payloads) = (self.replay.sequence().0, self.replay.payloads());
         if (sequence, payloads) != (segment.last, segment.payloads) {
             let why = format!(
@@ -120,8 +156,9 @@ impl<'a> Check<'a> {
             chain_id: manifest.chain_id.to_string(),
             sequence: manifest.sequence,
             chain_hash: manifest.chain_hash.to_string(),
-            payloads: self.replay.payloads(),
+            payloads: self.payloads(),
             time: self.time,
+            reread_overdue: None,
         })
     }
 }
@@ -150,25 +187,38 @@ pub(crate) fn segments<'a>(
     contents.buffered(AHEAD)
 }
 
-/// Gives each segment to `take` once it is verified.
-///
-/// # Errors
-/// [`BackupError`], with the name of the object that is wrong.
-pub async fn read<F>(
+/// Verifies an encoded snapshot against the certificates of its chain.
+pub(crate) fn check_snapshot(
+    lineage: &Lineage,
+    chain_id: Hash,
+    encoded: &[u8],
+) -> Result<(), String> {
+    let snapshot: Snapshot = decode(encoded).map_err(|error| error.to_string())?;
+    let epoch = snapshot.certificate.state.epoch;
+    let eras = lineage.verify(chain_id, &MlDsa87).map_err(|error| error.to_string())?;
+    let era = eras.iter().find(|era| (era.domain.chain_id, era.domain.epoch) == (chain_id, epoch));
+    let era = era.ok_or_else(|| format!("the snapshot is of the unknown epoch {epoch}"))?;
+    let verified = snapshot.verify(chain_id, &era.validators, &MlDsa87);
+    verified.map_err(|error| format!("the snapshot is invalid: {error}"))
+}
+
+/// Verifies the certificates and the snapshot, and replays the segments from `index` on.
+async fn replay(
     repository: &Repository,
     id: &str,
     manifest: &Manifest,
-    mut take: impl FnMut(Segment, Bytes) -> F,
-) -> Result<Verified, BackupError>
-where
-    F: Future<Output = Result<(), BackupError>>,
-{
+    index: usize,
+) -> Result<Verified, BackupError> {
     let lineage = lineage(repository, id, manifest).await?;
-    let mut check = Check::begin(id, manifest, &lineage)?;
-    let mut segments = std::pin::pin!(segments(repository, &manifest.segments));
-    while let Some((segment, content)) = segments.try_next().await? {
-        check.take(&segment, &content, |_| ())?;
-        take(segment, content).await?;
+    let mut check = Check::begin(id, manifest, &lineage)?.skip(index);
+    if let Some(object) = &manifest.snapshot {
+        let checked = check_snapshot(&lineage, manifest.chain_id, &repository.get(object).await?);
+        checked.map_err(|why| damaged(id, object, why))?;
+    }
+    let new = manifest.segments.get(index..).unwrap_or_default();
+    let mut segments = std::pin::pin!(segments(repository, new));
+    while let Some((segment, bytes)) = segments.try_next().await? {
+        check.take(&segment, &Content::of(&segment, bytes), drop)?;
     }
     check.finish()
 }
@@ -217,19 +267,32 @@ pub async fn verify_within(
     expected: Option<Hash>,
     period: SignedDuration,
 ) -> Result<Verified, BackupError> {
+    verify_with(repository, id, expected, Reread { period, limit: None }).await
+}
+
+/// Like [`verify_within`], with a limit on the bytes that are re-read.
+///
+/// # Errors
+/// [`BackupError`], with the name of the object that is wrong.
+pub async fn verify_with(
+    repository: &Repository,
+    id: &str,
+    expected: Option<Hash>,
+    reread: Reread,
+) -> Result<Verified, BackupError> {
     let manifest = repository.manifest(id).await?;
     expect(id, &manifest, expected)?;
-    let backups = repository.backups().await?;
+    let (backups, now) = (repository.backups().await?, Timestamp::now());
     let verified = async {
         history::check(repository, id, &manifest, &backups).await?;
-        match base(repository, id, &manifest, &backups, period).await? {
-            Some(base) => incremental(repository, id, &manifest, &base, period).await,
-            None => read(repository, id, &manifest, |_, _| async { Ok(()) }).await,
+        match base(id, &manifest, &backups).filter(|_| reread.period.as_secs() > 0) {
+            Some(base) => incremental(repository, id, &manifest, base, reread).await,
+            None => Ok((replay(repository, id, &manifest, 0).await?, now)),
         }
     };
     let verified = verified.await;
     match &verified {
-        Ok(_) => repository.mark_verified(id).await?,
+        Ok((_, cursor)) => repository.mark_reread(id, *cursor).await?,
         Err(error) if error.is_lost() => {
             if let Err(error) = repository.unmark_verified(id).await {
                 warn!(%error, "the broken backup is still marked as verified");
@@ -237,66 +300,50 @@ pub async fn verify_within(
         }
         Err(_) => {}
     }
-    verified
+    verified.map(|(verified, _)| verified)
 }
 
 /// The newest verified backup that precedes `manifest` and has the same key.
-async fn base(
-    repository: &Repository,
-    id: &str,
-    manifest: &Manifest,
-    backups: &[Listed],
-    period: SignedDuration,
-) -> Result<Option<Manifest>, BackupError> {
+fn base<'a>(id: &str, manifest: &Manifest, backups: &'a [Listed]) -> Option<&'a str> {
     let base = backups.iter().rfind(|backup| {
         let same_key = backup.manifest.as_ref().is_ok_and(|it| it.key == manifest.lineage.key);
         backup.verified && same_key && backup.id.as_str() < id
     });
-    match base.filter(|_| period.as_secs() > 0) {
-        Some(base) => repository.manifest(&base.id).await.map(Some),
-        None => Ok(None),
-    }
+    base.map(|base| base.id.as_str())
 }
 
-/// Whether the time to re-read an object falls between `since` and `now`. The object's hash selects
-/// that time within each period, which spreads the reads evenly without any stored state.
-fn is_due(object: &Object, since: Timestamp, now: Timestamp, period: SignedDuration) -> bool {
-    let [a, b, c, d, ..] = object.hash.0;
-    let phase = i64::from(u32::from_le_bytes([a, b, c, d]));
-    let round = |time: Timestamp| (time.as_second() - phase).checked_div_euclid(period.as_secs());
-    since > now || round(since) != round(now)
-}
-
+/// Verifies what the backup `base` lacks, and re-reads a share of the rest. Also returns the cursor
+/// for the next verification.
 async fn incremental(
     repository: &Repository,
     id: &str,
     manifest: &Manifest,
-    base: &Manifest,
-    period: SignedDuration,
-) -> Result<Verified, BackupError> {
+    base: &str,
+    reread: Reread,
+) -> Result<(Verified, Timestamp), BackupError> {
+    let cursor = repository.reread_cursor(base).await?;
+    let base = repository.manifest(base).await?;
     let same = |(one, other): &(&Segment, &Segment)| one == other;
-    let shared = manifest.segments.iter().zip(&base.segments).take_while(same).count();
+    let skipped = base.segments.iter().take_while(|it| it.last < manifest.first()).count();
+    let theirs =
+        base.segments.iter().skip(skipped).filter(|_| base.before(skipped) == manifest.start);
+    let shared = manifest.segments.iter().zip(theirs).take_while(same).count();
     // The last segment is always replayed: it ties the records to the certificate.
     let (old, new) =
         manifest.segments.split_at(shared.min(manifest.segments.len().saturating_sub(1)));
-    let (listed, now) = (repository.objects().await?, Timestamp::now());
-    let due = old.iter().filter(|Segment { object, .. }| {
-        let is_listed = listed.get(&object.name()).is_some_and(|it| it.size == object.stored);
-        !is_listed || is_due(object, base.made_at, now, period)
+    let listed = repository.objects().await?;
+    let (present, suspect): (Vec<Segment>, Vec<Segment>) = old.iter().partition(|segment| {
+        listed.get(&segment.object.name()).is_some_and(|it| it.size == segment.object.stored)
     });
-    let due: Vec<Segment> = due.copied().collect();
-    info!(new = new.len(), old = old.len(), reread = due.len(), "verifying incrementally");
+    let since = cursor.map_or(base.made_at, |cursor| cursor.min(base.made_at));
+    let share = reread.share(&present, since, Timestamp::now());
+    info!(new = new.len(), old = old.len(), reread = share.due.len(), "verifying incrementally");
     // Reading checks the content against its hash, and that content was replayed before.
+    let due = [suspect, share.due].concat();
     segments(repository, &due).try_for_each(|_| async { Ok(()) }).await?;
-    let mut check = Check::begin(id, manifest, &lineage(repository, id, manifest).await?)?;
-    if let Some(last) = old.last() {
-        check.replay = check.replay.after(Sequence(last.last), last.chain_hash, last.payloads);
-    }
-    let mut segments = std::pin::pin!(segments(repository, new));
-    while let Some((segment, content)) = segments.try_next().await? {
-        check.take(&segment, &content, |_| ())?;
-    }
-    check.finish()
+    let verified = replay(repository, id, manifest, old.len()).await?;
+    let reread_overdue = Some(share.overdue).filter(|bytes| *bytes > 0);
+    Ok((Verified { reread_overdue, ..verified }, share.cursor))
 }
 
 /// Checks that a backup ends at a chain hash that is known from elsewhere.
@@ -312,28 +359,5 @@ pub(crate) fn expect(
             object: format!("the manifest of backup {id}"),
             why: format!("it ends at chain hash {found}, not {expected}"),
         }),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn nightly_runs_reread_each_object_once_per_period_in_even_shares() {
-        let night = |day: i32| Timestamp::UNIX_EPOCH + SignedDuration::from_hours(24) * (500 + day);
-        let week = SignedDuration::from_hours(7 * 24);
-        let mut reads = [0; 7];
-        for number in 0..700_u32 {
-            let hash = Hash::of_bytes(&number.to_le_bytes());
-            let object = Object { hash, bytes: 1, stored: 1, key: None };
-            let due = |day: &i32| is_due(&object, night(*day), night(day + 1), week);
-            let days: Vec<i32> = (0..7).filter(due).collect();
-            assert_eq!(days.len(), 1, "object {number}");
-            reads[days[0] as usize] += 1;
-            assert!(is_due(&object, night(0), night(7), week), "after a week without a backup");
-            assert!(is_due(&object, night(1), night(0), week), "after the clock went back");
-        }
-        assert!(reads.iter().all(|count| (70..130).contains(count)), "{reads:?}");
     }
 }

@@ -3,18 +3,19 @@
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use cretoai_archive::{ChainProof, Frame, Lineage, OrderedVertex};
+use cretoai_archive::{BlockEncoder, ChainProof, Frame, Increment, Lineage, OrderedVertex};
 use cretoai_backup::{
     BackupError,
+    archiver::LiveSource,
     create::{ArchiveSource, Created, Subject, create},
     repository::Repository,
     verify::verify,
 };
-use cretoai_control::{client::ControlError, keys::SecretKey};
+use cretoai_control::{archive::ArchiveInfo, client::ControlError, keys::SecretKey};
 use cretoai_types::{
     AdminPolicy, CheckedVertex, CheckpointCertificate, CheckpointState, Domain, Epoch, EpochPin,
     EpochStep, Genesis, GenesisMember, Hash, NodeId, Outcome, Payload, Proposal, Record, Sequence,
-    SignedGenesis, Tip, Validators, View, encode, outcome_leaves, outcomes_root,
+    SignedGenesis, Tip, Topic, Validators, View, encode, outcome_leaves, outcomes_root,
 };
 use jiff::{SignedDuration, Timestamp};
 use std::sync::{
@@ -30,11 +31,14 @@ pub struct Chain {
     pub hash: Hash,
     /// The first record that the node has not pruned.
     pub first: u64,
+    /// Whether the chain is at protocol 2, so that its archive is segment blocks.
+    pub is_raised: bool,
+    pub topic: Option<Topic>,
     key: SecretKey,
     validators: Validators,
     tip: Tip,
     proof: ChainProof,
-    records: Vec<Vec<u8>>,
+    records: Vec<(Domain, Vec<Frame>)>,
 }
 
 fn key(seed: u8) -> SecretKey {
@@ -58,7 +62,27 @@ impl Chain {
         let genesis = SignedGenesis::sign(genesis, &[&admin]);
         let proof = ChainProof { genesis, epochs: Vec::new(), checkpoint: None };
         let (tip, records) = (Tip::default(), Vec::new());
-        Self { id, hash: id, first: 1, key, validators, tip, proof, records }
+        Self {
+            id,
+            hash: id,
+            first: 1,
+            is_raised: false,
+            topic: None,
+            key,
+            validators,
+            tip,
+            proof,
+            records,
+        }
+    }
+
+    /// An empty chain at protocol 2.
+    pub fn raised() -> Self {
+        Self { is_raised: true, ..Self::new() }
+    }
+
+    pub fn genesis(&self) -> &Genesis {
+        &self.proof.genesis.genesis
     }
 
     pub fn pin(&self) -> EpochPin {
@@ -71,7 +95,8 @@ impl Chain {
         for _ in 0..records {
             let sequence = Sequence(self.records.len() as u64 + 1);
             let (key, data) = ([content; 16], vec![content; 100]);
-            let payloads = vec![Payload { key, valid_until_ms: sequence.0, topic: None, data }];
+            let topic = self.topic.clone();
+            let payloads = vec![Payload { key, valid_until_ms: sequence.0, topic, data }];
             let (author, tip) = (NodeId(0), self.tip);
             let vertex =
                 CheckedVertex::seal(&domain, &self.key, author, tip, vec![], 1, payloads, vec![]);
@@ -89,11 +114,50 @@ impl Chain {
             let record = Record { proposal, vertices, outcomes: outcomes_root(&leaves) };
             self.hash = record.chain_hash(&domain);
             let vertex = Box::new(OrderedVertex { vertex: vertex.vertex().clone(), outcomes });
-            let frames = [Frame::Record(record), Frame::Vertex(vertex)];
-            self.records.push(frames.iter().flat_map(Frame::to_bytes).collect());
+            self.records.push((domain, vec![Frame::Record(record), Frame::Vertex(vertex)]));
         }
         self.proof.checkpoint = Some(self.checkpoint(None));
+        self.keep(self.checkpoint(None));
         self
+    }
+
+    /// Keeps a certificate with the last record.
+    fn keep(&mut self, certificate: CheckpointCertificate) {
+        let frames = &mut self.records.last_mut().unwrap().1;
+        frames.truncate(2);
+        frames.push(Frame::Checkpoint(Box::new(certificate)));
+    }
+
+    fn check_kept(&self, from: u64) -> Result<(), ControlError> {
+        if from >= self.first {
+            return Ok(());
+        }
+        Err(ControlError::Refused {
+            address: ([127, 0, 0, 1], 9000).into(),
+            status: http::StatusCode::NOT_FOUND,
+            code: "pruned".into(),
+            message: "the record was pruned".into(),
+        })
+    }
+
+    /// Blocks without vertex signatures, from a record up to the next certificate.
+    fn encode_blocks(&self, from: u64) -> Vec<u8> {
+        let (mut encoder, mut blocks) = (BlockEncoder::default(), Vec::new());
+        for (domain, frames) in self.records.iter().skip(from as usize - 1) {
+            for frame in frames {
+                let frame =
+                    frame.clone().into_vertex().map_or(frame.clone(), |(mut vertex, outcomes)| {
+                        vertex.signature = None;
+                        Frame::of_vertex(vertex, outcomes)
+                    });
+                blocks.extend(encoder.push(*domain, frame).unwrap());
+            }
+            if matches!(frames.last(), Some(Frame::Checkpoint(_))) {
+                break;
+            }
+        }
+        blocks.extend(encoder.flush().unwrap());
+        blocks.iter().flat_map(|block| block.as_bytes()).copied().collect()
     }
 
     /// Ends the epoch, and replaces the validator's key.
@@ -103,6 +167,7 @@ impl Chain {
         next.epoch = Epoch(next.epoch.0 + 1);
         next.members[0].key = key(seed).public_key().clone();
         let certificate = self.checkpoint(Some(next.hash()));
+        self.keep(certificate.clone());
         self.proof.epochs.push(EpochStep { certificate, validators: next.clone() });
         (self.key, self.validators) = (key(seed), next);
         self.grow(1, 0)
@@ -145,15 +210,37 @@ impl ArchiveSource for Chain {
     }
 
     async fn records(&self, from: u64) -> Result<Bytes, ControlError> {
-        if from < self.first {
-            return Err(ControlError::Refused {
-                address: ([127, 0, 0, 1], 9000).into(),
-                status: http::StatusCode::NOT_FOUND,
-                code: "pruned".into(),
-                message: "the record was pruned".into(),
-            });
-        }
+        self.check_kept(from)?;
         let records = self.records.iter().skip(from as usize - 1).take(RECORDS_PER_SEGMENT);
-        Ok(records.flatten().copied().collect())
+        Ok(records.flat_map(|(_, frames)| &frames[..2]).flat_map(Frame::to_bytes).collect())
+    }
+
+    async fn info(&self) -> Result<Option<ArchiveInfo>, ControlError> {
+        let (blocks, end) = (self.is_raised, self.records.len() as u64);
+        Ok(Some(ArchiveInfo { blocks, first: self.first, end }))
+    }
+
+    async fn blocks(&self, from: u64) -> Result<Bytes, ControlError> {
+        self.check_kept(from)?;
+        Ok(self.encode_blocks(from).into())
+    }
+}
+
+#[async_trait]
+impl LiveSource for Chain {
+    async fn live_lineage(&self) -> Result<Bytes, ControlError> {
+        self.lineage().await
+    }
+
+    async fn increment(&self, after: u64, epoch: u64) -> Result<Bytes, ControlError> {
+        self.check_kept(after + 1)?;
+        let increment = Increment {
+            chain_id: self.id,
+            first: Sequence(self.first),
+            epochs: self.proof.epochs.iter().skip(epoch as usize).cloned().collect(),
+            checkpoint: self.proof.checkpoint.clone(),
+            blocks: self.encode_blocks(after + 1),
+        };
+        Ok(encode(&increment).into())
     }
 }

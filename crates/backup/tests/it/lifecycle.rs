@@ -99,3 +99,13 @@ async fn incremental_verification_finds_missing_at_once_and_damaged_within_the_p
     let error = verify_within(&repository, &id, None, elapsed).await.unwrap_err();
     assert!(matches!(error, BackupError::Damaged { .. }), "{error}");
 }
+
+#[tokio::test]
+async fn store_that_forbids_overwrites_takes_backups_of_an_idle_chain() {
+    for refusal in [(409, "BlobImmutableDueToPolicy"), (403, "RetentionPolicyNotMet")] {
+        let (mock, chain, repository, _) = backed_up(3).await;
+        mock.state().immutable = Some(refusal);
+        let id = chain.verified_backup(&repository, "prod").await;
+        assert_eq!(verify(&repository, &id, None).await.unwrap().payloads, 3);
+    }
+}

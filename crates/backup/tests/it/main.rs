@@ -2,12 +2,15 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod chain;
+mod continuous;
+mod extracts;
 mod forks;
 mod identity;
 mod lifecycle;
 mod mock;
 mod network;
 mod retention;
+mod segments;
 #[cfg(feature = "external-tools")]
 mod servers;
 
@@ -87,4 +90,10 @@ async fn exercise(repository: &Repository) {
     let error = verify(repository, &latest, None).await.unwrap_err();
     assert!(error.is_lost() && error.to_string().contains(&lost), "{error}");
     chain.verified_backup(repository, "prod").await;
+
+    chain.is_raised = true;
+    chain.grow(2, 0).verified_backup(repository, "prod").await;
+    let nodes = continuous::Cluster::of(chain.grow(2, 0));
+    assert!(nodes.archiver(repository).round().await.unwrap());
+    assert_eq!(continuous::restored(repository).await, (13, 13));
 }

@@ -36,6 +36,8 @@ pub struct State {
     pub hides_missing: bool,
     /// Report a lock on manifests, and refuse to set any.
     pub locks_manifests: bool,
+    /// The status and code with which overwrites are refused.
+    pub immutable: Option<(u16, &'static str)>,
     pub object_reads: usize,
 }
 
@@ -173,6 +175,11 @@ impl State {
             }
             ("PUT", Some(_)) if exclusive => error(412, "PreconditionFailed"),
             ("PUT", _) => {
+                if let Some((status, code)) =
+                    self.immutable.filter(|_| self.objects.contains_key(key))
+                {
+                    return error(status, code);
+                }
                 self.archived.remove(key);
                 self.objects.insert(key.to_owned(), body);
                 respond(200, "")
@@ -201,6 +208,14 @@ impl State {
     fn list(&self, parameters: &BTreeMap<&str, String>) -> Response<Bytes> {
         let parameter = |name| parameters.get(name).map_or("", String::as_str);
         let (prefix, after) = (parameter("prefix"), parameter("continuation-token"));
+        if parameter("delimiter") == "/" {
+            let below = self.objects.keys().filter_map(|key| key.strip_prefix(prefix));
+            let names: BTreeSet<_> = below.filter_map(|key| Some(key.split_once('/')?.0)).collect();
+            let entry =
+                |name| format!("<CommonPrefixes><Prefix>{prefix}{name}/</Prefix></CommonPrefixes>");
+            let entries: String = names.into_iter().map(entry).collect();
+            return respond(200, format!("<ListBucketResult>{entries}</ListBucketResult>"));
+        }
         let matches =
             |(key, _): &(&String, &Bytes)| key.starts_with(prefix) && key.as_str() > after;
         let page: Vec<_> = self.objects.iter().filter(matches).take(PAGE).collect();

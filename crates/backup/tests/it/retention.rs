@@ -3,7 +3,7 @@
 use crate::{bucket, chain::Chain, ids, mock::Mock, run};
 use cretoai_backup::{bucket::Bucket, repository::Repository};
 
-async fn command(mock: &Mock, chain: &Chain, arguments: &[&str]) -> Result<String, String> {
+pub async fn command(mock: &Mock, chain: &Chain, arguments: &[&str]) -> Result<String, String> {
     let (bucket, chain) = (bucket("chains", &mock.url), chain.id.to_string());
     let variables = [
         ("CRETO_BACKUP_BUCKET", "chains"),

@@ -2,7 +2,7 @@
 
 use crate::{bucket, chain::Chain, exercise};
 use base64::{Engine, prelude::BASE64_STANDARD};
-use cretoai_backup::{environment::Environment, repository::Repository};
+use cretoai_backup::{bucket::Bucket, environment::Environment, repository::Repository};
 use http::{Request, response::Parts};
 use hyper_util::{client::legacy::Client, rt::TokioExecutor};
 use jiff::Timestamp;
@@ -66,7 +66,9 @@ async fn seaweedfs_passes_the_backup_cycle() {
     let _server = start(&mut weed);
     let bucket = bucket("chains", &format!("http://127.0.0.1:{}", ports[0]));
     let repository = bucket.repository(Chain::new().id).unwrap();
-    until("SeaweedFS", async || repository.backups().await.is_ok()).await;
+    // Retries would back off for up to 15 seconds while the server starts.
+    let probe = Bucket { retry: Duration::ZERO, ..bucket }.repository(Chain::new().id).unwrap();
+    until("SeaweedFS", async || probe.backups().await.is_ok()).await;
     exercise(&repository).await;
 }
 

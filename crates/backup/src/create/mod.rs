@@ -7,26 +7,28 @@
 //! same records, because a checkpoint has the signatures that came to that node first. So without
 //! the note a backup that breaks off would begin anew at the next node.
 
+mod upload;
+
 use crate::{
     BackupError,
-    manifest::{Manifest, Object, Segment, VERSION},
+    manifest::{Manifest, Object, VERSION, is_merged},
     repository::{Repository, note_of},
-    reuse::{Known, known},
+    reuse::{Writer, known},
+    verify::check_snapshot,
 };
 use async_trait::async_trait;
 use bytes::Bytes;
-use cretoai_archive::{ArchiveError, Frame, Frames, Lineage, Replay};
-use cretoai_control::{archive::ArchiveClient, client::ControlError, keys::MlDsa87};
-use cretoai_types::{EpochPin, Hash, Sequence, decode, encode};
+use cretoai_archive::Lineage;
+use cretoai_control::{
+    archive::{ArchiveClient, ArchiveInfo},
+    client::ControlError,
+};
+use cretoai_types::{EpochPin, Hash, decode, encode};
 use jiff::Timestamp;
 use serde::Serialize;
-use std::{
-    pin::pin,
-    sync::Arc,
-    time::{Duration, Instant},
-};
-use tokio::task::{JoinSet, spawn_blocking};
+use std::{pin::pin, time::Duration};
 use tracing::{info, warn};
+use upload::{Made, Upload};
 
 /// Segments that are uploaded at a time. Two more are in memory: one is replayed while the next one
 /// is read.
@@ -36,8 +38,6 @@ const TRIES: u32 = 5;
 const WAIT: Duration = Duration::from_secs(2);
 /// How often the node is asked for something while only the bucket is at work.
 const AWAKE: Duration = Duration::from_secs(120);
-/// The least time between two notes about the segments of an unfinished backup.
-const NOTES: Duration = Duration::from_secs(60);
 
 /// The open archive of a node.
 #[async_trait]
@@ -46,6 +46,18 @@ pub trait ArchiveSource: Sync {
     async fn lineage(&self) -> Result<Bytes, ControlError>;
     /// The frames of one segment, starting at the record `from`.
     async fn records(&self, from: u64) -> Result<Bytes, ControlError>;
+    /// Its range and format. `None` for a node that knows only protocol 1.
+    async fn info(&self) -> Result<Option<ArchiveInfo>, ControlError> {
+        Ok(None)
+    }
+    /// The blocks of one segment, starting at the record `from`. Used if [`Self::info`] says so.
+    async fn blocks(&self, from: u64) -> Result<Bytes, ControlError> {
+        self.records(from).await
+    }
+    /// The encoded snapshot, if there is one.
+    async fn snapshot(&self) -> Result<Option<Bytes>, ControlError> {
+        Ok(None)
+    }
 }
 
 #[async_trait]
@@ -56,6 +68,18 @@ impl ArchiveSource for ArchiveClient {
 
     async fn records(&self, from: u64) -> Result<Bytes, ControlError> {
         Self::records(self, from).await
+    }
+
+    async fn info(&self) -> Result<Option<ArchiveInfo>, ControlError> {
+        Self::info(self).await
+    }
+
+    async fn blocks(&self, from: u64) -> Result<Bytes, ControlError> {
+        Self::blocks(self, from).await
+    }
+
+    async fn snapshot(&self) -> Result<Option<Bytes>, ControlError> {
+        Self::snapshot(self).await
     }
 }
 
@@ -78,6 +102,8 @@ pub struct Subject {
 pub struct Created {
     /// The backup.
     pub id: String,
+    /// Its first sequence.
+    pub first: u64,
     /// Its last sequence.
     pub sequence: u64,
     /// The chain hash there.
@@ -88,6 +114,8 @@ pub struct Created {
     pub size: u64,
     /// The bytes that were new.
     pub new_data: u64,
+    /// The bytes that a node needs at least to restore it.
+    pub restore_size: u64,
     /// The epoch whose validators signed the end of the backup, as a pin.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub signed_by: Option<String>,
@@ -95,9 +123,6 @@ pub struct Created {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<String>,
 }
-
-/// Uploads, each with the place of its segment, the object and whether that was new.
-type Uploads = JoinSet<(usize, Result<(Object, bool), BackupError>)>;
 
 /// Reads the archive of `node` and makes a backup of it in `repository`.
 ///
@@ -112,10 +137,16 @@ pub async fn create(
     let lineage: Lineage =
         decode(&encoded).map_err(|error| BackupError::Archive(error.to_string()))?;
     repository.trust().check_pin("the node's archive", &lineage)?;
-    let mut known = awake(node, AWAKE, known(repository, &lineage)).await?;
+    let info = tried(|| node.info()).await?;
+    let (blocks, first) = info.map_or((false, 1), |info| (info.blocks, info.first));
+    let writer = Writer { blocks, is_archiver: is_merged(&subject.cluster) };
+    let mut known = awake(node, AWAKE, known(repository, &lineage, writer)).await?;
     let lineage = completed(repository, &known.lineages, lineage).await?;
     let certificates = Bytes::from(encode(&lineage));
-    let (hash, bytes) = (Hash::of_bytes(&certificates), certificates.len() as u64);
+    let snapshot = if blocks { tried(|| node.snapshot()).await? } else { None };
+    if let Some(snapshot) = &snapshot {
+        check_snapshot(&lineage, subject.chain_id, snapshot).map_err(BackupError::Archive)?;
+    }
     let empty = Manifest {
         version: VERSION,
         chain_id: subject.chain_id,
@@ -124,41 +155,40 @@ pub async fn create(
         made_at: subject.opened_at,
         sequence: 0,
         chain_hash: Hash::ZERO,
-        lineage: Object { hash, bytes, stored: 0, key: repository.key_id() },
+        lineage: repository.describe(&certificates),
+        snapshot: None,
+        start: None,
         segments: Vec::new(),
     };
-    let mut made = records(node, repository, &lineage, &empty, &known).await;
-    if is_pruned(&made)
-        && let Some(rest) = known.rest.take()
-    {
-        info!(sequence = rest.last, "the node pruned records of the last segment; reusing it");
-        known.segments.push(rest);
-        made = records(node, repository, &lineage, &empty, &known).await;
-    }
-    let lost = known.lost.take();
-    if let Some(lost) = lost.as_ref().filter(|_| is_pruned(&made)) {
-        return Err(BackupError::Irreplaceable(lost.clone()));
-    }
-    let made = match made {
-        // The newest backup is of a history that this node does not know.
-        Err(BackupError::Archive(why)) if !known.segments.is_empty() => {
-            warn!(why, "the node does not continue the newest backup; making a whole one");
-            (known.segments, known.rest) = (Vec::new(), None);
-            records(node, repository, &lineage, &empty, &known).await?
-        }
-        made => made?,
-    };
-    let Made { mut manifest, new_data } = made;
+    let upload = Upload { node, blocks, first, repository, lineage: &lineage, empty };
+    let Made { mut manifest, mut new_data } = upload.run(&mut known).await?;
     let signed_by = lineage.0.last().and_then(|chain| {
         let epoch = chain.checkpoint.as_ref()?.state.epoch;
         Some(EpochPin { epoch, validators: chain.signing_validators(epoch)? }.to_string())
     });
-    let (lineage, new) = repository.put(certificates, known.doubt).await?;
-    manifest.lineage = lineage;
+    let (object, new) = repository.put(certificates, known.doubt).await?;
+    manifest.lineage = object;
+    new_data += if new { object.stored } else { 0 };
+    if let Some(snapshot) = snapshot {
+        let (object, new) = repository.put(snapshot, known.doubt).await?;
+        manifest.snapshot = Some(object);
+        new_data += if new { object.stored } else { 0 };
+    }
+    manifest.set_version();
     let id = repository.publish(&manifest).await?;
     info!(id, sequence = manifest.sequence, "backup created");
-    let mut warnings = Vec::from_iter(lost.map(|lost| format!("replaced a lost object: {lost}")));
-    if let Err(why) = repository.extend_locks(&id, &manifest).await {
+    let lost = known.lost.map(|lost| match manifest.start {
+        None => format!("replaced a lost object: {lost}"),
+        Some(_) => format!("an object was lost: {lost}"),
+    });
+    let mut warnings = Vec::from_iter(lost);
+    warnings.extend(manifest.start.map(|_| {
+        format!("the backup starts at sequence {}; earlier records are pruned", manifest.first())
+    }));
+    // That takes a request per object, and an archiver may merge every few minutes.
+    let day = |time: Timestamp| time.as_second() / 86_400;
+    let is_locked = writer.is_archiver && known.merged_at.map(day) == Some(day(manifest.made_at));
+    if !is_locked && let Err(why) = repository.extend_locks(&id, &manifest).await {
         warnings.push(format!(
             "Object Lock was not extended on reused objects; allow s3:GetObjectRetention and \
              s3:PutObjectRetention ({why})"
@@ -174,18 +204,12 @@ pub async fn create(
         chain_hash: manifest.chain_hash.to_string(),
         payloads: manifest.payloads(),
         size: manifest.stored(),
-        new_data: new_data + if new { lineage.stored } else { 0 },
+        new_data,
+        first: manifest.first(),
+        restore_size: manifest.restore_size(),
         signed_by,
         warnings,
     })
-}
-
-/// Whether the node has deleted a record that it was asked for.
-fn is_pruned(made: &Result<Made, BackupError>) -> bool {
-    matches!(
-        made,
-        Err(BackupError::Node(ControlError::Refused { code, .. })) if code == "pruned"
-    )
 }
 
 /// Completes the certificates of a validator that joined a restored chain: it has nothing of the
@@ -215,137 +239,6 @@ async fn completed(
     Ok(lineage)
 }
 
-/// A backup that lacks only its certificates.
-struct Made {
-    manifest: Manifest,
-    new_data: u64,
-}
-
-/// The note in the bucket about an unfinished backup.
-struct Note {
-    /// The number of its segments.
-    segments: usize,
-    written: Option<Instant>,
-}
-
-impl Note {
-    /// Notes the segments that are uploaded. Only the first ones that are `certified` count: a
-    /// checkpoint came after them, so that every honest node continues them.
-    async fn write(&mut self, repository: &Repository, manifest: &Manifest, certified: usize) {
-        let certified = manifest.segments.iter().take(certified);
-        let segments = certified.take_while(|segment| segment.object.bytes > 0).count();
-        let is_recent = self.written.is_some_and(|written| written.elapsed() < NOTES);
-        if segments <= self.segments || is_recent {
-            return;
-        }
-        let mut unfinished = manifest.clone();
-        unfinished.segments.truncate(segments);
-        match repository.note(&unfinished).await {
-            Ok(()) => self.segments = segments,
-            Err(error) => warn!(%error, "cannot write the resume marker"),
-        }
-        self.written = Some(Instant::now());
-    }
-}
-
-async fn records(
-    node: &dyn ArchiveSource,
-    repository: &Repository,
-    lineage: &Lineage,
-    empty: &Manifest,
-    known: &Known,
-) -> Result<Made, BackupError> {
-    let doubt = known.doubt;
-    let wrong = |why: String| BackupError::Archive(why);
-    let mut replay = Replay::begin(lineage, empty.chain_id, Arc::new(MlDsa87))
-        .map_err(|error| wrong(error.to_string()))?;
-    let end = replay.end();
-    let mut manifest = Manifest { sequence: end.0.0, chain_hash: end.1, ..empty.clone() };
-    // Another owner of the chain may have a newer backup already, of a node that was further.
-    let reached = known.segments.iter().filter(|segment| segment.last <= end.0.0);
-    manifest.segments.extend(reached);
-    if let Some(last) = manifest.segments.last() {
-        replay = replay.after(Sequence(last.last), last.chain_hash, last.payloads);
-        info!(sequence = last.last, "resuming after the existing segments");
-    }
-    if replay.sequence() == end.0 && replay.chain_hash() != end.1 {
-        return Err(wrong(format!("the newest backup has another record {}", end.0)));
-    }
-    let (mut uploads, mut new_data) = (Uploads::new(), 0);
-    let (mut note, mut certified) = (Note { segments: known.count, written: None }, 0);
-    let mut next = segment_after(node, replay.sequence(), end.0).await?;
-    while let Some(content) = next {
-        let from = replay.sequence().next();
-        let frames = Frames::of(&content).collect::<Result<Vec<_>, _>>();
-        let frames = frames.map_err(|error| wrong(error.to_string()))?;
-        let last = frames.iter().rev().find_map(|frame| match frame {
-            Frame::Record(record) => Some(record.proposal.sequence),
-            Frame::Vertex(_) | Frame::Unsigned(_) | Frame::Checkpoint(_) => None,
-        });
-        let last = last.ok_or_else(|| wrong(format!("record {from} did not come")))?;
-        let replayed = spawn_blocking(move || {
-            let mut has_checkpoint = false;
-            for frame in frames {
-                has_checkpoint |= replay.take(frame)?.checkpoint.is_some();
-            }
-            Ok::<_, ArchiveError>((replay, has_checkpoint))
-        });
-        let (read, replayed) = tokio::join!(segment_after(node, last, end.0), replayed);
-        let replayed = replayed.map_err(|error| wrong(format!("the replay: {error}")))?;
-        let (replayed, has_checkpoint) = replayed.map_err(|error| wrong(error.to_string()))?;
-        replay = replayed;
-        next = read?;
-        info!(sequence = %replay.sequence(), of = %end.0, "read");
-        if uploads.len() >= UPLOADS {
-            new_data += awake(node, AWAKE, landed(&mut uploads, &mut manifest.segments)).await?;
-            awake(node, AWAKE, note.write(repository, &manifest, certified)).await;
-        }
-        let place = manifest.segments.len();
-        if has_checkpoint {
-            certified = place;
-        }
-        manifest.segments.push(Segment {
-            object: Object { hash: Hash::ZERO, bytes: 0, stored: 0, key: None },
-            last: replay.sequence().0,
-            chain_hash: replay.chain_hash(),
-            payloads: replay.payloads(),
-        });
-        let repository = repository.clone();
-        uploads.spawn(async move { (place, repository.put(content, doubt).await) });
-    }
-    while !uploads.is_empty() {
-        new_data += landed(&mut uploads, &mut manifest.segments).await?;
-        note.write(repository, &manifest, certified).await;
-    }
-    replay.finish().map_err(|error| wrong(error.to_string()))?;
-    Ok(Made { manifest, new_data })
-}
-
-/// Reads the segment after the record `last`, if that is not the archive's `end`.
-async fn segment_after(
-    node: &dyn ArchiveSource,
-    last: Sequence,
-    end: Sequence,
-) -> Result<Option<Bytes>, BackupError> {
-    if last >= end {
-        return Ok(None);
-    }
-    let from = last.next();
-    tried(|| node.records(from.0)).await.map(Some)
-}
-
-/// Waits for an upload and notes its object. Returns how many bytes were new.
-async fn landed(uploads: &mut Uploads, segments: &mut [Segment]) -> Result<u64, BackupError> {
-    let Some(upload) = uploads.join_next().await else { return Ok(0) };
-    let (place, put) =
-        upload.map_err(|error| BackupError::Archive(format!("an upload: {error}")))?;
-    let (object, new) = put?;
-    if let Some(segment) = segments.get_mut(place) {
-        segment.object = object;
-    }
-    Ok(if new { object.stored } else { 0 })
-}
-
 /// Does `work`, and asks the node for something after each `pause`, because it closes an archive
 /// that nobody reads.
 async fn awake<T>(node: &dyn ArchiveSource, pause: Duration, work: impl Future<Output = T>) -> T {
@@ -361,9 +254,9 @@ async fn awake<T>(node: &dyn ArchiveSource, pause: Duration, work: impl Future<O
 }
 
 /// Asks a node again while it does not answer. A refusal is final.
-async fn tried<F>(ask: impl Fn() -> F) -> Result<Bytes, BackupError>
+async fn tried<T, F>(ask: impl Fn() -> F) -> Result<T, BackupError>
 where
-    F: Future<Output = Result<Bytes, ControlError>>,
+    F: Future<Output = Result<T, ControlError>>,
 {
     let mut tries = 1;
     loop {
@@ -385,13 +278,14 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
-    use crate::key::BackupKey;
+    use crate::{key::BackupKey, manifest::Segment, reuse::Known};
     use cretoai_control::keys::SecretKey;
     use object_store::{ObjectStoreExt, memory::InMemory, path::Path};
+    use std::sync::Arc;
     use tokio::net::TcpListener;
 
     async fn known(repository: &Repository) -> Result<Known, BackupError> {
-        super::known(repository, &Lineage(Vec::new())).await
+        super::known(repository, &Lineage(Vec::new()), Writer::default()).await
     }
 
     /// A backup of one segment.
@@ -406,7 +300,15 @@ mod tests {
             sequence: last,
             chain_hash: Hash::ZERO,
             lineage: object,
-            segments: vec![Segment { object, last, chain_hash: Hash::ZERO, payloads: 4 }],
+            snapshot: None,
+            start: None,
+            segments: vec![Segment {
+                object,
+                last,
+                chain_hash: Hash::ZERO,
+                payloads: 4,
+                blocks: false,
+            }],
         }
     }
 

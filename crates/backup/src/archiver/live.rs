@@ -1,0 +1,177 @@
+//! The running nodes that an archiver reads from.
+
+use crate::{BackupError, content::Content, create::ArchiveSource};
+use async_trait::async_trait;
+use bytes::Bytes;
+use cretoai_archive::{Blocks, Increment, Lineage};
+use cretoai_control::{
+    archive::{ArchiveClient, ArchiveInfo},
+    client::ControlError,
+    keys::SecretKey,
+};
+use cretoai_types::{decode, encode};
+use http::StatusCode;
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use tokio::{net::lookup_host, time::timeout};
+use tracing::warn;
+
+/// A sequence that no chain reaches. The increment after it has only certificates.
+const NO_RECORDS: u64 = 1 << 62;
+const BUSY_BACKOFF: Duration = Duration::from_millis(200);
+
+/// A running node.
+#[async_trait]
+pub trait LiveSource: Send + Sync {
+    /// The encoded [`Lineage`].
+    async fn live_lineage(&self) -> Result<Bytes, ControlError>;
+    /// The encoded [`Increment`] after a sequence, with the ends of the epochs from `epoch` on.
+    async fn increment(&self, after: u64, epoch: u64) -> Result<Bytes, ControlError>;
+}
+
+#[async_trait]
+impl LiveSource for ArchiveClient {
+    async fn live_lineage(&self) -> Result<Bytes, ControlError> {
+        Self::live_lineage(self).await
+    }
+
+    async fn increment(&self, after: u64, epoch: u64) -> Result<Bytes, ControlError> {
+        Self::increment(self, after, epoch).await
+    }
+}
+
+/// The nodes of a chain, which may change at any time.
+#[async_trait]
+pub trait Nodes: Send + Sync {
+    /// The current ones, by name.
+    async fn resolve(&self) -> BTreeMap<String, Arc<dyn LiveSource>>;
+}
+
+/// Nodes by their control ports. A host name stands for all its addresses.
+pub struct Addresses {
+    /// Each is `HOST:PORT`.
+    pub hosts: Vec<String>,
+    /// The control key, or the key that the nodes admit as their archiver.
+    pub key: SecretKey,
+}
+
+#[async_trait]
+impl Nodes for Addresses {
+    async fn resolve(&self) -> BTreeMap<String, Arc<dyn LiveSource>> {
+        let mut nodes = BTreeMap::<_, Arc<dyn LiveSource>>::new();
+        for host in &self.hosts {
+            let addresses: Vec<_> = match lookup_host(host.as_str()).await {
+                Ok(addresses) => addresses.collect(),
+                Err(error) => {
+                    warn!(host, %error, "cannot resolve");
+                    continue;
+                }
+            };
+            // A node with an address in each family counts once.
+            let has_ipv4 = addresses.iter().any(|address| address.is_ipv4());
+            for address in addresses.into_iter().filter(|it| it.is_ipv4() == has_ipv4) {
+                let client = ArchiveClient::unpinned(self.key.clone(), address);
+                nodes.insert(address.to_string(), Arc::new(client));
+            }
+        }
+        nodes
+    }
+}
+
+fn invalid(name: &str, why: impl std::fmt::Display) -> BackupError {
+    BackupError::Archive(format!("{name}: {why}"))
+}
+
+/// Repeats a request while the node is busy with other readers.
+async fn admitted<F>(request: impl Fn() -> F) -> Result<Bytes, ControlError>
+where
+    F: Future<Output = Result<Bytes, ControlError>>,
+{
+    loop {
+        match request().await {
+            Err(ControlError::Refused { status: StatusCode::SERVICE_UNAVAILABLE, .. }) => {
+                tokio::time::sleep(BUSY_BACKOFF).await;
+            }
+            response => return response,
+        }
+    }
+}
+
+/// The unverified increment of the node `name` after a sequence.
+pub(super) async fn fetch(
+    name: &str,
+    node: &dyn LiveSource,
+    after: u64,
+    epoch: u64,
+    limit: Duration,
+) -> Result<Increment, BackupError> {
+    let response = timeout(limit, admitted(|| node.increment(after, epoch))).await;
+    decode(&response.map_err(|why| invalid(name, why))??).map_err(|why| invalid(name, why))
+}
+
+/// The sequence of a node's newest checkpoint, as it claims.
+pub(super) async fn head(
+    name: &str,
+    node: &dyn LiveSource,
+    epoch: u64,
+    limit: Duration,
+) -> Result<u64, BackupError> {
+    let increment = fetch(name, node, NO_RECORDS, epoch, limit).await?;
+    Ok(increment.checkpoint.map_or(0, |checkpoint| checkpoint.state.sequence.0))
+}
+
+/// An increment whose checkpoint is the end of its blocks. A node's may be further ahead.
+pub(super) fn certified_part(mut increment: Increment) -> Increment {
+    let last = Blocks::new(increment.blocks.as_slice()).map_while(Result::ok).last();
+    if let Some(certificate) = last.and_then(|block| block.certificate().ok()?) {
+        increment.epochs.retain(|end| end.certificate.state.epoch < certificate.state.epoch);
+        increment.checkpoint = Some(certificate);
+    }
+    increment
+}
+
+/// A running node's archive up to a fixed checkpoint.
+pub(super) struct Frozen<'a> {
+    node: &'a dyn LiveSource,
+    lineage: Lineage,
+    pub(super) first: u64,
+}
+
+impl<'a> Frozen<'a> {
+    pub(super) async fn open(
+        name: &str,
+        node: &'a dyn LiveSource,
+        limit: Duration,
+    ) -> Result<Self, BackupError> {
+        let response = timeout(limit, admitted(|| node.live_lineage())).await;
+        let lineage: Lineage = decode(&response.map_err(|why| invalid(name, why))??)
+            .map_err(|why| invalid(name, why))?;
+        let first = fetch(name, node, NO_RECORDS, lineage.next_epoch().0, limit).await?.first.0;
+        Ok(Self { node, lineage, first })
+    }
+
+    fn end(&self) -> u64 {
+        let Some(chain) = self.lineage.0.last() else { return 0 };
+        let end = chain.checkpoint.as_ref().map(|checkpoint| checkpoint.state.sequence);
+        end.unwrap_or_else(|| chain.genesis.genesis.opening()).0
+    }
+}
+
+#[async_trait]
+impl ArchiveSource for Frozen<'_> {
+    async fn lineage(&self) -> Result<Bytes, ControlError> {
+        Ok(encode(&self.lineage).into())
+    }
+
+    async fn info(&self) -> Result<Option<ArchiveInfo>, ControlError> {
+        Ok(Some(ArchiveInfo { blocks: true, first: self.first, end: self.end() }))
+    }
+
+    /// A malformed response becomes an empty one, which the backup refuses.
+    async fn records(&self, from: u64) -> Result<Bytes, ControlError> {
+        let epoch = self.lineage.next_epoch().0;
+        let response = self.node.increment(from.saturating_sub(1), epoch).await?;
+        let blocks = decode::<Increment>(&response).map(|it| it.blocks).unwrap_or_default();
+        let clipped = Content::of_blocks(blocks.into()).clip(from..=self.end());
+        Ok(clipped.map(|content| content.bytes).unwrap_or_default())
+    }
+}

@@ -1,0 +1,357 @@
+//! Continuous archiving: uploads newly certified records as increments, and merges them into a
+//! backup from time to time.
+//!
+//! All state is in the bucket, so an archiver may restart or run twice. Nodes are not trusted: a
+//! record is uploaded only after it was replayed up to a quorum's certificate. Invariant: the lag
+//! resets only when the bucket reaches the checkpoints of a majority of the nodes.
+
+mod live;
+pub mod serve;
+
+use crate::{
+    BackupError,
+    create::{Subject, create},
+    history::LATEST,
+    manifest::MERGED,
+    prune::{Retention, prune},
+    repository::Repository,
+    timeline::Timeline,
+    verify::{Reread, verify_with},
+};
+use cretoai_control::{archiver::ArchiverStatus, client::ControlError};
+use cretoai_types::Hash;
+use futures::future::join_all;
+use jiff::{SignedDuration, Timestamp};
+pub use live::{Addresses, LiveSource, Nodes};
+use live::{Frozen, certified_part, fetch, head};
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::{Duration, Instant},
+};
+use tokio::{
+    sync::Notify,
+    time::{MissedTickBehavior, interval, timeout},
+};
+use tracing::{info, warn};
+
+/// Increments are merged once there are this many, or they have this many bytes.
+const MERGE_COUNT: usize = 180;
+const MERGE_BYTES: u64 = 128 << 20;
+/// Rounds within the permitted lag. One may fail without exceeding it.
+const ROUNDS: u32 = 3;
+/// The bounds of the timeout for a node's response.
+const MIN_TIMEOUT: Duration = Duration::from_secs(5);
+const MAX_TIMEOUT: Duration = Duration::from_secs(30);
+/// The backoff after a failed merge.
+const MERGE_BACKOFF: Duration = Duration::from_secs(10);
+
+#[derive(Default)]
+struct State {
+    sequence: Option<u64>,
+    complete_at: Option<Instant>,
+    error: Option<String>,
+    merge_error: Option<String>,
+    needs_merge: bool,
+    /// The timeline as of the last round.
+    timeline: Option<Timeline>,
+    /// The nodes that failed since they last delivered records. They are tried last.
+    failed: BTreeSet<String>,
+}
+
+/// The archiver of one chain.
+pub struct Archiver {
+    repository: Repository,
+    nodes: Box<dyn Nodes>,
+    chain_id: Hash,
+    cluster: String,
+    max_lag: Duration,
+    state: Mutex<State>,
+    needs_merge: Notify,
+    merged: Notify,
+}
+
+/// A node that responded, and its newest checkpoint as it claims.
+type Head = (String, Arc<dyn LiveSource>, u64);
+
+impl Archiver {
+    /// An archiver that keeps `repository` at most `max_lag` behind `nodes`.
+    #[must_use]
+    pub fn new(
+        repository: Repository,
+        nodes: impl Nodes + 'static,
+        (chain_id, cluster): (Hash, &str),
+        max_lag: Duration,
+    ) -> Self {
+        Self {
+            repository,
+            nodes: Box::new(nodes),
+            chain_id,
+            cluster: format!("{cluster}{MERGED}"),
+            max_lag,
+            state: Mutex::default(),
+            needs_merge: Notify::new(),
+            merged: Notify::new(),
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The current progress.
+    #[must_use]
+    pub fn status(&self) -> ArchiverStatus {
+        let state = self.state();
+        let seconds = |at: Instant| u32::try_from(at.elapsed().as_secs()).unwrap_or(u32::MAX);
+        ArchiverStatus {
+            chain_id: self.chain_id.to_string(),
+            sequence: state.sequence,
+            lag_seconds: state.complete_at.map(seconds),
+            error: state.error.clone().or_else(|| state.merge_error.clone()),
+        }
+    }
+
+    /// Archives until it is dropped. Failures are retried, and show in [`Self::status`].
+    pub async fn run(&self) {
+        let rounds = async {
+            let mut ticks = interval((self.max_lag / ROUNDS).max(Duration::from_millis(1)));
+            ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            loop {
+                tokio::select! {
+                    _ = ticks.tick() => {}
+                    () = self.merged.notified() => {}
+                }
+                // The bucket's own retries take minutes, and the status should not be silent.
+                let mut round = std::pin::pin!(self.round());
+                let result = match timeout(self.max_lag, &mut round).await {
+                    Ok(result) => result,
+                    Err(_) => {
+                        self.state().error = Some("the bucket is slow or unreachable".into());
+                        round.await
+                    }
+                };
+                if let Err(error) = result {
+                    warn!(%error, "archiving failed; retrying");
+                }
+            }
+        };
+        let merges = async {
+            loop {
+                self.needs_merge.notified().await;
+                if !self.state().needs_merge {
+                    continue;
+                }
+                let error = self.merge().await.err().map(|error| format!("merging: {error}"));
+                self.state().merge_error.clone_from(&error);
+                match error {
+                    None => self.merged.notify_one(),
+                    Some(error) => {
+                        warn!(error, "retrying");
+                        tokio::time::sleep(MERGE_BACKOFF.min(self.max_lag)).await;
+                    }
+                }
+            }
+        };
+        tokio::join!(rounds, merges);
+    }
+
+    /// Uploads what the nodes have certified since the last round. Returns whether it could; if
+    /// not, the bucket needs a [`Self::merge`] first.
+    ///
+    /// # Errors
+    /// The bucket failed, or too few nodes responded.
+    pub async fn round(&self) -> Result<bool, BackupError> {
+        let result = self.try_round().await;
+        let mut state = self.state();
+        state.error = result.as_ref().err().map(ToString::to_string);
+        state.needs_merge =
+            matches!(result, Ok(false)) || state.timeline.as_ref().is_some_and(needs_merge);
+        if state.needs_merge {
+            self.needs_merge.notify_one();
+        } else {
+            state.merge_error = None;
+        }
+        result
+    }
+
+    async fn try_round(&self) -> Result<bool, BackupError> {
+        let Some(mut timeline) = self.timeline().await? else { return Ok(false) };
+        let (started, time) = (Instant::now(), Timestamp::now());
+        let result = self.catch_up(&mut timeline, time).await;
+        let mut state = self.state();
+        state.sequence = Some(timeline.manifest.sequence);
+        if matches!(result, Ok(true)) {
+            state.complete_at = Some(started);
+        }
+        state.timeline = Some(timeline);
+        result
+    }
+
+    /// The timeline in the bucket. The cached one counts only while all its parts are there.
+    async fn timeline(&self) -> Result<Option<Timeline>, BackupError> {
+        let (repository, cached) = (&self.repository, self.state().timeline.clone());
+        let key = repository.key_id();
+        if let Some(cached) = cached {
+            let listed = repository.increments(key).await?;
+            if cached.increments.iter().all(|name| listed.contains(name))
+                && repository.reread_cursor(&cached.id).await?.is_some()
+            {
+                return Ok(Some(cached));
+            }
+        }
+        match Timeline::open(repository, LATEST).await {
+            Ok(timeline) if timeline.manifest.lineage.key == key => return Ok(Some(timeline)),
+            // No verified backup is there, or none with this key.
+            Ok(_) | Err(BackupError::Settings(_) | BackupError::Key { .. }) => {}
+            Err(error) if error.is_lost() => warn!(%error, "the newest backup is broken"),
+            Err(error) => return Err(error),
+        }
+        let mut state = self.state();
+        (state.sequence, state.complete_at) = (None, None);
+        Ok(None)
+    }
+
+    fn timeout(&self) -> Duration {
+        (self.max_lag / (2 * ROUNDS)).clamp(MIN_TIMEOUT, MAX_TIMEOUT)
+    }
+
+    /// The nodes that respond, best first; the number of all nodes; and one node's error.
+    async fn heads(&self, epoch: u64) -> (Vec<Head>, usize, Option<BackupError>) {
+        let nodes = self.nodes.resolve().await;
+        let count = nodes.len();
+        let heads = nodes.into_iter().map(|(name, node)| async move {
+            let sequence = head(&name, &*node, epoch, self.timeout()).await?;
+            Ok((name, node, sequence))
+        });
+        let (heads, errors): (Vec<_>, Vec<_>) =
+            join_all(heads).await.into_iter().partition(Result::is_ok);
+        let mut heads: Vec<Head> = heads.into_iter().flatten().collect();
+        let mut state = self.state();
+        state.failed.retain(|name| heads.iter().any(|head| head.0 == *name));
+        heads.sort_by_key(|(name, _, sequence)| (state.failed.contains(name), u64::MAX - sequence));
+        (heads, count, errors.into_iter().find_map(Result::err))
+    }
+
+    async fn catch_up(
+        &self,
+        timeline: &mut Timeline,
+        time: Timestamp,
+    ) -> Result<bool, BackupError> {
+        let (heads, count, mut error) = self.heads(timeline.lineage.next_epoch().0).await;
+        // A majority claims no more than this, so one node cannot prolong the round.
+        let mut claims: Vec<u64> = heads.iter().map(|head| head.2).collect();
+        claims.sort_unstable();
+        let target = claims.get(count / 2).or(claims.last()).copied().unwrap_or_default();
+        let mut is_pruned = false;
+        for (name, node, sequence) in &heads {
+            if *sequence <= timeline.manifest.sequence {
+                continue;
+            }
+            match self.copy(timeline, (name, &**node), target.min(*sequence), time).await {
+                Ok(()) => {
+                    self.state().failed.remove(name);
+                    if timeline.manifest.sequence >= target {
+                        break;
+                    }
+                }
+                Err(
+                    failure @ (BackupError::Node(_)
+                    | BackupError::Archive(_)
+                    | BackupError::Conflict { .. }),
+                ) => {
+                    warn!(node = name, error = %failure, "trying another node");
+                    is_pruned |= matches!(
+                        &failure,
+                        BackupError::Node(ControlError::Refused { code, .. }) if code == "pruned"
+                    );
+                    self.state().failed.insert(name.clone());
+                    error = Some(failure);
+                }
+                Err(failure) => return Err(failure),
+            }
+        }
+        match claims.partition_point(|claim| *claim <= timeline.manifest.sequence) {
+            reached if 2 * reached > count => Ok(true),
+            _ if is_pruned => Ok(false),
+            reached => Err(too_few(reached, count, error)),
+        }
+    }
+
+    /// Copies one node's new records, up to at least `sequence`.
+    async fn copy(
+        &self,
+        timeline: &mut Timeline,
+        (name, node): (&str, &dyn LiveSource),
+        sequence: u64,
+        time: Timestamp,
+    ) -> Result<(), BackupError> {
+        loop {
+            let (after, epoch) = (timeline.manifest.sequence, timeline.lineage.next_epoch().0);
+            let increment = certified_part(fetch(name, node, after, epoch, MAX_TIMEOUT).await?);
+            let Some(extension) = timeline.verify(&self.repository, name, &increment)? else {
+                return Err(BackupError::Archive(format!("{name} sent no record after {after}")));
+            };
+            let last = extension.1.sequence;
+            let time = if last >= sequence { time } else { Timestamp::UNIX_EPOCH };
+            let stored = self.repository.put_increment((after + 1, last), time, &increment).await?;
+            info!(sequence = last, node = name, "archived");
+            timeline.push(stored, time, extension);
+            if last >= sequence {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Makes a backup of full-size segments, verifies it, and removes the increments that it covers
+    /// and the previous merged backup.
+    ///
+    /// # Errors
+    /// The bucket failed, or no node delivered a valid archive.
+    pub async fn merge(&self) -> Result<(), BackupError> {
+        let (opened_at, repository) = (Timestamp::now(), &self.repository);
+        let epoch = self.state().timeline.as_ref().map_or(0, |it| it.lineage.next_epoch().0);
+        let (heads, count, mut error) = self.heads(epoch).await;
+        let mut sources = Vec::new();
+        for (name, node, _) in &heads {
+            match Frozen::open(name, &**node, self.timeout()).await {
+                Ok(source) => sources.push((name, source)),
+                Err(failure) => error = Some(failure),
+            }
+        }
+        // A node that claims to have pruned must not shorten the backup while another has more.
+        sources.sort_by_key(|(_, source)| source.first);
+        for (name, source) in sources {
+            let (chain_id, cluster) = (self.chain_id, self.cluster.clone());
+            let subject = Subject { chain_id, cluster, node: name.clone(), opened_at };
+            let id = match create(&source, repository, subject).await {
+                Err(failure @ (BackupError::Node(_) | BackupError::Archive(_))) => {
+                    error = Some(failure);
+                    continue;
+                }
+                created => created?.id,
+            };
+            // Scheduled backups re-read old objects. A limit of zero leaves their cursor in place.
+            let reread = Reread { period: SignedDuration::from_hours(1), limit: Some(0) };
+            verify_with(repository, &id, None, reread).await?;
+            let retention = Retention { count: Some(1), max_age: None };
+            if let Some(error) = prune(repository, retention, Some(&id), &[]).await.failure {
+                warn!(error, "merged increments were not removed");
+            }
+            let mut state = self.state();
+            (state.timeline, state.needs_merge) = (None, false);
+            return Ok(());
+        }
+        Err(too_few(0, count, error))
+    }
+}
+
+fn needs_merge(timeline: &Timeline) -> bool {
+    let bytes: u64 = timeline.increments.iter().map(|name| name.object.bytes).sum();
+    timeline.increments.len() >= MERGE_COUNT || bytes >= MERGE_BYTES
+}
+
+fn too_few(reached: usize, count: usize, error: Option<BackupError>) -> BackupError {
+    let why = error.map_or_else(|| "no address resolves".to_owned(), |error| error.to_string());
+    BackupError::Settings(format!("only {reached} of {count} nodes could be read: {why}"))
+}

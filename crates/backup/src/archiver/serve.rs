@@ -1,0 +1,47 @@
+//! Serves an archiver's status: JSON for the operator, and Prometheus metrics.
+
+use super::Archiver;
+use bytes::Bytes;
+use cretoai_control::archiver::ARCHIVER_STATUS_PATH;
+use cretoai_serve::{Arriving, Listener, Watch};
+use http::{HeaderValue, Request, Response, StatusCode, header::CONTENT_TYPE};
+use http_body_util::Full;
+use std::sync::Arc;
+
+struct Unwatched;
+
+impl Watch for Unwatched {
+    fn refused(&self, _: &'static str) {}
+}
+
+fn respond(archiver: &Archiver, path: &str) -> Response<Full<Bytes>> {
+    let status = archiver.status();
+    let (code, media_type, body) = match path {
+        ARCHIVER_STATUS_PATH => {
+            (StatusCode::OK, "application/json", serde_json::json!(status).to_string())
+        }
+        "/metrics" => {
+            let lag = status.lag_seconds.map_or_else(|| "+Inf".to_owned(), |lag| lag.to_string());
+            let text = format!(
+                "# TYPE creto_archiver_lag_seconds gauge\ncreto_archiver_lag_seconds {lag}\n\
+                 # TYPE creto_archiver_sequence gauge\ncreto_archiver_sequence {}\n",
+                status.sequence.unwrap_or_default()
+            );
+            (StatusCode::OK, "text/plain; version=0.0.4", text)
+        }
+        _ => (StatusCode::NOT_FOUND, "text/plain", "use /status or /metrics\n".to_owned()),
+    };
+    let mut response = Response::new(Full::from(body));
+    *response.status_mut() = code;
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(media_type));
+    response
+}
+
+/// Serves until it is dropped.
+pub async fn serve(listener: Listener, archiver: Arc<Archiver>) {
+    let (_open, closing) = tokio::sync::watch::channel(false);
+    let service = move |request: Request<Arriving>| {
+        std::future::ready(respond(&archiver, request.uri().path()))
+    };
+    listener.serve(service, Arc::new(Unwatched), closing).await;
+}

@@ -1,0 +1,68 @@
+//! `cretoai-backup archive`.
+
+use crate::{Place, key};
+use anyhow::Result;
+use clap::Args;
+use cretoai_backup::archiver::{Addresses, Archiver, serve::serve};
+use cretoai_serve::{Limits, Listener};
+use jiff::SignedDuration;
+use serde_json::{Value, json};
+use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
+use tokio::signal::unix::{SignalKind, signal};
+
+/// The time for the last round. Kubernetes allows 30 seconds by default.
+const SHUTDOWN: Duration = Duration::from_secs(15);
+
+#[derive(Args)]
+pub struct Arguments {
+    #[command(flatten)]
+    place: Place,
+    /// A node's port 9000. Name all validators; a host name stands for all its addresses.
+    #[arg(long = "node", value_name = "HOST:PORT", required = true, value_delimiter = ',',
+        value_parser = host)]
+    nodes: Vec<String>,
+    /// The file with the control key, or with the key that the nodes admit as their archiver.
+    #[arg(long, value_name = "FILE")]
+    reader: PathBuf,
+    /// The time within which a certified record reaches the bucket.
+    #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = max_lag)]
+    max_lag: Duration,
+    /// The name of the cluster, as for `create`.
+    #[arg(long, default_value = "")]
+    cluster: String,
+    /// Serve /status and /metrics at this address.
+    #[arg(long, value_name = "ADDRESS")]
+    listen: Option<SocketAddr>,
+}
+
+fn host(text: &str) -> Result<String, &'static str> {
+    let parts = text.rsplit_once(':').filter(|(host, _)| !host.is_empty() && !host.contains('/'));
+    let port = parts.and_then(|(_, port)| port.parse::<u16>().ok());
+    port.map(|_| text.to_owned()).ok_or("a node is HOST:PORT, such as 10.0.0.1:9000")
+}
+
+fn max_lag(text: &str) -> Result<Duration, &'static str> {
+    let lag = text.parse::<SignedDuration>().ok().filter(|it| (1..=86_400).contains(&it.as_secs()));
+    lag.map(SignedDuration::unsigned_abs).ok_or("use a duration from 1s to 24h, such as 60s")
+}
+
+pub async fn run(arguments: Arguments) -> Result<Value> {
+    let Arguments { place, nodes, reader, max_lag, cluster, listen } = arguments;
+    let nodes = Addresses { hosts: nodes, key: key(&reader)? };
+    let archiver = Archiver::new(place.open()?, nodes, (place.chain_id, &cluster), max_lag);
+    let archiver = Arc::new(archiver);
+    if let Some(address) = listen {
+        let listener = Listener::bind(address, "--listen", Limits::new(64)).await?;
+        tokio::spawn(serve(listener, Arc::clone(&archiver)));
+    }
+    let mut terminate = signal(SignalKind::terminate())?;
+    tokio::select! {
+        () = archiver.run() => {}
+        _ = terminate.recv() => {}
+        _ = tokio::signal::ctrl_c() => {}
+    }
+    if let Ok(Err(error)) = tokio::time::timeout(SHUTDOWN, archiver.round()).await {
+        tracing::warn!(%error, "the last round failed");
+    }
+    Ok(json!(archiver.status()))
+}

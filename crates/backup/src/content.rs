@@ -1,0 +1,116 @@
+//! The records in one object: segment blocks, or the frames that protocol 1 writes.
+
+use crate::manifest::Segment;
+use bytes::Bytes;
+use cretoai_archive::{ArchiveError, Blocks, Frame, Frames, Replay, SegmentError, Taken};
+use cretoai_types::{Proposal, Sequence};
+use std::ops::RangeInclusive;
+
+/// Whole records, in order.
+#[derive(Clone, Debug)]
+pub(crate) struct Content {
+    pub(crate) bytes: Bytes,
+    /// Whether the bytes are segment blocks.
+    pub(crate) blocks: bool,
+}
+
+/// The reason why content is not accepted.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Fault {
+    /// It cannot be decoded.
+    #[error("{0}")]
+    Damaged(String),
+    /// It does not belong to the chain.
+    #[error(transparent)]
+    Refused(#[from] ArchiveError),
+}
+
+impl From<SegmentError> for Fault {
+    fn from(error: SegmentError) -> Self {
+        match error {
+            SegmentError::Archive(why) => Self::Refused(why),
+            other => Self::Damaged(other.to_string()),
+        }
+    }
+}
+
+impl Content {
+    pub(crate) const fn of(segment: &Segment, bytes: Bytes) -> Self {
+        Self { bytes, blocks: segment.blocks }
+    }
+
+    pub(crate) const fn of_blocks(bytes: Bytes) -> Self {
+        Self { bytes, blocks: true }
+    }
+
+    /// Replays the records, and passes each result to `visit`.
+    pub(crate) fn replay(
+        &self,
+        replay: &mut Replay,
+        mut visit: impl FnMut(Taken),
+    ) -> Result<(), Fault> {
+        if self.blocks {
+            for block in Blocks::new(&*self.bytes) {
+                replay.take_block(&block?)?.into_iter().for_each(&mut visit);
+            }
+            return Ok(());
+        }
+        for frame in Frames::of(&self.bytes) {
+            visit(replay.take(frame.map_err(|error| Fault::Damaged(error.to_string()))?)?);
+        }
+        Ok(())
+    }
+
+    /// The unverified proposals of the records, up to the first damage.
+    pub(crate) fn proposals(&self) -> impl Iterator<Item = Proposal> {
+        let frames: Box<dyn Iterator<Item = Frame>> = if self.blocks {
+            let blocks = Blocks::new(&*self.bytes);
+            Box::new(blocks.map_while(|block| block.ok()?.frames().ok()).flatten())
+        } else {
+            Box::new(Frames::of(&self.bytes).map_while(Result::ok))
+        };
+        frames.filter_map(|frame| match frame {
+            Frame::Record(record) => Some(record.proposal),
+            _ => None,
+        })
+    }
+
+    /// The unverified last sequence and its time in milliseconds, up to the first damage.
+    pub(crate) fn last(&self) -> Option<(Sequence, u64)> {
+        if !self.blocks {
+            return self.proposals().last().map(|last| (last.sequence, last.time_ms));
+        }
+        let block = Blocks::new(&*self.bytes).map_while(Result::ok).last()?;
+        Some((block.info().last, block.info().last_time_ms))
+    }
+
+    /// The records within `range`.
+    pub(crate) fn clip(&self, range: RangeInclusive<u64>) -> Result<Self, Fault> {
+        let (first, last) = (Sequence(*range.start()), Sequence(*range.end()));
+        if !self.blocks {
+            let end = self.offset(|sequence| sequence > last);
+            let start = self.offset(|sequence| sequence >= first).min(end);
+            return Ok(Self { bytes: self.bytes.slice(start..end), blocks: false });
+        }
+        let mut bytes = Vec::new();
+        for block in Blocks::new(&*self.bytes) {
+            let block = block?;
+            if block.info().last >= first && block.info().first <= last {
+                bytes.extend_from_slice(block.clip(first, last)?.as_bytes());
+            }
+        }
+        Ok(Self::of_blocks(bytes.into()))
+    }
+
+    /// The offset of the first record frame whose sequence matches, or else the end.
+    fn offset(&self, matches: impl Fn(Sequence) -> bool) -> usize {
+        let mut at = 0;
+        while let Some(Ok(Some((frame, length)))) = self.bytes.get(at..).map(Frame::read) {
+            if matches!(&frame, Frame::Record(record) if matches(record.proposal.sequence)) {
+                break;
+            }
+            at += length;
+        }
+        at
+    }
+}

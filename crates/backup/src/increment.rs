@@ -1,0 +1,102 @@
+//! The small objects of continuous archiving. Each holds certified records, and the certificates
+//! that prove them to a reader who has the records before.
+//!
+//! A name is only a hint for finding an increment; nothing counts before it is replayed.
+
+use crate::{
+    BackupError,
+    key::KeyId,
+    manifest::{MAX_OBJECT, Object, Summary},
+    repository::{INCREMENTS, Repository},
+};
+use bytes::Bytes;
+use cretoai_archive::Increment;
+use cretoai_types::{decode, encode};
+use jiff::Timestamp;
+use std::fmt;
+
+/// The name of an increment: `FIRST-LAST-BYTES-HASH[.KEY]`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct IncrementName {
+    /// Its first sequence.
+    pub first: u64,
+    /// Its last sequence.
+    pub last: u64,
+    /// Its content.
+    pub object: Object,
+}
+
+impl fmt::Display for IncrementName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { first, last, object } = self;
+        write!(f, "{first:020}-{last:020}-{}-{}", object.bytes, object.name())
+    }
+}
+
+impl IncrementName {
+    fn parse(text: &str, stored: u64, key: Option<KeyId>) -> Option<Self> {
+        let mut parts = text.split(['-', '.']);
+        let mut number = || parts.next()?.parse::<u64>().ok();
+        let (first, last, bytes) = (number()?, number()?, number()?);
+        let object = Object { hash: parts.next()?.parse().ok()?, bytes, stored, key };
+        let name = Self { first, last, object };
+        (bytes <= MAX_OBJECT && name.to_string() == text).then_some(name)
+    }
+}
+
+/// The sequence up to which `increments`, in order, continue a backup without a gap, judging by
+/// their names.
+#[must_use]
+pub fn continued_to(backup: &Summary, increments: &[IncrementName]) -> Option<u64> {
+    let own = increments.iter().filter(|name| name.object.key == backup.key);
+    let end = own.fold(backup.sequence, |end, name| {
+        if name.first <= end.saturating_add(1) { end.max(name.last) } else { end }
+    });
+    Some(end).filter(|end| *end > backup.sequence)
+}
+
+impl Repository {
+    /// The increments that are encrypted with `key`, ordered by their first sequence.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn increments(&self, key: Option<KeyId>) -> Result<Vec<IncrementName>, BackupError> {
+        let listed = self.list(INCREMENTS).await?.into_iter();
+        let mut names: Vec<_> = listed
+            .filter_map(|(name, found)| IncrementName::parse(&name, found.size, key))
+            .collect();
+        names.sort_by_key(|name| (name.first, name.last));
+        Ok(names)
+    }
+
+    /// Writes an increment. Every record that was certified before `complete_at` is in it or
+    /// precedes it.
+    pub(crate) async fn put_increment(
+        &self,
+        (first, last): (u64, u64),
+        complete_at: Timestamp,
+        increment: &Increment,
+    ) -> Result<IncrementName, BackupError> {
+        let content = Bytes::from(encode(&(complete_at.as_millisecond(), increment)));
+        let name = IncrementName { first, last, object: self.describe(&content) };
+        let path = self.increment_path(&name.to_string());
+        Ok(IncrementName { object: self.write_at(path, name.object, content).await?, ..name })
+    }
+
+    /// Reads an increment and its time. Its records are not verified yet.
+    pub(crate) async fn increment(
+        &self,
+        name: &IncrementName,
+    ) -> Result<(Timestamp, Increment), BackupError> {
+        let path = self.increment_path(&name.to_string());
+        let damaged = |why: String| BackupError::Damaged { object: self.shown(&path), why };
+        let content = self.get_at(path.clone(), &name.object).await?;
+        let (time, increment) = decode(&content).map_err(|error| damaged(error.to_string()))?;
+        let time = Timestamp::from_millisecond(time).map_err(|error| damaged(error.to_string()))?;
+        Ok((time, increment))
+    }
+
+    pub(crate) async fn remove_increment(&self, name: &IncrementName) -> Result<(), BackupError> {
+        self.remove(&self.increment_path(&name.to_string())).await
+    }
+}

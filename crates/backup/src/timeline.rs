@@ -1,0 +1,248 @@
+//! A backup, and the increments that continue it.
+//!
+//! Invariant: an increment joins the timeline only after it was replayed from the timeline's end to
+//! a certificate. Increments may overlap, because several archivers may run at once.
+
+use crate::{
+    BackupError,
+    content::{Content, Fault},
+    history::{self, LATEST, resolve},
+    increment::IncrementName,
+    manifest::{Manifest, Position, Segment},
+    repository::Repository,
+    verify::{AHEAD, lineage},
+};
+use cretoai_archive::{Increment, Lineage, Replay};
+use cretoai_control::keys::MlDsa87;
+use futures::{Stream, StreamExt, stream};
+use jiff::{SignedDuration, Timestamp};
+use std::sync::Arc;
+use tracing::warn;
+
+/// The newest records, as a node's retention keeps them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Retained {
+    /// The age of the oldest record, counted from the newest one.
+    pub max_age: Option<SignedDuration>,
+    /// The bytes on a node.
+    pub max_size: Option<u64>,
+}
+
+/// Everything that a restore or an extract reads.
+#[derive(Clone, Debug)]
+pub struct Timeline {
+    /// The backup.
+    pub id: String,
+    /// Its manifest, with one more segment for each increment.
+    pub manifest: Manifest,
+    pub(crate) lineage: Lineage,
+    /// The increments, in order.
+    pub(crate) increments: Vec<IncrementName>,
+    /// An increment with later records that is damaged, or follows a missing one.
+    pub unreachable: Option<IncrementName>,
+}
+
+impl Timeline {
+    /// Opens the backup `id`. [`LATEST`] is the verified backup with the most records, continued by
+    /// increments unless a chain hash is confirmed.
+    ///
+    /// # Errors
+    /// [`BackupError`], also if the bucket holds conflicting histories.
+    pub async fn open(repository: &Repository, id: &str) -> Result<Self, BackupError> {
+        let is_latest = id == LATEST && repository.trust().confirmed.is_none();
+        let id = resolve(repository, id).await?;
+        let manifest = repository.manifest(&id).await?;
+        let backups = match repository.backups().await {
+            // Credentials for a restore may allow reading alone.
+            Err(BackupError::Bucket { why, .. }) if why.contains("403 Forbidden") => {
+                warn!(why, "cannot list the bucket, so conflicting backups go unnoticed");
+                Vec::new()
+            }
+            backups => backups?,
+        };
+        history::check(repository, &id, &manifest, &backups).await?;
+        let lineage = lineage(repository, &id, &manifest).await?;
+        let mut timeline =
+            Self { id, manifest, lineage, increments: Vec::new(), unreachable: None };
+        if is_latest {
+            timeline.roll_forward(repository).await?;
+        }
+        Ok(timeline)
+    }
+
+    async fn roll_forward(&mut self, repository: &Repository) -> Result<(), BackupError> {
+        let mut names = repository.increments(self.manifest.lineage.key).await?;
+        names.retain(|name| name.last > self.manifest.sequence);
+        for name in &names {
+            let (time, increment) = match repository.increment(name).await {
+                Err(error) if error.is_lost() => {
+                    warn!(%error, "skipping an increment");
+                    continue;
+                }
+                read => read?,
+            };
+            match self.verify(repository, &name.to_string(), &increment) {
+                Ok(Some(extension)) => self.push(*name, time, extension),
+                Ok(None) => {}
+                Err(BackupError::Archive(why)) => warn!(%name, why, "skipping an increment"),
+                Err(error) => return Err(error),
+            }
+        }
+        self.unreachable = names.into_iter().find(|name| name.last > self.manifest.sequence);
+        Ok(())
+    }
+
+    /// Replays the new records of an increment from `source`, if it has any.
+    ///
+    /// # Errors
+    /// [`BackupError::Archive`] if it is invalid, and [`BackupError::Conflict`] if it is a fork.
+    pub(crate) fn verify(
+        &self,
+        repository: &Repository,
+        source: &str,
+        increment: &Increment,
+    ) -> Result<Option<(Lineage, Position)>, BackupError> {
+        let invalid = |why: Fault| BackupError::Archive(why.to_string());
+        let Some(checkpoint) = increment.checkpoint.clone() else { return Ok(None) };
+        let mut lineage = self.lineage.clone().up_to(checkpoint);
+        if let Some((chain, first)) = lineage.0.last_mut().zip(increment.epochs.first()) {
+            chain.epochs.retain(|end| end.certificate.state.epoch < first.certificate.state.epoch);
+            chain.epochs.extend_from_slice(&increment.epochs);
+        }
+        let replay = Replay::begin(&lineage, self.manifest.chain_id, Arc::new(MlDsa87));
+        let mut replay = replay.map_err(|why| invalid(why.into()))?;
+        let pinned = repository.trust().check_pin(source, &lineage);
+        pinned.map_err(|error| BackupError::Archive(error.to_string()))?;
+        let chains = self.lineage.0.last().zip(lineage.0.last());
+        if let Some(epoch) = chains.and_then(|(ours, theirs)| ours.conflict(theirs)) {
+            let why = format!("their certificates disagree in epoch {epoch}");
+            return Err(BackupError::Conflict { one: self.id.clone(), other: source.into(), why });
+        }
+        let (sequence, chain_hash) = replay.end();
+        if sequence.0 <= self.manifest.sequence {
+            return Ok(None);
+        }
+        if let Some(end) = self.manifest.before(self.manifest.segments.len()) {
+            replay = end.resume(replay);
+        }
+        let content = Content::of_blocks(increment.blocks.clone().into());
+        let content = content.clip(self.manifest.sequence + 1..=sequence.0).map_err(invalid)?;
+        content.replay(&mut replay, drop).map_err(invalid)?;
+        replay.finish().map_err(|why| invalid(why.into()))?;
+        let end = Position { sequence: sequence.0, chain_hash, payloads: replay.payloads() };
+        Ok(Some((lineage, end)))
+    }
+
+    /// Appends an increment with the result of [`Self::verify`].
+    pub(crate) fn push(
+        &mut self,
+        name: IncrementName,
+        time: Timestamp,
+        (lineage, end): (Lineage, Position),
+    ) {
+        let (Position { sequence: last, chain_hash, payloads }, object) = (end, name.object);
+        self.manifest.segments.push(Segment { object, last, chain_hash, payloads, blocks: true });
+        (self.manifest.sequence, self.manifest.chain_hash) = (last, chain_hash);
+        self.manifest.made_at = self.manifest.made_at.max(time);
+        self.lineage = lineage;
+        self.increments.push(name);
+    }
+
+    /// Fails if the bucket lists records that the timeline does not reach.
+    ///
+    /// # Errors
+    /// [`BackupError::Gap`].
+    pub fn check_complete(&self) -> Result<(), BackupError> {
+        let sequence = self.manifest.sequence;
+        self.unreachable
+            .map_or(Ok(()), |it| Err(BackupError::Gap { sequence, next: it.to_string() }))
+    }
+
+    /// Drops the oldest segments that `retained` does not keep, counting back from the segment that
+    /// holds the sequence `end`. That one always stays.
+    ///
+    /// # Errors
+    /// The bucket's errors.
+    pub async fn retain(
+        &mut self,
+        repository: &Repository,
+        retained: Retained,
+        end: u64,
+    ) -> Result<(), BackupError> {
+        let segments = &self.manifest.segments;
+        let Some(last) = segments.iter().position(|segment| segment.last >= end) else {
+            return Ok(());
+        };
+        let mut count = 0;
+        if let Some(age) = retained.max_age {
+            let age = u64::try_from(age.as_millis()).unwrap_or_default();
+            // The segment before `last` ends before `end`, so this errs towards keeping more.
+            let reference =
+                if end == self.manifest.sequence { last } else { last.saturating_sub(1) };
+            let oldest = self.time_ms(repository, reference).await?.saturating_sub(age);
+            count = self.count_before(repository, oldest).await?;
+        }
+        if let Some(size) = retained.max_size {
+            let later = self.manifest.restore_size_from(last + 1);
+            let indexes: Vec<usize> = (0..last).collect();
+            let exceeds = |index: &usize| self.manifest.restore_size_from(*index) - later > size;
+            count = count.max(indexes.partition_point(exceeds));
+        }
+        self.manifest.skip(count.min(last));
+        Ok(())
+    }
+
+    /// The number of segments that end before a time. It reads a logarithmic number of them.
+    pub(crate) async fn count_before(
+        &self,
+        repository: &Repository,
+        time_ms: u64,
+    ) -> Result<usize, BackupError> {
+        let (mut low, mut high) = (0, self.manifest.segments.len());
+        while low < high {
+            let middle = low.midpoint(high);
+            if self.time_ms(repository, middle).await? < time_ms {
+                low = middle + 1;
+            } else {
+                high = middle;
+            }
+        }
+        Ok(low)
+    }
+
+    /// The time of a segment's last record.
+    async fn time_ms(&self, repository: &Repository, index: usize) -> Result<u64, BackupError> {
+        let Some(segment) = self.manifest.segments.get(index) else { return Ok(0) };
+        let content = self.content(repository, index, segment).await?;
+        Ok(content.last().map_or(0, |(_, time_ms)| time_ms))
+    }
+
+    async fn content(
+        &self,
+        repository: &Repository,
+        index: usize,
+        segment: &Segment,
+    ) -> Result<Content, BackupError> {
+        let Some(name) = self.increments.iter().find(|name| name.object == segment.object) else {
+            return Ok(Content::of(segment, repository.get(&segment.object).await?));
+        };
+        let first = self.manifest.before(index).map_or(0, |position| position.sequence) + 1;
+        let content = Content::of_blocks(repository.increment(name).await?.1.blocks.into());
+        let damaged =
+            |why: Fault| BackupError::Damaged { object: name.to_string(), why: why.to_string() };
+        content.clip(first..=segment.last).map_err(damaged)
+    }
+
+    /// The segments from `index` on, not verified yet.
+    pub(crate) fn contents<'a>(
+        &'a self,
+        repository: &'a Repository,
+        index: usize,
+    ) -> impl Stream<Item = Result<(Segment, Content), BackupError>> + 'a {
+        let segments = self.manifest.segments.iter().copied().enumerate().skip(index);
+        let contents = stream::iter(segments).map(move |(index, segment)| async move {
+            Ok((segment, self.content(repository, index, &segment).await?))
+        });
+        contents.buffered(AHEAD)
+    }
+}

@@ -1,0 +1,65 @@
+//! Extracts from a bucket alone.
+
+use crate::{bucket, chain::Chain, continuous::Cluster, mock::Mock, retention::command};
+use cretoai_verify::Options;
+use std::{fs::File, io::BufReader, path::Path};
+
+/// The number of payloads in an extract that verifies against the chain's genesis.
+fn verified_payloads(path: &Path, chain: &Chain) -> usize {
+    let (input, mut count) = (BufReader::new(File::open(path).unwrap()), 0);
+    let visit = |_: _| {
+        count += 1;
+        Ok(())
+    };
+    Options::default().verify_extract(path, input, chain.genesis(), visit).unwrap();
+    count
+}
+
+#[tokio::test]
+async fn extract_spans_formats_epochs_and_increments_and_verifies() {
+    let (mock, mut chain) = (Mock::start("access-key").await, Chain::new());
+    let repository = bucket("chains", &mock.url).repository(chain.id).unwrap();
+    chain.topic = Some("audit".parse().unwrap());
+    chain.grow(6, 0).verified_backup(&repository, "prod").await;
+    (chain.is_raised, chain.topic) = (true, Some("other".parse().unwrap()));
+    chain.rotate(2).topic = Some("audit".parse().unwrap());
+    chain.grow(2, 0).verified_backup(&repository, "prod").await;
+    Cluster::of(chain.grow(2, 0)).archiver(&repository).round().await.unwrap();
+
+    let directory = tempfile::tempdir().unwrap();
+    // Record n has the time 1000 + n milliseconds; records 7 and 8 are of the other topic.
+    let time = |flag: &str, record: u8| format!("--{flag}=1970-01-01T00:00:01.{record:03}Z");
+    for (number, (period, payloads)) in [
+        (vec![], 10),
+        (vec![time("since", 4)], 7),
+        (vec![time("since", 5), time("until", 10)], 3),
+        (vec![time("until", 3)], 2),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        let path = directory.path().join(number.to_string());
+        let mut arguments = vec!["extract", "--topic=audit", "--file", path.to_str().unwrap()];
+        arguments.extend(period.iter().map(String::as_str));
+        command(&mock, &chain, &arguments).await.unwrap();
+        assert_eq!(verified_payloads(&path, &chain), payloads, "{period:?}");
+        assert!(command(&mock, &chain, &arguments).await.unwrap_err().contains("exists"));
+    }
+}
+
+#[tokio::test]
+async fn period_before_the_start_of_the_backup_is_refused() {
+    let (mock, mut chain) = (Mock::start("access-key").await, Chain::raised());
+    let repository = bucket("chains", &mock.url).repository(chain.id).unwrap();
+    chain.topic = Some("audit".parse().unwrap());
+    chain.grow(6, 0).first = 3;
+    chain.verified_backup(&repository, "prod").await;
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("audit.extract");
+    let arguments = ["extract", "--topic=audit", "--file", path.to_str().unwrap()];
+    let error = command(&mock, &chain, &arguments).await.unwrap_err();
+    assert!(error.contains("starts at sequence 3") && !path.exists(), "{error}");
+    let since = ["--since=1970-01-01T00:00:01.004Z"];
+    command(&mock, &chain, &[&arguments[..], &since].concat()).await.unwrap();
+    assert_eq!(verified_payloads(&path, &chain), 3);
+}
