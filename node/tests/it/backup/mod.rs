@@ -57,7 +57,9 @@ impl S3 {
             .stderr(Stdio::null());
         let process = command.spawn().unwrap();
         let server = Self { process, address, _folder: folder };
-        let repository = server.repository(Hash::ZERO);
+        // Retries would back off for up to 15 seconds while the server starts.
+        let probe = Bucket { retry: std::time::Duration::ZERO, ..server.bucket() };
+        let repository = probe.repository(Hash::ZERO).unwrap();
         until("the S3 server", async || repository.backups().await.ok()).await;
         server
     }
