@@ -22,8 +22,7 @@ pub struct Backup {
     #[schemars(length(min = 1, max = 100))]
     #[x_kube(validation = crate::rules::schedule("spec.backup.schedule"))]
     pub schedule: Option<String>,
-    /// Time zone of the schedule, such as "Europe/Berlin". The default is that of the Kubernetes
-    /// cluster.
+    /// Time zone of the schedule, such as "Europe/Berlin". The default is UTC.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 64))]
     pub time_zone: Option<String>,
@@ -42,7 +41,16 @@ pub struct Backup {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 365))]
     pub reread_within_days: Option<i32>,
-    /// CPU and memory of each pod that schedules, uploads, verifies or restores a backup. The
+    /// The most MiB of older objects that one verification re-reads. If that is too little for
+    /// `rereadWithinDays`, BackupHealthy is False. The default is 65536.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 1_073_741_824))]
+    pub reread_limit_mb: Option<i32>,
+    /// Archives certified records to the destination between backups. `{}` enables it with the
+    /// defaults. Needs a node image of 0.2.0 or later.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub continuous: Option<Continuous>,
+    /// CPU and memory of each pod that schedules, archives, uploads, verifies or restores. The
     /// default is small requests with the limits of a node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<BackupResources>,
@@ -50,6 +58,37 @@ pub struct Backup {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32))]
     pub env: Vec<BackupVariable>,
+}
+
+/// Continuous archiving.
+#[derive(KubeSchema, Clone, Debug, Deserialize, Serialize, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct Continuous {
+    /// Seconds within which a certified record reaches the bucket.
+    #[serde(default = "default_max_lag")]
+    #[schemars(range(min = 10, max = 3600))]
+    pub max_lag_seconds: i32,
+}
+
+const fn default_max_lag() -> i32 {
+    60
+}
+
+/// Progress of continuous archiving.
+#[derive(KubeSchema, Clone, Debug, Default, Deserialize, Serialize, PartialEq)]
+#[serde(rename_all = "camelCase")]
+pub struct ArchiveStatus {
+    /// Location that the other fields describe, such as "s3://chains/prod".
+    pub place: String,
+    /// Last archived sequence.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub sequence: Option<i64>,
+    /// Every record that was certified before this time is archived.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archived_until: Option<Time>,
+    /// Age of `archivedUntil` when the operator last checked.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lag_seconds: Option<i64>,
 }
 
 /// CPU and memory of a backup pod.
@@ -172,7 +211,8 @@ pub struct Recovery {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub backup: Option<String>,
-    /// ID of a backup in the bucket, or "latest" for the verified one with the most records.
+    /// ID of a backup in the bucket, or "latest" for the verified one with the most records,
+    /// followed by the continuously archived records.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 63))]
     pub id: Option<String>,
@@ -200,6 +240,11 @@ pub struct Recovery {
     /// that is not after it, as `status.restored` says. The default is all of the backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub time: Option<Time>,
+    /// Time at which this restore was requested. The restore is refused if the bucket holds a
+    /// later backup of this cluster under another chain id, because the manifest is then stale.
+    /// The default is the time of the restored backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub requested_at: Option<Time>,
 }
 
 /// One backup of a CretoCluster.
@@ -294,6 +339,12 @@ pub struct CretoBackupStatus {
     /// Bytes of it that the bucket lacked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub new_bytes: Option<i64>,
+    /// Minimum bytes that a volume needs to restore the whole backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore_bytes: Option<i64>,
+    /// Bytes that were due for re-reading, but exceeded `spec.backup.rereadLimitMb`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub reread_overdue_bytes: Option<i64>,
     /// Time at which the first attempt started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub started_at: Option<Time>,

@@ -90,24 +90,9 @@ pub struct Azure {
     #[schemars(length(min = 3, max = 63))]
     #[x_kube(validation = name_rule())]
     pub container: String,
-    /// Prefix of all blob names, so that several installations can share a container.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(min = 1, max = 200))]
-    pub prefix: Option<String>,
-    /// URL of the account's blob service. The default is "https://ACCOUNT.blob.core.windows.net".
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(max = 300))]
-    #[x_kube(validation = endpoint_rule())]
-    pub endpoint: Option<String>,
-    /// Secret in this namespace with AZURE_STORAGE_KEY, or AZURE_STORAGE_SAS_TOKEN, or
-    /// AZURE_TENANT_ID, AZURE_CLIENT_ID and AZURE_CLIENT_SECRET. Omit it for workload identity.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(min = 1, max = 253))]
-    pub credentials_secret: Option<String>,
-    /// ConfigMap in this namespace whose key "ca.crt" holds the server's CA.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(min = 1, max = 253))]
-    pub ca_config_map: Option<String>,
+    /// Prefix, server and credentials.
+    #[serde(flatten)]
+    pub access: Access,
 }
 
 /// A bucket of Google Cloud Storage.
@@ -118,17 +103,29 @@ pub struct Gcs {
     #[schemars(length(min = 3, max = 222))]
     #[x_kube(validation = name_rule())]
     pub bucket: String,
-    /// Prefix of all object names, so that several installations can share a bucket.
+    /// Prefix, server and credentials.
+    #[serde(flatten)]
+    pub access: Access,
+}
+
+// The fields that Azure and Google share. A doc comment would become the description of both.
+#[allow(missing_docs)]
+#[derive(KubeSchema, Clone, Debug, Default, Deserialize, Serialize, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct Access {
+    /// Prefix of all object names, so that several installations can share a bucket or container.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 200))]
     pub prefix: Option<String>,
-    /// URL of the XML API. The default is "https://storage.googleapis.com".
+    /// URL of the server. The default is "https://ACCOUNT.blob.core.windows.net" for Azure, and
+    /// "https://storage.googleapis.com" for Google.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 300))]
     #[x_kube(validation = endpoint_rule())]
     pub endpoint: Option<String>,
-    /// Secret in this namespace whose key GOOGLE_SERVICE_ACCOUNT_KEY holds a JSON key. For Workload
-    /// Identity, omit it and set `serviceAccountName` and `instanceMetadata`.
+    /// Secret in this namespace. Azure: AZURE_STORAGE_KEY, or AZURE_STORAGE_SAS_TOKEN, or
+    /// AZURE_TENANT_ID, AZURE_CLIENT_ID and AZURE_CLIENT_SECRET. Google: a JSON key in
+    /// GOOGLE_SERVICE_ACCOUNT_KEY. Omit it for workload identity.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub credentials_secret: Option<String>,
@@ -136,6 +133,12 @@ pub struct Gcs {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub ca_config_map: Option<String>,
+}
+
+impl Access {
+    const fn settings(&self) -> [&Option<String>; 4] {
+        [&self.prefix, &self.endpoint, &self.credentials_secret, &self.ca_config_map]
+    }
 }
 
 fn default_region() -> String {
@@ -198,18 +201,32 @@ impl Destination {
             (Some(S3 { bucket, prefix, endpoint, credentials_secret, ca_config_map, .. }), ..) => {
                 (bucket.clone(), [prefix, endpoint, credentials_secret, ca_config_map])
             }
-            (_, Some(it), _) => (
-                format!("az://{}", it.container),
-                [&it.prefix, &it.endpoint, &it.credentials_secret, &it.ca_config_map],
-            ),
-            (.., Some(it)) => (
-                format!("gs://{}", it.bucket),
-                [&it.prefix, &it.endpoint, &it.credentials_secret, &it.ca_config_map],
-            ),
+            (_, Some(it), _) => (format!("az://{}", it.container), it.access.settings()),
+            (.., Some(it)) => (format!("gs://{}", it.bucket), it.access.settings()),
             (None, None, None) => return Store::default(),
         };
         let [prefix, endpoint, credentials_secret, ca_config_map] = settings.map(Option::as_deref);
         Store { bucket, prefix, endpoint, credentials_secret, ca_config_map }
+    }
+
+    /// The keys of the credentials Secret, and whether each is optional.
+    #[must_use]
+    pub const fn credential_keys(&self) -> &'static [(&'static str, bool)] {
+        match (&self.s3, &self.azure) {
+            (Some(_), _) => &[
+                ("AWS_ACCESS_KEY_ID", false),
+                ("AWS_SECRET_ACCESS_KEY", false),
+                ("AWS_SESSION_TOKEN", true),
+            ],
+            (None, Some(_)) => &[
+                ("AZURE_STORAGE_KEY", true),
+                ("AZURE_STORAGE_SAS_TOKEN", true),
+                ("AZURE_TENANT_ID", true),
+                ("AZURE_CLIENT_ID", true),
+                ("AZURE_CLIENT_SECRET", true),
+            ],
+            (None, None) => &[("GOOGLE_SERVICE_ACCOUNT_KEY", false)],
+        }
     }
 
     /// The location as a URL, such as `s3://chains/prod`. It identifies the destination, whatever

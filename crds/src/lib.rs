@@ -23,11 +23,11 @@ mod status;
 
 pub use admin::{Admin, AdminSigner};
 pub use backup::{
-    Backup, BackupFailure, BackupResources, BackupSummary, BackupVariable, Bootstrap, CretoBackup,
-    CretoBackupSpec, CretoBackupStatus, HOLD_ANNOTATION, LastBackup, Recovery, Restored, Retention,
-    SecretKeyRef, VariableSource,
+    ArchiveStatus, Backup, BackupFailure, BackupResources, BackupSummary, BackupVariable,
+    Bootstrap, Continuous, CretoBackup, CretoBackupSpec, CretoBackupStatus, HOLD_ANNOTATION,
+    LastBackup, Recovery, Restored, Retention, SecretKeyRef, VariableSource,
 };
-pub use destination::{Azure, Destination, Gcs, S3, Store};
+pub use destination::{Access, Azure, Destination, Gcs, S3, Store};
 pub use gateway::intake::{Intake, IntakeTopic};
 pub use gateway::{
     Cors, EnvKey, EnvSource, Gateway, GatewayEnv, GatewayService, GatewayTls, GatewayTokens,

@@ -83,6 +83,9 @@ pub struct CretoClusterStatus {
     /// Newest backup that was verified.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_backup: Option<LastBackup>,
+    /// Progress of continuous archiving, if it is enabled.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub archive: Option<crate::ArchiveStatus>,
     /// State up to which the chain was restored from a backup, if it was.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored: Option<Restored>,
@@ -103,7 +106,7 @@ pub struct CretoClusterStatus {
     pub summary: Option<Summary>,
     /// Conditions: Ready, QuorumAvailable, Progressing, Degraded, KeysValid, ByzantineSuspected,
     /// FailureDomains, BackupHealthy, Monitored, Routed, PreflightPassed, Paused, Hibernated,
-    /// ConfigWarning, and for kstatus Reconciling and Stalled.
+    /// ConfigWarning, ContinuousArchiving, and for kstatus Reconciling and Stalled.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 24))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]

@@ -87,6 +87,7 @@ impl Server {
             "/apis/cretoai.io/v1alpha1/cretoclusters" => {
                 list(self.parts["clusters"].as_array().unwrap().clone())
             }
+            "/api/v1/namespaces/team" => json!({ "metadata": { "name": "team" } }),
             PODS => list(self.pods()),
             "/api/v1/namespaces/team/configmaps/prod-ceremony" => {
                 json!({ "metadata": { "name": "prod-ceremony" }, "data": self.parts["files"] })
@@ -228,7 +229,7 @@ async fn answer(
         return refusal(StatusCode::TOO_MANY_REQUESTS, "it would violate the disruption budget");
     }
     match method {
-        Method::PATCH if path.contains("/configmaps/") => {
+        Method::PATCH if path.contains("/configmaps/") || path.contains("/secrets/") => {
             Json(json!({ "metadata": {} })).into_response()
         }
         Method::PATCH => Json(server.parts["cluster"].clone()).into_response(),
@@ -273,7 +274,19 @@ impl World {
     }
 
     async fn run(&self, arguments: &[&str]) -> Output {
+        self.run_with(arguments, &[]).await
+    }
+
+    async fn run_with(&self, arguments: &[&str], variables: &[(&str, &str)]) -> Output {
         let mut command = Command::new(env!("CARGO_BIN_EXE_kubectl-creto"));
+        // With the developer's credentials, a restore would contact a real cloud.
+        for (name, _) in std::env::vars_os() {
+            let is_credential = |prefix| name.to_string_lossy().starts_with(prefix);
+            if ["AWS_", "AZURE_", "GOOGLE_", "CRETO_BACKUP_"].into_iter().any(is_credential) {
+                command.env_remove(name);
+            }
+        }
+        command.envs(variables.iter().copied());
         command.args(arguments).current_dir(self.folder.path());
         command.env("KUBECONFIG", self.folder.path().join("config"));
         command.stdin(std::process::Stdio::null()).output().await.unwrap()
@@ -676,8 +689,47 @@ async fn restore_needs_only_the_bucket_and_the_chain_id() {
     assert_eq!((&spec["replicas"], &spec["storage"]["size"]), (&json!(4), &json!("50Gi")));
     let azure = json!({ "account": "ledger", "container": "chains", "prefix": "prod" });
     let destination = json!({ "azure": azure, "serviceAccountName": "backups" });
-    let recovery = json!({ "id": "latest", "chainId": chain, "destination": destination });
+    let requested = spec["bootstrap"]["recovery"]["requestedAt"].as_str().unwrap();
+    let recovery = json!({
+        "id": "latest", "chainId": chain, "destination": destination, "requestedAt": requested,
+    });
     assert_eq!(spec["bootstrap"]["recovery"], recovery);
+}
+
+#[tokio::test]
+async fn restore_checks_the_bucket_and_then_creates_the_namespace_and_the_secret() {
+    let world = whole().await;
+    // An empty bucket, and a server that refuses these credentials.
+    let router = axum::Router::new()
+        .route("/empty", axum::routing::get(async || "<ListBucketResult></ListBucketResult>"))
+        .fallback(async || http::StatusCode::FORBIDDEN);
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let endpoint = format!("--endpoint=http://{}", listener.local_addr().unwrap());
+    tokio::spawn(async move { axum::serve(listener, router).await });
+    let chain = format!("--chain-id={}", "5a".repeat(32));
+    let keys = [("AWS_ACCESS_KEY_ID", "id"), ("AWS_SECRET_ACCESS_KEY", "key")];
+    let restore = async |bucket: &str, keys: &[(&str, &str)]| {
+        let flags = [&chain, &endpoint, "--credentials-from-env", "--bucket", bucket, "-n", "gone"];
+        let output = world.run_with(&[&["restore", "new"], &flags[..]].concat(), keys).await;
+        (output.status.success(), String::from_utf8(output.stderr).unwrap())
+    };
+    for (keys, why) in [(&keys[..1], "AWS_SECRET_ACCESS_KEY"), (&keys, "no verified backup")] {
+        let (is_done, message) = restore("s3://empty", keys).await;
+        assert!(!is_done && message.contains(why), "{message}");
+    }
+    assert!(world.writes().is_empty());
+
+    let (is_done, message) = restore("s3://private", &keys).await;
+    assert!(is_done && message.contains("was not checked"), "{message}");
+    let writes = world.writes();
+    let [(_, _, namespace), (_, _, secret), (_, _, new)] = writes.as_slice() else {
+        panic!("{writes:?}")
+    };
+    assert_eq!(namespace["metadata"]["name"], "gone");
+    assert_eq!(secret["stringData"]["AWS_SECRET_ACCESS_KEY"], "key");
+    let recovery = &new["spec"]["bootstrap"]["recovery"];
+    assert_eq!(recovery["destination"]["s3"]["credentialsSecret"], secret["metadata"]["name"]);
+    assert_eq!(recovery["id"], "latest");
 }
 
 #[tokio::test]

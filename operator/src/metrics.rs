@@ -30,6 +30,10 @@ pub struct Metrics {
     pub backup_verified: IntGaugeVec,
     /// The age at which that backup is overdue.
     pub backup_max_age: IntGaugeVec,
+    /// The time before which all certified records of each cluster are archived.
+    pub archived_until: IntGaugeVec,
+    /// The permitted age of that time.
+    pub archive_max_lag: IntGaugeVec,
     /// CretoClusters that wait for a person.
     pub clusters_stuck: IntGauge,
     /// 1 for each CretoCluster that hibernates.
@@ -81,6 +85,20 @@ impl Metrics {
                 ),
                 &["cluster_namespace", "cluster_name"],
             )?,
+            archived_until: IntGaugeVec::new(
+                Opts::new(
+                    "creto_operator_archived_until_timestamp_seconds",
+                    "Time before which all certified records are in the present destination, or 0",
+                ),
+                &["cluster_namespace", "cluster_name"],
+            )?,
+            archive_max_lag: IntGaugeVec::new(
+                Opts::new(
+                    "creto_operator_archive_max_lag_seconds",
+                    "The value of spec.backup.continuous.maxLagSeconds",
+                ),
+                &["cluster_namespace", "cluster_name"],
+            )?,
             backup_max_age: IntGaugeVec::new(
                 Opts::new(
                     "creto_operator_backup_max_age_seconds",
@@ -111,6 +129,8 @@ impl Metrics {
         metrics.registry.register(Box::new(metrics.watch_errors.clone()))?;
         metrics.registry.register(Box::new(metrics.backups_unhealthy.clone()))?;
         metrics.registry.register(Box::new(metrics.backup_verified.clone()))?;
+        metrics.registry.register(Box::new(metrics.archived_until.clone()))?;
+        metrics.registry.register(Box::new(metrics.archive_max_lag.clone()))?;
         metrics.registry.register(Box::new(metrics.backup_max_age.clone()))?;
         metrics.registry.register(Box::new(metrics.clusters_stuck.clone()))?;
         metrics.registry.register(Box::new(metrics.log_lines_dropped.clone()))?;

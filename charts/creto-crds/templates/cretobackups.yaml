@@ -176,16 +176,17 @@ spec:
                           rule: self.matches('^[a-z0-9._-]+$')
                       credentialsSecret:
                         description: |-
-                          Secret in this namespace with AZURE_STORAGE_KEY, or AZURE_STORAGE_SAS_TOKEN, or
-                          AZURE_TENANT_ID, AZURE_CLIENT_ID and AZURE_CLIENT_SECRET. Omit it for workload identity.
+                          Secret in this namespace. Azure: AZURE_STORAGE_KEY, or AZURE_STORAGE_SAS_TOKEN, or
+                          AZURE_TENANT_ID, AZURE_CLIENT_ID and AZURE_CLIENT_SECRET. Google: a JSON key in
+                          GOOGLE_SERVICE_ACCOUNT_KEY. Omit it for workload identity.
                         maxLength: 253
                         minLength: 1
                         nullable: true
                         type: string
                       endpoint:
-                        description: >-
-                          URL of the account's blob service. The default is
-                          "https://ACCOUNT.blob.core.windows.net".
+                        description: |-
+                          URL of the server. The default is "https://ACCOUNT.blob.core.windows.net" for Azure, and
+                          "https://storage.googleapis.com" for Google.
                         maxLength: 300
                         nullable: true
                         type: string
@@ -193,7 +194,9 @@ spec:
                         - message: an endpoint starts with https:// (or http:// inside the cluster); add it
                           rule: self.startsWith('https://') || self.startsWith('http://')
                       prefix:
-                        description: Prefix of all blob names, so that several installations can share a container.
+                        description: >-
+                          Prefix of all object names, so that several installations can share a bucket or
+                          container.
                         maxLength: 200
                         minLength: 1
                         nullable: true
@@ -231,14 +234,17 @@ spec:
                         type: string
                       credentialsSecret:
                         description: |-
-                          Secret in this namespace whose key GOOGLE_SERVICE_ACCOUNT_KEY holds a JSON key. For Workload
-                          Identity, omit it and set `serviceAccountName` and `instanceMetadata`.
+                          Secret in this namespace. Azure: AZURE_STORAGE_KEY, or AZURE_STORAGE_SAS_TOKEN, or
+                          AZURE_TENANT_ID, AZURE_CLIENT_ID and AZURE_CLIENT_SECRET. Google: a JSON key in
+                          GOOGLE_SERVICE_ACCOUNT_KEY. Omit it for workload identity.
                         maxLength: 253
                         minLength: 1
                         nullable: true
                         type: string
                       endpoint:
-                        description: URL of the XML API. The default is "https://storage.googleapis.com".
+                        description: |-
+                          URL of the server. The default is "https://ACCOUNT.blob.core.windows.net" for Azure, and
+                          "https://storage.googleapis.com" for Google.
                         maxLength: 300
                         nullable: true
                         type: string
@@ -246,7 +252,9 @@ spec:
                         - message: an endpoint starts with https:// (or http:// inside the cluster); add it
                           rule: self.startsWith('https://') || self.startsWith('http://')
                       prefix:
-                        description: Prefix of all object names, so that several installations can share a bucket.
+                        description: >-
+                          Prefix of all object names, so that several installations can share a bucket or
+                          container.
                         maxLength: 200
                         minLength: 1
                         nullable: true
@@ -390,6 +398,16 @@ spec:
                 description: Location of the backup, such as "s3://chains/prod".
                 nullable: true
                 type: string
+              rereadOverdueBytes:
+                description: Bytes that were due for re-reading, but exceeded `spec.backup.rereadLimitMb`.
+                format: int64
+                nullable: true
+                type: integer
+              restoreBytes:
+                description: Minimum bytes that a volume needs to restore the whole backup.
+                format: int64
+                nullable: true
+                type: integer
               sequence:
                 description: Last sequence in the backup.
                 format: int64

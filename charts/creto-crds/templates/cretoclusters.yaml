@@ -860,6 +860,20 @@ spec:
                 description: Backups of the chain. If omitted, there are none.
                 nullable: true
                 properties:
+                  continuous:
+                    description: |-
+                      Archives certified records to the destination between backups. `{}` enables it with the
+                      defaults. Needs a node image of 0.2.0 or later.
+                    nullable: true
+                    properties:
+                      maxLagSeconds:
+                        default: 60
+                        description: Seconds within which a certified record reaches the bucket.
+                        format: int32
+                        maximum: 3600.0
+                        minimum: 10.0
+                        type: integer
+                    type: object
                   destination:
                     description: Location of the backups.
                     properties:
@@ -891,16 +905,17 @@ spec:
                               rule: self.matches('^[a-z0-9._-]+$')
                           credentialsSecret:
                             description: |-
-                              Secret in this namespace with AZURE_STORAGE_KEY, or AZURE_STORAGE_SAS_TOKEN, or
-                              AZURE_TENANT_ID, AZURE_CLIENT_ID and AZURE_CLIENT_SECRET. Omit it for workload identity.
+                              Secret in this namespace. Azure: AZURE_STORAGE_KEY, or AZURE_STORAGE_SAS_TOKEN, or
+                              AZURE_TENANT_ID, AZURE_CLIENT_ID and AZURE_CLIENT_SECRET. Google: a JSON key in
+                              GOOGLE_SERVICE_ACCOUNT_KEY. Omit it for workload identity.
                             maxLength: 253
                             minLength: 1
                             nullable: true
                             type: string
                           endpoint:
-                            description: >-
-                              URL of the account's blob service. The default is
-                              "https://ACCOUNT.blob.core.windows.net".
+                            description: |-
+                              URL of the server. The default is "https://ACCOUNT.blob.core.windows.net" for Azure, and
+                              "https://storage.googleapis.com" for Google.
                             maxLength: 300
                             nullable: true
                             type: string
@@ -908,7 +923,9 @@ spec:
                             - message: an endpoint starts with https:// (or http:// inside the cluster); add it
                               rule: self.startsWith('https://') || self.startsWith('http://')
                           prefix:
-                            description: Prefix of all blob names, so that several installations can share a container.
+                            description: >-
+                              Prefix of all object names, so that several installations can share a bucket or
+                              container.
                             maxLength: 200
                             minLength: 1
                             nullable: true
@@ -946,14 +963,17 @@ spec:
                             type: string
                           credentialsSecret:
                             description: |-
-                              Secret in this namespace whose key GOOGLE_SERVICE_ACCOUNT_KEY holds a JSON key. For Workload
-                              Identity, omit it and set `serviceAccountName` and `instanceMetadata`.
+                              Secret in this namespace. Azure: AZURE_STORAGE_KEY, or AZURE_STORAGE_SAS_TOKEN, or
+                              AZURE_TENANT_ID, AZURE_CLIENT_ID and AZURE_CLIENT_SECRET. Google: a JSON key in
+                              GOOGLE_SERVICE_ACCOUNT_KEY. Omit it for workload identity.
                             maxLength: 253
                             minLength: 1
                             nullable: true
                             type: string
                           endpoint:
-                            description: URL of the XML API. The default is "https://storage.googleapis.com".
+                            description: |-
+                              URL of the server. The default is "https://ACCOUNT.blob.core.windows.net" for Azure, and
+                              "https://storage.googleapis.com" for Google.
                             maxLength: 300
                             nullable: true
                             type: string
@@ -961,7 +981,9 @@ spec:
                             - message: an endpoint starts with https:// (or http:// inside the cluster); add it
                               rule: self.startsWith('https://') || self.startsWith('http://')
                           prefix:
-                            description: Prefix of all object names, so that several installations can share a bucket.
+                            description: >-
+                              Prefix of all object names, so that several installations can share a bucket or
+                              container.
                             maxLength: 200
                             minLength: 1
                             nullable: true
@@ -1109,6 +1131,15 @@ spec:
                         rule: "!has(self.value) || !has(self.valueFrom)"
                     maxItems: 32
                     type: array
+                  rereadLimitMb:
+                    description: |-
+                      The most MiB of older objects that one verification re-reads. If that is too little for
+                      `rereadWithinDays`, BackupHealthy is False. The default is 65536.
+                    format: int32
+                    maximum: 1073741824.0
+                    minimum: 1.0
+                    nullable: true
+                    type: integer
                   rereadWithinDays:
                     description: |-
                       Each verification replays the new records and re-reads a share of the older objects, so that
@@ -1120,7 +1151,7 @@ spec:
                     type: integer
                   resources:
                     description: |-
-                      CPU and memory of each pod that schedules, uploads, verifies or restores a backup. The
+                      CPU and memory of each pod that schedules, archives, uploads, verifies or restores. The
                       default is small requests with the limits of a node.
                     nullable: true
                     properties:
@@ -1185,9 +1216,7 @@ spec:
                     description: Whether the schedule is suspended.
                     type: boolean
                   timeZone:
-                    description: |-
-                      Time zone of the schedule, such as "Europe/Berlin". The default is that of the Kubernetes
-                      cluster.
+                    description: Time zone of the schedule, such as "Europe/Berlin". The default is UTC.
                     maxLength: 64
                     minLength: 1
                     nullable: true
@@ -1260,16 +1289,17 @@ spec:
                                   rule: self.matches('^[a-z0-9._-]+$')
                               credentialsSecret:
                                 description: |-
-                                  Secret in this namespace with AZURE_STORAGE_KEY, or AZURE_STORAGE_SAS_TOKEN, or
-                                  AZURE_TENANT_ID, AZURE_CLIENT_ID and AZURE_CLIENT_SECRET. Omit it for workload identity.
+                                  Secret in this namespace. Azure: AZURE_STORAGE_KEY, or AZURE_STORAGE_SAS_TOKEN, or
+                                  AZURE_TENANT_ID, AZURE_CLIENT_ID and AZURE_CLIENT_SECRET. Google: a JSON key in
+                                  GOOGLE_SERVICE_ACCOUNT_KEY. Omit it for workload identity.
                                 maxLength: 253
                                 minLength: 1
                                 nullable: true
                                 type: string
                               endpoint:
-                                description: >-
-                                  URL of the account's blob service. The default is
-                                  "https://ACCOUNT.blob.core.windows.net".
+                                description: |-
+                                  URL of the server. The default is "https://ACCOUNT.blob.core.windows.net" for Azure, and
+                                  "https://storage.googleapis.com" for Google.
                                 maxLength: 300
                                 nullable: true
                                 type: string
@@ -1277,7 +1307,9 @@ spec:
                                 - message: an endpoint starts with https:// (or http:// inside the cluster); add it
                                   rule: self.startsWith('https://') || self.startsWith('http://')
                               prefix:
-                                description: Prefix of all blob names, so that several installations can share a container.
+                                description: >-
+                                  Prefix of all object names, so that several installations can share a bucket or
+                                  container.
                                 maxLength: 200
                                 minLength: 1
                                 nullable: true
@@ -1315,14 +1347,17 @@ spec:
                                 type: string
                               credentialsSecret:
                                 description: |-
-                                  Secret in this namespace whose key GOOGLE_SERVICE_ACCOUNT_KEY holds a JSON key. For Workload
-                                  Identity, omit it and set `serviceAccountName` and `instanceMetadata`.
+                                  Secret in this namespace. Azure: AZURE_STORAGE_KEY, or AZURE_STORAGE_SAS_TOKEN, or
+                                  AZURE_TENANT_ID, AZURE_CLIENT_ID and AZURE_CLIENT_SECRET. Google: a JSON key in
+                                  GOOGLE_SERVICE_ACCOUNT_KEY. Omit it for workload identity.
                                 maxLength: 253
                                 minLength: 1
                                 nullable: true
                                 type: string
                               endpoint:
-                                description: URL of the XML API. The default is "https://storage.googleapis.com".
+                                description: |-
+                                  URL of the server. The default is "https://ACCOUNT.blob.core.windows.net" for Azure, and
+                                  "https://storage.googleapis.com" for Google.
                                 maxLength: 300
                                 nullable: true
                                 type: string
@@ -1330,7 +1365,9 @@ spec:
                                 - message: an endpoint starts with https:// (or http:// inside the cluster); add it
                                   rule: self.startsWith('https://') || self.startsWith('http://')
                               prefix:
-                                description: Prefix of all object names, so that several installations can share a bucket.
+                                description: >-
+                                  Prefix of all object names, so that several installations can share a bucket or
+                                  container.
                                 maxLength: 200
                                 minLength: 1
                                 nullable: true
@@ -1427,11 +1464,19 @@ spec:
                           optionalOldSelf: true
                           rule: "!has(self.s3) || !has(self.s3.endpoint) || !self.s3.endpoint.matches('//[^/]+/[^/]') || !(self.s3.endpoint + '/').contains('/' + self.s3.bucket + '/') || (oldSelf.hasValue() && oldSelf.value() == self)"
                       id:
-                        description: >-
-                          ID of a backup in the bucket, or "latest" for the verified one with the most
-                          records.
+                        description: |-
+                          ID of a backup in the bucket, or "latest" for the verified one with the most records,
+                          followed by the continuously archived records.
                         maxLength: 63
                         minLength: 1
+                        nullable: true
+                        type: string
+                      requestedAt:
+                        description: |-
+                          Time at which this restore was requested. The restore is refused if the bucket holds a
+                          later backup of this cluster under another chain id, because the manifest is then stale.
+                          The default is the time of the restored backup.
+                        format: date-time
                         nullable: true
                         type: string
                       sequence:
@@ -2240,6 +2285,31 @@ spec:
                 - ready
                 - replicas
                 type: object
+              archive:
+                description: Progress of continuous archiving, if it is enabled.
+                nullable: true
+                properties:
+                  archivedUntil:
+                    description: Every record that was certified before this time is archived.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  lagSeconds:
+                    description: Age of `archivedUntil` when the operator last checked.
+                    format: int64
+                    nullable: true
+                    type: integer
+                  place:
+                    description: Location that the other fields describe, such as "s3://chains/prod".
+                    type: string
+                  sequence:
+                    description: Last archived sequence.
+                    format: int64
+                    nullable: true
+                    type: integer
+                required:
+                - place
+                type: object
               bootstrapped:
                 default: false
                 description: Whether the chain is bootstrapped. It never becomes false again.
@@ -2252,7 +2322,7 @@ spec:
                 description: |-
                   Conditions: Ready, QuorumAvailable, Progressing, Degraded, KeysValid, ByzantineSuspected,
                   FailureDomains, BackupHealthy, Monitored, Routed, PreflightPassed, Paused, Hibernated,
-                  ConfigWarning, and for kstatus Reconciling and Stalled.
+                  ConfigWarning, ContinuousArchiving, and for kstatus Reconciling and Stalled.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API

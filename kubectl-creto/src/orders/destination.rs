@@ -1,6 +1,6 @@
 //! The flags that name a backup's location when no resource records it any more.
 
-use cretoai_crds::{Azure, Destination, Gcs, S3};
+use cretoai_crds::{Access, Azure, Destination, Gcs, S3};
 
 /// A bucket, and the objects of this namespace that give access to it.
 #[derive(clap::Args, Clone, Debug, Default)]
@@ -22,6 +22,10 @@ pub struct Location {
     /// The Secret with the store's credentials.
     #[arg(long, value_name = "NAME", requires = "bucket")]
     pub credentials_secret: Option<String>,
+    /// Store the credentials and CRETO_BACKUP_KEY from this shell's environment in the Secret
+    /// NEW-bucket, and use that.
+    #[arg(long, requires = "bucket", conflicts_with = "credentials_secret")]
+    pub credentials_from_env: bool,
     /// The ServiceAccount for workload identity.
     #[arg(long, value_name = "NAME", requires = "bucket")]
     pub service_account: Option<String>,
@@ -42,6 +46,7 @@ fn bucket(url: &str) -> Result<Destination, String> {
         (name.to_owned(), Some(rest.trim_matches('/').to_owned()).filter(|rest| !rest.is_empty()))
     };
     let (scheme, path) = url.split_once("://").unwrap_or(("s3", url));
+    let access = |prefix| Access { prefix, ..Access::default() };
     let mut destination = Destination::default();
     match (scheme, split(path)) {
         ("s3", (bucket, prefix)) => {
@@ -56,12 +61,10 @@ fn bucket(url: &str) -> Result<Destination, String> {
                 kms_key_id: None,
             });
         }
-        ("gs", (bucket, prefix)) => {
-            destination.gcs = Some(Gcs { bucket, prefix, ..Gcs::default() })
-        }
+        ("gs", (bucket, prefix)) => destination.gcs = Some(Gcs { bucket, access: access(prefix) }),
         ("az", (account, Some(rest))) => {
             let (container, prefix) = split(&rest);
-            destination.azure = Some(Azure { account, container, prefix, ..Azure::default() });
+            destination.azure = Some(Azure { account, container, access: access(prefix) });
         }
         _ => {
             let forms = "s3://BUCKET, gs://BUCKET or az://ACCOUNT/CONTAINER";
@@ -84,11 +87,9 @@ impl Location {
                 s3.region.clone_from(region);
             }
         }
-        if let Some(azure) = &mut destination.azure {
-            (azure.endpoint, azure.credentials_secret, azure.ca_config_map) = common();
-        }
-        if let Some(gcs) = &mut destination.gcs {
-            (gcs.endpoint, gcs.credentials_secret, gcs.ca_config_map) = common();
+        let azure = destination.azure.iter_mut().map(|azure| &mut azure.access);
+        for access in azure.chain(destination.gcs.iter_mut().map(|gcs| &mut gcs.access)) {
+            (access.endpoint, access.credentials_secret, access.ca_config_map) = common();
         }
         Some(Destination {
             encryption_secret: self.encryption_secret.clone(),

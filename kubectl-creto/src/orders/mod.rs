@@ -5,6 +5,7 @@
 //! and changes nothing.
 
 mod backup;
+mod bucket;
 mod ceremony;
 mod cost;
 mod destination;

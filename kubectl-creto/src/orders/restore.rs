@@ -1,26 +1,44 @@
 //! `kubectl creto restore NEW`: makes a CretoCluster whose chain continues that of a backup.
 
-use super::{Trial, destination::Location, status_of};
+use super::{
+    Trial,
+    bucket::{Reader, local_credentials},
+    destination::Location,
+    status_of,
+};
 use crate::{
     access::{Scope, limited},
     error::Error,
 };
-use cretoai_backup::history::LATEST;
+use cretoai_backup::{
+    BackupError, history::LATEST, key::VARIABLE as KEY, restore::open, timeline::Retained,
+};
 use cretoai_crds::{
     Bootstrap, CretoBackup, CretoBackupStatus, CretoCluster, CretoClusterSpec, Destination,
     GatewayService, Recovery, Rotation,
 };
-use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp};
-use kube::{ResourceExt, api::ListParams};
+use k8s_openapi::{
+    api::core::v1::{Namespace, Secret},
+    apimachinery::pkg::apis::meta::v1::{ObjectMeta, Time},
+    jiff::{SignedDuration, Timestamp},
+};
+use kube::{
+    Api, ResourceExt,
+    api::{ListParams, Patch},
+};
 
 /// From what to what.
 #[derive(clap::Args, Clone, Debug)]
 pub struct Restore {
     /// The name of the new CretoCluster.
+    #[arg(required_unless_present = "list", default_value = "", hide_default_value = true)]
     pub new: String,
+    /// List the chains and verified backups in --bucket, and restore nothing.
+    #[arg(long, requires = "bucket")]
+    pub list: bool,
     /// A CretoBackup in this namespace, or with --chain-id a backup ID in the bucket. `latest` is
-    /// the most recent verified one.
-    #[arg(long, value_name = "BACKUP")]
+    /// the most recent verified one, and the continuously archived records after it.
+    #[arg(long, value_name = "BACKUP", default_value = LATEST)]
     pub from: String,
     /// The ID of the backed-up chain. Take it from a receipt or your records, not from the bucket.
     #[arg(long, value_name = "ID", value_parser = hash)]
@@ -36,7 +54,8 @@ pub struct Restore {
     /// The number of validators. The default is inherited, or 4.
     #[arg(long, value_name = "NUMBER")]
     pub replicas: Option<i32>,
-    /// The size of each volume, such as 50Gi. It must hold the whole chain.
+    /// The size of each volume, such as 50Gi. The default is inherited, or twice the backup's size
+    /// and at least 10Gi.
     #[arg(long, value_name = "SIZE")]
     pub storage_size: Option<String>,
     /// Restores up to the last checkpoint that is not after this sequence, and not all of the
@@ -60,9 +79,16 @@ fn hash(text: &str) -> Result<String, cretoai_types::NotAHash> {
 
 /// Creates the cluster.
 pub async fn restore(scope: &Scope, wanted: &Restore) -> Result<(), Error> {
-    let backup = match wanted.chain_id {
-        Some(_) => None,
-        None => Some(verified(scope, wanted).await?),
+    let failed = |why: String| Error::NoBackup { name: wanted.from.clone(), why };
+    if let Some(destination) = wanted.location.destination().filter(|_| wanted.list) {
+        let listed = Reader::new(scope, &destination).await.list().await;
+        print!("{}", listed.map_err(|error| failed(error.to_string()))?);
+        return Ok(());
+    }
+    let archiving = archiving_chain(scope, wanted).await;
+    let backup = match (&wanted.chain_id, &archiving) {
+        (None, None) => Some(verified(scope, wanted).await?),
+        _ => None,
     };
     let like = wanted.like.as_ref().or(backup.as_ref().map(|backup| &backup.spec.cluster));
     let like = match like {
@@ -76,17 +102,42 @@ pub async fn restore(scope: &Scope, wanted: &Restore) -> Result<(), Error> {
         },
     };
     let present = like.as_ref().and_then(|like| like.spec.backup.as_ref());
+    // The bucket may have records after the newest CretoBackup, unless archiving is off.
+    let is_archived = like.is_none() || present.is_some_and(|backup| backup.continuous.is_some());
+    let is_latest =
+        wanted.from == LATEST && backup.as_ref().is_none_or(|it| it.name_any() != LATEST);
     let status = backup.and_then(|backup| backup.status);
-    let recovery = recovery(wanted, status, present.map(|backup| &backup.destination))?;
+    let whole_size = status.as_ref().and_then(|it| it.restore_bytes.or(it.size_bytes));
+    let mut recovery = recovery(wanted, status, present.map(|backup| &backup.destination))?;
+    recovery.chain_id = recovery.chain_id.or(archiving);
+    if is_latest && is_archived {
+        (recovery.id, recovery.chain_hash) = (Some(LATEST.into()), wanted.chain_hash.clone());
+    }
+    let secret = secret(wanted, &mut recovery).map_err(failed)?;
     let mut spec = match &like {
-        Some(like) => continued(like, recovery),
-        None => with_defaults(recovery)?,
+        Some(like) => continued(like, recovery.clone()),
+        None => with_defaults(recovery.clone())?,
     };
     spec.replicas = wanted.replicas.unwrap_or(spec.replicas);
-    if let Some(size) = &wanted.storage_size {
-        spec.storage.size.clone_from(size);
-    }
+    let is_partial = recovery.sequence.is_some() || recovery.time.is_some();
+    let needed = match inspect(scope, &recovery, &spec).await {
+        Ok(needed) => Some(needed),
+        // This machine may lack the credentials or the route that the restore's Job has.
+        Err(error @ (BackupError::Bucket { .. } | BackupError::Key { .. })) => {
+            eprintln!("the bucket was not checked from here: {error}");
+            let whole_size = whole_size.filter(|_| spec.storage.records.is_none());
+            whole_size.and_then(|size| u64::try_from(size).ok())
+        }
+        Err(error) => return Err(failed(error.to_string())),
+    };
+    let size = wanted.storage_size.clone().or(like.as_ref().map(|it| it.spec.storage.size.clone()));
+    spec.storage.size =
+        volume_size(size, needed.unwrap_or_default(), is_partial).map_err(failed)?;
     let new = CretoCluster::new(&wanted.new, spec);
+    if !prepare_namespace(scope, wanted, secret).await? {
+        let what = format!("namespace/{} and cretocluster/{} created", scope.namespace, wanted.new);
+        return wanted.trial.done(&what, &status_of(scope, &wanted.new));
+    }
     let api = scope.api::<CretoCluster>();
     let parameters = wanted.trial.post();
     let created = api.create(&parameters, &new);
@@ -110,6 +161,128 @@ pub async fn restore(scope: &Scope, wanted: &Restore) -> Result<(), Error> {
     Ok(())
 }
 
+/// The chain of the cluster --like, if `latest` is wanted and that cluster archives continuously.
+/// It may have no CretoBackup.
+async fn archiving_chain(scope: &Scope, wanted: &Restore) -> Option<String> {
+    let name = wanted.like.as_ref().filter(|_| wanted.from == LATEST)?;
+    let status = scope.cluster(name).await.ok()?.status?;
+    status.archive?.sequence.and(status.chain_id)
+}
+
+/// The Secret for --credentials-from-env. The recovery's destination then refers to it.
+fn secret(wanted: &Restore, recovery: &mut Recovery) -> Result<Option<Secret>, String> {
+    let Some(destination) = &mut recovery.destination else { return Ok(None) };
+    if !wanted.location.credentials_from_env {
+        return Ok(None);
+    }
+    let (variables, keys) = (local_credentials(destination), destination.credential_keys());
+    let is_set = |key: &str| variables.contains_key(key);
+    if !keys.iter().any(|(key, _)| is_set(key)) || keys.iter().any(|it| !it.1 && !is_set(it.0)) {
+        let keys: Vec<_> = keys.iter().map(|(key, _)| *key).collect();
+        return Err(format!("--credentials-from-env needs credentials in {}", keys.join(", ")));
+    }
+    let name = format!("{}-bucket", wanted.new);
+    let location = Location { credentials_secret: Some(name.clone()), ..wanted.location.clone() };
+    *destination = location.destination().unwrap_or_default();
+    if is_set(KEY) {
+        destination.encryption_secret.get_or_insert_with(|| name.clone());
+    }
+    let metadata = ObjectMeta { name: Some(name), ..ObjectMeta::default() };
+    Ok(Some(Secret { metadata, string_data: Some(variables), ..Secret::default() }))
+}
+
+/// Checks the backup in the bucket. Returns the bytes that each volume needs for it.
+async fn inspect(
+    scope: &Scope,
+    recovery: &Recovery,
+    spec: &CretoClusterSpec,
+) -> Result<u64, BackupError> {
+    let unchecked =
+        |why: String| BackupError::Bucket { action: "opening", object: "it".into(), why };
+    let hash = |text: &Option<String>| text.as_ref().and_then(|text| text.parse().ok());
+    let (Some(destination), Some(id), Some(chain)) =
+        (&recovery.destination, &recovery.id, hash(&recovery.chain_id))
+    else {
+        return Err(unchecked("the backup has no valid chain ID".into()));
+    };
+    let repository = Reader::new(scope, destination).await.repository(chain);
+    let repository = repository.map_err(|error| unchecked(error.to_string()))?;
+    let mut timeline = open(&repository, id, hash(&recovery.chain_hash)).await?;
+    if recovery.sequence.is_none() && recovery.time.is_none() {
+        timeline.check_complete()?;
+    }
+    let (sequence, time) = (timeline.manifest.sequence, timeline.manifest.made_at);
+    eprintln!("the bucket has all records up to sequence {sequence}, as of {time}");
+    let is_later = recovery.sequence.is_some_and(|wanted| wanted.unsigned_abs() > sequence)
+        || recovery.time.as_ref().is_some_and(|wanted| wanted.0 > time);
+    if is_later {
+        let why = format!("it ends at sequence {sequence} and {time}; name an earlier point");
+        return Err(BackupError::Settings(why));
+    }
+    let kept = spec.storage.records.as_ref();
+    let retained = Retained {
+        max_age: kept
+            .and_then(|it| it.max_age_hours)
+            .map(|it| SignedDuration::from_hours(it.into())),
+        max_size: kept.and_then(|it| it.max_size_mb).map(|it| u64::from(it.unsigned_abs()) << 20),
+    };
+    timeline.retain(&repository, retained, sequence).await?;
+    Ok(timeline.manifest.restore_size())
+}
+
+/// The bytes of a Kubernetes quantity.
+fn bytes(quantity: &str) -> Option<f64> {
+    let units = ["k", "M", "G", "T", "P"].into_iter().zip(["Ki", "Mi", "Gi", "Ti", "Pi"]).zip(1..);
+    let mut units = units.flat_map(|((decimal, binary), power)| {
+        [(decimal, 1000_f64.powi(power)), (binary, 1024_f64.powi(power))]
+    });
+    let found = units.find_map(|(suffix, unit)| Some((quantity.strip_suffix(suffix)?, unit)));
+    let (number, unit) = found.unwrap_or((quantity, 1.0));
+    Some(number.parse::<f64>().ok()? * unit)
+}
+
+/// The size of the new volumes: the `given` one if it holds the `needed` bytes, or else a default.
+/// A restore to an earlier point may need less, which only its Job finds out.
+fn volume_size(given: Option<String>, needed: u64, is_partial: bool) -> Result<String, String> {
+    let suggested = format!("{}Gi", needed.saturating_mul(2).div_ceil(1 << 30).max(10));
+    match given {
+        Some(size) if !is_partial && bytes(&size).is_some_and(|size| size < needed as f64) => {
+            Err(format!(
+                "it needs at least {} MiB on each volume, and the size is {size}; pass \
+                 --storage-size {suggested}",
+                needed >> 20
+            ))
+        }
+        given => Ok(given.unwrap_or(suggested)),
+    }
+}
+
+/// Creates the namespace if it is gone, and applies the Secret. Returns whether the namespace
+/// exists now, which it does not after a dry run.
+async fn prepare_namespace(
+    scope: &Scope,
+    wanted: &Restore,
+    secret: Option<Secret>,
+) -> Result<bool, Error> {
+    let (api, name) = (Api::<Namespace>::all(scope.client.clone()), &scope.namespace);
+    // A user may lack the right to read namespaces.
+    if matches!(limited("reading the namespace", api.get_opt(name)).await, Ok(None)) {
+        let metadata = ObjectMeta { name: Some(name.clone()), ..ObjectMeta::default() };
+        let namespace = Namespace { metadata, ..Namespace::default() };
+        limited("creating the namespace", api.create(&wanted.trial.post(), &namespace)).await?;
+        if wanted.trial.dry_run {
+            return Ok(false);
+        }
+        eprintln!("namespace/{name} created");
+    }
+    if let Some(secret) = secret {
+        let (api, name) = (scope.api::<Secret>(), secret.name_any());
+        let (parameters, patch) = (wanted.trial.patch(), Patch::Apply(&secret));
+        limited(&format!("applying Secret {name}"), api.patch(&name, &parameters, &patch)).await?;
+    }
+    Ok(true)
+}
+
 /// The verified CretoBackup that --from names.
 async fn verified(scope: &Scope, wanted: &Restore) -> Result<CretoBackup, Error> {
     let (api, name) = (scope.api::<CretoBackup>(), wanted.from.as_str());
@@ -127,7 +300,16 @@ async fn verified(scope: &Scope, wanted: &Restore) -> Result<CretoBackup, Error>
             status.as_ref().and_then(|status| status.phase.as_deref()).unwrap_or("Pending")
         )),
     });
-    checked.map_err(|why| Error::NoBackup { name: name.into(), why })
+    let mut why = match checked {
+        Ok(backup) => return Ok(backup),
+        Err(why) => why,
+    };
+    if let Some(destination) = wanted.location.destination()
+        && let Ok(listed) = Reader::new(scope, &destination).await.list().await
+    {
+        why = format!("{why}. Compare these with your records:\n{}", listed.trim_end());
+    }
+    Err(Error::NoBackup { name: name.into(), why })
 }
 
 /// Resolves a `name` that no CretoBackup has: `latest` is the most recent verified one of
@@ -191,6 +373,8 @@ fn recovery(
         destination: Some(destination),
         sequence: wanted.sequence,
         time: wanted.time.map(Time),
+        // Kubernetes drops fractions of a second.
+        requested_at: Timestamp::from_second(Timestamp::now().as_second() + 1).ok().map(Time),
     })
 }
 
@@ -246,6 +430,17 @@ mod tests {
         assert_eq!(continued(&owner, Recovery::default()).replicas, 4);
         assert_eq!(spec.keys.rotation.requested_at, None);
         assert_eq!(spec.keys.rotation.schedule.as_deref(), Some("0 3 1 * *"));
+    }
+
+    #[test]
+    fn volume_smaller_than_the_backup_is_refused_and_the_default_fits() {
+        let size =
+            |given: Option<&str>, gib: u64| volume_size(given.map(Into::into), gib << 30, false);
+        assert_eq!((size(None, 1), size(None, 30)), (Ok("10Gi".into()), Ok("60Gi".into())));
+        for small in ["10Gi", "32G", "1e9", "0.01Ti"] {
+            assert!(size(Some(small), 30).unwrap_err().contains("--storage-size 60Gi"), "{small}");
+        }
+        assert_eq!(size(Some("33G"), 30), Ok("33G".into()));
     }
 
     fn backup(name: &str, cluster: &str, day: u8, status: serde_json::Value) -> CretoBackup {

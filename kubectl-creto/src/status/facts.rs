@@ -17,7 +17,13 @@ pub(super) fn backup(seen: &Seen, status: &CretoClusterStatus) -> String {
         let why = status.message.as_ref().map(|why| format!(" ({why})")).unwrap_or_default();
         Some(format!("; {} is {phase}{why}", backup.name_any()))
     });
-    let phase = phase.unwrap_or_default();
+    let mut phase = phase.unwrap_or_default();
+    let archive = status.archive.as_ref();
+    if let Some((sequence, until)) =
+        archive.and_then(|it| it.sequence.zip(it.archived_until.clone()))
+    {
+        phase += &format!("; archived up to sequence {sequence}, {} ago", ago(seen.now, until.0));
+    }
     match &status.last_backup {
         Some(last) => format!(
             "{} is {} old and verified, up to sequence {}{phase}",

@@ -372,7 +372,7 @@ fn chain(status: &CretoClusterStatus, heard: Heard) -> Chain {
 
 /// Conditions that are not as one wants them, the worst first, each sentence once.
 fn waits(status: &CretoClusterStatus) -> Vec<Wait> {
-    const WANTED: [(&str, &str); 12] = [
+    const WANTED: [(&str, &str); 13] = [
         ("QuorumAvailable", "True"),
         ("KeysValid", "True"),
         ("ByzantineSuspected", "False"),
@@ -382,6 +382,7 @@ fn waits(status: &CretoClusterStatus) -> Vec<Wait> {
         ("Progressing", "False"),
         ("Routed", "True"),
         ("BackupHealthy", "True"),
+        ("ContinuousArchiving", "True"),
         ("ConfigWarning", "False"),
         ("Monitored", "True"),
         ("FailureDomains", "True"),

@@ -226,6 +226,14 @@ fn about_reason(seen: &Seen, account: &Account, reason: &str) -> Option<Step> {
             format!("kubectl creto backup {name}{flags} --wait"),
             "correct any cause named above, then make a backup now",
         ),
+        "RereadOverdue" => Step::new(
+            format!("kubectl edit creto {name}{flags}"),
+            "raise spec.backup.rereadLimitMb or rereadWithinDays",
+        ),
+        "ArchivingFailed" | "ArchiverUnavailable" | "ArchiveLagging" => Step::new(
+            format!("kubectl logs deployment/{name}-archiver{flags}"),
+            "the archiver catches up once the cause is corrected",
+        ),
         "BackupFailed" => Step::new(
             format!("kubectl get cretobackup{flags} -o wide"),
             "MESSAGE says why no backup was made",

@@ -119,10 +119,14 @@ pub(super) async fn made_key(
         return Ok(Some(fresh));
     }
     let secrets: Api<Secret> = Api::namespaced(client.clone(), &frame.cluster.names.namespace);
-    let secret = secrets.get(name).await?;
+    Ok(seed(&secrets.get(name).await?, frame))
+}
+
+/// The seed in a Secret, if that belongs to the frame's owner.
+pub(super) fn seed(secret: &Secret, frame: &Frame<'_>) -> Option<[u8; 32]> {
     let is_ours = secret.owner_references().iter().any(|owner| owner.uid == frame.owner.uid);
     let seed = secret.data.as_ref().and_then(|data| data.get(SEED_KEY)).filter(|_| is_ours);
-    Ok(seed.and_then(|seed| seed.0.as_slice().try_into().ok()))
+    seed?.0.as_slice().try_into().ok()
 }
 
 /// The control key of a cluster, or why there is none.

@@ -1,6 +1,6 @@
 //! The memory of how the backups of each cluster are.
 
-use super::health::Health;
+use super::{health::Health, lag::Lag};
 use crate::metrics::Metrics;
 use std::{
     collections::HashMap,
@@ -26,6 +26,8 @@ pub(super) struct Seen {
     pub(super) failed: bool,
     asked: Instant,
     pub(super) health: Option<Health>,
+    /// Continuous archiving, with the time and the generation of its last check.
+    pub(super) lag: Option<(Lag, Instant, i64)>,
 }
 
 impl Board {
@@ -39,6 +41,7 @@ impl Board {
             failed: false,
             asked: now,
             health: None,
+            lag: None,
         });
         seen.asked = now;
         change(seen)
@@ -65,7 +68,13 @@ impl Board {
         // A deleted cluster lingers here, and its successor of the same name overwrites it.
         let mut clusters: Vec<&Seen> = board.values().collect();
         clusters.sort_by_key(|seen| seen.asked);
-        for Seen { cluster, health, .. } in clusters {
+        metrics.archived_until.reset();
+        metrics.archive_max_lag.reset();
+        for Seen { cluster, health, lag, .. } in clusters {
+            if let Some((until, max_lag)) = lag.as_ref().and_then(|(lag, ..)| lag.metrics()) {
+                metrics.archived_until.with_label_values(cluster).set(until);
+                metrics.archive_max_lag.with_label_values(cluster).set(max_lag);
+            }
             let Some(health) = health.as_ref().filter(|it| it.finding.is_some()) else { continue };
             let verified = health.last.as_ref().map_or(0, |backup| backup.time.0.as_second());
             metrics.backup_verified.with_label_values(cluster).set(verified);

@@ -10,18 +10,6 @@ use k8s_openapi::api::core::v1::{EnvVar, EnvVarSource, SecretKeySelector};
 /// The directory where the destination's `caConfigMap` is mounted.
 pub(super) const CA_DIRECTORY: &str = "/etc/ca";
 
-/// The keys of each store's credentials Secret, and whether they are optional.
-const S3_KEYS: &[(&str, bool)] =
-    &[("AWS_ACCESS_KEY_ID", false), ("AWS_SECRET_ACCESS_KEY", false), ("AWS_SESSION_TOKEN", true)];
-const AZURE_KEYS: &[(&str, bool)] = &[
-    ("AZURE_STORAGE_KEY", true),
-    ("AZURE_STORAGE_SAS_TOKEN", true),
-    ("AZURE_TENANT_ID", true),
-    ("AZURE_CLIENT_ID", true),
-    ("AZURE_CLIENT_SECRET", true),
-];
-const GCS_KEYS: &[(&str, bool)] = &[("GOOGLE_SERVICE_ACCOUNT_KEY", false)];
-
 fn from_secret(name: &str, secret: &str, key: &str, optional: bool) -> EnvVar {
     let key = SecretKeySelector { name: secret.into(), key: key.into(), optional: Some(optional) };
     let source = EnvVarSource { secret_key_ref: Some(key), ..EnvVarSource::default() };
@@ -35,11 +23,7 @@ pub(super) fn variables(
     extra: &[BackupVariable],
 ) -> Vec<EnvVar> {
     let (store, s3) = (destination.store(), destination.s3.as_ref());
-    let keys = match (s3, &destination.azure) {
-        (Some(_), _) => S3_KEYS,
-        (None, Some(_)) => AZURE_KEYS,
-        (None, None) => GCS_KEYS,
-    };
+    let keys = destination.credential_keys();
     let mut variables = Vec::new();
     if let Some(secret) = store.credentials_secret {
         variables

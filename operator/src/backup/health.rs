@@ -6,7 +6,7 @@
 
 use super::phase::{COMPLETED, FAILED, RUNNING, VERIFYING};
 use crate::cluster::status::{condition, since};
-use cretoai_crds::{Backup, CretoBackup, LastBackup};
+use cretoai_crds::{Backup, CretoBackup, CretoBackupStatus, LastBackup};
 use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::{Condition, Time},
     jiff::{SignedDuration, Timestamp},
@@ -151,6 +151,15 @@ fn lateness(due: &Due, unfinished: Option<&CretoBackup>) -> (Timestamp, String) 
     (after(from, grace).min(after(due.at, GRACE_IN_PROGRESS)), why)
 }
 
+/// A message if the byte limit kept a verification from re-reading all that was due.
+pub(super) fn reread_overdue(status: &CretoBackupStatus) -> Option<String> {
+    Some(format!(
+        "{} of older objects were not re-read within spec.backup.rereadWithinDays; raise that or \
+         rereadLimitMb",
+        super::progress::bytes(status.reread_overdue_bytes?)
+    ))
+}
+
 /// Judges the `backups` of a cluster with the chain `chain_id`.
 #[must_use]
 pub fn judge(
@@ -176,6 +185,8 @@ pub fn judge(
         || format!("{} has no verified backup", spec.destination.place()),
         |backup| format!("the newest verified backup is {} from {}", backup.name, backup.time.0),
     );
+    let newest = ours().find(|it| it.metadata.name.as_ref() == last.as_ref().map(|it| &it.name));
+    let overdue = newest.and_then(|backup| reread_overdue(backup.status.as_ref()?));
     let finding = if let Some(failed) = failed {
         let name = failed.metadata.name.as_deref().unwrap_or_default();
         let status = failed.status.as_ref();
@@ -184,6 +195,8 @@ pub fn judge(
     } else if let Some((at, (_, why))) = lateness.filter(|(_, (deadline, _))| now > *deadline) {
         // The cause comes first: the status column truncates.
         ("False", "BackupLate", format!("{why}; a backup was due by {at}, and {newest_good}"))
+    } else if let Some(why) = overdue {
+        ("False", "RereadOverdue", format!("{why}; {newest_good}"))
     } else if let Some(LastBackup { name, sequence, .. }) = &last {
         ("True", "BackupVerified", format!("backup {name} is verified up to sequence {sequence}"))
     } else if let Some(LastBackup { name, .. }) = newest_verified(None, chain_id, backups) {
@@ -205,7 +218,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
-    use cretoai_crds::{CretoBackupSpec, CretoBackupStatus};
+    use cretoai_crds::CretoBackupSpec;
     use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 
     const CHAIN: Option<&str> = Some("c1");
@@ -307,6 +320,17 @@ mod tests {
         let good = judge(Some(&spec(Some("0 2 * * *"))), CHAIN, &backups, Some(&due(26)), at(3));
         assert!(!good.clone().unobserved("timeout", at(27)).is_ill());
         assert!(good.unobserved("timeout", at(28)).is_ill());
+    }
+
+    #[test]
+    fn reread_limit_that_prevents_the_period_is_unhealthy_until_a_backup_catches_up() {
+        let mut backups = vec![backup(2, "Completed")];
+        backups[0].status.as_mut().unwrap().reread_overdue_bytes = Some(3 << 30);
+        let health = judge(Some(&spec(None)), CHAIN, &backups, None, at(4));
+        assert_eq!(reason(&health), ("False", "RereadOverdue"));
+        assert!(health.finding.unwrap().2.contains("3.0 GiB"));
+        backups.push(backup(3, "Completed"));
+        assert!(!judge(Some(&spec(None)), CHAIN, &backups, None, at(4)).is_ill());
     }
 
     #[test]

@@ -39,7 +39,7 @@ use k8s_openapi::{
     jiff::Timestamp,
 };
 use serde_json::json;
-use std::net::SocketAddr;
+use std::{collections::BTreeMap, net::SocketAddr};
 
 /// Label on the Jobs of a backup: the name of its CretoBackup.
 pub const OF: &str = "cretoai.io/backup";
@@ -67,6 +67,8 @@ const KEPT_SECONDS: i32 = 24 * 3600;
 const UPLOAD_KEPT_SECONDS: i32 = 7 * 24 * 3600;
 /// The default of `spec.backup.rereadWithinDays`.
 const REREAD_DAYS: i32 = 7;
+/// The default of `spec.backup.rereadLimitMb`.
+const REREAD_LIMIT_MB: i32 = 65_536;
 /// The variable with the time at which an archive was opened. The programs of earlier releases
 /// refuse an argument that they do not know.
 const OPENED_AT: &str = "CRETO_ARCHIVE_OPENED";
@@ -294,7 +296,30 @@ impl Frame<'_> {
     #[must_use]
     pub fn restores(&self, what: &[String]) -> String {
         let settings = self.pod_settings().map(|hash| format!(" with {hash}")).unwrap_or_default();
-        format!("{} from {}{settings}", what.join(" "), self.place())
+        let variables = self.restore_variables();
+        let variables = variables.map(|(name, value)| format!(" {name}={value}"));
+        format!(
+            "{} from {}{settings}{}",
+            what.join(" "),
+            self.place(),
+            String::from_iter(variables)
+        )
+    }
+
+    /// The settings of a restore that older images ignore.
+    fn restore_variables(&self) -> impl Iterator<Item = (&'static str, String)> + use<> {
+        let spec = &self.cluster.spec;
+        let requested = spec.bootstrap.as_ref().and_then(|it| it.recovery.requested_at.as_ref());
+        let kept = spec.storage.records.as_ref();
+        let variables = [
+            ("CRETO_RESTORE_REQUESTED_AT", requested.map(|time| time.0.to_string())),
+            (
+                "CRETO_RESTORE_MAX_AGE",
+                kept.and_then(|it| it.max_age_hours).map(|h| format!("{h}h")),
+            ),
+            ("CRETO_RESTORE_MAX_SIZE", kept.and_then(|it| it.max_size_mb).map(|mb| mb.to_string())),
+        ];
+        variables.into_iter().filter_map(|(name, value)| Some((name, value?)))
     }
 
     /// The Job that brings a backup into `nodes`. `what` are the arguments that name the backup,
@@ -308,6 +333,9 @@ impl Frame<'_> {
         let mut job = self.job(&name, arguments, 3, Some(&name));
         job.metadata.annotations = Some([(RESTORES.to_string(), self.restores(what))].into());
         tell(&mut job, "CRETO_RESTORE_CLUSTER", &self.cluster.names.chain());
+        for (name, value) in self.restore_variables() {
+            tell(&mut job, name, &value);
+        }
         job
     }
 
@@ -329,7 +357,10 @@ impl Frame<'_> {
         arguments.push(id.to_owned());
         // It changes nothing that another try would not do, so it is tried again by itself.
         let mut job = self.job(&verify_name(self.name, number), arguments, 2, None);
-        let days = self.cluster.spec.backup.as_ref().and_then(|backup| backup.reread_within_days);
+        let backup = self.cluster.spec.backup.as_ref();
+        let limit = backup.and_then(|backup| backup.reread_limit_mb).unwrap_or(REREAD_LIMIT_MB);
+        tell(&mut job, "CRETO_BACKUP_REREAD_LIMIT", &limit.to_string());
+        let days = backup.and_then(|backup| backup.reread_within_days);
         let hours = i64::from(days.unwrap_or(REREAD_DAYS)) * 24;
         tell(&mut job, "CRETO_BACKUP_REREAD_WITHIN", &format!("{hours}h"));
         job
@@ -338,12 +369,33 @@ impl Frame<'_> {
     /// A Job of the program for backups. `key` names the Secret with the key that was made for it.
     /// It has no deadline: the program times out each request, so it either progresses or fails.
     fn job(&self, name: &str, mut arguments: Vec<String>, retries: i32, key: Option<&str>) -> Job {
-        let template = &self.cluster.spec.pod_template;
         arguments.push(format!("--result={RESULT}"));
         let mut metadata = self.metadata(name);
         let annotations = [(PLACE, Some(self.place())), (SETTINGS, self.pod_settings())];
         let annotations = annotations.into_iter().filter_map(|(key, of)| Some((key.into(), of?)));
         metadata.annotations = Some(annotations.collect());
+        let template = self.pod(metadata.labels.clone().unwrap_or_default(), arguments, key);
+        Job {
+            metadata,
+            spec: Some(JobSpec {
+                backoff_limit: Some(retries),
+                pod_failure_policy: Some(failure_policy()),
+                ttl_seconds_after_finished: Some(KEPT_SECONDS),
+                template,
+                ..JobSpec::default()
+            }),
+            status: None,
+        }
+    }
+
+    /// A pod that runs the program for backups with access to the destination.
+    pub(super) fn pod(
+        &self,
+        mut labels: BTreeMap<String, String>,
+        arguments: Vec<String>,
+        key: Option<&str>,
+    ) -> PodTemplateSpec {
+        let template = &self.cluster.spec.pod_template;
         let (destination, store) = (self.destination, self.destination.store());
         let extra = self.cluster.spec.backup.as_ref().map_or(&[][..], |backup| &backup.env);
         let (mut volumes, mut mounts) = (Vec::new(), Vec::new());
@@ -381,24 +433,10 @@ impl Frame<'_> {
             }],
             ..PodSpec::default()
         };
-        let mut labels = metadata.labels.clone().unwrap_or_default();
         if destination.azure.is_some() && destination.service_account_name.is_some() {
             // Azure's webhook injects the token only into pods with this label.
             labels.insert("azure.workload.identity/use".into(), "true".into());
         }
-        Job {
-            metadata,
-            spec: Some(JobSpec {
-                backoff_limit: Some(retries),
-                pod_failure_policy: Some(failure_policy()),
-                ttl_seconds_after_finished: Some(KEPT_SECONDS),
-                template: PodTemplateSpec {
-                    metadata: Some(pod_metadata(self.cluster, labels)),
-                    spec: Some(pod),
-                },
-                ..JobSpec::default()
-            }),
-            status: None,
-        }
+        PodTemplateSpec { metadata: Some(pod_metadata(self.cluster, labels)), spec: Some(pod) }
     }
 }

@@ -5,6 +5,9 @@
 //! | [`schedule`] | the CronJob that creates CretoBackups, and its rights |
 //! | [`jobs`] | the two Jobs of a backup, and the Secret of the first |
 //! | `environment` | the variables of a Job |
+//! | `archiver` | the Deployment that archives continuously, and its reports |
+//! | `lag` | the condition ContinuousArchiving: pure |
+//! | `objects` | applies and removes the objects of the schedule and the archiver |
 //! | `witness` | the live validators' evidence that a backup is of the real chain |
 //! | `missed` | why a schedule created no CretoBackup |
 //! | `access` | keys for the nodes' archives, and opening one |
@@ -22,11 +25,14 @@
 //! node that fails costs a try and not the backup.
 
 mod access;
+mod archiver;
 pub mod board;
 mod environment;
 pub mod health;
 pub mod jobs;
+mod lag;
 mod missed;
+mod objects;
 pub mod phase;
 pub mod progress;
 pub mod reconcile;

@@ -2,6 +2,7 @@
 
 use super::{
     access::{control_key, create, made_key, nodes, open},
+    health,
     jobs::{self, Frame, NODE, OF, PLACE, REACHES, Source, WITNESS},
     phase::{COMPLETED, FAILED, PENDING, RUNNING, VERIFYING, set_conditions},
     progress::{self, Created, MOST_TRIES, Next, Run, Upload},
@@ -290,7 +291,9 @@ impl Pass<'_> {
                     kept.map(|why| format!("the backup is verified; outdated ones stay {why}"));
                 status.phase = Some(COMPLETED.into());
                 status.verified_at = Some(Time(Timestamp::now()));
-                let notes = checked.pruned.trouble().or(kept).into_iter().chain(created.warnings);
+                status.reread_overdue_bytes = checked.reread_overdue;
+                let notes = checked.pruned.trouble().or(kept).into_iter();
+                let notes = notes.chain(health::reread_overdue(status)).chain(created.warnings);
                 let notes = notes.reduce(|all, next| format!("{all}; {next}"));
                 status.message = notes.as_deref().map(progress::shorten);
                 self.forget(&checked.pruned.backups).await?;
@@ -668,6 +671,7 @@ fn uploaded(status: &mut CretoBackupStatus, node: String, created: &Created, to:
     status.chain_hash = Some(created.chain_hash.clone());
     status.payloads = Some(created.payloads);
     status.size_bytes = Some(created.size);
+    status.restore_bytes = created.restore_size;
     status.new_bytes = Some(created.new_data);
     status.summary = Some(BackupSummary {
         size: progress::bytes(created.size),

@@ -9,7 +9,7 @@
 use super::{
     access::{Closed, control_key, create, made_key},
     jobs::{self, Frame, RESTORES, Source},
-    progress::Run,
+    progress::{self, Run},
     runs::{JOB, hindrance, remove, run, terminated},
     watch,
 };
@@ -22,6 +22,7 @@ use crate::{
         view::Report,
     },
     context::Context,
+    quantity::thousandths,
     resources::parts::owner,
 };
 use cretoai_control::{
@@ -109,6 +110,17 @@ pub(super) enum Waits {
     /// The spec or the CretoBackup names no chain.
     #[error("the chain id: {0}")]
     ChainId(#[from] NotAHash),
+    /// The volumes cannot hold the backup.
+    #[error(
+        "the backup needs at least {needed} on each volume, and spec.storage.size is {size}; raise \
+         it, or set spec.storage.records to restore only the newest records"
+    )]
+    TooSmall {
+        /// The size of the records.
+        needed: String,
+        /// The size of a volume.
+        size: String,
+    },
     /// Only a verified backup is restored.
     #[error("CretoBackup {0} is not there, or was not verified")]
     Unverified(String),
@@ -299,6 +311,20 @@ fn agreed(ran: Option<&Run>, answers: &[Option<Restored>], chain_id: Hash) -> Op
     })
 }
 
+/// Refuses volumes that are smaller than a whole backup. The Job checks the size of a partial one.
+fn check_size(cluster: &Cluster, recovery: &Recovery, needed: Option<i64>) -> Result<(), Waits> {
+    let storage = &cluster.spec.storage;
+    let is_whole =
+        storage.records.is_none() && recovery.sequence.is_none() && recovery.time.is_none();
+    let size = thousandths(&storage.size).and_then(|size| i64::try_from(size / 1000).ok());
+    match needed.zip(size).filter(|(needed, size)| is_whole && needed > size) {
+        Some((needed, _)) => {
+            Err(Waits::TooSmall { needed: progress::bytes(needed), size: storage.size.clone() })
+        }
+        None => Ok(()),
+    }
+}
+
 async fn target(
     context: &Context,
     cluster: &Cluster,
@@ -321,6 +347,7 @@ async fn target(
     let backup = backups.get_opt(name).await?;
     let status = backup.and_then(|backup| backup.status).unwrap_or_default();
     let destination = named.or_else(|| status.source(own));
+    check_size(cluster, recovery, status.restore_bytes)?;
     match (status.id, status.chain_id, status.chain_hash, status.verified_at) {
         (Some(id), Some(chain_id), chain_hash, Some(_)) => {
             let destination = destination.ok_or_else(|| match status.place {
@@ -383,6 +410,19 @@ mod tests {
         let warning = |result: &str| rollback(Some(&Run::Succeeded(result.into())));
         assert!(warning(r#"{"newerBackup":"backup friday"}"#).unwrap().contains("backup friday"));
         assert_eq!((warning(r#"{"newerBackup":null}"#), warning("{}")), (None, None));
+    }
+
+    #[test]
+    fn whole_backup_that_exceeds_the_volume_is_refused() {
+        let check = |storage: serde_json::Value, needed: i64| {
+            let spec = serde_json::json!({ "replicas": 4, "storage": storage });
+            check_size(&crate::testing::cluster(spec), &Recovery::default(), Some(needed))
+        };
+        let small = serde_json::json!({ "size": "2Gi" });
+        check(small.clone(), 2 << 30).unwrap();
+        assert!(matches!(check(small, 3 << 30), Err(Waits::TooSmall { .. })));
+        let pruning = serde_json::json!({ "size": "2Gi", "records": { "maxAgeHours": 24 } });
+        check(pruning, 3 << 30).unwrap();
     }
 
     #[test]

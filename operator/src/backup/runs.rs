@@ -126,7 +126,7 @@ fn kept(job: &str, pod: &Pod) -> Option<String> {
 
 /// Why a pod does not begin, as it tells itself: its image or its Secret is missing, or no host takes
 /// it.
-fn trouble(pod: &Pod) -> Option<String> {
+pub(super) fn trouble(pod: &Pod) -> Option<String> {
     let status = pod.status.as_ref()?;
     let waiting = status.container_statuses.iter().flatten().find_map(|container| {
         let waiting = container.state.as_ref()?.waiting.as_ref()?;

@@ -53,7 +53,7 @@ pub fn name(cluster: &Cluster) -> String {
 }
 
 /// `object`, or its absence, under `name`.
-fn wanted(kind: Kind, name: &str, object: Option<impl Serialize>) -> Wanted {
+pub(super) fn wanted(kind: Kind, name: &str, object: Option<impl Serialize>) -> Wanted {
     let object = object.map(|object| json!(object));
     Wanted { key: Key { kind, name: name.into() }, object }
 }
@@ -196,7 +196,7 @@ fn cron_job(
     };
     CronJobSpec {
         schedule: crate::schedule::for_cron_job(schedule),
-        time_zone: backup.time_zone.clone(),
+        time_zone: Some(backup.time_zone.clone().unwrap_or_else(|| "Etc/UTC".into())),
         suspend: Some(backup.suspend || cluster.spec.paused || cluster.spec.hibernate),
         concurrency_policy: Some("Forbid".into()),
         // A backup that could not be asked for within an hour is the next one's business.

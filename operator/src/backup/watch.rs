@@ -5,25 +5,29 @@
 //! condition of the backups. Any other failure is logged and tried again, and the status keeps what
 //! it said.
 
+pub(super) use super::objects::image;
 use super::{
+    archiver,
     health::{Due, Health, judge, newest_verified},
-    missed, schedule,
+    missed,
+    objects::{keep, read},
+    schedule,
 };
 use crate::{
     cluster::{
-        apply::{Notice, StepError, api_error, put, remove},
+        apply::{Notice, StepError, api_error},
         status::condition,
         validate::{Cluster, never_comes},
     },
     context::Context,
     names::Names,
-    resources::{self, Key, Kind, Owner},
+    resources::Kind,
 };
 use cretoai_crds::{CretoBackup, CretoClusterStatus};
 use futures::future::{join, join_all};
 use k8s_openapi::jiff::Timestamp;
 use kube::{
-    Api, Client, ResourceExt,
+    Api, Client,
     api::{DynamicObject, ListParams},
     core::{DeserializeGuard, Status},
 };
@@ -41,6 +45,7 @@ pub async fn look(
     status: &mut CretoClusterStatus,
 ) -> Vec<Notice> {
     let mut notices = Vec::new();
+    archiver::reconcile(context, cluster, status, &mut notices).await;
     let board = &context.backups;
     let due = board.of(&cluster.uid, |seen| {
         // Without backups and a restore there is nothing that could change by itself.
@@ -168,13 +173,6 @@ fn is_refusal(error: &StepError) -> bool {
     }
 }
 
-/// The image that all nodes ran last, which has the program for backups, too. A newer one in the spec
-/// may not even exist.
-pub(super) fn image(context: &Context, cluster: &Cluster) -> String {
-    let image = cluster.status.image.as_ref().or(cluster.spec.image.as_ref());
-    image.unwrap_or(&context.settings.node_image).clone()
-}
-
 /// The CretoBackups of a cluster that can be read.
 pub(super) async fn of_cluster(
     client: &Client,
@@ -185,49 +183,4 @@ pub(super) async fn of_cluster(
     let listed = backups.list(&ListParams::default()).await?.items.into_iter();
     let readable = listed.filter_map(|backup| backup.0.ok());
     Ok(readable.filter(|backup| backup.spec.cluster == names.cluster).collect())
-}
-
-/// Makes an object, which is `live` now, exactly as it should be, or removes it, and returns it.
-/// Somebody else's object of the name is left alone.
-async fn keep(
-    client: &Client,
-    cluster: &Cluster,
-    wanted: &schedule::Wanted,
-    live: Option<DynamicObject>,
-    notices: &mut Vec<Notice>,
-) -> Result<Option<DynamicObject>, StepError> {
-    let (key, namespace) = (&wanted.key, cluster.names.namespace.as_str());
-    if cluster.spec.paused && key.kind != Kind::CronJob {
-        return Ok(live);
-    }
-    let seen = live.as_ref().map(serde_json::to_value).transpose()?;
-    let owner = seen.as_ref().map(|seen| resources::owner_of(seen, cluster));
-    let Some(object) = &wanted.object else {
-        if let (Some(Owner::Ours), Some(uid)) = (owner, live.and_then(|live| live.uid())) {
-            remove(client, namespace, key, &uid).await?;
-        }
-        return Ok(None);
-    };
-    let wanted = resources::seal(key.kind, object.clone());
-    let stays = seen.as_ref().is_some_and(|seen| resources::as_wanted(&wanted, seen));
-    match owner {
-        Some(Owner::Foreign) => Err(StepError::Taken(key.clone())),
-        // It is made anew once it is gone.
-        Some(Owner::Departing) => Ok(live),
-        _ if stays => Ok(live),
-        _ => {
-            notices.extend(put(client, namespace, &wanted, seen.as_ref()).await?);
-            read(client, cluster, key).await
-        }
-    }
-}
-
-async fn read(
-    client: &Client,
-    cluster: &Cluster,
-    key: &Key,
-) -> Result<Option<DynamicObject>, StepError> {
-    let api: Api<DynamicObject> =
-        Api::namespaced_with(client.clone(), &cluster.names.namespace, &key.kind.resource());
-    api.get_opt(&key.name).await.map_err(api_error(format!("reading {key}")))
 }

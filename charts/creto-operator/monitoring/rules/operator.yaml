@@ -67,6 +67,22 @@ groups:
             schedule allows.
           runbook_url: docs/runbooks/BackupOverdue.md
 
+      # The operator reads the lag about once a minute.
+      - alert: ArchiveLagging
+        expr: |
+          max by (namespace, cluster_namespace, cluster_name) (
+            time() - creto_operator_archived_until_timestamp_seconds
+              > creto_operator_archive_max_lag_seconds + 120
+          )
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} is not being
+            archived'
+          description: Certified records take longer than maxLagSeconds to reach the bucket.
+          runbook_url: docs/runbooks/ArchiveLagging.md
+
       - alert: OperatorWithoutLeader
         expr: max by (namespace) (creto_operator_leader) < 1
         for: 2m

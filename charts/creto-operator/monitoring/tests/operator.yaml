@@ -188,6 +188,31 @@ tests:
       - eval_time: 45m
         alertname: BackupOverdue
         exp_alerts: []
+  - name: continuous archiving stops after ten minutes
+    interval: 1m
+    input_series:
+      - series: 'creto_operator_archived_until_timestamp_seconds{namespace="sys",
+          cluster_namespace="apps", cluster_name="prod"}'
+        values: '0+60x10 600x20'
+      - series: 'creto_operator_archive_max_lag_seconds{namespace="sys", cluster_namespace="apps",
+          cluster_name="prod"}'
+        values: '60x31'
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: ArchiveLagging
+        exp_alerts: []
+      - eval_time: 20m
+        alertname: ArchiveLagging
+        exp_alerts:
+          - exp_labels:
+              severity: 'warning'
+              namespace: 'sys'
+              cluster_namespace: 'apps'
+              cluster_name: 'prod'
+            exp_annotations:
+              description: 'Certified records take longer than maxLagSeconds to reach the bucket.'
+              runbook_url: 'docs/runbooks/ArchiveLagging.md'
+              summary: 'apps/prod is not being archived'
   - name: a backup fails, and the next one makes up for it
     interval: 1m
     input_series:

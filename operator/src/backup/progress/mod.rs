@@ -60,6 +60,9 @@ pub struct Created {
     /// The epoch that signed its end, as a pin. Images before 0.2.0 report none of these fields.
     #[serde(default)]
     pub signed_by: Option<String>,
+    /// The minimum size of a volume that restores it.
+    #[serde(default)]
+    pub restore_size: Option<i64>,
     /// The version of the program.
     #[serde(default)]
     pub version: Option<String>,
@@ -70,8 +73,10 @@ pub struct Created {
 
 /// The part of the result of `cretoai-backup verify` that matters here.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
-#[serde(default)]
+#[serde(default, rename_all = "camelCase")]
 pub struct Checked {
+    /// The bytes that were due for re-reading, but exceeded the limit.
+    pub reread_overdue: Option<i64>,
     /// The backups that were removed from the bucket.
     pub pruned: Removed,
 }

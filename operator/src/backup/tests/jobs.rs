@@ -90,3 +90,45 @@ fn resources_and_env_apply_and_outdate_earlier_jobs() {
     assert!(frame(&after, &settings).is_outdated(&earlier));
     assert!(!frame(&after, &settings).is_outdated(&serde_json::from_value(job).unwrap()));
 }
+
+#[test]
+fn archiver_has_the_credentials_and_its_own_key() {
+    let mut spec = spec();
+    spec["backup"]["continuous"] = json!({});
+    let (cluster, settings) = (cluster(spec), settings());
+    let continuous = cluster.spec.backup.as_ref().unwrap().continuous.as_ref().unwrap();
+    let frame = frame(&cluster, &settings);
+    let objects = crate::backup::archiver::objects(&frame, continuous, cretoai_types::Hash::ZERO);
+    let deployment = objects[0].object.as_ref().unwrap();
+    let pod = &deployment["spec"]["template"];
+    assert_eq!(pod["spec"]["restartPolicy"], "Always");
+    assert_eq!(pod["metadata"]["annotations"][PLACE], "s3://chains");
+    // The NetworkPolicy of the control port selects this label.
+    assert_eq!(pod["metadata"]["labels"]["app.kubernetes.io/name"], crate::backup::BACKUP);
+    let arguments = pod["spec"]["containers"][0]["args"].to_string();
+    assert!(arguments.contains("--max-lag=60s") && arguments.contains("apps/prod"), "{arguments}");
+    assert!(variables(deployment).contains(&"AWS_SECRET_ACCESS_KEY<bucket".to_owned()));
+    let volumes = pod["spec"]["volumes"].as_array().unwrap();
+    let secrets = volumes.iter().filter_map(|volume| volume["secret"]["secretName"].as_str());
+    assert_eq!(secrets.collect::<Vec<_>>(), ["prod-archiver"]);
+}
+
+#[test]
+fn restore_gets_the_retention_and_the_request_time_and_is_replaced_when_they_change() {
+    let mut spec = spec();
+    let (before, settings) = (cluster(spec.clone()), settings());
+    let recovery = json!({ "backup": "monday", "requestedAt": "2026-05-04T02:00:00Z" });
+    spec["bootstrap"] = json!({ "recovery": recovery });
+    spec["storage"] = json!({ "records": { "maxAgeHours": 720 } });
+    let after = cluster(spec);
+    let found = variables(&json!(frame(&after, &settings).restore(&[], &[]))).join(" ");
+    assert!(found.contains("REQUESTED_AT=2026-05-04T02:00:00Z CRETO_RESTORE_MAX_AGE=720h"));
+    assert_ne!(frame(&after, &settings).restores(&[]), frame(&before, &settings).restores(&[]));
+}
+
+#[test]
+fn schedule_without_a_time_zone_runs_in_utc() {
+    let mut spec = spec();
+    spec["backup"]["timeZone"] = Value::Null;
+    assert_eq!(object(spec, "CronJob").unwrap()["spec"]["timeZone"], "Etc/UTC");
+}

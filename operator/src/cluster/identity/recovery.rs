@@ -23,6 +23,8 @@ struct Request {
     time: Option<Time>,
     #[serde(skip_serializing_if = "Option::is_none")]
     chain_hash: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    requested_at: Option<Time>,
 }
 
 impl Request {
@@ -33,13 +35,17 @@ impl Request {
             sequence: recovery.sequence,
             time: recovery.time.clone(),
             chain_hash: recovery.chain_hash.clone(),
+            requested_at: recovery.requested_at.clone(),
         }
     }
 
     fn is_same(&self, other: &Self) -> bool {
         // The name of a CretoBackup can be reused, so it decides only if the id is unknown.
         let same_backup = match (&self.id, &other.id) {
-            (Some(left), Some(right)) => left == right,
+            // What `latest` means depends on when it is requested.
+            (Some(left), Some(right)) => {
+                left == right && (left != "latest" || self.requested_at == other.requested_at)
+            }
             _ => self.backup.is_some() && self.backup == other.backup,
         };
         let hashes = self.chain_hash.as_ref().zip(other.chain_hash.as_ref());
@@ -79,5 +85,23 @@ pub(super) fn is_requested(view: &View, retained: &Genesis) -> bool {
                 && within(end)
                 && time.as_ref().is_none_or(|time| time_ms <= i128::from(time.0.as_millisecond()))
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    #[test]
+    fn latest_at_another_time_is_another_request() {
+        let request = |id: &str, day: u8| -> Request {
+            let time = format!("2026-01-0{day}T00:00:00Z");
+            serde_json::from_value(serde_json::json!({ "id": id, "requestedAt": time })).unwrap()
+        };
+        assert!(request("latest", 1).is_same(&request("latest", 1)));
+        assert!(!request("latest", 1).is_same(&request("latest", 2)));
+        assert!(request("monday", 1).is_same(&request("monday", 2)));
     }
 }

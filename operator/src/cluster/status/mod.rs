@@ -173,6 +173,7 @@ pub fn without_view(
     // No backup is made for such a spec.
     let has_backups = find(&previous.conditions, condition::BACKUP).is_some();
     findings.extend(has_backups.then(|| finding(condition::BACKUP, "False")));
+    findings.extend(previous.archive.as_ref().map(|_| finding(condition::ARCHIVING, "Unknown")));
     status.conditions = conditions(&previous.conditions, findings, generation, now);
     let mut summary = previous.summary.clone().unwrap_or_default();
     if let Some(quorum) = &status.quorum {
@@ -268,6 +269,9 @@ pub fn is_stuck(status: &CretoClusterStatus) -> bool {
 pub fn without_noise(status: &CretoClusterStatus) -> CretoClusterStatus {
     let mut status = status.clone();
     (status.sequence, status.agreed_at) = (None, None);
+    if let Some(archive) = &mut status.archive {
+        (archive.sequence, archive.archived_until, archive.lag_seconds) = (None, None, None);
+    }
     for member in &mut status.members {
         (member.sequence, member.lag, member.last_seen, member.message) = (None, None, None, None);
     }

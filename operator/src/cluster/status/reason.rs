@@ -32,13 +32,15 @@ pub mod condition {
     pub const PAUSED: &str = "Paused";
     /// The newest backup was verified, and in time.
     pub const BACKUP: &str = "BackupHealthy";
+    /// Certified records reach the bucket within `spec.backup.continuous.maxLagSeconds`.
+    pub const ARCHIVING: &str = "ContinuousArchiving";
     /// `spec.hibernate` has stopped all pods.
     pub const HIBERNATED: &str = "Hibernated";
     /// The spec works, but has a risk that a person should know of.
     pub const CONFIG_WARNING: &str = "ConfigWarning";
 
     /// All of them. An operator of another version may have written more.
-    pub const ALL: [&str; 16] = [
+    pub const ALL: [&str; 17] = [
         READY,
         QUORUM,
         PROGRESSING,
@@ -53,6 +55,7 @@ pub mod condition {
         PREFLIGHT,
         PAUSED,
         BACKUP,
+        ARCHIVING,
         HIBERNATED,
         CONFIG_WARNING,
     ];

@@ -222,7 +222,7 @@ async fn a_schedule_is_kept_exactly_and_told_if_it_cannot_be_made() {
         from["namespaceSelector"] = json!({});
     }
     pass(&backup).await;
-    assert_eq!(server.lock().unwrap().objects[JOB]["spec"].get("timeZone"), None);
+    assert_eq!(server.lock().unwrap().objects[JOB]["spec"]["timeZone"], "Etc/UTC");
     let from = server.lock().unwrap().objects[WAY]["spec"]["ingress"][0]["from"][0].clone();
     assert_eq!(from.get("namespaceSelector"), None);
     let told = events(&server).join("\n");

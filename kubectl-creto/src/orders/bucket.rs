@@ -1,0 +1,103 @@
+//! Reads a destination's bucket from this machine, so that a restore is checked before anything is
+//! created. The restore itself runs in the cluster and verifies everything again.
+
+use crate::access::{Scope, limited};
+use cretoai_backup::{
+    BackupError, bucket::Bucket, environment::Environment, increment::continued_to,
+    key::VARIABLE as KEY, repository::Repository,
+};
+use cretoai_crds::Destination;
+use cretoai_types::Hash;
+use k8s_openapi::api::core::v1::Secret;
+use std::{collections::BTreeMap, fmt::Write, time::Duration};
+
+/// The retry period and response timeout. The endpoint may be reachable only inside the cluster.
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The destination's credentials and encryption key in this process's environment.
+pub fn local_credentials(destination: &Destination) -> BTreeMap<String, String> {
+    let names = destination.credential_keys().iter().map(|(name, _)| *name).chain([KEY]);
+    let set = names.filter_map(|name| Some((name.to_owned(), std::env::var(name).ok()?)));
+    set.filter(|(_, value)| !value.trim().is_empty()).collect()
+}
+
+/// A bucket with credentials.
+pub struct Reader {
+    bucket: Bucket,
+    environment: Environment,
+}
+
+impl Reader {
+    /// Takes the credentials from the destination's Secrets, or else from this process. It never
+    /// uses instance metadata.
+    pub async fn new(scope: &Scope, destination: &Destination) -> Self {
+        let (store, s3) = (destination.store(), destination.s3.as_ref());
+        let mut variables = local_credentials(destination);
+        let secrets = [store.credentials_secret, destination.encryption_secret.as_deref()];
+        for (name, is_key) in secrets.into_iter().zip([false, true]) {
+            let (Some(name), api) = (name, scope.api::<Secret>()) else { continue };
+            let Ok(secret) = limited("reading a Secret", api.get(name)).await else { continue };
+            let keys = destination.credential_keys().iter().map(|(key, _)| *key).chain([KEY]);
+            for key in keys.filter(|key| (*key == KEY) == is_key) {
+                match secret.data.as_ref().and_then(|data| data.get(key)) {
+                    Some(it) => variables.insert(key.into(), String::from_utf8_lossy(&it.0).into()),
+                    None => variables.remove(key),
+                };
+            }
+        }
+        let bucket = Bucket {
+            bucket: store.bucket,
+            prefix: store.prefix.unwrap_or_default().to_owned(),
+            endpoint: store.endpoint.map(str::to_owned),
+            region: s3.map_or("us-east-1", |s3| &s3.region).to_owned(),
+            ca: None,
+            virtual_hosted: s3.is_some_and(|s3| s3.virtual_hosted),
+            kms_key: None,
+            access_key_id: variables.remove("AWS_ACCESS_KEY_ID").unwrap_or_default(),
+            secret_access_key: variables.remove("AWS_SECRET_ACCESS_KEY").unwrap_or_default(),
+            session_token: variables.remove("AWS_SESSION_TOKEN"),
+            encryption_key: variables.remove(KEY),
+            retry: TIMEOUT,
+            patience: TIMEOUT,
+        };
+        let account = destination.azure.as_ref().map(|azure| azure.account.clone());
+        variables.extend(account.map(|account| ("AZURE_STORAGE_ACCOUNT".to_owned(), account)));
+        variables.extend(std::env::vars_os().filter_map(|(name, value)| {
+            let name =
+                name.into_string().ok().filter(|it| it.to_uppercase().ends_with("_PROXY"))?;
+            Some((name, value.into_string().ok()?))
+        }));
+        Self { bucket, environment: variables.into_iter().collect() }
+    }
+
+    pub fn repository(&self, chain: Hash) -> Result<Repository, BackupError> {
+        self.bucket.repository_with(chain, &self.environment)
+    }
+
+    /// The verified backups of each chain, one in a line.
+    pub async fn list(&self) -> Result<String, BackupError> {
+        let Bucket { bucket, prefix, .. } = &self.bucket;
+        let store = self.bucket.open_with(&self.environment)?;
+        let mut text = String::new();
+        for chain in Repository::chains(&*store, bucket, prefix).await? {
+            let repository = self.repository(chain)?;
+            writeln!(text, "chain {chain}").unwrap_or_default();
+            let (mut key, mut increments) = (None, repository.increments(None).await?);
+            for backup in repository.backups().await?.into_iter().filter(|it| it.verified) {
+                let Ok(it) = backup.manifest else { continue };
+                if it.key != key {
+                    (key, increments) = (it.key, repository.increments(it.key).await?);
+                }
+                let archived = continued_to(&it, &increments);
+                let archived = archived.map(|to| format!(", archived to {to}")).unwrap_or_default();
+                let range = format!("sequences {} to {}{archived}", it.first, it.sequence);
+                writeln!(text, "  {}  {}  {range}", backup.id, it.cluster).unwrap_or_default();
+            }
+        }
+        Ok(if text.is_empty() {
+            "the bucket has no backups under this prefix\n".into()
+        } else {
+            text
+        })
+    }
+}

@@ -1,0 +1,283 @@
+//! The Deployment that archives continuously: `spec.backup.continuous`.
+//!
+//! Its pod has the bucket's credentials and a key of its own, with which it may read certified
+//! records from the validators and nothing else. A failure here never holds up a reconcile; it
+//! shows as a growing lag.
+
+use super::{
+    access::{control_key, made_key},
+    jobs::{Frame, PLACE},
+    labels,
+    lag::{Lag, Observed},
+    objects::{image, keep, read},
+    runs::trouble,
+    schedule::{Wanted, wanted},
+};
+use crate::{
+    cluster::{
+        apply::{Notice, api_error},
+        status::condition,
+        validate::{Cluster, control_address},
+    },
+    context::Context,
+    names::{CLUSTER, CONTROL_PORT, METRICS_PORT, SEED_KEY, label_selector},
+    resources::{
+        Key, Kind,
+        parts::{all_pods, container_port, metadata, owner, policy, probe, selecting, way_in},
+    },
+};
+use anyhow::{Context as _, Result};
+use cretoai_client::{Credentials, Server};
+use cretoai_control::{
+    archive::ArchiveClient,
+    archiver::{ARCHIVER_STATUS_PATH, ArchiverStatus},
+    keys::SecretKey,
+};
+use cretoai_crds::{Continuous, CretoClusterStatus};
+use cretoai_types::Hash;
+use futures::future::join_all;
+use k8s_openapi::{
+    api::{
+        apps::v1::{Deployment, DeploymentSpec},
+        core::v1::{Pod, Secret},
+    },
+    jiff::Timestamp,
+};
+use kube::{Api, ResourceExt, api::ListParams};
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, SocketAddr},
+    time::{Duration, Instant},
+};
+use tokio::time::timeout;
+
+/// The interval between checks of a healthy archiver, and of any other.
+const HEALTHY_INTERVAL: Duration = Duration::from_secs(20);
+const INTERVAL: Duration = Duration::from_secs(5);
+/// The timeout of a request to a pod.
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// Annotation on the archiver's pods: the fingerprint of their key.
+const READER: &str = "cretoai.io/reader";
+
+fn name(cluster: &Cluster) -> String {
+    format!("{}-archiver", cluster.names.cluster)
+}
+
+fn selector(cluster: &Cluster) -> BTreeMap<String, String> {
+    let mut labels = labels(&cluster.names);
+    labels.insert("app.kubernetes.io/component".into(), "archiver".into());
+    labels
+}
+
+/// The Deployment and the NetworkPolicy of an archiver whose key has the fingerprint `reader`.
+pub(super) fn objects(frame: &Frame<'_>, spec: &Continuous, reader: Hash) -> [Wanted; 2] {
+    let (cluster, names) = (frame.cluster, &frame.cluster.names);
+    let (name, selector) = (name(cluster), selector(cluster));
+    let arguments = vec![
+        "archive".to_owned(),
+        format!("--node={}.{}.svc:{CONTROL_PORT}", names.headless(), names.namespace),
+        format!("--reader=/etc/key/{SEED_KEY}"),
+        format!("--cluster={}", names.chain()),
+        format!("--max-lag={}s", spec.max_lag_seconds),
+        format!("--listen={}", SocketAddr::new(frame.settings.listen_ip, METRICS_PORT)),
+    ];
+    let mut template = frame.pod(selector.clone(), arguments, Some(&name));
+    let annotations = template.metadata.get_or_insert_default().annotations.get_or_insert_default();
+    annotations.insert(PLACE.into(), frame.destination.place());
+    annotations.insert(READER.into(), reader.to_string());
+    if let Some(pod) = &mut template.spec {
+        pod.restart_policy = Some("Always".into());
+        pod.priority_class_name.clone_from(&cluster.spec.pod_template.priority_class_name);
+        for container in &mut pod.containers {
+            container.ports = Some(vec![container_port("status", METRICS_PORT, "TCP")]);
+            container.liveness_probe = Some(probe(ARCHIVER_STATUS_PATH, 20, 10, 6));
+            container.termination_message_policy = Some("FallbackToLogsOnError".into());
+        }
+    }
+    let metadata = || metadata(names, &name, selector.clone(), owner(cluster));
+    let deployment = Deployment {
+        metadata: metadata(),
+        // Two archivers do no harm, so a rollout starts the new pod first.
+        spec: Some(DeploymentSpec {
+            replicas: Some(i32::from(!cluster.hibernates())),
+            selector: selecting(selector.clone()),
+            template,
+            ..DeploymentSpec::default()
+        }),
+        status: None,
+    };
+    let ingress = vec![way_in(Some(all_pods()), METRICS_PORT, "TCP")];
+    [
+        wanted(Kind::Deployment, &name, Some(deployment)),
+        wanted(Kind::NetworkPolicy, &name, Some(policy(metadata(), selector.clone(), ingress))),
+    ]
+}
+
+/// Reconciles the archiver if a check is due, and reports its lag in `status`.
+pub(super) async fn reconcile(
+    context: &Context,
+    cluster: &Cluster,
+    status: &mut CretoClusterStatus,
+    notices: &mut Vec<Notice>,
+) {
+    let before = context.backups.of(&cluster.uid, |seen| seen.lag.take());
+    let backup = cluster.spec.backup.as_ref();
+    let Some((backup, spec)) = backup.and_then(|it| Some((it, it.continuous.as_ref()?))) else {
+        status.conditions.retain(|it| it.type_ != condition::ARCHIVING);
+        // `status.archive` stays until the archiver is gone, so that a failure is retried.
+        if (status.archive.is_some() || before.is_some()) && !cluster.spec.paused {
+            match remove(context, cluster, notices).await {
+                Ok(()) => status.archive = None,
+                Err(error) => tracing::warn!(%error, "cannot remove the archiver; retrying"),
+            }
+        }
+        return;
+    };
+    let is_current = |(lag, checked, generation): &(Lag, Instant, i64)| {
+        let interval = if lag.is_healthy() { HEALTHY_INTERVAL } else { INTERVAL };
+        checked.elapsed() < interval && *generation == cluster.generation
+    };
+    // The metrics keep their last values while the check runs.
+    context.backups.of(&cluster.uid, |seen| seen.lag.clone_from(&before));
+    let current = match before {
+        Some(before) if is_current(&before) => before,
+        before => {
+            let mut observed = Observed::default();
+            if let Some(chain_id) = &cluster.status.chain_id {
+                let frame = Frame {
+                    cluster,
+                    settings: &context.settings,
+                    destination: &backup.destination,
+                    image: &image(context, cluster),
+                    chain_id,
+                    name: &cluster.names.cluster,
+                    owner: owner(cluster),
+                };
+                observed = check(context, &frame, spec, notices).await;
+            }
+            let spec = (spec, backup.destination.place());
+            let before = before.as_ref().map(|(lag, ..)| lag);
+            let lag = Lag::new(cluster, spec, before, observed, Timestamp::now());
+            (lag, Instant::now(), cluster.generation)
+        }
+    };
+    let condition = current.0.condition(&status.conditions, cluster.generation);
+    status.conditions.retain(|it| it.type_ != condition::ARCHIVING);
+    status.conditions.push(condition);
+    status.archive = Some(current.0.status.clone());
+    context.backups.of(&cluster.uid, |seen| {
+        seen.cluster = [cluster.names.namespace.clone(), cluster.names.cluster.clone()];
+        seen.lag = Some(current);
+    });
+}
+
+/// Applies the archiver's objects, authorizes its key, and collects its reports.
+async fn check(
+    context: &Context,
+    frame: &Frame<'_>,
+    spec: &Continuous,
+    notices: &mut Vec<Notice>,
+) -> Observed {
+    let cluster = frame.cluster;
+    let pods = match pods(context, cluster).await {
+        Ok(pods) => pods,
+        Err(error) => return Observed { reports: Vec::new(), cause: Some(error.to_string()) },
+    };
+    let applied = async {
+        let reader = reader(context, frame).await?;
+        let authorized = authorize(context, cluster, &pods, Some(reader)).await;
+        for wanted in objects(frame, spec, reader) {
+            let live = read(&context.client, cluster, &wanted.key).await?;
+            keep(&context.client, cluster, &wanted, live, notices).await?;
+        }
+        authorized
+    };
+    let cause = applied.await.err().map(|error| error.to_string());
+    let (place, selector) = (frame.destination.place(), selector(cluster));
+    let own = || {
+        let own = pods.iter().filter(|pod| has_labels(pod, &selector));
+        own.filter(|pod| pod.annotations().get(PLACE) == Some(&place))
+    };
+    let reports = join_all(own().filter_map(ip).map(report)).await;
+    let (reports, errors): (Vec<_>, Vec<_>) = reports.into_iter().partition(Result::is_ok);
+    let unreachable = errors.into_iter().find_map(Result::err);
+    let unreachable = unreachable.map(|error| format!("the archiver does not respond: {error}"));
+    Observed {
+        reports: reports.into_iter().flatten().collect(),
+        cause: cause.or_else(|| own().find_map(trouble)).or(unreachable),
+    }
+}
+
+async fn remove(context: &Context, cluster: &Cluster, notices: &mut Vec<Notice>) -> Result<()> {
+    for kind in [Kind::Deployment, Kind::NetworkPolicy] {
+        let wanted = Wanted { key: Key { kind, name: name(cluster) }, object: None };
+        let live = read(&context.client, cluster, &wanted.key).await?;
+        keep(&context.client, cluster, &wanted, live, notices).await?;
+    }
+    if let Err(error) = authorize(context, cluster, &pods(context, cluster).await?, None).await {
+        tracing::warn!(%error, "the archiver's key was not revoked");
+    }
+    Ok(())
+}
+
+async fn pods(context: &Context, cluster: &Cluster) -> Result<Vec<Pod>> {
+    let api: Api<Pod> = Api::namespaced(context.client.clone(), &cluster.names.namespace);
+    let labels = [(CLUSTER.to_owned(), cluster.names.cluster.clone())].into();
+    let listed = api.list(&ListParams::default().labels(&label_selector(&labels))).await;
+    Ok(listed.map_err(api_error("listing pods"))?.items)
+}
+
+fn has_labels(pod: &Pod, labels: &BTreeMap<String, String>) -> bool {
+    labels.iter().all(|(key, value)| pod.labels().get(key) == Some(value))
+}
+
+fn ip(pod: &Pod) -> Option<IpAddr> {
+    let status = pod.status.as_ref().filter(|it| it.phase.as_deref() == Some("Running"))?;
+    status.pod_ip.as_ref()?.parse().ok()
+}
+
+/// The fingerprint of the archiver's key, which is created on first use.
+async fn reader(context: &Context, frame: &Frame<'_>) -> Result<Hash> {
+    let name = name(frame.cluster);
+    let api: Api<Secret> = Api::namespaced(context.client.clone(), &frame.cluster.names.namespace);
+    let secret = api.get_opt(&name).await.map_err(api_error(format!("reading Secret {name}")))?;
+    let seed = match secret {
+        Some(secret) => super::access::seed(&secret, frame),
+        None => made_key(&context.client, frame, &name).await?,
+    };
+    let seed = seed.with_context(|| format!("Secret {name} has another owner; delete it"))?;
+    Ok(SecretKey::from_seed(&seed)?.public_key().fingerprint())
+}
+
+/// Tells every node which key may read its records; a node forgets that when it restarts. Fails
+/// only if no node accepts.
+async fn authorize(
+    context: &Context,
+    cluster: &Cluster,
+    pods: &[Pod],
+    reader: Option<Hash>,
+) -> Result<()> {
+    let control = control_key(&context.client, cluster).await??;
+    let selector = cluster.names.selector();
+    let nodes = pods.iter().filter(|pod| has_labels(pod, &selector)).filter_map(ip);
+    let requests = nodes.map(|ip| {
+        let client = ArchiveClient::unpinned(control.clone(), control_address(ip));
+        async move {
+            match reader {
+                Some(reader) => timeout(TIMEOUT, client.admit_archiver(reader)).await??,
+                None => timeout(TIMEOUT, client.dismiss_archiver()).await??,
+            }
+            anyhow::Ok(())
+        }
+    });
+    let result = join_all(requests).await.into_iter().reduce(Result::or).unwrap_or(Ok(()));
+    result.map_err(|error| {
+        anyhow::anyhow!("no node admits the archiver, which needs 0.2.0 or later: {error}")
+    })
+}
+
+async fn report(ip: IpAddr) -> Result<ArchiverStatus> {
+    let address = format!("http://{}", SocketAddr::new(ip, METRICS_PORT));
+    let server = Server::new(&address, &Credentials::default())?;
+    Ok(server.get_json(ARCHIVER_STATUS_PATH, TIMEOUT).await?.json()?)
+}
