@@ -36,7 +36,7 @@ const SECRET: &str = "bucket";
 const KEY: &str = "backup-key";
 
 /// Starts an S3 server at the address of the Kubernetes node, which pods reach.
-async fn s3(lab: &Lab) -> Result<S3> {
+pub(super) async fn s3(lab: &Lab) -> Result<S3> {
     let nodes: Api<Node> = Api::all(lab.client.clone());
     let node = nodes.list(&ListParams::default()).await?.items.into_iter().next();
     let addresses = node.and_then(|node| node.status?.addresses).unwrap_or_default();
@@ -46,7 +46,7 @@ async fn s3(lab: &Lab) -> Result<S3> {
     S3::start(&lab.settings.s3, ip.parse()?, folder).await
 }
 
-fn destination(s3: &S3) -> Value {
+pub(super) fn destination(s3: &S3) -> Value {
     json!({
         "s3": {
             "bucket": BUCKET, "endpoint": format!("http://{}", s3.address),
@@ -56,7 +56,7 @@ fn destination(s3: &S3) -> Value {
     })
 }
 
-fn spec(more: &Value) -> Value {
+pub(super) fn spec(more: &Value) -> Value {
     let mut spec = json!({
         "replicas": 3,
         "storage": { "size": "1Gi", "retentionPolicy": "Delete" },
@@ -69,17 +69,30 @@ fn spec(more: &Value) -> Value {
     spec
 }
 
+/// The environment with the bucket's credentials and the encryption key.
+pub(super) fn credentials() -> [(&'static str, String); 3] {
+    [
+        ("AWS_ACCESS_KEY_ID", ACCESS_KEY.to_owned()),
+        ("AWS_SECRET_ACCESS_KEY", SECRET_KEY.to_owned()),
+        ("CRETO_BACKUP_KEY", "5e".repeat(32)),
+    ]
+}
+
+/// Creates the Secrets that [`destination`] names.
+pub(super) async fn create_secrets(lab: &Lab, namespace: &str) -> Result<()> {
+    let [id, secret, key] =
+        credentials().map(|(name, value)| format!("--from-literal={name}={value}"));
+    let create = ["-n", namespace, "create", "secret", "generic"];
+    kubectl(&lab.settings, &[&create[..], &[SECRET, &id, &secret]].concat()).await?;
+    kubectl(&lab.settings, &[&create[..], &[KEY, &key]].concat()).await?;
+    Ok(())
+}
+
 /// A chain is backed up, deleted, restored, compared, and written to again.
 pub async fn restored(lab: &mut Lab) -> Result<String> {
     let s3 = s3(lab).await?;
     let namespace = lab.cluster.namespace.clone();
-    let secret = [("AWS_ACCESS_KEY_ID", ACCESS_KEY), ("AWS_SECRET_ACCESS_KEY", SECRET_KEY)]
-        .map(|(name, value)| format!("--from-literal={name}={value}"));
-    let [id, key] = &secret;
-    kubectl(&lab.settings, &["-n", &namespace, "create", "secret", "generic", SECRET, id, key])
-        .await?;
-    let key = format!("--from-literal=CRETO_BACKUP_KEY={}", "5e".repeat(32));
-    kubectl(&lab.settings, &["-n", &namespace, "create", "secret", "generic", KEY, &key]).await?;
+    create_secrets(lab, &namespace).await?;
     let old = Cluster::new(&lab.client, &namespace, "old");
     let backup = json!({ "schedule": "0 2 * * *", "destination": destination(&s3) });
     old.apply(&spec(&json!({ "backup": backup }))).await?;
@@ -180,7 +193,12 @@ async fn volumes_gone(cluster: &Cluster) -> Result<()> {
 }
 
 /// A restored node gives a receipt for an old payload, and it verifies with the old genesis.
-async fn prove(lab: &Lab, cluster: &Cluster, known: &[Known], genesis: &Path) -> Result<()> {
+pub(super) async fn prove(
+    lab: &Lab,
+    cluster: &Cluster,
+    known: &[Known],
+    genesis: &Path,
+) -> Result<()> {
     let payload = known.first().context("nothing is known")?;
     let node = format!("http://{}", cluster.pod_address(&cluster.pod(0), API_PORT).await?);
     let file = genesis.with_file_name("receipt");

@@ -4,6 +4,7 @@
 //! what it cannot show on this Kubernetes (the local one does not enforce NetworkPolicies).
 
 mod alertmanager;
+mod archiving;
 mod attacker;
 mod audit;
 mod backup;
@@ -218,6 +219,13 @@ const ALL: &[Scenario] = &[
             bucket: equal, and it goes on",
         limit: Duration::from_secs(300),
         play: |lab| backup::restored(lab).boxed_local(),
+    },
+    Scenario {
+        name: "archiving",
+        about: "a namespace is deleted under load, and one command restores its chain from the \
+            continuous archive",
+        limit: Duration::from_secs(480),
+        play: |lab| archiving::namespace_lost(lab).boxed_local(),
     },
     Scenario {
         name: "operator",

@@ -1,0 +1,111 @@
+//! Continuous archiving: a namespace is deleted under load with all its volumes and Secrets, and
+//! one command restores the chain from the bucket. The scenario has its own namespace and operator.
+
+use super::{
+    attacker::{Folder, genesis},
+    backup::{create_secrets, credentials, destination, prove, s3, spec},
+    check::all_hold,
+    lab::Lab,
+    traffic::{Traffic, Way},
+};
+use crate::{
+    figures::seconds,
+    install::Installation,
+    k8s::{Cluster, delete_namespace, program, restricted_namespace, until},
+    s3::BUCKET,
+};
+use anyhow::{Context, Result, ensure};
+use serde_json::json;
+use std::time::{Duration, Instant};
+use tokio::process::Command;
+
+const MAX_LAG: Duration = Duration::from_secs(20);
+/// Five clients that pause this long submit at most 100 payloads a second.
+const PAUSE: Duration = Duration::from_millis(50);
+const DELETION: Duration = Duration::from_secs(120);
+
+pub async fn namespace_lost(lab: &mut Lab) -> Result<String> {
+    let namespace = format!("{}-lost", lab.cluster.namespace);
+    let operator = Installation {
+        release: "creto".into(),
+        namespace: format!("{namespace}-system"),
+        watches: Some(namespace.clone()),
+    };
+    let result = play(lab, &namespace, &operator).await;
+    let cleaned = async {
+        operator.uninstall(&lab.settings).await?;
+        tokio::try_join!(
+            delete_namespace(&lab.client, &namespace, DELETION),
+            delete_namespace(&lab.client, &operator.namespace, DELETION),
+        )
+    };
+    let cleaned = cleaned.await;
+    result.and_then(|line| cleaned.map(|_| line))
+}
+
+async fn play(lab: &Lab, namespace: &str, operator: &Installation) -> Result<String> {
+    let s3 = s3(lab).await?;
+    restricted_namespace(&lab.client, namespace).await?;
+    restricted_namespace(&lab.client, &operator.namespace).await?;
+    operator.operator(&lab.settings).await?;
+    create_secrets(lab, namespace).await?;
+    let old = Cluster::new(&lab.client, namespace, "old");
+    let continuous = json!({ "maxLagSeconds": MAX_LAG.as_secs() });
+    let backup = json!({ "destination": destination(&s3), "continuous": continuous });
+    old.apply(&spec(&json!({ "replicas": 1, "backup": backup }))).await?;
+    let status = old.whole(Duration::from_secs(120)).await?.status.context("no status")?;
+    let chain = status.chain_id.context("no chain id")?;
+    let folder = Folder::new()?;
+    let genesis = folder.write("genesis", &genesis(&old).await?)?;
+
+    let (traffic, loaded) =
+        (Traffic::begin(&old, &[Way::Pod(old.pod(0))], 5, PAUSE), Instant::now());
+    old.condition("ContinuousArchiving", "True", Duration::from_secs(90)).await?;
+    until(Duration::from_secs(60), "payloads that are older than the permitted lag", || async {
+        let old_enough =
+            traffic.seen().finals.iter().filter(|it| it.at.elapsed() > MAX_LAG).count();
+        Ok(if old_enough >= 100 { Ok(()) } else { Err(format!("there are {old_enough}")) })
+    })
+    .await?;
+    let lost = Instant::now();
+    let deleted = delete_namespace(&lab.client, namespace, DELETION).await;
+    let finals = std::mem::take(&mut traffic.seen().finals);
+    drop(traffic);
+    deleted?;
+    // The operator's Role went with the namespace.
+    operator.uninstall(&lab.settings).await?;
+
+    let began = Instant::now();
+    let mut restore = Command::new(&lab.settings.plugin);
+    restore
+        .args(["restore", "new", "-n", namespace, "--chain-id", &chain, "--credentials-from-env"])
+        .args(["--bucket", BUCKET, "--endpoint", &format!("http://{}", s3.address)])
+        .args(["--replicas", "1", "--storage-size", "1Gi"])
+        .envs(credentials());
+    program(&mut restore).await?;
+    // The default requests do not fit a small host.
+    let new = Cluster::new(&lab.client, namespace, "new");
+    new.change(&spec(&json!({ "replicas": 1 }))).await?;
+    operator.operator(&lab.settings).await?;
+    let status = new.whole(Duration::from_secs(180)).await?.status.context("no status")?;
+    let back = began.elapsed();
+
+    let restored = status.restored.context("the status does not say what was restored")?;
+    let last = restored.sequence.unsigned_abs();
+    let (kept, missing): (Vec<_>, Vec<_>) =
+        finals.into_iter().partition(|it| it.known.place.sequence <= last);
+    let loss = missing.iter().map(|it| lost.saturating_duration_since(it.at)).max();
+    let loss = loss.unwrap_or_default();
+    ensure!(loss <= MAX_LAG, "a payload that was final {loss:?} before the loss is missing");
+    let rate = kept.iter().filter(|it| it.at < lost).count() as f64 / (lost - loaded).as_secs_f64();
+    let kept: Vec<_> = kept.into_iter().map(|it| it.known).collect();
+    all_hold(&new, &kept).await?;
+    prove(lab, &new, &kept, &genesis).await?;
+    Ok(format!(
+        "namespace deleted at {rate:.0} payloads/s; one command restored {} payloads in {}, equal \
+         and with a valid receipt; the last {} before the deletion are missing",
+        kept.len(),
+        seconds(back),
+        seconds(loss)
+    ))
+}
