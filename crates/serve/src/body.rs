@@ -9,12 +9,15 @@ use std::{
     sync::Arc,
     task::{Context, Poll},
 };
+use tokio::sync::oneshot;
 
 /// The body of a request.
 #[derive(Debug)]
 pub struct Arriving {
-    inner: Incoming,
+    /// Present until the body is dropped.
+    inner: Option<Incoming>,
     exchange: Arc<Exchange>,
+    unread: Option<oneshot::Sender<Incoming>>,
 }
 
 impl Arriving {
@@ -23,7 +26,14 @@ impl Arriving {
         if inner.is_end_stream() {
             exchange.arrived();
         }
-        Self { inner, exchange }
+        Self { inner: Some(inner), exchange, unread: None }
+    }
+
+    /// Receives the rest of the body, if the service drops it before its end.
+    pub(crate) fn unread(&mut self) -> oneshot::Receiver<Incoming> {
+        let (sender, receiver) = oneshot::channel();
+        self.unread = Some(sender);
+        receiver
     }
 }
 
@@ -35,22 +45,32 @@ impl Body for Arriving {
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
-        let Poll::Ready(frame) = Pin::new(&mut self.inner).poll_frame(cx) else {
+        let Some(inner) = &mut self.inner else { return Poll::Ready(None) };
+        let Poll::Ready(frame) = Pin::new(inner).poll_frame(cx) else {
             self.exchange.lacks(cx.waker());
             return Poll::Pending;
         };
-        if frame.is_none() || self.inner.is_end_stream() {
+        if frame.is_none() || self.is_end_stream() {
             self.exchange.arrived();
         }
         Poll::Ready(frame)
     }
 
     fn is_end_stream(&self) -> bool {
-        self.inner.is_end_stream()
+        self.inner.as_ref().is_none_or(Body::is_end_stream)
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.inner.size_hint()
+        self.inner.as_ref().map(Body::size_hint).unwrap_or_default()
+    }
+}
+
+impl Drop for Arriving {
+    fn drop(&mut self) {
+        let rest = self.inner.take().filter(|inner| !inner.is_end_stream());
+        if let Some((sender, rest)) = self.unread.take().zip(rest) {
+            drop(sender.send(rest));
+        }
     }
 }
 

@@ -20,7 +20,7 @@ use tokio::{
 use tokio_rustls::server::TlsStream;
 
 /// The bytes of a refused request that are read and thrown away.
-const LINGERED: usize = 4 << 20;
+pub(crate) const LINGERED: usize = 4 << 20;
 
 /// A connection over TCP.
 pub(crate) trait Socket: AsyncRead + AsyncWrite + Unpin + Send + 'static {

@@ -137,9 +137,11 @@ impl Session {
                 let (session, service) = &*shared;
                 let stream = STREAM.try_with(Arc::clone).map_err(io::Error::other)?;
                 let is_head = request.method() == Method::HEAD;
+                let request = session.incoming(request, &stream);
                 let response = if stream.is_admitted {
-                    service(session.incoming(request, &stream)).await.map(Content::Service)
+                    service(request).await.map(Content::Service)
                 } else {
+                    drop(request);
                     refusal::of_stream().map(|body| Content::Fixed(Some(body)))
                 };
                 Ok::<_, io::Error>(session.outgoing(response, is_head, stream))
@@ -195,7 +197,9 @@ impl Session {
         if let Some(peer) = &self.peer {
             head.extensions.insert(peer.clone());
         }
-        Request::from_parts(head, Arriving::new(body, Arc::clone(&stream.exchange)))
+        let mut body = Arriving::new(body, Arc::clone(&stream.exchange));
+        stream.set_unread(body.unread());
+        Request::from_parts(head, body)
     }
 
     /// Does for a response what hyper does only for HTTP/1.1.

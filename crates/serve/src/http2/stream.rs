@@ -6,11 +6,13 @@
 use super::Session;
 use crate::{
     exchange::{Exchange, SERVED},
+    guarded::LINGERED,
     limits::Limits,
     places::PATIENCE,
 };
 use bytes::{Buf, Bytes};
 use http_body::{Body, Frame, SizeHint};
+use hyper::body::Incoming;
 use std::{
     future::poll_fn,
     pin::Pin,
@@ -20,7 +22,10 @@ use std::{
     },
     task::{Context, Poll, Waker, ready},
 };
-use tokio::time::{Instant, sleep, timeout};
+use tokio::{
+    sync::oneshot,
+    time::{Instant, sleep, timeout},
+};
 
 tokio::task_local! {
     /// The stream that this task serves.
@@ -40,21 +45,35 @@ pub(super) struct Stream {
     released: AtomicU64,
     /// Wakes the stream's task when a chunk is dropped.
     waker: Mutex<Option<Waker>>,
+    /// The part of the request that the service did not read.
+    unread: Mutex<Option<oneshot::Receiver<Incoming>>>,
 }
 
 impl Stream {
     pub(super) fn new(exchange: Arc<Exchange>, is_admitted: bool) -> Arc<Self> {
         let (queued, released) = (AtomicU64::new(0), AtomicU64::new(0));
-        Arc::new(Self { exchange, is_admitted, queued, released, waker: Mutex::default() })
+        Arc::new(Self {
+            exchange,
+            is_admitted,
+            queued,
+            released,
+            waker: Mutex::default(),
+            unread: Mutex::default(),
+        })
     }
 
     /// Drives hyper's future for this stream until the response is written, stalls or is evicted.
     pub(super) async fn run(self: Arc<Self>, future: impl Future<Output = ()>, session: &Session) {
         let future = SERVED.scope(Arc::clone(&self.exchange), future);
         let future = Box::pin(STREAM.scope(Arc::clone(&self), future));
+        let served = async {
+            future.await;
+            self.drained().await;
+            self.linger(&session.limits).await;
+        };
         let reason = tokio::select! {
             biased;
-            () = async { future.await; self.drained().await } => return,
+            () = served => return,
             () = self.exchange.evicted.notified() => "evicted",
             () = self.stalled(&session.limits) => "stalled",
         };
@@ -64,6 +83,26 @@ impl Stream {
             session.exchange.stall();
             session.abort.notify_one();
         }
+    }
+
+    pub(super) fn set_unread(&self, unread: oneshot::Receiver<Incoming>) {
+        *self.unread.lock().unwrap_or_else(PoisonError::into_inner) = Some(unread);
+    }
+
+    /// Discards the rest of a rejected request for a while. Dropping it resets the stream, and some
+    /// clients, such as curl 7, then lose the response.
+    async fn linger(&self, limits: &Limits) {
+        let unread = self.unread.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let Some(mut body) = unread.and_then(|mut unread| unread.try_recv().ok()) else { return };
+        let discard = async {
+            let mut bytes = 0;
+            while bytes <= LINGERED
+                && let Some(Ok(frame)) = poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await
+            {
+                bytes += frame.data_ref().map_or(0, Bytes::len);
+            }
+        };
+        timeout(limits.linger, discard).await.unwrap_or_default();
     }
 
     /// The bytes that were released, and those that were queued.

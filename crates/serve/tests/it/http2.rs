@@ -30,6 +30,7 @@ type Sender = SendRequest<Full<Bytes>>;
 
 /// The client preface, with an empty SETTINGS frame.
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+const DATA: u8 = 0;
 const RST_STREAM: u8 = 3;
 const SETTINGS: u8 = 4;
 const GOAWAY: u8 = 7;
@@ -178,6 +179,19 @@ async fn stream_without_its_body_is_evicted_from_a_full_port() {
     honest(3, served.at).await;
     while next_frame(&mut socket).await.unwrap() != RST_STREAM {}
     assert_eq!(served.counts.of("evicted"), 1);
+}
+
+#[tokio::test]
+async fn rejected_upload_is_not_reset_before_its_client_can_end_it() {
+    let served = serve(Limits { linger: LIMIT, head: SHORT, ..limits(64) }).await;
+    let mut socket = connect(1, served.at, None).await;
+    // HEADERS for POST http:///refuse, without END_STREAM.
+    let headers = b"\0\0\x0b\x01\x04\0\0\0\x01\x83\x86\x04\x07/refuse";
+    socket.write_all(&[PREFACE, headers].concat()).await.unwrap();
+    while next_frame(&mut socket).await.unwrap() != DATA {}
+    // DATA with END_STREAM.
+    socket.write_all(b"\0\0\x01\0\x01\0\0\0\x01x").await.unwrap();
+    assert_eq!(next_frame(&mut socket).await, Some(GOAWAY));
 }
 
 #[tokio::test]
