@@ -42,13 +42,15 @@ pub async fn race<T, F: Future<Output = T>>(
                 let round = begun.is_multiple_of(rule.servers.max(1));
                 next = next.min(Instant::now() + if round { PAUSE } else { Duration::ZERO });
             }
-            () = sleep_until(next), if next < until => {
+            () = sleep_until(next.min(until)) => {
+                if next >= until {
+                    return newest;
+                }
                 let rounds = u32::try_from(begun / rule.servers.max(1)).unwrap_or(u32::MAX);
                 tries.push(ask(begun));
                 begun += 1;
                 next = Instant::now() + rule.again + rule.longer.saturating_mul(rounds);
             }
-            () = sleep_until(until) => return newest,
         }
     }
 }
