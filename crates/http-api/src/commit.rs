@@ -10,7 +10,6 @@ use axum::http::StatusCode;
 use cretoai_entry::Metadata;
 use cretoai_intake::Event;
 use cretoai_types::{Hash, Outcome, Payload, Topic};
-use futures::future::join_all;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -43,7 +42,7 @@ pub(crate) async fn resubmit_until_final<B: ApiBackend + ?Sized>(
         let pending = payloads.iter().zip(&ids).filter(|(_, id)| id.is_none());
         let pending: Vec<Payload> = pending.map(|(payload, _)| payload.clone()).collect();
         let wait = deadline.saturating_duration_since(Instant::now());
-        let results = join_all(ledger.submit_all(pending, wait)).await;
+        let results = ledger.submit_all(pending, wait).await;
         for (slot, result) in ids.iter_mut().filter(|id| id.is_none()).zip(results) {
             match result {
                 Ok(Submitted { id, progress: Progress::Ordered(place) })

@@ -10,7 +10,7 @@ use cretoai_types::{
 use cretoai_verify::extract::{Cursor, Page, Scope};
 use futures::{
     FutureExt,
-    future::{BoxFuture, ready},
+    future::{BoxFuture, join_all, ready},
 };
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::sync::watch;
@@ -36,8 +36,12 @@ pub trait ApiBackend: Send + Sync + 'static {
 
     /// Accepts payloads that came together, and answers for each as [`Self::submit`] does. The
     /// answers have the order of the payloads.
-    fn submit_all(&self, payloads: Vec<Payload>, wait: Duration) -> Vec<Answer<'_, Submitted>> {
-        payloads.into_iter().map(|payload| self.submit(payload, wait)).collect()
+    fn submit_all(
+        &self,
+        payloads: Vec<Payload>,
+        wait: Duration,
+    ) -> BoxFuture<'_, Vec<Result<Submitted, ApiError>>> {
+        join_all(payloads.into_iter().map(|payload| self.submit(payload, wait))).boxed()
     }
 
     /// Submits entries in order, and returns their ids once all executed. Fails after `timeout`.

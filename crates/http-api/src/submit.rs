@@ -26,7 +26,7 @@ use cretoai_client::{
 };
 use cretoai_serve::{Caller, Charge};
 use cretoai_types::{Hash, Outcome, Payload, Sequence, Topic, VALIDITY_WINDOW_MS};
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use head::{Head, SubmitQuery, bad_payload};
 use std::{
     sync::Arc,
@@ -94,34 +94,31 @@ impl Api {
     ) -> Vec<Settled> {
         let arrived = Instant::now();
         let (mut charge, overhead) = (self.waiting.charge(caller), self.ledger.overhead());
-        let mut in_time = Vec::with_capacity(batch.len());
+        let (mut in_time, mut late) = (Vec::with_capacity(batch.len()), Vec::new());
         // The ledger gets the payloads that may be in time, and only their names stay here.
-        let take = |one: BatchedPayload| -> Result<(Naming, Option<Payload>), ApiError> {
+        let take = |one: BatchedPayload| -> Result<Option<Naming>, ApiError> {
             let (topic, naming, data) = unpacked(one, writer, now_ms)?;
             let payload = held(&mut charge, overhead, topic, naming, data)?;
             if naming.valid_until_ms <= now_ms {
-                return Ok((naming, Some(payload)));
+                late.push(self.earlier(payload, naming, now_ms));
+                return Ok(None);
             }
             in_time.push(payload);
-            Ok((naming, None))
+            Ok(Some(naming))
         };
         let taken: Vec<_> = batch.into_iter().map(take).collect();
-        let mut answers = self.ledger.submit_all(in_time, wait).into_iter();
-        let settle = |taken: Result<(Naming, Option<Payload>), ApiError>| {
-            let answer = if matches!(taken, Ok((_, None))) { answers.next() } else { None };
-            async move {
-                match (taken?, answer) {
-                    ((naming, _), Some(answer)) => {
-                        self.conclude(arrived, naming, answer.await?).await
-                    }
-                    ((naming, Some(late)), None) => {
-                        Box::pin(self.earlier(late, naming, now_ms)).await
-                    }
-                    ((_, None), None) => Err(ApiError::internal("a payload got no result")),
-                }
-            }
+        let (submitted, late) = join(self.ledger.submit_all(in_time, wait), join_all(late)).await;
+        let namings = taken.iter().flatten().flatten().copied();
+        let conclude = |(naming, submitted): (Naming, Result<Submitted, ApiError>)| async move {
+            self.conclude(arrived, naming, submitted?).await
         };
-        join_all(taken.into_iter().map(settle)).await
+        let concluded = join_all(namings.zip(submitted).map(conclude).collect::<Vec<_>>());
+        let (mut concluded, mut late) = (concluded.await.into_iter(), late.into_iter());
+        let result = |taken: Result<Option<Naming>, ApiError>| {
+            let result = if taken?.is_some() { concluded.next() } else { late.next() };
+            result.unwrap_or_else(|| Err(ApiError::internal("a payload got no result")))
+        };
+        taken.into_iter().map(result).collect()
     }
 
     /// Hands a payload that came at `now_ms` to the ledger, and returns its state at the end of its

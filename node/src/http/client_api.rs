@@ -25,9 +25,15 @@ use cretoai_types::{
     Topic,
 };
 use cretoai_verify::extract::{Cursor, Page, Scope};
-use futures::{FutureExt, future::ready};
+use futures::{
+    FutureExt,
+    future::{BoxFuture, ready},
+};
 use std::{sync::Arc, time::Duration};
-use tokio::{sync::watch, time::Instant};
+use tokio::{
+    sync::{oneshot::error::TryRecvError, watch},
+    time::Instant,
+};
 
 /// The number of lookups at a time. Each reads the disk and decodes a vertex, and the engine needs
 /// a processor.
@@ -99,24 +105,24 @@ impl LocalBackend {
             .map_err(ApiError::from)
     }
 
-    /// The progress of a payload that was handed to the ledger, after `wait` at most.
+    /// The progress of a payload that was handed to the ledger, by the deadline.
     async fn outcome(
-        &self,
         ticket: Result<SubmitTicket, SubmitError>,
-        wait: Duration,
+        deadline: tokio::time::Instant,
     ) -> Result<Submitted, ApiError> {
-        let SubmitTicket { id, outcome } = ticket.map_err(refused)?;
-        self.server.metrics.payloads_accepted.inc();
-        let outcome = if wait.is_zero() {
+        let SubmitTicket { id, mut outcome } = ticket.map_err(refused)?;
+        let progress = match outcome.try_recv() {
+            Ok(place) => Progress::Ordered(place),
+            Err(TryRecvError::Closed) => Progress::GivenUp,
             // A timer would take a millisecond.
-            outcome.now_or_never()
-        } else {
-            tokio::time::timeout(wait, outcome).await.ok()
-        };
-        let progress = match outcome {
-            None => Progress::Pending,
-            Some(Ok(place)) => Progress::Ordered(place),
-            Some(Err(_)) => Progress::GivenUp,
+            Err(TryRecvError::Empty) if tokio::time::Instant::now() >= deadline => {
+                Progress::Pending
+            }
+            Err(TryRecvError::Empty) => match tokio::time::timeout_at(deadline, outcome).await {
+                Ok(Ok(place)) => Progress::Ordered(place),
+                Ok(Err(_)) => Progress::GivenUp,
+                Err(_) => Progress::Pending,
+            },
         };
         Ok(Submitted { id, progress })
     }
@@ -183,19 +189,32 @@ impl Ledger for LocalBackend {
     fn submit(&self, payload: Payload, wait: Duration) -> Answer<'_, Submitted> {
         async move {
             let ticket = self.ledger()?.submit(payload, caller());
-            self.outcome(ticket, wait).await
+            self.server.metrics.payloads_accepted.inc_by(ticket.is_ok().into());
+            Self::outcome(ticket, tokio::time::Instant::now() + wait).await
         }
         .boxed()
     }
 
-    fn submit_all(&self, payloads: Vec<Payload>, wait: Duration) -> Vec<Answer<'_, Submitted>> {
+    fn submit_all(
+        &self,
+        payloads: Vec<Payload>,
+        wait: Duration,
+    ) -> BoxFuture<'_, Vec<Result<Submitted, ApiError>>> {
         let tickets = match self.ledger() {
             Ok(ledger) => ledger.submit_all(payloads, caller()),
-            Err(error) => {
-                return payloads.iter().map(|_| ready(Err(error.clone())).boxed()).collect();
-            }
+            Err(error) => return ready(vec![Err(error); payloads.len()]).boxed(),
         };
-        tickets.into_iter().map(|ticket| self.outcome(ticket, wait).boxed()).collect()
+        self.server.metrics.payloads_accepted.inc_by(tickets.iter().flatten().count() as u64);
+        let deadline = tokio::time::Instant::now() + wait;
+        // The outcomes of a batch arrive together, so only the first one needs a timer and a wakeup.
+        async move {
+            let mut results = Vec::with_capacity(tickets.len());
+            for ticket in tickets {
+                results.push(Self::outcome(ticket, deadline).await);
+            }
+            results
+        }
+        .boxed()
     }
 
     fn intake_rules(&self) -> Option<Rules> {
