@@ -206,7 +206,7 @@ impl Ledger for LocalBackend {
         };
         self.server.metrics.payloads_accepted.inc_by(tickets.iter().flatten().count() as u64);
         let deadline = tokio::time::Instant::now() + wait;
-        // The outcomes of a batch arrive together, so only the first one needs a timer and a wakeup.
+        // The outcomes of a batch arrive together, so only the first needs a timer and a wakeup.
         async move {
             let mut results = Vec::with_capacity(tickets.len());
             for ticket in tickets {
