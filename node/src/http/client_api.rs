@@ -55,8 +55,8 @@ pub fn router(server: Arc<ServerState>, default_wait_ms: u64) -> Layered {
     router_with(server, default_wait_ms, None, None)
 }
 
-/// As [`router`], with an index for searches. `rules` are those of a node that is its own intake, as
-/// those of `dev` are. Such a node accepts no relayed entries.
+/// As [`router`], with an index for searches. `rules` are those of a node that is its own intake,
+/// as those of `dev` are. Such a node accepts no relayed entries.
 pub fn router_with(
     server: Arc<ServerState>,
     default_wait_ms: u64,
