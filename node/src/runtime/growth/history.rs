@@ -88,10 +88,10 @@ fn growth(samples: &[Sample]) -> Option<u64> {
     let pairs = || samples.iter().zip(samples.iter().skip(1));
     let drop = pairs().map(|(before, after)| before.bytes.saturating_sub(after.bytes)).max()?;
     let adjacent = pairs().filter(|(a, b)| b.time_ms.saturating_sub(a.time_ms) < 2 * INTERVAL_MS);
-    let step = adjacent.map(|(before, after)| after.bytes.saturating_sub(before.bytes)).max()?;
+    let step = adjacent.map(|(before, after)| after.bytes.saturating_sub(before.bytes)).max();
     // Within a day a large step is a memtable flush. Over a longer time it is a burst of the load.
     let is_long = span_ms + HOUR_MS > DAY_MS;
-    let noise = if is_long { drop } else { drop.max(step) };
+    let noise = if is_long { drop } else { drop.max(step?) };
     let slope = slope(samples);
     if slope * span_ms as f64 > 3.0 * noise as f64 {
         return Some((slope * DAY_MS as f64) as u64);

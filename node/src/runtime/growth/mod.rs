@@ -56,9 +56,11 @@ impl Meter {
             sequence: *sequence,
             protocol: *protocol,
         };
-        if conversion.is_some() {
+        // A store that is mostly unconverted is about to shrink. A short backlog only leaves a gap.
+        if conversion.is_some_and(|conversion| conversion.percent() < 50) {
             history.clear();
         } else if reading.caught_up
+            && conversion.is_none()
             && history.add(sample)
             && let Err(error) = save(history, &file)
         {
@@ -66,7 +68,7 @@ impl Meter {
         }
         let used_bytes = usage.lasting + usage.logs;
         let available_bytes = reading.free_bytes.saturating_sub(config.storage.reserve_mb << 20);
-        let growth_bytes_per_day = history.bytes_per_day();
+        let growth_bytes_per_day = history.bytes_per_day().filter(|_| conversion.is_none());
         let days_until_full = growth_bytes_per_day.and_then(|growth| {
             let (retention, age_ms) = (config.storage.retention, reading.oldest_age_ms);
             days_until_full(usage.lasting, available_bytes, growth, retention, age_ms)
@@ -132,7 +134,46 @@ impl Usage {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
+
     use super::*;
+
+    #[test]
+    fn restarted_node_forecasts_from_its_saved_history_unless_it_converts() {
+        let directory = tempfile::tempdir().unwrap();
+        let toml = format!("[node]\ndata_dir = {:?}\n[storage]\nreserve_mb = 0", directory.path());
+        let config = Config::parse(&toml, Some("node-0")).unwrap();
+        fs::create_dir_all(config.storage.path.join("segments")).unwrap();
+        fs::write(config.storage.path.join("segments/1"), [0; 24_000]).unwrap();
+        fs::write(config.storage.path.join("000004.log"), [0; 500]).unwrap();
+        let mut history = History::default();
+        for hour in 0..24 {
+            let time_ms = unix_ms() - DAY_MS + hour * DAY_MS / 24;
+            history.add(Sample {
+                time_ms,
+                bytes: hour * 1_000,
+                first: 1,
+                sequence: hour,
+                protocol: 2,
+            });
+        }
+        save(&history, &directory.path().join(FILE)).unwrap();
+        let mut reading = Reading {
+            config,
+            caught_up: true,
+            protocol: 2,
+            first: 1,
+            sequence: 24,
+            oldest_age_ms: None,
+            free_bytes: 250_000,
+            conversion: None,
+        };
+        let status = Meter::default().measure(&reading).unwrap();
+        assert_eq!((status.used_bytes, status.days_until_full), (24_500, Some(10)));
+        reading.conversion = Some(Conversion { sealed_records: 9, remaining_records: 1 });
+        let status = Meter::default().measure(&reading).unwrap();
+        assert_eq!((status.growth_bytes_per_day, status.conversion), (None, reading.conversion));
+    }
 
     #[test]
     fn volume_is_full_only_if_retention_does_not_end_the_growth_first() {

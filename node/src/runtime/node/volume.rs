@@ -8,8 +8,12 @@ use crate::{
     },
     sync::lock,
 };
+use cretoai_control::report::Conversion;
 use cretoai_http_api::unix_ms;
 use std::{io, sync::Weak};
+
+/// A backlog of more than this many batches of `storage.seal_records` is reported as a conversion.
+const CONVERSION_BATCHES: u64 = 4;
 
 impl Node {
     /// Measures the volume until the node is dropped.
@@ -40,6 +44,10 @@ impl Node {
         let config = self.running.borrow().clone();
         let will_prune = config.storage.retention.age_ms.is_some() && self.pruned().is_none();
         let oldest = will_prune.then(|| storage.decision(self.first).ok().flatten()).flatten();
+        // In steady operation the backlog stays near one batch.
+        let remaining_records = storage.seal_backlog();
+        let is_converting = remaining_records / CONVERSION_BATCHES > config.storage.seal_records;
+        let sealed_records = storage.sealed().next().0.saturating_sub(status.first);
         Ok(Reading {
             config,
             caught_up: status.ready || status.storage_low,
@@ -48,7 +56,7 @@ impl Node {
             sequence: status.sequence,
             oldest_age_ms: oldest.map(|it| unix_ms().saturating_sub(it.record.proposal.time_ms)),
             free_bytes: storage.free_bytes()?,
-            conversion: None,
+            conversion: is_converting.then_some(Conversion { sealed_records, remaining_records }),
         })
     }
 }
