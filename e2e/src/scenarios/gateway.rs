@@ -1,5 +1,5 @@
-//! The gateway on Kubernetes: switched on, used while the leader and one of its own pods are killed,
-//! and switched off again.
+//! The gateway on Kubernetes: switched on, used while the leader and one of its own pods are
+//! killed, and switched off again.
 
 use super::{
     Skipped,

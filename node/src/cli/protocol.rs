@@ -1,7 +1,7 @@
 //! `cretoai-node protocol`: raises the protocol version of a chain that runs without an operator.
 
 use super::{
-    init::{self, ADMIN_KEY, CONTROL_KEY, GENESIS_FILE},
+    init::{self, ADMIN_KEY, CONTROL_KEY, GENESIS_FILE, PENDING_FILE},
     print,
 };
 use anyhow::{Context, bail};
@@ -19,10 +19,6 @@ use std::{
     path::{Path, PathBuf},
     time::{Duration, Instant},
 };
-
-/// Marks the directory of a new chain until it is raised, and holds the version to raise it to.
-/// Earlier releases never wrote it, so their chains are raised only on request.
-pub(super) const PENDING_FILE: &str = "pending-protocol";
 
 /// Arguments of `protocol`.
 #[derive(Debug, Args)]

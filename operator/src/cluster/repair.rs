@@ -7,7 +7,7 @@
 use crate::{
     cluster::{
         identity::ChainIdentity,
-        plan::{held_image, step::Step},
+        plan::{downgrade::held_image, step::Step},
         validate::Settings,
         view::{Report, StatefulSet, View},
     },

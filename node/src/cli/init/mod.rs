@@ -7,7 +7,6 @@
 
 mod layout;
 
-use super::protocol::PENDING_FILE;
 use crate::config::Config;
 use anyhow::{Context, bail};
 use clap::{Args, ValueEnum};
@@ -31,6 +30,9 @@ pub const GENESIS_FILE: &str = "genesis";
 const CONFIG_FILE: &str = "node.toml";
 pub(super) const ADMIN_KEY: &str = "admin/admin.key";
 pub(super) const CONTROL_KEY: &str = "control/control.key";
+/// Marks the directory of a new chain until it is raised, and holds the version to raise it to.
+/// Earlier releases never wrote it, so their chains are raised only on request.
+pub(super) const PENDING_FILE: &str = "pending-protocol";
 /// The largest genesis, in bytes. One of 31 members has 230 KiB.
 const MAX_GENESIS: u64 = 1 << 20;
 
