@@ -1,21 +1,218 @@
-"""ccc1d406 continues a chain on which this build has run. It needs the binaries of ccc1d406."""
+"""ccc1d406 and this build on one chain. It needs the binaries of ccc1d406, and the Git history."""
 
+import json
 import os
+import subprocess
+import sys
+import threading
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
-from harness import API, Programs, request
+import pytest
+from harness import API, HOST, ROOT, Programs, background, request, wait_for
+
+OCTETS = {"Content-Type": "application/octet-stream"}
+NODES = range(4)
+PYTHON_VERIFIER = """
+import sys, cretoai
+print(cretoai.verify(*(open(path, "rb").read() for path in sys.argv[1:])).payload)
+"""
+JAVASCRIPT_VERIFIER = """
+import { readFileSync } from "node:fs";
+import { verify } from "./src/index.js";
+console.log(verify(...process.argv.slice(1).map((path) => readFileSync(path))).payload);
+"""
 
 
-def test_upgrade_rollback_and_upgrade_lose_nothing(programs, saved, tmp_path):
-    released = Programs(Path(os.environ["CRETO_OLD_BINARIES"]), tmp_path / "old-home")
-    octets = {"Content-Type": "application/octet-stream"}
+@pytest.fixture
+def released(tmp_path):
+    return Programs(Path(os.environ["CRETO_OLD_BINARIES"]), tmp_path / "old-home")
+
+
+@pytest.fixture
+def verify_as_released(released, tmp_path):
+    """Checks a receipt with the Rust, Python and JavaScript verifiers of ccc1d406."""
+    source = subprocess.check_output(["git", "archive", "ccc1d406", "clients"], cwd=ROOT)
+    subprocess.run(["tar", "-x", "-C", tmp_path], input=source, check=True)
+    python, javascript = tmp_path / "clients/python/src", tmp_path / "clients/typescript"
+    (javascript / "node_modules").symlink_to(ROOT / "clients/typescript/node_modules")
+
+    def verify(payload, receipt, genesis):
+        assert payload in released.run("cretoai", "verify", receipt, "--genesis", genesis)
+        for command, directory in [
+            ([sys.executable, "-c", PYTHON_VERIFIER], python),
+            (["node", "--input-type=module", "-e", JAVASCRIPT_VERIFIER], javascript),
+        ]:
+            output = subprocess.check_output([*command, receipt, genesis], cwd=directory, text=True)
+            assert output.strip() == payload
+
+    return verify
+
+
+def api(node):
+    return f"http://{HOST}:{8080 + 100 * node}"
+
+
+def status(node):
+    return request("GET", f"{api(node)}/v1/status", {}).json()
+
+
+def is_ready(node):
+    with suppress(OSError):
+        return status(node)["ready"]
+    return False
+
+
+def sealed(node):
+    lines = request("GET", f"http://{HOST}:{9090 + 100 * node}/metrics", {}).body.decode()
+    name = "cretoai_sealed_sequence "
+    return next(int(line[len(name) :]) for line in lines.splitlines() if line.startswith(name))
+
+
+class Nodes(ExitStack):
+    """The four nodes of a stored chain, each in a process of its own."""
+
+    def __init__(self, chain):
+        super().__init__()
+        self.chain = chain
+        self.processes = [self.enter_context(ExitStack()) for _ in NODES]
+        for node in NODES:
+            self.configure(node, '"/data"', json.dumps(str(self.config(node).parent)))
+
+    def config(self, node):
+        return self.chain / f"node-{node}/node.toml"
+
+    def configure(self, node, old, new):
+        self.config(node).write_text(self.config(node).read_text().replace(old, new))
+
+    def start(self, node, build):
+        self.processes[node].close()
+        command = [build.directory / "cretoai-node", "run", "--config", self.config(node)]
+        command += ["--api-listen", api(node).removeprefix("http://"), "--stop-grace-ms", "0"]
+        self.processes[node].enter_context(background(command))
+
+    def start_all(self, build):
+        for node in NODES:
+            self.start(node, build)
+        wait_for("four ready nodes", lambda: all(map(is_ready, NODES)))
+
+    def roll_out(self, build):
+        for node in NODES:
+            self.start(node, build)
+            wait_for("four ready nodes", lambda: all(map(is_ready, NODES)))
+
+
+@contextmanager
+def load():
+    """Submits to the nodes in turn. Yields the data of the final payloads by their ids."""
+    final, stop = {}, threading.Event()
+
+    def submit():
+        number = 0
+        while not stop.wait(0.02):
+            number += 1
+            # Some are large enough for a vertex file.
+            data = f"entry {number} " * (2_000 if number % 20 == 0 else 1)
+            with suppress(OSError):
+                response = request("POST", f"{api(number % 4)}/v1/payloads?wait=2000", OCTETS, data)
+                if response.status == 200:
+                    final[response.json()["id"]] = data.encode()
+
+    thread = threading.Thread(target=submit)
+    thread.start()
+    try:
+        yield final
+    finally:
+        stop.set()
+        thread.join()
+
+
+def wait_for_progress(final):
+    before = len(final)
+    wait_for("ten more final payloads", lambda: len(final) >= before + 10)
+
+
+def read(node, payload):
+    return request("GET", f"{api(node)}/v1/payloads/{payload}", {}).body
+
+
+def all_payloads():
+    """Every executed payload of the chain."""
+    payloads, start = {}, 1
+    while records := request("GET", f"{API}/v1/records?from={start}", {}).json()["records"]:
+        start = records[-1]["sequence"] + 1
+        ids = (one["id"] for record in records for one in record["payloads"])
+        payloads |= {payload: read(0, payload) for payload in ids}
+    return payloads
+
+
+def save_receipt(node, payload, path):
+    def is_saved():
+        response = request("GET", f"{api(node)}/v1/receipts/{payload}", {})
+        return response.status == 200 and bool(path.write_bytes(response.body))
+
+    wait_for(f"the receipt of {payload}", is_saved)
+    return path
+
+
+def test_upgrade_rollback_and_upgrade_lose_nothing(programs, released, saved, tmp_path):
     payloads = {}
     for number, build in enumerate([programs, released, programs, released]):
         with build.chain(saved / "chain"):
             for data in (f"entry {number}", str(number) * 100_000):
-                payloads[request("POST", f"{API}/v1/payloads", octets, data).json()["id"]] = data
+                payloads[request("POST", f"{API}/v1/payloads", OCTETS, data).json()["id"]] = data
             for payload, data in payloads.items():
                 assert request("GET", f"{API}/v1/payloads/{payload}", {}).body.decode() == data
                 receipt = tmp_path / f"{number}-{payload}.receipt"
                 build.run("cretoai", "receipt", payload, "--file", receipt)
                 released.run("cretoai", "verify", receipt, "--genesis", saved / "chain/genesis")
+
+
+def test_rolling_upgrade_rollback_raise_and_conversion_lose_nothing(
+    programs, released, verify_as_released, saved, tmp_path
+):
+    chain = saved / "chain"
+    with Nodes(chain) as nodes:
+        nodes.start_all(released)
+        stored = all_payloads()
+        assert {receipt.stem for receipt in saved.glob("*.receipt")} < set(stored)
+        with load() as final:
+            for build in (programs, released):
+                wait_for_progress(final)
+                nodes.roll_out(build)
+            refusal = programs.attempt("cretoai-node", "protocol", 2, "--dir", chain)
+            assert "supports protocol versions up to 1" in refusal.stderr
+            for node in NODES:
+                nodes.configure(node, "[storage]\n", "[storage]\nseal_records = 64\n")
+            nodes.roll_out(programs)
+            assert [(status(node)["chainProtocol"], sealed(node)) for node in NODES] == [(1, 0)] * 4
+
+            programs.run("cretoai-node", "protocol", 2, "--dir", chain)
+            raised = status(0)["sequence"]
+            wait_for("the conversion", lambda: all(sealed(node) > raised for node in NODES))
+            wait_for_progress(final)
+
+        head = max(status(node)["sequence"] for node in NODES)
+        wait_for("all nodes", lambda: all(status(node)["sequence"] >= head for node in NODES))
+        for node in NODES:
+            assert [id for id, data in (stored | final).items() if read(node, id) != data] == []
+        for payload in (next(iter(stored)), next(iter(final)), next(reversed(final))):
+            receipt = save_receipt(3, payload, tmp_path / "fetched.receipt")
+            verify_as_released(payload, receipt, chain / "genesis")
+
+    for receipt in saved.glob("*.receipt"):
+        epochs = ["--epochs", tmp_path / "fetched.receipt"]
+        programs.run("cretoai", "verify", receipt, "--genesis", chain / "genesis", *epochs)
+    # The old release refuses the store, and leaves it intact.
+    assert released.attempt("cretoai-node", "run", "--config", nodes.config(0)).returncode == 1
+    programs.run("cretoai-node", "db", "verify", "--config", nodes.config(0))
+
+
+def test_released_verifiers_accept_receipts_of_a_new_chain(programs, verify_as_released, tmp_path):
+    chain = tmp_path / "chain"
+    programs.run("cretoai-node", "init", "--host", HOST, chain)
+    with programs.chain(chain):
+        wait_for("protocol version 2", lambda: status(0)["chainProtocol"] == 2)
+        payload = request("POST", f"{API}/v1/payloads", OCTETS, "new").json()["id"]
+        receipt = save_receipt(0, payload, tmp_path / "new.receipt")
+    verify_as_released(payload, receipt, chain / "genesis")
