@@ -22,16 +22,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
         Submission { data: "hello".into(), topic: None, naming: Naming::valid_for(TIMEOUT) };
     let status = client.submit(&payload, true, TIMEOUT).await?;
 
-    // On a quiet chain the receipt exists about a second after the payload is final.
-    for _ in 0..TIMEOUT.as_secs() {
-        let response = client.get(&format!("/v1/receipts/{}", status.id)).await?;
-        if response.status.is_success() {
-            let receipt = Receipt::decode(&response.body)?;
-            receipt.verify(&genesis.genesis, &MlDsa87)?;
-            println!("{receipt}");
-            return Ok(());
-        }
-        tokio::time::sleep(Duration::from_secs(1)).await;
-    }
-    Err("the server has no receipt".into())
+    let receipt = Receipt::decode(&client.receipt(&status.id).await?)?;
+    receipt.verify(&genesis.genesis, &MlDsa87)?;
+    println!("{receipt}");
+    Ok(())
 }

@@ -1,6 +1,7 @@
 //! Several servers of one chain, and the one rule of retrying.
 
 mod follow;
+mod receipts;
 #[cfg(test)]
 mod tests;
 
