@@ -1,10 +1,12 @@
 //! `cretoai epochs`: saves and updates the trust file that short receipts are verified with.
 
-use crate::{files, known_epochs, print, prover::fetch_genesis};
+use crate::{files, known_epochs, print};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use cretoai_client::Client;
-use cretoai_types::{Epoch, EpochEnd, EpochError, EpochPin, EpochStep, FileKind, Genesis, encode};
-use cretoai_verify::{Error, MAX_TRUST_FILE, TrustFile, read_genesis};
+use cretoai_types::{
+    Epoch, EpochEnd, EpochError, EpochPin, EpochStep, FileKind, Genesis, Hash, encode,
+};
+use cretoai_verify::{Error, MAX_TRUST_FILE, TrustFile, read_genesis, verify_genesis};
 use serde_json::json;
 use std::{
     fs,
@@ -100,6 +102,14 @@ pub(crate) fn save(path: &Path, trust: &TrustFile) -> Result<()> {
     let bytes = trust.encode();
     let is_current = path.is_file() && fs::read(path).is_ok_and(|old| old == bytes);
     if is_current { Ok(()) } else { files::write(path, &bytes) }
+}
+
+/// Fetches and verifies the server's genesis, or that of a chain that it continues.
+pub(crate) async fn fetch_genesis(client: &Client, older: Option<Hash>) -> Result<Genesis> {
+    let path = older.map_or_else(|| "/v1/genesis".into(), |id| format!("/v1/genesis?chain={id}"));
+    let response = client.get(&path).await?.success()?;
+    let signed = verify_genesis(&response.body);
+    Ok(signed.with_context(|| format!("GET {path} of {}", response.server))?.genesis)
 }
 
 /// One response of `GET /v1/epochs`, unverified.

@@ -7,10 +7,9 @@ mod spool;
 pub(crate) mod verify;
 
 use crate::{
-    RECEIPT_WAIT,
-    epochs::Form,
+    epochs::{Form, fetch_genesis},
     print,
-    prover::{Prover, fetch_genesis},
+    prover::Prover,
 };
 use anyhow::{Context, Result, bail, ensure};
 use cretoai_client::{Client, encoded};
@@ -25,7 +24,6 @@ use spool::Spool;
 use std::{
     io::Write,
     path::{Path, PathBuf},
-    time::{Duration, Instant},
 };
 
 #[derive(clap::Args)]
@@ -161,22 +159,12 @@ async fn fetch_page(client: &Client, options: &Options, cursor: Option<Cursor>) 
     ];
     let query = query.into_iter().flatten().collect::<Vec<_>>().join("&");
     let path = format!("/v1/extracts/{}?{query}", encoded(options.topic.as_str()));
-    let start = Instant::now();
-    loop {
-        let response = client.get(&path).await?;
-        match response.problem().map(|problem| problem.code).as_deref() {
-            Some("no_such_path") => bail!("{} makes no extracts; upgrade it", response.server),
-            Some("unknown_record" | "unknown_payload" | "receipt_not_ready")
-                if start.elapsed() < RECEIPT_WAIT => {}
-            _ => {
-                let next = response.header(Cursor::HEADER).map(str::parse).transpose();
-                let next = next.map_err(anyhow::Error::msg)?;
-                return Ok(Page { bytes: response.octets()?.into(), next });
-            }
-        }
-        client.prefer_next_server();
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    let response = client.get_when_known(&path, false).await?;
+    let is_old = response.problem().is_some_and(|problem| problem.code == "no_such_path");
+    ensure!(!is_old, "{} makes no extracts; upgrade it", response.server);
+    let next = response.header(Cursor::HEADER).map(str::parse).transpose();
+    let next = next.map_err(anyhow::Error::msg)?;
+    Ok(Page { bytes: response.octets()?.into(), next })
 }
 
 #[cfg(test)]

@@ -29,17 +29,13 @@ use std::{
     io::{Read, Write},
     path::{Path, PathBuf},
     process::ExitCode,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 /// How long after its first submission a payload may still execute.
 const VALID: Duration = Duration::from_secs(30);
 /// The least time for an answer. Servers still say whether a payload executed after its time.
 const ANSWER: Duration = Duration::from_secs(5);
-/// How long a server may lag behind the one that executed a payload.
-const LAG: Duration = Duration::from_secs(2);
-/// How long a receipt may take to exist.
-const RECEIPT_WAIT: Duration = Duration::from_secs(10);
 /// The most that a file may have: as much as a server's answer, which may be a receipt.
 const LARGEST_FILE: u64 = LARGEST_ANSWER as u64;
 /// The most bytes of a payload.
@@ -240,7 +236,7 @@ async fn run(arguments: &Arguments) -> Result<()> {
             printed?;
         }
         Verb::Get { id } => {
-            let answer = about(&client, "payloads", id, "", json).await?.success()?;
+            let answer = fetch_payload(&client, id, json).await?.success()?;
             let is_pending = answer.status == 202;
             let printed = if json {
                 line::<PayloadStatus>(answer)
@@ -351,22 +347,9 @@ fn record(data: &str) -> Result<String> {
     Ok(text)
 }
 
-/// The answer of a server about a payload, even if the server hears of it only now.
-async fn about(client: &Client, what: &str, id: &str, query: &str, json: bool) -> Result<Answer> {
-    let path = format!("/v1/{what}/{}{query}", encoded(id));
-    let start = Instant::now();
-    while start.elapsed() < RECEIPT_WAIT {
-        let answer = if json { client.get_json(&path).await? } else { client.get(&path).await? };
-        let code = answer.problem().map_or_else(String::new, |problem| problem.code);
-        // A server may be a moment behind the one that called the payload final.
-        let is_behind = code == "unknown_payload" && start.elapsed() < LAG;
-        if !is_behind && code != "receipt_not_ready" {
-            return Ok(answer);
-        }
-        client.prefer_next_server();
-        tokio::time::sleep((start.elapsed() / 2).min(Duration::from_millis(500))).await;
-    }
-    bail!("payload {id} has no receipt yet; it exists after the next decision, so ask again later")
+/// A payload's bytes or JSON, even if the server learns of it only now.
+async fn fetch_payload(client: &Client, id: &str, json: bool) -> Result<Answer, Error> {
+    client.get_when_known(&format!("/v1/payloads/{}", encoded(id)), json).await
 }
 
 fn status(answer: Answer, json: bool) -> Result<()> {

@@ -4,20 +4,20 @@
 //! in the receipt.
 
 use crate::{
-    about,
-    epochs::{self, Form},
+    epochs::{self, Form, fetch_genesis},
+    fetch_payload,
     known_epochs::{self, Source},
     signed_points,
 };
 use anyhow::{Context, Result, bail, ensure};
 use cretoai_client::{
-    Client, OCTETS,
+    Client,
     api::{NodeStatus, PayloadStatus, RecordView, VertexView},
 };
 use cretoai_types::{
     Domain, EpochPin, Genesis, Hash, Height, NodeId, Proposal, Receipt, ReceiptProof, Tip, View,
 };
-use cretoai_verify::{Proof, TrustFile, Verified, verify_genesis};
+use cretoai_verify::{Proof, TrustFile, Verified};
 use futures::lock::Mutex;
 use std::{path::Path, sync::Arc};
 
@@ -37,28 +37,14 @@ pub(crate) struct Prover<'a> {
     trust: Mutex<Arc<TrustFile>>,
 }
 
-/// Fetches and verifies the server's genesis, or that of a chain that it continues.
-pub(crate) async fn fetch_genesis(client: &Client, older: Option<Hash>) -> Result<Genesis> {
-    let path = older.map_or_else(|| "/v1/genesis".into(), |id| format!("/v1/genesis?chain={id}"));
-    let response = client.get(&path).await?.success()?;
-    let signed = verify_genesis(&response.body);
-    Ok(signed.with_context(|| format!("GET {path} of {}", response.server))?.genesis)
-}
-
 /// Fetches a payload's receipt, waiting until it exists. It is decoded but not verified.
 pub(crate) async fn fetch_receipt(client: &Client, id: &str, short: bool) -> Result<Receipt> {
-    let query = if short { "?form=short" } else { "" };
-    let response = about(client, "receipts", id, query, false).await?.success()?;
-    let not_a_receipt = || format!("{} did not send a receipt", response.server);
-    let receipt = Receipt::decode(&response.body).with_context(not_a_receipt)?;
-    if let Some(kind) = response.header("content-type").filter(|kind| !kind.starts_with(OCTETS)) {
-        bail!("{}: the content type is {kind:?}, not {OCTETS}", not_a_receipt());
-    }
+    let bytes = if short { client.short_receipt(id).await? } else { client.receipt(id).await? };
+    let receipt = Receipt::decode(&bytes).context("the server did not send a receipt")?;
     let found = receipt.leaf.payload;
     ensure!(
         id.trim().parse() == Ok(found),
-        "{} sent the receipt of payload {found}, not of {id}",
-        response.server
+        "the server sent the receipt of payload {found}, not of {id}"
     );
     Ok(receipt)
 }
@@ -110,8 +96,7 @@ impl<'a> Prover<'a> {
 /// and leaves the time out.
 pub(crate) async fn build_proof(client: &Client, receipt: Receipt) -> Result<Proof> {
     let id = receipt.leaf.payload;
-    let status: PayloadStatus =
-        about(client, "payloads", &id.to_string(), "", true).await?.json()?;
+    let status: PayloadStatus = fetch_payload(client, &id.to_string(), true).await?.json()?;
     let payload = status.payload().filter(|payload| payload.id(receipt.chain_id) == id);
     let payload = payload.with_context(|| format!("the server did not send payload {id}"))?;
     let proposal = proposal(client, &receipt).await.inspect_err(|error| {
