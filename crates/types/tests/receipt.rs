@@ -176,7 +176,7 @@ fn a_checkpoint_proves_and_epochs_are_followed_from_the_genesis() {
     assert_eq!(good.verify(&genesis, &Check), Ok(()));
     let mut skipped = good.clone();
     skipped.epochs.clear();
-    assert!(matches!(skipped.verify(&genesis, &Check), Err(ReceiptError::Certificate(_))));
+    assert!(matches!(skipped.verify(&genesis, &Check), Err(ReceiptError::Epoch { .. })));
     let mut twice = good.clone();
     twice.epochs.push(good.epochs[0].clone());
     assert!(matches!(twice.verify(&genesis, &Check), Err(ReceiptError::Epoch { .. })));

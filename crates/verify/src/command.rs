@@ -2,7 +2,7 @@
 
 use crate::{
     Document, Error, FileError, MAX_TRUST_FILE, Proof, Restored, TrustFile, Verified,
-    follow_restores, verify_genesis,
+    extract::EXTRACT_MAGIC, follow_restores, verify_genesis,
 };
 use cretoai_types::{EpochPin, Genesis, MAX_RECEIPT, PROOF_MAGIC};
 use std::{
@@ -64,6 +64,10 @@ impl Options {
     /// The first file that is unreadable or wrong.
     pub fn verify(&self, file: &Path, genesis: &Genesis) -> Result<Report, FileError> {
         let mut bytes = read_file(file)?;
+        if bytes.starts_with(EXTRACT_MAGIC) {
+            let why = "it is an extract; give it to `cretoai verify` as a regular file, or as -";
+            return Err(Error::Extract(why.to_owned()).of(file));
+        }
         if self.data.is_some() {
             bytes = proof_beside(file, &bytes).unwrap_or(bytes);
         }

@@ -32,7 +32,7 @@ fn chain(origin: Option<Origin>) -> (Genesis, Vec<Decision>) {
     let proof = key.sign(&Genesis::possession_message("chain", "node"));
     let member = GenesisMember { name: "node".into(), key: key.public_key().clone(), proof };
     let admins = AdminPolicy::one(key.public_key().clone());
-    let genesis = Genesis { origin, ..Genesis::new("chain".into(), admins, vec![member], 0) };
+    let genesis = Genesis { origin, ..Genesis::new("chain", admins, vec![member], 0) };
     let domain = Domain { chain_id: genesis.chain_id(), epoch: Epoch(0) };
     let mut prev = domain.chain_id;
     let decide = |number: u64| {
