@@ -5,7 +5,7 @@
 //! of the bytes.
 
 use crate::{
-    Domain, Hash, Item, Payload, Signature, Tip, Vertex, VertexError, VertexHeader,
+    CheckedVertex, Domain, Hash, Item, Payload, Signature, Tip, Vertex, VertexError, VertexHeader,
     vertex::{payload_ids, verify_body},
 };
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -73,6 +73,25 @@ impl CompactVertex {
         let Self { header, signature, payloads, items } = self;
         let signature = signature.unwrap_or_else(|| PLACEHOLDER.clone());
         Vertex { header, signature, payloads, items }
+    }
+}
+
+impl CheckedVertex {
+    /// Checks the body of a vertex whose id a record under a checkpoint certificate names. The
+    /// caller compares that id, and verifies the signature if there is one.
+    ///
+    /// # Errors
+    /// The header belongs to another epoch, or the body does not match it.
+    pub fn certified(vertex: CompactVertex, domain: &Domain) -> Result<Self, VertexError> {
+        let payload_ids = vertex.verify_body(domain)?;
+        let id = vertex.header.id(domain);
+        Ok(Self::of(vertex.into_vertex(), id, payload_ids))
+    }
+
+    /// A copy with the signature, if there is one.
+    #[must_use]
+    pub fn to_compact(&self) -> CompactVertex {
+        self.vertex().clone().into()
     }
 }
 

@@ -3,7 +3,6 @@
 //! state.
 
 use crate::{
-    compact_vertex::CompactVertex,
     crypto::{PublicKey, Signature, Signer, Verifier},
     domain::Domain,
     hash::Hash,
@@ -80,7 +79,7 @@ impl Vertex {
         self.header.payload_bytes as usize + items_bytes(&self.items)
     }
 
-    /// Whether `signature` is more than the placeholder of [`CompactVertex::into_vertex`]. The
+    /// Whether `signature` is more than the placeholder for one that compaction dropped. The
     /// signature is not verified.
     #[must_use]
     pub fn is_signed(&self) -> bool {
@@ -146,7 +145,7 @@ impl CheckedVertex {
         Self::of(Vertex { header, signature, payloads, items }, id, payload_ids)
     }
 
-    fn of(vertex: Vertex, id: Hash, payload_ids: Vec<Hash>) -> Self {
+    pub(crate) fn of(vertex: Vertex, id: Hash, payload_ids: Vec<Hash>) -> Self {
         let body_bytes = vertex.body_bytes();
         Self { vertex: Arc::new(vertex), id, payload_ids, body_bytes }
     }
@@ -181,27 +180,10 @@ impl CheckedVertex {
         Ok(Self::of(vertex, id, payload_ids))
     }
 
-    /// Checks the body of a vertex whose id a record under a checkpoint certificate names. The
-    /// caller compares that id, and verifies the signature if there is one.
-    ///
-    /// # Errors
-    /// The header belongs to another epoch, or the body does not match it.
-    pub fn certified(vertex: CompactVertex, domain: &Domain) -> Result<Self, VertexError> {
-        let payload_ids = vertex.verify_body(domain)?;
-        let id = vertex.header.id(domain);
-        Ok(Self::of(vertex.into_vertex(), id, payload_ids))
-    }
-
     /// The author's signature, unless compaction dropped it.
     #[must_use]
     pub fn signature(&self) -> Option<&Signature> {
         self.vertex.is_signed().then_some(&self.vertex.signature)
-    }
-
-    /// A copy with the signature, if there is one.
-    #[must_use]
-    pub fn to_compact(&self) -> CompactVertex {
-        self.vertex().clone().into()
     }
 
     /// Wraps a vertex from the node's own store, which was checked before it was written.
