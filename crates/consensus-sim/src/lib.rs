@@ -17,6 +17,9 @@
 //! | [`outage`] | the time without a decision when the leader is killed |
 //! | [`joining`] | a node that joins an old chain at a snapshot |
 //! | [`pruning`] | a member that returns after the others have pruned |
+//! | [`compaction`] | catching up over vertices without signatures |
+//! | [`receipts`] | checkpoints on request |
+//! | [`traffic`] | the decision budget, and heartbeats |
 //! | [`uplink`] | an author that reaches only the leader, on narrow uplinks |
 //! | [`latency`] | the time that clients wait when nothing goes wrong |
 //! | `mutants` | the proof that the checks can fail (feature `mutants`) |
@@ -32,6 +35,7 @@
 
 pub mod admin;
 pub mod byzantine;
+pub mod compaction;
 pub mod crypto;
 pub mod disk;
 pub mod invariants;
@@ -43,6 +47,7 @@ pub mod mutants;
 pub mod network;
 pub mod outage;
 pub mod pruning;
+pub mod receipts;
 pub mod rng;
 pub mod scenario;
 pub mod scenes;
@@ -50,6 +55,7 @@ pub mod seeds;
 pub mod steps;
 pub mod svg;
 pub mod trace;
+pub mod traffic;
 pub mod twins;
 pub mod uplink;
 pub mod world;

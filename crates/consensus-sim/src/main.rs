@@ -4,7 +4,7 @@ use clap::{Parser, Subcommand};
 use cretoai_consensus_sim::{
     invariants::Broken, latency, network::Weather, outage, seeds, svg, twins, uplink,
 };
-use std::{path::PathBuf, process::ExitCode, time::Duration};
+use std::{path::PathBuf, process::ExitCode};
 
 /// A deterministic simulator of whole CretoAI clusters.
 #[derive(Parser)]
@@ -85,17 +85,14 @@ enum Verb {
         #[arg(long, default_value_t = 10)]
         minutes: u64,
     },
-    /// Measures how long clients wait when nothing goes wrong.
+    /// Measures how long clients wait when nothing goes wrong, and the bytes that nodes send.
     Latency {
-        /// Payloads a second.
-        #[arg(long, default_value_t = 1_000)]
-        rate: u64,
-        /// For how long.
-        #[arg(long, default_value_t = 3)]
-        seconds: u64,
-        /// Milliseconds between two proposals. Leaders on busy processors take up to 16.
-        #[arg(long, default_value_t = 6)]
-        pace: u64,
+        /// The sizes of the clusters.
+        #[arg(long, value_delimiter = ',', default_value = "4,16")]
+        #[arg(value_parser = clap::value_parser!(u8).range(1..=31))]
+        nodes: Vec<u8>,
+        #[command(flatten)]
+        load: latency::Load,
     },
     /// Measures the cost of an author that reaches only the leader, on narrow uplinks.
     Uplink(uplink::Setup),
@@ -173,23 +170,13 @@ fn main() -> ExitCode {
                 closing_line(0, 1)
             }
         },
-        Verb::Latency { rate, seconds, pace } => {
-            match latency::measure(1, rate, seconds, Duration::from_millis(pace)) {
-                Ok(latency::Latency { p50, p90, decisions }) => {
-                    println!(
-                        "{rate} payloads a second: p50 {:.1} ms, p90 {:.1} ms, {decisions} decisions a \
-                     second",
-                        p50 as f64 / 1_000.0,
-                        p90 as f64 / 1_000.0
-                    );
-                    closing_line(1, 0)
-                }
-                Err(broken) => {
-                    println!("{broken}");
-                    closing_line(0, 1)
-                }
+        Verb::Latency { nodes, load } => match latency_table(&nodes, load) {
+            Ok(()) => closing_line(1, 0),
+            Err(broken) => {
+                println!("{broken}");
+                closing_line(0, 1)
             }
-        }
+        },
         Verb::Uplink(setup) => match uplink_table(setup) {
             Ok(()) => closing_line(1, 0),
             Err(broken) => {
@@ -218,6 +205,28 @@ fn main() -> ExitCode {
             }
         },
     }
+}
+
+fn latency_table(nodes: &[u8], load: latency::Load) -> Result<(), Broken> {
+    println!(
+        "| nodes | p50, ms | p90, ms | p50, one-way delays | decisions/s | vertices/decision \
+         | KB/decision | KB/payload |\n|---:|---:|---:|---:|---:|---:|---:|---:|"
+    );
+    for n in nodes {
+        let (cost, _) = load.run(load.scenario(usize::from(*n), 1))?;
+        let ratios = [
+            (cost.p50, 1_000),
+            (cost.p90, 1_000),
+            (cost.p50, cost.one_way),
+            (cost.decisions, load.seconds),
+            (cost.vertices, cost.decisions),
+            (cost.bytes, cost.decisions * 1_000),
+            (cost.bytes, cost.payloads * 1_000),
+        ];
+        let cells = ratios.map(|(amount, per)| format!("{:.1}", amount as f64 / per as f64));
+        println!("| {n} | {} |", cells.join(" | "));
+    }
+    Ok(())
 }
 
 fn uplink_table(setup: uplink::Setup) -> Result<(), Broken> {

@@ -4,17 +4,19 @@
 
 use crate::{
     byzantine::Strategy,
+    compaction,
     crypto::{admin_keys, member_key},
     disk::DiskFault,
     invariants::Broken,
     joining::join,
     machine::BEGINNING_MS,
     network::Weather,
-    pruning,
+    pruning, receipts,
     rng::Rng,
     scenario::{self, Change, Fault, Planned, Scenario},
     scenes,
     seeds::text_of,
+    traffic,
     uplink::Setup,
     world::World,
 };
@@ -123,6 +125,34 @@ impl Breakage {
         use Strategy as S;
         let add = [Change::Add];
         let scenario = match self {
+            Self::Engine(Mutant::UnsignedUnderCommit | Mutant::CompactionIgnored) => {
+                return compaction::absent_member(seed, &[S::CommitRanges]);
+            }
+            Self::Engine(
+                Mutant::UnsignedUnnamed
+                | Mutant::UnsignedBodyUnchecked
+                | Mutant::KeptSignatureUnchecked
+                | Mutant::UnsignedInLane,
+            ) => return compaction::absent_member(seed, &[S::ForgeUnsigned]),
+            Self::Engine(Mutant::UnsignedRecalled) => {
+                return compaction::absent_member(seed, &[S::StripSignatures]);
+            }
+            Self::Engine(Mutant::ClaimedRecordCertified) => {
+                return compaction::absent_member(seed, &[S::ForgeLastRecord]);
+            }
+            Self::Engine(Mutant::OwnUnsignedIgnored) => {
+                return compaction::stale_volume(seed, true);
+            }
+            Self::Engine(Mutant::CheckpointNotJoined) => return receipts::quiet_chain(seed),
+            Self::Engine(Mutant::CheckpointsUnlimited) => return receipts::many_requests(seed),
+            Self::Engine(Mutant::RegularCheckpointLost) => return receipts::stalled_member(seed),
+            Self::Engine(Mutant::BudgetIgnored | Mutant::BudgetUnshared) => {
+                return traffic::steady_load(seed);
+            }
+            Self::Engine(Mutant::BudgetBlamed) => return traffic::differing_budgets(seed),
+            Self::Engine(Mutant::BudgetOfOne) => return traffic::claimed_budget(seed),
+            Self::Engine(Mutant::DeferredVotesLost) => return traffic::withheld_votes(seed),
+            Self::Engine(Mutant::OmittedTipsStale) => return traffic::idle_cluster(seed),
             Self::Engine(Mutant::WantForever) => return wants_end(seed),
             Self::Engine(Mutant::LeaderGoneIgnored) => return leader_leaves_alone(seed),
             Self::Engine(Mutant::TimeoutConstant) => return slow_network(seed),

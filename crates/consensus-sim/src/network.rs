@@ -93,6 +93,8 @@ pub struct Network {
     pub weather: Weather,
     /// In force now.
     pub filters: Vec<Filter>,
+    /// The bytes that all machines have sent, if they are counted.
+    pub sent: Option<u64>,
     links: Vec<Vec<Link>>,
     /// For each machine, unless its link takes everything at once.
     narrow: Vec<Option<Narrow>>,
@@ -110,6 +112,7 @@ impl Network {
         Self {
             weather,
             filters: Vec::new(),
+            sent: None,
             links: vec![vec![Link::default(); machines]; machines],
             narrow: vec![None; machines],
             uplinks: vec![None; machines],
@@ -125,7 +128,9 @@ impl Network {
                 .filters
                 .iter()
                 .any(|filter| filter.phase == vote.ballot.phase && filter.only != to),
-            Message::Records { .. } => self.filters.iter().any(|filter| filter.only != to),
+            Message::Records { .. } | Message::Ranges { .. } => {
+                self.filters.iter().any(|filter| filter.only != to)
+            }
             _ => false,
         };
         if link.cut > 0 || (loss > 0 && rng.chance(loss)) || filtered() {
@@ -146,6 +151,9 @@ impl Network {
 
     /// When a message that is sent at `at` has left its sender, unless the send queue is full.
     pub fn leaves(&mut self, from: usize, at: u64, message: &Message) -> Option<u64> {
+        if let Some(sent) = &mut self.sent {
+            *sent += encode(message).len() as u64;
+        }
         let Some(uplink) = &mut self.uplinks[from] else { return Some(at) };
         if uplink.free[message.urgency() as usize] > at + SEND_QUEUE {
             return None;

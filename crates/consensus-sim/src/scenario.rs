@@ -9,7 +9,9 @@ use crate::{
     rng::Rng,
 };
 use cretoai_consensus::engine::{LONGEST_PACE, Timing};
-use cretoai_types::{FaultModel, MAX_MEMBERS, NodeId, Parameters, Quorum, Sequence};
+use cretoai_types::{
+    FaultModel, GENESIS_PROTOCOL, MAX_MEMBERS, NodeId, PROTOCOL_2, Parameters, Quorum, Sequence,
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::Range,
@@ -220,12 +222,45 @@ pub struct Scenario {
     pub twin: Option<NodeId>,
     /// The chain was restored, and continues after this sequence of the old one.
     pub continues: Option<Sequence>,
+    /// The protocol version of the genesis.
+    pub protocol: u32,
+    /// Once the chain runs protocol 2, a disk compacts about this often, microseconds.
+    pub compaction: Option<u64>,
+    /// A client requests a receipt about this often, microseconds.
+    pub receipts: Option<u64>,
+    /// Machines whose decision interval differs from that of `timing`.
+    pub decision_intervals: BTreeMap<usize, Duration>,
 }
 
 impl Scenario {
     /// All faults at once, or an attack on liveness.
     #[must_use]
     pub fn of_seed(seed: u64) -> Self {
+        let mut scenario = Self::faults_of_seed(seed);
+        scenario.choose_protocol(&mut Rng::new(seed ^ 0x2222));
+        scenario
+    }
+
+    /// Most chains run protocol 2, from the genesis or from a raise among the faults.
+    fn choose_protocol(&mut self, rng: &mut Rng) {
+        let is_short = self.absence.is_none();
+        // A raise needs the consent of every member, and changes the leader.
+        let may_raise = is_short && !self.stable_leader && self.seed % 10 != ATTACKED;
+        match rng.below(5) {
+            0 => {}
+            1 | 2 if may_raise => self.changes.insert(0, Change::Upgrade),
+            _ => self.protocol = PROTOCOL_2,
+        }
+        self.compaction = rng.pick(&[None, Some(5_000), Some(100_000)]).filter(|_| is_short);
+        self.receipts = rng.pick(&[None, Some(10_000), Some(100_000)]).filter(|_| is_short);
+        if rng.chance(250) {
+            let intervals = [20, 40, 100].map(Duration::from_millis);
+            self.timing.decision_interval = rng.pick(&intervals);
+            self.decision_intervals.insert(rng.index(self.n), rng.pick(&intervals));
+        }
+    }
+
+    fn faults_of_seed(seed: u64) -> Self {
         let mut rng = Rng::new(seed);
         if seed % 10 == ATTACKED {
             let strategies = rng.pick(&ATTACKS).iter().copied();
@@ -305,6 +340,10 @@ impl Scenario {
             lax_senders: false,
             twin: None,
             continues: None,
+            protocol: GENESIS_PROTOCOL,
+            compaction: None,
+            receipts: None,
+            decision_intervals: BTreeMap::new(),
         }
     }
 

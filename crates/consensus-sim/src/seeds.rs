@@ -53,6 +53,7 @@ impl Summary {
                 total.views += report.views;
                 total.epochs += report.epochs;
                 total.snapshots += report.snapshots;
+                total.unsigned += report.unsigned;
                 for (fault, count) in report.faults {
                     *total.faults.entry(fault).or_default() += count;
                 }
@@ -63,11 +64,12 @@ impl Summary {
 
     /// Prints it.
     pub fn print(&self) {
-        let Report { events, crashes, sequences, views, epochs, snapshots, faults, .. } =
-            &self.total;
+        let Report {
+            events, crashes, sequences, views, epochs, snapshots, unsigned, faults, ..
+        } = &self.total;
         println!(
             "{events} events, {sequences} sequences, {views} view changes, {epochs} epochs, \
-             {snapshots} snapshots, {crashes} stops and crashes"
+             {snapshots} snapshots, {unsigned} unsigned vertices, {crashes} stops and crashes"
         );
         println!("faults injected: {}", list(faults));
         println!("seeds with attackers who follow: {}", list(&self.attacks));

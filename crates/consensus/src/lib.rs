@@ -29,6 +29,7 @@
 //! | [`Message::Stable`] | a holder to a member that lacks it | nothing |
 //! | [`Message::Status`] | each to all, every 50 ms, or 300 ms while nothing is pending | nothing: it is a claim |
 //! | [`Message::FetchRecords`], [`Message::FetchLane`] | a node that is behind to a holder; answered from the store | nothing |
+//! | [`Message::FetchRanges`], [`Message::FetchVertices`] | the same in bulk, under protocol 2: see [`response`] | nothing |
 //! | [`Message::FetchSnapshot`], [`Message::FetchOutcomes`] | who joins an old chain to each member in turn; answered from the store | nothing |
 //! | [`Message::Order`] | a node that is no member to all; judged by their drivers | nothing |
 //! | [`Message::Recall`] | a node that has started to all; answered with [`Message::Recalled`] | nothing |
@@ -49,9 +50,10 @@
 
 pub mod engine;
 mod message;
+pub mod response;
 
 pub use engine::Engine;
 pub use message::{
-    MAX_FETCHED_BYTES, MAX_FETCHED_VERTICES, MAX_RECALLED_VOTES, MAX_RECORDS, Message, Recalled,
-    Status, Urgency, VERTEX_BYTES,
+    Heartbeat, MAX_FETCHED_BYTES, MAX_FETCHED_VERTICES, MAX_RANGES, MAX_RECALLED_VOTES,
+    MAX_RECORDS, Message, Range, Recalled, Status, Urgency, VERTEX_BYTES,
 };

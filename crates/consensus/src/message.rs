@@ -2,14 +2,17 @@
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use cretoai_types::{
-    Checkpoint, CheckpointCertificate, Epoch, EpochStep, Hash, Height, NewView, NodeId, Phase,
-    Proof, Proposal, Record, Sequence, Signature, SignedHeader, SignedReconfig, Snapshot, Tip,
-    Vertex, View, ViewChange, ViewChangeHead, Vote, read_list,
+    Checkpoint, CheckpointCertificate, CompactVertex, Epoch, EpochStep, Hash, Height, NewView,
+    NodeId, Phase, Proof, Proposal, Record, Sequence, Signature, SignedHeader, SignedReconfig,
+    Snapshot, Tip, Vertex, View, ViewChange, ViewChangeHead, Vote, read_list,
 };
 use std::sync::Arc;
 
 /// The most records in one answer to [`Message::FetchRecords`].
 pub const MAX_RECORDS: usize = 64;
+
+/// The most ranges in one [`Message::Ranges`].
+pub const MAX_RANGES: usize = 8;
 
 /// The most vertices in answer to one [`Message::FetchLane`] or [`Message::FetchBranch`].
 pub const MAX_FETCHED_VERTICES: u64 = 64;
@@ -20,6 +23,9 @@ pub const MAX_FETCHED_BYTES: usize = 4 << 20;
 
 /// The bytes that a vertex counts in such an answer beside its payloads and system items.
 pub const VERTEX_BYTES: usize = 8_192;
+
+/// The sequence in [`Message::COMPACTED`].
+pub(crate) const COMPACTED: Sequence = Sequence(u64::MAX);
 
 /// The urgency of a message. Votes never queue behind data, and data never queues behind answers to
 /// fetches.
@@ -149,6 +155,67 @@ pub enum Message {
     /// driver judges it by the store, and hands a valid one to the engine. Or a member passes on the
     /// order by which the receiver joins, so that the receiver agrees to it.
     Order(Box<SignedReconfig>),
+    /// Protocol 2: like [`Message::FetchRecords`], but the response may be [`Message::Ranges`].
+    FetchRanges {
+        /// The requester's epoch.
+        epoch: Epoch,
+        /// The first sequence wanted.
+        from: Sequence,
+    },
+    /// Protocol 2: consecutive ranges of one epoch. Each ends at a checkpoint if it can.
+    Ranges {
+        /// The epoch that decided them.
+        epoch: Epoch,
+        /// The ranges, by sequence.
+        #[borsh(deserialize_with = "read_list::<MAX_RANGES, _, _>")]
+        ranges: Vec<Range>,
+    },
+    /// Protocol 2: requests the vertices of consecutive records, in their order of execution. The
+    /// store responds with [`Message::Vertices`].
+    FetchVertices {
+        /// The first record.
+        from: Sequence,
+        /// How many vertices of that record to leave out.
+        skip: u32,
+        /// The last record.
+        to: Sequence,
+        /// The response ends with the vertex that reaches this size, or [`MAX_FETCHED_BYTES`].
+        bytes: u32,
+    },
+    /// Protocol 2: one frame of the response. Only a checkpoint certificate makes them count.
+    Vertices(Vec<CompactVertex>),
+    /// Protocol 2: replaces [`Message::Status`].
+    Heartbeat(Heartbeat),
+    /// Protocol 2: replaces [`Message::Acknowledge`].
+    AcknowledgeChanges {
+        /// The epoch of the lanes.
+        epoch: Epoch,
+        /// The position and tip of each undecided lane that changed since the last such message.
+        tips: Vec<(u8, Tip)>,
+    },
+}
+
+/// At most [`MAX_RECORDS`] consecutive records, and the proof of the last one.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct Range {
+    /// The records, by sequence.
+    pub records: Vec<Record>,
+    /// The proof of the last one.
+    pub proof: Proof,
+}
+
+/// A [`Status`] without the tips that follow from its executed sequence. It refers to no earlier
+/// message, so loss, reordering and restarts cannot falsify it.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct Heartbeat {
+    /// The status. Its `acknowledged` has only the tips of `lanes`.
+    pub status: Status,
+    /// One bit for the position of each lane that has undecided vertices.
+    pub lanes: u32,
+    /// The sender's configured decision interval, in microseconds.
+    pub interval_us: u32,
+    /// How long the budget still holds back the sender's next proposal, in microseconds.
+    pub hold_us: u32,
 }
 
 /// The newest objects of another node that this node holds. Only their signatures count.
@@ -170,6 +237,36 @@ pub struct Recalled {
 pub const MAX_RECALLED_VOTES: usize = 4;
 
 impl Message {
+    /// Ends the response to [`Message::FetchLane`] or [`Message::FetchBranch`] at a vertex whose
+    /// signature was dropped. The requester then fetches the checkpoint above it.
+    ///
+    /// A release without protocol 2 reads this as pruned history. It requests a snapshot, learns
+    /// the protocol version from it, and stops with an error instead of retrying forever.
+    pub const COMPACTED: Self = Self::Begins { first: COMPACTED };
+
+    /// Whether only a chain that runs protocol 2 may carry it.
+    #[must_use]
+    pub const fn needs_protocol_2(&self) -> bool {
+        matches!(
+            self,
+            Self::FetchRanges { .. }
+                | Self::Ranges { .. }
+                | Self::FetchVertices { .. }
+                | Self::Vertices(_)
+                | Self::Heartbeat(_)
+                | Self::AcknowledgeChanges { .. }
+        )
+    }
+
+    /// The status in a heartbeat of either protocol. It may omit tips.
+    #[must_use]
+    pub const fn status(&self) -> Option<&Status> {
+        match self {
+            Self::Status(status) | Self::Heartbeat(Heartbeat { status, .. }) => Some(status),
+            _ => None,
+        }
+    }
+
     /// The urgency of the message, which names its stream.
     #[must_use]
     pub const fn urgency(&self) -> Urgency {
@@ -186,12 +283,18 @@ impl Message {
             | Self::FetchBranch { .. }
             | Self::FetchSnapshot { .. }
             | Self::FetchOutcomes { .. }
+            | Self::FetchRanges { .. }
+            | Self::FetchVertices { .. }
+            | Self::Heartbeat(_)
+            | Self::AcknowledgeChanges { .. }
             | Self::Recall
             | Self::Recalled(_) => Urgency::Vote,
             Self::Vertex(_) | Self::Order(_) => Urgency::Data,
             Self::Stable(_)
             | Self::Records { .. }
+            | Self::Ranges { .. }
             | Self::Fetched(_)
+            | Self::Vertices(_)
             | Self::EpochEnd(_)
             | Self::Snapshot(_)
             | Self::Outcomes { .. }
@@ -209,6 +312,8 @@ impl Message {
                 | Self::FetchBranch { .. }
                 | Self::FetchSnapshot { .. }
                 | Self::FetchOutcomes { .. }
+                | Self::FetchRanges { .. }
+                | Self::FetchVertices { .. }
         )
     }
 }

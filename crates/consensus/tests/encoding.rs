@@ -8,7 +8,9 @@ mod common;
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use common::{Check, Key, checkpoint, hash, ordered, payload, signed_head, vote_by};
-use cretoai_consensus::{MAX_RECORDS, Message, Recalled, Status, Urgency, engine::Mark};
+use cretoai_consensus::{
+    Heartbeat, MAX_RECORDS, Message, Range, Recalled, Status, Urgency, engine::Mark,
+};
 use cretoai_types::{
     AdminPolicy, Ballot, Certificate, CertificateError, ChainState, Change, CheckedVertex,
     CheckpointCertificate, CheckpointState, Domain, Epoch, EpochStep, Evidence, FaultModel,
@@ -267,7 +269,7 @@ fn messages() -> Vec<Message> {
         Message::Acknowledge { epoch: Epoch(0), tips: proposal().cut },
         Message::PrePrepare { proposal: proposal(), vote: vote(Phase::PrePrepare, 0, digest()) },
         Message::Vote(vote(Phase::Commit, 1, digest())),
-        Message::Status(status),
+        Message::Status(status.clone()),
         Message::ViewChange(Arc::new(view_change())),
         Message::NewView(Arc::new(new_view())),
         Message::Checkpoint(checkpoint(domain().chain_id, &state(), 1)),
@@ -279,7 +281,7 @@ fn messages() -> Vec<Message> {
             proof: Proof::Commit(certificate(Phase::Commit, &[0, 1, 2])),
         },
         Message::FetchLane { author: NodeId(1), above: Height(2), up_to: Height(9) },
-        Message::Fetched(vertex),
+        Message::Fetched(Arc::clone(&vertex)),
         Message::Recall,
         Message::Recalled(Box::new(recalled)),
         Message::FetchBranch {
@@ -294,6 +296,18 @@ fn messages() -> Vec<Message> {
         Message::Outcomes { from: Sequence(4), records: vec![vec![0, 5], vec![]] },
         Message::Begins { first: Sequence(65) },
         Message::Order(Box::new(order(changes().remove(0)))),
+        Message::FetchRanges { epoch: Epoch(0), from: Sequence(3) },
+        Message::Ranges {
+            epoch: Epoch(0),
+            ranges: vec![Range { records: vec![record()], proof: Proof::Checkpoint(stable()) }],
+        },
+        Message::FetchVertices { from: Sequence(3), skip: 1, to: Sequence(9), bytes: 4_096 },
+        Message::Vertices(vec![
+            self::vertex().to_compact().unsigned(),
+            self::vertex().to_compact(),
+        ]),
+        Message::Heartbeat(Heartbeat { status, lanes: 15, interval_us: 100_000, hold_us: 7 }),
+        Message::AcknowledgeChanges { epoch: Epoch(0), tips: vec![(2, proposal().cut[2])] },
     ]
 }
 
@@ -304,6 +318,8 @@ fn every_answer_to_a_fetch_is_as_urgent_as_the_others() {
         matches!(
             message,
             Message::Records { .. }
+                | Message::Ranges { .. }
+                | Message::Vertices(_)
                 | Message::Stable(_)
                 | Message::Fetched(_)
                 | Message::EpochEnd(_)

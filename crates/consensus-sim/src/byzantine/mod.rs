@@ -7,10 +7,12 @@
 //! | `votes` | proposals, votes, acknowledgements, status |
 //! | `views` | VIEW-CHANGE, NEW-VIEW, checkpoints, the signatures of others |
 //! | `data` | vertices, evidence, catch-up |
+//! | `compact` | unsigned vertices, and the other messages of protocol 2 |
 //! | `hoard` | the vertices of its lane, until a cut names them |
 //! | `delay` | nothing: it tells the truth too late, too slowly or to too few |
 //! | `noise` | replays, garbage, floods, other chains and epochs |
 
+mod compact;
 mod data;
 mod delay;
 mod hoard;
@@ -124,6 +126,15 @@ strategies! {
     LaneToLeader,
     /// Sends nothing to any member but the current leader, unless it leads.
     AllToLeader,
+    /// Serves certified vertices that are altered or have a forged signature.
+    ForgeUnsigned,
+    /// Serves certified vertices without any signature.
+    StripSignatures,
+    /// Serves records under commit certificates that correct nodes have deleted, and their vertices
+    /// without signatures.
+    CommitRanges,
+    /// Serves a long range under a commit certificate, whose last record names no vertex.
+    ForgeLastRecord,
 }
 
 impl Strategy {
@@ -151,6 +162,7 @@ impl Strategy {
                 | Self::FeignPruning
                 | Self::LaneToLeader
                 | Self::AllToLeader
+                | Self::ForgeLastRecord
         )
     }
 }
@@ -286,10 +298,21 @@ impl Attacker {
             Message::FetchSnapshot { epoch, above } if self.does(Strategy::OldSnapshots) => {
                 disk.oldest_snapshot(*epoch, *above).unwrap_or_default()
             }
-            Message::FetchRecords { from, .. } if self.does(Strategy::FeignPruning) => {
+            Message::FetchRecords { from, .. } | Message::FetchRanges { from, .. }
+                if self.does(Strategy::FeignPruning) =>
+            {
                 vec![Message::Begins { first: from.next() }]
             }
-            Message::FetchRecords { .. } if self.does(Strategy::OldSnapshots) => Vec::new(),
+            Message::FetchRecords { .. } | Message::FetchRanges { .. }
+                if self.does(Strategy::OldSnapshots) =>
+            {
+                Vec::new()
+            }
+            Message::FetchRecords { epoch, from } | Message::FetchRanges { epoch, from }
+                if self.does(Strategy::CommitRanges) || self.does(Strategy::ForgeLastRecord) =>
+            {
+                self.commit_range(disk, *epoch, *from).unwrap_or_else(|| disk.answer(request))
+            }
             _ => disk.answer(request),
         }
     }
@@ -340,6 +363,11 @@ impl Attacker {
         to: NodeId,
         message: Message,
     ) -> Vec<(u64, Message)> {
+        if let Message::Heartbeat(heartbeat) = message {
+            let status = Message::Status(heartbeat.status.clone());
+            let lies = self.tamper(rng, collusion, situation, to, status).into_iter();
+            return lies.map(|(late, lie)| (late, self.heartbeat(rng, &heartbeat, lie))).collect();
+        }
         if self.silent_turns > 0
             || (self.does(Strategy::Selective) && self.other_face.contains(&to))
             || self.bypasses(situation, to, &message)
@@ -378,6 +406,19 @@ impl Attacker {
             Message::Acknowledge { epoch, tips } if self.does(Strategy::WrongAcknowledgements) => {
                 vec![Message::Acknowledge { epoch, tips: wrong_tips(rng, tips) }]
             }
+            Message::AcknowledgeChanges { epoch, tips }
+                if self.does(Strategy::WrongAcknowledgements) =>
+            {
+                let (positions, tips): (Vec<_>, _) = tips.into_iter().unzip();
+                let tips = positions.into_iter().zip(wrong_tips(rng, tips)).collect();
+                vec![Message::AcknowledgeChanges { epoch, tips }]
+            }
+            Message::Ranges { epoch, ranges } if self.does(Strategy::ForgeRecords) => {
+                compact::forged_ranges(rng, epoch, ranges)
+            }
+            Message::Vertices(vertices) if !self.does(Strategy::Withhold) => {
+                vec![self.certified_vertices(rng, vertices)]
+            }
             Message::Status(status) => {
                 let lure = self.distracts(situation, to).then(|| self.lure(situation)).flatten();
                 self.status(rng, status).into_iter().chain(lure).collect()
@@ -408,7 +449,12 @@ impl Attacker {
             Message::Outcomes { from, records } if self.does(Strategy::ForgeSnapshots) => {
                 vec![forged_outcomes(rng, from, records)]
             }
-            Message::Records { .. } | Message::Fetched(_) if self.does(Strategy::Withhold) => {
+            Message::Records { .. }
+            | Message::Ranges { .. }
+            | Message::Fetched(_)
+            | Message::Vertices(_)
+                if self.does(Strategy::Withhold) =>
+            {
                 Vec::new()
             }
             other => vec![other],

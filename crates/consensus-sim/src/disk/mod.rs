@@ -3,9 +3,12 @@
 //! batch is whole or absent, except for vertices that nothing later needs yet. Restart and fetches
 //! answer as the node's RocksDB store does.
 
+mod compaction;
+
 use cretoai_consensus::{
     MAX_FETCHED_BYTES, MAX_FETCHED_VERTICES, MAX_RECORDS, Message, VERTEX_BYTES,
     engine::{Certified, Execution, Mark, Recovered, Remembered, Write},
+    response,
 };
 use cretoai_types::{ChainState, Opening};
 use cretoai_types::{
@@ -15,6 +18,7 @@ use cretoai_types::{
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
+    convert::Infallible,
     sync::Arc,
 };
 
@@ -77,6 +81,8 @@ struct Content {
     joined: Option<Arc<Snapshot>>,
     /// The height up to which vertices of a lane were deleted with their records.
     pruned: BTreeMap<NodeId, Height>,
+    /// The newest record whose vertices were compacted.
+    compacted: Sequence,
     mark: Mark,
     stale: bool,
 }
@@ -609,7 +615,14 @@ impl Disk {
     pub fn answer(&self, request: &Message) -> Vec<Message> {
         match request {
             Message::FetchRecords { epoch, from } => {
-                self.records(*epoch, *from).into_iter().collect()
+                self.raise(*epoch).into_iter().chain(self.records(*epoch, *from, false)).collect()
+            }
+            Message::FetchRanges { epoch, from } => {
+                let read = |from| Ok::<_, Infallible>(self.records(*epoch, from, true));
+                response::ranges(*from, read).into_iter().flatten().collect()
+            }
+            Message::FetchVertices { from, skip, to, bytes } => {
+                response::vertices(self.ordered(*from, *to).skip(*skip as usize), *bytes)
             }
             Message::FetchLane { author, above, up_to } => self.lane(*author, *above, *up_to),
             Message::FetchBranch { author, tip, above } => self.branch(*author, *tip, *above),
@@ -635,6 +648,10 @@ impl Disk {
             let mut slot: Vec<_> = slot.iter().collect();
             slot.sort_by_key(|vertex| vertex.id());
             for vertex in slot {
+                if vertex.signature().is_none() {
+                    answer.push(Message::COMPACTED);
+                    return answer;
+                }
                 bytes += vertex.body_bytes() + VERTEX_BYTES;
                 answer.push(Message::Fetched(Arc::new(vertex.vertex().clone())));
             }
@@ -651,6 +668,10 @@ impl Disk {
         {
             let slot = self.visible.vertices.get(&(author, tip.height));
             let Some(vertex) = slot.into_iter().flatten().find(|v| v.id() == tip.id) else { break };
+            if vertex.signature().is_none() {
+                answer.push(Message::COMPACTED);
+                break;
+            }
             bytes += vertex.body_bytes() + VERTEX_BYTES;
             tip = Tip { height: Height(tip.height.0 - 1), id: vertex.header().parent };
             answer.push(Message::Fetched(Arc::new(vertex.vertex().clone())));
@@ -703,15 +724,21 @@ impl Disk {
     /// The ends of the epochs from one up to another.
     #[must_use]
     pub fn way(&self, from: Epoch, to: Epoch) -> Vec<Message> {
+        let steps = (from.0..to.0).map_while(|ended| self.end_of(Epoch(ended)));
+        steps.map(|step| Message::EpochEnd(Box::new(step))).collect()
+    }
+
+    fn end_of(&self, ended: Epoch) -> Option<EpochStep> {
         let content = &self.visible;
-        let end = |ended: Epoch| {
-            let next = ended.next();
-            let opened = content.opened.get(&next).map(|opened| &opened.validators);
-            let validators = opened.or(content.proven.get(&next))?.as_ref().clone();
-            let certificate = content.ends.get(&ended)?.as_ref().clone();
-            Some(Message::EpochEnd(Box::new(EpochStep { certificate, validators })))
-        };
-        (from.0..to.0).map(Epoch).map_while(end).collect()
+        let certificate = content.ends.get(&ended)?.as_ref().clone();
+        let validators = self.validators(ended.next())?.as_ref().clone();
+        Some(EpochStep { certificate, validators })
+    }
+
+    /// The validators of an epoch after the first.
+    fn validators(&self, epoch: Epoch) -> Option<&Arc<Validators>> {
+        let opened = self.visible.opened.get(&epoch).map(|opened| &opened.validators);
+        opened.or(self.visible.proven.get(&epoch))
     }
 
     /// Deletes the records that nobody needs who begins at the newest snapshot.
@@ -746,7 +773,7 @@ impl Disk {
         (!records.is_empty()).then_some(Message::Outcomes { from, records })
     }
 
-    fn records(&self, epoch: Epoch, from: Sequence) -> Option<Message> {
+    fn records(&self, epoch: Epoch, from: Sequence, to_checkpoint: bool) -> Option<Message> {
         let content = &self.visible;
         let first = self.first();
         if from < first {
@@ -757,7 +784,7 @@ impl Disk {
         }
         let (mut records, mut bytes, mut answer) = (Vec::new(), 0, None);
         for (expected, (sequence, execution)) in
-            (from.0..).zip(content.executions.range(from..)).take(MAX_RECORDS)
+            (from.0..u64::MAX).zip(content.executions.range(from..)).take(MAX_RECORDS)
         {
             if sequence.0 != expected || execution.epoch != epoch {
                 break;
@@ -768,7 +795,11 @@ impl Disk {
             if bytes + encode(&proof).len() + 64 > MAX_FRAME {
                 break;
             }
+            let is_last = to_checkpoint && matches!(proof, Proof::Checkpoint(_));
             answer = Some((records.len(), proof));
+            if is_last {
+                break;
+            }
         }
         let (count, proof) = answer?;
         records.truncate(count);

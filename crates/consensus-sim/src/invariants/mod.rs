@@ -5,11 +5,13 @@
 //! |---|---|
 //! | this one | the chain: the sequences that honest nodes execute |
 //! | `signed` | the messages that honest nodes write and send |
+//! | `unsigned` | vertices without a signature, and the other messages of protocol 2 |
 
 mod signed;
+mod unsigned;
 
 use crate::crypto::SimVerifier;
-use cretoai_consensus::engine::{Execution, Sizes, Violation};
+use cretoai_consensus::engine::{Execution, MAX_LEARNT_RECORDS, Sizes, Violation};
 use cretoai_types::{
     ChainState, Domain, Epoch, Genesis, Hash, Height, NodeId, Opening, Outcome, Phase, Proof,
     Sequence, Tip, VALIDITY_WINDOW_MS, Validators, View,
@@ -427,6 +429,8 @@ impl Checks {
         let limits = crate::machine::LIMITS;
         let members = validators.members.len();
         let remembered = validators.parameters.recent_payloads as usize;
+        let learnt =
+            if self.is_raised() { MAX_LEARNT_RECORDS } else { 2 * cretoai_consensus::MAX_RECORDS };
         let beside = 64 + 4 * 64 + 2 * 64;
         let held = sizes.pool_bytes <= 2 * limits.pool_bytes
             && sizes.undecided_vertices <= (limits.lane + 64) * members
@@ -435,7 +439,7 @@ impl Checks {
             // used up their shares, too.
             && sizes.recent_payloads <= 2 * remembered
             && sizes.waiting_items <= 64
-            && sizes.learnt_records <= 2 * cretoai_consensus::MAX_RECORDS
+            && sizes.learnt_records <= learnt
             && sizes.votes <= 4 * members;
         rule!(held, "bounds: node {node} of {members} holds {sizes:?}");
         Ok(())

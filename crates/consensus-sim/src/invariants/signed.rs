@@ -5,12 +5,12 @@
 use super::{Broken, Checks, Slot, rule};
 use crate::{crypto::SimVerifier, disk::Disk};
 use cretoai_consensus::{
-    Message,
+    Heartbeat, Message,
     engine::{Role, Write},
 };
 use cretoai_types::{
-    Ballot, Checkpoint, Domain, Epoch, Hash, NewView, NodeId, Phase, Proposal, Sequence, Tip, View,
-    ViewChange, Vote,
+    Ballot, Checkpoint, Domain, Epoch, Hash, NewView, NodeId, Phase, Proof, Proposal, Record,
+    Sequence, Tip, View, ViewChange, Vote,
 };
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
@@ -172,9 +172,19 @@ impl Checks {
             Message::PrePrepare { vote, .. } | Message::Vote(vote) if vote.ballot.voter == node => {
                 self.sent_vote(node, vote, disk)?
             }
-            Message::Acknowledge { epoch, tips } => self.acknowledged(node, *epoch, tips, disk)?,
-            Message::Status(status) => {
-                self.acknowledged(node, status.epoch, &status.acknowledged, disk)?;
+            Message::Acknowledge { epoch, tips } => {
+                self.acknowledged(node, *epoch, tips.iter().copied().enumerate(), disk)?
+            }
+            Message::AcknowledgeChanges { epoch, tips } => {
+                let tips = tips.iter().map(|(position, tip)| (usize::from(*position), *tip));
+                self.acknowledged(node, *epoch, tips, disk)?
+            }
+            Message::Status(status) | Message::Heartbeat(Heartbeat { status, .. }) => {
+                let lanes = if let Message::Heartbeat(it) = message { it.lanes } else { u32::MAX };
+                let positions =
+                    (0..u32::BITS as usize).filter(|position| lanes >> position & 1 == 1);
+                let tips = positions.zip(status.acknowledged.iter().copied());
+                self.acknowledged(node, status.epoch, tips, disk)?;
                 let known = status.executed == self.before
                     || disk.chain_hash(status.executed) == Some(status.chain_hash);
                 rule!(
@@ -203,20 +213,32 @@ impl Checks {
             Message::NewView(new_view) => self.sent_new_view(node, new_view, disk)?,
             Message::Checkpoint(checkpoint) => self.sent_checkpoint(node, checkpoint, disk)?,
             Message::Records { epoch, records, proof } => {
-                let valid = self
-                    .epochs
-                    .get(epoch)
-                    .map(|set| proof.verify(self.chain_id, set, &SimVerifier));
-                let about =
-                    records.last().map(|last| last.proposal.sequence) == Some(proof.sequence());
-                rule!(
-                    about && valid == Some(Ok(())),
-                    "certificate: node {node} gives a proof of records that proves nothing: \
-                     {valid:?}"
-                );
+                self.sent_range(node, *epoch, records, proof)?
+            }
+            Message::Ranges { epoch, ranges } => {
+                for range in ranges {
+                    self.sent_range(node, *epoch, &range.records, &range.proof)?;
+                }
             }
             _ => {}
         }
+        Ok(())
+    }
+
+    fn sent_range(
+        &self,
+        node: NodeId,
+        epoch: Epoch,
+        records: &[Record],
+        proof: &Proof,
+    ) -> Result<(), Broken> {
+        let valid =
+            self.epochs.get(&epoch).map(|set| proof.verify(self.chain_id, set, &SimVerifier));
+        let about = records.last().map(|last| last.proposal.sequence) == Some(proof.sequence());
+        rule!(
+            about && valid == Some(Ok(())),
+            "certificate: node {node} gives a proof of records that proves nothing: {valid:?}"
+        );
         Ok(())
     }
 
@@ -320,13 +342,14 @@ impl Checks {
         &mut self,
         node: NodeId,
         epoch: Epoch,
-        tips: &[Tip],
+        tips: impl Iterator<Item = (usize, Tip)>,
         disk: &Disk,
     ) -> Result<(), Broken> {
         let Some(validators) = self.epochs.get(&epoch) else {
             return Err(format!("epochs: node {node} is in epoch {epoch}, which nothing opened"));
         };
-        for (author, tip) in validators.ids().zip(tips) {
+        for (position, tip) in tips {
+            let (author, tip) = (validators.members[position].id, &tip);
             let held = disk.has_written_tip(author, *tip);
             rule!(
                 held,
@@ -372,6 +395,10 @@ impl Checks {
             ),
             Message::Records { epoch, records, .. } => {
                 (*epoch, records.iter().map(|record| &record.proposal).collect())
+            }
+            Message::Ranges { epoch, ranges } => {
+                let records = ranges.iter().flat_map(|range| &range.records);
+                (*epoch, records.map(|record| &record.proposal).collect())
             }
             _ => return,
         };

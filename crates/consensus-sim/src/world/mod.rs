@@ -29,7 +29,7 @@ use cretoai_consensus::{
     engine::{Input, Role},
 };
 use cretoai_types::{
-    Epoch, Genesis, Hash, MAX_PAYLOAD_DATA, NodeId, Payload, Sequence, View, encode,
+    Epoch, Genesis, Hash, MAX_PAYLOAD_DATA, NodeId, PROTOCOL_2, Payload, Sequence, View, encode,
 };
 use std::{
     cmp::Ordering,
@@ -70,6 +70,8 @@ enum Event {
     Leave(usize),
     Return(usize),
     Admin,
+    Compact,
+    Receipt,
     Calm,
 }
 
@@ -129,6 +131,8 @@ pub struct Report {
     pub epochs: u64,
     /// Snapshots that honest nodes installed.
     pub snapshots: u64,
+    /// Vertices that honest nodes executed without a signature.
+    pub unsigned: u64,
     /// Microseconds from healing to all being final.
     pub recovery: u64,
     /// The longest time that a client waited for a final payload, or for the end of its payload's
@@ -183,6 +187,7 @@ impl World {
         let n = scenario.n;
         let genesis = Genesis {
             origin: scenario.continues.map(|sequence| origin(sequence, BEGINNING_MS)),
+            protocol: scenario.protocol,
             ..genesis(n, scenario.model, scenario.parameters, BEGINNING_MS)
         };
         let fault = match scenario.broken {
@@ -264,6 +269,25 @@ impl World {
         let admin = self.rng.below(trouble / 2 + 1);
         self.schedule(admin, Event::Admin);
         self.schedule(trouble, Event::Calm);
+        self.recur(self.scenario.compaction, Event::Compact);
+        self.recur(self.scenario.receipts, Event::Receipt);
+    }
+
+    /// Schedules an event that recurs about so often, if it does.
+    fn recur(&mut self, interval: Option<u64>, event: Event) {
+        if let Some(interval) = interval {
+            let at = self.now + 1 + self.rng.below(2 * interval);
+            self.schedule(at, event);
+        }
+    }
+
+    /// A machine drops the signatures of its certified vertices, if the chain runs protocol 2.
+    pub fn compact(&mut self, node: usize) {
+        let machine = &mut self.machines[node];
+        let opened = self.checks.epochs().get(&machine.disk.epoch());
+        if opened.is_some_and(|validators| validators.protocol >= PROTOCOL_2) {
+            machine.disk.compact(self.genesis.chain_id());
+        }
     }
 
     fn schedule(&mut self, at: u64, event: Event) {
@@ -498,6 +522,17 @@ impl World {
             }
             Event::Return(node) => self.return_to_pruned_chain(node),
             Event::Admin => self.administer(),
+            Event::Compact => {
+                self.recur(self.scenario.compaction, Event::Compact);
+                let node = self.rng.index(self.machines.len());
+                self.compact(node);
+                Ok(())
+            }
+            Event::Receipt => {
+                self.recur(self.scenario.receipts, Event::Receipt);
+                let node = self.rng.index(self.machines.len());
+                self.request_receipt(node)
+            }
             Event::Calm => self.calm_down(),
         }
     }
@@ -560,7 +595,11 @@ impl World {
         if machine.engine.is_some() || machine.off || machine.full {
             return Ok(());
         }
-        machine.start(&self.genesis, self.now, seed, self.scenario.timing);
+        let mut timing = self.scenario.timing;
+        if let Some(interval) = self.scenario.decision_intervals.get(&node) {
+            timing.decision_interval = *interval;
+        }
+        machine.start(&self.genesis, self.now, seed, timing);
         machine.engine.iter_mut().for_each(|engine| engine.slow_down(self.scenario.slowed_to));
         if let Some(trace) = &mut self.trace {
             trace.add(Entry::Up { at: self.now, node });

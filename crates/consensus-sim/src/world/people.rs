@@ -123,6 +123,15 @@ impl World {
         self.input(node, Input::MoveTime)
     }
 
+    /// Has a client wait at a node for the receipt of its newest decision.
+    ///
+    /// # Errors
+    /// The rule that is broken.
+    pub fn request_receipt(&mut self, node: usize) -> Result<(), Broken> {
+        let executed = self.machines[node].engine.as_ref().map(Engine::executed);
+        executed.map_or(Ok(()), |sequence| self.input(node, Input::Checkpoint(sequence)))
+    }
+
     /// Has a node hand over the lead.
     ///
     /// # Errors

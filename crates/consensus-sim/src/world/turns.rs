@@ -75,6 +75,7 @@ impl World {
             } else if engine.executed() == self.checks.length() {
                 machine.snapshots = 0;
             }
+            self.report.unsigned += self.checks.unsigned_vertices(own, &turn, &machine.disk)?;
             self.checks.bounds(own, engine.sizes(), engine.validators())?;
             let epoch = engine.epoch();
             let forged = |violation: &&Violation| violation.kind == ViolationKind::InvalidSignature;
@@ -327,10 +328,11 @@ impl World {
     pub(super) fn send(&mut self, from: usize, to: usize, message: Message) -> Result<(), Broken> {
         let recipient = self.machines[to].own;
         let machine = &mut self.machines[from];
-        if let Message::Records { .. } = &message
-            && machine.is_honest()
-        {
-            self.checks.sent(machine.own, &message, &machine.disk)?;
+        if machine.is_honest() {
+            self.checks.keeps_protocol(machine.own, &message)?;
+            if let Message::Records { .. } | Message::Ranges { .. } = &message {
+                self.checks.sent(machine.own, &message, &machine.disk)?;
+            }
         }
         let (keys, wall_ms) =
             (machine.attacker.as_ref().map(|_| machine.signers()), machine.now(self.now).wall_ms);

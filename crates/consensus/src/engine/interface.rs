@@ -1,7 +1,7 @@
 //! The engine's interface: its inputs, its outputs, and the state that it starts from.
 
 use super::{Mark, Reason, Stop};
-use crate::message::Message;
+use crate::message::{MAX_RANGES, MAX_RECORDS, Message};
 use cretoai_types::{
     ChainState, CheckedVertex, Checkpoint, CheckpointCertificate, Epoch, EpochStep, Evidence,
     Genesis, Hash, NewView, NodeId, Offence, Opening, Outcome, Payload, Prepared, Proof, Proposal,
@@ -44,6 +44,9 @@ pub struct Timing {
     pub deciding: Duration,
     /// The time without work after which the last sequence gets a checkpoint.
     pub idle: Duration,
+    /// The decision budget: the average time between two decisions under sustained load. It applies
+    /// under protocol 2, as far as a quorum has it, and only if it is longer than `pace`.
+    pub decision_interval: Duration,
 }
 
 impl Default for Timing {
@@ -60,6 +63,7 @@ impl Default for Timing {
             timeout: ms(250),
             deciding: Duration::ZERO,
             idle: ms(1_000),
+            decision_interval: ms(5),
         }
     }
 }
@@ -107,6 +111,9 @@ impl Default for Limits {
 /// The longest time between two proposals that a driver may ask for with
 /// [`Engine::slow_down`](super::Engine::slow_down). A leader that decides less often counts as slow.
 pub const LONGEST_PACE: Duration = Duration::from_millis(16);
+
+/// The most records that wait for their vertices.
+pub const MAX_LEARNT_RECORDS: usize = 3 * MAX_RANGES * MAX_RECORDS;
 
 /// How far above the decided tip a cut may go in one lane.
 pub const MAX_ADVANCE: u64 = 64;
@@ -272,6 +279,9 @@ pub enum Input {
     Reconfigure(Box<SignedReconfig>),
     /// Somebody waits for the chain's time, which stands still while nothing is decided.
     MoveTime,
+    /// A receipt waits for a proof of this executed sequence. Unless the next decision supplies
+    /// one, the node signs a checkpoint and its peers join in.
+    Checkpoint(Sequence),
     /// This node is about to stop. If it leads, it hands the lead over.
     Resign,
 }
@@ -281,7 +291,7 @@ pub enum Input {
 pub enum Write {
     /// A vertex. This node's own vertex is durable before it is sent. A vertex of another author is
     /// durable before this node votes for a cut that names it, but an acknowledgement does not wait
-    /// for that.
+    /// for that. A vertex without a signature directly precedes the execution that orders it.
     Vertex(Arc<CheckedVertex>),
     /// A vote, before it is sent. Unless it is a COMMIT, the proposal and the leader's vote for it
     /// are written too.

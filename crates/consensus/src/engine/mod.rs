@@ -6,7 +6,8 @@
 //!
 //! > **Everything in [`Turn::writes`] is written before anything in [`Turn::sends`] leaves, and if
 //! > [`Turn::sync`] says so, it is durable, with all that was written before.**
-//! > Only the vertices that [`Turn::only_lane`] leaves out need not be.
+//! > Only the vertices that [`Turn::only_lane`] leaves out need not be, and fetch requests, which
+//! > claim nothing, may leave first.
 //!
 //! | module | responsibility |
 //! |---|---|
@@ -33,17 +34,19 @@ mod signing_state;
 mod state;
 mod stop;
 mod sync;
+mod token_bucket;
 mod views;
 
-use crate::message::{Message, Status};
+use crate::message::{COMPACTED, Message, Range, Status};
 use cretoai_types::{
-    ChainState, Domain, Epoch, Hash, Height, NodeId, Phase, Quorum, Sequence, Validators, View,
+    ChainState, Domain, Epoch, Hash, Height, NodeId, PROTOCOL_2, Phase, Quorum, Sequence,
+    Validators, View,
     mutants::{mutant, rule},
 };
 pub use interface::{
     Certified, Config, Execution, Input, LONGEST_PACE, Limits, MAX_ADVANCE, MAX_AHEAD_MS,
-    MAX_BEHIND_MS, MAX_UNACKNOWLEDGED, Now, Recipient, Recovered, Remembered, Sizes, Timing, Turn,
-    Violation, ViolationKind, Write,
+    MAX_BEHIND_MS, MAX_LEARNT_RECORDS, MAX_UNACKNOWLEDGED, Now, Recipient, Recovered, Remembered,
+    Sizes, Timing, Turn, Violation, ViolationKind, Write,
 };
 use lanes::lane::Lane;
 use ordering::checkpoints::Checkpoints;
@@ -156,6 +159,7 @@ impl Engine {
             config,
         };
         engine.check_shape();
+        engine.follow_the_network();
         engine.count_own_checkpoint();
         engine.recall_view(recovered.view_change, recovered.new_view, recovered.prepared);
         // The votes come first, so that the branch that this node voted for is held again even if
@@ -191,6 +195,7 @@ impl Engine {
             Input::Submit(payload) => self.submit(now, payload),
             Input::Reconfigure(order) => self.take_order(order),
             Input::MoveTime => self.move_time(),
+            Input::Checkpoint(sequence) => self.epoch.checkpoints.request(sequence),
             Input::Resign => self.resign(),
         }
     }
@@ -207,7 +212,12 @@ impl Engine {
             self.settle(now);
         }
         self.acknowledge();
-        self.fetch_missing(now);
+        self.send_deferred_votes(now);
+        if self.fetches_certified() {
+            self.fetch_certified(now);
+        } else {
+            self.fetch_missing(now);
+        }
         self.learn(now);
         self.look_for_snapshot(now);
         self.notice_work(now);
@@ -261,16 +271,26 @@ impl Engine {
                 self.receive_vertex(now, from, Arc::unwrap_or_clone(vertex), true)
             }
             Message::Records { epoch, records, proof } => {
-                self.receive_records(now, from, epoch, records, proof)
+                self.receive_ranges(now, from, epoch, vec![Range { records, proof }])
             }
+            Message::Ranges { epoch, ranges } if self.is_raised() => {
+                self.receive_ranges(now, from, epoch, ranges)
+            }
+            Message::Vertices(vertices) => self.receive_certified(from, vertices),
+            Message::Heartbeat(heartbeat) => self.receive_heartbeat(now, from, heartbeat),
             Message::Stable(certificate) => self.receive_stable(now, from, certificate),
             Message::Status(status) => self.receive_status(now, from, status),
             Message::Recalled(recalled) => self.receive_recalled(from, *recalled),
-            Message::EpochEnd(step) => self.receive_epoch_end(now, from, *step),
+            Message::EpochEnd(step) => {
+                if self.follow_raise(from, &step) {
+                    self.receive_epoch_end(now, from, *step);
+                }
+            }
             Message::Snapshot(snapshot) => self.receive_snapshot(now, from, *snapshot),
             Message::Outcomes { from: first, records } => {
                 self.receive_outcomes(from, first, records)
             }
+            Message::Begins { first: COMPACTED } => self.peer_compacted(from),
             Message::Begins { first } => self.receive_beginning(from, first),
             // All other messages are between members of one epoch. A member of another epoch learns
             // from Status that it is in the wrong one.
@@ -290,6 +310,7 @@ impl Engine {
                 self.receive_vertex(now, from, Arc::unwrap_or_clone(vertex), false)
             }
             Message::Acknowledge { epoch, tips } => self.receive_acknowledgement(from, epoch, tips),
+            Message::AcknowledgeChanges { epoch, tips } => self.receive_changes(from, epoch, tips),
             Message::PrePrepare { proposal, vote } => {
                 self.receive_proposal(now, from, proposal, vote)
             }
@@ -304,8 +325,13 @@ impl Engine {
             | Message::FetchBranch { .. }
             | Message::FetchSnapshot { .. }
             | Message::FetchOutcomes { .. }
+            | Message::FetchRanges { .. }
+            | Message::FetchVertices { .. }
             | Message::Order(_) => self.violation(from, ViolationKind::Malformed),
             Message::Status(_)
+            | Message::Heartbeat(_)
+            | Message::Ranges { .. }
+            | Message::Vertices(_)
             | Message::Fetched(_)
             | Message::Records { .. }
             | Message::Stable(_)
@@ -343,6 +369,9 @@ impl Engine {
     fn is_kept_by_others(&self, write: &Write) -> bool {
         match write {
             Write::Execution(_) | Write::RangeProof(_) => true,
+            Write::Stable(stable) if self.epoch.checkpoints.is_replayed(stable.state.sequence) => {
+                true
+            }
             Write::Vertex(vertex) => Some(vertex.header().author) != self.own_id(),
             _ => mutants::needs_no_sync(write),
         }
@@ -353,9 +382,15 @@ impl Engine {
         if self.leaves_records() {
             return now.at;
         }
-        let interval = self.heartbeat_interval();
+        let interval = self.heartbeat_interval(now);
         let heartbeat = self.process.last_status.map_or(now.at, |last| last + interval);
-        let due = [self.seal_due(now), self.proposal_due(now), self.election_due(now)];
+        let due = [
+            self.seal_due(now),
+            self.proposal_due(now),
+            self.election_due(now),
+            self.checkpoint_due(),
+            self.deferred_votes_due(),
+        ];
         due.into_iter().flatten().fold(heartbeat, Duration::min)
     }
 
@@ -363,6 +398,10 @@ impl Engine {
 
     fn domain(&self) -> Domain {
         Domain { chain_id: self.config.chain_id, epoch: self.epoch.validators.epoch }
+    }
+
+    fn runs_protocol_2(&self) -> bool {
+        self.epoch.validators.protocol >= PROTOCOL_2
     }
 
     fn quorum(&self) -> Quorum {

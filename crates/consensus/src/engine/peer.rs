@@ -64,6 +64,8 @@ pub(super) struct Peer {
     pub(super) confirmed: Vec<Tip>,
     /// Its newest status of this epoch, and when it came.
     pub(super) status: Option<(Status, Duration)>,
+    /// The decision interval that it reports.
+    pub(super) decision_interval: Duration,
     /// Its view, sequence and vote.
     pub(super) progress: Standstill,
     /// The repair of this node's own lane. It has its own timing, because a cluster that goes on
@@ -94,6 +96,7 @@ impl Peer {
             acknowledged: vec![Tip::default(); lanes],
             confirmed: vec![Tip::default(); lanes],
             status: None,
+            decision_interval: Duration::ZERO,
             progress: Standstill::default(),
             lane: Standstill::default(),
             lost: Lost::default(),

@@ -17,10 +17,14 @@
 use super::{
     Certified, OwnKey,
     lanes::{lane::Lane, pacing::Rhythm},
-    ordering::{checkpoints::Checkpoints, dedup::RecentIds, round::Round},
+    ordering::{
+        budget::Budget, checkpoints::Checkpoints, dedup::RecentIds, deferred_votes::DeferredVote,
+        round::Round,
+    },
     peer::Peer,
     signing_state::{Mark, SigningState},
     sync::{catch_up::CatchUp, snapshot::Joining},
+    token_bucket::TokenBucket,
     views::{election::Election, slow_leader::LastViews},
 };
 use crate::message::Message;
@@ -57,7 +61,14 @@ pub(super) struct Process {
     pub(super) last_status: Option<Duration>,
     /// Whether the Status has a change that others wait for.
     pub(super) status_due: bool,
+    /// The executed sequence in the last Status.
+    pub(super) reported: Sequence,
     pub(super) joining: Joining,
+    pub(super) budget: Budget,
+    /// Limits the checkpoints that this node signs on request.
+    pub(super) requested_checkpoints: TokenBucket,
+    /// The validators of the latest epoch that was proven in search of protocol 2.
+    pub(super) raise: Option<Arc<Validators>>,
 }
 
 /// The newest signatures of this node, and whether it may sign.
@@ -297,6 +308,8 @@ pub(super) struct ViewState {
     pub(super) round_since: Duration,
     /// The tips that this node acknowledged to the leader last.
     pub(super) told_leader: Vec<Tip>,
+    /// Votes that their recipients probably do not need.
+    pub(super) deferred_votes: Vec<DeferredVote>,
     pub(super) election: Election,
 }
 
@@ -313,6 +326,7 @@ impl ViewState {
             next_round: Round::default(),
             round_since: now,
             told_leader: Vec::new(),
+            deferred_votes: Vec::new(),
             election,
         }
     }

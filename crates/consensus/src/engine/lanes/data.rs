@@ -94,15 +94,16 @@ impl Engine {
     pub(in crate::engine) fn seal(&mut self, now: Now) {
         loop {
             let due = self.seal_due(now).is_some_and(|due| due <= now.at)
-                || (self.seals_with_commit() && self.has_something_to_seal(now));
+                || (self.seals_with_commit(now) && self.has_something_to_seal(now));
             if !due || !self.may_seal() || !self.seal_one(now) {
                 return;
             }
         }
     }
 
-    fn seals_with_commit(&self) -> bool {
+    fn seals_with_commit(&self, now: Now) -> bool {
         self.epoch.sealing.deferred.is_none()
+            && self.seal_slot(now).is_none()
             && self.turn.writes.iter().any(|write| matches!(write, Write::Prepared(_)))
     }
 
@@ -113,6 +114,9 @@ impl Engine {
         }
         if self.pool.bytes >= MAX_BODY || self.epoch.sealing.even_empty {
             return Some(now.at);
+        }
+        if let Some(slot) = self.seal_slot(now) {
+            return Some(slot);
         }
         let patience = self.pool.payloads.front().map_or(now.at, |oldest| oldest.since)
             + self.timing.seal_wait;
@@ -259,7 +263,10 @@ impl Engine {
     }
 
     /// Offers a checked vertex to its lane. Returns the vertices that this adds to the lane.
-    fn extend(&mut self, vertex: Arc<CheckedVertex>) -> Vec<Arc<CheckedVertex>> {
+    pub(in crate::engine) fn extend(
+        &mut self,
+        vertex: Arc<CheckedVertex>,
+    ) -> Vec<Arc<CheckedVertex>> {
         let author = vertex.header().author;
         let Some(position) = self.position(author) else { return Vec::new() };
         let Some(lane) = self.epoch.lanes.get_mut(position) else { return Vec::new() };
@@ -311,10 +318,11 @@ impl Engine {
         if tips == self.view.told_leader || self.epoch.own.is_none() {
             return;
         }
-        self.view.told_leader.clone_from(&tips);
-        if !self.leads() {
-            let (leader, epoch) = (self.leader(), self.epoch.validators.epoch);
-            self.send(Recipient::One(leader), Message::Acknowledge { epoch, tips });
+        let told = std::mem::replace(&mut self.view.told_leader, tips.clone());
+        if !self.leads()
+            && let Some(message) = self.acknowledgement(&told, tips)
+        {
+            self.send(Recipient::One(self.leader()), message);
         }
     }
 

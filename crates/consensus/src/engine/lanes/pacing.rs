@@ -83,7 +83,8 @@ impl Engine {
         };
         let waits = self.process.rhythm.payloads.iter().any(is_late) && !mutant!(LateLaneLeftOut);
         let grace = if waits { self.slowed_by() } else { Duration::ZERO };
-        self.process.last_proposed.map_or(now.at, |last| last + self.pace() + grace)
+        let paced = self.process.last_proposed.map_or(now.at, |last| last + self.pace() + grace);
+        paced.max(self.budget_allows())
     }
 
     /// Whether this node seals only with its proposals. It leads on busy processors, and each of

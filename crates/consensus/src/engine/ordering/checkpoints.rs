@@ -1,15 +1,24 @@
-//! Checkpoints: signed at fixed sequences, at an epoch's end, and at the last sequence before a
-//! pause. A checkpoint is *stable* once a quorum has signed it and this node has executed its
-//! sequence. Votes and certificates up to a stable checkpoint may be forgotten.
+//! Checkpoints: signed at fixed sequences, at an epoch's end, at the last sequence before a pause,
+//! and on request. A checkpoint is *stable* once a quorum has signed it and this node has executed
+//! its sequence. Votes and certificates up to a stable checkpoint may be forgotten.
+//!
+//! A receipt needs a checkpoint of its sequence or the next decision. A node signs its executed
+//! sequence when a receipt waits for it or a peer has signed it. Either a quorum is at that
+//! sequence and joins in, or the next one is decided.
 
 use crate::{
     engine::{Engine, Now, OwnKey, Recipient, Stop, ViolationKind, Write, mutants},
     message::Message,
 };
 use cretoai_types::{
-    Checkpoint, CheckpointCertificate, CheckpointState, NodeId, Proof, Sequence, mutants::rule,
+    Checkpoint, CheckpointCertificate, CheckpointState, NodeId, Proof, Sequence,
+    mutants::{mutant, rule},
 };
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
+
+/// The average time between two requested checkpoints, at least. Each costs every member a
+/// signature and an fsync.
+const REQUEST_INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(Debug)]
 pub(in crate::engine) struct Checkpoints {
@@ -19,8 +28,13 @@ pub(in crate::engine) struct Checkpoints {
     pub(in crate::engine) stable: Option<Arc<CheckpointCertificate>>,
     /// A verified certificate above this node's newest executed sequence.
     ahead: Option<Arc<CheckpointCertificate>>,
-    /// Each member's newest verified checkpoint.
-    collected: Vec<Option<Checkpoint>>,
+    /// The newest certificate of a replayed record. Stores seal only below a stable checkpoint.
+    pub(in crate::engine) replayed: Option<Arc<CheckpointCertificate>>,
+    /// Each member's newest verified checkpoints: off the interval, and on it. Stores retain the
+    /// latter, so the former must not displace them.
+    collected: Vec<[Option<Checkpoint>; 2]>,
+    /// The newest sequence that a receipt waits for.
+    requested: Sequence,
     /// Whether a checkpoint may have become stable.
     changed: bool,
 }
@@ -31,7 +45,29 @@ impl Checkpoints {
         own: Option<Checkpoint>,
         stable: Option<Arc<CheckpointCertificate>>,
     ) -> Self {
-        Self { own, stable, ahead: None, collected: vec![None; members], changed: true }
+        Self {
+            own,
+            stable,
+            ahead: None,
+            replayed: None,
+            collected: vec![[None, None]; members],
+            requested: Sequence(0),
+            changed: true,
+        }
+    }
+
+    /// Notes that a receipt waits for a proof of this sequence.
+    pub(in crate::engine) fn request(&mut self, sequence: Sequence) {
+        self.requested = self.requested.max(sequence);
+    }
+
+    /// Whether the certificate of this sequence came with its record.
+    pub(in crate::engine) fn is_replayed(&self, sequence: Sequence) -> bool {
+        self.replayed.as_ref().is_some_and(|replayed| replayed.state.sequence == sequence)
+    }
+
+    fn collected(&self) -> impl Iterator<Item = &Checkpoint> {
+        self.collected.iter().flatten().flatten()
     }
 
     pub(in crate::engine) fn stable_sequence(&self) -> Sequence {
@@ -39,9 +75,8 @@ impl Checkpoints {
     }
 
     pub(in crate::engine) fn newest_of(&self, node: NodeId) -> Option<Checkpoint> {
-        let own_word =
-            self.collected.iter().flatten().find(|checkpoint| checkpoint.node == node).cloned();
-        own_word.or_else(|| {
+        let signed = self.collected().filter(|checkpoint| checkpoint.node == node);
+        signed.max_by_key(|checkpoint| checkpoint.state.sequence).cloned().or_else(|| {
             let stable = self.stable.as_ref()?;
             let (_, signature) = stable.signatures.iter().find(|(id, _)| *id == node)?;
             Some(Checkpoint { state: stable.state.clone(), node, signature: signature.clone() })
@@ -75,22 +110,63 @@ impl Engine {
         self.chain.state.checkpoint(&self.epoch.validators)
     }
 
+    fn is_on_interval(&self, sequence: Sequence) -> bool {
+        sequence.0.is_multiple_of(self.epoch.validators.parameters.checkpoint_interval)
+    }
+
+    /// Where a member's checkpoint of this sequence is kept.
+    fn slot(&mut self, node: NodeId, sequence: Sequence) -> Option<&mut Option<Checkpoint>> {
+        let is_retained = self.is_on_interval(sequence) && !mutant!(RegularCheckpointLost);
+        let position = self.position(node)?;
+        self.epoch.checkpoints.collected.get_mut(position)?.get_mut(usize::from(is_retained))
+    }
+
+    /// Whether this node may sign its executed sequence, and no certificate makes that needless.
+    fn may_checkpoint(&self) -> bool {
+        let sequence = self.chain.state.sequence;
+        let own = self.epoch.checkpoints.own.as_ref().map_or(Sequence(0), |own| own.state.sequence);
+        let is_replaying = self.is_raised() && self.epoch.catch_up.certified > sequence;
+        sequence > own.max(self.signing.mark.checkpoint)
+            && sequence > self.stable_or_opening()
+            && self.epoch.proven.sequence == sequence
+            && self.may_sign()
+            && !is_replaying
+            && !self.epoch.checkpoints.is_replayed(sequence)
+    }
+
+    /// When to sign the executed sequence, if a receipt or a peer waits for that.
+    fn request_due(&self) -> Option<Duration> {
+        let (checkpoints, sequence) = (&self.epoch.checkpoints, self.chain.state.sequence);
+        let joins = checkpoints.collected().any(|signed| signed.state.sequence == sequence)
+            && !mutant!(CheckpointNotJoined);
+        if checkpoints.requested != sequence && !joins {
+            return None;
+        }
+        // The next decision proves this one at no cost, so it gets a moment if it is under way.
+        let is_busy = self.epoch.lanes.iter().any(|lane| lane.undecided() > 0);
+        let wait = if is_busy { self.timing.retry / 2 } else { Duration::ZERO };
+        let mut token = self.process.requested_checkpoints.next(REQUEST_INTERVAL);
+        if mutant!(CheckpointsUnlimited) {
+            token = Duration::ZERO;
+        }
+        Some(token.max(self.chain.last_executed + wait))
+    }
+
+    /// When a checkpoint becomes due without another decision.
+    pub(in crate::engine) fn checkpoint_due(&self) -> Option<Duration> {
+        // Under protocol 1 heartbeats are frequent until then.
+        let pause = self.runs_protocol_2().then(|| self.chain.last_executed + self.timing.idle);
+        self.request_due().into_iter().chain(pause).min().filter(|_| self.may_checkpoint())
+    }
+
     /// Signs the state after a sequence that needs a checkpoint. This happens in the turn of the
     /// execution, because the state moves on.
     pub(in crate::engine) fn checkpoint_if_due(&mut self, now: Now) {
-        let sequence = self.chain.state.sequence;
-        let own = self.epoch.checkpoints.own.as_ref().map_or(Sequence(0), |own| own.state.sequence);
-        let signed = own.max(self.signing.mark.checkpoint);
-        if sequence <= signed
-            || sequence <= self.stable_or_opening()
-            || self.epoch.proven.sequence != sequence
-            || !self.may_sign()
-        {
+        if !self.may_checkpoint() {
             return;
         }
-        let regular =
-            sequence.0.is_multiple_of(self.epoch.validators.parameters.checkpoint_interval)
-                || self.epoch.successor.is_some();
+        let sequence = self.chain.state.sequence;
+        let regular = self.is_on_interval(sequence) || self.epoch.successor.is_some();
         // A pause counts even while work waits, because the work may be waiting for this
         // checkpoint.
         let pause = now.at.saturating_sub(self.chain.last_executed) >= self.timing.idle;
@@ -98,7 +174,10 @@ impl Engine {
         let full = sequence.next().0
             > self.stable_or_opening().0.saturating_add(self.epoch.validators.parameters.window);
         if !regular && !pause && !full {
-            return;
+            if self.request_due().is_none_or(|due| due > now.at) {
+                return;
+            }
+            self.process.requested_checkpoints.take(now.at, REQUEST_INTERVAL);
         }
         let Some(OwnKey { id: node, signer }) = self.epoch.own.clone() else { return };
         let state = self.checkpoint_state();
@@ -122,10 +201,7 @@ impl Engine {
         else {
             return;
         };
-        if let Some(slot) = self
-            .position(own.node)
-            .and_then(|position| self.epoch.checkpoints.collected.get_mut(position))
-        {
+        if let Some(slot) = self.slot(own.node, own.state.sequence) {
             *slot = Some(own);
             self.epoch.checkpoints.changed = true;
         }
@@ -151,15 +227,9 @@ impl Engine {
         {
             return;
         }
-        let Some(position) = self.position(from) else { return };
-        let known = self
-            .epoch
-            .checkpoints
-            .collected
-            .get(position)
-            .and_then(Option::as_ref)
-            .map(|known| known.state.sequence);
-        if known.is_some_and(|known| state.sequence <= known) {
+        let sequence = state.sequence;
+        let Some(known) = self.slot(from, sequence) else { return };
+        if known.as_ref().is_some_and(|known| sequence <= known.state.sequence) {
             return;
         }
         if !checkpoint.verifies(
@@ -169,7 +239,7 @@ impl Engine {
         ) {
             return self.violation(from, ViolationKind::InvalidSignature);
         }
-        if let Some(slot) = self.epoch.checkpoints.collected.get_mut(position) {
+        if let Some(slot) = self.slot(from, sequence) {
             *slot = Some(checkpoint);
             self.epoch.checkpoints.changed = true;
         }
@@ -258,26 +328,31 @@ impl Engine {
     }
 
     /// The highest certificate above the stable one, of a sequence that this node has executed. It
-    /// was received, or is made of a quorum's equal checkpoints.
+    /// was received, or is made of a quorum's equal checkpoints. One on the interval goes first.
     fn certificate_above_stable(&self) -> Option<Arc<CheckpointCertificate>> {
         let stable = self.stable_or_opening();
         let executed = self.chain.state.sequence;
         let fits =
             |sequence: Sequence| sequence > stable && rule!(VotesErasedEarly, sequence <= executed);
         let ahead = self.epoch.checkpoints.ahead.clone().filter(|ahead| fits(ahead.state.sequence));
+        let replayed = self.epoch.checkpoints.replayed.clone().filter(|it| fits(it.state.sequence));
         let q = mutants::checkpoint_quorum(self.quorum().q);
-        let collected = || self.epoch.checkpoints.collected.iter().flatten();
+        let collected = || self.epoch.checkpoints.collected();
+        let rank = |sequence| (self.is_on_interval(sequence), sequence);
         let agreed = collected()
             .map(|checkpoint| &checkpoint.state)
             .filter(|state| fits(state.sequence))
             .filter(|state| collected().filter(|other| other.state == **state).count() >= q)
-            .max_by_key(|state| state.sequence);
+            .max_by_key(|state| rank(state.sequence));
         let made = agreed.map(|state| {
             let signers = collected().filter(|other| other.state == *state).take(q);
             let signatures =
                 signers.map(|checkpoint| (checkpoint.node, checkpoint.signature.clone())).collect();
             Arc::new(CheckpointCertificate { state: state.clone(), signatures })
         });
-        [ahead, made].into_iter().flatten().max_by_key(|certificate| certificate.state.sequence)
+        [ahead, replayed, made]
+            .into_iter()
+            .flatten()
+            .max_by_key(|certificate| rank(certificate.state.sequence))
     }
 }

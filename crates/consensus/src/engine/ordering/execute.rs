@@ -136,6 +136,8 @@ impl Engine {
         self.view.round = std::mem::take(&mut self.view.next_round);
         self.view.round_since = now.at;
         self.chain.last_executed = now.at;
+        // Peers then drop the votes that they deferred.
+        self.process.status_due |= self.throttled_to(now).is_some();
         self.view.election.executed(sequence);
         self.epoch.catch_up.moved_on();
         self.epoch.checkpoints.executed();

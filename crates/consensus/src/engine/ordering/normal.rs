@@ -91,6 +91,7 @@ impl Engine {
         self.cast(now, vote.clone(), Some((proposal.clone(), vote.clone())));
         self.send(Recipient::All, Message::PrePrepare { proposal, vote });
         self.process.last_proposed = Some(now.at);
+        self.charge_budget(now);
         true
     }
 
@@ -355,7 +356,7 @@ impl Engine {
                 };
                 self.pin(&proposal);
                 self.cast(now, prepare.clone(), Some((proposal, vote)));
-                self.send(Recipient::All, Message::Vote(prepare));
+                self.broadcast_vote(now, prepare);
                 true
             }
         }
@@ -481,7 +482,7 @@ impl Engine {
         self.persist(Write::Prepared(prepared.clone()));
         self.epoch.prepared = Some(prepared);
         self.cast(now, commit.clone(), None);
-        self.send(Recipient::All, Message::Vote(commit));
+        self.broadcast_vote(now, commit);
         true
     }
 

@@ -7,14 +7,17 @@
 //! A node with a long way to go learns the next range while it fetches the vertices of one. All
 //! lanes would otherwise stand still between two ranges.
 
-use super::link_speed::{LinkSpeed, Measure};
+use super::{
+    bulk_fetch::BulkFetch,
+    link_speed::{LinkSpeed, Measure},
+};
 use crate::{
-    engine::{Engine, MAX_ADVANCE, Now, Recipient, Stop, ViolationKind, Write},
-    message::{MAX_FETCHED_BYTES, MAX_RECORDS, Message, VERTEX_BYTES},
+    engine::{Engine, MAX_ADVANCE, MAX_LEARNT_RECORDS, Now, Recipient, Stop, Write},
+    message::{MAX_FETCHED_BYTES, MAX_RANGES, MAX_RECORDS, Message, VERTEX_BYTES},
 };
 use cretoai_types::{
-    CheckedVertex, Epoch, Hash, Height, MAX_MEMBERS, MAX_PAYLOADS, NodeId, Phase, Proof, Record,
-    Sequence, Tip, mutants::mutant,
+    CheckedVertex, Hash, Height, MAX_MEMBERS, MAX_PAYLOADS, NodeId, Proof, Record, Sequence, Tip,
+    mutants::{mutant, rule},
 };
 use std::{
     collections::{BTreeSet, HashMap, VecDeque},
@@ -47,21 +50,51 @@ const _: () = assert!(MAX_REPORTS >= 2 * MAX_MEMBERS, "the members of two epochs
 /// The records and vertices that this node is fetching.
 #[derive(Debug)]
 pub(in crate::engine) struct CatchUp {
-    records: VecDeque<(Record, Option<Proof>)>,
-    /// How many records the newest range had.
-    range: usize,
+    pub(super) records: VecDeque<Learnt>,
+    /// The newest of them that a checkpoint certificate covers.
+    pub(in crate::engine) certified: Sequence,
+    /// How many records the newest response added.
+    pub(super) range: usize,
     /// When the first of them came.
-    learnt: Duration,
-    asked: Option<Duration>,
+    pub(super) learnt: Duration,
+    pub(super) asked: Option<Duration>,
+    /// Peers that let a request time out since the last short response.
+    pub(super) unresponsive: BTreeSet<NodeId>,
+    pub(super) compaction: Compaction,
+    pub(super) bulk: BulkFetch,
     /// The node that was asked for records last. The next request goes to the node after it, so
     /// that a liar cannot keep a node that is behind to itself.
     last_asked: NodeId,
     /// Every node that was asked since the last records came. A late answer is as good as one in
     /// time.
-    answering: BTreeSet<NodeId>,
+    pub(super) answering: BTreeSet<NodeId>,
     behind_since: Option<Duration>,
     lanes: Vec<LaneFetch>,
     link: LinkSpeed,
+}
+
+/// A record that waits for its vertices.
+#[derive(Debug)]
+pub(super) struct Learnt {
+    pub(super) record: Record,
+    pub(super) proof: Option<Proof>,
+    /// The first of its vertices, collected only once the record is certified.
+    pub(super) vertices: Vec<Arc<CheckedVertex>>,
+}
+
+impl Learnt {
+    pub(super) const fn sequence(&self) -> Sequence {
+        self.record.proposal.sequence
+    }
+}
+
+/// Whether peers have dropped signatures that the learnt records need for lack of a checkpoint.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Compaction {
+    Unreported,
+    Reported,
+    /// The records were requested again.
+    Requested,
 }
 
 /// The missing part of one lane, and the node that was asked for it.
@@ -108,6 +141,10 @@ impl CatchUp {
     pub(in crate::engine) fn new(lanes: usize) -> Self {
         Self {
             records: VecDeque::new(),
+            certified: Sequence(0),
+            unresponsive: BTreeSet::new(),
+            compaction: Compaction::Unreported,
+            bulk: BulkFetch::default(),
             range: 0,
             learnt: Duration::ZERO,
             asked: None,
@@ -130,9 +167,18 @@ impl CatchUp {
     /// Whether a range may be learnt: the first one, or the next one if the newest was long. If a
     /// node is only a little behind, the next one has hardly begun. If the newest record has no
     /// proof, the one after it was left out, and waits for later ones.
-    fn takes_records(&self) -> bool {
-        let Some((_, proof)) = self.records.back() else { return true };
-        proof.is_some() && self.range >= MAX_RECORDS / 2 && self.records.len() <= MAX_RECORDS
+    pub(super) fn takes_records(&self, is_raised: bool) -> bool {
+        let Some(newest) = self.records.back() else { return true };
+        let most =
+            if is_raised { MAX_LEARNT_RECORDS - MAX_RANGES * MAX_RECORDS } else { MAX_RECORDS };
+        let follows_long_range = newest.proof.is_some() && self.range >= MAX_RECORDS / 2;
+        (follows_long_range || self.compaction != Compaction::Unreported)
+            && self.records.len() <= most
+    }
+
+    /// The candidate after the one that was asked last, except for unresponsive ones.
+    fn next_source(&self, candidates: impl Iterator<Item = NodeId>) -> Option<NodeId> {
+        candidates.min_by_key(|id| (self.unresponsive.contains(id), *id <= self.last_asked, *id))
     }
 
     /// Gives the learnt records up, if none of them could be executed for so long. The lanes keep
@@ -140,13 +186,19 @@ impl CatchUp {
     fn give_up(&mut self, since: Duration, patience: Duration, now: Duration) {
         let since = since.max(self.learnt);
         if now.saturating_sub(since) >= GIVEN_UP * patience && !mutant!(RecordsKept) {
-            self.records.clear();
+            self.drop_records();
         }
+    }
+
+    pub(super) fn drop_records(&mut self) {
+        self.records.clear();
+        self.certified = Sequence(0);
     }
 
     /// Notes an executed decision. If this node is still behind, its wait begins anew.
     pub(in crate::engine) fn moved_on(&mut self) {
         self.behind_since = None;
+        self.compaction = Compaction::Unreported;
     }
 
     /// The time since which this node has lacked a part of a lane. Reaching the noted height ends
@@ -303,9 +355,9 @@ impl Engine {
     }
 
     /// The newest sequence whose record was executed or learnt.
-    fn newest_record(&self) -> Sequence {
+    pub(super) fn newest_record(&self) -> Sequence {
         let learnt = self.epoch.catch_up.records.back();
-        learnt.map_or(self.chain.state.sequence, |(record, _)| record.proposal.sequence)
+        learnt.map_or(self.chain.state.sequence, Learnt::sequence)
     }
 
     /// Asks the nodes that report a higher sequence for records, in turn. If this node is two or
@@ -313,15 +365,10 @@ impl Engine {
     pub(in crate::engine) fn fetch_records(&mut self, now: Now) {
         let newest = self.newest_record();
         let own = self.own_id();
-        let ahead = || {
-            self.peers
-                .reported
-                .iter()
-                .filter(|(node, sequence)| Some(**node) != own && **sequence > newest)
-        };
-        let last = self.epoch.catch_up.last_asked;
-        let next = ahead().find(|(node, _)| **node > last).or_else(|| ahead().next());
-        let Some((peer, sequence)) = next.map(|(node, sequence)| (*node, *sequence)) else {
+        let reported = &self.peers.reported;
+        let ahead = reported.iter().filter(|(id, at)| Some(**id) != own && **at > newest);
+        let next = self.epoch.catch_up.next_source(ahead.map(|(id, _)| *id));
+        let Some((peer, sequence)) = next.and_then(|id| Some((id, *reported.get(&id)?))) else {
             return;
         };
         let since = *self.epoch.catch_up.behind_since.get_or_insert(now.at);
@@ -331,7 +378,7 @@ impl Engine {
             .catch_up
             .asked
             .is_some_and(|at| now.at.saturating_sub(at) < 2 * self.timing.patience);
-        if !self.epoch.catch_up.takes_records()
+        if !self.epoch.catch_up.takes_records(self.is_raised())
             || outstanding
             || self.waits_for_snapshot()
             || (sequence == newest.next() && patient)
@@ -342,31 +389,56 @@ impl Engine {
     }
 
     fn ask_for_records(&mut self, now: Now, peer: NodeId) {
-        self.epoch.catch_up.asked = Some(now.at);
-        self.epoch.catch_up.last_asked = peer;
-        self.epoch.catch_up.answering.insert(peer);
+        let (epoch, is_raised) = (self.epoch.validators.epoch, self.is_raised());
+        let request = |from| match is_raised {
+            true => Message::FetchRanges { epoch, from },
+            false => Message::FetchRecords { epoch, from },
+        };
+        let catch_up = &mut self.epoch.catch_up;
+        catch_up.asked = Some(now.at);
+        catch_up.last_asked = peer;
+        catch_up.answering.insert(peer);
+        // The peer counts as unresponsive until its response arrives. Once all do, they take turns.
+        if is_raised && !catch_up.unresponsive.insert(peer) {
+            catch_up.unresponsive = BTreeSet::from([peer]);
+        }
+        if catch_up.compaction == Compaction::Reported {
+            // The checkpoint may lie among the learnt records, or beyond them.
+            catch_up.compaction = Compaction::Requested;
+            self.send(Recipient::One(peer), request(self.chain.state.sequence.next()));
+            self.request_raise(peer);
+        }
         let newest = self.newest_record();
         // A member that deleted the newest record here may still have the next one, which proves it.
         let lacks_proof = self.lacks_proof() && !self.process.joining.has_deleted(peer, newest);
-        let from = if lacks_proof { newest } else { newest.next() };
-        self.send(
-            Recipient::One(peer),
-            Message::FetchRecords { epoch: self.epoch.validators.epoch, from },
-        );
+        self.send(Recipient::One(peer), request(if lacks_proof { newest } else { newest.next() }));
     }
 
-    fn lacks_proof(&self) -> bool {
+    /// Notes a member's report that it has dropped the signature of a requested vertex.
+    pub(in crate::engine) fn peer_compacted(&mut self, from: NodeId) {
+        let is_stuck = self.epoch.catch_up.has_records() && !self.fetches_certified();
+        if is_stuck && self.position(from).is_some() && !mutant!(CompactionIgnored) {
+            self.epoch.catch_up.compaction = Compaction::Reported;
+        }
+    }
+
+    pub(super) fn lacks_proof(&self) -> bool {
         self.epoch.proven.sequence < self.chain.state.sequence && !self.epoch.catch_up.has_records()
     }
 
-    /// Asks the members in turn when no report would make this node ask. There are four such cases:
+    /// Asks the members in turn when no report would make this node ask. There are five such cases:
     /// - The node is not a member.
     /// - Its epoch has ended, and it lacks the certificate of the end.
     /// - It cannot prove its newest executed sequence, because it stopped within a range.
     /// - No node of its epoch is left to report.
+    /// - Its learnt records need a checkpoint, because peers have compacted their vertices.
     pub(in crate::engine) fn learn(&mut self, now: Now) {
         let (executed, patience) = (self.chain.last_executed, self.timing.patience);
         self.epoch.catch_up.give_up(executed, patience, now.at);
+        if self.fetches_certified() {
+            // The next ranges arrive while these execute.
+            self.fetch_records(now);
+        }
         let heard = self
             .peers
             .members
@@ -380,108 +452,22 @@ impl Engine {
         let alone = self.epoch.own.is_none()
             || self.epoch.successor.is_some()
             || self.lacks_proof()
-            || forgotten;
+            || forgotten
+            || self.epoch.catch_up.compaction == Compaction::Reported;
         let asked = self
             .epoch
             .catch_up
             .asked
             .is_some_and(|at| now.at.saturating_sub(at) < 2 * self.timing.patience);
-        if !alone || asked || !self.epoch.catch_up.takes_records() || self.waits_for_snapshot() {
+        let takes_records = self.epoch.catch_up.takes_records(self.is_raised());
+        if !alone || asked || !takes_records || self.waits_for_snapshot() {
             return;
         }
         let own = self.own_id();
-        let others = || self.epoch.validators.ids().filter(|id| Some(*id) != own);
-        let last = self.epoch.catch_up.last_asked;
-        let next = others().find(|id| *id > last).or_else(|| others().next());
-        if let Some(peer) = next {
+        let others = self.epoch.validators.ids().filter(|id| Some(*id) != own);
+        if let Some(peer) = self.epoch.catch_up.next_source(others) {
             self.ask_for_records(now, peer);
         }
-    }
-
-    /// Takes a range of records, if the proof of its last one verifies and the range goes on after
-    /// the newest record here.
-    pub(in crate::engine) fn receive_records(
-        &mut self,
-        now: Now,
-        from: NodeId,
-        epoch: Epoch,
-        records: Vec<Record>,
-        proof: Proof,
-    ) {
-        let (executed, newest) = (self.chain.state.sequence, self.newest_record());
-        // Only a node that was asked may answer: unrequested records could keep longer ranges away.
-        let asked = self.epoch.catch_up.answering.contains(&from);
-        if epoch != self.epoch.validators.epoch
-            || !self.epoch.catch_up.takes_records()
-            || self.epoch.successor.is_some()
-            || !asked
-        {
-            return;
-        }
-        let well_formed = records.len() <= MAX_RECORDS
-            && records.iter().all(|r| r.proposal.cut.len() == self.epoch.lanes.len());
-        let Some(last) = records.last().filter(|_| well_formed) else {
-            return self.violation(from, ViolationKind::Malformed);
-        };
-        let continues =
-            records.first().is_some_and(|first| first.proposal.sequence <= newest.next());
-        let only_proves = last.proposal.sequence == executed && self.lacks_proof();
-        if (last.proposal.sequence <= newest && !only_proves) || !continues {
-            return;
-        }
-        let domain = self.domain();
-        let about = match &proof {
-            Proof::Commit(certificate) => {
-                (certificate.phase, certificate.sequence, certificate.digest)
-                    == (Phase::Commit, last.proposal.sequence, last.proposal.digest(&domain))
-            }
-            Proof::Checkpoint(certificate) => {
-                (certificate.state.sequence, certificate.state.chain_hash)
-                    == (last.proposal.sequence, last.chain_hash(&domain))
-            }
-        };
-        if !about
-            || proof
-                .verify(self.config.chain_id, &self.epoch.validators, &*self.config.verifier)
-                .is_err()
-        {
-            return self.violation(from, ViolationKind::InvalidSignature);
-        }
-        if !is_chain(&records, &domain) {
-            return self.violation(from, ViolationKind::Malformed);
-        }
-        if only_proves {
-            if last.chain_hash(&domain) == self.chain.state.chain_hash {
-                self.prove(executed, self.chain.state.chain_hash, proof.clone());
-                self.persist(Write::Proof(executed, proof));
-            }
-            return;
-        }
-        let mut records: VecDeque<Record> =
-            records.into_iter().skip_while(|r| r.proposal.sequence <= newest).collect();
-        if records.front().is_none_or(|first| first.proposal.sequence != newest.next()) {
-            return;
-        }
-        self.epoch.catch_up.answering.clear();
-        self.epoch.catch_up.range = records.len();
-        if records.len() > 1 {
-            self.persist(Write::RangeProof(proof.clone()));
-        }
-        // A commit certificate does not prove the outcomes of its own record. Where they have to be
-        // taken from others, that record waits until a later one proves it, unless it is the only
-        // one: the next decision may need this node.
-        let last = records.pop_back().filter(|last| {
-            records.is_empty()
-                || matches!(proof, Proof::Checkpoint(_))
-                || self.chain.can_judge(last.proposal.time_ms)
-        });
-        let catch_up = &mut self.epoch.catch_up;
-        if !catch_up.has_records() {
-            catch_up.learnt = now.at;
-        }
-        let records = records.into_iter().map(|r| (r, None));
-        catch_up.records.extend(records.chain(last.map(|r| (r, Some(proof)))));
-        catch_up.asked = None;
     }
 
     /// Executes the next learnt record, once its data is here. Returns whether it did.
@@ -491,14 +477,17 @@ impl Engine {
             .catch_up
             .records
             .front()
-            .is_some_and(|(r, _)| r.proposal.sequence <= self.chain.state.sequence)
+            .is_some_and(|learnt| learnt.sequence() <= self.chain.state.sequence)
         {
             self.epoch.catch_up.records.pop_front();
         }
         if self.leaves_records() {
             return false;
         }
-        let Some((record, proof)) = self.epoch.catch_up.records.front() else { return false };
+        let collected = self.certified_vertices();
+        let Some(Learnt { record, proof, .. }) = self.epoch.catch_up.records.front() else {
+            return false;
+        };
         if self.epoch.successor.is_some() {
             self.stop(Stop::PastTheEnd(record.proposal.sequence));
             return false;
@@ -514,7 +503,8 @@ impl Engine {
         // outcomes from a weak quorum, and a lie must not stop it.
         let proven = (!matches!(proof, Some(Proof::Commit(_))))
             .then(|| (record.vertices.clone(), record.outcomes));
-        let Some(vertices) = self.order(&proposal) else { return false };
+        let is_collected = collected.is_some();
+        let Some(vertices) = collected.or_else(|| self.order(&proposal)) else { return false };
         if proven.as_ref().is_some_and(|(proven, _)| {
             !vertices.iter().map(|vertex| vertex.id()).eq(proven.iter().copied())
         }) {
@@ -531,16 +521,25 @@ impl Engine {
         }
         self.epoch.catch_up.records.pop_front();
         let certified = if let Some(Proof::Checkpoint(certificate)) = &proof {
-            Some(certificate.state.clone())
+            Some(Arc::new(certificate.clone()))
         } else {
             None
         };
+        if certified.is_some() && self.is_raised() {
+            self.epoch.checkpoints.replayed.clone_from(&certified);
+        }
+        if is_collected {
+            self.decide_certified(&vertices);
+        }
         let execution = self.execute(now, proposal, vertices, learnt, proof);
+        if is_collected {
+            self.resume_lanes();
+        }
         if proven.is_some_and(|(_, proven)| proven != execution.record.outcomes) {
             self.stop(Stop::OtherOutcomes(self.chain.state.sequence));
             return false;
         }
-        if certified.is_some_and(|certified| certified != self.checkpoint_state()) {
+        if certified.is_some_and(|certified| certified.state != self.checkpoint_state()) {
             self.stop(Stop::OtherState(self.chain.state.sequence));
             return false;
         }
@@ -558,14 +557,19 @@ impl Engine {
     pub(in crate::engine) fn leaves_records(&self) -> bool {
         let vertices = self.turn.executions.iter().flat_map(|execution| &execution.vertices);
         let payloads = vertices.map(|(_, outcomes)| outcomes.len());
-        self.epoch.catch_up.has_records() && payloads.sum::<usize>() >= MAX_EXECUTED
+        self.epoch.catch_up.has_records()
+            && (self.turn.executions.len() >= MAX_RANGES * MAX_RECORDS
+                || payloads.sum::<usize>() >= MAX_EXECUTED)
     }
 
     /// Has every lane look for the tip that is needed next. The next learnt record names it, else
     /// the current proposal, else the choice of NEW-VIEW.
     pub(in crate::engine) fn want_named(&mut self) {
+        if self.fetches_certified() {
+            return;
+        }
         let learnt =
-            self.epoch.catch_up.records.front().map(|(record, _)| (&record.proposal.cut, u64::MAX));
+            self.epoch.catch_up.records.front().map(|it| (&it.record.proposal.cut, u64::MAX));
         let proposed = || self.view.round.proposed.as_ref().map(|p| (&p.proposal.cut, MAX_ADVANCE));
         let chosen = || self.chosen().map(|prepared| (&prepared.proposal.cut, MAX_ADVANCE));
         let Some((cut, reach)) = learnt.or_else(proposed).or_else(chosen) else { return };
@@ -584,6 +588,9 @@ impl Engine {
     /// Restores the lanes after a restart.
     pub(in crate::engine) fn recall_lanes(&mut self, stored: Vec<Arc<CheckedVertex>>) {
         for vertex in stored {
+            if !rule!(UnsignedRecalled, vertex.signature().is_some()) {
+                continue;
+            }
             let position = self.position(vertex.header().author);
             let Some(lane) = position.and_then(|position| self.epoch.lanes.get_mut(position))
             else {
@@ -600,8 +607,11 @@ impl Engine {
     /// Restores, after a restart, the named branch of each lane that forked, before another stored
     /// branch takes its place.
     pub(in crate::engine) fn recall_named_branches(&mut self, stored: &[Arc<CheckedVertex>]) {
-        let by_id: HashMap<Hash, &Arc<CheckedVertex>> =
-            stored.iter().map(|vertex| (vertex.id(), vertex)).collect();
+        let by_id: HashMap<Hash, &Arc<CheckedVertex>> = stored
+            .iter()
+            .filter(|it| it.signature().is_some())
+            .map(|vertex| (vertex.id(), vertex))
+            .collect();
         for lane in &mut self.epoch.lanes {
             let mut before = None;
             while let Some(needed) = lane.needed().filter(|needed| before != Some(*needed)) {
@@ -618,22 +628,8 @@ impl Engine {
         let proposed = [&self.view.round, &self.view.next_round]
             .into_iter()
             .filter_map(|round| round.proposed.as_ref());
-        let learnt =
-            self.epoch.catch_up.records.back().map(|(record, _)| (&record.proposal.cut, true));
+        let learnt = self.epoch.catch_up.records.back().map(|it| (&it.record.proposal.cut, true));
         let chosen = self.chosen().map(|prepared| (&prepared.proposal.cut, false));
         proposed.map(|p| (&p.proposal.cut, false)).chain(chosen).chain(learnt)
     }
-}
-
-/// Whether each record continues the one before.
-fn is_chain(records: &[Record], domain: &cretoai_types::Domain) -> bool {
-    let mut expected: Option<(Sequence, Hash)> = None;
-    records.iter().all(|record| {
-        let continues = expected
-            .is_none_or(|expected| expected == (record.proposal.sequence, record.proposal.prev));
-        // The first may name any sequence, even the last there is.
-        let next = record.proposal.sequence.0.checked_add(1).map(Sequence);
-        expected = next.map(|next| (next, record.chain_hash(domain)));
-        continues && expected.is_some()
-    })
 }

@@ -35,7 +35,7 @@ impl Engine {
     /// Sends Status to every member when it is due, and at once when others wait for a change in
     /// it.
     pub(in crate::engine) fn heartbeat(&mut self, now: Now) {
-        let interval = self.heartbeat_interval();
+        let interval = self.heartbeat_interval(now);
         let last = self.process.last_status;
         let due = last.is_none_or(|last| now.at.saturating_sub(last) >= interval);
         if !due && !self.process.status_due {
@@ -59,7 +59,8 @@ impl Engine {
             acknowledged: self.acknowledged_tips(),
             clock_ms: now.wall_ms,
         };
-        self.send(Recipient::All, Message::Status(status));
+        self.process.reported = status.executed;
+        self.send(Recipient::All, self.heartbeat_message(now, status));
         self.ask_what_was_signed();
     }
 

@@ -29,8 +29,13 @@ impl Engine {
     }
 
     /// The interval of the heartbeat.
-    pub(in crate::engine) fn heartbeat_interval(&self) -> Duration {
-        if self.process.is_busy { self.timing.status } else { self.timing.quiet }
+    pub(in crate::engine) fn heartbeat_interval(&self, now: Now) -> Duration {
+        match (self.process.is_busy, self.throttled_to(now)) {
+            (false, _) => self.timing.quiet,
+            (true, None) => self.timing.status,
+            // Each decision causes a heartbeat anyway.
+            (true, Some(_)) => self.timing.status * 5 / 2,
+        }
     }
 
     /// For how long a peer that was heard last at this time has owed a sign of life.
@@ -56,6 +61,7 @@ impl Engine {
             || self.shows_work()
             || to_catch_up
             || to_seal
+            || (self.runs_protocol_2() && self.has_news())
             || beside_lanes()
             || self.differs_from_peers(now)
     }
@@ -69,8 +75,15 @@ impl Engine {
             || self.view.election.want != self.view.number;
         let to_sign = matches!(self.signing.state, SigningState::Checking(_))
             || self.epoch.sealing.even_empty
-            || self.stable_or_opening() < self.chain.state.sequence;
+            || (!self.runs_protocol_2() && self.stable_or_opening() < self.chain.state.sequence);
         in_lanes || in_view || to_sign
+    }
+
+    /// Whether the last decision is unreported, or this node's checkpoint is not stable yet.
+    /// Waiting for the pause before a checkpoint is no work.
+    fn has_news(&self) -> bool {
+        self.process.reported != self.chain.state.sequence
+            || self.signing.mark.checkpoint > self.stable_or_opening()
     }
 
     fn differs_from_peers(&self, now: Now) -> bool {

@@ -61,13 +61,14 @@ impl Engine {
         self.follow_the_network();
     }
 
-    /// Sets the intervals by the round trip to the others of a quorum.
+    /// Sets the intervals by the round trip to the others of a quorum, and by their budgets.
     pub(in crate::engine) fn follow_the_network(&mut self) {
         let own = self.own_id();
         let others = self.epoch.validators.ids().filter(|id| Some(*id) != own);
-        let count = self.quorum().q - usize::from(own.is_some());
+        let count = self.quorum().q.saturating_sub(usize::from(own.is_some()));
         let round_trip = self.round_trips.to_reach(count, others).unwrap_or_default();
         self.timing = self.config.timing.over(mutants::round_trip(round_trip));
+        self.agree_on_budget(round_trip);
     }
 }
 

@@ -57,7 +57,7 @@ pub(in crate::engine) struct Lane {
     waiting: BTreeMap<Height, Arc<CheckedVertex>>,
     waiting_bytes: usize,
     wanted: Option<Wanted>,
-    /// The vertex at the decided tip, if it was decided since the start.
+    /// The newest decided vertex that has its signature, if there is one in memory.
     last_decided: Option<Arc<CheckedVertex>>,
     /// Tips of branches that a prepared proposal named. The vertices that lead to them are kept
     /// until the sequence is decided.
@@ -438,6 +438,31 @@ impl Lane {
     ) -> Option<impl Iterator<Item = &Arc<CheckedVertex>>> {
         let count = tip.height.0.checked_sub(self.decided.height.0)?;
         self.holds(tip).then(|| self.chain.iter().take(usize::try_from(count).unwrap_or(0)))
+    }
+
+    /// The undecided vertex with this id.
+    pub(in crate::engine) fn find(&self, id: Hash) -> Option<&Arc<CheckedVertex>> {
+        self.chain.iter().find(|vertex| vertex.id() == id)
+    }
+
+    /// Decides the next vertex of the lane, which a checkpoint certifies. It need not be held.
+    /// It never enters the chain, so nothing acknowledges or relays it as undecided.
+    pub(in crate::engine) fn decide_certified(&mut self, vertex: &Arc<CheckedVertex>) {
+        if !self.holds(vertex.tip()) {
+            // Whatever is held is on another branch.
+            self.chain.clear();
+            if rule!(UnsignedRecalled, vertex.signature().is_some()) {
+                self.last_decided = Some(Arc::clone(vertex));
+            }
+        }
+        self.decide(vertex.tip());
+    }
+
+    /// Takes out the waiting vertex that follows the tip.
+    pub(in crate::engine) fn take_next_waiting(&mut self) -> Option<Arc<CheckedVertex>> {
+        let next = self.waiting.remove(&self.tip().height.next())?;
+        self.weigh();
+        Some(next)
     }
 
     /// Decides everything up to `tip`, which must be held.

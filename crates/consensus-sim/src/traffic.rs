@@ -1,0 +1,98 @@
+//! What the decision budget and the heartbeats of protocol 2 save, and what they may not cost.
+
+use crate::{
+    byzantine::Strategy, invariants::Broken, latency::Load, scenario::Scenario, world::World,
+};
+use cretoai_types::{NodeId, PROTOCOL_2, View};
+use std::time::Duration;
+
+/// 100 payloads a second within 10 decisions.
+const STEADY: Load = Load { rate: 100, seconds: 30, max_decisions_per_second: 10, ..Load::DEFAULT };
+
+/// Steady load shares decisions and vertices, at 15 KB for each payload. A lone payload after it
+/// does not wait.
+///
+/// # Errors
+/// The rule that is broken.
+pub fn steady_load(seed: u64) -> Result<(), Broken> {
+    let (cost, mut world) = STEADY.run(STEADY.scenario(4, seed))?;
+    if cost.decisions > 306
+        || cost.bytes > 15_000 * cost.payloads
+        || cost.p90 > 130_000
+        || cost.views > 0
+    {
+        return Err(format!("budget: {cost:?}"));
+    }
+    world.run_until(world.now + 200_000)?;
+    let before = world.length();
+    world.submit_sized(2, 100)?;
+    world.run_until(world.now + 12_000)?;
+    if world.length() > before { Ok(()) } else { Err("budget: a lone payload waited".into()) }
+}
+
+/// Three members allow one decision a second and the fourth has no budget. Vertices wait for most
+/// of a second, and nobody blames the leader.
+///
+/// # Errors
+/// The rule that is broken.
+pub fn differing_budgets(seed: u64) -> Result<(), Broken> {
+    let mut scenario = Load { max_decisions_per_second: 1, ..STEADY }.scenario(4, seed);
+    scenario.decision_intervals.insert(seed as usize % 4, Duration::ZERO);
+    let mut world = World::new(scenario);
+    for step in 1..=100 {
+        world.run_until(step * 100_000)?;
+        world.move_time(step as usize % 4)?;
+    }
+    match (world.view(), world.length().0) {
+        (View(0), 10..=15) => Ok(()),
+        (view, decisions) => Err(format!("budget: view {view} after {decisions} decisions")),
+    }
+}
+
+/// A slow leader claims a budget that no correct member has. It is replaced.
+///
+/// # Errors
+/// The rule that is broken.
+pub fn claimed_budget(seed: u64) -> Result<(), Broken> {
+    let mut world = World::new(Scenario {
+        protocol: PROTOCOL_2,
+        decision_intervals: [(0, Duration::from_secs(1))].into(),
+        ..Scenario::led_by_an_attacker(seed, 10_000_000, 1_000, [Strategy::SlowLeader])
+    });
+    world.run_until(8_000_000)?;
+    if world.view() > View(0) { Ok(()) } else { Err("slow: the leader was kept for 8 s".into()) }
+}
+
+/// A member sends its votes to the leader alone. The deferred votes of the others stand in.
+///
+/// # Errors
+/// The rule that is broken.
+pub fn withheld_votes(seed: u64) -> Result<(), Broken> {
+    let load = Load { seconds: 3, ..STEADY };
+    let attackers = [(NodeId(3), [Strategy::LaneToLeader].into())].into();
+    let (_, world) = load.run(Scenario { attackers, ..load.scenario(4, seed) })?;
+    let timeline = &world.timeline;
+    let took = timeline.executed.iter().map(|((sequence, _), at)| at - timeline.proposed[sequence]);
+    match took.max().unwrap_or_default() {
+        ..90_000 => Ok(()),
+        longest => Err(format!("votes: a decision took {longest} us")),
+    }
+}
+
+/// After a decision the cluster returns to rare heartbeats, whose size does not grow with it.
+///
+/// # Errors
+/// The rule that is broken.
+pub fn idle_cluster(seed: u64) -> Result<(), Broken> {
+    const NODES: u64 = 7;
+    let load = Load { rate: 20, seconds: 1, ..Load::DEFAULT };
+    let (_, mut world) = load.run(load.scenario(NODES as usize, seed))?;
+    world.run_until(world.now + 2_000_000)?;
+    world.network.sent = Some(0);
+    world.run_until(world.now + 3_000_000)?;
+    // Eleven heartbeats of about 100 bytes on each link.
+    match world.network.sent.unwrap_or_default() / (NODES * (NODES - 1)) {
+        ..1_200 => Ok(()),
+        bytes => Err(format!("idle: {bytes} bytes on each link in 3 s")),
+    }
+}
