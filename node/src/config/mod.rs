@@ -103,6 +103,8 @@ pub struct ConsensusSection {
     pub finality_timeout_ms: u64,
     /// How many vertices may wait for a decision before clients are refused.
     pub max_pending_vertices: u64,
+    /// The decision budget under sustained load.
+    pub max_decisions_per_second: u64,
     /// A place of the true chain. A history without it is refused.
     pub trusted_checkpoint: Option<TrustedCheckpoint>,
 }
@@ -360,6 +362,7 @@ fn consensus(mut section: Section) -> Result<ConsensusSection, ConfigError> {
         quorum_threshold: section.fraction("quorum_threshold", 0.67)?,
         finality_timeout_ms: section.number("finality_timeout_ms", 500, 50..=60_000)?,
         max_pending_vertices: section.number("max_pending_vertices", 10_000, 32..=1_000_000)?,
+        max_decisions_per_second: section.number("max_decisions_per_second", 200, 1..=1_000)?,
         trusted_checkpoint: section.optional("trusted_checkpoint", &NotACheckpoint.to_string())?,
     };
     section.finish()?;

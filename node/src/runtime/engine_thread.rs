@@ -111,7 +111,7 @@ impl EngineThread {
             }
             let turn = self.engine.end_turn(self.now());
             wake = turn.wake;
-            copies = self.copies_history(copies);
+            copies = self.copies_history(copies, &turn);
             self.carry_out(&turn, executed, copies);
             held = Held::until(Instant::now() + GATHERING);
             if self.engine.sizes().pool_bytes > 0 {
@@ -130,7 +130,7 @@ impl EngineThread {
     fn take_in(&mut self, now: Now, event: Event) -> bool {
         let input = match event {
             Event::Message { from, message, proven, _budget } => {
-                if let Message::Status(status) = &message {
+                if let Some(status) = message.status() {
                     self.node.heard(from, status);
                 }
                 self.verifier.about(proven);
@@ -151,6 +151,7 @@ impl EngineThread {
             }
             Event::Reconfigure(order) => Input::Reconfigure(order),
             Event::MoveTime => Input::MoveTime,
+            Event::Checkpoint(sequence) => Input::Checkpoint(sequence),
             Event::Resign => Input::Resign,
             Event::Stop => return false,
         };
@@ -161,10 +162,11 @@ impl EngineThread {
 
     /// Whether this node signs nothing, and copies history: many records at a time, and then on
     /// until they are new. A node that follows a chain record by record does not.
-    fn copies_history(&self, before: bool) -> bool {
+    fn copies_history(&self, before: bool, turn: &Turn) -> bool {
+        let records = self.engine.sizes().learnt_records + turn.executions.len();
         self.engine.role() == Role::Learner
             && self.engine.time_ms().saturating_add(HISTORY_MS) < unix_ms()
-            && (before || self.engine.sizes().learnt_records >= MAX_RECORDS / 2)
+            && (before || records >= MAX_RECORDS / 2)
     }
 
     /// Carries out a turn: writes first, then sends and answers. `executed` is the newest sequence
@@ -182,6 +184,13 @@ impl EngineThread {
         if let Some(Err(distrusted)) = self.trusted.map(check) {
             stop_for_safety(&distrusted.to_string());
         }
+        // These claim nothing, so peers can read the next records while this node writes.
+        let is_prefetch = |(_, message): &&(Recipient, Message)| {
+            matches!(message, Message::FetchRanges { .. } | Message::FetchVertices { .. })
+        };
+        for (to, message) in turn.sends.iter().filter(is_prefetch) {
+            self.outbox.say(*to, message);
+        }
         if !turn.writes.is_empty() {
             // Do this before writing to the disk, because needless votes keep arriving meanwhile.
             self.readers.settle(&turn.writes);
@@ -192,7 +201,7 @@ impl EngineThread {
             self.vitals.writes(false);
             tracing::trace!(target: POINTS, "durable");
         }
-        for (to, message) in &turn.sends {
+        for (to, message) in turn.sends.iter().filter(|send| !is_prefetch(send)) {
             self.outbox.say(*to, message);
         }
         tracing::trace!(target: POINTS, "sent");

@@ -8,7 +8,7 @@
 use super::{fair_queue::Fair, signatures::Proven};
 use crate::{sync::lock, transport::Budget};
 use cretoai_consensus::{Message, Urgency};
-use cretoai_types::{NodeId, Payload, SignedReconfig};
+use cretoai_types::{NodeId, Payload, Sequence, SignedReconfig};
 use std::{
     collections::VecDeque,
     sync::{Condvar, Mutex, PoisonError},
@@ -34,6 +34,8 @@ pub(super) enum Event {
     Reconfigure(Box<SignedReconfig>),
     /// A client waits for the chain's time to move on.
     MoveTime,
+    /// A receipt waits for a proof of this sequence.
+    Checkpoint(Sequence),
     /// Another node should lead.
     Resign,
     Stop,
@@ -140,7 +142,13 @@ impl Events {
         match event {
             Event::Message { from, ref message, .. } => {
                 let line = match (message.urgency(), message) {
-                    (_, Message::Acknowledge { .. } | Message::Status(_)) => &mut lines.hints,
+                    (
+                        _,
+                        Message::Acknowledge { .. }
+                        | Message::AcknowledgeChanges { .. }
+                        | Message::Status(_)
+                        | Message::Heartbeat(_),
+                    ) => &mut lines.hints,
                     (Urgency::Vote, _) => &mut lines.votes,
                     (Urgency::Data | Urgency::Bulk, _) => &mut lines.rest,
                 };
@@ -212,7 +220,7 @@ mod tests {
     #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
     use super::*;
-    use cretoai_types::{Epoch, Sequence};
+    use cretoai_types::Epoch;
     use std::sync::Arc;
     use tokio::sync::Semaphore;
 

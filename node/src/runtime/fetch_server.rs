@@ -192,7 +192,14 @@ fn answer(
 ) -> Result<(), StorageError> {
     match request {
         Message::FetchRecords { epoch, from } => {
+            storage.raise(*epoch)?.into_iter().for_each(&mut say);
             storage.records(*epoch, *from)?.into_iter().for_each(say);
+        }
+        Message::FetchRanges { epoch, from } => {
+            storage.ranges(*epoch, *from)?.into_iter().for_each(say);
+        }
+        Message::FetchVertices { from, skip, to, bytes } => {
+            storage.certified_vertices(*from, *skip, *to, *bytes).into_iter().for_each(say);
         }
         Message::FetchLane { author, above, up_to } => {
             for vertex in storage.lane(*author, *above, *up_to)? {

@@ -221,7 +221,11 @@ impl Runtime for NodeRuntime {
                 chain_id: genesis.chain_id(),
                 signers: vec![Arc::new(SecretKey::from_seed(key.seed())?)],
                 verifier: Arc::clone(&verifier) as Arc<dyn Verifier>,
-                timing: engine::Timing::default(),
+                timing: engine::Timing {
+                    decision_interval: Duration::from_secs(1)
+                        .div_f64(config.consensus.max_decisions_per_second as f64),
+                    ..engine::Timing::default()
+                },
                 limits: engine::Limits {
                     replayed: config.storage.max_replay,
                     ..engine::Limits::default()

@@ -256,6 +256,7 @@ const KEYS: &[(&str, &str)] = &[
     ("consensus", "quorum_threshold"),
     ("consensus", "finality_timeout_ms"),
     ("consensus", "max_pending_vertices"),
+    ("consensus", "max_decisions_per_second"),
     ("network", "listen_addr"),
     ("network", "quic_port"),
     ("network", "bootstrap_peers"),

@@ -5,6 +5,7 @@
 mod backfill;
 #[cfg(feature = "external-tools")]
 mod backup;
+mod catch_up;
 mod cluster;
 mod config;
 mod crash;

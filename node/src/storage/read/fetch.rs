@@ -2,9 +2,11 @@
 
 use crate::storage::{Storage, StorageError};
 use cretoai_consensus::{
-    MAX_FETCHED_BYTES, MAX_FETCHED_VERTICES, MAX_RECORDS, Message, VERTEX_BYTES,
+    MAX_FETCHED_BYTES, MAX_FETCHED_VERTICES, MAX_RECORDS, Message, VERTEX_BYTES, response,
 };
-use cretoai_types::{Epoch, Height, MAX_FRAME, NodeId, Proof, Sequence, Tip, encode};
+use cretoai_types::{
+    CompactVertex, Epoch, Height, MAX_FRAME, NodeId, PROTOCOL_2, Proof, Sequence, Tip, encode,
+};
 use std::sync::Arc;
 
 /// The bytes of an answer beside its records and their proof: its kind, the epoch, and the number
@@ -19,13 +21,71 @@ impl Storage {
     /// # Errors
     /// When the store cannot be read.
     pub fn records(&self, epoch: Epoch, from: Sequence) -> Result<Option<Message>, StorageError> {
+        self.range(epoch, from, false)
+    }
+
+    /// The response to [`Message::FetchRanges`].
+    ///
+    /// # Errors
+    /// When the first range cannot be read.
+    pub fn ranges(&self, epoch: Epoch, from: Sequence) -> Result<Option<Message>, StorageError> {
+        response::ranges(from, |from| self.range(epoch, from, true))
+    }
+
+    /// The response to [`Message::FetchVertices`]. It ends before the first vertex that is missing
+    /// or damaged, and the peer asks another node for the rest.
+    #[must_use]
+    pub fn certified_vertices(
+        &self,
+        from: Sequence,
+        skip: u32,
+        to: Sequence,
+        bytes: u32,
+    ) -> Vec<Message> {
+        let decisions = (from.0..=to.0).map_while(|at| self.decision(Sequence(at)).ok().flatten());
+        let places = decisions.flat_map(|decision| {
+            let sequence = decision.record.proposal.sequence;
+            // `skip` applies to one record, so that no request reads more than it is charged for.
+            let skip = if sequence == from { skip as usize } else { 0 };
+            decision.places().skip(skip).map(|place| (sequence, place)).collect::<Vec<_>>()
+        });
+        let stored = places.map_while(|(at, (author, tip))| self.compact_of(at, author, tip).ok());
+        response::vertices(stored, bytes)
+    }
+
+    /// The certificates that prove protocol 2 to a peer in an epoch of protocol 1. None unless the
+    /// chain is raised.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn raise(&self, epoch: Epoch) -> Result<Vec<Message>, StorageError> {
+        let Some(genesis) = self.genesis()?.map(|signed| signed.genesis) else {
+            return Ok(Vec::new());
+        };
+        let is_raised = |epoch| -> Result<bool, StorageError> {
+            Ok(self.validators(&genesis, epoch)?.is_some_and(|it| it.protocol >= PROTOCOL_2))
+        };
+        if is_raised(epoch)? || !is_raised(self.state(&genesis)?.epoch)? {
+            return Ok(Vec::new());
+        }
+        Ok(response::raise(epoch, |ended| self.epoch_ends(&genesis, ended, 0).ok()?.pop()))
+    }
+
+    /// One range. With `to_checkpoint` it ends at the first retained checkpoint, under which the
+    /// peer needs no signatures.
+    fn range(
+        &self,
+        epoch: Epoch,
+        from: Sequence,
+        to_checkpoint: bool,
+    ) -> Result<Option<Message>, StorageError> {
         let mut records = Vec::new();
         let mut bytes = HEAD;
         let mut answer = None;
         let stable = self.stable()?;
         let last = from.0.saturating_add(MAX_RECORDS as u64);
         for sequence in (from.0..last).map(Sequence) {
-            let finalized = match self.finalized(sequence) {
+            let finalized = match self.record_at(sequence) {
                 // The records before a damaged one can still be served.
                 Err(error) if answer.is_some() && error.is_damage() => break,
                 finalized => finalized?,
@@ -38,7 +98,9 @@ impl Storage {
             if bytes > MAX_FRAME {
                 break;
             }
-            let proof = self.proof_but_stable(sequence)?.or_else(|| {
+            let retained = self.proof_but_stable(sequence)?;
+            let is_last = to_checkpoint && matches!(retained, Some(Proof::Checkpoint(_)));
+            let proof = retained.or_else(|| {
                 let stable = stable.as_ref().filter(|stable| stable.state.sequence == sequence);
                 stable.cloned().map(Proof::Checkpoint)
             });
@@ -46,6 +108,9 @@ impl Storage {
                 && bytes + encode(&proof).len() <= MAX_FRAME
             {
                 answer = Some((records.len(), proof));
+                if is_last {
+                    break;
+                }
             }
         }
         if let Some((count, proof)) = answer {
@@ -61,7 +126,8 @@ impl Storage {
     }
 
     /// Vertices of a lane with heights `above` < h <= `up_to`, ascending: all vertices of a slot,
-    /// of any epoch. Each is read when the caller takes it.
+    /// of any epoch. Each is read when the caller takes it. [`Message::COMPACTED`] replaces the
+    /// first one without a signature, and ends the response.
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -74,10 +140,10 @@ impl Storage {
         let first = Height(above.0.saturating_add(1));
         let last = Height(up_to.0.min(above.0.saturating_add(MAX_FETCHED_VERTICES)));
         let mut tips = self.slots(author, first, last)?.into_iter();
-        let (mut bytes, mut reached) = (0, above);
+        let (mut bytes, mut reached, mut has_ended) = (0, above, false);
         Ok(std::iter::from_fn(move || {
             loop {
-                let tip = tips.next()?;
+                let tip = tips.next().filter(|_| !has_ended)?;
                 if tip.height != reached {
                     // An answer has whole slots, and leaves none out.
                     if tip.height != reached.next() || bytes > MAX_FETCHED_BYTES {
@@ -85,9 +151,14 @@ impl Storage {
                     }
                     reached = tip.height;
                 }
-                match self.vertex(author, tip) {
+                match self.compact_vertex(author, tip).map(|it| it.map(CompactVertex::into_signed))
+                {
                     Ok(None) => {}
-                    Ok(Some(vertex)) => {
+                    Ok(Some(None)) => {
+                        has_ended = true;
+                        return Some(Ok(Message::COMPACTED));
+                    }
+                    Ok(Some(Some(vertex))) => {
                         bytes += vertex.body_bytes() + VERTEX_BYTES;
                         return Some(Ok(Message::Fetched(Arc::new(vertex))));
                     }
@@ -98,7 +169,8 @@ impl Storage {
     }
 
     /// The vertex `tip` of a lane and its ancestors above `above`, from the top down. Each is the
-    /// parent that the one before it names. The list ends at the first vertex that is not stored.
+    /// parent that the one before it names. The list ends at the first vertex that is not stored,
+    /// or with [`Message::COMPACTED`].
     ///
     /// # Errors
     /// When the store cannot be read.
@@ -114,7 +186,11 @@ impl Storage {
             if wanted.height <= above {
                 break;
             }
-            let Some(vertex) = self.vertex(author, wanted)? else { break };
+            let Some(vertex) = self.compact_vertex(author, wanted)? else { break };
+            let Some(vertex) = vertex.into_signed() else {
+                answer.push(Message::COMPACTED);
+                break;
+            };
             bytes += vertex.body_bytes() + VERTEX_BYTES;
             let below = Height(wanted.height.0.saturating_sub(1));
             wanted = Tip { height: below, id: vertex.header.parent };
