@@ -134,7 +134,11 @@ impl NodeHandle for Node {
     }
 
     fn receipt(&self, id: &Hash) -> Result<Receipted, Unreadable> {
-        Ok(self.store.storage().short_receipt(&self.genesis, id)?)
+        let receipt = self.store.storage().short_receipt(&self.genesis, id)?;
+        if let Receipted::NotYet(sequence) = receipt {
+            self.events.push(Event::Checkpoint(sequence));
+        }
+        Ok(receipt)
     }
 
     fn extract_page(&self, scope: &Scope, at: Cursor) -> Result<Option<Page>, Unreadable> {
