@@ -79,7 +79,7 @@ struct Attacker {
 
 impl Outbox for Attacker {
     fn say(&self, to: Recipient, message: &Message) {
-        if let Message::Status(status) = message
+        if let Some(status) = message.status()
             && status.executed > Sequence(0)
         {
             let mut place = lock(&self.place);
@@ -252,6 +252,16 @@ impl Attack {
                     }
                 }
                 Message::Records { epoch, records, proof }
+            }
+            Message::Ranges { epoch, mut ranges } => {
+                let records = ranges.iter_mut().flat_map(|range| &mut range.records);
+                records.for_each(|record| record.proposal.time_ms += 1);
+                Message::Ranges { epoch, ranges }
+            }
+            Message::Vertices(mut vertices) => {
+                let payloads = vertices.iter_mut().flat_map(|vertex| &mut vertex.payloads);
+                payloads.for_each(|payload| payload.valid_until_ms ^= 1);
+                Message::Vertices(vertices)
             }
             Message::Fetched(vertex) => {
                 let mut vertex = Arc::unwrap_or_clone(vertex);
