@@ -165,8 +165,9 @@ impl Storage {
         author: NodeId,
         tip: Tip,
     ) -> Result<CompactVertex, StorageError> {
-        match self.tail_vertex(author, tip)? {
-            Some(vertex) => Ok(vertex),
+        // An ordered vertex has its rows, so this needs no lock that a turn takes.
+        match self.encoded(&place(author, tip))? {
+            Some(row) => row.decode().map_err(|e| self.unreadable(&e)),
             None => self.sealed_or_missing(sequence, author, tip),
         }
     }
@@ -224,15 +225,6 @@ impl Storage {
                 .then_some(VertexMetadata { finalized: it.sequence, index: it.position })
         };
         Ok(self.sealed_slot(author, tip.height, read)?.flatten())
-    }
-
-    /// The vertices in a slot of a lane: one, or more if their author forked or an epoch ended.
-    pub(in crate::storage) fn slot(
-        &self,
-        author: NodeId,
-        height: Height,
-    ) -> Result<Vec<Tip>, StorageError> {
-        self.slots(author, height, height)
     }
 
     /// The vertices of a lane from one height up to another, by height.

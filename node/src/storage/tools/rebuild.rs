@@ -2,20 +2,22 @@
 //! as far as it can be read. The other validators send the rest.
 //!
 //! The rule: a record enters the new store only if its hashes lead to the state that this node
-//! kept, and a vertex only with its author's signature. So no answer has to be believed. If the
-//! node's signatures cannot be read, there is no new store, because the key must never sign again.
+//! kept, and a vertex only if such a record names it and any signature it has is valid. So no
+//! response has to be trusted. If the node's signatures cannot be read, there is no new store,
+//! because the key must never sign again.
 
 use crate::storage::{
-    CONSENSUS, Finalized, Storage, StorageError, places_of, tools::offline::Stopped,
+    CONSENSUS, Finalized, Sealing, Storage, StorageError, places_of, tools::offline::Stopped,
 };
 use cretoai_consensus::{
-    Message,
+    MAX_RECORDS, Message,
     engine::{Limits, MAX_ADVANCE},
 };
 use cretoai_control::keys::MlDsa87;
 use cretoai_types::{
-    ChainState, CheckedVertex, Domain, Epoch, Genesis, Hash, Height, Outcome, Payload, Record,
-    Sequence, Tip, VALIDITY_WINDOW_MS, Validators, Vertex, outcome_leaves, outcomes_root,
+    ChainState, CheckedVertex, Domain, Epoch, Genesis, Hash, Height, NodeId, Outcome, Payload,
+    Proof, Record, Sequence, Tip, VALIDITY_WINDOW_MS, Validators, Vertex, outcome_leaves,
+    outcomes_root,
 };
 use rocksdb::{IteratorMode, WriteBatch};
 use std::{
@@ -47,9 +49,14 @@ pub struct Rebuilt {
 /// Bytes of rows that are written at a time.
 const BATCH: usize = 4 << 20;
 
+/// The records between two rounds of sealing, which keep the new store as small as the old one.
+const SEAL_EVERY: u64 = 16_384;
+
 /// A decision whose vertices are missing here.
 struct Missing<'r> {
     record: &'r Record,
+    /// The authors and heights of its vertices, if they can be read.
+    places: Vec<(NodeId, Height)>,
     /// The validators of its epoch.
     validators: Arc<Validators>,
     /// The tips of the lanes before it.
@@ -78,10 +85,12 @@ impl Stopped {
         let (before, mut previous, mut cut) = self.beginning(genesis)?;
         for sequence in (self.first()?.0..=before.0).map(Sequence) {
             self.copy_past(chain_id, sequence, into)?;
+            self.copy_checkpoint(sequence, into)?;
             rebuilt.decisions += 1;
             told(sequence.0, state.sequence.0);
         }
-        let (mut fetched, mut epoch, mut helper) = (BTreeMap::new(), Epoch(0), 0);
+        let (mut fetched, mut epoch) = (BTreeMap::new(), Epoch(0));
+        let mut helper = 0;
         for sequence in (before.next().0..=state.sequence.0).map(Sequence) {
             epoch = self.epoch_of(epoch, sequence)?;
             let domain = Domain { chain_id, epoch };
@@ -91,16 +100,22 @@ impl Stopped {
                 let to = self.next_known(sequence, &state);
                 fetched = self.fetch_records(others, &domain, (sequence, previous), to)?;
             }
-            let (record, outcomes) = match held {
-                Some(held) => (held.record, held.outcomes),
+            let (record, places, outcomes) = match held {
+                Some(held) => (held.record, held.places, held.outcomes),
                 None => {
                     rebuilt.records += 1;
                     let record = fetched.remove(&sequence);
-                    (record.ok_or_else(|| self.nobody_has("record", sequence))?, vec![])
+                    (record.ok_or_else(|| self.nobody_has("record", sequence))?, vec![], vec![])
                 }
             };
             let validators = self.validators_of(genesis, epoch)?;
-            let missing = Missing { record: &record, validators, before: cut, domain };
+            let missing = Missing {
+                record: &record,
+                places,
+                validators: Arc::clone(&validators),
+                before: cut,
+                domain,
+            };
             let vertices = self.vertices_of(&missing, others, &mut helper, &mut rebuilt)?;
             let outcomes = into.outcomes_of(&record, &vertices, outcomes)?;
             let chain_hash = record.chain_hash(&domain);
@@ -112,6 +127,9 @@ impl Stopped {
             }
             into.put_finalized(&mut batch, &mut HashMap::new(), &finalized, vertices.iter())?;
             into.commit(batch, false)?;
+            if !self.copy_checkpoint(sequence, into)? {
+                self.fetch_checkpoint(others, (chain_id, &validators), sequence, into)?;
+            }
             (previous, cut) = (chain_hash, finalized.record.proposal.cut);
             rebuilt.decisions += 1;
             told(sequence.0, state.sequence.0);
@@ -124,7 +142,61 @@ impl Stopped {
         let mut last = WriteBatch::default();
         into.put_signed(&mut last, crate::storage::STATE, &state)?;
         into.commit(last, true)?;
+        if self.sealed() > Sequence(0) {
+            into.compact(&Sealing::default(), |_, _| {})?;
+        }
         Ok(rebuilt)
+    }
+
+    /// Copies the checkpoint certificate of a sealed record, if it has one, and seals the new store
+    /// now and then. Returns false if the segment is damaged there.
+    fn copy_checkpoint(&self, sequence: Sequence, into: &Storage) -> Result<bool, StorageError> {
+        if sequence.0.is_multiple_of(SEAL_EVERY) && self.sealed() > Sequence(0) {
+            while into.seal(&Sealing::default())? {}
+        }
+        match self.sealed_checkpoint_at(sequence) {
+            Ok(Some(certificate)) => {
+                let mut batch = WriteBatch::default();
+                into.put_kept(&mut batch, &Proof::Checkpoint(certificate))?;
+                into.commit(batch, false).map(|()| true)
+            }
+            Ok(None) => Ok(true),
+            Err(error) if error.is_damage() => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Replaces the lost certificate of a checkpoint interval. A response has the last proof within
+    /// its range, so each peer is asked for the ranges that end and that begin at the checkpoint.
+    /// If none has it, the next certificate covers its records, too.
+    fn fetch_checkpoint(
+        &self,
+        others: &mut impl Others,
+        (chain_id, validators): (Hash, &Validators),
+        sequence: Sequence,
+        into: &Storage,
+    ) -> Result<(), StorageError> {
+        let (epoch, interval) = (validators.epoch, validators.parameters.checkpoint_interval);
+        if !sequence.0.is_multiple_of(interval) {
+            return Ok(());
+        }
+        let lowest = Sequence(sequence.next().0.saturating_sub(MAX_RECORDS as u64));
+        for (which, from) in (0..others.count()).flat_map(|it| [(it, lowest), (it, sequence)]) {
+            if into.checkpoint_at(sequence)?.is_some() {
+                break;
+            }
+            for response in others.ask(which, Message::FetchRecords { epoch, from }) {
+                if let Message::Records { proof: Proof::Checkpoint(certificate), .. } = response
+                    && certificate.state.sequence.0.is_multiple_of(interval)
+                    && certificate.verify(chain_id, validators, &MlDsa87).is_ok()
+                {
+                    let mut batch = WriteBatch::default();
+                    into.put_kept(&mut batch, &Proof::Checkpoint(certificate))?;
+                    into.commit(batch, false)?;
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Copies, row by row, the node's identity and the state that says what it may still sign.
@@ -228,14 +300,24 @@ impl Stopped {
     ) -> Result<Vec<CheckedVertex>, StorageError> {
         let Missing { record, domain, .. } = missing;
         let mut found = BTreeMap::new();
+        let sequence = record.proposal.sequence;
+        for ((author, height), id) in missing.places.iter().zip(&record.vertices) {
+            let tip = Tip { height: *height, id: *id };
+            let stored = self.compact_of(sequence, *author, tip);
+            if let Ok(vertex) = stored.and_then(|it| self.sound_vertex(domain, it, tip)) {
+                found.insert(tip.id, vertex);
+            }
+        }
+        // Without its places, a record's vertices may still be found in their lanes.
+        let lanes = missing.validators.ids().zip(&record.proposal.cut);
         let wanted: HashSet<Hash> = record.vertices.iter().copied().collect();
-        for (author, tip) in missing.validators.ids().zip(&record.proposal.cut) {
+        for (author, tip) in lanes.filter(|_| missing.places.is_empty()) {
             // A decision takes a lane no further.
             let below = tip.height.0.saturating_sub(MAX_ADVANCE);
             for height in (below + 1..=tip.height.0).map(Height) {
-                let slot = self.slot(author, height).unwrap_or_default();
+                let slot = self.tail_slots(author, height, height).unwrap_or_default();
                 for tip in slot.into_iter().filter(|tip| wanted.contains(&tip.id)) {
-                    if let Ok(Some(vertex)) = self.compact_vertex(author, tip)
+                    if let Ok(Some(vertex)) = self.tail_vertex(author, tip)
                         && let Ok(vertex) = self.sound_vertex(domain, vertex, tip)
                     {
                         found.insert(tip.id, vertex);
@@ -243,17 +325,16 @@ impl Stopped {
                 }
             }
         }
+        let stored = found.len();
+
         for which in (*helper..others.count()).chain(0..*helper) {
-            if found.len() == record.vertices.len() {
-                break;
-            }
             let before = found.len();
             missing.fetch(others, which, &mut found);
             if found.len() > before {
                 *helper = which;
-                rebuilt.vertices += (found.len() - before) as u64;
             }
         }
+        rebuilt.vertices += (found.len() - stored) as u64;
         let in_order = record.vertices.iter().map(|id| found.remove(id));
         let vertices: Option<Vec<CheckedVertex>> = in_order.collect();
         vertices.ok_or_else(|| self.nobody_has("vertices", record.proposal.sequence))
@@ -272,9 +353,9 @@ impl Stopped {
         for (author, tip) in validators.ids().zip(&state.tips) {
             let heights = tip.height.0.saturating_sub(reach)..=tip.height.0 + reach;
             for height in heights.map(Height) {
-                for tip in self.slot(author, height).unwrap_or_default() {
+                for tip in self.tail_slots(author, height, height).unwrap_or_default() {
                     let Ok(Some(vertex)) = self.vertex(author, tip) else { continue };
-                    if into.vertex(author, tip)?.is_some() {
+                    if into.compact_vertex(author, tip)?.is_some() {
                         continue;
                     }
                     let domain =
