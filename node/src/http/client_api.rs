@@ -322,6 +322,11 @@ impl Ledger for LocalBackend {
             // A node that stops names no newest record.
             let newest = *ledger.newest().borrow();
             let (mut low, mut high) = (from.0, newest.map_or(u64::MAX, |newest| newest.0 + 1));
+            if low < high {
+                let bounds = ledger.time_bounds(time_ms)?;
+                low = bounds.start().0.clamp(low, high);
+                high = bounds.end().0.clamp(low, high);
+            }
             // A record is never before the one that it follows, so a few of them tell.
             while low < high {
                 let middle = low.midpoint(high);

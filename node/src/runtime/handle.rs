@@ -114,6 +114,14 @@ pub trait NodeHandle: Send + Sync + 'static {
     /// [`Unreadable`].
     fn time_of(&self, sequence: Sequence) -> Result<Option<u64>, Unreadable>;
 
+    /// Bounds of the first retained record at or after a time, as far as they are cheap to find.
+    ///
+    /// # Errors
+    /// [`Unreadable`].
+    fn time_bounds(&self, _time_ms: u64) -> Result<std::ops::RangeInclusive<Sequence>, Unreadable> {
+        Ok(Sequence(0)..=Sequence(u64::MAX))
+    }
+
     /// The first sequence from `from` on whose record has a payload of this topic. Reads no record.
     ///
     /// # Errors

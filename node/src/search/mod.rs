@@ -258,6 +258,10 @@ impl SearchIndex {
                 bytes += entry.data.as_ref().map_or(0, String::len) as u64 + 256;
                 post(&mut batch, &entry);
             });
+            // An unreadable old record must not discard the new ones of this step.
+            if read.is_err() && sequence < coverage.start && coverage.end > before.end {
+                break;
+            }
             let chain_hash = read?.ok_or(IndexError::Missing(sequence))?;
             coverage.start = coverage.start.min(sequence);
             if sequence + 1 >= coverage.end {

@@ -22,6 +22,7 @@ use cretoai_types::{
     SignedGenesis, SignedReconfig, Topic, Validators, encode,
 };
 use cretoai_verify::extract::{Cursor, Page, Scope};
+use std::ops::RangeInclusive;
 use tokio::sync::watch;
 
 impl Node {
@@ -177,6 +178,10 @@ impl NodeHandle for Node {
     fn time_of(&self, sequence: Sequence) -> Result<Option<u64>, Unreadable> {
         let decision = self.store.storage().record_at(sequence)?;
         Ok(decision.map(|decision| decision.record.proposal.time_ms))
+    }
+
+    fn time_bounds(&self, time_ms: u64) -> Result<RangeInclusive<Sequence>, Unreadable> {
+        Ok(self.store.storage().time_bounds(time_ms)?)
     }
 
     fn first_of(&self, topic: &Topic, from: Sequence) -> Result<Option<Sequence>, Unreadable> {

@@ -11,6 +11,7 @@ use cretoai_types::{CheckpointCertificate, Height, NodeId, Sequence, Tip};
 use std::{
     fs::File,
     io::ErrorKind,
+    ops::RangeInclusive,
     sync::{Arc, Mutex, atomic::Ordering},
 };
 
@@ -245,6 +246,33 @@ impl Storage {
         let found = block.vertices.iter().find(|stored| slot(stored) == (author, height));
         let found = found.ok_or_else(|| self.incomplete(&segment))?;
         Ok((!self.is_pruned(found.sequence)).then(|| read(found)))
+    }
+
+    /// Bounds of the first retained record at or after a time, from the catalog and one index. A
+    /// search within them decodes one block, and no damage elsewhere affects it.
+    ///
+    /// # Errors
+    /// When the segment that covers the time cannot be read.
+    pub fn time_bounds(&self, time_ms: u64) -> Result<RangeInclusive<Sequence>, StorageError> {
+        let first_kept = self.pruned().unwrap_or_default();
+        let (mut low, mut next) = (first_kept, None);
+        for info in lock(&self.segments.catalog).since(first_kept) {
+            if info.last_time_ms >= time_ms {
+                next = Some(Arc::clone(info));
+                break;
+            }
+            low = info.last.next();
+        }
+        let Some(next) = next else { return Ok(low..=Sequence(u64::MAX)) };
+        if next.first_time_ms >= time_ms {
+            return Ok(low..=next.first.max(low));
+        }
+        let Some(segment) = self.segment(next.last)? else { return Ok(low..=Sequence(u64::MAX)) };
+        let failed = |error| self.segment_failed(&segment.entry, error);
+        let number = segment.find_time(time_ms).map_err(failed)?;
+        let block = segment.block_info(number.ok_or_else(|| self.incomplete(&segment))?);
+        let block = block.map_err(failed)?;
+        Ok(block.first.max(low)..=block.last.max(low))
     }
 
     /// The first sealed checkpoint certificate of a sequence in `first..=last`.
