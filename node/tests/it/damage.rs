@@ -73,7 +73,7 @@ fn files(folder: &Path) -> BTreeMap<String, Vec<u8>> {
 }
 
 /// The stores of the others, without a network.
-struct Stores<'s>(Vec<&'s Storage>);
+pub(crate) struct Stores<'s>(pub(crate) Vec<&'s Storage>);
 
 impl Others for Stores<'_> {
     fn count(&self) -> usize {

@@ -31,6 +31,7 @@ mod records;
 #[cfg(feature = "external-tools")]
 mod relay;
 mod restored;
+mod sealed;
 mod store;
 mod topics;
 mod traces;

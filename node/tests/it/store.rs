@@ -224,7 +224,12 @@ impl Cluster {
     pub(crate) fn order(&mut self, change: Change) {
         let (chain_id, admins) = (self.genesis.chain_id(), &self.genesis.admins);
         let reconfig = Reconfig::new(Epoch(0), WALL + 60_000, change);
-        let order = SignedReconfig::new(reconfig, chain_id, admins, &[&admin()]);
+        let mut order = SignedReconfig::new(reconfig, chain_id, admins, &[&admin()]);
+        if matches!(order.reconfig.change, Change::Upgrade { .. }) {
+            let message = order.reconfig.consent_message(chain_id, None);
+            let consent = |it: &Validator| SecretKey::from_seed(&it.seed).unwrap().sign(&message);
+            order.consents = self.validators.iter().map(consent).collect();
+        }
         let now = self.now();
         self.validators[0].engine.handle(now, Input::Reconfigure(Box::new(order)));
     }

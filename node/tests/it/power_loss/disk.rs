@@ -22,13 +22,14 @@ pub(super) struct Fsync {
 
 impl Fsync {
     fn is_of_directory(&self) -> bool {
-        self.path.components().count() == 1
+        self.path.components().count() == 1 || self.path.ends_with("segments")
     }
 
     /// The kind of file that is being synced.
     pub(super) fn kind(&self) -> &str {
         match self.path.extension() {
             Some(extension) => extension.to_str().unwrap(),
+            None if self.path.ends_with("segments") => "segments",
             None if self.is_of_directory() => "directory",
             None => "MANIFEST",
         }
@@ -63,7 +64,7 @@ pub(super) fn lose_power(recording: &Path, syncs: &[Fsync], into: &Path, rng: &m
     let directories: BTreeMap<&Path, &Fsync> = directories.map(|it| (&*it.path, it)).collect();
     let durable: BTreeMap<_, _> = directories
         .iter()
-        .flat_map(|(path, sync)| sync.files.iter().filter(move |(it, _)| it.starts_with(path)))
+        .flat_map(|(path, sync)| sync.files.iter().filter(move |(it, _)| it.parent() == Some(path)))
         .collect();
     let paths: BTreeSet<_> = interrupted.files.keys().chain(durable.keys().copied()).collect();
     for path in paths {

@@ -1,16 +1,20 @@
-//! Four validators on real stores lose power together, at any fsync of a recorded run.
+//! Four validators on real stores lose power together, at any fsync of a recorded run. Its
+//! second half runs protocol 2, and seals and merges segments.
 //!
 //! `CRETO_POWER_LOSS_STATES` sets the number of seeded states (default 50). The thread schedule of
 //! RocksDB's flushes and compactions differs between runs, so each run records different fsyncs.
 
 mod disk;
 
-use crate::store::{Cluster, WALL, genesis, payload};
+use crate::{
+    sealed::{put_genesis, raise, short_intervals},
+    store::{Cluster, WALL, genesis, payload},
+};
 use cretoai_consensus::{
     Message,
     engine::{Mark, Role, Turn, Write},
 };
-use cretoai_node::storage::{Storage, StorageOptions};
+use cretoai_node::storage::{Sealing, Storage, StorageOptions};
 use cretoai_types::{Genesis, Hash, Outcome, Payload, Sequence, encode};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use std::{
@@ -27,6 +31,8 @@ const SEEDS: [[u8; 32]; 4] = [[1; 32], [2; 32], [3; 32], [4; 32]];
 /// Small enough for several flushes and WAL switches in a short run.
 const OPTIONS: StorageOptions =
     StorageOptions { cache_bytes: 8 << 20, write_buffer_bytes: 1 << 20 };
+
+const SEALING: Sealing = Sealing { records: 1, age_ms: 0, segment_bytes: 300_000, reserve: 0 };
 
 #[test]
 fn power_loss_at_any_fsync_loses_no_validator_and_no_final_payload() {
@@ -69,15 +75,16 @@ impl Published {
             Message::Vote(vote) | Message::PrePrepare { vote, .. } => {
                 let it = &vote.ballot;
                 let slot = (it.voter, it.view, it.sequence, it.phase);
-                Some((format!("vote {slot:?}"), encode(&it.digest)))
+                Some((format!("vote {:?} {slot:?}", it.epoch), encode(&it.digest)))
             }
             Message::Vertex(vertex) => {
                 let it = &vertex.header;
-                Some((format!("vertex {:?}", (it.author, it.height)), encode(it)))
+                Some((format!("vertex {:?}", (it.epoch, it.author, it.height)), encode(it)))
             }
-            Message::Checkpoint(it) => {
-                Some((format!("checkpoint {:?}", (it.node, it.state.sequence)), encode(&it.state)))
-            }
+            Message::Checkpoint(it) => Some((
+                format!("checkpoint {:?}", (it.node, it.state.epoch, it.state.sequence)),
+                encode(&it.state),
+            )),
             _ => None,
         });
         let mark = turn.writes.iter().rev().find_map(|write| match write {
@@ -103,7 +110,9 @@ fn start(
     genesis: Genesis,
     recording: &Path,
 ) -> (Cluster, Arc<Mutex<Vec<Published>>>) {
-    let mut cluster = Cluster::in_directory(directory, OPTIONS, genesis, SEEDS.to_vec(), |_| ());
+    let fill = |storage: &Storage| put_genesis(storage, &genesis);
+    let mut cluster =
+        Cluster::in_directory(directory, OPTIONS, genesis.clone(), SEEDS.to_vec(), fill);
     let (published, journal) = (Arc::<Mutex<Vec<_>>>::default(), recording.join("journal"));
     let collected = Arc::clone(&published);
     cluster.observer = Some(Box::new(move |node, turn| {
@@ -118,7 +127,7 @@ fn start(
 fn record_and_recover(recording: &Path) {
     let (mut cluster, published) = start(
         TempDir::with_prefix_in("cluster", recording.join("live")).unwrap(),
-        genesis(&SEEDS, WALL),
+        short_intervals(genesis(&SEEDS, WALL), 1),
         recording,
     );
     let mut rng = StdRng::seed_from_u64(0);
@@ -130,7 +139,12 @@ fn record_and_recover(recording: &Path) {
         if n % 12 == 11 {
             cluster.restart(n / 12);
         }
+        if n == 20 {
+            raise(&mut cluster);
+        }
+        cluster.validators[n % 4].storage.seal(&SEALING).unwrap();
     }
+    cluster.validators[0].storage.compact(&SEALING, |_, _| {}).unwrap();
     cluster.validators.clear();
     let published = published.lock().unwrap();
     assert!(published.iter().map(|turn| turn.executed.len()).sum::<usize>() > 4 * 24);
@@ -140,7 +154,13 @@ fn record_and_recover(recording: &Path) {
     for (index, sync) in syncs.iter().enumerate() {
         by_kind.entry(sync.kind()).or_default().push(index);
     }
+    // A segment is synced under its temporary name. Its directory is synced after the rename, and
+    // the next sync of the log makes its catalog row durable.
+    let renames = by_kind["segments"].iter();
+    let registered = renames.filter_map(|at| by_kind["log"].iter().find(|log| *log > at));
+    by_kind.insert("registered", registered.copied().collect());
     let kinds = ["log", "MANIFEST", "directory", "log", "MANIFEST", "vertices", "sst"];
+    let kinds = [kinds.as_slice(), &["tmp", "segments", "registered"]].concat();
     let states = env::var("CRETO_POWER_LOSS_STATES").map_or(50, |text| text.parse().unwrap());
     let mut torn = 0;
     for (seed, kind) in (0..states).zip(kinds.iter().cycle()) {
@@ -184,10 +204,12 @@ fn recover(directory: TempDir, recording: &Path, before: &[Published], run: &Clu
         let mut turns = before.iter().rev().filter(|turn| turn.node == node);
         let sent = turns.find_map(|turn| turn.mark).unwrap_or_default();
         let kept = cluster.recover(node).mark;
-        let remembers = kept.view >= sent.view
-            && kept.vote >= sent.vote
-            && kept.height >= sent.height
-            && kept.checkpoint >= sent.checkpoint;
+        let remembers = kept.epoch > sent.epoch
+            || (kept.epoch == sent.epoch
+                && kept.view >= sent.view
+                && kept.vote >= sent.vote
+                && kept.height >= sent.height
+                && kept.checkpoint >= sent.checkpoint);
         assert!(remembers, "node {node} sent {sent:?} and remembers {kept:?}");
     }
 
@@ -201,10 +223,16 @@ fn recover(directory: TempDir, recording: &Path, before: &[Published], run: &Clu
     cluster.run_until("a new payload is final", |cluster| {
         cluster.validators.iter().all(|it| it.storage.location(&id).unwrap().is_some())
     });
+    // Sealing resumes, and what follows reads the segments, too.
+    for validator in &cluster.validators {
+        validator.storage.seal(&SEALING).unwrap();
+        assert!(validator.storage.damaged_segments().is_empty());
+    }
     for (id, sequence) in before.iter().flat_map(|turn| &turn.executed) {
         for validator in &cluster.validators {
             let location = validator.storage.location(id).unwrap().expect("a final payload");
             assert_eq!((location.sequence, location.outcome), (*sequence, Outcome::Executed));
+            assert_eq!(validator.storage.payload(&location).unwrap().id(genesis.chain_id()), *id);
         }
     }
     let (after, mut signed) = (after.lock().unwrap(), HashMap::new());

@@ -29,11 +29,13 @@ static void list_files(FILE *journal, const char *root) {
     glob_t files;
     snprintf(path, sizeof path, "%s/live/*/*/*", root);
     if (glob(path, GLOB_NOSORT, NULL, &files) != 0) return;
+    snprintf(path, sizeof path, "%s/live/*/*/segments/*", root);
+    glob(path, GLOB_NOSORT | GLOB_APPEND, NULL, &files);
     snprintf(pending, sizeof pending, "%s/inodes/pending", root);
     for (size_t i = 0; i < files.gl_pathc; i++) {
         struct stat file;
         /* Another thread may delete or replace the file at any moment. */
-        if (stat(files.gl_pathv[i], &file) != 0) continue;
+        if (stat(files.gl_pathv[i], &file) != 0 || S_ISDIR(file.st_mode)) continue;
         if (file.st_nlink < 2) {
             if (link(files.gl_pathv[i], pending) != 0) continue;
             if (stat(pending, &file) != 0) abort();

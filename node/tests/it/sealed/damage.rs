@@ -1,0 +1,92 @@
+//! A damaged segment fails the reads of its records, and nothing else.
+
+use super::{EACH_INTERVAL, faults, files, raised_chain, read_all, read_record, seal_all};
+use crate::{
+    damage::{Stores, flip_in, parts},
+    store::{open, options},
+};
+use cretoai_node::storage::{Sealing, Storage, StorageError};
+use cretoai_types::Sequence;
+use std::fs;
+
+#[test]
+fn damaged_or_missing_segment_fails_its_range_only() {
+    let mut cluster = raised_chain();
+    let (genesis, directory) = (cluster.genesis.clone(), cluster.folder.path().join("3"));
+    let storage = &cluster.validators[3].storage;
+    storage.compact(&EACH_INTERVAL, |_, _| {}).unwrap();
+    let segments = storage.segments();
+    let paths = files(&directory.join("segments"), "segment");
+    let newest = paths.len() - 1;
+    flip_in(&paths[1]);
+    fs::copy(&paths[0], &paths[3]).unwrap();
+    fs::remove_file(&paths[newest]).unwrap();
+
+    cluster.restart(3);
+    let storage = &cluster.validators[3].storage;
+    let executed = cluster.validators[3].engine.executed();
+    assert!(storage.recent_chain_hashes(executed, 64).unwrap().is_empty());
+    for lost in [3, newest].map(|n| &segments[n]) {
+        let error = storage.finalized(lost.first).unwrap_err();
+        assert!(matches!(error, StorageError::Segment { first, .. } if first == lost.first));
+    }
+    assert_eq!(storage.finalized(Sequence(1)).unwrap().unwrap().record.vertices.len(), 1);
+    assert!(storage.decided(genesis.chain_id(), segments[2].first, None).unwrap().is_some());
+    assert!(faults(storage, &genesis)[0].contains("the segment of records 5 to 8"));
+    assert_eq!(storage.damaged_segments(), [1, 3, newest].map(|n| segments[n].clone()));
+    assert_eq!(storage.damage(), None, "the node stays ready");
+    // Merging goes around the damage.
+    storage.compact(&Sealing::default(), |_, _| {}).unwrap();
+    assert_eq!(storage.damaged_segments().len(), 3);
+}
+
+#[test]
+fn damaged_catalog_is_rebuilt_from_the_segments_without_peers() {
+    let mut cluster = raised_chain();
+    let (genesis, directory) = (cluster.genesis.clone(), cluster.folder.path().join("3"));
+    cluster.validators[3].storage.compact(&EACH_INTERVAL, |_, _| {}).unwrap();
+    let before = read_all(&cluster.validators[3].storage, &genesis);
+    drop(cluster.validators.pop());
+    for table in parts(&directory, "metadata") {
+        let mut bytes = fs::read(&table).unwrap();
+        bytes[20] ^= 1;
+        fs::write(table, bytes).unwrap();
+    }
+    let stopped = Storage::open_stopped(&directory, options()).unwrap();
+    assert!(faults(&stopped, &genesis)[0].contains("metadata"));
+    let new = open(&cluster.folder.path().join("new"));
+    stopped.rebuild(&genesis, &new, &mut Stores(vec![]), |_, _| {}).unwrap();
+    assert_eq!(read_all(&new, &genesis), before);
+}
+
+#[test]
+fn start_deletes_unregistered_segments_and_keeps_other_files() {
+    let mut cluster = raised_chain();
+    let directory = cluster.folder.path().join("3/segments");
+    seal_all(&cluster.validators[3].storage, &EACH_INTERVAL);
+    let before = read_record(&cluster.validators[3].storage, &cluster.genesis, Sequence(1));
+    let strays = ["0.tmp", "000000000001-000000000008.segment", "notes.txt"];
+    strays.iter().for_each(|name| fs::write(directory.join(name), "torn").unwrap());
+    cluster.restart(3);
+    assert_eq!(strays.map(|name| directory.join(name).exists()), [false, false, true]);
+    assert_eq!(read_record(&cluster.validators[3].storage, &cluster.genesis, Sequence(1)), before);
+}
+
+#[test]
+fn altered_row_is_never_sealed() {
+    let mut cluster = raised_chain();
+    let directory = cluster.folder.path().join("3");
+    let mut altered = cluster.validators[3].storage.finalized(Sequence(2)).unwrap().unwrap();
+    altered.outcomes[0][0] = cretoai_types::Outcome::Expired;
+    drop(cluster.validators.pop());
+    let options = rocksdb::Options::default();
+    let families = rocksdb::DB::list_cf(&options, &directory).unwrap();
+    let db = rocksdb::DB::open_cf(&options, &directory, families).unwrap();
+    let row = cretoai_types::encode(&altered);
+    db.put_cf(&db.cf_handle("finalized").unwrap(), 2_u64.to_be_bytes(), row).unwrap();
+    drop(db);
+    let storage = open(&directory);
+    assert!(matches!(storage.seal(&EACH_INTERVAL), Err(StorageError::Seal { .. })));
+    assert_eq!(storage.finalized(Sequence(2)).unwrap(), Some(altered));
+    assert_eq!(fs::read_dir(directory.join("segments")).unwrap().count(), 0);
+}
