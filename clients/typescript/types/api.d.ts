@@ -98,6 +98,28 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/extracts/{topic}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Returns one page of an extract: the file that proves all payloads of a topic in a period.
+         * @description Repeat the request with `cursor` while the response has `X-Creto-Cursor`, and concatenate the
+         *     bodies. The file shows the ids and topic names of other payloads, so a gateway requires the role
+         *     `extract`.
+         */
+        get: operations["extract"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/genesis": {
         parameters: {
             query?: never;
@@ -235,7 +257,12 @@ export interface paths {
             path?: never;
             cookie?: never;
         };
-        /** Returns the proof of a payload's outcome, as a file for `cretoai verify`. */
+        /**
+         * Returns the proof of a payload's outcome, as a file for `cretoai verify`.
+         * @description The long form verifies with the genesis alone, and grows with each epoch. Beyond 64 MiB the
+         *     response is 400 `receipt_too_large`. The short form has a constant size, and also needs the
+         *     epochs of `/v1/epochs`. A receipt from before a restore is always long.
+         */
         get: operations["receipt"];
         put?: never;
         post?: never;
@@ -729,6 +756,8 @@ export interface components {
              * @description The view that the node wants. If it is above `view`, the node suspects the leader.
              */
             want?: number;
+            /** @description Risks in a gateway's token configuration. Absent if there are none, and at a node. */
+            warnings?: string[];
         };
         /** @description A payload as a decision ordered it. */
         OrderedPayload: {
@@ -965,7 +994,17 @@ export interface components {
             timestampMs: number;
         };
     };
-    responses: never;
+    responses: {
+        /** @description 403 `forbidden_origin`: a gateway with CORS received a preflight request (OPTIONS, on any path) from an origin that it does not allow */
+        ForbiddenOrigin: {
+            headers: {
+                [name: string]: unknown;
+            };
+            content: {
+                "application/problem+json": components["schemas"]["Problem"];
+            };
+        };
+    };
     parameters: never;
     requestBodies: never;
     headers: never;
@@ -1310,9 +1349,89 @@ export interface operations {
             };
         };
     };
+    extract: {
+        parameters: {
+            query?: {
+                /**
+                 * @description The start of the period, inclusive: Unix milliseconds or RFC 3339. The default is the start
+                 *     of the chain.
+                 */
+                since?: number;
+                /** @description Its end, exclusive. Without one, the extract ends with the newest payload. */
+                until?: number;
+                /** @description `short` leaves out the epoch chain. The default is `long`. */
+                form?: string;
+                /** @description `X-Creto-Cursor` of the previous page. The other parameters must stay the same. */
+                cursor?: string;
+            };
+            header?: never;
+            path: {
+                /**
+                 * @description The topic
+                 * @example audit
+                 */
+                topic: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The next bytes of the file */
+            200: {
+                headers: {
+                    "X-Creto-Cursor"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/octet-stream": string;
+                };
+            };
+            /** @description A header, a parameter or the body is wrong */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The server does not have it, or not yet */
+            404: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The server failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The server is not ready, overloaded, or about to stop */
+            503: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
     genesis: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description The id of a chain from which this one was restored. The default is this chain. */
+                chain?: string;
+            };
             header?: never;
             path?: never;
             cookie?: never;
@@ -1335,6 +1454,34 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content?: never;
+            };
+            /** @description A header, a parameter or the body is wrong */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The server does not have it, or not yet */
+            404: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The server failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
             };
             /** @description The server is not ready, overloaded, or about to stop */
             503: {
@@ -1827,7 +1974,10 @@ export interface operations {
     };
     receipt: {
         parameters: {
-            query?: never;
+            query?: {
+                /** @description `short` leaves out the epoch chain. The default is `long`. */
+                form?: string;
+            };
             header?: never;
             path: {
                 /** @description The payload's id, from the response to its submission */
@@ -1837,7 +1987,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description The receipt, which verifies with the chain's genesis alone */
+            /** @description The receipt */
             200: {
                 headers: {
                     "Content-Disposition"?: string;
