@@ -162,8 +162,11 @@ impl ChainProof {
         ends.chain(&self.checkpoint).map(|certificate| &certificate.state)
     }
 
-    /// The eras of this chain.
-    fn eras(&self, verifier: &dyn Verifier) -> Result<Vec<Era>, ArchiveError> {
+    /// Verifies the certificates of this chain alone, and returns its eras.
+    ///
+    /// # Errors
+    /// The first certificate that is invalid.
+    pub fn eras(&self, verifier: &dyn Verifier) -> Result<Vec<Era>, ArchiveError> {
         let genesis = &self.genesis.genesis;
         let chain_id = genesis.chain_id();
         self.genesis

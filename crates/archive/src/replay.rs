@@ -201,6 +201,12 @@ impl Replay {
         self.chain_hash
     }
 
+    /// The chain and the epoch of the record that the last frame belongs to.
+    #[must_use]
+    pub fn domain(&self) -> Option<Domain> {
+        self.eras.front().map(|era| era.domain)
+    }
+
     /// The number of payloads so far.
     #[must_use]
     pub const fn payloads(&self) -> u64 {
@@ -247,7 +253,6 @@ impl Replay {
         let taken = frames.map(|frame| self.take(frame)).collect::<Result<Vec<_>, _>>()?;
         // Decoding has checked the header against the block's own records, but cannot check the
         // domain, or what the header says of a record that began in an earlier block.
-        let domain = self.eras.front().map(|era| era.domain);
         let last = taken.iter().rev().find_map(|taken| taken.finished.as_ref());
         let (record, remaining) = match &self.open {
             Some(open) => (Some(&open.record), open.record.vertices.len() - open.position),
@@ -259,7 +264,7 @@ impl Replay {
                 && record.chain_hash(&info.domain) == info.chain_hash
                 && (info.first != info.last || proposal.prev == info.previous)
         };
-        if domain != Some(info.domain)
+        if self.domain() != Some(info.domain)
             || (skipped, remaining) != (info.skipped as usize, info.remaining as usize)
             || !record.is_some_and(matches)
         {

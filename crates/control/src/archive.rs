@@ -69,9 +69,11 @@ pub const RESTORE_RECORDS_PATH: &str = "/v1/restore/records";
 
 /// An answer with records ends after the record that brings it to so many bytes.
 pub const SEGMENT: usize = 16 << 20;
-/// The most bytes of one answer with records: a segment and the largest record, in which each of 31
-/// lanes advances by 64 full vertices.
-pub const MAX_SEGMENT: usize = SEGMENT + 31 * 64 * (288 << 10);
+/// A response with blocks continues to the next certificate, but only up to this size.
+pub const MAX_UNCERTIFIED: usize = 4 * SEGMENT;
+/// The most bytes of one response with records: it may end with the largest record, in which each
+/// of 31 lanes advances by 64 full vertices.
+pub const MAX_SEGMENT: usize = MAX_UNCERTIFIED + 31 * 64 * (288 << 10);
 /// The most bytes of a lineage. An epoch of 31 validators takes 180 KiB.
 pub const MAX_LINEAGE: usize = 256 << 20;
 
@@ -117,7 +119,7 @@ pub struct ArchiveInfo {
 pub struct RestorePlan {
     /// The first record to restore. The node reports earlier ones as pruned.
     pub first: u64,
-    /// The bytes still to send: compressed if `sealed`, and otherwise those of the frames.
+    /// The compressed size of the records still to send.
     pub bytes: u64,
     /// The payloads still to send.
     pub payloads: u64,
@@ -252,7 +254,7 @@ impl ArchiveClient {
     }
 
     /// Segment blocks from the sequence `from` on: about [`SEGMENT`] bytes, up to a certificate or
-    /// the end of the archive.
+    /// the end of the archive. See [`MAX_UNCERTIFIED`].
     ///
     /// # Errors
     /// As for [`Self::records`].

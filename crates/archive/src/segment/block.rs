@@ -1,8 +1,8 @@
 //! One block: a header, a zstd frame with the frames, and optionally a checkpoint certificate.
 
 use super::{
-    BlockEncoder, BlockInfo, CERTIFICATE_MAGIC, HEADER_MAGIC, PREFIX, SegmentError, checked,
-    damaged, narrow, parse_prefix,
+    BlockEncoder, BlockInfo, CERTIFICATE_MAGIC, Decoded, HEADER_MAGIC, PREFIX, SegmentError,
+    checked, damaged, narrow, parse_prefix,
     predictor::{Direction, transform},
     skippable, with_checksum,
 };
@@ -265,7 +265,32 @@ impl Block {
         self.header.certificate(self.parts().1, self.offset)
     }
 
-    /// The block without the records outside `first..=last`. It is encoded again only if it has any.
+    /// The records and vertices, arranged for lookups.
+    ///
+    /// # Errors
+    /// As for [`Self::frames`].
+    pub fn decode(&self) -> Result<Decoded, SegmentError> {
+        Ok(Decoded::new(self.info().clone(), self.header.frames(self.parts().0, self.offset)?))
+    }
+
+    /// Adds the certificate of the last record, if the block lacks it and `certificates` has it.
+    ///
+    /// # Errors
+    /// The block cannot be decoded.
+    pub fn certified_by<'c>(
+        self,
+        certificates: impl IntoIterator<Item = &'c CheckpointCertificate>,
+    ) -> Result<Self, SegmentError> {
+        let info = self.info();
+        let found = certificates.into_iter().find(|it| certifies(it, info));
+        let Some(certificate) = found.filter(|_| info.ends_record() && !info.certified) else {
+            return Ok(self);
+        };
+        let frames = self.header.frames(self.parts().0, self.offset)?;
+        Self::encode(info.clone(), frames, Some(certificate))
+    }
+
+    /// The block without the records outside `first..=last`. One without any is unchanged.
     ///
     /// # Errors
     /// The block cannot be decoded, or has no record in that range.

@@ -12,8 +12,8 @@ use zstd_safe::{DCtx, DParameter, InBuffer, OutBuffer};
 const MAX_WINDOW_LOG: u32 = 23;
 const CHUNK: usize = 128 << 10;
 
-/// The blocks of a block stream, or of segments. Indexes and trailers are skipped. The iterator ends
-/// after an error.
+/// The blocks of a block stream, or of segments. Indexes and trailers are skipped. The iterator
+/// ends after an error.
 #[derive(Debug)]
 pub struct Blocks<R> {
     input: R,
