@@ -1,20 +1,25 @@
-//! The archive that this node opens for a backup: a frozen copy of its database, for one reader.
+//! The archive that this node opens for a backup: its records up to one checkpoint, for one reader.
 //!
-//! The rule: a backup costs the chain nothing. It reads a copy with its own cache, on its own
-//! threads, and at a bounded rate while the chain decides anything. A copy without a reader is
-//! removed, and so is one that takes the space that payloads need. Where that space is gone already,
-//! a backup is what lets people have old records deleted, and the copy may take half of the rest.
+//! Under protocol 1 it is a frozen copy of the database. A compact store is read in place, since
+//! its segments are immutable, and retention pauses meanwhile. Either way the archive holds on to
+//! disk space, so it closes when it is idle or takes the space that payloads need. Where that space
+//! is gone already, a backup is what lets people have old records deleted, and it may take half of
+//! the rest.
 
+use super::{
+    increment::Archiver,
+    response::{Pacer, Response, write_blocks},
+};
 use crate::{
     metrics::Metrics,
-    storage::{Storage, StorageError},
+    storage::{RetentionHold, Storage, StorageError},
     sync::lock,
 };
 use bytes::Bytes;
-use cretoai_archive::{Frame, Lineage};
-use cretoai_control::archive::{Read, SEGMENT};
+use cretoai_archive::Lineage;
+use cretoai_control::archive::{ArchiveInfo, Read, SEGMENT};
 use cretoai_http_api::unix_ms;
-use cretoai_types::{Hash, Sequence};
+use cretoai_types::{CheckpointCertificate, Hash, Sequence, Snapshot};
 use std::{
     io,
     path::PathBuf,
@@ -24,15 +29,12 @@ use std::{
     },
     time::{Duration, Instant},
 };
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::sync::{Semaphore, mpsc};
 
 /// The time without a reader after which a copy is removed.
 const IDLE: Duration = Duration::from_secs(600);
 /// The number of answers with records at a time.
 const ANSWERS: usize = 2;
-/// The bytes of one read, and the shortest time for it unless the chain rests: 64 MiB a second.
-const CHUNK: usize = 1 << 20;
-const CHUNK_TIME: Duration = Duration::from_micros(15_625);
 
 /// The reason why the archive is not open.
 #[derive(Debug, thiserror::Error)]
@@ -50,48 +52,58 @@ pub enum ArchiveRefused {
     },
 }
 
-/// The pause after a read that took so long. A chain that pauses signs a checkpoint of its last
-/// record after a second. Until then its clients come first.
-fn pause(metrics: &Metrics, took: Duration) -> Duration {
-    let rests = metrics.sequence.get() == metrics.stable_sequence.get();
-    if rests { Duration::ZERO } else { CHUNK_TIME.saturating_sub(took) }
+/// The encoding of records in a response.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Encoding {
+    /// Plain frames with signed vertices, as protocol 1 has them.
+    Frames,
+    /// Segment blocks.
+    Blocks,
 }
 
-/// A frozen copy. It is removed with its last user.
-struct Frozen {
-    storage: Option<Storage>,
-    lineage: Lineage,
-    /// The first record that it has.
-    first: Sequence,
-    folder: PathBuf,
-    /// The last record that the reader got.
-    read: AtomicU64,
-}
+/// The directory of a frozen copy. Dropping it removes the copy.
+struct CopyDirectory(PathBuf);
 
-impl Frozen {
-    /// The last record that the archive has. A restored chain has old records before its first
-    /// checkpoint.
-    fn last(&self) -> Sequence {
-        let Some(chain) = self.lineage.0.last() else { return Sequence(0) };
-        let opening = || chain.genesis.genesis.opening();
-        chain.checkpoint.as_ref().map_or_else(opening, |checkpoint| checkpoint.state.sequence)
-    }
-}
-
-impl Drop for Frozen {
+impl Drop for CopyDirectory {
     fn drop(&mut self) {
-        // RocksDB closes its files before the folder is removed.
-        self.storage = None;
-        if let Err(error) = std::fs::remove_dir_all(&self.folder)
+        if let Err(error) = std::fs::remove_dir_all(&self.0)
             && error.kind() != io::ErrorKind::NotFound
         {
             tracing::warn!(
-                folder = %self.folder.display(),
+                folder = %self.0.display(),
                 %error,
                 "failed to remove an archive snapshot"
             );
         }
     }
+}
+
+/// The content of an open archive. It lasts until its last response ends.
+struct Frozen {
+    /// Declared before `copy`, so that RocksDB closes its files before they are removed.
+    storage: Arc<Storage>,
+    /// `None` if `storage` is the live store.
+    copy: Option<CopyDirectory>,
+    _hold: Option<RetentionHold>,
+    lineage: Lineage,
+    snapshot: Option<Snapshot>,
+    info: ArchiveInfo,
+    /// The last record that the reader got.
+    read: AtomicU64,
+}
+
+impl Frozen {
+    fn checkpoint(&self) -> Option<&CheckpointCertificate> {
+        self.lineage.0.last()?.checkpoint.as_ref()
+    }
+}
+
+/// The last record that a lineage proves. A restored chain has old records before its first
+/// checkpoint.
+fn last_record(lineage: &Lineage) -> Sequence {
+    let Some(chain) = lineage.0.last() else { return Sequence(0) };
+    let opening = || chain.genesis.genesis.opening();
+    chain.checkpoint.as_ref().map_or_else(opening, |checkpoint| checkpoint.state.sequence)
 }
 
 struct Opened {
@@ -111,6 +123,7 @@ pub struct Archive {
     reserve: u64,
     opened: Mutex<Option<Opened>>,
     answers: Arc<Semaphore>,
+    archiver: Arc<Archiver>,
 }
 
 impl Archive {
@@ -132,10 +145,17 @@ impl Archive {
             _ => {}
         }
         let answers = Arc::new(Semaphore::new(ANSWERS));
-        Self { storage, metrics, folder, reserve, opened: Mutex::default(), answers }
+        let archiver = Arc::new(Archiver::new(Arc::clone(&storage), Arc::clone(&metrics)));
+        Self { storage, metrics, folder, reserve, opened: Mutex::default(), answers, archiver }
     }
 
-    /// Freezes a copy for the holder of the key `reader`, in place of the copy before. Blocks.
+    /// Continuous archiving, which does not depend on an open archive.
+    #[must_use]
+    pub const fn archiver(&self) -> &Arc<Archiver> {
+        &self.archiver
+    }
+
+    /// Opens the archive for the holder of the key `reader`, in place of the one before. Blocks.
     ///
     /// # Errors
     /// [`ArchiveRefused`].
@@ -144,19 +164,23 @@ impl Archive {
         let folder = |source| ArchiveRefused::Folder { folder: self.folder.clone(), source };
         let free = self.storage.free_bytes().map_err(folder)?;
         let least = if free < self.reserve { free / 2 } else { self.reserve };
-        std::fs::create_dir_all(&self.folder).map_err(folder)?;
-        let mut frozen = Frozen {
-            storage: None,
-            lineage: Lineage(Vec::new()),
-            first: Sequence(1),
-            folder: self.folder.join(unix_ms().to_string()),
-            read: AtomicU64::new(0),
+        let (storage, copy, hold) = if self.storage.is_compact()? {
+            (Arc::clone(&self.storage), None, Some(self.storage.hold_retention()))
+        } else {
+            std::fs::create_dir_all(&self.folder).map_err(folder)?;
+            let copy = CopyDirectory(self.folder.join(unix_ms().to_string()));
+            self.storage.freeze(&copy.0)?;
+            let storage = Storage::open_frozen(&copy.0, Arc::clone(&self.metrics))?;
+            (Arc::new(storage), Some(copy), None)
         };
-        self.storage.freeze(&frozen.folder)?;
-        let storage = Storage::open_frozen(&frozen.folder, Arc::clone(&self.metrics))?;
-        (frozen.lineage, frozen.first) = (storage.lineage()?, storage.first()?);
-        frozen.storage = Some(storage);
-        let up_to = frozen.last();
+        // Before the lineage, so that it is not newer than the archive's end.
+        let snapshot = storage.newest_snapshot()?;
+        let lineage = storage.lineage()?;
+        let up_to = last_record(&lineage);
+        let info =
+            ArchiveInfo { blocks: storage.is_compact()?, first: storage.first()?.0, end: up_to.0 };
+        let read = AtomicU64::new(0);
+        let frozen = Frozen { storage, copy, _hold: hold, lineage, snapshot, info, read };
         tracing::info!(%reader, %up_to, "the archive is open");
         *lock(&self.opened) =
             Some(Opened { reader, frozen: Arc::new(frozen), used: Instant::now(), least });
@@ -208,7 +232,7 @@ impl Archive {
     pub fn progress(&self) -> Option<Read> {
         let opened = lock(&self.opened);
         let frozen = &opened.as_ref()?.frozen;
-        Some(Read { sequence: frozen.read.load(Ordering::Relaxed), end: frozen.last().0 })
+        Some(Read { sequence: frozen.read.load(Ordering::Relaxed), end: frozen.info.end })
     }
 
     fn frozen(&self) -> Option<Arc<Frozen>> {
@@ -224,103 +248,89 @@ impl Archive {
         Some(self.frozen()?.lineage.clone())
     }
 
-    /// The first record that the archive has, if it is open.
+    /// The extent and the format of the archive, if it is open.
     #[must_use]
-    pub fn first(&self) -> Option<Sequence> {
-        Some(self.frozen()?.first)
+    pub fn info(&self) -> Option<ArchiveInfo> {
+        Some(self.frozen()?.info)
     }
 
-    /// The whole records of one segment from `from` on, in pieces. Nothing if the archive is
-    /// closed, or if the limit of concurrent answers is reached.
+    /// The newest snapshot, if the archive is open and has one.
     #[must_use]
-    pub fn records(&self, from: Sequence) -> Option<mpsc::Receiver<io::Result<Bytes>>> {
+    pub fn snapshot(&self) -> Option<Snapshot> {
+        self.frozen()?.snapshot.clone()
+    }
+
+    /// The whole records of one response from `from` on, in chunks. Nothing if the archive is
+    /// closed, or if the limit of concurrent responses is reached.
+    #[must_use]
+    pub fn records(
+        &self,
+        from: Sequence,
+        encoding: Encoding,
+    ) -> Option<mpsc::Receiver<io::Result<Bytes>>> {
         let frozen = self.frozen()?;
-        let place = Arc::clone(&self.answers).try_acquire_owned().ok()?;
-        let (pieces, receiver) = mpsc::channel(2);
-        let answer = Answer {
-            pieces,
-            piece: Vec::new(),
-            bytes: 0,
-            began: Instant::now(),
-            metrics: Arc::clone(&self.metrics),
-            _place: place,
-        };
-        let database = Arc::clone(&self.storage);
-        tokio::task::spawn_blocking(move || read(&frozen, &database, from, answer));
+        let permit = Arc::clone(&self.answers).try_acquire_owned().ok()?;
+        let (mut response, receiver) = Response::new(Pacer::new(Arc::clone(&self.metrics)));
+        let (database, from) = (Arc::clone(&self.storage), from.max(Sequence(1)));
+        tokio::task::spawn_blocking(move || {
+            let _permit = permit;
+            let result = match encoding {
+                Encoding::Frames => read_frames(&frozen, &database, from, &mut response),
+                Encoding::Blocks => read_blocks(&frozen, from, &mut response),
+            };
+            response.finish(result);
+        });
         Some(receiver)
     }
 }
 
-/// An answer on its way, in pieces.
-struct Answer {
-    pieces: mpsc::Sender<io::Result<Bytes>>,
-    piece: Vec<u8>,
-    bytes: usize,
-    began: Instant,
-    metrics: Arc<Metrics>,
-    _place: OwnedSemaphorePermit,
-}
-
-impl Answer {
-    /// Adds a frame. Returns whether the reader is still there.
-    fn push(&mut self, frame: &Frame) -> bool {
-        let frame = frame.to_bytes();
-        self.bytes += frame.len();
-        self.piece.extend_from_slice(&frame);
-        self.piece.len() < CHUNK || self.flush()
-    }
-
-    /// Sends the collected frames, and makes a pause.
-    fn flush(&mut self) -> bool {
-        let piece = std::mem::take(&mut self.piece);
-        let taken = piece.is_empty() || self.pieces.blocking_send(Ok(piece.into())).is_ok();
-        std::thread::sleep(pause(&self.metrics, self.began.elapsed()));
-        self.began = Instant::now();
-        taken
-    }
-
-    /// Cuts the answer off, so that no reader takes it for a whole one.
-    fn fail(&self, error: String) {
-        tracing::error!(error, "the archive cannot be read");
-        if self.pieces.blocking_send(Err(io::Error::other(error))).is_err() {
-            tracing::debug!("the reader has already disconnected");
+fn read_blocks(frozen: &Frozen, from: Sequence, response: &mut Response) -> Result<(), String> {
+    let records = from..=Sequence(frozen.info.end);
+    write_blocks(&frozen.storage, records, frozen.checkpoint(), |block, cost| {
+        if block.info().ends_record() {
+            frozen.read.store(block.info().last.0, Ordering::Relaxed);
         }
-    }
+        response.write(block.as_bytes(), cost)
+    })
+    .map_err(|error| error.to_string())
 }
 
-/// Reads one segment of a copy of `database`.
-fn read(frozen: &Frozen, database: &Storage, from: Sequence, mut answer: Answer) {
-    let Some(storage) = &frozen.storage else { return };
-    for sequence in (from.0.max(1)..=frozen.last().0).map(Sequence) {
-        let mut wanted = true;
-        let read = storage.frames(sequence, |frame| {
-            wanted = answer.push(&frame);
-            wanted
+fn read_frames(
+    frozen: &Frozen,
+    database: &Storage,
+    from: Sequence,
+    response: &mut Response,
+) -> Result<(), String> {
+    let mut bytes = 0;
+    for sequence in (from.0..=frozen.info.end).map(Sequence) {
+        let mut is_wanted = true;
+        let read = frozen.storage.frames(sequence, |frame| {
+            let frame = frame.to_bytes();
+            bytes += frame.len();
+            is_wanted = response.write(&frame, frame.len());
+            is_wanted
         });
         match read {
-            Ok(true) if !wanted => return,
-            Ok(true) => {
-                frozen.read.store(sequence.0, Ordering::Relaxed);
-                if answer.bytes >= SEGMENT {
-                    break;
-                }
-            }
-            Ok(false) => return answer.fail(format!("record {sequence} is not in this store")),
+            Ok(true) if !is_wanted => break,
+            Ok(true) => frozen.read.store(sequence.0, Ordering::Relaxed),
+            Ok(false) => return Err(format!("record {sequence} is not in this store")),
             Err(error) => {
                 // The copy has the database's own files, and the database notes what it finds.
-                if matches!(database.frames(sequence, |_| true), Ok(true)) {
+                if frozen.copy.is_some() && matches!(database.frames(sequence, |_| true), Ok(true))
+                {
                     tracing::warn!(
                         %sequence,
                         "the archive snapshot is unreadable; the live database is unaffected"
                     );
                 }
-                return answer.fail(error.to_string());
+                return Err(error.to_string());
             }
         }
+        if bytes >= SEGMENT {
+            break;
+        }
     }
-    if !answer.flush() {
-        tracing::debug!("the archive reader disconnected before the end of the response");
-    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -350,19 +360,6 @@ mod tests {
         archive.storage.put_genesis(&signed, Hash([1; 32])).unwrap();
         archive.open(Hash([2; 32])).unwrap();
         archive
-    }
-
-    #[test]
-    fn the_rate_is_bounded_until_a_checkpoint_covers_the_last_record() {
-        let metrics = Metrics::new().unwrap();
-        let took = CHUNK_TIME / 4;
-        for (sequence, stable, wanted) in
-            [(64, 64, Duration::ZERO), (65, 64, CHUNK_TIME - took), (65, 65, Duration::ZERO)]
-        {
-            metrics.sequence.set(sequence);
-            metrics.stable_sequence.set(stable);
-            assert_eq!(pause(&metrics, took), wanted, "{sequence}");
-        }
     }
 
     #[test]

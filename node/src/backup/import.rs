@@ -6,13 +6,18 @@
 
 use crate::{
     runtime::safety::written,
-    storage::{Import, Progress, Storage, StorageError},
+    storage::{Import, ImportError, Progress, SegmentImport, Storage, StorageError},
     sync::lock,
 };
-use cretoai_archive::{ArchiveError, FrameError, Frames, Lineage, Replay};
-use cretoai_control::keys::MlDsa87;
+use cretoai_archive::{
+    ArchiveError, Blocks, Frame, FrameError, Frames, Lineage, Replay, SegmentError,
+};
+use cretoai_control::{archive::RestorePlan, keys::MlDsa87};
 use cretoai_types::{CheckpointCertificate, Hash, Sequence};
 use std::sync::{Arc, Mutex};
+
+/// A lower bound for the bytes of a payload's row in the index by id.
+const INDEX_BYTES: u64 = 56;
 
 /// The reason to refuse an archive.
 #[derive(Debug, thiserror::Error)]
@@ -53,6 +58,45 @@ pub enum RestoreError {
         /// Space that must stay free, MiB.
         reserve: u64,
     },
+    /// The announced records do not fit.
+    #[error(
+        "the restore needs at least {needed} MiB, and the disk of the database has {available} MiB \
+         free beyond storage.reserve_mb = {reserve}; enlarge the volume (storage.size in a \
+         CretoCluster), or set a retention so that the restore starts at a later record"
+    )]
+    TooLarge {
+        /// The size of the records and their indexes, MiB.
+        needed: u64,
+        /// Free space beyond the reserve, MiB.
+        available: u64,
+        /// Space that must stay free, MiB.
+        reserve: u64,
+    },
+    /// The plan starts outside the archive.
+    #[error("the restore cannot start at record {first}: the archive has the records 1 to {end}")]
+    Start {
+        /// The first record of the plan.
+        first: u64,
+        /// The last record of the archive.
+        end: Sequence,
+    },
+    /// An earlier attempt started at a later record.
+    #[error(
+        "this volume has the records from {held} on, and the restore starts at {wanted}; give this \
+         pod an empty volume"
+    )]
+    StartedLater {
+        /// The first record that it has.
+        held: Sequence,
+        /// The first record of the plan.
+        wanted: u64,
+    },
+    /// Records of protocol 2 came without a plan that allows them.
+    #[error("these records need segment files; first send a plan with `sealed` set")]
+    NotSealed,
+    /// Blocks are damaged or do not verify.
+    #[error("the archive is refused: {0}")]
+    Segment(#[from] SegmentError),
     /// The archive does not hold.
     #[error("the archive is refused: {0}")]
     Archive(#[from] ArchiveError),
@@ -65,6 +109,15 @@ pub enum RestoreError {
     /// The store cannot be read or written.
     #[error(transparent)]
     Storage(#[from] StorageError),
+}
+
+impl From<ImportError> for RestoreError {
+    fn from(error: ImportError) -> Self {
+        match error {
+            ImportError::Refused(error) => Self::Segment(error),
+            ImportError::Storage(error) => Self::Storage(error),
+        }
+    }
 }
 
 /// The progress of a restore.
@@ -85,6 +138,62 @@ struct Admitted {
     chain_id: Hash,
 }
 
+/// The state between the requests of a writer. An error ends it, and the next one continues at the
+/// progress in the store.
+struct Session {
+    chain_id: Hash,
+    lineage: Lineage,
+    replay: Replay,
+    /// The time of the last record that was received.
+    time_ms: u64,
+    /// The record at which a late start is planned, until it arrives.
+    start: Option<Sequence>,
+    /// `None` if the records become rows, which releases of protocol 1 can read.
+    segments: Option<SegmentImport>,
+}
+
+impl Session {
+    /// Starts the replay and the store at this record, if it is the planned late start. The next
+    /// certificate confirms `previous`.
+    fn start_at(
+        mut self,
+        storage: &Storage,
+        sequence: Sequence,
+        previous: Hash,
+        time_ms: u64,
+    ) -> Result<Self, RestoreError> {
+        let Some(first) = self.start.take() else { return Ok(self) };
+        if sequence != first {
+            return Err(ArchiveError::Gap { expected: first, found: sequence }.into());
+        }
+        let before = written(storage.start_restore_at(&self.lineage, first, previous, time_ms));
+        self.replay = self.replay.after(before.sequence, before.chain_hash, 0);
+        Ok(self)
+    }
+
+    /// The progress, with the records that wait for their certificate.
+    fn account(&self) -> Account {
+        let sequence = self.start.map_or(self.replay.sequence(), |first| Sequence(first.0 - 1));
+        let progress = Progress {
+            sequence,
+            chain_hash: self.replay.chain_hash(),
+            payloads: self.replay.payloads(),
+            time_ms: self.time_ms,
+        };
+        Account::of(self.chain_id, &self.lineage, progress)
+    }
+}
+
+impl Account {
+    fn of(chain_id: Hash, lineage: &Lineage, progress: Progress) -> Self {
+        let whole = |end: &&CheckpointCertificate| {
+            (end.state.sequence, end.state.chain_hash) == (progress.sequence, progress.chain_hash)
+        };
+        let end = lineage.0.last().and_then(|newest| newest.checkpoint.as_ref());
+        Self { chain_id, progress, checkpoint: end.filter(whole).cloned() }
+    }
+}
+
 /// The restore of one node.
 pub struct Restore {
     storage: Arc<Storage>,
@@ -92,15 +201,15 @@ pub struct Restore {
     reserve: u64,
     /// Read for each connection and each request, on threads that must not wait for the disk.
     admitted: Mutex<Option<Admitted>>,
-    /// The replay of a chain. It is held while records are verified and written.
-    replay: Mutex<Option<(Hash, Replay)>>,
+    /// Held while records are verified and written.
+    session: Mutex<Option<Session>>,
 }
 
 impl Restore {
     /// Restores into `storage`, and leaves `reserve` bytes of the disk free.
     #[must_use]
     pub fn new(storage: Arc<Storage>, reserve: u64) -> Self {
-        Self { storage, reserve, admitted: Mutex::default(), replay: Mutex::default() }
+        Self { storage, reserve, admitted: Mutex::default(), session: Mutex::default() }
     }
 
     /// Lets the holder of the key `writer` bring the archive of the chain `chain_id`. Repeating the
@@ -112,7 +221,7 @@ impl Restore {
     /// Admits no writer any more, and waits until the last records are written.
     pub fn close(&self) {
         *lock(&self.admitted) = None;
-        *lock(&self.replay) = None;
+        *lock(&self.session) = None;
     }
 
     fn admitted(&self) -> Option<Admitted> {
@@ -122,7 +231,7 @@ impl Restore {
     /// Holds this restore up, as a disk does that does not answer.
     #[cfg(test)]
     pub(crate) fn hang(&self) -> impl Sized {
-        lock(&self.replay)
+        lock(&self.session)
     }
 
     /// Whether the holder of this key may bring an archive.
@@ -136,7 +245,8 @@ impl Restore {
     /// # Errors
     /// [`RestoreError`].
     pub fn begin(&self, lineage: &Lineage) -> Result<Option<Account>, RestoreError> {
-        let mut taking = lock(&self.replay);
+        let mut taking = lock(&self.session);
+        *taking = None;
         let wanted = self.admitted().ok_or(RestoreError::NotBegun)?.chain_id;
         let mut replay = Replay::begin(lineage, wanted, Arc::new(MlDsa87))?;
         let chain_hash = replay.chain_hash();
@@ -146,6 +256,8 @@ impl Restore {
                 Some(held) if held != wanted => {
                     return Err(RestoreError::OtherChain { held, wanted });
                 }
+                // A late start that no record followed was never confirmed.
+                _ if self.storage.pruned() == Some(so_far.sequence.next()) => {}
                 _ if so_far.sequence > replay.end().0 => {
                     let (held, wanted) = (so_far.sequence, replay.end().0);
                     return Err(RestoreError::Beyond { held, wanted });
@@ -155,37 +267,134 @@ impl Restore {
             replay = replay.after(progress.sequence, progress.chain_hash, progress.payloads);
         }
         written(self.storage.begin_restore(lineage, &progress));
-        *taking = Some((wanted, replay));
-        self.account()
+        let session = taking.insert(Session {
+            chain_id: wanted,
+            lineage: lineage.clone(),
+            replay,
+            time_ms: progress.time_ms,
+            start: None,
+            segments: None,
+        });
+        Ok(Some(session.account()))
     }
 
-    /// Takes whole records. Blocks.
+    /// Checks that the planned records fit, and chooses where they start and how they are stored.
+    /// A restore that has records already continues after them. Blocks.
     ///
     /// # Errors
-    /// [`RestoreError`]. Then none of these records was written.
+    /// [`RestoreError`].
+    pub fn plan(&self, plan: RestorePlan) -> Result<Option<Account>, RestoreError> {
+        self.in_session(|mut session| {
+            let end = session.replay.end().0;
+            if !(1..=end.0.max(1)).contains(&plan.first) {
+                return Err(RestoreError::Start { first: plan.first, end });
+            }
+            if let Some(held) = self.storage.pruned().filter(|held| plan.first < held.0) {
+                return Err(RestoreError::StartedLater { held, wanted: plan.first });
+            }
+            let needed = plan.payloads.saturating_mul(INDEX_BYTES).saturating_add(plan.bytes);
+            let free = self.storage.free_bytes().unwrap_or(u64::MAX);
+            let available = free.saturating_sub(self.reserve);
+            if needed > available {
+                let (needed, available) = (needed.div_ceil(1 << 20), available >> 20);
+                return Err(RestoreError::TooLarge {
+                    needed,
+                    available,
+                    reserve: self.reserve >> 20,
+                });
+            }
+            let is_empty = session.replay.sequence() == Sequence(0);
+            session.start = (is_empty && plan.first > 1).then_some(Sequence(plan.first));
+            if plan.sealed && session.segments.is_none() {
+                session.segments = Some(SegmentImport::new(&session.lineage));
+            }
+            Ok(session)
+        })
+    }
+
+    /// Takes the frames of whole records. Blocks.
+    ///
+    /// # Errors
+    /// [`RestoreError`].
     pub fn take(&self, records: &[u8]) -> Result<Option<Account>, RestoreError> {
-        let mut taking = lock(&self.replay);
+        self.check_space()?;
+        self.in_session(|mut session| {
+            let mut import = Import::default();
+            for frame in Frames::of(records) {
+                let frame = frame?;
+                if let Frame::Record(record) = &frame {
+                    let (it, storage) = (&record.proposal, &self.storage);
+                    session = session.start_at(storage, it.sequence, it.prev, it.time_ms)?;
+                    session.time_ms = it.time_ms;
+                }
+                let Session { replay, segments, .. } = &mut session;
+                match segments {
+                    Some(segments) => segments.add_frame(&self.storage, replay, frame)?,
+                    None if matches!(frame, Frame::Unsigned(_)) => {
+                        return Err(RestoreError::NotSealed);
+                    }
+                    None => self.storage.import(&mut import, replay.take(frame)?)?,
+                }
+            }
+            self.commit(session, import)
+        })
+    }
+
+    /// Takes the segment blocks of whole records. Blocks.
+    ///
+    /// # Errors
+    /// [`RestoreError`].
+    pub fn take_blocks(&self, blocks: &[u8]) -> Result<Option<Account>, RestoreError> {
+        self.check_space()?;
+        self.in_session(|mut session| {
+            session.segments.as_ref().ok_or(RestoreError::NotSealed)?;
+            for block in Blocks::new(blocks) {
+                let block = block?;
+                let (it, storage) = (block.info(), &self.storage);
+                session = session.start_at(storage, it.first, it.previous, it.first_time_ms)?;
+                session.time_ms = it.last_time_ms;
+                let segments = session.segments.as_mut().ok_or(RestoreError::NotSealed)?;
+                segments.add_block(storage, &mut session.replay, block)?;
+            }
+            self.commit(session, Import::default())
+        })
+    }
+
+    /// A write that finds no space ends the process, and nobody would know why.
+    fn check_space(&self) -> Result<(), RestoreError> {
+        match self.storage.free_bytes() {
+            Ok(free) if free < self.reserve => {
+                Err(RestoreError::NoRoom { free: free >> 20, reserve: self.reserve >> 20 })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Runs one request. After an error the certificates have to come again.
+    fn in_session(
+        &self,
+        request: impl FnOnce(Session) -> Result<Session, RestoreError>,
+    ) -> Result<Option<Account>, RestoreError> {
+        let mut current = lock(&self.session);
         let wanted = self.admitted().ok_or(RestoreError::NotBegun)?.chain_id;
-        // A write that finds no space ends the process, and nobody would know why.
-        if let Ok(free) = self.storage.free_bytes()
-            && free < self.reserve
-        {
-            return Err(RestoreError::NoRoom { free: free >> 20, reserve: self.reserve >> 20 });
-        }
-        // After an error the certificates have to come again, and the replay continues at the last
-        // good record.
-        let begun = taking.take().filter(|(chain_id, _)| *chain_id == wanted);
-        let (_, mut replay) = begun.ok_or(RestoreError::NotBegun)?;
-        let mut import = Import::default();
-        for frame in Frames::of(records) {
-            self.storage.import(&mut import, replay.take(frame?)?)?;
-        }
+        let session = current.take().filter(|session| session.chain_id == wanted);
+        let session = request(session.ok_or(RestoreError::NotBegun)?)?;
+        Ok(Some(current.insert(session).account()))
+    }
+
+    /// Ends a request: writes its rows, or its segment if that is certified.
+    fn commit(&self, mut session: Session, import: Import) -> Result<Session, RestoreError> {
+        let replay = &session.replay;
         if !replay.is_between_records() {
             return Err(RestoreError::Cut(replay.sequence().next()));
         }
-        written(self.storage.finish_import(import, replay.payloads()));
-        *taking = Some((wanted, replay));
-        self.account()
+        match &mut session.segments {
+            Some(segments) => segments.commit(&self.storage, replay)?,
+            None => {
+                written(self.storage.finish_import(import, replay.payloads()));
+            }
+        }
+        Ok(session)
     }
 
     /// The progress of the restore, if there was one.
@@ -194,12 +403,7 @@ impl Restore {
     /// When the store cannot be read.
     pub fn account(&self) -> Result<Option<Account>, RestoreError> {
         let Some((lineage, progress)) = self.storage.restored()? else { return Ok(None) };
-        let Some(newest) = lineage.0.last() else { return Ok(None) };
-        let whole = |end: &&CheckpointCertificate| {
-            (end.state.sequence, end.state.chain_hash) == (progress.sequence, progress.chain_hash)
-        };
-        let checkpoint = newest.checkpoint.as_ref().filter(whole).cloned();
-        Ok(Some(Account { chain_id: newest.genesis.genesis.chain_id(), progress, checkpoint }))
+        Ok(lineage.chain_id().map(|chain_id| Account::of(chain_id, &lineage, progress)))
     }
 }
 

@@ -168,6 +168,10 @@ pub struct StorageSection {
     pub seal_after_secs: u64,
     /// The size up to which segments are merged, MiB.
     pub segment_mb: u64,
+    /// The rate at which the scrub reads segments, MiB/s. 0 turns it off.
+    pub scrub_mb_per_sec: u64,
+    /// The time from the start of one pass of the scrub to the next, in hours.
+    pub scrub_interval_hours: u64,
 }
 
 /// `[crypto]`. `signature_algorithm` has one value, "ml-dsa-87", and `hash_algorithm` one,
@@ -461,6 +465,8 @@ fn storage(mut section: Section, data_dir: &Path) -> Result<StorageSection, Conf
         seal_records: section.number("seal_records", 1_024, 1..=1_000_000_000)?,
         seal_after_secs: section.number("seal_after_secs", 3_600, 0..=1_000_000_000)?,
         segment_mb: section.number("segment_mb", 64, 1..=1_024)?,
+        scrub_mb_per_sec: section.number("scrub_mb_per_sec", 4, 0..=10_000)?,
+        scrub_interval_hours: section.number("scrub_interval_hours", 168, 1..=87_600)?,
     };
     section.finish()?;
     Ok(storage)

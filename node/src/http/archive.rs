@@ -1,7 +1,10 @@
 //! The archive at port 9000. See `cretoai_control::archive`.
 
 use super::{ApiError, ServerState, body::body};
-use crate::backup::export::Archive;
+use crate::backup::{
+    export::{Archive, Encoding},
+    increment::{Archiver, IncrementError},
+};
 use axum::{
     Json, Router,
     body::{Body, Bytes},
@@ -10,8 +13,11 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{get, put},
 };
-use cretoai_control::archive::{ARCHIVE_PATH, LINEAGE_PATH, OpenArchive, RECORDS_PATH, Read};
-use cretoai_types::{Hash, Sequence, encode};
+use cretoai_control::archive::{
+    ARCHIVE_PATH, ARCHIVER_LINEAGE_PATH, ARCHIVER_PATH, ArchiveInfo, BLOCKS_PATH, INCREMENT_PATH,
+    INFO_PATH, LINEAGE_PATH, OpenArchive, RECORDS_PATH, Read, SNAPSHOT_PATH,
+};
+use cretoai_types::{Epoch, Genesis, Hash, Sequence, encode};
 use futures::stream;
 use std::{collections::HashMap, sync::Arc, time::Duration};
 
@@ -25,7 +31,27 @@ pub(super) fn routes() -> Router<Arc<ServerState>> {
     Router::new()
         .route(ARCHIVE_PATH, put(open).get(progress).delete(close))
         .route(LINEAGE_PATH, get(lineage))
-        .route(RECORDS_PATH, get(records))
+        .route(RECORDS_PATH, get(frames))
+        .route(BLOCKS_PATH, get(blocks))
+        .route(INFO_PATH, get(info))
+        .route(SNAPSHOT_PATH, get(snapshot))
+        .route(ARCHIVER_PATH, put(admit_archiver).delete(dismiss_archiver))
+        .route(ARCHIVER_LINEAGE_PATH, get(live_lineage))
+        .route(INCREMENT_PATH, get(increment))
+}
+
+type Parameters = HashMap<String, String>;
+
+fn number(query: &Parameters, name: &'static str) -> Result<u64, ApiError> {
+    query.get(name).and_then(|value| value.parse().ok()).ok_or_else(|| {
+        let message = format!("`{name}` is missing or not a number; send a non-negative integer");
+        ApiError::new(StatusCode::BAD_REQUEST, "bad_parameter", message).field(name)
+    })
+}
+
+fn no_chain() -> ApiError {
+    let message = "this node has no chain yet, so there is nothing to read";
+    ApiError::new(StatusCode::CONFLICT, "no_chain", message)
 }
 
 fn closed() -> ApiError {
@@ -33,22 +59,24 @@ fn closed() -> ApiError {
         .fix("open it with PUT /v1/archive, as the operator does for each backup")
 }
 
-async fn open(
-    State(server): State<Arc<ServerState>>,
-    bytes: Result<Bytes, BytesRejection>,
-) -> Result<StatusCode, ApiError> {
+/// The reader that a request names.
+fn reader(bytes: Result<Bytes, BytesRejection>) -> Result<Hash, ApiError> {
     let bad = |message: String| {
         ApiError::new(StatusCode::BAD_REQUEST, "bad_reader", message).field("reader")
     };
     let request: OpenArchive =
         serde_json::from_slice(&body(bytes)?).map_err(|error| bad(error.to_string()))?;
-    let reader: Hash = request.reader.parse().map_err(|_| {
+    request.reader.parse().map_err(|_| {
         bad("the reader is not the 64 hexadecimal digits of a key's fingerprint".to_owned())
-    })?;
-    if server.chain_id().is_none() {
-        let message = "this node has no chain yet, so there is nothing to read";
-        return Err(ApiError::new(StatusCode::CONFLICT, "no_chain", message));
-    }
+    })
+}
+
+async fn open(
+    State(server): State<Arc<ServerState>>,
+    bytes: Result<Bytes, BytesRejection>,
+) -> Result<StatusCode, ApiError> {
+    let reader = reader(bytes)?;
+    server.chain_id().ok_or_else(no_chain)?;
     checkpointed(&server).await;
     let opening = Arc::clone(&server);
     let opened = tokio::task::spawn_blocking(move || match opening.archive() {
@@ -112,25 +140,104 @@ async fn lineage(State(server): State<Arc<ServerState>>) -> Result<Vec<u8>, ApiE
     Ok(encode(&lineage))
 }
 
-async fn records(
-    State(server): State<Arc<ServerState>>,
-    Query(query): Query<HashMap<String, String>>,
-) -> Result<Response, ApiError> {
-    let from = query.get("from").and_then(|from| from.parse().ok()).map(Sequence);
-    let from = from.ok_or_else(|| {
-        let message = "`from` is not a sequence; send the first sequence that you want";
-        ApiError::new(StatusCode::BAD_REQUEST, "bad_parameter", message).field("from")
-    })?;
+async fn info(State(server): State<Arc<ServerState>>) -> Result<Json<ArchiveInfo>, ApiError> {
+    server.archive().and_then(Archive::info).map(Json).ok_or_else(closed)
+}
+
+async fn snapshot(State(server): State<Arc<ServerState>>) -> Result<Vec<u8>, ApiError> {
     let archive = server.archive().filter(|archive| archive.is_open()).ok_or_else(closed)?;
-    if let Some(first) = archive.first().filter(|first| from.0.max(1) < first.0) {
-        return Err(ApiError::pruned("from", first));
+    Ok(archive.snapshot().as_ref().map(encode).unwrap_or_default())
+}
+
+async fn frames(
+    State(server): State<Arc<ServerState>>,
+    Query(query): Query<Parameters>,
+) -> Result<Response, ApiError> {
+    records(&server, &query, Encoding::Frames)
+}
+
+async fn blocks(
+    State(server): State<Arc<ServerState>>,
+    Query(query): Query<Parameters>,
+) -> Result<Response, ApiError> {
+    records(&server, &query, Encoding::Blocks)
+}
+
+fn records(
+    server: &ServerState,
+    query: &Parameters,
+    encoding: Encoding,
+) -> Result<Response, ApiError> {
+    let from = number(query, "from")?;
+    let archive = server.archive().ok_or_else(closed)?;
+    let info = archive.info().ok_or_else(closed)?;
+    if info.blocks && encoding == Encoding::Frames {
+        let message = "this node stores records in the format of protocol 2, which this backup \
+                       client cannot read";
+        return Err(ApiError::new(StatusCode::CONFLICT, "blocks_only", message)
+            .fix("upgrade the operator, or cretoai-backup, to the release of the nodes"));
     }
-    let pieces = archive
-        .records(from)
-        .ok_or_else(|| ApiError::overloaded("too many concurrent archive reads"))?;
-    let pieces = stream::unfold(pieces, |mut pieces| async move {
-        let piece = pieces.recv().await?;
-        Some((piece, pieces))
+    if from.max(1) < info.first {
+        return Err(ApiError::pruned("from", Sequence(info.first)));
+    }
+    let chunks = archive.records(Sequence(from), encoding).ok_or_else(too_many_reads)?;
+    let chunks = stream::unfold(chunks, |mut chunks| async move {
+        let chunk = chunks.recv().await?;
+        Some((chunk, chunks))
     });
-    Ok(Body::from_stream(pieces).into_response())
+    Ok(Body::from_stream(chunks).into_response())
+}
+
+fn too_many_reads() -> ApiError {
+    ApiError::overloaded("too many concurrent archive reads")
+}
+
+async fn admit_archiver(
+    State(server): State<Arc<ServerState>>,
+    bytes: Result<Bytes, BytesRejection>,
+) -> Result<StatusCode, ApiError> {
+    let reader = reader(bytes)?;
+    server.archive().ok_or_else(no_chain)?.archiver().set_reader(Some(reader));
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn dismiss_archiver(State(server): State<Arc<ServerState>>) -> StatusCode {
+    if let Some(archive) = server.archive() {
+        archive.archiver().set_reader(None);
+    }
+    StatusCode::NO_CONTENT
+}
+
+async fn live_lineage(State(server): State<Arc<ServerState>>) -> Result<Vec<u8>, ApiError> {
+    read_live(&server, |archiver, _| Ok(encode(&archiver.lineage()?))).await
+}
+
+async fn increment(
+    State(server): State<Arc<ServerState>>,
+    Query(query): Query<Parameters>,
+) -> Result<Vec<u8>, ApiError> {
+    let (after, epoch) = (Sequence(number(&query, "after")?), Epoch(number(&query, "epoch")?));
+    read_live(&server, move |archiver, genesis| {
+        Ok(encode(&archiver.increment(genesis, after, epoch)?))
+    })
+    .await
+}
+
+/// Reads the live store on a thread that may block.
+async fn read_live(
+    server: &ServerState,
+    read: impl FnOnce(&Archiver, &Genesis) -> Result<Vec<u8>, IncrementError> + Send + 'static,
+) -> Result<Vec<u8>, ApiError> {
+    let (archive, signed) = server.archive().zip(server.genesis()).ok_or_else(no_chain)?;
+    let archiver = Arc::clone(archive.archiver());
+    let permit = archiver.try_permit().ok_or_else(too_many_reads)?;
+    let read = tokio::task::spawn_blocking(move || {
+        let _permit = permit;
+        read(&archiver, &signed.genesis)
+    });
+    let failed = |error: String| ApiError::internal(format!("reading the store failed: {error}"));
+    read.await.map_err(|error| failed(error.to_string()))?.map_err(|error| match error {
+        IncrementError::Pruned(first) => ApiError::pruned("after", first),
+        IncrementError::Storage(error) => failed(error.to_string()),
+    })
 }

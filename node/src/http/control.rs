@@ -23,7 +23,9 @@ use cretoai_control::{
         RotateRequest, Rotated, STATUS_PATH, attest_message, decode_base64, encode_base64,
     },
     archive::{
-        ARCHIVE_PATH, LINEAGE_PATH, RECORDS_PATH, RESTORE_LINEAGE_PATH, RESTORE_RECORDS_PATH,
+        ARCHIVE_PATH, ARCHIVER_LINEAGE_PATH, BLOCKS_PATH, INCREMENT_PATH, INFO_PATH, LINEAGE_PATH,
+        RECORDS_PATH, RESTORE_BLOCKS_PATH, RESTORE_LINEAGE_PATH, RESTORE_PLAN_PATH,
+        RESTORE_RECORDS_PATH, SNAPSHOT_PATH,
     },
     keys::SecretKey,
     report::NodeReport,
@@ -39,8 +41,10 @@ use std::{collections::HashMap, sync::Arc};
 const PATHS: &str = "POST /v1/attest, POST /v1/datagrams, GET and PUT /v1/genesis, \
     PUT /v1/learners, PUT /v1/gateway, POST /v1/consent, POST /v1/rotate, POST /v1/reconfig, \
     GET /v1/epochs, GET /v1/status, GET, PUT and DELETE /v1/archive, GET /v1/archive/lineage, \
-    GET /v1/archive/records, GET and PUT /v1/restore, PUT /v1/restore/lineage and \
-    PUT /v1/restore/records";
+    GET /v1/archive/records, GET /v1/archive/blocks, GET /v1/archive/info, \
+    GET /v1/archive/snapshot, PUT and DELETE /v1/archiver, GET /v1/archiver/lineage, \
+    GET /v1/archiver/increment, GET and PUT /v1/restore, PUT /v1/restore/lineage, \
+    PUT /v1/restore/plan, PUT /v1/restore/records and PUT /v1/restore/blocks";
 /// A projected token has about 1 KiB.
 const MAX_TOKEN: u64 = 64 * 1024;
 
@@ -50,7 +54,7 @@ const MAX_TOKEN: u64 = 64 * 1024;
 /// When rustls does not take the node's key.
 pub fn tls(server: &Arc<ServerState>) -> Result<rustls::ServerConfig, TlsError> {
     let admits = Arc::clone(server);
-    let admit = move |key: &PublicKey| Role::of(&admits, key).is_some();
+    let admit = move |key: &PublicKey| Role::of(&admits, key).next().is_some();
     server_config(&server.key, Arc::new(admit), CONTROL_ALPN)
 }
 
@@ -61,20 +65,43 @@ enum Role {
     Control,
     /// The reader of the archive. It may do nothing else.
     Reader,
+    /// The continuous archiver. It may only read certified records.
+    Archiver,
     /// The writer of a restore. It may do nothing else.
     Writer,
 }
 
 impl Role {
-    fn of(server: &ServerState, key: &PublicKey) -> Option<Self> {
-        let key = key.fingerprint();
-        if server.identification.control == Some(key) {
-            return Some(Self::Control);
+    /// All roles of a key. One key may be both reader and archiver.
+    fn of(server: &ServerState, key: &PublicKey) -> impl Iterator<Item = Self> + use<> {
+        let (key, archive) = (key.fingerprint(), server.archive());
+        let roles = [
+            (Self::Control, server.identification.control == Some(key)),
+            (Self::Reader, archive.is_some_and(|archive| archive.admits(key))),
+            (Self::Archiver, archive.is_some_and(|archive| archive.archiver().admits(key))),
+            (Self::Writer, server.restore().is_some_and(|restore| restore.admits(key))),
+        ];
+        roles.into_iter().filter_map(|(role, has_role)| has_role.then_some(role))
+    }
+
+    fn allows(self, method: &Method, path: &str) -> bool {
+        match self {
+            Self::Control => true,
+            Self::Reader => {
+                matches!(
+                    path,
+                    LINEAGE_PATH | RECORDS_PATH | BLOCKS_PATH | INFO_PATH | SNAPSHOT_PATH
+                ) || (path == ARCHIVE_PATH && method == Method::DELETE)
+            }
+            Self::Archiver => matches!(path, ARCHIVER_LINEAGE_PATH | INCREMENT_PATH),
+            Self::Writer => matches!(
+                path,
+                RESTORE_LINEAGE_PATH
+                    | RESTORE_PLAN_PATH
+                    | RESTORE_RECORDS_PATH
+                    | RESTORE_BLOCKS_PATH
+            ),
         }
-        if server.archive().is_some_and(|archive| archive.admits(key)) {
-            return Some(Self::Reader);
-        }
-        server.restore().is_some_and(|restore| restore.admits(key)).then_some(Self::Writer)
     }
 }
 
@@ -83,17 +110,8 @@ impl Role {
 async fn admit(State(server): State<Arc<ServerState>>, request: Request, next: Next) -> Response {
     let shown = request.extensions().get::<PeerCertificate>();
     let key = shown.and_then(|shown| peer_key(std::slice::from_ref(&shown.0)));
-    let path = request.uri().path();
-    let admitted = match key.and_then(|key| Role::of(&server, &key)) {
-        Some(Role::Control) => true,
-        Some(Role::Reader) => {
-            let closes = path == ARCHIVE_PATH && request.method() == Method::DELETE;
-            path == LINEAGE_PATH || path == RECORDS_PATH || closes
-        }
-        Some(Role::Writer) => path == RESTORE_LINEAGE_PATH || path == RESTORE_RECORDS_PATH,
-        None => false,
-    };
-    if admitted {
+    let (method, path) = (request.method(), request.uri().path());
+    if key.is_some_and(|key| Role::of(&server, &key).any(|role| role.allows(method, path))) {
         return next.run(request).await;
     }
     let message = "this operation requires the control key; an archive reader's key may only read \

@@ -12,8 +12,8 @@ use axum::{
 use cretoai_control::{
     api::encode_base64,
     archive::{
-        MAX_LINEAGE, MAX_SEGMENT, OpenRestore, RESTORE_LINEAGE_PATH, RESTORE_PATH,
-        RESTORE_RECORDS_PATH, Restored,
+        MAX_LINEAGE, MAX_SEGMENT, OpenRestore, RESTORE_BLOCKS_PATH, RESTORE_LINEAGE_PATH,
+        RESTORE_PATH, RESTORE_PLAN_PATH, RESTORE_RECORDS_PATH, RestorePlan, Restored,
     },
 };
 use cretoai_types::{decode, encode};
@@ -24,6 +24,8 @@ pub(super) fn routes() -> Router<Arc<ServerState>> {
         .route(RESTORE_PATH, get(account).put(open))
         .route(RESTORE_LINEAGE_PATH, put(lineage).layer(DefaultBodyLimit::max(MAX_LINEAGE)))
         .route(RESTORE_RECORDS_PATH, put(records).layer(DefaultBodyLimit::max(MAX_SEGMENT)))
+        .route(RESTORE_BLOCKS_PATH, put(blocks).layer(DefaultBodyLimit::max(MAX_SEGMENT)))
+        .route(RESTORE_PLAN_PATH, put(plan))
 }
 
 async fn open(
@@ -71,6 +73,23 @@ async fn records(
     work(server, move |restore| restore.take(&records)).await
 }
 
+async fn blocks(
+    State(server): State<Arc<ServerState>>,
+    bytes: Result<Bytes, BytesRejection>,
+) -> Result<Json<Restored>, ApiError> {
+    let blocks = body(bytes)?;
+    work(server, move |restore| restore.take_blocks(&blocks)).await
+}
+
+async fn plan(
+    State(server): State<Arc<ServerState>>,
+    bytes: Result<Bytes, BytesRejection>,
+) -> Result<Json<Restored>, ApiError> {
+    let plan: RestorePlan = serde_json::from_slice(&body(bytes)?)
+        .map_err(|error| ApiError::new(StatusCode::BAD_REQUEST, "bad_plan", error.to_string()))?;
+    work(server, move |restore| restore.plan(plan)).await
+}
+
 /// Runs a step of the restore on a thread that may block, and returns the progress.
 async fn work(
     server: Arc<ServerState>,
@@ -82,6 +101,9 @@ async fn work(
         || ApiError::new(StatusCode::NOT_FOUND, "no_restore", "nothing was restored here");
     let account = done.ok_or_else(nothing)?.map_err(|error| match &error {
         RestoreError::Storage(_) => ApiError::internal(error.to_string()),
+        RestoreError::TooLarge { .. } => {
+            ApiError::new(StatusCode::INSUFFICIENT_STORAGE, "no_space", error.to_string())
+        }
         _ => ApiError::new(StatusCode::CONFLICT, "refused", error.to_string()),
     })?;
     let Account { chain_id, progress, checkpoint } = account.ok_or_else(nothing)?;

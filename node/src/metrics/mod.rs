@@ -5,6 +5,7 @@
 
 mod exemplars;
 mod peers;
+mod scrub;
 mod segments;
 mod sizes;
 
@@ -16,6 +17,7 @@ use prometheus::{
     Encoder, Gauge, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, IntGaugeVec,
     Opts, Registry, TextEncoder, core::Collector, process_collector::ProcessCollector,
 };
+pub use scrub::ScrubMetrics;
 pub use segments::SegmentMetrics;
 pub use sizes::SizeMetrics;
 use std::time::Duration;
@@ -63,6 +65,8 @@ pub struct Metrics {
     pub sizes: SizeMetrics,
     /// Sealed history.
     pub segments: SegmentMetrics,
+    /// The scrub and the healing of segments.
+    pub scrub: ScrubMetrics,
     /// Members heard from recently, this node included.
     pub quorum_participating: IntGauge,
     /// Seconds of one fsynced batch.
@@ -223,6 +227,7 @@ impl Metrics {
             )?,
             sizes: SizeMetrics::new(r)?,
             segments: SegmentMetrics::new(r)?,
+            scrub: ScrubMetrics::new(r)?,
             evidence: labelled(
                 r,
                 "cretoai_evidence_total",

@@ -1,14 +1,17 @@
-//! The thread that fetches the restored history for a node that joined after the restore. The node
-//! votes and serves clients meanwhile.
+//! The thread that fetches history from peers: the restored records for a node that joined after
+//! the restore, and the records of damaged segments. The node votes and serves clients meanwhile.
 
 use super::safety::or_stop;
 use crate::{
-    storage::{Backfill, Storage},
+    metrics::Metrics,
+    storage::{Backfill, Healing, PeerLacksRecords, Storage},
     transport::Transport,
 };
-use anyhow::ensure;
+use anyhow::{anyhow, ensure};
+use cretoai_archive::SegmentInfo;
 use rand::seq::SliceRandom;
 use std::{
+    collections::HashMap,
     io,
     net::SocketAddr,
     sync::Arc,
@@ -17,39 +20,39 @@ use std::{
 };
 use tokio::{runtime::Handle, sync::oneshot};
 
-/// The backoff after no peer could help. It is long in the end, since all may lack the history.
+/// The backoff after no peer could help. It is long in the end, since all may lack the records.
 const MIN_BACKOFF: Duration = Duration::from_millis(500);
 const MAX_BACKOFF: Duration = Duration::from_secs(600);
 /// How long one peer is used at most, so that a slow one cannot keep the others from being asked.
 const PEER_TIME: Duration = Duration::from_secs(300);
+/// How often the thread looks for damaged segments.
+const POLL: Duration = Duration::from_millis(500);
 
-pub(super) struct BackfillThread {
+pub(super) struct HistoryThread {
     thread: JoinHandle<()>,
     stop: oneshot::Sender<()>,
 }
 
-impl BackfillThread {
-    /// `reserve` is the number of bytes that must stay free on the disk.
-    pub(super) fn spawn(
-        backfill: Backfill,
-        storage: Arc<Storage>,
-        transport: Arc<Transport>,
-        reserve: u64,
-    ) -> io::Result<Self> {
+impl HistoryThread {
+    pub(super) fn spawn(fetcher: Fetcher, backfill: Option<Backfill>) -> io::Result<Self> {
         let (runtime, (stop, stopped)) = (Handle::current(), oneshot::channel());
-        let fetcher = Fetcher { backfill, storage, transport, reserve };
         // The thread exists so that its futures may block on the store.
         let run = move || {
+            let backfill = async {
+                if let Some(backfill) = backfill {
+                    fetcher.backfill(backfill).await;
+                }
+            };
             runtime.block_on(async {
                 tokio::select! {
                     biased;
                     _ = stopped => {}
-                    () = fetcher.run() => {}
+                    _ = async { tokio::join!(backfill, fetcher.heal_all()) } => {}
                 }
             });
         };
-        let thread = std::thread::Builder::new().name("creto-backfill".into());
-        Ok(Self { thread: thread.spawn(move || or_stop("creto-backfill", run))?, stop })
+        let thread = std::thread::Builder::new().name("creto-history".into());
+        Ok(Self { thread: thread.spawn(move || or_stop("creto-history", run))?, stop })
     }
 
     /// Waits for the current step. Returns false if the thread panicked.
@@ -59,30 +62,61 @@ impl BackfillThread {
     }
 }
 
-struct Fetcher {
-    backfill: Backfill,
-    storage: Arc<Storage>,
-    transport: Arc<Transport>,
-    reserve: u64,
+pub(super) struct Fetcher {
+    pub(super) storage: Arc<Storage>,
+    pub(super) transport: Arc<Transport>,
+    pub(super) metrics: Arc<Metrics>,
+    /// The bytes that must stay free on the disk.
+    pub(super) reserve: u64,
 }
 
 impl Fetcher {
-    async fn run(mut self) {
+    fn peers(&self) -> Vec<SocketAddr> {
+        let mut peers = self.transport.member_addresses();
+        peers.shuffle(&mut rand::rng());
+        peers
+    }
+
+    /// Sends a request, if there is one, and passes the response to `step`. `free` is the space
+    /// that the disk must have left.
+    async fn exchange<T>(
+        &self,
+        peer: SocketAddr,
+        request: Option<Vec<u8>>,
+        free: u64,
+        step: impl FnOnce(&[u8]) -> anyhow::Result<T>,
+    ) -> anyhow::Result<T> {
+        ensure!(self.storage.free_bytes()? >= free, "less than {} MiB are free", free >> 20);
+        let response = match request {
+            Some(request) => self.transport.fetch_history(peer, &request).await?,
+            None => Vec::new(),
+        };
+        let began = Instant::now();
+        let result = step(&response);
+        // Use at most half of a CPU.
+        tokio::time::sleep(began.elapsed()).await;
+        result
+    }
+
+    async fn backfill(&self, mut backfill: Backfill) {
         tracing::info!("copying the records from before the restore from the other validators");
         let mut backoff = MIN_BACKOFF;
         loop {
-            let (before, mut failure) = (self.storage.pruned(), None);
-            let mut peers = self.transport.member_addresses();
-            peers.shuffle(&mut rand::rng());
-            for peer in peers {
-                self.backfill.reset();
-                failure = self.copy_from(peer).await.err();
-                if self.backfill.is_done() {
-                    let first = self.storage.pruned().map_or(1, |first| first.0);
+            let (before, mut failure, mut lacking) = (self.storage.pruned(), None, 0);
+            for peer in self.peers() {
+                backfill.reset();
+                failure = self.backfill_from(peer, &mut backfill).await.err();
+                lacking +=
+                    usize::from(failure.as_ref().is_some_and(|it| it.is::<PeerLacksRecords>()));
+                if backfill.is_done() {
+                    let first = self.storage.first().ok().map(|first| first.0);
                     return tracing::info!(first, "finished copying the restored records");
                 }
             }
             if self.storage.pruned() != before {
+                backoff = MIN_BACKOFF;
+            } else if lacking > 0 && lacking == self.transport.member_count() {
+                backfill.skip_missing();
                 backoff = MIN_BACKOFF;
             } else if let Some(error) = failure {
                 backoff = MAX_BACKOFF.min(backoff * 2);
@@ -92,21 +126,73 @@ impl Fetcher {
         }
     }
 
-    async fn copy_from(&mut self, peer: SocketAddr) -> anyhow::Result<()> {
+    async fn backfill_from(&self, peer: SocketAddr, backfill: &mut Backfill) -> anyhow::Result<()> {
         let began = Instant::now();
-        while !self.backfill.is_done() && began.elapsed() < PEER_TIME {
-            // Twice the reserve, so that old records never make the node reject new payloads.
-            let free = self.storage.free_bytes()?;
-            ensure!(free / 2 >= self.reserve, "less than twice storage.reserve_mb is free");
-            let response = match self.backfill.request() {
-                Some(request) => self.transport.fetch_history(peer, &request).await?,
-                None => Vec::new(),
-            };
-            let step = Instant::now();
-            self.backfill.step(&self.storage, &response)?;
-            // Use at most half of a CPU.
-            tokio::time::sleep(step.elapsed()).await;
+        // Twice the reserve, so that old records never make the node reject new payloads.
+        let free = self.reserve.saturating_mul(2);
+        while !backfill.is_done() && began.elapsed() < PEER_TIME {
+            let request = backfill.request();
+            self.exchange(peer, request, free, |it| backfill.step(&self.storage, it)).await?;
         }
         Ok(())
+    }
+
+    async fn heal_all(&self) {
+        // The time of the next attempt and the backoff, by the segment's last record.
+        let mut retries = HashMap::new();
+        loop {
+            tokio::time::sleep(POLL).await;
+            let damaged = self.storage.damaged_segments();
+            retries.retain(|last, _| damaged.iter().any(|segment| segment.last == *last));
+            for segment in damaged {
+                let (first, last) = (segment.first.0, segment.last.0);
+                let (due, backoff) =
+                    retries.entry(segment.last).or_insert((Instant::now(), MIN_BACKOFF));
+                if Instant::now() < *due {
+                    continue;
+                }
+                let healed = self.heal(&segment).await;
+                *backoff = MAX_BACKOFF.min(*backoff * 2);
+                *due = Instant::now() + *backoff;
+                match healed {
+                    Ok(peer) => {
+                        self.metrics.scrub.healed.inc();
+                        tracing::info!(first, last, %peer, "replaced a damaged segment");
+                    }
+                    Err(error) => {
+                        self.metrics.scrub.heal_failures.inc();
+                        tracing::warn!(
+                            first, last, %error, ?backoff,
+                            "no peer supplied the records of a damaged segment; retrying"
+                        );
+                    }
+                }
+            }
+        }
+    }
+
+    /// Returns the peer that supplied the records, or the error of the last one.
+    async fn heal(&self, segment: &SegmentInfo) -> anyhow::Result<SocketAddr> {
+        let mut result = Err(anyhow!("no other validator is connected"));
+        for peer in self.peers() {
+            result = self.heal_from(peer, segment).await.map(|()| peer);
+            if result.is_ok() {
+                break;
+            }
+        }
+        result
+    }
+
+    async fn heal_from(&self, peer: SocketAddr, segment: &SegmentInfo) -> anyhow::Result<()> {
+        let (began, mut healing) = (Instant::now(), Healing::new(&self.storage, segment)?);
+        // The new file replaces the old one, so it may briefly use a part of the reserve.
+        let free = self.reserve.min(self.storage.free_bytes()?) / 2;
+        loop {
+            let request = Some(healing.request());
+            if self.exchange(peer, request, free, |it| healing.step(&self.storage, it)).await? {
+                return Ok(());
+            }
+            ensure!(began.elapsed() < PEER_TIME, "the peer is too slow");
+        }
     }
 }

@@ -7,7 +7,8 @@
 //! | `creto-serve` | answers peers' fetches from the store, within a rate |
 //! | `creto-watch`, `creto-disk` | watch the engine's progress and the free space |
 //! | `creto-seal`, `creto-prune` | seal certified records into segments; apply retention |
-//! | `creto-backfill` | copies the restored history, if the node joined after a restore |
+//! | `creto-history` | fetches restored history and the records of damaged segments from peers |
+//! | `creto-scrub` | reads segments back to find damage |
 //! | `creto-log` | writes the log |
 //! | `creto-net` | the members' network: reads, decodes and verifies their messages |
 //! | tokio | the ports of clients, operator and Prometheus |
@@ -30,6 +31,7 @@ mod pending;
 mod processors;
 mod reconfig;
 pub(crate) mod safety;
+mod scrub;
 mod signatures;
 mod status;
 mod traces;
@@ -56,11 +58,12 @@ use fetch_server::Requests;
 use genesis_store::Store;
 use handle::Runtime;
 use health::{Vitals, Watch};
-use history::BackfillThread;
+use history::{Fetcher, HistoryThread};
 use node::{Node, Threads};
 use outbox::Outbox;
 use reconfig::Orders;
 use safety::stop_for_safety;
+use scrub::ScrubThread;
 use signatures::{Believing, Readers, Unheard};
 use std::{
     sync::{Arc, Weak},
@@ -186,7 +189,7 @@ impl Runtime for NodeRuntime {
         transport.follow_epochs(key, known)?;
         let history = Arc::clone(&storage);
         let respond = move |request: &[u8]| {
-            history.serve_backfill(request).unwrap_or_else(|error| {
+            history.serve_history(request).unwrap_or_else(|error| {
                 tracing::debug!(%error, "cannot serve a peer's history request");
                 Vec::new()
             })
@@ -244,7 +247,7 @@ impl Runtime for NodeRuntime {
             key,
             genesis,
             store,
-            metrics,
+            Arc::clone(&metrics),
             Arc::clone(&transport),
             Arc::clone(&events),
             orders,
@@ -254,10 +257,14 @@ impl Runtime for NodeRuntime {
         );
         tokio::spawn(follow(Arc::downgrade(&node), config.clone(), running.clone()));
         tokio::spawn(Node::measure_volume(Arc::downgrade(&node)));
-        let reserve = config.storage.reserve_mb << 20;
-        let backfill = backfill
-            .map(|it| BackfillThread::spawn(it, Arc::clone(&storage), transport.clone(), reserve))
-            .transpose()?;
+        let fetcher = Fetcher {
+            storage: Arc::clone(&storage),
+            transport: Arc::clone(&transport),
+            metrics,
+            reserve: config.storage.reserve_mb << 20,
+        };
+        let history = HistoryThread::spawn(fetcher, backfill)?;
+        let scrub = ScrubThread::spawn(Arc::clone(&storage), &config.storage)?;
         let thread = EngineThread {
             engine,
             verifier,
@@ -272,7 +279,7 @@ impl Runtime for NodeRuntime {
             config: running,
             began: Instant::now(),
         };
-        node.runs_on(Threads { engine: thread.spawn()?, serving, requests, watch, backfill });
+        node.runs_on(Threads { engine: thread.spawn()?, serving, requests, watch, history, scrub });
         Ok(node)
     }
 

@@ -74,8 +74,13 @@ use tail::vertex_files::{Extent, VertexFiles};
 pub use tools::format1::{Decision, Format1Store};
 pub use tools::offline::{FamilySize, MAX_FAULTS, Stopped, Verified};
 pub use tools::rebuild::{Others, Rebuilt};
+pub use transfer::archive::RetentionHold;
 pub use transfer::backfill::Backfill;
+pub use transfer::blocks::Signatures;
+pub use transfer::heal::Healing;
+pub use transfer::range::PeerLacksRecords;
 pub use transfer::restore::{Import, Progress};
+pub use transfer::segment_import::{ImportError, SegmentImport};
 
 const VERTICES: &str = "vertices";
 const EDGES: &str = "edges";
@@ -208,6 +213,8 @@ pub struct Storage {
     forgotten: AtomicU64,
     /// Held by whoever moves the place at which the records begin.
     pruning: Mutex<()>,
+    /// Each [`RetentionHold`] has a clone.
+    retention_holds: Arc<()>,
     /// The sequence of that place, or 0 if no record is missing.
     pruned: AtomicU64,
     unfreed: Mutex<Unfreed>,
@@ -301,6 +308,7 @@ impl Storage {
             states: Mutex::default(),
             forgotten: AtomicU64::default(),
             pruning: Mutex::default(),
+            retention_holds: Arc::default(),
             pruned: AtomicU64::default(),
             unfreed: Mutex::default(),
             damage: Mutex::default(),

@@ -67,6 +67,9 @@ impl Storage {
     fn delete_due(&self, retention: Retention) -> Result<bool, StorageError> {
         // A node that begins at a snapshot waits for this, and not for tables to be written anew.
         let _pruning = lock(&self.pruning);
+        if self.is_retention_held() {
+            return Ok(false);
+        }
         let Some((genesis, newest)) =
             self.genesis()?.zip(self.get::<ChainState>(CONSENSUS, STATE)?)
         else {

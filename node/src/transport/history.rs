@@ -1,4 +1,4 @@
-//! Requests for the history that a restore brought, each on a connection of its own.
+//! Requests for old records, to backfill or to heal a segment, each on a connection of its own.
 //!
 //! The protocol has its own ALPN name, so a release without it refuses the handshake and never sees
 //! a request. Requests and responses are opaque here; the receiver verifies every response.
@@ -14,7 +14,8 @@ use std::{
 };
 
 const MAX_REQUEST: usize = 64;
-const MAX_RESPONSE: usize = 3 << 20;
+/// A page of 1 MiB, and the block that ends it.
+const MAX_RESPONSE: usize = (1 << 20) + cretoai_archive::MAX_BLOCK + 64;
 /// The time for a request with its response.
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// The delay before each response, which limits the share of disk and link that a peer can take.
@@ -53,6 +54,11 @@ impl Transport {
         let members = self.shared.peers.members();
         let connected = members.iter().filter(|peer| peer.is_reached(true));
         connected.filter_map(|peer| *lock(&peer.address)).collect()
+    }
+
+    /// The number of other members, connected or not.
+    pub(crate) fn member_count(&self) -> usize {
+        self.shared.peers.members().len()
     }
 
     /// Sends a history request, and returns the unverified response.

@@ -84,7 +84,7 @@ use tokio::{
 pub const ALPN: &[u8] = b"cretoai/1";
 /// The ALPN name of a question for the ends of epochs.
 const EPOCHS_ALPN: &[u8] = b"cretoai-epochs/1";
-/// The ALPN name of a request for the restored history.
+/// The ALPN name of a request for old records.
 const HISTORY_ALPN: &[u8] = b"cretoai-history/1";
 
 /// The largest frame. It is the protocol's limit, because a node has to fit the records that came

@@ -7,11 +7,12 @@ use crate::{
     restored::{Archived, archived, archived_with, joined_later},
     store::{Cluster, open, payload},
 };
-use cretoai_archive::Frame;
+use cretoai_archive::{BlockEncoder, Blocks, Frame};
 use cretoai_consensus::engine::{Turn, Write};
 use cretoai_control::keys::MlDsa87;
-use cretoai_node::storage::{Backfill, Receipted, Storage};
+use cretoai_node::storage::{Backfill, PeerLacksRecords, Receipted, Storage};
 use cretoai_types::{Genesis, Hash, Outcome, Payload, Sequence, SignedGenesis, decode, encode};
+use rand::{RngCore, SeedableRng, rngs::StdRng};
 use std::path::Path;
 
 /// The genesis of a chain that continues `old`, a restored store, and one that joined later.
@@ -27,14 +28,44 @@ fn stores(old: &Archived, directory: &Path) -> (Genesis, Storage, Storage) {
 }
 
 fn step(backfill: &mut Backfill, from: &Storage, into: &Storage) {
-    let response = backfill.request().map(|request| from.serve_backfill(&request).unwrap());
+    let response = backfill.request().map(|request| from.serve_history(&request).unwrap());
     backfill.step(into, &response.unwrap_or_default()).unwrap();
+}
+
+/// A response with its frames changed or removed, in blocks whose checksums match.
+pub(crate) fn forged(response: &[u8], mut forge: impl FnMut(&mut Frame) -> bool) -> Vec<u8> {
+    let page = decode::<Option<Vec<u8>>>(response).unwrap().unwrap();
+    let mut blocks = Vec::new();
+    for block in Blocks::new(page.as_slice()).map(Result::unwrap) {
+        let (mut frames, mut encoder) = (block.frames().unwrap(), BlockEncoder::default());
+        frames.retain_mut(&mut forge);
+        let (domain, mut chain_hash) = (block.info().domain, block.info().chain_hash);
+        for frame in frames {
+            match &frame {
+                Frame::Record(record) => chain_hash = record.chain_hash(&domain),
+                Frame::Checkpoint(it) if it.state.chain_hash != chain_hash => continue,
+                _ => {}
+            }
+            // A frame that does not continue the one before starts a block of its own.
+            blocks.extend(encoder.push(domain, frame.clone()).unwrap_or_else(|_| {
+                let before = std::mem::take(&mut encoder).flush().unwrap_or_default();
+                before.into_iter().chain(encoder.push(domain, frame).unwrap_or_default()).collect()
+            }));
+        }
+        blocks.extend(encoder.flush().unwrap_or_default());
+    }
+    encode(&Some(blocks.iter().flat_map(|block| block.as_bytes()).copied().collect::<Vec<u8>>()))
 }
 
 #[test]
 fn interrupted_backfill_ends_with_the_rows_of_a_restored_store() {
     // Several pages, a record that spans pages, and a payload that does not execute.
-    let large = (0..40).map(|n| Payload { data: vec![n; 100_000], ..valid_until(40, 0) });
+    let mut random = StdRng::seed_from_u64(1);
+    let large = (0..40).map(|_| {
+        let mut data = vec![0; 100_000];
+        random.fill_bytes(&mut data);
+        Payload { data, ..valid_until(40, 0) }
+    });
     let expired = Payload { valid_until_ms: 1, ..payload(7, 10) };
     let payloads: Vec<Payload> = large.chain([expired]).collect();
     let old = archived_with(|cluster: &mut Cluster| {
@@ -82,15 +113,23 @@ fn forged_or_incomplete_responses_store_nothing() {
     let (old, directory) = (archived(20), tempfile::tempdir().unwrap());
     let (genesis, restored, joined) = stores(&old, directory.path());
     let mut backfill = Backfill::resume(&joined, &genesis).unwrap().unwrap();
-    for lineage in [Vec::new(), vec![1, 2, 3], encode(&archived(3).lineage)] {
+    let other = encode(&Some(encode(&archived(3).lineage)));
+    for lineage in [Vec::new(), vec![1, 2, 3], encode(&None::<Vec<u8>>), other] {
         assert!(backfill.step(&joined, &lineage).is_err());
         assert_eq!(joined.restored().unwrap(), None);
         backfill.reset();
     }
     step(&mut backfill, &restored, &joined);
 
-    let page = restored.serve_backfill(&backfill.request().unwrap()).unwrap();
-    let forgeries: [fn(&mut Frame) -> bool; 5] = [
+    let page = restored.serve_history(&backfill.request().unwrap()).unwrap();
+    let forgeries: [fn(&mut Frame) -> bool; 6] = [
+        // This store is at protocol 1, so it must not get a vertex without a signature.
+        |frame| {
+            if let Some((vertex, outcomes)) = frame.clone().into_vertex() {
+                *frame = Frame::of_vertex(vertex.unsigned(), outcomes);
+            }
+            true
+        },
         |frame| !matches!(frame, Frame::Vertex(_)),
         |frame| {
             let Frame::Checkpoint(certificate) = frame else { return true };
@@ -113,19 +152,55 @@ fn forged_or_incomplete_responses_store_nothing() {
         },
     ];
     for (number, forge) in forgeries.into_iter().enumerate() {
-        let mut frames: Vec<Frame> = decode(&page).unwrap();
-        frames.retain_mut(forge);
-        assert!(backfill.step(&joined, &encode(&frames)).is_err(), "forgery {number}");
+        assert!(backfill.step(&joined, &forged(&page, forge)).is_err(), "forgery {number}");
         assert_eq!(joined.finalized(genesis.opening()).unwrap(), None);
         backfill.reset();
     }
     // A peer that withholds the checkpoints cannot prevent receipts.
-    let mut frames: Vec<Frame> = decode(&page).unwrap();
-    frames.retain(|frame| !matches!(frame, Frame::Checkpoint(_)));
-    backfill.step(&joined, &encode(&frames)).unwrap();
+    let withheld = forged(&page, |frame| !matches!(frame, Frame::Checkpoint(_)));
+    backfill.step(&joined, &withheld).unwrap();
+    assert!(!joined.is_compact().unwrap());
     assert_eq!(joined.first().unwrap(), Sequence(1));
     let receipt = joined.receipt(&genesis, &valid_until(40, 0).id(old.chain_id)).unwrap();
     assert!(matches!(receipt, Receipted::Ready(_)));
+}
+
+#[test]
+fn backfill_under_protocol_2_writes_segments_down_to_the_peers_first_record() {
+    let (old, directory) = (archived(200), tempfile::tempdir().unwrap());
+    let genesis = Genesis { protocol: 2, ..old.successor(&[[1; 32]]) };
+    let signed = SignedGenesis { genesis: genesis.clone(), signatures: Vec::new() };
+    for first in [1, 30] {
+        let store = |name: &str| open(&directory.path().join(format!("{name}-{first}")));
+        let (restored, joined) = (store("restored"), store("joined"));
+        old.restore_sealed(&restored, Sequence(first));
+        for storage in [&restored, &joined] {
+            storage.put_genesis(&signed, Hash([1; 32])).unwrap();
+        }
+        let mut backfill = Backfill::resume(&joined, &genesis).unwrap().unwrap();
+        while !backfill.is_done() {
+            let response = backfill.request().map(|it| restored.serve_history(&it).unwrap());
+            if let Err(error) = backfill.step(&joined, &response.unwrap_or_default()) {
+                assert!(first > 1 && error.is::<PeerLacksRecords>(), "{error}");
+                backfill.skip_missing();
+            }
+        }
+        assert!(Backfill::resume(&joined, &genesis).unwrap().is_none());
+        assert!(joined.segments().len() > 1);
+        for storage in [&restored, &joined] {
+            assert_eq!(storage.first().unwrap(), Sequence(first));
+            assert_eq!(storage.verify(&genesis, |_, _| {}).unwrap().faults, Vec::<String>::new());
+            for n in 0..200 {
+                let id = valid_until(40, n).id(old.chain_id);
+                assert_eq!(storage.location(&id).unwrap().is_some(), u64::from(n) + 1 >= first);
+            }
+            for n in [29, 199] {
+                let receipt = storage.receipt(&genesis, &valid_until(40, n).id(old.chain_id));
+                let Receipted::Ready(receipt) = receipt.unwrap() else { panic!("payload {n}") };
+                receipt.verify(&old.lineage.0[0].genesis.genesis, &MlDsa87).unwrap();
+            }
+        }
+    }
 }
 
 #[test]

@@ -11,7 +11,7 @@ use crate::{
 };
 use cretoai_consensus::Message;
 use cretoai_node::{
-    archive::Archive,
+    archive::{Archive, Encoding},
     metrics::Metrics,
     storage::{Others, Stopped, Storage, StorageOptions},
 };
@@ -253,7 +253,7 @@ async fn damage_that_a_backup_comes_upon_is_damage_of_the_node() {
     let archive = Archive::new(Arc::clone(&storage), Arc::new(Metrics::new().unwrap()), 0);
     archive.open(Hash([1; 32])).unwrap();
     assert_eq!(storage.damage(), None);
-    let mut pieces = archive.records(Sequence(1)).unwrap();
+    let mut pieces = archive.records(Sequence(1), Encoding::Frames).unwrap();
     while let Some(Ok(_)) = pieces.recv().await {}
     assert!(storage.damage().is_some());
 }

@@ -35,6 +35,7 @@ mod sealed;
 mod store;
 mod topics;
 mod traces;
+mod transfer;
 mod transport;
 mod writes;
 

@@ -7,7 +7,7 @@ use crate::{
 };
 use cretoai_archive::{ChainProof, Frame, Lineage, Replay};
 use cretoai_control::keys::{MlDsa87, SecretKey};
-use cretoai_node::storage::{Import, Progress, Retention, Storage};
+use cretoai_node::storage::{Import, Progress, Retention, SegmentImport, Storage};
 use cretoai_types::{
     CheckpointCertificate, CheckpointState, Epoch, Genesis, Hash, Origin, Sequence, SignedGenesis,
 };
@@ -62,6 +62,27 @@ impl Archived {
             into.import(&mut import, replay.take(frame.clone()).unwrap()).unwrap();
         }
         into.finish_import(import, replay.payloads()).unwrap();
+    }
+
+    /// Restores the records from `first` on as segments.
+    pub(crate) fn restore_sealed(&self, into: &Storage, first: Sequence) {
+        let mut replay = Replay::begin(&self.lineage, self.chain_id, Arc::new(MlDsa87)).unwrap();
+        let chain_hash = replay.chain_hash();
+        let nothing = Progress { sequence: Sequence(0), chain_hash, payloads: 0, time_ms: 0 };
+        into.begin_restore(&self.lineage, &nothing).unwrap();
+        let is_first =
+            |it: &Frame| matches!(it, Frame::Record(it) if it.proposal.sequence == first);
+        let frames = &self.frames[self.frames.iter().position(is_first).unwrap()..];
+        if let (Frame::Record(record), true) = (&frames[0], first > Sequence(1)) {
+            let (prev, time_ms) = (record.proposal.prev, record.proposal.time_ms);
+            let before = into.start_restore_at(&self.lineage, first, prev, time_ms).unwrap();
+            replay = replay.after(before.sequence, before.chain_hash, 0);
+        }
+        let mut import = SegmentImport::new(&self.lineage);
+        for frame in frames {
+            import.add_frame(into, &mut replay, frame.clone()).unwrap();
+        }
+        import.commit(into, &replay).unwrap();
     }
 
     /// The genesis of a chain that continues this one.
@@ -179,6 +200,11 @@ fn the_records_of_an_earlier_chain_go_like_all_others_and_leave_no_row() {
     assert!((257..512).contains(&genesis.opening().0), "{}", genesis.opening());
     let storage = &cluster.validators[0].storage;
     let minute = Retention { age_ms: Some(60_000), bytes: None };
+    // An open archive pauses retention.
+    let hold = storage.hold_retention();
+    assert!(!storage.prune(minute).unwrap());
+    assert_eq!(storage.first().unwrap(), Sequence(1));
+    drop(hold);
     // The second batch has the end of one chain and the beginning of the other.
     for first in [257, 513] {
         assert!(storage.prune(minute).unwrap());

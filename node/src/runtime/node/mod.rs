@@ -10,9 +10,10 @@ use super::{
     fetch_server::Requests,
     genesis_store::Store,
     health::{Vitals, Watch},
-    history::BackfillThread,
+    history::HistoryThread,
     pending::Pending,
     reconfig::Orders,
+    scrub::ScrubThread,
     status::{NodeFacts, Snapshot},
     traces::Traces,
 };
@@ -33,7 +34,8 @@ pub(super) struct Threads {
     pub(super) serving: JoinHandle<()>,
     pub(super) requests: Arc<Requests>,
     pub(super) watch: Watch,
-    pub(super) backfill: Option<BackfillThread>,
+    pub(super) history: HistoryThread,
+    pub(super) scrub: Option<ScrubThread>,
 }
 
 /// A running node.

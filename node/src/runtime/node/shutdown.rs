@@ -2,7 +2,7 @@
 
 use super::{Node, Threads};
 use crate::{
-    runtime::{event::Event, history::BackfillThread, safety::stop_for_safety},
+    runtime::{event::Event, safety::stop_for_safety, scrub::ScrubThread},
     sync::lock,
 };
 use std::time::Duration;
@@ -49,7 +49,7 @@ impl Node {
             tracing::debug!("the engine has stopped already");
         }
         let threads = self.threads.get().and_then(|threads| lock(threads).take());
-        let Some(Threads { engine, serving, requests, mut watch, backfill }) = threads else {
+        let Some(Threads { engine, serving, requests, mut watch, history, scrub }) = threads else {
             return;
         };
         let joined = tokio::task::spawn_blocking(move || engine.join().is_ok());
@@ -57,7 +57,7 @@ impl Node {
         requests.close();
         let rest = tokio::task::spawn_blocking(move || {
             watch.stop();
-            backfill.is_none_or(BackfillThread::stop) & serving.join().is_ok()
+            history.stop() & scrub.is_none_or(ScrubThread::stop) & serving.join().is_ok()
         });
         let all = async { (joined.await, rest.await) };
         match tokio::time::timeout(STOP_LIMIT, all).await {

@@ -39,7 +39,7 @@ fn key(last: Sequence) -> Vec<u8> {
     [[CATALOG].as_slice(), &last.0.to_be_bytes()].concat()
 }
 
-pub(super) fn name(info: &SegmentInfo) -> String {
+pub(in crate::storage) fn name(info: &SegmentInfo) -> String {
     format!("{:012}-{:012}{EXTENSION}", info.first.0, info.last.0)
 }
 
@@ -51,7 +51,7 @@ fn remove(path: &Path) -> io::Result<()> {
 }
 
 impl Storage {
-    pub(super) fn segment_path(&self, name: &str) -> PathBuf {
+    pub(in crate::storage) fn segment_path(&self, name: &str) -> PathBuf {
         self.path.join(files::SEGMENTS).join(name)
     }
 

@@ -3,19 +3,59 @@
 //! The rule: only chain data leaves the node. Its identity, votes, marks and views stay here,
 //! because a backup must not hold anything that a node could go on signing with.
 
-use crate::storage::{Finalized, Storage, StorageError, families};
+use crate::storage::{CONSENSUS, Storage, StorageError, consensus::votes::FORMAT_KEY, families};
 use crate::{metrics::Metrics, sync::lock};
-use cretoai_archive::{ChainProof, Frame, Lineage, OrderedVertex};
-use cretoai_types::Sequence;
+use cretoai_archive::{ChainProof, Frame, Lineage};
+use cretoai_types::{PROTOCOL_2, Sequence, SignedGenesis, Snapshot};
 use rocksdb::{Cache, DB, Options, checkpoint::Checkpoint};
 use std::{path::Path, sync::Arc};
 
+/// The first format with segments and unsigned vertices.
+const COMPACT_FORMAT: u32 = 6;
 /// A frozen copy is read once and in order, so a small cache is enough.
 const CACHE: usize = 8 << 20;
 /// Files that a frozen copy may have open.
 const FILES: i32 = 64;
 
+/// Pauses retention until it is dropped.
+pub struct RetentionHold {
+    _holds: Arc<()>,
+}
+
 impl Storage {
+    /// Keeps all records from [`Self::first`] on, for a reader of the live store.
+    #[must_use]
+    pub fn hold_retention(&self) -> RetentionHold {
+        // Waits for a deletion in progress.
+        let _pruning = lock(&self.pruning);
+        RetentionHold { _holds: Arc::clone(&self.retention_holds) }
+    }
+
+    pub(in crate::storage) fn is_retention_held(&self) -> bool {
+        Arc::strong_count(&self.retention_holds) > 1
+    }
+
+    /// Whether the store may lack vertex signatures: it has the format for that, or its chain runs
+    /// protocol 2.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn is_compact(&self) -> Result<bool, StorageError> {
+        if self.get::<u32>(CONSENSUS, FORMAT_KEY)? >= Some(COMPACT_FORMAT) {
+            return Ok(true);
+        }
+        let Some(SignedGenesis { genesis, .. }) = self.genesis()? else { return Ok(false) };
+        Ok(self.validators_of(&genesis, self.state(&genesis)?.epoch)?.protocol >= PROTOCOL_2)
+    }
+
+    /// The newest snapshot, if there is one.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn newest_snapshot(&self) -> Result<Option<Snapshot>, StorageError> {
+        self.served_snapshot(u64::MAX)
+    }
+
     /// Makes a frozen copy of the database in a new folder. The copy has hard links, so it takes no
     /// time, and no room except for tables that compactions replace meanwhile.
     ///
@@ -76,20 +116,7 @@ impl Storage {
         mut take: impl FnMut(Frame) -> bool,
     ) -> Result<bool, StorageError> {
         let Some(finalized) = self.finalized(sequence)? else { return Ok(false) };
-        let places: Vec<_> = finalized.places().collect();
-        let Finalized { record, outcomes, .. } = finalized;
-        if !take(Frame::Record(record)) {
-            return Ok(true);
-        }
-        for ((author, tip), outcomes) in places.into_iter().zip(outcomes) {
-            let vertex = self.vertex_of(sequence, author, tip)?;
-            if !take(Frame::Vertex(Box::new(OrderedVertex { vertex, outcomes }))) {
-                return Ok(true);
-            }
-        }
-        if let Some(certificate) = self.checkpoint_at(sequence)? {
-            take(Frame::Checkpoint(Box::new(certificate)));
-        }
+        self.visit_frames(finalized, |_| true, |frame| Ok(take(frame)))?;
         Ok(true)
     }
 }

@@ -1,108 +1,55 @@
 //! Copies the restored history into the store of a node that joined after the restore.
 //!
-//! The genesis fixes the chain hash at the end of that history. Records are copied backwards from
-//! there, so each is verified before it is written, whichever peer sent it.
+//! The genesis fixes the chain hash at the end of that history. Ranges of records are copied
+//! backwards from there, so each is verified before it is stored, whichever peer sent it.
 //!
 //! Invariant: a store in the middle of a backfill looks as if retention had pruned the records that
 //! are still missing, so every reader, and any release, handles it. The row `restored/backfill`
 //! repeats the sequence of the [`Base`]. Retention or a snapshot moves only the base, which ends
 //! the backfill: what was deleted on purpose does not come back.
 
-use crate::storage::{
-    Base, CONSENSUS, FINALIZED, Finalized, Location, Progress, Storage, StorageError,
-    VertexMetadata,
-    consensus::proofs::checkpoint,
-    consensus::snapshot::BASE,
-    places_of,
-    transfer::restore::{LINEAGE, PROGRESS},
+use super::{
+    index::BlockIndexer,
+    range::{MAX_UNCERTIFIED, PAGE, RangeFetch, Request, era_ends, page},
+    restore::{LINEAGE, PROGRESS, chain_hash_before},
 };
-use crate::sync::lock;
-use anyhow::{Context, bail, ensure};
-use borsh::{BorshDeserialize, BorshSerialize};
-use cretoai_archive::{Era, Frame, Lineage, OrderedVertex};
+use crate::{
+    storage::{
+        Base, CONSENSUS, FINALIZED, Finalized, Location, Progress, Storage, StorageError,
+        VertexMetadata,
+        consensus::{proofs::checkpoint, snapshot::BASE},
+        sealed::files::NewSegment,
+    },
+    sync::lock,
+};
+use anyhow::{Context, ensure};
+use cretoai_archive::{Block, Decoded, Era, Lineage, SegmentInfo};
 use cretoai_control::keys::MlDsa87;
 use cretoai_types::{
-    CheckedVertex, CheckpointCertificate, Genesis, Hash, MAX_FOLLOWING, Origin, Outcome, Payload,
-    Record, Sequence, decode, encode, outcomes_root,
+    CheckedVertex, CheckpointCertificate, Genesis, Hash, Origin, Outcome, Payload, Sequence,
+    decode, encode,
 };
 use rocksdb::WriteBatch;
-use std::{collections::HashMap, sync::atomic::Ordering};
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::atomic::Ordering,
+};
 
 const BACKFILL: &[u8] = b"restored/backfill";
 
-/// The size at which a response ends. Its last frames may exceed it.
-const PAGE: usize = 1 << 20;
 /// The largest lineage that a peer can make this node hold.
 const MAX_LINEAGE: usize = 64 << 20;
 /// The records that one step of the final pass indexes.
 const INDEX_STEP: u64 = 256;
-
-/// A request for a part of the restored history. An empty response means that the peer lacks it.
-#[derive(Clone, Copy, Debug, BorshSerialize, BorshDeserialize)]
-enum Request {
-    /// A page of the encoded [`Lineage`]. The last page is shorter than [`PAGE`].
-    Lineage { offset: u64 },
-    /// A list of [`Frame`]s from record `last` downwards: for each its checkpoint, if it has one,
-    /// the record, and its vertices. With `vertex`, the list resumes at that vertex of `last`.
-    Records { last: Sequence, vertex: Option<u32> },
-}
+/// Ranges start after a multiple of this, where the range below has a certificate.
+const ALIGNMENT: u64 = 64;
+/// The intended size of a range that becomes a segment, and of one that becomes rows.
+const SEGMENT_BYTES: u64 = 32 << 20;
+const ROW_BYTES: u64 = 4 << 20;
+/// The intended payloads in a range, whose index rows are written in one batch.
+const RANGE_PAYLOADS: u64 = 250_000;
 
 impl Storage {
-    /// Responds to a peer's [`Backfill::request`].
-    ///
-    /// # Errors
-    /// When the store cannot be read.
-    pub fn serve_backfill(&self, request: &[u8]) -> Result<Vec<u8>, StorageError> {
-        match decode(request) {
-            Ok(Request::Lineage { offset }) if !self.past()?.is_empty() => {
-                let chains = self.past()?.iter().map(|(_, chain)| chain.clone());
-                let lineage = encode(&Lineage(chains.collect()));
-                let offset = usize::try_from(offset).unwrap_or(usize::MAX);
-                Ok(lineage.into_iter().skip(offset).take(PAGE).collect())
-            }
-            Ok(Request::Records { last, vertex }) if self.past_of(last)?.is_some() => {
-                let frames = self.frames_downwards(last, vertex)?;
-                Ok(if frames.is_empty() { Vec::new() } else { encode(&frames) })
-            }
-            _ => Ok(Vec::new()),
-        }
-    }
-
-    fn frames_downwards(
-        &self,
-        last: Sequence,
-        mut resume: Option<u32>,
-    ) -> Result<Vec<Frame>, StorageError> {
-        let (mut frames, mut bytes) = (Vec::new(), 0);
-        let mut fills_page = |frame: Frame| {
-            bytes += encode(&frame).len();
-            frames.push(frame);
-            bytes >= PAGE
-        };
-        'page: for sequence in (1..=last.0).rev().map(Sequence) {
-            let Some(finalized) = self.finalized(sequence)? else { break };
-            let resume = resume.take();
-            if resume.is_none() {
-                if let Some(certificate) = self.checkpoint_at(sequence)? {
-                    // A checkpoint stays with its record.
-                    fills_page(Frame::Checkpoint(Box::new(certificate)));
-                }
-                if fills_page(Frame::Record(finalized.record.clone())) {
-                    break;
-                }
-            }
-            let vertices = finalized.places().zip(&finalized.outcomes);
-            for ((author, tip), outcomes) in vertices.skip(resume.unwrap_or(0) as usize) {
-                let vertex = self.vertex_of(sequence, author, tip)?;
-                let ordered = OrderedVertex { vertex, outcomes: outcomes.clone() };
-                if fills_page(Frame::Vertex(Box::new(ordered))) {
-                    break 'page;
-                }
-            }
-        }
-        Ok(frames)
-    }
-
     /// The base, if a backfill was the last to move it.
     pub(in crate::storage) fn backfill_base(&self) -> Result<Option<Base>, StorageError> {
         let noted: Option<Sequence> = self.get(CONSENSUS, BACKFILL)?;
@@ -172,18 +119,16 @@ enum Stage {
     Done,
 }
 
-/// The verification of records in descending order.
+/// The ranges that are still missing, from the highest down.
 struct Descent {
     eras: Vec<Era>,
     /// The checkpoints that end them.
     ends: Vec<CheckpointCertificate>,
-    /// The next record, and the chain hash that it must have.
+    /// The newest missing record, and the chain hash that it must have.
     next: (Sequence, Hash),
-    /// The same for the lowest record that has a checkpoint.
-    proven: (Sequence, Hash),
-    checkpoint: Option<CheckpointCertificate>,
-    /// The next record, and those of its vertices that have arrived with their outcomes.
-    partial: Option<(Record, Vec<CheckedVertex>, Vec<Vec<Outcome>>)>,
+    /// The records to ask for, estimated from the last range.
+    span: u64,
+    fetch: RangeFetch,
 }
 
 impl Backfill {
@@ -200,14 +145,8 @@ impl Backfill {
             (Some(_), Some(base)) if base.sequence == Sequence(0) => Stage::Index(Sequence(0), 0),
             (Some((lineage, _)), Some(base)) => {
                 let mut descent = Descent::new(&lineage, &origin)?;
-                // The records since the last checkpoint are fetched again.
-                if let Some(proof) = storage.nearest_proof(base.sequence.next())?
-                    && base.sequence < descent.next.0
-                    && let Some(proven) = storage.decision(proof.sequence())?
-                {
-                    descent.proven = (proof.sequence(), proven.chain_hash);
-                    descent.next = descent.proven;
-                }
+                descent.next = (base.sequence, base.chain_hash);
+                descent.restart();
                 Stage::Records(Box::new(descent))
             }
             _ => return Ok(None),
@@ -224,47 +163,52 @@ impl Backfill {
     /// The next request for a peer, or `None` if the next step needs no response.
     #[must_use]
     pub fn request(&self) -> Option<Vec<u8>> {
-        let request = match &self.stage {
-            Stage::Lineage(pages) => Request::Lineage { offset: pages.len() as u64 },
-            Stage::Records(descent) => {
-                let vertex = descent.partial.as_ref().map(|(_, vertices, _)| vertices.len() as u32);
-                Request::Records { last: descent.next.0, vertex }
-            }
-            Stage::Index(..) | Stage::Done => return None,
-        };
-        Some(encode(&request))
+        match &self.stage {
+            Stage::Lineage(pages) => Some(encode(&Request::Lineage { offset: pages.len() as u64 })),
+            Stage::Records(descent) => Some(descent.fetch.request()),
+            Stage::Index(..) | Stage::Done => None,
+        }
     }
 
     /// Discards what the last peer sent but did not prove. Call it before asking another peer.
     pub fn reset(&mut self) {
         match &mut self.stage {
             Stage::Lineage(pages) => *pages = Vec::new(),
-            Stage::Records(descent) => {
-                (descent.next, descent.checkpoint, descent.partial) = (descent.proven, None, None);
-            }
+            Stage::Records(descent) => descent.restart(),
             Stage::Index(..) | Stage::Done => {}
         }
     }
 
-    /// Verifies and stores the response to [`Self::request`], which is empty if there was none.
+    /// Asks for no older records, because no other validator has them. They remain pruned.
+    pub fn skip_missing(&mut self) {
+        match &self.stage {
+            Stage::Lineage(_) => self.stage = Stage::Done,
+            Stage::Records(descent) => self.stage = Stage::Index(descent.next.0, 0),
+            Stage::Index(..) | Stage::Done => {}
+        }
+    }
+
+    /// Verifies the response to [`Self::request`], which is empty if there was none, and stores the
+    /// range that it completes.
     ///
     /// # Errors
-    /// When the response is empty or invalid, or the store fails. Then nothing of it is stored.
+    /// When the peer lacks the records, its response is invalid, or the store fails. Then call
+    /// [`Self::reset`].
     pub fn step(&mut self, storage: &Storage, response: &[u8]) -> anyhow::Result<()> {
         let next = match &mut self.stage {
             Stage::Lineage(pages) => {
-                pages.extend_from_slice(response);
-                ensure!(!pages.is_empty(), "the peer has no restored history");
+                let page = page(response)?;
+                pages.extend_from_slice(&page);
                 ensure!(pages.len() <= MAX_LINEAGE, "the lineage exceeds {MAX_LINEAGE} bytes");
-                if response.len() >= PAGE {
+                if page.len() >= PAGE {
                     return Ok(());
                 }
                 Some(begin(storage, &decode(pages)?, &self.origin)?)
             }
-            Stage::Records(descent) => {
-                let proven = descent.proven;
-                descent.store(storage, response).inspect_err(|_| descent.proven = proven)?
-            }
+            Stage::Records(descent) => match descent.fetch.step(storage, response)? {
+                Some(segment) => descent.store(storage, segment)?,
+                None => None,
+            },
             Stage::Index(indexed, payloads) => {
                 Some(index(storage, &self.origin, *indexed, *payloads)?)
             }
@@ -313,9 +257,7 @@ fn index(
     mut payloads: u64,
 ) -> anyhow::Result<Stage> {
     let _pruning = lock(&storage.pruning);
-    if storage.backfill_base()?.is_none() {
-        return Ok(Stage::Done);
-    }
+    let Some(base) = storage.backfill_base()? else { return Ok(Stage::Done) };
     let end = origin.checkpoint.state.sequence;
     let last = end.min(Sequence(indexed.0.saturating_add(INDEX_STEP)));
     let (mut batch, mut decided) = (WriteBatch::default(), HashMap::new());
@@ -335,8 +277,9 @@ fn index(
     }
     if last == end {
         storage.put(&mut batch, CONSENSUS, PROGRESS, &encode(&progress(origin, payloads)))?;
-        for key in [BASE, BACKFILL] {
-            batch.delete_cf(&storage.family(CONSENSUS)?, key);
+        batch.delete_cf(&storage.family(CONSENSUS)?, BACKFILL);
+        if base.sequence == Sequence(0) {
+            batch.delete_cf(&storage.family(CONSENSUS)?, BASE);
         }
     }
     storage.commit_alike(batch)?;
@@ -350,105 +293,102 @@ impl Descent {
         let end = (origin.checkpoint.state.sequence, origin.checkpoint.state.chain_hash);
         let found = eras.last().map(|era| (era.end, era.chain_hash));
         ensure!(found == Some(end), "the lineage does not end at the origin of this chain");
-        let ends = lineage.0.iter().flat_map(|chain| {
-            chain.epochs.iter().map(|step| &step.certificate).chain(&chain.checkpoint)
-        });
-        let ends = ends.cloned().collect();
-        Ok(Self { eras, ends, next: end, proven: end, checkpoint: None, partial: None })
+        let ends = era_ends(lineage);
+        let fetch = RangeFetch::new(&eras, &ends, range_start(end.0, ALIGNMENT), end);
+        Ok(Self { eras, ends, next: end, span: ALIGNMENT, fetch })
     }
 
-    /// Verifies a page of frames and writes its complete records. Returns the next stage, if any.
-    fn store(&mut self, storage: &Storage, response: &[u8]) -> anyhow::Result<Option<Stage>> {
-        ensure!(!response.is_empty(), "the peer lacks record {}", self.next.0);
-        let frames: Vec<Frame> = decode(response)?;
-        let is_record = |frame: &Frame| !matches!(frame, Frame::Checkpoint(_));
-        ensure!(frames.iter().any(is_record), "the response makes no progress");
-        let (mut batch, mut time_ms) = (WriteBatch::default(), None);
-        for frame in frames {
-            let Some((finalized, vertices)) = self.verify(frame)? else { continue };
-            let proposal = &finalized.record.proposal;
-            if let Some(certificate) = self.checkpoint.take() {
-                let key = checkpoint(proposal.sequence);
-                storage.put(&mut batch, CONSENSUS, &key, &encode(&certificate))?;
-                self.proven = self.next;
+    /// Starts to fetch the highest missing range.
+    fn restart(&mut self) {
+        let first = range_start(self.next.0, self.span);
+        self.fetch = RangeFetch::new(&self.eras, &self.ends, first, self.next);
+    }
+
+    /// Stores a verified range. Returns the next stage, if any.
+    fn store(&mut self, storage: &Storage, segment: NewSegment) -> anyhow::Result<Option<Stage>> {
+        let proven = match self.fetch.first_certified {
+            Some(sequence) => Some(sequence),
+            None => storage.nearest_proof(self.next.0.next())?.map(|proof| proof.sequence()),
+        };
+        let first = self.fetch.first;
+        let is_covered = proven.is_some_and(|it| it.0.saturating_sub(first.0) < MAX_UNCERTIFIED);
+        ensure!(is_covered, "no certificate covers record {first}");
+        // Until the chain is raised, the store stays readable by releases of protocol 1.
+        let is_compact = storage.is_compact()?;
+        ensure!(
+            is_compact || !self.fetch.has_unsigned,
+            "the peer has these records without signatures, which needs protocol 2"
+        );
+        let (mut indexer, mut blocks) = (BlockIndexer::executed_only(), Vec::new());
+        let staged = storage.stage_segment(segment, |block| {
+            if is_compact {
+                return indexer.add(storage, block);
             }
-            storage.put_backfilled(&mut batch, &finalized, &vertices)?;
-            // The first record of a chain follows its chain id, not the chain that it continues.
-            let below = Sequence(proposal.sequence.0 - 1);
-            let is_first = self.eras.iter().any(|era| era.domain.chain_id == proposal.prev);
-            let mut eras = self.eras.iter().filter(|era| is_first && era.opening < below);
-            let ended = eras.find(|era| era.end == below);
-            self.next = (below, ended.map_or(proposal.prev, |era| era.chain_hash));
-            // No earlier record is younger.
-            time_ms = Some(if below == Sequence(0) { 0 } else { proposal.time_ms });
+            blocks.push(block.clone());
+            Ok(())
+        })?;
+        let (info, mut batch) = (staged.info.clone(), indexer.batch);
+        put_rows(storage, &mut batch, &blocks)?;
+        let missing = Sequence(first.0 - 1);
+        let chain_hash = chain_hash_before(&self.ends, first, info.previous);
+        // No earlier record is younger.
+        let time_ms = if missing == Sequence(0) { 0 } else { info.first_time_ms };
+        storage.put_backfill_base(&mut batch, missing, chain_hash, time_ms)?;
+        let pruning = lock(&storage.pruning);
+        if storage.backfill_base()?.is_none() {
+            return Ok(Some(Stage::Done));
         }
-        let Some(time_ms) = time_ms else { return Ok(None) };
-        let _pruning = lock(&storage.pruning);
-        let Some(base) = storage.backfill_base()? else { return Ok(Some(Stage::Done)) };
-        let (missing, chain_hash) = self.next;
-        if missing < base.sequence {
-            storage.put_backfill_base(&mut batch, missing, chain_hash, time_ms)?;
+        if is_compact {
+            storage.install_segment(staged, batch, &pruning)?;
+        } else {
+            storage.commit_alike(batch)?;
         }
-        storage.commit_alike(batch)?;
-        storage.pruned.store(missing.min(base.sequence).0, Ordering::Relaxed);
+        storage.pruned.store(missing.0, Ordering::Relaxed);
+        self.next = (missing, chain_hash);
+        self.span = next_span(&info, if is_compact { SEGMENT_BYTES } else { ROW_BYTES });
+        self.restart();
         Ok((missing == Sequence(0)).then_some(Stage::Index(missing, 0)))
     }
+}
 
-    /// Verifies one frame. Returns the next record once it is complete.
-    fn verify(&mut self, frame: Frame) -> anyhow::Result<Option<(Finalized, Vec<CheckedVertex>)>> {
-        let (sequence, chain_hash) = self.next;
-        let era = self.eras.iter().find(|era| era.opening < sequence && sequence <= era.end);
-        let era = era.context("the response continues below the first record")?;
-        match (frame, &mut self.partial) {
-            (Frame::Checkpoint(certificate), None) => {
-                let state = &certificate.state;
-                ensure!(
-                    (state.sequence, state.chain_hash) == self.next,
-                    "the checkpoint is not that of record {sequence}"
-                );
-                certificate.verify(era.domain.chain_id, &era.validators, &MlDsa87)?;
-                self.checkpoint = Some(*certificate);
-            }
-            (Frame::Record(record), None) => {
-                ensure!(
-                    record.proposal.sequence == sequence
-                        && record.chain_hash(&era.domain) == chain_hash,
-                    "record {sequence} does not have the expected chain hash"
-                );
-                // Each receipt needs a checkpoint of its epoch within reach.
-                let end = self
-                    .ends
-                    .iter()
-                    .find(|it| (it.state.sequence, it.state.chain_hash) == self.next);
-                self.checkpoint = self.checkpoint.take().or_else(|| end.cloned());
-                let is_covered = self.proven.0.0 - sequence.0 <= MAX_FOLLOWING as u64;
-                ensure!(
-                    self.checkpoint.is_some() || is_covered,
-                    "no checkpoint covers record {sequence}"
-                );
-                self.partial = Some((record, Vec::new(), Vec::new()));
-            }
-            (Frame::Vertex(ordered), Some((record, vertices, outcomes))) => {
-                let key = |id| era.validators.member(id).map(|member| &member.key);
-                let vertex = CheckedVertex::check(ordered.vertex, &era.domain, &MlDsa87, key)?;
-                ensure!(
-                    record.vertices.get(vertices.len()) == Some(&vertex.id())
-                        && vertex.payloads().count() == ordered.outcomes.len(),
-                    "a vertex is not that of record {sequence}"
-                );
-                vertices.push(vertex);
-                outcomes.push(ordered.outcomes);
-            }
-            _ => bail!("a frame of record {sequence} is out of order"),
+/// The start of a range of at least `span` records that ends at `last`.
+const fn range_start(last: Sequence, span: u64) -> Sequence {
+    Sequence(last.0.saturating_sub(span) / ALIGNMENT * ALIGNMENT + 1)
+}
+
+/// The records that take about `bytes`, if they resemble those of `stored`.
+fn next_span(stored: &SegmentInfo, bytes: u64) -> u64 {
+    let records = stored.last.0 - stored.first.0 + 1;
+    let by_bytes = records.saturating_mul(bytes) / stored.bytes.max(1);
+    let by_payloads = records.saturating_mul(RANGE_PAYLOADS) / stored.payloads.max(1);
+    by_bytes.min(by_payloads).min(records.saturating_mul(8)).max(ALIGNMENT)
+}
+
+/// Adds the rows of verified blocks whose vertices are all signed.
+fn put_rows(storage: &Storage, batch: &mut WriteBatch, blocks: &[Block]) -> anyhow::Result<()> {
+    let mut records = BTreeMap::new();
+    for block in blocks {
+        let Decoded { info, records: started, vertices } = block.decode()?;
+        for (record, chain_hash) in started {
+            let (sequence, epoch) = (record.proposal.sequence, info.domain.epoch);
+            let (places, outcomes) = (Vec::new(), Vec::new());
+            let finalized: Finalized = Finalized { epoch, record, chain_hash, places, outcomes };
+            records.insert(sequence, (finalized, Vec::new()));
         }
-        let complete = self.partial.take_if(|(record, it, _)| record.vertices.len() == it.len());
-        let Some((record, vertices, outcomes)) = complete else { return Ok(None) };
-        let (epoch, places) = (era.domain.epoch, places_of(&vertices));
-        let finalized = Finalized { epoch, record, chain_hash, places, outcomes };
-        ensure!(
-            outcomes_root(&finalized.leaves(&vertices)) == finalized.record.outcomes,
-            "the outcomes are not those of record {sequence}"
-        );
-        Ok(Some((finalized, vertices)))
+        for stored in vertices {
+            let (finalized, vertices) =
+                records.get_mut(&stored.sequence).context("a vertex has no record")?;
+            let vertex = stored.vertex.into_signed().context("a vertex has no signature")?;
+            finalized.places.push((vertex.header.author, vertex.header.height));
+            finalized.outcomes.push(stored.outcomes);
+            vertices.push(CheckedVertex::trusted(vertex, &info.domain));
+        }
+        if let Some(certificate) = block.certificate()? {
+            storage.put(batch, CONSENSUS, &checkpoint(info.last), &encode(&certificate))?;
+        }
     }
+    for (finalized, vertices) in records.values() {
+        storage.put_backfilled(batch, finalized, vertices)?;
+    }
+    Ok(())
 }

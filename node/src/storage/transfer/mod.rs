@@ -1,5 +1,11 @@
-//! Moves history in and out of a store: backups, restores and backfills.
+//! Moves history in and out of a store: backups, restores, backfills and the healing of segments.
 
 pub(super) mod archive;
 pub(super) mod backfill;
+pub(super) mod blocks;
+pub(super) mod heal;
+mod index;
+pub(super) mod range;
 pub(super) mod restore;
+mod scrub;
+pub(super) mod segment_import;

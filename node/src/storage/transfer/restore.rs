@@ -8,17 +8,19 @@
 //! The rule: all written records were replayed, and the progress is written with them, so that an
 //! interrupted restore continues where it stopped.
 
+use super::range::era_ends;
 use crate::storage::{
-    CONSENSUS, FINALIZED, Finalized, Location, Storage, StorageError, VertexMetadata,
-    consensus::proofs::checkpoint,
+    Base, CONSENSUS, FINALIZED, Finalized, Location, Storage, StorageError, VertexMetadata,
+    consensus::proofs::checkpoint, consensus::snapshot::BASE,
 };
 use borsh::{BorshDeserialize, BorshSerialize};
 use cretoai_archive::{ChainProof, Finished, Lineage, Placed, Taken};
 use cretoai_types::{
-    Domain, Epoch, Genesis, Hash, Height, NodeId, Origin, Outcome, Sequence, encode,
+    CheckpointCertificate, Domain, Epoch, Genesis, Hash, Height, NodeId, Origin, Outcome, Sequence,
+    encode,
 };
 use rocksdb::WriteBatch;
-use std::collections::HashMap;
+use std::{collections::HashMap, sync::atomic::Ordering};
 
 pub(in crate::storage) const LINEAGE: &[u8] = b"restored/lineage";
 pub(in crate::storage) const PROGRESS: &[u8] = b"restored/progress";
@@ -46,6 +48,17 @@ pub struct Import {
     newest: Option<(Sequence, Hash, u64)>,
 }
 
+/// The chain hash before the record `first`, which names `previous`. The first record of a restored
+/// chain names its chain id instead, so the ends of the eras take precedence.
+pub(super) fn chain_hash_before(
+    ends: &[CheckpointCertificate],
+    first: Sequence,
+    previous: Hash,
+) -> Hash {
+    let end = ends.iter().find(|end| end.state.sequence.next() == first);
+    end.map_or(previous, |end| end.state.chain_hash)
+}
+
 fn with_id(chain: ChainProof) -> (Hash, ChainProof) {
     (chain.genesis.genesis.chain_id(), chain)
 }
@@ -60,7 +73,8 @@ impl Storage {
         Ok(lineage.zip(self.get(CONSENSUS, PROGRESS)?))
     }
 
-    /// Begins a restore, or continues one for which there are newer certificates.
+    /// Begins a restore, or continues one for which there are newer certificates. Progress without
+    /// a record also undoes a late start.
     ///
     /// # Errors
     /// When the store cannot be written.
@@ -72,7 +86,35 @@ impl Storage {
         let mut batch = WriteBatch::default();
         self.put(&mut batch, CONSENSUS, LINEAGE, &encode(lineage))?;
         self.put(&mut batch, CONSENSUS, PROGRESS, &encode(progress))?;
+        if progress.sequence == Sequence(0) {
+            batch.delete_cf(&self.family(CONSENSUS)?, BASE);
+            self.pruned.store(0, Ordering::Relaxed);
+        }
         self.commit(batch, true)
+    }
+
+    /// Lets an empty restore start at the record `first`, which names `previous` and has this
+    /// time. Earlier records count as pruned. Returns the progress before that record.
+    ///
+    /// # Errors
+    /// When the store cannot be written.
+    pub fn start_restore_at(
+        &self,
+        lineage: &Lineage,
+        first: Sequence,
+        previous: Hash,
+        time_ms: u64,
+    ) -> Result<Progress, StorageError> {
+        let sequence = Sequence(first.0.saturating_sub(1));
+        let chain_hash = chain_hash_before(&era_ends(lineage), first, previous);
+        let progress = Progress { sequence, chain_hash, payloads: 0, time_ms };
+        let base = Base { sequence, chain_hash, time_ms, tips: Vec::new(), joined_ms: None };
+        let mut batch = WriteBatch::default();
+        self.put(&mut batch, CONSENSUS, BASE, &encode(&base))?;
+        self.put(&mut batch, CONSENSUS, PROGRESS, &encode(&progress))?;
+        self.commit(batch, true)?;
+        self.pruned.store(sequence.0, Ordering::Relaxed);
+        Ok(progress)
     }
 
     /// The chains that this one continues and whose records are here, the oldest first, with their

@@ -1,0 +1,97 @@
+//! Continuous archiving: newly certified records, read from the live store for a standing reader.
+
+use super::response::{Pacer, write_blocks};
+use crate::{
+    metrics::Metrics,
+    storage::{Storage, StorageError},
+    sync::lock,
+};
+use cretoai_archive::{Increment, Lineage};
+use cretoai_types::{Epoch, Genesis, Hash, Sequence};
+use std::sync::{Arc, Mutex};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+/// The most concurrent reads. Each holds its whole response in memory.
+const READS: usize = 2;
+
+/// The reason why an increment is not served.
+#[derive(Debug, thiserror::Error)]
+pub enum IncrementError {
+    /// The next record is not kept. The first one that is follows.
+    #[error("records before {0} are pruned here")]
+    Pruned(Sequence),
+    /// The store cannot be read.
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+}
+
+/// The node's side of continuous archiving.
+pub struct Archiver {
+    storage: Arc<Storage>,
+    metrics: Arc<Metrics>,
+    reader: Mutex<Option<Hash>>,
+    reads: Arc<Semaphore>,
+}
+
+impl Archiver {
+    pub(super) fn new(storage: Arc<Storage>, metrics: Arc<Metrics>) -> Self {
+        Self { storage, metrics, reader: Mutex::default(), reads: Arc::new(Semaphore::new(READS)) }
+    }
+
+    /// Replaces the key that may read.
+    pub fn set_reader(&self, reader: Option<Hash>) {
+        *lock(&self.reader) = reader;
+    }
+
+    /// Whether the holder of this key may read.
+    #[must_use]
+    pub fn admits(&self, key: Hash) -> bool {
+        *lock(&self.reader) == Some(key)
+    }
+
+    /// A permit for one read, unless the limit of concurrent reads is reached.
+    #[must_use]
+    pub fn try_permit(&self) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.reads).try_acquire_owned().ok()
+    }
+
+    /// All certificates up to the stable checkpoint. Blocks.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn lineage(&self) -> Result<Lineage, StorageError> {
+        self.storage.lineage()
+    }
+
+    /// The certified records after `after`, and the ends of the epochs from `epoch` on. Blocks.
+    ///
+    /// # Errors
+    /// [`IncrementError`].
+    pub fn increment(
+        &self,
+        genesis: &Genesis,
+        after: Sequence,
+        epoch: Epoch,
+    ) -> Result<Increment, IncrementError> {
+        let _hold = self.storage.hold_retention();
+        let (first, from) = (self.storage.first()?, Sequence(after.0.saturating_add(1)));
+        if from < first {
+            return Err(IncrementError::Pruned(first));
+        }
+        let checkpoint = self.storage.stable()?;
+        let state = checkpoint.as_ref().map(|checkpoint| &checkpoint.state);
+        let mut epochs = Vec::new();
+        if let Some(state) = state.filter(|state| epoch < state.epoch) {
+            epochs = self.storage.epoch_ends(genesis, epoch, usize::MAX)?;
+            epochs.retain(|end| end.certificate.state.epoch < state.epoch);
+        }
+        let last = state.map_or(genesis.opening(), |state| state.sequence);
+        let (mut blocks, mut pacer) = (Vec::new(), Pacer::new(Arc::clone(&self.metrics)));
+        write_blocks(&self.storage, from..=last, checkpoint.as_ref(), |block, cost| {
+            blocks.extend_from_slice(block.as_bytes());
+            pacer.count(cost);
+            true
+        })?;
+        Ok(Increment { chain_id: genesis.chain_id(), first, epochs, checkpoint, blocks })
+    }
+}

@@ -1,0 +1,128 @@
+use super::{RECORDS, Volumes};
+use crate::{
+    backfill::forged,
+    cluster::{Addresses, addresses, try_http, until},
+    process::{Process, admin, start_member},
+};
+use cretoai_archive::Frame;
+use cretoai_node::storage::{Healing, Storage};
+use cretoai_types::{Outcome, Sequence};
+use std::{fs, path::Path};
+
+const DAY_MS: u64 = 86_400_000;
+/// Keeps a node's records in its tail.
+const UNSEALED: &str = "seal_records = 1000000\nseal_after_secs = 1000000000";
+
+/// Changes a byte in the body of the first block.
+fn corrupt(segment: &Path) {
+    let mut bytes = fs::read(segment).unwrap();
+    bytes[400] ^= 1;
+    fs::write(segment, bytes).unwrap();
+}
+
+async fn until_metric(node: Addresses, name: &str, holds: impl Fn(f64) -> bool) {
+    until(name, async || {
+        let text = String::from_utf8(try_http(node.metrics, "GET /metrics", b"").await?.1).unwrap();
+        let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '))?;
+        holds(value.parse().unwrap()).then_some(())
+    })
+    .await;
+}
+
+/// Scrubs until nothing is left to do, and returns the bytes read.
+fn scrub(storage: &Storage, now_ms: u64) -> usize {
+    let mut read = 0;
+    let mut count = |bytes: usize| {
+        read += bytes;
+        true
+    };
+    while storage.scrub(now_ms, DAY_MS, &mut count).unwrap() {}
+    read
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn damaged_and_missing_segments_are_replaced_from_peers() {
+    let (volumes, all) = (Volumes::new(2), addresses(4));
+    let start = |n, storage| start_member(n, volumes.directory.path(), &all, &admin(), storage);
+    let [scrubbed, missing, read] = [0, 1, 2].map(|n| volumes.seal(n));
+    corrupt(&scrubbed);
+    fs::remove_file(missing).unwrap();
+    corrupt(&read);
+
+    // The scrub finds the damage. Its only peer lacks the same records.
+    let mut running: Vec<Process> = vec![start(0, ""), start(1, "")];
+    for node in &all[..2] {
+        until_metric(*node, "cretoai_segment_heal_failures_total", |it| it > 0.0).await;
+        until_metric(*node, "cretoai_segments_damaged", |it| it == 1.0).await;
+    }
+    until_metric(all[0], "cretoai_scrub_completed_timestamp_seconds", |it| it > 0.0).await;
+
+    // Without a scrub, a read finds it.
+    running.extend([start(3, UNSEALED), start(2, "scrub_mb_per_sec = 0")]);
+    volumes.until_served(all[2], 1).await;
+    for node in &all[..3] {
+        until_metric(*node, "cretoai_segments_healed_total", |it| it == 1.0).await;
+        until_metric(*node, "cretoai_segments_damaged", |it| it == 0.0).await;
+        volumes.until_served(*node, 1).await;
+    }
+    drop(running);
+    for n in 0..3 {
+        let verified = volumes.store(n).verify(&volumes.genesis, |_, _| {}).unwrap();
+        assert_eq!((verified.faults, verified.decisions >= RECORDS), (vec![], true));
+    }
+}
+
+#[test]
+fn scrub_resumes_after_a_restart_and_healing_accepts_only_the_own_history() {
+    let volumes = Volumes::new(2);
+    let segment = volumes.seal(0);
+    volumes.seal(1);
+    let storage = volumes.store(0);
+    assert!(storage.scrub(0, DAY_MS, |_| false).unwrap(), "an interrupted segment is read again");
+    assert!(storage.scrub(0, DAY_MS, |_| true).unwrap());
+    drop(storage);
+    let storage = volumes.store(0);
+    let (resumed, early, due) = (scrub(&storage, 1), scrub(&storage, 2), scrub(&storage, DAY_MS));
+    assert!(resumed < due && early == 0, "{resumed} {early} {due}");
+    assert_eq!(storage.damaged_segments(), []);
+
+    // Damage stays known across a restart, although no pass is due.
+    corrupt(&segment);
+    scrub(&storage, 2 * DAY_MS);
+    drop(storage);
+    let storage = volumes.store(0);
+    scrub(&storage, 2 * DAY_MS + 1);
+    let [damaged] = &storage.damaged_segments()[..] else { panic!() };
+
+    let peer = volumes.store(1);
+    let healing = || Healing::new(&storage, damaged).unwrap();
+    let response = peer.serve_history(&healing().request()).unwrap();
+    let forgeries: [fn(&mut Frame) -> bool; 4] = [
+        |frame| {
+            let Frame::Unsigned(vertex) = frame else { return true };
+            vertex.payloads.iter_mut().for_each(|payload| payload.data[0] ^= 1);
+            true
+        },
+        |frame| {
+            let Frame::Unsigned(vertex) = frame else { return true };
+            vertex.outcomes.fill(Outcome::Expired);
+            true
+        },
+        |frame| {
+            let Frame::Record(record) = frame else { return true };
+            record.proposal.time_ms += u64::from(record.proposal.sequence.0 == RECORDS);
+            true
+        },
+        |frame| !matches!(frame, Frame::Record(record) if record.proposal.sequence == Sequence(1)),
+    ];
+    for (number, forge) in forgeries.into_iter().enumerate() {
+        assert!(healing().step(&storage, &forged(&response, forge)).is_err(), "forgery {number}");
+        assert_eq!(storage.damaged_segments().len(), 1);
+    }
+    assert!(healing().step(&storage, &response).unwrap());
+    scrub(&storage, 3 * DAY_MS);
+    assert_eq!(storage.damaged_segments(), []);
+    assert_eq!(storage.finalized(Sequence(1)).unwrap(), peer.finalized(Sequence(1)).unwrap());
+    let files = fs::read_dir(segment.parent().unwrap()).unwrap().count();
+    assert_eq!(files, storage.segments().len(), "no temporary file is left");
+}
