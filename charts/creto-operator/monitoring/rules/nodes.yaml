@@ -276,6 +276,18 @@ groups:
           description: Less than the reserve is free. A node stops for safety when a write fails.
           runbook_url: docs/runbooks/StorageReserveReached.md
 
+      # A node replaces a damaged segment within seconds if a peer has its records.
+      - alert: SegmentDamaged
+        expr: max by (namespace, creto, pod) (cretoai_segments_damaged) > 0
+        for: 15m
+        labels:
+          severity: critical
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.pod }} has damaged segments that no peer has
+            supplied: {{ $value }}'
+          description: The node cannot serve their records, and a backup that reads them fails.
+          runbook_url: docs/runbooks/SegmentDamaged.md
+
       - alert: UnknownKeys
         expr: >-
           sum by (namespace, creto, port) (

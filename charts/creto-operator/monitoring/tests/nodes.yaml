@@ -601,6 +601,25 @@ tests:
       - eval_time: 30m
         alertname: StaleVolume
         exp_alerts: []
+  - name: one node heals a damaged segment, and another cannot
+    interval: 1m
+    input_series:
+      - series: 'cretoai_segments_damaged{namespace="n", creto="prod", pod="prod-0"}'
+        values: '0x20 2x40'
+      - series: 'cretoai_segments_damaged{namespace="n", creto="prod", pod="prod-1"}'
+        values: '0x10 1x2 0x48'
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: SegmentDamaged
+        exp_alerts: []
+      - eval_time: 40m
+        alertname: SegmentDamaged
+        exp_alerts:
+          - exp_labels: { namespace: 'n', creto: 'prod', severity: 'critical', pod: 'prod-0' }
+            exp_annotations:
+              description: 'The node cannot serve their records, and a backup that reads them fails.'
+              runbook_url: 'docs/runbooks/SegmentDamaged.md'
+              summary: 'n/prod-0 has damaged segments that no peer has supplied: 2'
   - name: the free space falls below the reserve
     interval: 1m
     input_series:
