@@ -2,24 +2,18 @@
 //! latency counts from its due time until the client learns that it is final. Every payload that
 //! was due during a stall therefore shows the stall.
 
-use crate::{
-    api::{Answer, OCTETS},
-    figures::{due, percentile},
-};
-use anyhow::{Context, Result};
+mod calls;
+pub mod lines;
+mod requests;
+
+use crate::figures::{due, percentile};
+use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
-use clap::Args;
-use cretoai_client::api::{BatchAnswer, BatchAnswers, Problem};
-use cretoai_control::api::encode_base64;
-use futures::{StreamExt, stream::FuturesUnordered};
-use http_body_util::{BodyExt, Full};
-use hyper::{
-    Request,
-    client::conn::http1::{SendRequest, handshake},
-    header::{CONTENT_TYPE, HOST},
-};
-use hyper_util::rt::TokioIo;
+use calls::Caller;
+use clap::{Args, ValueEnum};
+use cretoai_client::api::{BatchAnswer, Problem};
 use rand::{Rng, RngCore, SeedableRng, rngs::SmallRng};
+use requests::Target;
 use serde::{Deserialize, Serialize};
 use std::{
     io::Write,
@@ -28,16 +22,56 @@ use std::{
     sync::{Arc, Mutex, PoisonError},
     time::{Duration, Instant},
 };
-use tokio::{net::TcpStream, sync::mpsc, time::sleep_until};
+use tokio::{sync::mpsc, time::sleep_until};
 
 /// The settings of the hidden subcommand.
 #[derive(Args, Debug)]
 pub struct ProcessArguments {
     #[command(flatten)]
     load: Arguments,
+    #[command(flatten)]
+    shape: Shape,
     /// A file to make, with the ids of all payloads that the client was told are final.
     #[arg(long)]
     told: Option<PathBuf>,
+}
+
+/// How payloads reach a server.
+#[derive(ValueEnum, Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Route {
+    /// Plain HTTP/1.1 requests to the payload route, or to the batch route. Nothing is coalesced.
+    #[default]
+    Payloads,
+    /// One `submit` call of the Rust client for each payload. The client coalesces them.
+    Submit,
+    /// JSON Lines to the intake.
+    Intake,
+    /// One gRPC `Put` to etcd for each payload.
+    Etcd,
+}
+
+/// What a load sends, and how.
+#[derive(Args, Clone, Copy, Debug, Default)]
+pub struct Shape {
+    /// How payloads reach a server.
+    #[arg(long, value_enum, default_value_t)]
+    pub route: Route,
+    /// Sends JSON log lines of about 290 bytes instead of random bytes.
+    #[arg(long, required_if_eq("route", "intake"))]
+    pub lines: bool,
+    /// Closed loop: ignores the rate, and keeps a request in flight on every connection.
+    #[arg(long)]
+    pub saturate: bool,
+}
+
+impl Shape {
+    /// The flags that give this shape to the hidden subcommand.
+    pub fn flags(self) -> impl Iterator<Item = String> {
+        let route = self.route.to_possible_value();
+        let route = route.map(|route| format!("--route={}", route.get_name()));
+        let switches = [(self.lines, "--lines"), (self.saturate, "--saturate")];
+        switches.into_iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| flag.into()).chain(route)
+    }
 }
 
 /// The settings of a load.
@@ -59,7 +93,7 @@ pub struct Arguments {
     #[arg(long, default_value_t = 512)]
     pub size: usize,
     /// Payloads in a request, which is sent when the last of them is due.
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=256))]
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=1_000))]
     pub batch: u16,
     /// The most connections to each target.
     #[arg(long, default_value_t = 64)]
@@ -96,6 +130,9 @@ pub struct Outcome {
     pub p50_ms: Option<f64>,
     /// The same for 99 of 100.
     pub p99_ms: Option<f64>,
+    /// The longest interval within the measured time in which no payload became final.
+    #[serde(default)]
+    pub longest_gap_ms: f64,
     /// The first error, if there was one.
     pub first_error: Option<String>,
     /// The ids of all payloads that the client was told are final, those before and after the
@@ -111,8 +148,36 @@ struct Due {
     data: Vec<Bytes>,
 }
 
+/// Generates payloads.
+struct Source {
+    /// `None` for log lines.
+    random: Option<SmallRng>,
+    size: usize,
+    next_line: u64,
+}
+
+impl Source {
+    fn new(shape: Shape, size: usize, first_line: u64) -> Self {
+        Self { random: (!shape.lines).then(SmallRng::from_os_rng), size, next_line: first_line }
+    }
+
+    fn payload(&mut self) -> Bytes {
+        let Some(random) = &mut self.random else {
+            self.next_line += 1;
+            return lines::line(self.next_line).into();
+        };
+        let mut data = vec![0; self.size];
+        random.fill_bytes(&mut data);
+        data.into()
+    }
+}
+
 #[derive(Default)]
 struct Tally {
+    /// Payloads that were due in the measured time.
+    due: u64,
+    last_final: Option<Instant>,
+    longest_gap: Duration,
     latencies: Vec<f64>,
     in_time: u64,
     refused: u64,
@@ -124,6 +189,8 @@ struct Tally {
 /// The measured part of a run.
 #[derive(Clone, Copy)]
 struct Window {
+    /// The start of the warm-up.
+    start: Instant,
     from: Instant,
     to: Instant,
 }
@@ -138,7 +205,7 @@ impl Window {
 /// result.
 pub async fn run(arguments: &ProcessArguments) -> Result<()> {
     let ids = if arguments.told.is_some() { Ids::Kept } else { Ids::Dropped };
-    let outcome = drive(&arguments.load, ids, |event| {
+    let outcome = drive_shape(&arguments.load, arguments.shape, ids, |event| {
         println!("{event}");
         // The parent reads figures of the nodes at this moment. If the parent is gone, the next
         // line ends this process.
@@ -158,8 +225,13 @@ pub async fn run(arguments: &ProcessArguments) -> Result<()> {
 ///
 /// # Errors
 /// The load makes no sense.
-pub async fn drive(
+pub async fn drive(arguments: &Arguments, ids: Ids, event: impl FnMut(&str)) -> Result<Outcome> {
+    drive_shape(arguments, Shape::default(), ids, event).await
+}
+
+async fn drive_shape(
     arguments: &Arguments,
+    shape: Shape,
     ids: Ids,
     mut event: impl FnMut(&str),
 ) -> Result<Outcome> {
@@ -167,21 +239,59 @@ pub async fn drive(
     let tally = Arc::new(Mutex::new(Tally { told, ..Tally::default() }));
     let start = Instant::now() + Duration::from_millis(200);
     let from = start + Duration::from_secs(arguments.warmup.into());
-    let window = Window { from, to: from + Duration::from_secs(arguments.seconds.into()) };
+    let window = Window { start, from, to: from + Duration::from_secs(arguments.seconds.into()) };
     let deadline = window.to + Duration::from_secs(arguments.patience.into());
+    let batch = usize::from(arguments.batch);
     let mut queues = Vec::new();
     let mut workers = Vec::new();
-    for address in &arguments.targets {
+    for (nth, address) in (0..).zip(&arguments.targets) {
         let (sender, queue) = mpsc::unbounded_channel();
-        let target = Target::new(*address, arguments.batch > 1, Arc::clone(&tally), window)?;
         queues.push(sender);
-        workers.push(tokio::spawn(target.serve(queue, arguments.connections)));
+        let target = Target::new(*address, shape.route, batch > 1, Arc::clone(&tally), window)?;
+        workers.push(match Caller::connect(shape.route, *address).await? {
+            Some(caller) => {
+                ensure!(!shape.saturate, "--saturate needs the route payloads or intake");
+                tokio::spawn(caller.serve(queue, Arc::clone(&tally), window))
+            }
+            None if shape.saturate => {
+                let source = Source::new(shape, arguments.size, nth << 32);
+                tokio::spawn(target.saturate(source, batch, arguments.connections))
+            }
+            None => tokio::spawn(target.serve(queue, arguments.connections)),
+        });
     }
+    if shape.saturate {
+        sleep_until(window.from.into()).await;
+        event("measuring");
+    } else {
+        tally.lock().unwrap_or_else(PoisonError::into_inner).due =
+            u64::from(arguments.rate) * u64::from(arguments.seconds);
+        pace(arguments, Source::new(shape, arguments.size, 0), start, &queues, &mut event).await;
+    }
+    sleep_until(window.to.into()).await;
+    event("measured");
+    drop(queues);
+    let all = futures::future::join_all(workers.iter_mut());
+    if tokio::time::timeout_at(deadline.into(), all).await.is_err() {
+        workers.iter().for_each(tokio::task::JoinHandle::abort);
+    }
+    let mut tally = tally.lock().unwrap_or_else(PoisonError::into_inner);
+    tally.end_gap(window, window.to);
+    Ok(outcome(&tally, tally.due, arguments.seconds))
+}
+
+/// Hands each request to the next target when it is due.
+async fn pace(
+    arguments: &Arguments,
+    mut source: Source,
+    start: Instant,
+    queues: &[mpsc::UnboundedSender<Due>],
+    event: &mut impl FnMut(&str),
+) {
     let total = u64::from(arguments.rate) * u64::from(arguments.warmup + arguments.seconds);
     let measured_from = u64::from(arguments.rate) * u64::from(arguments.warmup);
     let batch = usize::from(arguments.batch);
     let mut next = Due::default();
-    let mut random = SmallRng::from_os_rng();
     for index in 0..total {
         let at = start + due(index, arguments.rate);
         let is_last = next.at.len() + 1 >= batch || index + 1 == total;
@@ -192,10 +302,8 @@ pub async fn drive(
         if index == measured_from {
             event("measuring");
         }
-        let mut data = vec![0; arguments.size];
-        random.fill_bytes(&mut data);
         next.at.push(at);
-        next.data.push(data.into());
+        next.data.push(source.payload());
         if !is_last {
             continue;
         }
@@ -206,16 +314,6 @@ pub async fn drive(
             && queue.send(std::mem::take(&mut next)).is_err()
         {}
     }
-    sleep_until(window.to.into()).await;
-    event("measured");
-    drop(queues);
-    let mut workers = workers;
-    let all = futures::future::join_all(workers.iter_mut());
-    if tokio::time::timeout_at(deadline.into(), all).await.is_err() {
-        workers.iter().for_each(tokio::task::JoinHandle::abort);
-    }
-    let tally = tally.lock().unwrap_or_else(PoisonError::into_inner);
-    Ok(outcome(&tally, u64::from(arguments.rate) * u64::from(arguments.seconds), arguments.seconds))
 }
 
 fn outcome(tally: &Tally, due: u64, seconds: u32) -> Outcome {
@@ -235,138 +333,9 @@ fn outcome(tally: &Tally, due: u64, seconds: u32) -> Outcome {
         throughput: tally.in_time as f64 / f64::from(seconds.max(1)),
         p50_ms: finite(50.0),
         p99_ms: finite(99.0),
+        longest_gap_ms: tally.longest_gap.as_secs_f64() * 1000.0,
         first_error: tally.first_error.clone(),
         told: tally.told.clone().unwrap_or_default(),
-    }
-}
-
-/// A connection without a request.
-type Connection = SendRequest<Full<Bytes>>;
-
-/// A server that payloads go to.
-///
-/// The load shares the processors with the nodes. So it uses plain connections, without the retries
-/// and the time limits that other clients have for each request.
-struct Target {
-    address: SocketAddr,
-    name: Arc<str>,
-    /// Each request, without its payloads.
-    head: Request<()>,
-    is_batched: bool,
-    tally: Arc<Mutex<Tally>>,
-    window: Window,
-}
-
-impl Target {
-    fn new(
-        address: SocketAddr,
-        is_batched: bool,
-        tally: Arc<Mutex<Tally>>,
-        window: Window,
-    ) -> Result<Self> {
-        let name = address.to_string();
-        let (path, content_type) = if is_batched {
-            ("/v1/payloads:batch?wait=60000", "application/json")
-        } else {
-            ("/v1/payloads?wait=60000", OCTETS)
-        };
-        let head =
-            Request::post(path).header(HOST, &name).header(CONTENT_TYPE, content_type).body(())?;
-        Ok(Self { address, name: name.into(), head, is_batched, tally, window })
-    }
-
-    /// Submits what is due, over so many connections at most. As in the pools of usual clients, the
-    /// connection that became idle last is used next, so the load has no more of them than it needs.
-    async fn serve(self, mut queue: mpsc::UnboundedReceiver<Due>, connections: usize) {
-        let mut idle: Vec<Connection> = Vec::new();
-        let mut busy = FuturesUnordered::new();
-        loop {
-            tokio::select! {
-                Some(due) = queue.recv(), if busy.len() < connections => {
-                    busy.push(self.submit(idle.pop(), due));
-                }
-                Some(connection) = busy.next() => idle.extend(connection),
-                else => return,
-            }
-        }
-    }
-
-    /// Submits payloads in one request, and notes what became of each. Returns the connection if it
-    /// is still open.
-    async fn submit(&self, idle: Option<Connection>, due: Due) -> Option<Connection> {
-        let Due { at, data } = due;
-        let mut connection = idle;
-        let answer = self.post(&mut connection, data).await;
-        let now = Instant::now();
-        let answers = answer.and_then(|answer| self.answers(answer, at.len()));
-        let mut tally = self.tally.lock().unwrap_or_else(PoisonError::into_inner);
-        match answers {
-            Ok(answers) => {
-                for (at, answer) in at.into_iter().zip(answers) {
-                    tally.note(self.window, at, now, answer);
-                }
-            }
-            Err(error) => tally.fail(|| format!("{}: {error:#}", self.name)),
-        }
-        connection
-    }
-
-    /// The body of a request with these payloads.
-    fn body(&self, mut payloads: Vec<Bytes>) -> Result<Bytes> {
-        if !self.is_batched {
-            return payloads.pop().context("a request without a payload");
-        }
-        // Base64 needs no escapes, and a serializer would look for some at each byte.
-        let bytes: usize = payloads.iter().map(|data| data.len() / 3 * 4 + 16).sum();
-        let mut body = String::with_capacity(bytes + 16);
-        let mut before = r#"{"payloads":[{"data":""#;
-        for data in &payloads {
-            body.push_str(before);
-            body.push_str(&encode_base64(data));
-            before = r#""},{"data":""#;
-        }
-        Ok((body + r#""}]}"#).into())
-    }
-
-    /// The answer to each payload of a request with so many.
-    fn answers(&self, answer: Answer, count: usize) -> Result<Vec<BatchAnswer>> {
-        let status = answer.status.as_u16();
-        if status == 429 {
-            return Ok(vec![BatchAnswer { status, payload: None, problem: None }; count]);
-        }
-        if self.is_batched {
-            return Ok(answer.json::<BatchAnswers>()?.answers);
-        }
-        Ok(vec![BatchAnswer { status, payload: Some(answer.json()?), problem: None }])
-    }
-
-    /// Sends payloads over this connection, or over a new one if it is closed, and reads the whole
-    /// answer.
-    async fn post(
-        &self,
-        connection: &mut Option<Connection>,
-        payloads: Vec<Bytes>,
-    ) -> Result<Answer> {
-        let data = self.body(payloads)?;
-        let mut open = match connection.take() {
-            Some(idle) if !idle.is_closed() => idle,
-            _ => self.connect().await?,
-        };
-        open.ready().await?;
-        let request = self.head.clone().map(|()| Full::new(data));
-        let (head, body) = open.send_request(request).await?.into_parts();
-        let body = body.collect().await?.to_bytes();
-        *connection = Some(open);
-        let server = Arc::clone(&self.name);
-        Ok(Answer { server, status: head.status, headers: head.headers, body })
-    }
-
-    async fn connect(&self) -> Result<Connection> {
-        let stream = TcpStream::connect(self.address).await?;
-        stream.set_nodelay(true)?;
-        let (requests, connection) = handshake(TokioIo::new(stream)).await?;
-        tokio::spawn(connection);
-        Ok(requests)
     }
 }
 
@@ -375,10 +344,7 @@ impl Tally {
     fn note(&mut self, window: Window, at: Instant, now: Instant, answer: BatchAnswer) {
         match answer.payload {
             Some(told) if told.is_final() => {
-                self.in_time += u64::from(window.holds(now));
-                if window.holds(at) {
-                    self.latencies.push(now.duration_since(at).as_secs_f64() * 1000.0);
-                }
+                self.finalize(window, at, now);
                 if let Some(ids) = &mut self.told {
                     ids.push(told.id);
                 }
@@ -390,6 +356,22 @@ impl Tally {
                 self.fail(|| answer.problem.as_ref().map(Problem::sentence).unwrap_or_default());
             }
         }
+    }
+
+    /// Records that a payload that was due at `at` is final `now`.
+    fn finalize(&mut self, window: Window, at: Instant, now: Instant) {
+        if window.holds(now) {
+            self.in_time += 1;
+            self.end_gap(window, now);
+        }
+        if window.holds(at) {
+            self.latencies.push(now.duration_since(at).as_secs_f64() * 1000.0);
+        }
+    }
+
+    fn end_gap(&mut self, window: Window, now: Instant) {
+        let last = self.last_final.replace(now).unwrap_or(window.from);
+        self.longest_gap = self.longest_gap.max(now.saturating_duration_since(last));
     }
 
     fn fail(&mut self, why: impl FnOnce() -> String) {
@@ -418,7 +400,7 @@ mod tests {
 
     use super::*;
     use axum::{Json, Router, routing::post, serve::ListenerExt};
-    use cretoai_client::api::{Batch, BatchedPayload, PayloadStatus, Place};
+    use cretoai_client::api::{Batch, BatchAnswers, BatchedPayload, PayloadStatus, Place};
     use cretoai_control::api::decode_base64;
     use cretoai_types::{Hash, Sequence};
     use hyper::StatusCode;
@@ -504,6 +486,29 @@ mod tests {
         assert_eq!((outcome.finalized, outcome.refused, outcome.failed), (3, 1, 2));
         assert_eq!((outcome.p50_ms, outcome.p99_ms, outcome.throughput), (Some(5.0), None, 1.0));
         assert_eq!(parse_outcome(&serde_json::to_string(&outcome).unwrap()).unwrap(), outcome);
+    }
+
+    #[test]
+    fn longest_gap_includes_a_stall_that_outlasts_the_run() {
+        let start = Instant::now();
+        let at = |ms| start + Duration::from_millis(ms);
+        let (window, mut tally) =
+            (Window { start, from: at(500), to: at(1_000) }, Tally::default());
+        for now in [10, 510, 600, 610, 2_000] {
+            tally.finalize(window, start, at(now));
+        }
+        assert_eq!(tally.longest_gap, Duration::from_millis(90));
+        tally.end_gap(window, window.to);
+        assert_eq!(tally.longest_gap, Duration::from_millis(390));
+    }
+
+    #[test]
+    fn log_lines_are_reproducible_json_of_about_290_bytes() {
+        let all: Vec<String> = (0..1_000).map(lines::line).collect();
+        assert!((285_000..295_000).contains(&all.concat().len()), "{}", all.concat().len());
+        let parsed: serde_json::Value = serde_json::from_str(&all[17]).unwrap();
+        assert_eq!(parsed["subject"], lines::subject(17));
+        assert_eq!(all[17], lines::line(17));
     }
 
     #[test]

@@ -31,15 +31,14 @@ const (
 
 // Load is one run.
 type Load struct {
-	Targets     []string
-	Connections int
-	Size        int
-	rate        uint64
-	warmup      uint64
-	seconds     uint64
-	start       time.Time
-	told        []atomic.Int64
-	firstError  atomic.Pointer[string]
+	Targets    []string
+	Size       int
+	rate       uint64
+	warmup     uint64
+	seconds    uint64
+	start      time.Time
+	told       []atomic.Int64
+	firstError atomic.Pointer[string]
 }
 
 type outcome struct {
@@ -69,7 +68,6 @@ func New() *Load {
 	flag.Uint64Var(&l.warmup, "warmup", 3, "seconds before measuring")
 	flag.Uint64Var(&l.seconds, "seconds", 15, "seconds that are measured")
 	flag.IntVar(&l.Size, "size", 512, "bytes of a payload")
-	flag.IntVar(&l.Connections, "connections", 4, "connections to each target, if several")
 	flag.Parse()
 	l.Targets = strings.Split(*targets, ",")
 	l.told = make([]atomic.Int64, l.Total())
@@ -125,15 +123,6 @@ func (l *Load) Run(send func(target int, index uint64, payload []byte), settle f
 	line, err := json.Marshal(l.outcome())
 	Check(err)
 	fmt.Println(string(line))
-}
-
-// Answered waits until every payload has an answer, or until the deadline.
-func (l *Load) Answered() {
-	for index := range l.told {
-		for l.told[index].Load() == pending && time.Now().Before(l.Deadline()) {
-			time.Sleep(10 * time.Millisecond)
-		}
-	}
 }
 
 func (l *Load) outcome() outcome {

@@ -268,7 +268,7 @@ async fn put(store: &dyn ObjectStore) -> Result<Duration> {
 }
 
 /// Makes a backup as a Job does.
-async fn make(nodes: &Nodes<'_>, repository: &Repository, chain: Hash) -> Result<Made> {
+pub(super) async fn make(nodes: &Nodes<'_>, repository: &Repository, chain: Hash) -> Result<Made> {
     let archive = nodes.archive(0).await?;
     let began = Instant::now();
     let subject = Subject {

@@ -5,12 +5,18 @@
 //! of them alike.
 
 use super::{
-    Arguments, describe, give_load, measure,
+    Arguments,
+    bars::table::{self as bars, Bar},
+    client, describe, give_load, measure,
     nodes::{COUNT, Nodes, Programs, patiently},
     observe,
     report::{HEAD, Line, Run, line, save},
 };
-use crate::{api::Client, figures::table};
+use crate::{
+    api::Client,
+    figures::table,
+    load::{Route, Shape},
+};
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 use std::{
@@ -28,9 +34,10 @@ const NAMES: [&str; 3] = ["Creto", "etcd", "CometBFT"];
 /// # Errors
 /// A system does not come up.
 pub async fn run(arguments: &Arguments, programs: &Path, folder: &Path) -> Result<()> {
+    let names = if programs.join("cometbft").exists() { &NAMES[..] } else { &NAMES[..2] };
     let (mut medians, mut all) = (Vec::new(), Vec::new());
     for &rate in &arguments.rates {
-        let mut runs = [vec![], vec![], vec![]];
+        let mut runs = vec![vec![]; names.len()];
         for number in 1..=arguments.runs {
             for (name, runs) in NAMES.iter().zip(&mut runs) {
                 let run = one(name, arguments, rate, programs, folder).await;
@@ -42,7 +49,7 @@ pub async fn run(arguments: &Arguments, programs: &Path, folder: &Path) -> Resul
                 runs.push(run);
             }
         }
-        let lines = runs.map(|runs| line(rate, &runs));
+        let lines = runs.iter().map(|runs| line(rate, runs)).collect::<Vec<_>>();
         report(&lines);
         medians.extend(NAMES.iter().zip(&lines).map(|(name, line)| line.json(name)));
     }
@@ -50,7 +57,7 @@ pub async fn run(arguments: &Arguments, programs: &Path, folder: &Path) -> Resul
     save(arguments, &medians, &all)
 }
 
-fn report(lines: &[Line; 3]) {
+fn report(lines: &[Line]) {
     let mut rows = Vec::new();
     for (name, line) in NAMES.iter().zip(lines) {
         let mut cells = line.cells();
@@ -62,22 +69,17 @@ fn report(lines: &[Line; 3]) {
     let mut head = HEAD;
     head[0] = "";
     println!("\n{}", table(&head, &rows));
-    let [ours, others @ ..] = lines;
+    let [ours, others @ ..] = lines else { return };
     for (name, theirs) in NAMES.iter().skip(1).zip(others) {
-        println!(
-            "Creto against {name}: p50 {}, p99 {}, processors {}",
-            ratio(ours.p50_ms, theirs.p50_ms),
-            ratio(ours.p99_ms, theirs.p99_ms),
-            ratio(Some(ours.cpu), Some(theirs.cpu))
-        );
-    }
-    println!();
-}
-
-fn ratio(ours: Option<f64>, theirs: Option<f64>) -> String {
-    match (ours, theirs) {
-        (Some(ours), Some(theirs)) if theirs > 0.0 => format!("{:.2} times", ours / theirs),
-        _ => "-".to_owned(),
+        let has_bars = *name == "etcd" && ours.rate == 1_000;
+        let bar = |most| if has_bars { Bar::AtMost(most) } else { Bar::None };
+        let both = |figure: fn(&Line) -> Option<f64>| {
+            [theirs, ours].map(|line| figure(line).unwrap_or(f64::INFINITY))
+        };
+        bars::head(&format!("{} payloads/s", ours.rate), [name, "Creto"]);
+        bars::ratio("p50", both(|line| line.p50_ms), bars::ms, bar(1.6));
+        bars::ratio("p99", both(|line| line.p99_ms), bars::ms, bar(1.0));
+        bars::ratio("CPUs", both(|line| Some(line.cpu)), bars::decimal, bar(0.8));
     }
 }
 
@@ -99,17 +101,25 @@ async fn one(
         std::fs::remove_dir_all(folder)?;
     }
     std::fs::create_dir_all(folder)?;
-    let (mut members, targets, client) = if name == "etcd" {
-        (start_etcd(programs, folder)?, addresses(8, 2379), "etcdload")
+    let (mut members, targets) = if name == "etcd" {
+        // Go names the binary that it builds after its package.
+        let built = Some(programs.join("server")).filter(|built| built.exists());
+        (start_etcd(&built.unwrap_or_else(|| programs.join("etcd")), folder)?, etcd_clients())
     } else {
-        (start_comet(programs, folder).await?, addresses(7, 26657), "cometload")
+        (start_comet(programs, folder).await?, addresses(7, 26657))
     };
     for target in &targets {
         patiently(|| ready(name, *target)).await?;
     }
     let pids: Vec<u32> = members.iter().filter_map(Child::id).collect();
-    let mut client = Command::new(programs.join(client));
-    give_load(&mut client, arguments, rate, &targets);
+    let client = if name == "etcd" {
+        let shape = Shape { route: Route::Etcd, ..arguments.shape };
+        client(&Arguments { shape, batch: 1, ..arguments.clone() }, rate, &targets)?
+    } else {
+        let mut client = Command::new(programs.join("cometload"));
+        give_load(&mut client, arguments, rate, &targets);
+        client
+    };
     let run = observe(arguments, rate, client, &pids, folder).await;
     for member in &mut members {
         ensure!(member.try_wait()?.is_none(), "a member ended by itself");
@@ -135,13 +145,18 @@ fn start(program: &Path, arguments: &[String], log: &Path) -> Result<Child> {
         .with_context(|| format!("starting {}", program.display()))
 }
 
+/// The client addresses of the members of etcd.
+pub(super) fn etcd_clients() -> Vec<SocketAddr> {
+    addresses(8, 2379)
+}
+
 /// Members of etcd as it ships, with TLS between them.
-fn start_etcd(programs: &Path, folder: &Path) -> Result<Vec<Child>> {
+pub(super) fn start_etcd(etcd: &Path, folder: &Path) -> Result<Vec<Child>> {
     let peers = addresses(8, 2380);
     let cluster: Vec<String> =
         peers.iter().map(|peer| format!("{}=https://{peer}", peer.ip())).collect();
     let mut members = Vec::new();
-    for (peer, client) in peers.iter().zip(addresses(8, 2379)) {
+    for (peer, client) in peers.iter().zip(etcd_clients()) {
         let name = peer.ip().to_string();
         let arguments = [
             format!("--name={name}"),
@@ -155,7 +170,7 @@ fn start_etcd(programs: &Path, folder: &Path) -> Result<Vec<Child>> {
             "--log-level=error".to_owned(),
         ];
         let log = folder.join(format!("{name}.log"));
-        members.push(start(&programs.join("server"), &arguments, &log)?);
+        members.push(start(etcd, &arguments, &log)?);
     }
     Ok(members)
 }
@@ -176,7 +191,7 @@ async fn start_comet(programs: &Path, folder: &Path) -> Result<Vec<Child>> {
     Ok(members)
 }
 
-async fn ready(name: &str, member: SocketAddr) -> Result<()> {
+pub(super) async fn ready(name: &str, member: SocketAddr) -> Result<()> {
     let mut client = Client::new(member);
     let mut ask = async |path| anyhow::Ok(client.get(path).await?.json::<Value>()?);
     let ready = if name == "etcd" {

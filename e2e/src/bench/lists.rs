@@ -234,7 +234,7 @@ async fn submit(node: SocketAddr, filling: Arc<Filling>) -> Result<Vec<Submitted
 }
 
 /// Waits until RocksDB has nothing to compact, or [`COMPACT`] is over.
-async fn compacted(metrics: SocketAddr) -> Result<()> {
+pub(super) async fn compacted(metrics: SocketAddr) -> Result<()> {
     let end = Instant::now() + COMPACT;
     loop {
         // The node renews this figure every second.

@@ -5,6 +5,7 @@
 //! out.
 
 mod backup;
+mod bars;
 mod compare;
 mod flood;
 mod gateway;
@@ -12,6 +13,7 @@ mod history;
 mod lists;
 mod nodes;
 mod peak;
+mod relay;
 mod report;
 mod restart;
 mod specification;
@@ -78,6 +80,13 @@ pub struct Arguments {
         value_parser = clap::value_parser!(u16).range(1..=256)
     )]
     batch: u16,
+    #[command(flatten)]
+    shape: load::Shape,
+    /// Seconds after a run in which a payload may still become final.
+    #[arg(long, default_value_t = 10)]
+    patience: u32,
+    #[command(flatten)]
+    bars: bars::Options,
     /// The most connections to each node; more for higher rates, if it is left out.
     #[arg(long)]
     connections: Option<usize>,
@@ -97,8 +106,8 @@ pub struct Arguments {
     /// Measures instead the specification's own figures, with three nodes and with four.
     #[arg(long, hide = true)]
     specification: bool,
-    /// Measures instead Creto, etcd and CometBFT in turn. This is the folder with the programs of
-    /// the others.
+    /// Measures instead Creto, etcd and CometBFT in turn. This is the directory with their
+    /// binaries. CometBFT is skipped if it is not there.
     #[arg(long, hide = true, value_name = "FOLDER")]
     compare: Option<PathBuf>,
     /// Measures instead the difference that a gateway makes. This is its program.
@@ -117,7 +126,7 @@ pub struct Arguments {
         value_parser = clap::value_parser!(u32).range(1..=128)
     )]
     readers: u32,
-    /// The records that the chain has before they begin. Each takes 20 KB on the disk.
+    /// The records that the chain has before they begin. Each takes 2 KB on the disk.
     #[arg(long, default_value_t = 0)]
     records: u64,
     /// Mebibytes in the store of `scripts/bench/run restart`.
@@ -130,7 +139,7 @@ pub struct Arguments {
     /// Measures instead lists and lookups in a large store, and how long a node takes to open it.
     #[arg(long, hide = true)]
     lists: bool,
-    /// Payloads in the store of `scripts/bench/run lists`.
+    /// Payloads in the store of `scripts/bench/run lists` and `entries`; records of `years`.
     #[arg(
         long,
         default_value_t = 10_000_000,
@@ -182,6 +191,9 @@ pub async fn run(arguments: &Arguments) -> Result<()> {
 }
 
 async fn run_chosen(arguments: &Arguments, folder: &Path) -> Result<()> {
+    if !arguments.bars.parts.is_empty() {
+        return bars::run(arguments, folder).await;
+    }
     if let Some(attacker) = &arguments.flood {
         return flood::run(arguments, attacker, folder).await;
     }
@@ -282,6 +294,7 @@ fn client(arguments: &Arguments, rate: u32, targets: &[SocketAddr]) -> Result<Co
     let connections = arguments.connections.unwrap_or_else(|| connections(rate, targets.len()));
     client.arg("load").args(["--connections", &connections.to_string()]);
     client.args(["--batch", &arguments.batch.to_string()]);
+    client.args(["--patience", &arguments.patience.to_string()]).args(arguments.shape.flags());
     give_load(&mut client, arguments, rate, targets);
     Ok(client)
 }

@@ -1,6 +1,8 @@
 //! The nodes' processes. They get their genesis as from the operator, and are ended by their ids in
 //! any case.
 
+mod maintenance;
+
 use crate::api::{API_PORT, Client};
 use anyhow::{Context, Result, bail};
 use cretoai_client::api::NodeStatus;
@@ -21,6 +23,7 @@ pub const COUNT: usize = 4;
 /// The file with the signed genesis, below the folder of the nodes.
 pub const GENESIS: &str = "genesis";
 const CLUSTER_UID: &str = "bench";
+const TIMEOUT: Duration = Duration::from_secs(120);
 const CONTROL_PORT: u16 = 9000;
 /// The port of the members' network.
 pub const PEER_PORT: u16 = 9001;
@@ -34,8 +37,35 @@ pub struct Programs<'a> {
     pub attacker: Option<(&'a Path, &'a str)>,
 }
 
+impl<'a> Programs<'a> {
+    /// The same binary for all nodes.
+    pub const fn honest(node: &'a Path) -> Self {
+        Self { node, attacker: None }
+    }
+}
+
+/// Deviations from the default configuration.
+#[derive(Clone, Debug, Default)]
+pub struct Setup {
+    /// Additional lines of the table `[consensus]`.
+    pub consensus: String,
+    /// The nodes whose peer traffic goes through the relay.
+    pub relayed: Vec<usize>,
+}
+
+/// How a new node caught up.
+pub struct Joined {
+    /// The time since it got the genesis.
+    pub took: Duration,
+    /// Its rate since it was first seen with a record. Not finite if it had caught up by then.
+    pub records_per_second: f64,
+}
+
 /// The running nodes.
 pub struct Nodes<'a> {
+    setup: Setup,
+    /// The nodes that were killed on purpose.
+    killed: Vec<usize>,
     programs: Programs<'a>,
     admin: SecretKey,
     genesis: Option<SignedGenesis>,
@@ -44,11 +74,17 @@ pub struct Nodes<'a> {
 }
 
 /// Each node has its own loopback address, and so the usual ports.
-fn address(index: usize) -> IpAddr {
+pub fn address(index: usize) -> IpAddr {
     Ipv4Addr::new(127, 0, 9, u8::try_from(index + 1).unwrap_or(1)).into()
 }
 
-fn control(index: usize) -> SocketAddr {
+/// The address at which the relay stands in for a node.
+pub fn alias(index: usize) -> IpAddr {
+    Ipv4Addr::new(127, 0, 11, u8::try_from(index + 1).unwrap_or(1)).into()
+}
+
+/// The control port of a node.
+pub fn control(index: usize) -> SocketAddr {
     SocketAddr::new(address(index), CONTROL_PORT)
 }
 
@@ -63,7 +99,20 @@ impl<'a> Nodes<'a> {
     /// # Errors
     /// A node does not come up; the sentence names its log.
     pub async fn start(programs: Programs<'a>, count: usize, folder: &Path) -> Result<Self> {
-        let mut nodes = Self::without_chain(programs, count, folder)?;
+        Self::start_with(programs, Setup::default(), count, folder).await
+    }
+
+    /// As [`Self::start`], with another configuration.
+    ///
+    /// # Errors
+    /// A node does not start.
+    pub async fn start_with(
+        programs: Programs<'a>,
+        setup: Setup,
+        count: usize,
+        folder: &Path,
+    ) -> Result<Self> {
+        let mut nodes = Self::empty(programs, setup, count, folder)?;
         match nodes.give_birth(None).await {
             Ok(()) => Ok(nodes),
             Err(error) => nodes.end(Err(error)).await,
@@ -75,17 +124,23 @@ impl<'a> Nodes<'a> {
     /// # Errors
     /// The program does not start.
     pub fn without_chain(programs: Programs<'a>, count: usize, folder: &Path) -> Result<Self> {
+        Self::empty(programs, Setup::default(), count, folder)
+    }
+
+    fn empty(programs: Programs<'a>, setup: Setup, count: usize, folder: &Path) -> Result<Self> {
         if folder.exists() {
             fs::remove_dir_all(folder).with_context(|| format!("emptying {}", folder.display()))?;
         }
         let admin = SecretKey::generate()?;
-        let start = |index| start_one(programs, folder, (index, count), &admin);
+        let start = |index| start_one(programs, &setup, folder, (index, count), &admin);
         let children = (0..count).map(start).collect::<Result<Vec<_>>>()?;
-        Ok(Self { programs, admin, genesis: None, folder: folder.to_owned(), children })
+        let folder = folder.to_owned();
+        Ok(Self { setup, killed: Vec::new(), programs, admin, genesis: None, folder, children })
     }
 
     /// Does the operator's work: attests each node, signs a genesis that names them, hands it over,
-    /// waits until all are ready. The chain continues its `origin`, if it has one.
+    /// waits until all are ready, and raises the protocol version if they support it. The chain
+    /// continues its `origin`, if it has one.
     ///
     /// # Errors
     /// A node does not come up; the sentence names its log.
@@ -125,10 +180,42 @@ impl<'a> Nodes<'a> {
                 .await
                 .with_context(|| self.log_of(index))?;
         }
-        for index in 0..self.children.len() {
-            patiently(|| ready(index)).await.with_context(|| self.log_of(index))?;
-        }
+        self.ready().await?;
         self.genesis = Some(signed);
+        self.raise_protocol().await
+    }
+
+    /// Waits until all of them are ready and connected to each other.
+    pub async fn ready(&self) -> Result<()> {
+        for index in 0..self.children.len() {
+            let connected = || async {
+                if let Some(peer) = ready(index).await?.peers.iter().find(|peer| !peer.connected) {
+                    bail!("{} is not connected to {}", name(index), peer.name);
+                }
+                Ok(())
+            };
+            patiently(connected).await.with_context(|| self.log_of(index))?;
+        }
+        Ok(())
+    }
+
+    /// The index of the leader, according to the first node.
+    ///
+    /// # Errors
+    /// That node does not respond, or names no leader.
+    pub async fn leader(&self) -> Result<usize> {
+        let leader = status(0).await?.leader;
+        (0..self.children.len()).find(|index| Some(name(*index)) == leader).context("no leader")
+    }
+
+    /// Kills one of them. [`Self::restart`] starts it again.
+    ///
+    /// # Errors
+    /// There is no such node.
+    pub async fn kill(&mut self, index: usize) -> Result<()> {
+        let Some(child) = self.children.get_mut(index) else { bail!("no node {index}") };
+        child.kill().await?;
+        self.killed.push(index);
         Ok(())
     }
 
@@ -199,7 +286,8 @@ impl<'a> Nodes<'a> {
         let count = self.children.len();
         let Some(child) = self.children.get_mut(index) else { bail!("no node {index}") };
         child.kill().await?;
-        *child = start_one(self.programs, &self.folder, (index, count), &self.admin)?;
+        self.killed.retain(|killed| *killed != index);
+        *child = start_one(self.programs, &self.setup, &self.folder, (index, count), &self.admin)?;
         let began = Instant::now();
         patiently(|| ready(index)).await.with_context(|| self.log_of(index))?;
         Ok(began.elapsed())
@@ -213,15 +301,17 @@ impl<'a> Nodes<'a> {
         Ok(self.children.remove(0).kill().await?)
     }
 
-    /// Starts a node with an empty folder that follows the chain, and ends it. Returns how long it
-    /// took until it was at most 100 ms behind.
+    /// Starts an empty node that follows the chain, and ends it. It has caught up once
+    /// it is at most 100 ms behind.
     ///
     /// # Errors
     /// The node does not come up.
-    pub async fn join(&self) -> Result<Duration> {
+    pub async fn join(&self) -> Result<Joined> {
         let genesis = self.genesis.as_ref().context("the nodes have no chain")?;
         let new = self.children.len();
-        let _learner = start_one(self.programs, &self.folder, (new, new), &self.admin)?;
+        fs::remove_dir_all(self.folder_of(new)).unwrap_or_default();
+        let mut learner =
+            start_one(self.programs, &self.setup, &self.folder, (new, new), &self.admin)?;
         let client = ControlClient::new(&self.admin)?;
         let identified = patiently(|| client.identify(control(new))).await;
         let (key, _) = identified.with_context(|| self.log_of(new))?;
@@ -232,11 +322,23 @@ impl<'a> Nodes<'a> {
         let [key] = &keys;
         let began = Instant::now();
         client.put_genesis_to_learner(control(new), key, genesis).await?;
+        let mut first = None;
         loop {
             let newest = patiently(|| status(0)).await?.sequence;
-            tokio::time::sleep(Duration::from_millis(100)).await;
-            if status(new).await.is_ok_and(|status| status.sequence >= newest) {
-                return Ok(began.elapsed());
+            for _ in 0..10 {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+                let sequence = status(new).await.map_or(0, |status| status.sequence);
+                if sequence == 0 && newest > 0 {
+                    continue;
+                }
+                let took = began.elapsed();
+                let (since, from) = *first.get_or_insert((took, sequence));
+                if sequence >= newest {
+                    learner.kill().await?;
+                    let seconds = (took - since).as_secs_f64();
+                    let records_per_second = (sequence - from) as f64 / seconds;
+                    return Ok(Joined { took, records_per_second });
+                }
             }
         }
     }
@@ -284,9 +386,9 @@ impl<'a> Nodes<'a> {
 
     /// A node that ended by itself, if there is one.
     fn dead(&mut self) -> Option<String> {
-        let folder = &self.folder;
+        let (folder, killed) = (&self.folder, &self.killed);
         self.children.iter_mut().enumerate().find_map(|(index, child)| {
-            let status = child.try_wait().ok()??;
+            let status = child.try_wait().ok()?.filter(|_| !killed.contains(&index))?;
             let log = folder.join(name(index)).join("log");
             let text = fs::read_to_string(&log).unwrap_or_default();
             let tail: Vec<&str> = text.lines().rev().take(5).collect();
@@ -303,6 +405,7 @@ impl<'a> Nodes<'a> {
 
 fn start_one(
     programs: Programs<'_>,
+    setup: &Setup,
     folder: &Path,
     (index, count): (usize, usize),
     admin: &SecretKey,
@@ -313,7 +416,7 @@ fn start_one(
     fs::create_dir_all(&home).with_context(|| format!("making {}", home.display()))?;
     let home = home.canonicalize()?;
     let config = home.join("node.toml");
-    fs::write(&config, node_toml(&home, index, count))
+    fs::write(&config, node_toml(setup, &home, index, count))
         .with_context(|| format!("writing {}", config.display()))?;
     let log = File::create(home.join("log"))?;
     Command::new(binary)
@@ -334,11 +437,13 @@ fn start_one(
         .with_context(|| format!("starting {}; build it with: make build", binary.display()))
 }
 
-fn node_toml(home: &Path, index: usize, count: usize) -> String {
+fn node_toml(setup: &Setup, home: &Path, index: usize, count: usize) -> String {
     let mut peers = String::new();
     for peer in 0..count {
+        let is_relayed = [index, peer].iter().any(|end| setup.relayed.contains(end));
+        let ip = if is_relayed && peer != index { alias(peer) } else { address(peer) };
         // Writing to a String does not fail.
-        write!(peers, "\"/ip4/{}/udp/{PEER_PORT}/quic\", ", address(peer)).unwrap_or_default();
+        write!(peers, "\"/ip4/{ip}/udp/{PEER_PORT}/quic\", ").unwrap_or_default();
     }
     format!(
         r#"[node]
@@ -351,6 +456,7 @@ algorithm = "bft"
 quorum_threshold = 0.67
 finality_timeout_ms = 500
 max_pending_vertices = 10000
+{consensus}
 
 [network]
 listen_addr = "{address}:{CONTROL_PORT}"
@@ -373,25 +479,27 @@ enabled = true
 port = 9090
 endpoint = "/metrics"
 "#,
+        consensus = setup.consensus,
         name = name(index),
         home = home.display(),
         address = address(index),
     )
 }
 
-async fn status(index: usize) -> Result<NodeStatus> {
+/// The status of a node.
+pub async fn status(index: usize) -> Result<NodeStatus> {
     Client::new(SocketAddr::new(address(index), API_PORT))
         .with_limit(Duration::from_secs(5))
         .status()
         .await
 }
 
-async fn ready(index: usize) -> Result<()> {
+async fn ready(index: usize) -> Result<NodeStatus> {
     let status = status(index).await?;
     if !status.ready {
         bail!("{} is not ready: {}", status.name, status.waiting_for);
     }
-    Ok(())
+    Ok(status)
 }
 
 /// Tries for two minutes: a busy machine may take so long to open a large store.
@@ -401,12 +509,12 @@ pub async fn patiently<T, E, F: Future<Output = Result<T, E>>>(
 where
     anyhow::Error: From<E>,
 {
-    let end = Instant::now() + Duration::from_secs(120);
+    let end = Instant::now() + TIMEOUT;
     loop {
         match attempt().await {
             Ok(value) => return Ok(value),
             Err(error) if Instant::now() >= end => return Err(error.into()),
-            Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
+            Err(_) => tokio::time::sleep(Duration::from_millis(5)).await,
         }
     }
 }

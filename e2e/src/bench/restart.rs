@@ -82,7 +82,7 @@ async fn measure(arguments: &Arguments, nodes: &mut Nodes<'_>) -> Result<()> {
             milliseconds(median(&times)),
             milliseconds(times.into_iter().reduce(f64::max))
         );
-        nodes.join().await
+        anyhow::Ok(nodes.join().await?.took)
     };
     let joined = tokio::select! {
         joined = restarts => joined?,

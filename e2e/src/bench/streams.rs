@@ -134,7 +134,7 @@ async fn decide(
 }
 
 async fn follow(arguments: &Arguments, nodes: &mut Nodes<'_>) -> Result<()> {
-    let origin = history::restore(nodes, arguments.records).await?;
+    let origin = history::restore(nodes, arguments.records, drop).await?;
     nodes.give_birth(origin).await?;
     let targets = nodes.api_addresses();
     let shared = Arc::new(Shared {
