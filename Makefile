@@ -113,8 +113,11 @@ audit: ## known vulnerabilities, from the RustSec database or a copy in DB=DIREC
 
 ##@ Benchmarks
 
-bench: ## latency and throughput with three and four nodes; writes target/bench/bench.json (6 min)
-	@scripts/bench/run
+bench: ## latency and throughput; traffic with up to 16 nodes; distance; writes target/bench/bench.json (8 min)
+	@scripts/bench/run && scripts/bench/run scale
+
+years: ## lasting bytes per payload, and chains of 1 and 10 million records (20 min, 12 GB of disk)
+	@scripts/bench/run years
 
 bench-flood: ## the cost to clients of a member that floods forged votes (2 min)
 	@scripts/bench/run flood
