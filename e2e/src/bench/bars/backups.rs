@@ -80,9 +80,13 @@ impl<'a> Bucket<'a> {
         println!("  first backup: {}, {} read", table::ms(took), table::bytes(read));
         let (arguments, mut runs) = (self.bench.arguments, Vec::new());
         let shape = Shape { lines: true, ..Shape::default() };
-        let growth = Arguments { shape, warmup: 0, ..arguments.clone() };
+        let (batch, connections, patience) = (256, Some(8), 50);
+        let load =
+            Arguments { shape, warmup: 0, batch, connections, patience, ..arguments.clone() };
+        let rate = arguments.bars.growth.div_ceil(arguments.seconds);
         for _ in 0..arguments.runs {
-            measure(&growth, arguments.bars.low_rate, nodes, &nodes.api_addresses()).await?;
+            let outcome = measure(&load, rate, nodes, &nodes.api_addresses()).await?.outcome;
+            ensure!(outcome.finalized == outcome.due, "not all payloads are final: {outcome:?}");
             nodes.certified().await?;
             let [took, read] = self.back_up(nodes).await?;
             println!("  next backup: {}, {} read", table::ms(took), table::bytes(read));
