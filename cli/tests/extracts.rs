@@ -25,6 +25,11 @@ fn serve(extract: &str, genesis: &str) -> String {
     let read = |name: &str| fs::read(vector(name)).unwrap();
     let (file, genesis, epochs) = (read(extract), read(genesis), read("chain.epochs"));
     let has_epochs = genesis == read("chain.genesis");
+    let older = ["chain.genesis", "between.genesis"].map(|name| {
+        let id = cretoai_verify::decode_genesis(&read(name)).unwrap().genesis.chain_id();
+        (format!("/v1/genesis?chain={id}"), read(name))
+    });
+    let older = std::collections::BTreeMap::from(older);
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = format!("http://{}", listener.local_addr().unwrap());
     thread::spawn(move || {
@@ -35,6 +40,7 @@ fn serve(extract: &str, genesis: &str) -> String {
             let (first, second) = file.split_at(file.len() - 10);
             let (cursor, body) = match head[0].split(' ').nth(1).unwrap() {
                 "/v1/genesis" => ("", &genesis[..]),
+                target if older.contains_key(target) => ("", &older[target][..]),
                 "/v1/epochs?from=0" if has_epochs => ("", &epochs[..]),
                 target if target.starts_with("/v1/epochs") => ("", &[0; 4][..]),
                 target if target.ends_with("cursor=1.0.7") => ("", second),
@@ -69,6 +75,7 @@ fn extract(server: &str, period: &[&str]) -> Result<Vec<u8>, String> {
 }
 
 const SINCE: &str = "2026-09-21T14:13:24.234Z";
+const THIRD: [&str; 4] = ["--since", SINCE, "--until", "2026-09-21T14:13:25.234Z"];
 const PERIOD: [&str; 4] = ["--since", SINCE, "--until", "2026-09-21T14:13:27.234Z"];
 
 #[test]
@@ -80,6 +87,8 @@ fn extract_is_the_concatenation_of_its_pages() {
         ("open.extract", "chain.genesis", &[]),
         ("open.extract", "chain.genesis", &["--until", "2030-01-01"]),
         ("restores.extract", "restored.genesis", &[]),
+        // It ends before the first of two restores.
+        ("valid.extract", "restored.genesis", &THIRD),
     ] {
         let expected = fs::read(vector(name)).unwrap();
         assert!(extract(&serve(name, genesis), period).unwrap() == expected, "{name}");
@@ -88,12 +97,11 @@ fn extract_is_the_concatenation_of_its_pages() {
 
 #[test]
 fn extract_fails_if_the_server_hides_something_or_changes_the_period() {
-    let third = ["--since", SINCE, "--until", "2026-09-21T14:13:25.234Z"];
     for (name, period, cause) in [
-        ("entry-removed.extract", &third[..], "was changed"),
+        ("entry-removed.extract", &THIRD[..], "was changed"),
         ("valid.extract", &PERIOD, "another topic or period"),
-        ("valid.extract", &third[2..], "another topic or period"),
-        ("unused.extract", &third, "another topic or period"),
+        ("valid.extract", &THIRD[2..], "another topic or period"),
+        ("unused.extract", &THIRD, "another topic or period"),
         ("restores.extract", &[], "another chain"),
     ] {
         let error = extract(&serve(name, "chain.genesis"), period).unwrap_err();

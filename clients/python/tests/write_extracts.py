@@ -280,6 +280,7 @@ def restores(ledger: Ledger, valid: str) -> None:
     once = ledger.restored()
     twice, four = once.restored(), [b"first", b"before", b"=1+1", b"\xff", b"a"]
     genesis = save("restored.genesis", twice.chain.genesis)
+    save("between.genesis", once.chain.genesis)
     start = time_of(8) + 501
     after = save("restored.extract", join(twice.extract((1, 4), start, None)))
     accept("after a restore", after, four, genesis=genesis)
