@@ -1,7 +1,7 @@
 //! `cretoai receipt`: saves the receipt of a payload, and a proof file beside it.
 //!
-//! The receipt file holds the server's bytes, whose long form every released verifier reads. Nothing
-//! is written before they are known to be the receipt of the requested payload.
+//! The receipt file holds the server's bytes, whose long form every released verifier reads.
+//! Nothing is written before they are known to be the receipt of the requested payload.
 
 use crate::{
     epochs::Form,

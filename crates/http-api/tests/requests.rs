@@ -40,7 +40,7 @@ struct Backend {
     submitted: Mutex<Vec<Payload>>,
     /// Records that precede the first one here.
     missing: u64,
-    /// The receipt of every payload, a step that stands for each epoch, and how often that was read.
+    /// The receipt of every payload, a step that stands for each epoch, and its reads.
     receipt: Option<(Receipt, EpochStep)>,
     epoch_reads: AtomicUsize,
     accepts_relays: bool,

@@ -1,7 +1,8 @@
 //! The file format: magic bytes, a version, and frames with a length prefix.
 //!
 //! ```text
-//! scope, receipt, older geneses, { record head, { leaf and content } for each outcome } for each record
+//! scope, receipt, older geneses,
+//! { record head, { leaf and content } for each outcome } for each record
 //! ```
 
 use borsh::{BorshDeserialize, BorshSerialize};
