@@ -80,14 +80,16 @@ pub enum RestoreError {
         /// The last record of the archive.
         end: Sequence,
     },
-    /// An earlier attempt started at a later record.
+    /// The records of an earlier attempt do not fit the planned start.
     #[error(
-        "this volume has the records from {held} on, and the restore starts at {wanted}; give this \
-         pod an empty volume"
+        "this volume has the records {first} to {last} of an earlier attempt, and the restore now \
+         starts at {wanted}; give this pod an empty volume"
     )]
-    StartedLater {
+    OtherStart {
         /// The first record that it has.
-        held: Sequence,
+        first: Sequence,
+        /// The last record that it has.
+        last: Sequence,
         /// The first record of the plan.
         wanted: u64,
     },
@@ -289,8 +291,13 @@ impl Restore {
             if !(1..=end.0.max(1)).contains(&plan.first) {
                 return Err(RestoreError::Start { first: plan.first, end });
             }
-            if let Some(held) = self.storage.pruned().filter(|held| plan.first < held.0) {
-                return Err(RestoreError::StartedLater { held, wanted: plan.first });
+            let first = self.storage.pruned().unwrap_or(Sequence(1));
+            let last = session.replay.sequence();
+            let is_empty = last == Sequence(0);
+            // A retry may compute a slightly different late start, so any that connects will do.
+            let lacks_beginning = plan.first == 1 && first > Sequence(1);
+            if !is_empty && (lacks_beginning || plan.first > last.next().0) {
+                return Err(RestoreError::OtherStart { first, last, wanted: plan.first });
             }
             let needed = plan.payloads.saturating_mul(INDEX_BYTES).saturating_add(plan.bytes);
             let free = self.storage.free_bytes().unwrap_or(u64::MAX);
@@ -303,7 +310,6 @@ impl Restore {
                     reserve: self.reserve >> 20,
                 });
             }
-            let is_empty = session.replay.sequence() == Sequence(0);
             session.start = (is_empty && plan.first > 1).then_some(Sequence(plan.first));
             if plan.sealed && session.segments.is_none() {
                 session.segments = Some(SegmentImport::new(&session.lineage));

@@ -4,14 +4,14 @@
 use super::safety::or_stop;
 use crate::{
     metrics::Metrics,
-    storage::{Backfill, Healing, PeerLacksRecords, Storage},
+    storage::{Backfill, CertificateGap, Healing, PeerLacksRecords, Storage},
     transport::Transport,
 };
 use anyhow::{anyhow, ensure};
 use cretoai_archive::SegmentInfo;
 use rand::seq::SliceRandom;
 use std::{
-    collections::HashMap,
+    collections::{HashMap, VecDeque},
     io,
     net::SocketAddr,
     sync::Arc,
@@ -174,17 +174,29 @@ impl Fetcher {
     /// Returns the peer that supplied the records, or the error of the last one.
     async fn heal(&self, segment: &SegmentInfo) -> anyhow::Result<SocketAddr> {
         let mut result = Err(anyhow!("no other validator is connected"));
-        for peer in self.peers() {
-            result = self.heal_from(peer, segment).await.map(|()| peer);
-            if result.is_ok() {
-                break;
+        // Peers that lack certificates are asked again after all others.
+        let mut attempts: VecDeque<_> = self.peers().into_iter().map(|it| (it, false)).collect();
+        while let Some((peer, allow_gaps)) = attempts.pop_front() {
+            result = self.heal_from(peer, segment, allow_gaps).await.map(|()| peer);
+            match &result {
+                Ok(_) => break,
+                Err(error) if error.is::<CertificateGap>() => attempts.push_back((peer, true)),
+                Err(_) => {}
             }
         }
         result
     }
 
-    async fn heal_from(&self, peer: SocketAddr, segment: &SegmentInfo) -> anyhow::Result<()> {
+    async fn heal_from(
+        &self,
+        peer: SocketAddr,
+        segment: &SegmentInfo,
+        allow_gaps: bool,
+    ) -> anyhow::Result<()> {
         let (began, mut healing) = (Instant::now(), Healing::new(&self.storage, segment)?);
+        if allow_gaps {
+            healing.allow_gaps(&self.storage);
+        }
         // The new file replaces the old one, so it may briefly use a part of the reserve.
         let free = self.reserve.min(self.storage.free_bytes()?) / 2;
         loop {

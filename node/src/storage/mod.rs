@@ -78,7 +78,7 @@ pub use transfer::archive::RetentionHold;
 pub use transfer::backfill::Backfill;
 pub use transfer::blocks::Signatures;
 pub use transfer::heal::Healing;
-pub use transfer::range::PeerLacksRecords;
+pub use transfer::range::{CertificateGap, PeerLacksRecords};
 pub use transfer::restore::{Import, Progress};
 pub use transfer::segment_import::{ImportError, SegmentImport};
 

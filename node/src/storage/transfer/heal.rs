@@ -36,6 +36,15 @@ impl Healing {
         Ok(Self { damaged: damaged.clone(), first, fetch })
     }
 
+    /// Accepts records with long gaps between their certificates, and keeps the certificates that
+    /// are still readable. This is the last resort, because a peer could withhold its own.
+    pub fn allow_gaps(&mut self, storage: &Storage) {
+        self.fetch.allows_gaps = true;
+        let Ok(Some(segment)) = storage.segment(self.damaged.last) else { return };
+        let blocks = (0..segment.info().blocks).filter_map(|number| segment.block(number).ok());
+        self.fetch.certificates.extend(blocks.filter_map(|block| block.certificate().ok()?));
+    }
+
     /// The next request for the peer's [`Storage::serve_history`].
     #[must_use]
     pub fn request(&self) -> Vec<u8> {

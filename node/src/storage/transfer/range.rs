@@ -35,6 +35,11 @@ pub(super) enum Request {
 #[error("the peer does not have these records")]
 pub struct PeerLacksRecords;
 
+/// The peer sent too many records without a certificate, from this one on.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+#[error("no certificate covers record {0}")]
+pub struct CertificateGap(Sequence);
+
 /// The page in a response, which is an encoded `Option`. A peer that fails to read sends nothing.
 pub(super) fn page(response: &[u8]) -> anyhow::Result<Vec<u8>> {
     ensure!(!response.is_empty(), "the peer cannot read these records");
@@ -111,11 +116,13 @@ pub(super) struct RangeFetch {
     last: Sequence,
     eras: Vec<Era>,
     /// Verified certificates, for blocks that come without theirs.
-    certificates: Vec<CheckpointCertificate>,
+    pub(super) certificates: Vec<CheckpointCertificate>,
     received: Option<Received>,
     /// The oldest record that came with a certificate.
     pub(super) first_certified: Option<Sequence>,
     pub(super) has_unsigned: bool,
+    /// Whether more than [`MAX_UNCERTIFIED`] records may lack a certificate.
+    pub(super) allows_gaps: bool,
 }
 
 impl RangeFetch {
@@ -140,6 +147,7 @@ impl RangeFetch {
             received: None,
             first_certified: None,
             has_unsigned: false,
+            allows_gaps: false,
         }
     }
 
@@ -166,8 +174,8 @@ impl RangeFetch {
             let taken = received.replay.take_block(&block)?;
             self.has_unsigned |= taken.iter().any(|taken| taken.unsigned.is_some());
             let info = block.info();
-            if info.last.0 - received.certified.0 > MAX_UNCERTIFIED {
-                bail!("no certificate covers record {}", received.certified.next());
+            if !self.allows_gaps && info.last.0 - received.certified.0 > MAX_UNCERTIFIED {
+                bail!(CertificateGap(received.certified.next()));
             }
             if info.certified {
                 received.certified = info.last;

@@ -190,7 +190,10 @@ async fn restore_from_blocks_checks_its_size_starts_late_and_resumes() {
         assert_eq!(writer.put_blocks(range(&blocks, first, last)).await.unwrap().sequence, last);
     }
     target.restart(chain_id).await;
-    assert!(refusal(begin(RestorePlan { first: 1, ..plan }).await).2.contains("empty volume"));
+    for first in [1, 66] {
+        assert!(refusal(begin(RestorePlan { first, ..plan }).await).2.contains("empty volume"));
+    }
+    assert_eq!(begin(RestorePlan { first: 30, ..plan }).await.unwrap(), 64);
     assert_eq!(begin(plan).await.unwrap(), 64);
     let restored = writer.put_blocks(range(&blocks, 65, RECORDS)).await.unwrap();
     assert_eq!((restored.sequence, restored.checkpoint.is_some()), (RECORDS, true));

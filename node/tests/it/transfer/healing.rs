@@ -119,7 +119,13 @@ fn scrub_resumes_after_a_restart_and_healing_accepts_only_the_own_history() {
         assert!(healing().step(&storage, &forged(&response, forge)).is_err(), "forgery {number}");
         assert_eq!(storage.damaged_segments().len(), 1);
     }
-    assert!(healing().step(&storage, &response).unwrap());
+    // The last resort keeps the readable certificates that a peer withholds.
+    let withheld = forged(&response, |frame| !matches!(frame, Frame::Checkpoint(_)));
+    let mut last_resort = healing();
+    last_resort.allow_gaps(&storage);
+    assert!(last_resort.step(&storage, &withheld).unwrap());
+    let healed = storage.segment(Sequence(1)).unwrap().unwrap();
+    assert_eq!(healed.certificate_from(Sequence(1)).unwrap().unwrap().state.sequence.0, 128);
     scrub(&storage, 3 * DAY_MS);
     assert_eq!(storage.damaged_segments(), []);
     assert_eq!(storage.finalized(Sequence(1)).unwrap(), peer.finalized(Sequence(1)).unwrap());
