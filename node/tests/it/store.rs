@@ -188,6 +188,12 @@ impl Cluster {
                 Message::FetchRecords { epoch, from } => {
                     validator.storage.records(*epoch, *from).unwrap().into_iter().collect()
                 }
+                Message::FetchRanges { epoch, from } => {
+                    validator.storage.ranges(*epoch, *from).unwrap().into_iter().collect()
+                }
+                Message::FetchVertices { from, skip, to, bytes } => {
+                    validator.storage.certified_vertices(*from, *skip, *to, *bytes)
+                }
                 Message::FetchLane { author, above, up_to } => {
                     let lane = validator.storage.lane(*author, *above, *up_to).unwrap();
                     lane.map(Result::unwrap).collect()
