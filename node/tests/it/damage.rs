@@ -89,6 +89,12 @@ impl Others for Stores<'_> {
             Message::FetchBranch { author, tip, above } => {
                 self.0[which].branch(author, tip, above).unwrap_or_default()
             }
+            Message::FetchRanges { epoch, from } => {
+                self.0[which].ranges(epoch, from).unwrap_or_default().into_iter().collect()
+            }
+            Message::FetchVertices { from, skip, to, bytes } => {
+                self.0[which].certified_vertices(from, skip, to, bytes)
+            }
             other => panic!("{other:?}"),
         }
     }

@@ -49,8 +49,12 @@ impl Peers {
         let inbound = move |event| {
             // Any other message is for an engine, and this process has none.
             if let Inbound::Frame { from, frame, budget } = event
-                && let Ok(message @ (Message::Records { .. } | Message::Fetched(_))) =
-                    decode(&frame)
+                && let Ok(
+                    message @ (Message::Records { .. }
+                    | Message::Ranges { .. }
+                    | Message::Fetched(_)
+                    | Message::Vertices(_)),
+                ) = decode(&frame)
                 && sender.send(Part { from, message, _budget: budget }).is_err()
             {
                 tracing::trace!("dropped an unsolicited response");
@@ -133,7 +137,10 @@ fn answer_of(
         if from != peer {
             continue;
         }
-        let is_whole = matches!(message, Message::Records { .. });
+        let is_whole = matches!(
+            message,
+            Message::Records { .. } | Message::Ranges { .. } | Message::Vertices(_)
+        );
         found.push(message);
         if is_whole || found.len() as u64 >= most {
             break;

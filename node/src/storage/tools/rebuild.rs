@@ -15,8 +15,8 @@ use cretoai_consensus::{
 };
 use cretoai_control::keys::MlDsa87;
 use cretoai_types::{
-    ChainState, CheckedVertex, Domain, Epoch, Genesis, Hash, Height, NodeId, Outcome, Payload,
-    Proof, Record, Sequence, Tip, VALIDITY_WINDOW_MS, Validators, Vertex, outcome_leaves,
+    ChainState, CheckedVertex, Domain, Epoch, Genesis, Hash, Height, NodeId, Outcome, PROTOCOL_2,
+    Payload, Proof, Record, Sequence, Tip, VALIDITY_WINDOW_MS, Validators, Vertex, outcome_leaves,
     outcomes_root,
 };
 use rocksdb::{IteratorMode, WriteBatch};
@@ -30,8 +30,7 @@ pub trait Others {
     /// How many there are.
     fn count(&self) -> usize;
 
-    /// The answer of one of them to [`Message::FetchRecords`] or [`Message::FetchBranch`]: nothing
-    /// if it cannot be reached.
+    /// The answer of one of them to a fetch: nothing if it cannot be reached.
     fn ask(&mut self, which: usize, request: Message) -> Vec<Message>;
 }
 
@@ -51,6 +50,18 @@ const BATCH: usize = 4 << 20;
 
 /// The records between two rounds of sealing, which keep the new store as small as the old one.
 const SEAL_EVERY: u64 = 16_384;
+/// The bytes of vertices that one request asks for. The response then fits one frame.
+const FETCH_BYTES: u32 = 64 << 10;
+
+/// What the requests for earlier records have left.
+struct Fetching {
+    /// The validator that helped last.
+    helper: usize,
+    /// Whether peers may have dropped signatures, and support [`Message::FetchVertices`].
+    is_protocol_2: bool,
+    /// Verified vertices of the next records.
+    ahead: BTreeMap<Hash, CheckedVertex>,
+}
 
 /// A decision whose vertices are missing here.
 struct Missing<'r> {
@@ -90,7 +101,8 @@ impl Stopped {
             told(sequence.0, state.sequence.0);
         }
         let (mut fetched, mut epoch) = (BTreeMap::new(), Epoch(0));
-        let mut helper = 0;
+        let is_protocol_2 = self.validators_of(genesis, state.epoch)?.protocol >= PROTOCOL_2;
+        let mut fetching = Fetching { helper: 0, is_protocol_2, ahead: BTreeMap::new() };
         for sequence in (before.next().0..=state.sequence.0).map(Sequence) {
             epoch = self.epoch_of(epoch, sequence)?;
             let domain = Domain { chain_id, epoch };
@@ -116,7 +128,7 @@ impl Stopped {
                 before: cut,
                 domain,
             };
-            let vertices = self.vertices_of(&missing, others, &mut helper, &mut rebuilt)?;
+            let vertices = self.vertices_of(&missing, others, &mut fetching, &mut rebuilt)?;
             let outcomes = into.outcomes_of(&record, &vertices, outcomes)?;
             let chain_hash = record.chain_hash(&domain);
             let places = places_of(&vertices);
@@ -166,9 +178,8 @@ impl Stopped {
         }
     }
 
-    /// Replaces the lost certificate of a checkpoint interval. A response has the last proof within
-    /// its range, so each peer is asked for the ranges that end and that begin at the checkpoint.
-    /// If none has it, the next certificate covers its records, too.
+    /// Replaces the lost certificate of a checkpoint interval. If no peer has it, the next
+    /// certificate covers its records, too.
     fn fetch_checkpoint(
         &self,
         others: &mut impl Others,
@@ -180,19 +191,20 @@ impl Stopped {
         if !sequence.0.is_multiple_of(interval) {
             return Ok(());
         }
-        let lowest = Sequence(sequence.next().0.saturating_sub(MAX_RECORDS as u64));
-        for (which, from) in (0..others.count()).flat_map(|it| [(it, lowest), (it, sequence)]) {
-            if into.checkpoint_at(sequence)?.is_some() {
-                break;
-            }
-            for response in others.ask(which, Message::FetchRecords { epoch, from }) {
-                if let Message::Records { proof: Proof::Checkpoint(certificate), .. } = response
-                    && certificate.state.sequence.0.is_multiple_of(interval)
+        for which in 0..others.count() {
+            let responses = others.ask(which, Message::FetchRanges { epoch, from: sequence });
+            let proofs = responses.into_iter().filter_map(|response| match response {
+                Message::Records { proof, .. } => Some(proof),
+                Message::Ranges { ranges, .. } => ranges.into_iter().next().map(|it| it.proof),
+                _ => None,
+            });
+            for proof in proofs.filter(|proof| proof.sequence() == sequence) {
+                if let Proof::Checkpoint(certificate) = &proof
                     && certificate.verify(chain_id, validators, &MlDsa87).is_ok()
                 {
                     let mut batch = WriteBatch::default();
-                    into.put_kept(&mut batch, &Proof::Checkpoint(certificate))?;
-                    into.commit(batch, false)?;
+                    into.put_kept(&mut batch, &proof)?;
+                    return into.commit(batch, false);
                 }
             }
         }
@@ -295,7 +307,7 @@ impl Stopped {
         &self,
         missing: &Missing<'_>,
         others: &mut impl Others,
-        helper: &mut usize,
+        fetching: &mut Fetching,
         rebuilt: &mut Rebuilt,
     ) -> Result<Vec<CheckedVertex>, StorageError> {
         let Missing { record, domain, .. } = missing;
@@ -326,12 +338,16 @@ impl Stopped {
             }
         }
         let stored = found.len();
-
-        for which in (*helper..others.count()).chain(0..*helper) {
+        missing.take(&mut fetching.ahead, &mut found);
+        for which in (fetching.helper..others.count()).chain(0..fetching.helper) {
             let before = found.len();
-            missing.fetch(others, which, &mut found);
+            if fetching.is_protocol_2 {
+                missing.fetch_compact(others, which, &mut fetching.ahead, &mut found);
+            } else {
+                missing.fetch(others, which, &mut found);
+            }
             if found.len() > before {
-                *helper = which;
+                fetching.helper = which;
             }
         }
         rebuilt.vertices += (found.len() - stored) as u64;
@@ -410,6 +426,55 @@ impl Missing<'_> {
                 }
             }
         }
+    }
+
+    /// Asks one of the other validators for the missing vertices, with or without signatures. The
+    /// response continues into the next records, whose vertices replace those in `ahead`.
+    fn fetch_compact(
+        &self,
+        others: &mut impl Others,
+        which: usize,
+        ahead: &mut BTreeMap<Hash, CheckedVertex>,
+        found: &mut BTreeMap<Hash, CheckedVertex>,
+    ) {
+        let from = self.record.proposal.sequence;
+        let to = Sequence(from.0.saturating_add(MAX_RECORDS as u64));
+        while let Some(skip) = self.record.vertices.iter().position(|id| !found.contains_key(id)) {
+            let request =
+                Message::FetchVertices { from, skip: skip as u32, to, bytes: FETCH_BYTES };
+            let frames = others.ask(which, request).into_iter();
+            let vertices = frames.flat_map(|frame| match frame {
+                Message::Vertices(vertices) => vertices,
+                _ => Vec::new(),
+            });
+            let key = |id| self.validators.member(id).map(|member| &member.key);
+            let checked = vertices.filter_map(|vertex| {
+                let is_signed = vertex.signature.is_some();
+                vertex.verify_body(&self.domain).ok()?;
+                if is_signed {
+                    CheckedVertex::check(vertex.into_vertex(), &self.domain, &MlDsa87, key).ok()
+                } else {
+                    Some(CheckedVertex::trusted(vertex.into_vertex(), &self.domain))
+                }
+            });
+            *ahead = checked.map(|vertex| (vertex.id(), vertex)).collect();
+            if !self.take(ahead, found) {
+                break;
+            }
+        }
+    }
+
+    /// Moves the vertices that this record names and lacks. Returns whether there were any.
+    fn take(
+        &self,
+        ahead: &mut BTreeMap<Hash, CheckedVertex>,
+        found: &mut BTreeMap<Hash, CheckedVertex>,
+    ) -> bool {
+        let before = found.len();
+        for (id, vertex) in self.record.vertices.iter().filter_map(|id| ahead.remove_entry(id)) {
+            found.entry(id).or_insert(vertex);
+        }
+        found.len() > before
     }
 
     /// The vertex, if it is the wanted one with its author's signature, which no id covers.

@@ -10,12 +10,15 @@ use cretoai_types::Sequence;
 use std::fs;
 
 #[test]
-fn damaged_or_missing_segment_fails_its_range_only() {
+fn damaged_or_missing_segment_fails_its_range_only_and_is_repaired_from_compacted_peers() {
     let mut cluster = raised_chain();
     let (genesis, directory) = (cluster.genesis.clone(), cluster.folder.path().join("3"));
+    for peer in &cluster.validators[..3] {
+        peer.storage.compact(&Sealing::default(), |_, _| {}).unwrap();
+    }
     let storage = &cluster.validators[3].storage;
     storage.compact(&EACH_INTERVAL, |_, _| {}).unwrap();
-    let segments = storage.segments();
+    let (before, segments) = (read_all(storage, &genesis), storage.segments());
     let paths = files(&directory.join("segments"), "segment");
     let newest = paths.len() - 1;
     flip_in(&paths[1]);
@@ -38,6 +41,23 @@ fn damaged_or_missing_segment_fails_its_range_only() {
     // Merging goes around the damage.
     storage.compact(&Sealing::default(), |_, _| {}).unwrap();
     assert_eq!(storage.damaged_segments().len(), 3);
+
+    drop(cluster.validators.pop());
+    let stopped = Storage::open_stopped(&directory, options()).unwrap();
+    let new = open(&cluster.folder.path().join("new"));
+    let mut others = Stores(cluster.validators.iter().map(|it| &it.storage).collect());
+    let rebuilt = stopped.rebuild(&genesis, &new, &mut others, |_, _| {}).unwrap();
+    assert!(rebuilt.records > 4 && rebuilt.vertices > 4, "{rebuilt:?}");
+    assert_eq!(faults(&new, &genesis), Vec::<String>::new());
+    assert_eq!(new.sealed(), executed);
+    // Peers may hold certificates of other signers.
+    let same = |sequence: u64| {
+        let theirs = others.0[0].decided(genesis.chain_id(), Sequence(sequence), None).unwrap();
+        new.decided(genesis.chain_id(), Sequence(sequence), None).unwrap() == theirs
+    };
+    assert!((1..=executed.0).all(same));
+    assert_eq!(read_all(&new, &genesis).len(), before.len());
+    assert!((4..=executed.0).step_by(4).all(|it| new.proof(Sequence(it)).unwrap().is_some()));
 }
 
 #[test]

@@ -142,10 +142,16 @@ async fn raised_chain_is_sealed_under_load_serves_the_same_and_detects_a_stale_v
     assert_eq!(db(&config(3), &["export", "--to", "64"]), exported);
     assert!(db(&config(3), &["verify"]).1.contains("no damage"));
     assert!(db(&config(3), &["stats"]).1.contains("in 1 segments"));
+    let segments = fs::read_dir(volume.join("node-0/db/segments")).unwrap();
+    segments.for_each(|file| fs::remove_file(file.unwrap().path()).unwrap());
     fs::remove_dir_all(&home).unwrap();
     fs::rename(&copy, &home).unwrap();
 
-    let running: Vec<Running> = (0..4).map(start).collect();
+    // Node 0 has lost its segment, and gets it from compacted peers.
+    let mut running: Vec<Running> = (1..4).map(start).collect();
+    let (is_done, output) = tokio::task::block_in_place(|| db(&config(0), &["repair"]));
+    assert!(is_done && output.contains("came from the other validators"), "{output}");
+    running.push(start(0));
     until("the detection of the stale volume", async || {
         let role = client.status(all[3].control, &keys[3]).await.ok()?.role;
         assert_ne!(role, Role::Validator);
@@ -153,7 +159,11 @@ async fn raised_chain_is_sealed_under_load_serves_the_same_and_detects_a_stale_v
     })
     .await;
     all_ready(&client, &all[..3], &keys[..3]).await;
-    assert_eq!(responses(all[0], &ids[..60]).await, before);
+    // Its receipts may now have the certificates of other signers.
+    let but_receipts = |all: Vec<(String, Value)>| {
+        all.into_iter().filter(|(path, _)| !path.contains("receipts")).collect::<Vec<_>>()
+    };
+    assert_eq!(but_receipts(responses(all[0], &ids[..60]).await), but_receipts(before));
     submit(&all[..3], 134..137).await;
     for node in running {
         node.stop().await;
