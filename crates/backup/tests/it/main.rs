@@ -10,6 +10,7 @@ mod lifecycle;
 mod mock;
 mod network;
 mod retention;
+mod rollback;
 mod segments;
 #[cfg(feature = "external-tools")]
 mod servers;

@@ -2,6 +2,7 @@
 //! exported, and a damaged one is refused.
 
 mod bad_days;
+mod continuous;
 mod encrypted;
 mod pruned;
 mod restore;

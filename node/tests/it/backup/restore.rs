@@ -21,7 +21,7 @@ use cretoai_types::{
 use std::{path::Path, process::Command};
 
 /// A node without a chain.
-struct Empty {
+pub(super) struct Empty {
     own: Addresses,
     control: SecretKey,
     client: ControlClient,
@@ -29,12 +29,12 @@ struct Empty {
     key: PublicKey,
     attestation: Attestation,
     archive: ArchiveClient,
-    writer: ArchiveClient,
+    pub(super) writer: ArchiveClient,
     volume: tempfile::TempDir,
 }
 
 impl Empty {
-    async fn start() -> Self {
+    pub(super) async fn start() -> Self {
         let volume = tempfile::tempdir().unwrap();
         let all = addresses(1);
         let own = all[0];
@@ -50,7 +50,7 @@ impl Empty {
     }
 
     /// Lets the writer bring the archive of a chain.
-    async fn open(&self, chain: Hash) {
+    pub(super) async fn open(&self, chain: Hash) {
         let writer = SecretKey::from_seed(&[8; 32]).unwrap().public_key().fingerprint();
         self.archive.open_restore(writer, chain).await.unwrap();
     }
@@ -64,7 +64,7 @@ impl Empty {
     }
 
     /// Begins a chain that continues what was restored of the chain `old`.
-    async fn continues(self, old: Hash) -> Chain {
+    pub(super) async fn continues(self, old: Hash) -> Chain {
         let restored = self.archive.restored().await.unwrap();
         let checkpoint = decode_base64(&restored.checkpoint.unwrap()).unwrap();
         let mut genesis = self.genesis(restored.time_ms);
