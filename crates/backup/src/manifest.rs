@@ -177,6 +177,8 @@ pub struct Summary {
     pub stored: u64,
     /// The key that encrypts it, if one does.
     pub key: Option<KeyId>,
+    /// The certificates.
+    pub lineage: Object,
 }
 
 impl Manifest {
@@ -192,6 +194,7 @@ impl Manifest {
             payloads: self.payloads(),
             stored: self.stored(),
             key: self.lineage.key,
+            lineage: self.lineage,
         }
     }
 

@@ -349,6 +349,7 @@ mod tests {
             payloads: 0,
             stored: 0,
             key: None,
+            lineage: Object { hash: Hash::ZERO, bytes: 0, stored: 0, key: None },
         };
         Listed { id: format!("{day:03}"), manifest: Ok(manifest), verified }
     }

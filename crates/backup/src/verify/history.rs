@@ -14,7 +14,7 @@ use crate::{
 };
 use cretoai_archive::{Lineage, Replay};
 use cretoai_control::keys::MlDsa87;
-use cretoai_types::{Hash, Sequence};
+use cretoai_types::{Hash, Sequence, decode};
 use std::sync::Arc;
 use tracing::{info, warn};
 
@@ -78,7 +78,12 @@ pub(crate) async fn check(
     }
     let mut earlier = Vec::new();
     for (backup, summary) in readable(backups).filter(|(backup, _)| backup.id != id) {
-        let Some((_, other)) = unchecked(repository, &backup.id).await? else { continue };
+        // Manifests grow with the chain, so this does not read them again.
+        let other = match repository.get(&summary.lineage).await {
+            Err(error) if error.is_lost() || matches!(error, BackupError::Key { .. }) => continue,
+            encoded => decode::<Lineage>(&encoded?),
+        };
+        let Ok(other) = other else { continue };
         if trust.pin.is_some() && !trust.is_pinned(&other) {
             continue;
         }
