@@ -4,22 +4,22 @@
 
 use crate::message::{MAX_FETCHED_BYTES, MAX_RANGES, Message, Range};
 use cretoai_types::{
-    CompactVertex, Epoch, EpochStep, MAX_FRAME, PROTOCOL_2, Sequence, VertexHeader,
+    CompactVertex, Epoch, EpochStep, MAX_FRAME, PROTOCOL_2, Sequence, items_bytes,
 };
 use std::collections::BTreeSet;
 
 /// An upper bound on the bytes of a message besides its list.
 const HEAD: usize = 16;
 
-/// What a vertex counts in [`Message::FetchVertices`] besides its payloads.
+/// What a vertex counts in [`Message::FetchVertices`] besides its payloads and system items.
 const VERTEX_OVERHEAD: usize = 1_024;
 
 /// The most epoch-change certificates in one response. The requester asks again from the last.
 const MAX_STEPS: usize = 8;
 
 /// What a vertex counts against the size of a response, with or without its signature.
-pub(crate) const fn size_of(header: &VertexHeader) -> usize {
-    header.payload_bytes as usize + VERTEX_OVERHEAD
+pub(crate) const fn size_of(body_bytes: usize) -> usize {
+    body_bytes + VERTEX_OVERHEAD
 }
 
 fn encoded_len(value: &impl borsh::BorshSerialize) -> usize {
@@ -67,7 +67,8 @@ pub fn vertices(stored: impl IntoIterator<Item = CompactVertex>, bytes: u32) -> 
     let mut left = MAX_FETCHED_BYTES.min(bytes as usize);
     let mut vertices = Vec::new();
     for vertex in stored {
-        left = left.saturating_sub(size_of(&vertex.header));
+        let body_bytes = vertex.header.payload_bytes as usize + items_bytes(&vertex.items);
+        left = left.saturating_sub(size_of(body_bytes));
         vertices.push(vertex);
         if left == 0 {
             break;

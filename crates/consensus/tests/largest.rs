@@ -10,14 +10,14 @@
 mod common;
 
 use common::{Key, forged, genesis, hash, payload, tip};
-use cretoai_consensus::{Message, engine::MAX_ADVANCE};
+use cretoai_consensus::{Message, engine::MAX_ADVANCE, response};
 use cretoai_types::{
     AdminPolicy, Certificate, ChainState, Change, CheckedVertex, CheckpointCertificate,
-    CheckpointState, Domain, Epoch, EpochStep, Evidence, Hash, Height, Item, Link, MAX_ADMINS,
-    MAX_BODY, MAX_FRAME, MAX_ITEMS, MAX_PAYLOAD_DATA, NewView, NodeId, Offence, OffenceKind,
-    Outcome, Phase, Prepared, Proof, Proposal, Reconfig, Record, Sequence, Signature, SignedHeader,
-    SignedReconfig, Snapshot, Tip, Validators, View, ViewChange, ViewChangeHead, Vote, encode,
-    items_bytes, pack_outcomes,
+    CheckpointState, CompactVertex, Domain, Epoch, EpochStep, Evidence, Hash, Height, Item, Link,
+    MAX_ADMINS, MAX_BODY, MAX_FRAME, MAX_ITEMS, MAX_PAYLOAD_DATA, NewView, NodeId, Offence,
+    OffenceKind, Outcome, Phase, Prepared, Proof, Proposal, Reconfig, Record, Sequence, Signature,
+    SignedHeader, SignedReconfig, Snapshot, Tip, Validators, View, ViewChange, ViewChangeHead,
+    Vote, encode, items_bytes, pack_outcomes,
 };
 use std::sync::Arc;
 
@@ -243,4 +243,20 @@ fn the_largest_items_fit_a_vertex() {
         let bytes = items_bytes(&items);
         assert!(bytes <= MAX_BODY, "{bytes} bytes of {n} members");
     }
+}
+
+#[test]
+fn vertices_response_without_payloads_counts_system_items() {
+    let largest = Largest::of(4);
+    let mut header = largest.vertex().header().clone();
+    header.payload_bytes = 0;
+    let items = vec![Item::Reconfig(Box::new(largest.order()))];
+    let bytes = u32::try_from(3 * items_bytes(&items)).unwrap();
+    let vertex = CompactVertex { header, signature: None, payloads: Vec::new(), items };
+    let messages = response::vertices(vec![vertex; 100], bytes);
+    let counts = messages.iter().map(|message| match message {
+        Message::Vertices(vertices) => vertices.len(),
+        _ => 0,
+    });
+    assert_eq!(counts.sum::<usize>(), 3);
 }

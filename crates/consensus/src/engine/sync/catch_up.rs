@@ -55,8 +55,10 @@ pub(in crate::engine) struct CatchUp {
     pub(in crate::engine) certified: Sequence,
     /// How many records the newest response added.
     pub(super) range: usize,
-    /// When the first of them came.
+    /// When the first of them came, or the next one to execute last gained a vertex.
     pub(super) learnt: Duration,
+    /// Whether that record gained a vertex since the timeout was last checked.
+    pub(super) has_progressed: bool,
     pub(super) asked: Option<Duration>,
     /// Peers that let a request time out since the last short response.
     pub(super) unresponsive: BTreeSet<NodeId>,
@@ -147,6 +149,7 @@ impl CatchUp {
             bulk: BulkFetch::default(),
             range: 0,
             learnt: Duration::ZERO,
+            has_progressed: false,
             asked: None,
             last_asked: NodeId(0),
             answering: BTreeSet::new(),
@@ -181,9 +184,12 @@ impl CatchUp {
         candidates.min_by_key(|id| (self.unresponsive.contains(id), *id <= self.last_asked, *id))
     }
 
-    /// Gives the learnt records up, if none of them could be executed for so long. The lanes keep
-    /// what came of them, so records that are asked for again cost one answer.
+    /// Gives the learnt records up, if none of them could be executed for so long. Collected
+    /// vertices are dropped with their records, so each one of the next record restarts the timer.
     fn give_up(&mut self, since: Duration, patience: Duration, now: Duration) {
+        if std::mem::take(&mut self.has_progressed) {
+            self.learnt = now;
+        }
         let since = since.max(self.learnt);
         if now.saturating_sub(since) >= GIVEN_UP * patience && !mutant!(RecordsKept) {
             self.drop_records();
@@ -419,6 +425,8 @@ impl Engine {
         let is_stuck = self.epoch.catch_up.has_records() && !self.fetches_certified();
         if is_stuck && self.position(from).is_some() && !mutant!(CompactionIgnored) {
             self.epoch.catch_up.compaction = Compaction::Reported;
+            // A full queue of records blocks `ask_for_records` until the raise is proven.
+            self.request_raise(from);
         }
     }
 
@@ -631,5 +639,24 @@ impl Engine {
         let learnt = self.epoch.catch_up.records.back().map(|it| (&it.record.proposal.cut, true));
         let chosen = self.chosen().map(|prepared| (&prepared.proposal.cut, false));
         proposed.map(|p| (&p.proposal.cut, false)).chain(chosen).chain(learnt)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn give_up_after_a_collected_vertex_waits_a_full_timeout() {
+        let patience = Duration::from_millis(100);
+        let timeout = GIVEN_UP * patience;
+        let mut catch_up = CatchUp::new(4);
+        catch_up.certified = Sequence(64);
+        catch_up.has_progressed = true;
+        catch_up.give_up(Duration::ZERO, patience, timeout);
+        catch_up.give_up(Duration::ZERO, patience, timeout + patience);
+        assert_eq!(catch_up.certified, Sequence(64));
+        catch_up.give_up(Duration::ZERO, patience, 2 * timeout);
+        assert_eq!(catch_up.certified, Sequence(0));
     }
 }

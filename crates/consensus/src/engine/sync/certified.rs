@@ -48,7 +48,8 @@ impl Engine {
 
     fn collect(&mut self, index: usize, vertex: Arc<CheckedVertex>) {
         let catch_up = &mut self.epoch.catch_up;
-        catch_up.bulk.collected(size_of(vertex.header()));
+        catch_up.bulk.collected(size_of(vertex.body_bytes()));
+        catch_up.has_progressed |= index == 0;
         if let Some(learnt) = catch_up.records.get_mut(index) {
             learnt.vertices.push(vertex);
         }
