@@ -104,9 +104,17 @@ impl Storage {
         if let Some(certificate) = self.commit_at(sequence)? {
             return Ok(Some(Proof::Commit(certificate)));
         }
+        Ok(self.retained_checkpoint_at(sequence)?.map(Proof::Checkpoint))
+    }
+
+    /// The checkpoint certificate that stays with a record, in a row or in a segment.
+    pub(in crate::storage) fn retained_checkpoint_at(
+        &self,
+        sequence: Sequence,
+    ) -> Result<Option<CheckpointCertificate>, StorageError> {
         match self.get(CONSENSUS, &checkpoint(sequence))? {
-            None => Ok(self.sealed_checkpoint_at(sequence)?.map(Proof::Checkpoint)),
-            certificate => Ok(certificate.map(Proof::Checkpoint)),
+            None => self.sealed_checkpoint_at(sequence),
+            certificate => Ok(certificate),
         }
     }
 

@@ -98,12 +98,17 @@ impl Storage {
             if bytes > MAX_FRAME {
                 break;
             }
-            let retained = self.proof_but_stable(sequence)?;
+            let stable = stable.as_ref().filter(|stable| stable.state.sequence == sequence);
+            let mut retained = self.proof_but_stable(sequence)?;
+            if to_checkpoint && matches!(retained, Some(Proof::Commit(_))) {
+                // Only a checkpoint lets the peer accept vertices without their signatures.
+                let checkpoint = self.retained_checkpoint_at(sequence)?;
+                if checkpoint.is_some() || stable.is_some() {
+                    retained = checkpoint.map(Proof::Checkpoint);
+                }
+            }
             let is_last = to_checkpoint && matches!(retained, Some(Proof::Checkpoint(_)));
-            let proof = retained.or_else(|| {
-                let stable = stable.as_ref().filter(|stable| stable.state.sequence == sequence);
-                stable.cloned().map(Proof::Checkpoint)
-            });
+            let proof = retained.or_else(|| stable.cloned().map(Proof::Checkpoint));
             if let Some(proof) = proof
                 && bytes + encode(&proof).len() <= MAX_FRAME
             {

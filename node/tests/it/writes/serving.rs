@@ -146,3 +146,18 @@ fn an_answer_has_few_vertices_if_their_items_are_large() {
         assert!((MOST / 2..MOST + MAX_FRAME).contains(&bytes), "{bytes}");
     }
 }
+
+#[test]
+fn ranges_with_a_kept_commit_certificate_prefer_the_stable_checkpoint() {
+    let mut disk = Disk::new();
+    // The commit certificate that ends a fetched range stays with its record.
+    for sequence in 1..=5 {
+        disk.execute(sequence == 5, 1);
+    }
+    let stable = disk.checkpoint(None);
+    disk.write(vec![Write::Stable(Arc::clone(&stable))]);
+    assert!(matches!(disk.storage.proof(Sequence(5)).unwrap(), Some(Proof::Commit(_))));
+    let response = disk.storage.ranges(Epoch(0), Sequence(1)).unwrap();
+    let Some(Message::Records { records, proof, .. }) = response else { panic!("no records") };
+    assert_eq!((records.len(), proof), (5, Proof::Checkpoint(stable.as_ref().clone())));
+}
