@@ -26,6 +26,8 @@ const LOOK: Duration = Duration::from_secs(10);
 /// The longest wait for a checkpoint. A chain that pauses signs one after a second, a busy one every
 /// 64 records. The caller gives up after 60 s of silence.
 const CHECKPOINT_LIMIT: Duration = Duration::from_secs(45);
+/// The longest wait of an increment for the checkpoint that it requests.
+const INCREMENT_WAIT: Duration = Duration::from_secs(1);
 
 pub(super) fn routes() -> Router<Arc<ServerState>> {
     Router::new()
@@ -217,10 +219,28 @@ async fn increment(
     Query(query): Query<Parameters>,
 ) -> Result<Vec<u8>, ApiError> {
     let (after, epoch) = (Sequence(number(&query, "after")?), Epoch(number(&query, "epoch")?));
+    request_checkpoint(&server).await;
     read_live(&server, move |archiver, genesis| {
         Ok(encode(&archiver.increment(genesis, after, epoch)?))
     })
     .await
+}
+
+/// Requests a checkpoint of the executed sequence and waits briefly for it. An increment ends at
+/// the stable checkpoint, and a chain that never pauses otherwise signs only every 64th record.
+async fn request_checkpoint(server: &ServerState) {
+    let Some(ledger) = server.ledger() else { return };
+    let target = server.status().sequence;
+    let covered = async {
+        while server.status().stable < target {
+            // A request lapses when the next decision executes, so it is repeated.
+            ledger.request_checkpoint(Sequence(server.status().sequence));
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    if tokio::time::timeout(INCREMENT_WAIT, covered).await.is_err() {
+        tracing::debug!(sequence = target, "no checkpoint covers the executed sequence yet");
+    }
 }
 
 /// Reads the live store on a thread that may block.

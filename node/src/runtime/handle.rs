@@ -58,6 +58,9 @@ pub trait NodeHandle: Send + Sync + 'static {
     /// [`Unreadable`].
     fn receipt(&self, id: &Hash) -> Result<Receipted, Unreadable>;
 
+    /// Asks the engine to sign a checkpoint of this sequence, if it is still the executed one.
+    fn request_checkpoint(&self, _sequence: Sequence) {}
+
     /// As [`crate::storage::Storage::extract_page`].
     ///
     /// # Errors

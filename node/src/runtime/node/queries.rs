@@ -137,9 +137,13 @@ impl NodeHandle for Node {
     fn receipt(&self, id: &Hash) -> Result<Receipted, Unreadable> {
         let receipt = self.store.storage().short_receipt(&self.genesis, id)?;
         if let Receipted::NotYet(sequence) = receipt {
-            self.events.push(Event::Checkpoint(sequence));
+            self.request_checkpoint(sequence);
         }
         Ok(receipt)
+    }
+
+    fn request_checkpoint(&self, sequence: Sequence) {
+        self.events.push(Event::Checkpoint(sequence));
     }
 
     fn extract_page(&self, scope: &Scope, at: Cursor) -> Result<Option<Page>, Unreadable> {
