@@ -86,7 +86,7 @@ impl Storage {
             if let Some(readable) = undamaged(self.record_at(last))? {
                 break readable;
             }
-            last = last.next();
+            last = self.skip_damage(last);
         };
         let is_old = |age_ms: u64| {
             newest_to_go.record.proposal.time_ms.saturating_add(age_ms) < newest.time_ms
@@ -98,6 +98,16 @@ impl Storage {
         }
         self.delete_oldest(&genesis.genesis, first, last)?;
         Ok(true)
+    }
+
+    /// The next sequence to try after an unreadable record. A segment that cannot be opened is
+    /// skipped as a whole.
+    fn skip_damage(&self, sequence: Sequence) -> Sequence {
+        if !self.segment(sequence).is_err_and(|error| error.is_damage()) {
+            return sequence.next();
+        }
+        let catalog = lock(&self.segments.catalog);
+        catalog.containing(sequence).map_or(sequence, |info| info.last).next()
     }
 
     /// Deletes records from `first` on, at most up to `last`, with what leads to their payloads.
@@ -113,8 +123,14 @@ impl Storage {
         let mut open = Vec::new();
         let chain_id = genesis.chain_id();
         let mut newest = None;
-        for sequence in (first.0..=last.0).map(Sequence) {
-            let Some(finalized) = undamaged(self.finalized(sequence))? else { continue };
+        let mut next = first;
+        while next <= last {
+            let sequence = next;
+            let Some(finalized) = undamaged(self.finalized(sequence))? else {
+                next = self.skip_damage(sequence);
+                continue;
+            };
+            next = sequence.next();
             let decided_by = self.domain_of(chain_id, sequence, finalized.epoch)?.chain_id;
             unfreed.bytes += self.sealed_size(sequence).unwrap_or_default();
             for ((author, tip), outcomes) in finalized.places().zip(&finalized.outcomes) {

@@ -47,7 +47,7 @@ impl Storage {
     /// Frees the space of pruned records under a size limit, once that is due.
     pub(in crate::storage) fn free_tables(&self, limit: u64) -> Result<(), StorageError> {
         let is_due = |unfreed: &Unfreed| unfreed.bytes >= limit / UNFREED || unfreed.is_old();
-        if is_due(&lock(&self.unfreed)) { self.reclaim() } else { Ok(()) }
+        if is_due(&lock(&self.unfreed)) { self.reclaim(true) } else { Ok(()) }
     }
 
     /// Frees the space of sealed rows, once that is due or urgent.
@@ -55,12 +55,12 @@ impl Storage {
         let family = self.family(VERTICES)?;
         let blobs = self.db.property_int_value_cf(&family, "rocksdb.live-blob-file-size");
         let blobs = blobs.map_err(|e| self.failed(e))?.unwrap_or_default();
-        let is_due = |unfreed: &Unfreed| {
-            unfreed.bytes.min(blobs) >= SEALED_BYTES.max(blobs / 16)
-                || unfreed.is_old()
-                || (is_urgent && unfreed.since.is_some())
-        };
-        if is_due(&lock(&self.unfreed)) { self.reclaim() } else { Ok(()) }
+        let unfreed = lock(&self.unfreed);
+        let is_due = unfreed.bytes.min(blobs) >= SEALED_BYTES.max(blobs / 16) || unfreed.is_old();
+        let has_unfreed = unfreed.since.is_some();
+        drop(unfreed);
+        // Urgency alone trims nothing: on a full disk, each step would copy a segment.
+        if is_due || (is_urgent && has_unfreed) { self.reclaim(is_due) } else { Ok(()) }
     }
 
     /// Notes the rows that were deleted before this start, since they may still take space.
@@ -75,7 +75,7 @@ impl Storage {
         Ok(())
     }
 
-    fn reclaim(&self) -> Result<(), StorageError> {
+    fn reclaim(&self, should_trim: bool) -> Result<(), StorageError> {
         let unfreed = std::mem::take(&mut *lock(&self.unfreed));
         let sealed = self.sealed();
         let has_segments = sealed > Sequence(0);
@@ -94,6 +94,9 @@ impl Storage {
         self.db.compact_range_cf(&self.family(FINALIZED)?, Some(records[0]), Some(records[1]));
         let (from, to) = (checkpoint(Sequence(0)), checkpoint(sealed));
         self.db.compact_range_cf(&self.family(CONSENSUS)?, Some(from), Some(to));
+        if !should_trim {
+            return Ok(());
+        }
         match self.trim_oldest_segment() {
             // A damaged segment goes as a whole, or is trimmed once it is replaced.
             Err(error) if error.is_damage() => Ok(()),

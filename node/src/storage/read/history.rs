@@ -155,8 +155,10 @@ impl Storage {
                 return Ok(Some(found.finalized));
             }
         }
-        if let Some(sequence) = self.sealed_slot(author, height, |stored| stored.sequence)? {
-            return Ok(Some(sequence));
+        // A record counts as pruned shortly before the base moves.
+        if let Some(sequence) = self.sealed_slot_with_pruned(author, height, |it| it.sequence)? {
+            let last_pruned = self.pruned().map_or(0, |first| first.0 - 1);
+            return Ok(Some(sequence.max(Sequence(last_pruned))));
         }
         // The base is read last: it moves in the batch that deletes the rows below it.
         let Some(base) = self.base()? else { return Ok(None) };

@@ -115,6 +115,8 @@ pub(in crate::storage) struct Segments {
     /// Held through each step of sealing.
     pub(super) sealing: Mutex<()>,
     pub(super) backlog: AtomicU64,
+    /// The free space reserve at the last step of sealing, in bytes.
+    pub(super) reserve: AtomicU64,
     /// Whether old history was sealed since its space was last reclaimed.
     pub(super) is_converting: AtomicBool,
 }
@@ -128,6 +130,7 @@ impl Default for Segments {
             next_id: AtomicU64::default(),
             sealing: Mutex::default(),
             backlog: AtomicU64::default(),
+            reserve: AtomicU64::default(),
             is_converting: AtomicBool::default(),
         }
     }

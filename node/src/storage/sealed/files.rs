@@ -2,7 +2,7 @@
 //! registered, and finally deleted.
 
 use super::catalog::records_in;
-use crate::storage::{FORMAT, METADATA, Storage, StorageError, recovery::files};
+use crate::storage::{FORMAT, METADATA, Storage, StorageError, db::background, recovery::files};
 use crate::sync::lock;
 use cretoai_archive::{Block, Segment, SegmentError, SegmentInfo, Writer};
 use cretoai_types::{Sequence, decode, encode};
@@ -187,7 +187,7 @@ impl Storage {
             catalog.insert(info);
         }
         if sync || !replaced.is_empty() {
-            self.commit(batch, true)?;
+            self.commit_catalog(batch)?;
         } else {
             self.commit_alike(batch)?;
         }
@@ -198,6 +198,16 @@ impl Storage {
             }
         }
         Ok(())
+    }
+
+    /// Commits a change of the catalog durably. During catch-up a commit flushes the memtables
+    /// and blocks all writes meanwhile, so most of their contents are flushed before it.
+    fn commit_catalog(&self, batch: WriteBatch) -> Result<(), StorageError> {
+        let is_unlogged = *lock(&self.unlogged);
+        if is_unlogged {
+            self.flush()?;
+        }
+        self.commit(batch, true)
     }
 
     /// Deletes the segments all of whose records are pruned.
@@ -215,7 +225,7 @@ impl Storage {
         }
         let (mut batch, family) = (WriteBatch::default(), self.family(METADATA)?);
         pruned.iter().for_each(|info| batch.delete_cf(&family, key(info.last)));
-        self.commit(batch, true)?;
+        self.commit_catalog(batch)?;
         for info in pruned {
             lock(&self.segments.catalog).remove(info.last);
             lock(&self.segments.open).remove(&info.last);
@@ -224,17 +234,25 @@ impl Storage {
         Ok(())
     }
 
-    /// Rewrites the oldest segment without its pruned records.
+    /// Rewrites the oldest segment without its pruned records, if the disk has room for a copy.
     pub(in crate::storage) fn trim_oldest_segment(&self) -> Result<(), StorageError> {
         let Some(first) = self.pruned() else { return Ok(()) };
         let segment = self.segment(first)?.filter(|segment| segment.entry.first < first);
         let Some(segment) = segment else { return Ok(()) };
-        let mut new = self.create_segment()?;
-        for block in segment.blocks(first, segment.entry.last) {
-            let block = block.map_err(|e| self.segment_failed(&segment.entry, e))?;
-            new.writer.append(&block).map_err(|e| self.segment_write_failed(e))?;
+        let free = self.free_bytes().map_err(|e| self.in_folder(e))?;
+        let reserve = self.segments.reserve.load(Ordering::Relaxed);
+        if free < segment.entry.bytes.saturating_add(reserve / 2) {
+            return Ok(());
         }
-        let staged = self.stage_segment(new, |_| Ok(()))?;
+        let copy = || {
+            let mut new = self.create_segment()?;
+            for block in segment.blocks(first, segment.entry.last) {
+                let block = block.map_err(|e| self.segment_failed(&segment.entry, e))?;
+                new.writer.append(&block).map_err(|e| self.segment_write_failed(e))?;
+            }
+            self.stage_segment(new, |_| Ok(()))
+        };
+        let staged = background::run(copy).map_err(|e| self.in_folder(e))??;
         let pruning = lock(&self.pruning);
         if lock(&self.segments.catalog).containing(first) != Some(&segment.entry) {
             // A merge replaced it meanwhile. The next trim takes the merged segment.

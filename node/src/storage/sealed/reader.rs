@@ -238,6 +238,17 @@ impl Storage {
         height: Height,
         read: impl FnOnce(&StoredVertex) -> T,
     ) -> Result<Option<T>, StorageError> {
+        let retained = |it: &StoredVertex| (!self.is_pruned(it.sequence)).then(|| read(it));
+        Ok(self.sealed_slot_with_pruned(author, height, retained)?.flatten())
+    }
+
+    /// The same, but also reads a pruned vertex that is still in its segment.
+    pub(in crate::storage) fn sealed_slot_with_pruned<T>(
+        &self,
+        author: NodeId,
+        height: Height,
+        read: impl FnOnce(&StoredVertex) -> T,
+    ) -> Result<Option<T>, StorageError> {
         let Some(chain_id) = self.chain_id()? else { return Ok(None) };
         let segment = self.open_segment(|catalog| catalog.with_height(chain_id, author, height))?;
         let Some(segment) = segment else { return Ok(None) };
@@ -245,7 +256,7 @@ impl Storage {
         let slot = |it: &StoredVertex| (it.vertex.header.author, it.vertex.header.height);
         let found = block.vertices.iter().find(|stored| slot(stored) == (author, height));
         let found = found.ok_or_else(|| self.incomplete(&segment))?;
-        Ok((!self.is_pruned(found.sequence)).then(|| read(found)))
+        Ok(Some(read(found)))
     }
 
     /// Bounds of the first retained record at or after a time, from the catalog and one index. A

@@ -48,14 +48,18 @@ impl Storage {
     /// When the store cannot be read or written. No record is lost.
     pub fn seal(&self, sealing: &Sealing) -> Result<bool, StorageError> {
         let _sealing = lock(&self.segments.sealing);
+        self.segments.reserve.store(sealing.reserve, Ordering::Relaxed);
         self.drop_unused_indexes()?;
         let Some((genesis, stable)) = self.sealable()? else { return Ok(false) };
-        let has_sealed = self.seal_next(&genesis, &stable, sealing, false)?;
-        let is_converted =
-            !has_sealed && self.segments.is_converting.swap(false, Ordering::Relaxed);
+        let sealed = self.seal_next(&genesis, &stable, sealing, false);
+        let is_converted = matches!(sealed, Ok(false))
+            && self.segments.is_converting.swap(false, Ordering::Relaxed);
         let is_low = self.free_bytes().is_ok_and(|free| free / 2 < sealing.reserve);
-        self.reclaim_sealed(is_converted || is_low)?;
-        Ok(self.merge_next(sealing, false)? || has_sealed)
+        // A seal that failed may need the space that these steps free.
+        let reclaimed = self.reclaim_sealed(is_converted || is_low || sealed.is_err());
+        let merged = reclaimed.and_then(|()| self.merge_next(sealing, false));
+        let has_sealed = sealed?;
+        Ok(merged? || has_sealed)
     }
 
     /// Seals every certified record, and compacts the database to its lasting size. `progress`
@@ -71,8 +75,11 @@ impl Storage {
     ) -> Result<Option<Sequence>, StorageError> {
         let _sealing = lock(&self.segments.sealing);
         let Some((genesis, stable)) = self.sealable()? else { return Ok(None) };
+        self.segments.reserve.store(sealing.reserve, Ordering::Relaxed);
         self.drop_unused_indexes()?;
-        while self.seal_next(&genesis, &stable, sealing, true)? {
+        let reclaim_and_fail =
+            |error: StorageError| self.reclaim_sealed(true).and(Err::<bool, _>(error));
+        while self.seal_next(&genesis, &stable, sealing, true).or_else(reclaim_and_fail)? {
             self.reclaim_sealed(self.free_bytes().is_ok_and(|free| free / 2 < sealing.reserve))?;
             while self.merge_next(sealing, false)? {}
             progress(self.sealed().0, stable.state.sequence.0);
@@ -300,6 +307,10 @@ impl Storage {
     fn replace_rows(&self, Sealed { staged, places, bytes }: Sealed) -> Result<(), StorageError> {
         let pruning = lock(&self.pruning);
         let (first, last) = (staged.info.first, staged.info.last);
+        if self.base()?.is_some_and(|base| last <= base.sequence) {
+            // Retention or a snapshot deleted these records while the segment was written.
+            return Ok(());
+        }
         let lanes: Vec<_> = staged.info.lanes.iter().map(|(_, lane)| lane.clone()).collect();
         let mut batch = WriteBatch::default();
         let records = [first, last.next()].map(|sequence| sequence.0.to_be_bytes());
@@ -307,7 +318,7 @@ impl Storage {
         self.delete_checkpoints(&mut batch, first, last)?;
         // The lanes of older chains share their key ranges with those of this chain.
         let opening = self.opening()?;
-        if self.next_row(Sequence(0))?.is_some_and(|oldest| oldest <= opening) {
+        if first <= opening || self.next_row(Sequence(0))?.is_some_and(|oldest| oldest <= opening) {
             places.iter().try_for_each(|place| self.delete_rows(&mut batch, place))?;
         } else {
             for lane in &lanes {

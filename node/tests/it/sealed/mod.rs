@@ -268,6 +268,24 @@ fn thresholds_and_a_full_disk_hold_sealing_back() {
 }
 
 #[test]
+fn seal_that_fails_on_a_full_disk_still_reclaims_sealed_rows() {
+    let mut cluster = raised_chain();
+    let flushed = cluster.validators[3].engine.executed();
+    // Each restart flushes the rows into files of their own.
+    cluster.restart(3);
+    grow(&mut cluster, 24..36);
+    cluster.restart(3);
+    let storage = &cluster.validators[3].storage;
+    while storage.sealed() < flushed {
+        assert!(storage.seal(&EACH_INTERVAL).unwrap());
+    }
+    let size = storage.sizes().tables;
+    let no_space = storage.seal(&Sealing { reserve: u64::MAX, ..EACH_INTERVAL });
+    assert!(no_space.unwrap_err().to_string().contains("0 are available"));
+    assert!(storage.sizes().tables < size, "the space of the rows was not returned");
+}
+
+#[test]
 fn slow_chain_is_sealed_by_age() {
     let genesis = short_intervals(genesis(&SEEDS, 1_700_000_000_000), 2);
     let mut cluster = cluster(&genesis);

@@ -43,6 +43,11 @@ fn retention_and_snapshots_delete_sealed_records_and_their_files() {
     let begins = Message::Begins { first: Sequence(257) };
     assert_eq!(storage.records(Epoch(0), Sequence(1)).unwrap(), Some(begins));
     let kept = read_record(storage, &genesis, Sequence(257));
+    // A disk without room for the copy postpones that.
+    storage.seal(&Sealing { reserve: u64::MAX, ..Sealing::default() }).unwrap();
+    storage.prune(Retention { age_ms: None, bytes: Some(1) }).unwrap();
+    assert_eq!(storage.segments()[0].first, Sequence(1));
+    storage.seal(&Sealing::default()).unwrap();
     storage.prune(Retention { age_ms: None, bytes: Some(1) }).unwrap();
     assert_eq!(storage.segments()[0].first, Sequence(257));
     assert_eq!(read_record(storage, &genesis, Sequence(257)), kept);
