@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextvars import ContextVar
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
-from urllib.parse import parse_qs, urlsplit
+from urllib.parse import parse_qsl, urlsplit
 
 import pytest
 from cretoai import AsyncClient, Client, Refused, _coalescing
@@ -39,7 +39,7 @@ class Handler(BaseHTTPRequestHandler):
                 "idempotencyKey": self.headers["Idempotency-Key"],
                 "validUntil": int(self.headers["Valid-Until"]),
             }
-            topic = {"topic": topic for topic in parse_qs(url.query).get("topic", [])}
+            topic = {name: value for name, value in parse_qsl(url.query) if name == "topic"}
             status, document = self.server.result(payload | topic)
         content = json.dumps(document).encode()
         self.send_response(status)
