@@ -242,7 +242,7 @@ pub struct Recovery {
     pub time: Option<Time>,
     /// Time at which this restore was requested. The restore is refused if the bucket holds a
     /// later backup of this cluster under another chain id, because the manifest is then stale.
-    /// The default is the time of the restored backup.
+    /// The default is the time of the restored backup for `latest`; others only warn.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub requested_at: Option<Time>,
 }

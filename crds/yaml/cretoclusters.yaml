@@ -1473,7 +1473,7 @@ spec:
                         description: |-
                           Time at which this restore was requested. The restore is refused if the bucket holds a
                           later backup of this cluster under another chain id, because the manifest is then stale.
-                          The default is the time of the restored backup.
+                          The default is the time of the restored backup for `latest`; others only warn.
                         format: date-time
                         nullable: true
                         type: string

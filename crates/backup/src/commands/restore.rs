@@ -39,7 +39,8 @@ pub struct Arguments {
     #[arg(long = "node", value_name = "ADDRESS=FINGERPRINT", required = true, value_parser = node)]
     nodes: Vec<(SocketAddr, Hash)>,
     /// The cluster that is restored. If it has a newer backup in the bucket, the result names that
-    /// in `newerBackup`. If that backup is of another chain, the restore is refused.
+    /// in `newerBackup`. If that backup is of another chain, a restore of `latest` or one with
+    /// --requested-at is refused.
     #[arg(long, env = "CRETO_RESTORE_CLUSTER", value_name = "NAME")]
     cluster: Option<String>,
     /// Discard the backups that other chains of --cluster made before this time.
@@ -73,7 +74,9 @@ pub async fn run(arguments: Arguments) -> Result<Value> {
     let mut newer = None;
     if let Some(cluster) = cluster {
         let made_at = timeline.manifest.made_at;
-        let requested_at = arguments.requested_at.map_or(made_at, |time| time.max(made_at));
+        // A restore by ID alone is all that 0.1 had, and may be repeated: it only warns.
+        let requested_at = arguments.requested_at.or((id == "latest").then_some(made_at));
+        let requested_at = requested_at.map(|time| time.max(made_at));
         newer = check_rollback(place, cluster, made_at, requested_at).await?;
     }
     let point = sequence.map(Point::Sequence).or(time.map(Point::Time));
@@ -90,7 +93,7 @@ async fn check_rollback(
     place: &Place,
     cluster: &str,
     made_at: Timestamp,
-    requested_at: Timestamp,
+    requested_at: Option<Timestamp>,
 ) -> Result<Option<String>> {
     let bucket = &place.bucket;
     let store = bucket.open_with(&Environment::of_process())?;
@@ -105,7 +108,9 @@ async fn check_rollback(
     let others = chains.into_iter().filter(|chain| *chain != place.chain_id);
     let mut repositories =
         others.map(|chain| repository(bucket, chain)).collect::<Result<Vec<_>>>()?;
-    if let Some(later) = newer_backup(&repositories, cluster, requested_at).await? {
+    if let Some(requested_at) = requested_at
+        && let Some(later) = newer_backup(&repositories, cluster, requested_at).await?
+    {
         return Err(BackupError::Rollback(later).into());
     }
     repositories.push(place.open()?);

@@ -26,12 +26,13 @@ async fn restore_is_refused_if_the_cluster_had_a_later_chain_since_the_request()
     let writer = format!("--writer={}", writer.path().display());
     let at = |offset| format!("--requested-at={}", made_at + SignedDuration::from_secs(offset));
     for (arguments, is_refused) in [
-        (&["--cluster=apps/prod"][..], true),
-        (&["--cluster=apps/prod", &at(-1)], true),
-        (&["--cluster=apps/prod", &at(1)], false),
-        (&["--cluster=apps/other"], false),
+        (&["latest", "--cluster=apps/prod"][..], true),
+        (&[&id, "--cluster=apps/prod"], false),
+        (&[&id, "--cluster=apps/prod", &at(-1)], true),
+        (&[&id, "--cluster=apps/prod", &at(1)], false),
+        (&[&id, "--cluster=apps/other"], false),
     ] {
-        let arguments = [&["restore", &id, &node, &writer], arguments].concat();
+        let arguments = [&["restore", &node, &writer], arguments].concat();
         let error = command(&mock, &chain, &arguments).await.unwrap_err();
         let expected = if is_refused { later.as_str() } else { "the node:" };
         assert!(error.contains(expected), "{arguments:?}: {error}");
