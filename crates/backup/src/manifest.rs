@@ -16,6 +16,8 @@ pub const VERSION: u32 = 1;
 pub const VERSION_2: u32 = 2;
 /// The bytes that a node's indexes need for each payload, at least.
 const INDEX_BYTES: u64 = 56;
+/// The bytes of a vertex's signature, which a node drops when it writes segments.
+const SIGNATURE_BYTES: u64 = 4627;
 /// The largest unpacked size of one object, in bytes. Objects are unpacked in memory.
 pub(crate) const MAX_OBJECT: u64 = 1 << 30;
 /// The hexadecimal digits of the hash in an id: 128 bits.
@@ -256,13 +258,21 @@ impl Manifest {
         self.restore_size_from(0)
     }
 
-    /// The bytes that a node stores for a range of segments, and their payloads.
+    /// The bytes that a node stores at least for a range of segments, and their payloads.
     pub(crate) fn volume(&self, range: std::ops::Range<usize>) -> (u64, u64) {
         let payloads = |index| self.before(index).map_or(0, |position| position.payloads);
         let count = payloads(range.end).saturating_sub(payloads(range.start));
-        let is_compressed = self.has_blocks();
-        let sizes = self.segments.get(range).unwrap_or_default().iter();
-        let sizes = sizes.map(|it| if is_compressed { it.object.stored } else { it.object.bytes });
+        let is_sealed = self.has_blocks();
+        let segments = self.segments.get(range.clone()).unwrap_or_default();
+        let sizes = segments.iter().zip(range).map(|(segment, index)| {
+            let stored = segment.object.stored;
+            if segment.blocks || !is_sealed {
+                return stored;
+            }
+            let before = self.before(index).map_or(0, |position| position.sequence);
+            let signatures = segment.last.saturating_sub(before).saturating_mul(SIGNATURE_BYTES);
+            stored.saturating_sub(signatures).max(stored / 16)
+        });
         (sizes.fold(0, u64::saturating_add), count)
     }
 
@@ -348,6 +358,13 @@ mod tests {
         assert!(id.starts_with("20261217t164500007z-") && id.len() == 20 + DIGITS, "{id}");
         assert_eq!(Manifest::read(&id, &manifest.encode()), Ok(manifest.clone()));
         assert_eq!((manifest.payloads(), manifest.stored()), (4, 6));
+        assert_eq!(manifest.volume(0..1), (3, 4), "stored bytes, not unpacked ones");
+        let mut raised = manifest.clone();
+        raised.segments.push(Segment { last: 10, blocks: true, ..manifest.segments[0] });
+        for (stored, kept) in [(50_000, 50_000 - 9 * SIGNATURE_BYTES), (32_000, 2_000)] {
+            raised.segments[0].object.stored = stored;
+            assert_eq!(raised.volume(0..2), (kept + 3, 4), "without signatures");
+        }
         let (_, digits) = id.split_once('-').unwrap();
         let under = |time: &str| Manifest::read(&format!("{time}-{digits}"), &manifest.encode());
         assert_eq!(under("20261217t164500z"), Ok(manifest.clone()), "of an earlier release");

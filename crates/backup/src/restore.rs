@@ -82,7 +82,8 @@ pub async fn restore_timeline(
     timeline.retain(repository, retained, verified.sequence).await?;
     let lineage = timeline.lineage.clone().up_to(checkpoint);
     send(repository, &timeline, &lineage, verified.sequence, nodes).await?;
-    Ok(verified)
+    let first = timeline.manifest.start.map(|_| timeline.manifest.first());
+    Ok(Verified { first, ..verified })
 }
 
 /// Refuses a backup that no chain can continue. The nodes would take all of it, and their operator

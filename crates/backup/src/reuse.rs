@@ -114,6 +114,9 @@ pub(crate) async fn known(
     let Bases { newest, verified, all: backups } = bases(repository, lineage, writer).await?;
     let may_be_ours =
         |backup: &&Listed| backup.manifest.as_ref().ok().is_none_or(|summary| summary.key == key);
+    let summaries = backups.iter().filter(|it| it.verified).flat_map(|it| &it.manifest);
+    let own = summaries.filter(|it| it.key == key && is_merged(&it.cluster) == writer.is_archiver);
+    let checked_at = own.map(|it| it.made_at).max();
     // Scheduled backups and the archiver run concurrently, and neither vouches for the other.
     let doubt = [false, true].into_iter().any(|merged| {
         let is_of_kind = |backup: &&Listed| {
@@ -123,7 +126,12 @@ pub(crate) async fn known(
         newest.filter(|newest| !newest.verified).is_some_and(|newest| {
             let age =
                 newest.manifest.as_ref().map(|it| Timestamp::now().duration_since(it.made_at));
-            merged == writer.is_archiver || age.ok().is_none_or(|age| age > VERIFYING)
+            // A backup of ours that began after that wait has read the objects back already.
+            let is_checked = newest.manifest.as_ref().is_ok_and(|it| {
+                checked_at.is_some_and(|at| at.duration_since(it.made_at) > VERIFYING)
+            });
+            merged == writer.is_archiver
+                || (!is_checked && age.ok().is_none_or(|age| age > VERIFYING))
         })
     });
     let objects = repository.objects().await?;

@@ -12,12 +12,16 @@ use crate::{
     repository::Repository,
     verify::{AHEAD, lineage},
 };
+use bytes::Bytes;
 use cretoai_archive::{Increment, Lineage, Replay};
 use cretoai_control::keys::MlDsa87;
 use futures::{Stream, StreamExt, stream};
 use jiff::{SignedDuration, Timestamp};
 use std::sync::Arc;
 use tracing::warn;
+
+/// The bytes of increments that stay in memory, because a merge may delete them during a restore.
+const BUFFERED: usize = 192 << 20;
 
 /// The newest records, as a node's retention keeps them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -38,6 +42,8 @@ pub struct Timeline {
     pub(crate) lineage: Lineage,
     /// The increments, in order.
     pub(crate) increments: Vec<IncrementName>,
+    /// The blocks of the oldest increments.
+    buffered: Vec<(IncrementName, Bytes)>,
     /// An increment with later records that is damaged, or follows a missing one.
     pub unreachable: Option<IncrementName>,
 }
@@ -49,6 +55,15 @@ impl Timeline {
     /// # Errors
     /// [`BackupError`], also if the bucket holds conflicting histories.
     pub async fn open(repository: &Repository, id: &str) -> Result<Self, BackupError> {
+        Self::open_buffered(repository, id, BUFFERED).await
+    }
+
+    /// Like [`Self::open`], and keeps at most `capacity` bytes of increments in memory.
+    pub(crate) async fn open_buffered(
+        repository: &Repository,
+        id: &str,
+        capacity: usize,
+    ) -> Result<Self, BackupError> {
         let is_latest = id == LATEST && repository.trust().confirmed.is_none();
         let id = resolve(repository, id).await?;
         let manifest = repository.manifest(&id).await?;
@@ -62,15 +77,25 @@ impl Timeline {
         };
         history::check(repository, &id, &manifest, &backups).await?;
         let lineage = lineage(repository, &id, &manifest).await?;
-        let mut timeline =
-            Self { id, manifest, lineage, increments: Vec::new(), unreachable: None };
+        let mut timeline = Self {
+            id,
+            manifest,
+            lineage,
+            increments: Vec::new(),
+            buffered: Vec::new(),
+            unreachable: None,
+        };
         if is_latest {
-            timeline.roll_forward(repository).await?;
+            timeline.roll_forward(repository, capacity).await?;
         }
         Ok(timeline)
     }
 
-    async fn roll_forward(&mut self, repository: &Repository) -> Result<(), BackupError> {
+    async fn roll_forward(
+        &mut self,
+        repository: &Repository,
+        mut capacity: usize,
+    ) -> Result<(), BackupError> {
         let mut names = repository.increments(self.manifest.lineage.key).await?;
         names.retain(|name| name.last > self.manifest.sequence);
         for name in &names {
@@ -82,7 +107,13 @@ impl Timeline {
                 read => read?,
             };
             match self.verify(repository, &name.to_string(), &increment) {
-                Ok(Some(extension)) => self.push(*name, time, extension),
+                Ok(Some(extension)) => {
+                    self.push(*name, time, extension);
+                    if let Some(left) = capacity.checked_sub(increment.blocks.len()) {
+                        capacity = left;
+                        self.buffered.push((*name, increment.blocks.into()));
+                    }
+                }
                 Ok(None) => {}
                 Err(BackupError::Archive(why)) => warn!(%name, why, "skipping an increment"),
                 Err(error) => return Err(error),
@@ -227,7 +258,10 @@ impl Timeline {
             return Ok(Content::of(segment, repository.get(&segment.object).await?));
         };
         let first = self.manifest.before(index).map_or(0, |position| position.sequence) + 1;
-        let content = Content::of_blocks(repository.increment(name).await?.1.blocks.into());
+        let content = Content::of_blocks(match self.buffered.iter().find(|it| it.0 == *name) {
+            Some((_, blocks)) => blocks.clone(),
+            None => repository.increment(name).await?.1.blocks.into(),
+        });
         let damaged =
             |why: Fault| BackupError::Damaged { object: name.to_string(), why: why.to_string() };
         content.clip(first..=segment.last).map_err(damaged)

@@ -14,6 +14,9 @@ use k8s_openapi::{
     jiff::{SignedDuration, Timestamp},
 };
 
+/// Starts an archiver's error that needs attention whatever the lag.
+const DEGRADED: &str = "degraded: ";
+
 /// What one check of the archiver's pods found.
 #[derive(Debug, Default)]
 pub(super) struct Observed {
@@ -73,7 +76,13 @@ impl Lag {
         let is_stopped = cluster.hibernates() || cluster.status.chain_id.is_none();
         let finding = match (status.lag_seconds, cause) {
             _ if is_stopped => ("Unknown", "NotRunning", format!("no chain runs; {state}")),
-            (Some(lag), _) if lag <= limit => ("True", "Archiving", state),
+            (_, Some(cause)) if cause.starts_with(DEGRADED) => {
+                ("False", "ArchivingFailed", format!("{cause}; {state}"))
+            }
+            (Some(lag), Some(cause)) if lag <= limit => {
+                ("True", "Archiving", format!("{state}; {cause}"))
+            }
+            (Some(lag), None) if lag <= limit => ("True", "Archiving", state),
             (_, Some(cause)) if best.is_some() => {
                 ("False", "ArchivingFailed", format!("{cause}; {state}"))
             }
@@ -169,6 +178,16 @@ mod tests {
         world.cluster.status.sequence = Some(30);
         assert_eq!(world.check(1091, vec![report(9, 0)]), ("False", "ArchiveLagging"));
         assert_eq!(world.check(1100, vec![report(20, 0)]).0, "True");
+    }
+
+    #[test]
+    fn degraded_archiver_is_unhealthy_within_the_lag() {
+        let mut world = World::healthy();
+        let failing = |error: &str| ArchiverStatus { error: Some(error.into()), ..report(9, 5) };
+        assert_eq!(world.check(1010, vec![failing("merging: 503")]).0, "True");
+        assert!(world.lag.as_ref().unwrap().finding.2.ends_with("merging: 503"));
+        let degraded = vec![failing("degraded: merging: 503")];
+        assert_eq!(world.check(1020, degraded), ("False", "ArchivingFailed"));
     }
 
     #[test]

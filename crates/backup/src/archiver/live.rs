@@ -12,11 +12,16 @@ use cretoai_control::{
 use cretoai_types::{decode, encode};
 use http::StatusCode;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
-use tokio::{net::lookup_host, time::timeout};
+use tokio::{
+    net::lookup_host,
+    time::{Instant, timeout},
+};
 use tracing::warn;
 
 /// A sequence that no chain reaches. The increment after it has only certificates.
 const NO_RECORDS: u64 = 1 << 62;
+/// The bytes without a certificate after which no more are requested for one increment.
+const MAX_UNCERTIFIED: usize = 128 << 20;
 const BUSY_BACKOFF: Duration = Duration::from_millis(200);
 
 /// A running node.
@@ -97,7 +102,7 @@ where
 }
 
 /// The unverified increment of the node `name` after a sequence.
-pub(super) async fn fetch(
+async fn fetch(
     name: &str,
     node: &dyn LiveSource,
     after: u64,
@@ -119,8 +124,37 @@ pub(super) async fn head(
     Ok(increment.checkpoint.map_or(0, |checkpoint| checkpoint.state.sequence.0))
 }
 
+/// Like [`fetch`], but joins responses until they end at a certificate, because a node cuts a large
+/// one at any record. Returns `None` if that takes too much memory.
+pub(super) async fn fetch_certified(
+    name: &str,
+    node: &dyn LiveSource,
+    mut after: u64,
+    epoch: u64,
+    limit: Duration,
+) -> Result<Option<Increment>, BackupError> {
+    let mut blocks = Vec::new();
+    let deadline = Instant::now() + limit * 3;
+    loop {
+        let limit = limit.min(deadline.saturating_duration_since(Instant::now()));
+        let mut increment = fetch(name, node, after, epoch, limit).await?;
+        let end = increment.checkpoint.as_ref().map_or(0, |it| it.state.sequence.0);
+        let last = Blocks::new(increment.blocks.as_slice()).map_while(Result::ok).last();
+        let cut = last.filter(|block| !block.info().certified).map(|block| block.info().last.0);
+        blocks.append(&mut increment.blocks);
+        match cut.filter(|cut| after < *cut && *cut < end) {
+            Some(_) if blocks.len() >= MAX_UNCERTIFIED => return Ok(None),
+            Some(cut) => after = cut,
+            None => {
+                increment.blocks = blocks;
+                return Ok(Some(certified_part(increment)));
+            }
+        }
+    }
+}
+
 /// An increment whose checkpoint is the end of its blocks. A node's may be further ahead.
-pub(super) fn certified_part(mut increment: Increment) -> Increment {
+fn certified_part(mut increment: Increment) -> Increment {
     let last = Blocks::new(increment.blocks.as_slice()).map_while(Result::ok).last();
     if let Some(certificate) = last.and_then(|block| block.certificate().ok()?) {
         increment.epochs.retain(|end| end.certificate.state.epoch < certificate.state.epoch);
@@ -149,7 +183,7 @@ impl<'a> Frozen<'a> {
         Ok(Self { node, lineage, first })
     }
 
-    fn end(&self) -> u64 {
+    pub(super) fn end(&self) -> u64 {
         let Some(chain) = self.lineage.0.last() else { return 0 };
         let end = chain.checkpoint.as_ref().map(|checkpoint| checkpoint.state.sequence);
         end.unwrap_or_else(|| chain.genesis.genesis.opening()).0

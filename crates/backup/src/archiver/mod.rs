@@ -23,7 +23,7 @@ use cretoai_types::Hash;
 use futures::future::join_all;
 use jiff::{SignedDuration, Timestamp};
 pub use live::{Addresses, LiveSource, Nodes};
-use live::{Frozen, certified_part, fetch, head};
+use live::{Frozen, fetch_certified, head};
 use std::{
     collections::BTreeSet,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
@@ -43,8 +43,13 @@ const ROUNDS: u32 = 3;
 /// The bounds of the timeout for a node's response.
 const MIN_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_TIMEOUT: Duration = Duration::from_secs(30);
-/// The backoff after a failed merge.
+/// The backoff after a failed merge. It doubles with each failure, at most `DOUBLINGS` times.
 const MERGE_BACKOFF: Duration = Duration::from_secs(10);
+const DOUBLINGS: u32 = 6;
+/// Consecutive failed merges after which the archive is degraded.
+const MERGE_FAILURES: u32 = 3;
+/// Starts an error in the status that needs attention whatever the lag. The operator matches it.
+const DEGRADED: &str = "degraded: ";
 
 #[derive(Default)]
 struct State {
@@ -52,6 +57,9 @@ struct State {
     complete_at: Option<Instant>,
     error: Option<String>,
     merge_error: Option<String>,
+    merge_failures: u32,
+    /// The records that are missing between an older backup and the timeline.
+    gap: Option<String>,
     needs_merge: bool,
     /// The timeline as of the last round.
     timeline: Option<Timeline>,
@@ -104,11 +112,15 @@ impl Archiver {
     pub fn status(&self) -> ArchiverStatus {
         let state = self.state();
         let seconds = |at: Instant| u32::try_from(at.elapsed().as_secs()).unwrap_or(u32::MAX);
+        let errors = [&state.error, &state.merge_error, &state.gap];
+        let errors: Vec<&str> = errors.into_iter().flatten().map(String::as_str).collect();
+        let is_degraded = state.gap.is_some() || state.merge_failures >= MERGE_FAILURES;
+        let prefix = if is_degraded { DEGRADED } else { "" };
         ArchiverStatus {
             chain_id: self.chain_id.to_string(),
             sequence: state.sequence,
             lag_seconds: state.complete_at.map(seconds),
-            error: state.error.clone().or_else(|| state.merge_error.clone()),
+            error: (!errors.is_empty()).then(|| format!("{prefix}{}", errors.join("; "))),
         }
     }
 
@@ -143,12 +155,16 @@ impl Archiver {
                     continue;
                 }
                 let error = self.merge().await.err().map(|error| format!("merging: {error}"));
+                let failures = self.state().merge_failures;
                 self.state().merge_error.clone_from(&error);
+                self.state().merge_failures =
+                    if error.is_some() { failures.saturating_add(1) } else { 0 };
                 match error {
                     None => self.merged.notify_one(),
                     Some(error) => {
                         warn!(error, "retrying");
-                        tokio::time::sleep(MERGE_BACKOFF.min(self.max_lag)).await;
+                        let factor = 2_u32.pow(failures.min(DOUBLINGS));
+                        tokio::time::sleep(MERGE_BACKOFF.min(self.max_lag) * factor).await;
                     }
                 }
             }
@@ -170,7 +186,7 @@ impl Archiver {
         if state.needs_merge {
             self.needs_merge.notify_one();
         } else {
-            state.merge_error = None;
+            (state.merge_error, state.merge_failures) = (None, 0);
         }
         result
     }
@@ -200,8 +216,12 @@ impl Archiver {
                 return Ok(Some(cached));
             }
         }
-        match Timeline::open(repository, LATEST).await {
-            Ok(timeline) if timeline.manifest.lineage.key == key => return Ok(Some(timeline)),
+        match Timeline::open_buffered(repository, LATEST, 0).await {
+            Ok(timeline) if timeline.manifest.lineage.key == key => {
+                let gap = self.gap_before(timeline.manifest.first()).await?;
+                self.state().gap = gap;
+                return Ok(Some(timeline));
+            }
             // No verified backup is there, or none with this key.
             Ok(_) | Err(BackupError::Settings(_) | BackupError::Key { .. }) => {}
             Err(error) if error.is_lost() => warn!(%error, "the newest backup is broken"),
@@ -210,6 +230,32 @@ impl Archiver {
         let mut state = self.state();
         (state.sequence, state.complete_at) = (None, None);
         Ok(None)
+    }
+
+    /// Describes the records that are missing between the older backups and the sequence `first`.
+    async fn gap_before(&self, first: u64) -> Result<Option<String>, BackupError> {
+        if first <= 1 {
+            return Ok(None);
+        }
+        let backups = self.repository.backups().await?;
+        let verified = backups.iter().filter(|it| it.verified).flat_map(|it| &it.manifest);
+        let end = verified.filter(|it| it.first < first).map(|it| it.sequence).max();
+        Ok(end.filter(|end| *end < first - 1).map(|end| {
+            format!(
+                "no backup has the records between sequences {end} and {first}, so `latest` \
+                 restores only those from {first} on"
+            )
+        }))
+    }
+
+    /// The sequence that a merge must reach to be of use.
+    fn merge_target(&self) -> u64 {
+        let state = self.state();
+        state.timeline.as_ref().map_or(0, |timeline| {
+            // Increments cannot continue the timeline, so the backup has to end after it.
+            let is_stuck = state.needs_merge && !needs_merge(timeline);
+            timeline.manifest.sequence.saturating_add(u64::from(is_stuck))
+        })
     }
 
     fn timeout(&self) -> Duration {
@@ -243,13 +289,18 @@ impl Archiver {
         let mut claims: Vec<u64> = heads.iter().map(|head| head.2).collect();
         claims.sort_unstable();
         let target = claims.get(count / 2).or(claims.last()).copied().unwrap_or_default();
-        let mut is_pruned = false;
+        let mut needs_backup = false;
         for (name, node, sequence) in &heads {
             if *sequence <= timeline.manifest.sequence {
                 continue;
             }
             match self.copy(timeline, (name, &**node), target.min(*sequence), time).await {
-                Ok(()) => {
+                Ok(false) => {
+                    warn!(node = name, "too many records between two certificates");
+                    needs_backup = true;
+                    self.state().failed.insert(name.clone());
+                }
+                Ok(true) => {
                     self.state().failed.remove(name);
                     if timeline.manifest.sequence >= target {
                         break;
@@ -261,7 +312,7 @@ impl Archiver {
                     | BackupError::Conflict { .. }),
                 ) => {
                     warn!(node = name, error = %failure, "trying another node");
-                    is_pruned |= matches!(
+                    needs_backup |= matches!(
                         &failure,
                         BackupError::Node(ControlError::Refused { code, .. }) if code == "pruned"
                     );
@@ -273,22 +324,26 @@ impl Archiver {
         }
         match claims.partition_point(|claim| *claim <= timeline.manifest.sequence) {
             reached if 2 * reached > count => Ok(true),
-            _ if is_pruned => Ok(false),
+            _ if needs_backup => Ok(false),
             reached => Err(too_few(reached, count, error)),
         }
     }
 
-    /// Copies one node's new records, up to at least `sequence`.
+    /// Copies one node's new records, up to at least `sequence`. Returns false if the records up
+    /// to the next certificate are too large for an increment.
     async fn copy(
         &self,
         timeline: &mut Timeline,
         (name, node): (&str, &dyn LiveSource),
         sequence: u64,
         time: Timestamp,
-    ) -> Result<(), BackupError> {
+    ) -> Result<bool, BackupError> {
         loop {
             let (after, epoch) = (timeline.manifest.sequence, timeline.lineage.next_epoch().0);
-            let increment = certified_part(fetch(name, node, after, epoch, MAX_TIMEOUT).await?);
+            let Some(increment) = fetch_certified(name, node, after, epoch, MAX_TIMEOUT).await?
+            else {
+                return Ok(false);
+            };
             let Some(extension) = timeline.verify(&self.repository, name, &increment)? else {
                 return Err(BackupError::Archive(format!("{name} sent no record after {after}")));
             };
@@ -298,7 +353,7 @@ impl Archiver {
             info!(sequence = last, node = name, "archived");
             timeline.push(stored, time, extension);
             if last >= sequence {
-                return Ok(());
+                return Ok(true);
             }
         }
     }
@@ -311,10 +366,16 @@ impl Archiver {
     pub async fn merge(&self) -> Result<(), BackupError> {
         let (opened_at, repository) = (Timestamp::now(), &self.repository);
         let epoch = self.state().timeline.as_ref().map_or(0, |it| it.lineage.next_epoch().0);
+        let target = self.merge_target();
         let (heads, count, mut error) = self.heads(epoch).await;
         let mut sources = Vec::new();
         for (name, node, _) in &heads {
             match Frozen::open(name, &**node, self.timeout()).await {
+                // Its backup would leave the increments in place, and the merge would repeat.
+                Ok(source) if source.end() < target => {
+                    let why = format!("{name} has not reached sequence {target}");
+                    error = Some(BackupError::Settings(why));
+                }
                 Ok(source) => sources.push((name, source)),
                 Err(failure) => error = Some(failure),
             }
@@ -333,7 +394,17 @@ impl Archiver {
             };
             // Scheduled backups re-read old objects. A limit of zero leaves their cursor in place.
             let reread = Reread { period: SignedDuration::from_hours(1), limit: Some(0) };
-            verify_with(repository, &id, None, reread).await?;
+            if let Err(failure) = verify_with(repository, &id, None, reread).await {
+                // The first backup that conflicts stays as evidence; retries add no more.
+                let is_retry = self.state().merge_failures > 0;
+                if is_retry
+                    && matches!(failure, BackupError::Conflict { .. })
+                    && let Err(error) = repository.withdraw(&id).await
+                {
+                    warn!(%error, "the unverified backup was not removed");
+                }
+                return Err(failure);
+            }
             let retention = Retention { count: Some(1), max_age: None };
             if let Some(error) = prune(repository, retention, Some(&id), &[]).await.failure {
                 warn!(error, "merged increments were not removed");

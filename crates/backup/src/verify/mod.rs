@@ -13,7 +13,7 @@ pub use reread::Reread;
 use crate::{
     BackupError,
     content::{Content, Fault},
-    manifest::{Manifest, Object, Segment},
+    manifest::{Manifest, Object, Segment, is_merged},
     point::Mark,
     repository::{Listed, Repository},
 };
@@ -38,6 +38,9 @@ pub struct Verified {
     pub id: String,
     /// The chain.
     pub chain_id: String,
+    /// The first sequence, if earlier records are absent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub first: Option<u64>,
     /// The last sequence.
     pub sequence: u64,
     /// The chain hash there.
@@ -154,6 +157,7 @@ impl<'a> Check<'a> {
         Ok(Verified {
             id: self.id.to_owned(),
             chain_id: manifest.chain_id.to_string(),
+            first: manifest.start.map(|_| manifest.first()),
             sequence: manifest.sequence,
             chain_hash: manifest.chain_hash.to_string(),
             payloads: self.payloads(),
@@ -303,11 +307,17 @@ pub async fn verify_with(
     verified.map(|(verified, _)| verified)
 }
 
-/// The newest verified backup that precedes `manifest` and has the same key.
+/// The newest verified backup that precedes `manifest` and has the same key. One of the same kind
+/// is preferred, so that merges neither move nor reset the cursor of scheduled backups.
 fn base<'a>(id: &str, manifest: &Manifest, backups: &'a [Listed]) -> Option<&'a str> {
-    let base = backups.iter().rfind(|backup| {
+    let candidates = backups.iter().filter(|backup| {
         let same_key = backup.manifest.as_ref().is_ok_and(|it| it.key == manifest.lineage.key);
         backup.verified && same_key && backup.id.as_str() < id
+    });
+    let merged = is_merged(&manifest.cluster);
+    // Of equal elements, the last one is the maximum.
+    let base = candidates.max_by_key(|backup| {
+        backup.manifest.as_ref().is_ok_and(|it| is_merged(&it.cluster) == merged)
     });
     base.map(|base| base.id.as_str())
 }

@@ -10,7 +10,8 @@ use cretoai_backup::{
     point::Point,
     prune::prune,
     repository::Repository,
-    restore::restore,
+    restore::{open, restore, restore_timeline},
+    timeline::Retained,
 };
 use cretoai_control::client::ControlError;
 use std::{
@@ -201,4 +202,24 @@ async fn running_archiver_starts_a_new_backup_when_the_nodes_pruned_past_the_arc
         result = tokio::time::timeout(Duration::from_secs(60), caught_up) => result.unwrap(),
     }
     assert_eq!((restored(&repository).await, ids(&repository).await.len()), ((8, 3), 2));
+    let error = archiver.status().error.unwrap();
+    assert!(error.starts_with("degraded: ") && error.contains("sequences 2 and 6"), "{error}");
+}
+
+#[tokio::test]
+async fn merge_skips_a_lagging_node_and_an_open_restore_survives_it() {
+    let repository = in_memory(&Chain::new());
+    let (mut chain, nodes, archiver) = started(&repository).await;
+    let lagging = chain.clone();
+    nodes.serve(chain.grow(3, 0));
+    assert!(archiver.round().await.unwrap());
+    let timeline = open(&repository, "latest", None).await.unwrap();
+    nodes.serve(&lagging);
+    let error = archiver.merge().await.unwrap_err().to_string();
+    assert!(error.contains("has not reached sequence 5"), "{error}");
+    nodes.set(3, chain.clone());
+    archiver.merge().await.unwrap();
+    assert_eq!(repository.increments(None).await.unwrap(), []);
+    let restore = restore_timeline(&repository, timeline, None, Retained::default(), Vec::new());
+    assert_eq!(restore.await.unwrap().sequence, 5);
 }
