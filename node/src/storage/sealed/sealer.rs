@@ -91,6 +91,26 @@ impl Storage {
         Ok(Some(self.sealed()))
     }
 
+    /// For tests: stages a segment of the oldest rows, calls `pause` with its last sequence, and
+    /// commits it. Returns whether a segment was staged.
+    ///
+    /// # Errors
+    /// As [`Self::seal`].
+    #[doc(hidden)]
+    pub fn seal_with_pause(
+        &self,
+        sealing: &Sealing,
+        pause: impl FnOnce(Sequence),
+    ) -> Result<bool, StorageError> {
+        let _sealing = lock(&self.segments.sealing);
+        let Some((genesis, stable)) = self.sealable()? else { return Ok(false) };
+        let Some(first) = self.next_row(Sequence(0))? else { return Ok(false) };
+        let source = self.source(&genesis, &stable, first)?;
+        let Some(sealed) = self.stage_from(&source, sealing, true)? else { return Ok(false) };
+        pause(sealed.staged.info.last);
+        self.replace_rows(sealed).map(|()| true)
+    }
+
     /// The number of certified records that were still in the tail at the last step of sealing.
     #[must_use]
     pub fn seal_backlog(&self) -> u64 {
@@ -205,11 +225,22 @@ impl Storage {
         sealing: &Sealing,
         is_forced: bool,
     ) -> Result<bool, StorageError> {
+        let Some(sealed) = self.stage_from(source, sealing, is_forced)? else { return Ok(false) };
+        self.replace_rows(sealed).map(|()| true)
+    }
+
+    /// Writes the segment that [`Self::seal_from`] commits. Retention may run meanwhile.
+    fn stage_from(
+        &self,
+        source: &Source,
+        sealing: &Sealing,
+        is_forced: bool,
+    ) -> Result<Option<Sealed>, StorageError> {
         let limit = source.limit.state.sequence;
         // A checkpoint between two intervals would cost a segment one more certificate.
         let takes_limit = source.has_ended || is_forced;
         if !takes_limit && self.next_checkpoint_row(source.first, limit)?.is_none() {
-            return Ok(false);
+            return Ok(None);
         }
         let free = self.free_bytes().map_err(|e| self.in_folder(e))?;
         let room = free.saturating_sub(sealing.reserve / 2);
@@ -224,10 +255,7 @@ impl Storage {
             let (staged, places) = self.write_segment(source, &certified, *last)?;
             Ok(Some(Sealed { staged, places, bytes }))
         };
-        let Some(sealed) = background::run(write).map_err(|e| self.in_folder(e))?? else {
-            return Ok(false);
-        };
-        self.replace_rows(sealed).map(|()| true)
+        background::run(write).map_err(|e| self.in_folder(e))?
     }
 
     /// The certified sequences of the next segment, of which the last one ends it, and the size of

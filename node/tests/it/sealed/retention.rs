@@ -3,6 +3,7 @@
 use super::{EACH_INTERVAL, SEEDS, faults, files, read_record, seal_all};
 use crate::{
     pruned::{grown, until},
+    restored::archived,
     store::{Cluster, WALL, genesis},
 };
 use cretoai_consensus::{
@@ -65,4 +66,27 @@ fn retention_and_snapshots_delete_sealed_records_and_their_files() {
     storage.write(&Turn { writes, sync: true, ..Turn::default() }).unwrap();
     assert_eq!(storage.segments()[0].first, base.next());
     assert_eq!(storage.finalized(base).unwrap(), None);
+}
+
+#[test]
+fn old_chain_segment_that_retention_overtakes_leaves_the_live_vertices() {
+    // Retention deletes 256 records, so the old lanes reach far above the pruned live heights.
+    let old = archived(250);
+    let genesis = Genesis { protocol: 2, ..old.successor(&SEEDS) };
+    let restored = Cluster::on(genesis.clone(), SEEDS.to_vec(), |storage| old.restore(storage));
+    let cluster = grown(restored, 10, 70);
+    let storage = &cluster.validators[0].storage;
+    let read_live = || -> Vec<_> {
+        (257..=300).map(|sequence| read_record(storage, &genesis, Sequence(sequence))).collect()
+    };
+    let before = read_live();
+
+    let overtake = |last_staged: Sequence| {
+        assert_eq!(last_staged, genesis.opening());
+        while storage.prune(Retention { age_ms: Some(1), bytes: None }).unwrap() {}
+        assert_eq!(storage.first().unwrap(), Sequence(257));
+    };
+    assert!(storage.seal_with_pause(&Sealing::default(), overtake).unwrap());
+    assert_eq!(read_live(), before);
+    assert!(storage.segments().is_empty());
 }
