@@ -212,7 +212,8 @@ async fn inspect(
         timeline.check_complete()?;
     }
     let (sequence, time) = (timeline.manifest.sequence, timeline.manifest.made_at);
-    eprintln!("the bucket has all records up to sequence {sequence}, as of {time}");
+    let first = timeline.manifest.first();
+    eprintln!("the backup has records {first} to {sequence}, as of {time}");
     let is_later = recovery.sequence.is_some_and(|wanted| wanted.unsigned_abs() > sequence)
         || recovery.time.as_ref().is_some_and(|wanted| wanted.0 > time);
     if is_later {
