@@ -51,7 +51,7 @@ enum Command {
     /// The operator with hundreds of clusters at rest.
     Fleet(fleet::Arguments),
     /// Four node processes on loopback under an open load.
-    Bench(bench::Arguments),
+    Bench(Box<bench::Arguments>),
     /// The open-loop client of the benchmark, in a separate process.
     #[command(hide = true)]
     Load(load::ProcessArguments),

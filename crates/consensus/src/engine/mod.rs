@@ -282,7 +282,8 @@ impl Engine {
             Message::Status(status) => self.receive_status(now, from, status),
             Message::Recalled(recalled) => self.receive_recalled(from, *recalled),
             Message::EpochEnd(step) => {
-                if self.follow_raise(from, &step) {
+                let is_for_snapshot = self.follow_raise(from, &step);
+                if is_for_snapshot {
                     self.receive_epoch_end(now, from, *step);
                 }
             }
