@@ -282,8 +282,8 @@ impl Engine {
             Message::Status(status) => self.receive_status(now, from, status),
             Message::Recalled(recalled) => self.receive_recalled(from, *recalled),
             Message::EpochEnd(step) => {
-                let is_for_snapshot = self.follow_raise(from, &step);
-                if is_for_snapshot {
+                let is_genuine = self.follow_raise(from, &step);
+                if is_genuine {
                     self.receive_epoch_end(now, from, *step);
                 }
             }
