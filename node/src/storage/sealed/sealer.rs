@@ -339,7 +339,7 @@ impl Storage {
             // Retention or a snapshot deleted these records while the segment was written.
             return Ok(());
         }
-        let lanes: Vec<_> = staged.info.lanes.iter().map(|(_, lane)| lane.clone()).collect();
+        let lanes: Vec<_> = staged.info.lanes.iter().map(|(_, lane)| *lane).collect();
         let mut batch = WriteBatch::default();
         let records = [first, last.next()].map(|sequence| sequence.0.to_be_bytes());
         batch.delete_range_cf(&self.family(FINALIZED)?, records[0], records[1]);
