@@ -18,7 +18,7 @@ use std::{
     thread::JoinHandle,
     time::{Duration, Instant},
 };
-use tokio::{runtime::Handle, sync::oneshot};
+use tokio::{runtime::Builder, sync::oneshot};
 
 /// The backoff after no peer could help. It is long in the end, since all may lack the records.
 const MIN_BACKOFF: Duration = Duration::from_millis(500);
@@ -35,7 +35,9 @@ pub(super) struct HistoryThread {
 
 impl HistoryThread {
     pub(super) fn spawn(fetcher: Fetcher, backfill: Option<Backfill>) -> io::Result<Self> {
-        let (runtime, (stop, stopped)) = (Handle::current(), oneshot::channel());
+        // Its own runtime: a timer of the caller's would panic if that one shut down first.
+        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
+        let (stop, stopped) = oneshot::channel();
         // The thread exists so that its futures may block on the store.
         let run = move || {
             let backfill = async {
