@@ -38,8 +38,8 @@ pub enum StorageError {
     },
     /// A segment file is missing or damaged. Only reads of its records fail.
     #[error(
-        "records {first} to {last} cannot be read from {path}: {what}; other validators have them, \
-         and `cretoai-node db repair` restores them"
+        "records {first} to {last} cannot be read from {path}: {what}; a running node fetches \
+         them from the other validators"
     )]
     Segment {
         /// The file.

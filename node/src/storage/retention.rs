@@ -91,8 +91,10 @@ impl Storage {
         let is_old = |age_ms: u64| {
             newest_to_go.record.proposal.time_ms.saturating_add(age_ms) < newest.time_ms
         };
-        let is_large =
-            |bytes: u64| self.sizes().tables.saturating_sub(lock(&self.unfreed).bytes) > bytes;
+        let is_large = |bytes: u64| {
+            let deleted = self.untrimmed_bytes() + lock(&self.unfreed).bytes;
+            self.sizes().tables.saturating_sub(deleted) > bytes
+        };
         if !retention.age_ms.is_some_and(is_old) && !retention.bytes.is_some_and(is_large) {
             return Ok(false);
         }
@@ -132,7 +134,6 @@ impl Storage {
             };
             next = sequence.next();
             let decided_by = self.domain_of(chain_id, sequence, finalized.epoch)?.chain_id;
-            unfreed.bytes += self.sealed_size(sequence).unwrap_or_default();
             for ((author, tip), outcomes) in finalized.places().zip(&finalized.outcomes) {
                 unfreed.add(author, tip.height);
                 if decided_by == chain_id {

@@ -47,7 +47,13 @@ impl Storage {
     /// Frees the space of pruned records under a size limit, once that is due.
     pub(in crate::storage) fn free_tables(&self, limit: u64) -> Result<(), StorageError> {
         let is_due = |unfreed: &Unfreed| unfreed.bytes >= limit / UNFREED || unfreed.is_old();
-        if is_due(&lock(&self.unfreed)) { self.reclaim(true) } else { Ok(()) }
+        if is_due(&lock(&self.unfreed)) {
+            self.reclaim(true)
+        } else if self.untrimmed_bytes() >= limit / UNFREED {
+            self.trim_oldest_segment()
+        } else {
+            Ok(())
+        }
     }
 
     /// Frees the space of sealed rows, once that is due or urgent.
@@ -94,14 +100,7 @@ impl Storage {
         self.db.compact_range_cf(&self.family(FINALIZED)?, Some(records[0]), Some(records[1]));
         let (from, to) = (checkpoint(Sequence(0)), checkpoint(sealed));
         self.db.compact_range_cf(&self.family(CONSENSUS)?, Some(from), Some(to));
-        if !should_trim {
-            return Ok(());
-        }
-        match self.trim_oldest_segment() {
-            // A damaged segment goes as a whole, or is trimmed once it is replaced.
-            Err(error) if error.is_damage() => Ok(()),
-            trimmed => trimmed,
-        }
+        if should_trim { self.trim_oldest_segment() } else { Ok(()) }
     }
 
     /// Empties `edges` and `index_timestamp`, once after each start. Release 0.1 writes them, and

@@ -27,7 +27,7 @@ pub(in crate::storage) struct Catalog {
     /// From chain, author and last height to the first height and the segment's last sequence.
     lanes: BTreeMap<(Hash, NodeId, Height), (Height, Sequence)>,
     /// The last sequences of the segments that a read found damaged.
-    pub(super) damaged: BTreeSet<Sequence>,
+    pub(in crate::storage) damaged: BTreeSet<Sequence>,
     pub(in crate::storage) bytes: u64,
     pub(super) records: u64,
 }
@@ -37,13 +37,13 @@ pub(super) const fn records_in(info: &SegmentInfo) -> u64 {
 }
 
 impl Catalog {
-    pub(super) fn insert(&mut self, info: SegmentInfo) {
+    pub(super) fn insert(&mut self, info: Arc<SegmentInfo>) {
         for (chain_id, lane) in &info.lanes {
             self.lanes.insert((*chain_id, lane.author, lane.last), (lane.first, info.last));
         }
         self.bytes += info.bytes;
         self.records += records_in(&info);
-        self.by_last.insert(info.last, Arc::new(info));
+        self.by_last.insert(info.last, info);
     }
 
     pub(super) fn remove(&mut self, last: Sequence) {
@@ -56,6 +56,11 @@ impl Catalog {
         self.damaged.remove(&last);
     }
 
+    pub(super) fn replace(&mut self, old: &[Arc<SegmentInfo>], new: &[Arc<SegmentInfo>]) {
+        old.iter().for_each(|info| self.remove(info.last));
+        new.iter().for_each(|info| self.insert(Arc::clone(info)));
+    }
+
     pub(in crate::storage) fn count(&self) -> usize {
         self.by_last.len()
     }
@@ -65,7 +70,10 @@ impl Catalog {
     }
 
     /// The segments that end at or after a sequence, in order.
-    pub(super) fn since(&self, sequence: Sequence) -> impl Iterator<Item = &Arc<SegmentInfo>> {
+    pub(in crate::storage) fn since(
+        &self,
+        sequence: Sequence,
+    ) -> impl Iterator<Item = &Arc<SegmentInfo>> {
         self.by_last.range(sequence..).map(|(_, info)| info)
     }
 

@@ -2,7 +2,9 @@
 //! registered, and finally deleted.
 
 use super::catalog::records_in;
-use crate::storage::{FORMAT, METADATA, Storage, StorageError, db::background, recovery::files};
+use crate::storage::{
+    FORMAT, METADATA, Storage, StorageError, db::background, recovery::files, retention::undamaged,
+};
 use crate::sync::lock;
 use cretoai_archive::{Block, Segment, SegmentError, SegmentInfo, Writer};
 use cretoai_types::{Sequence, decode, encode};
@@ -13,7 +15,7 @@ use std::{
     fs::{self, File},
     io::{self, BufWriter, ErrorKind},
     path::{Path, PathBuf},
-    sync::{MutexGuard, atomic::Ordering},
+    sync::{Arc, MutexGuard, atomic::Ordering},
 };
 use tempfile::TempPath;
 
@@ -72,7 +74,7 @@ impl Storage {
         let mut catalog = lock(&self.segments.catalog);
         for row in self.db.iterator_cf_opt(&self.family(METADATA)?, options, IteratorMode::Start) {
             let (_, value) = row.map_err(|e| self.failed(e))?;
-            catalog.insert(decode(&value).map_err(|e| self.unreadable(&e))?);
+            catalog.insert(Arc::new(decode(&value).map_err(|e| self.unreadable(&e))?));
         }
         Ok(())
     }
@@ -86,24 +88,60 @@ impl Storage {
             let Ok(segment) = Segment::open(file) else { continue };
             let info = segment.info();
             if catalog.since(info.first).next().is_none_or(|next| next.first > info.last) {
-                catalog.insert(info.clone());
+                catalog.insert(Arc::new(info.clone()));
             }
         }
         Ok(())
     }
 
     /// Deletes the files that a crash left, and reports missing ones as damaged.
+    ///
+    /// A file with records of a missing segment may be their only copy, so it is never deleted. It
+    /// is there if the batch that registered a merge was lost after its sources were deleted.
     pub(in crate::storage) fn open_segments(&self) -> Result<(), StorageError> {
-        self.free_segments(&lock(&self.pruning))?;
+        let pruning = lock(&self.pruning);
+        self.free_segments(&pruning)?;
         let mut orphans: BTreeSet<String> = self.segment_names()?.into_iter().collect();
-        for info in self.segments() {
-            if !orphans.remove(&name(&info)) {
-                self.segment_damaged(&info, "the file is missing".to_owned());
+        let mut missing = self.segments();
+        missing.retain(|info| !orphans.remove(&name(info)));
+        for orphan in orphans.iter().filter(|it| it.ends_with(EXTENSION) || it.ends_with(TEMPORARY))
+        {
+            let path = self.segment_path(orphan);
+            let is_needed = |segment: &Segment<File>| {
+                let info = segment.info();
+                let overlaps = |it: &SegmentInfo| it.first <= info.last && info.first <= it.last;
+                name(info) == *orphan && missing.iter().any(overlaps)
+            };
+            let file = (!missing.is_empty()).then(|| File::open(&path)).transpose();
+            match file.map_err(|e| self.in_folder(e))?.map(Segment::open) {
+                Some(Ok(segment)) if is_needed(&segment) => self.adopt(&segment, path, &pruning)?,
+                _ => remove(&path).map_err(|e| self.in_folder(e))?,
             }
         }
-        let is_ours = |name: &&String| name.ends_with(EXTENSION) || name.ends_with(TEMPORARY);
-        let mut orphans = orphans.iter().filter(is_ours);
-        orphans.try_for_each(|name| remove(&self.segment_path(name))).map_err(|e| self.in_folder(e))
+        for info in missing.iter().filter(|info| self.is_registered(info)) {
+            self.segment_damaged(info, "the file is missing".to_owned());
+        }
+        Ok(())
+    }
+
+    /// Registers an orphan, if it is intact and takes the place of whole segments of this chain.
+    fn adopt(
+        &self,
+        orphan: &Segment<File>,
+        path: PathBuf,
+        pruning: &MutexGuard<'_, ()>,
+    ) -> Result<(), StorageError> {
+        let info = orphan.info().clone();
+        let replaced = self.replaced_by(&info).unwrap_or_default();
+        let fits = replaced.first().is_some_and(|old| old.first <= info.first)
+            && replaced.last().is_some_and(|old| old.chain_hash == info.chain_hash);
+        if !fits || orphan.verify(|_| Ok(())).is_err() {
+            return Ok(());
+        }
+        tracing::warn!(file = %path.display(), "registering a file in place of missing segments");
+        let mut path = TempPath::try_from_path(path).map_err(|e| self.in_folder(e))?;
+        path.disable_cleanup(true);
+        self.install_segment(Staged { info, path }, WriteBatch::default(), pruning)
     }
 
     pub(in crate::storage) fn create_segment(&self) -> Result<NewSegment, StorageError> {
@@ -161,17 +199,7 @@ impl Storage {
         sync: bool,
         _pruning: &MutexGuard<'_, ()>,
     ) -> Result<(), StorageError> {
-        let replaced: Vec<_> = {
-            let catalog = lock(&self.segments.catalog);
-            catalog.since(info.first).take_while(|old| old.first <= info.last).cloned().collect()
-        };
-        let first_kept = self.pruned().unwrap_or_default();
-        let exceeds =
-            |old: &SegmentInfo| old.first.max(first_kept) < info.first || old.last > info.last;
-        if let Some(old) = replaced.iter().find(|old| exceeds(old)) {
-            let what = format!("{} overlaps {}", name(&info), name(old));
-            return Err(StorageError::Seal { path: self.path.clone(), what });
-        }
+        let replaced = self.replaced_by(&info)?;
         let new_name = name(&info);
         path.persist(self.segment_path(&new_name)).map_err(|e| self.in_folder(e.error))?;
         for directory in [&self.path.join(files::SEGMENTS), &self.path] {
@@ -181,16 +209,15 @@ impl Storage {
         let family = self.family(METADATA)?;
         replaced.iter().for_each(|old| batch.delete_cf(&family, key(old.last)));
         batch.put_cf(&family, key(info.last), encode(&info));
-        {
-            let mut catalog = lock(&self.segments.catalog);
-            replaced.iter().for_each(|old| catalog.remove(old.last));
-            catalog.insert(info);
-        }
-        if sync || !replaced.is_empty() {
-            self.commit_catalog(batch)?;
+        let new = [Arc::new(info)];
+        lock(&self.segments.catalog).replace(&replaced, &new);
+        let committed = if sync || !replaced.is_empty() {
+            self.commit_catalog(batch)
         } else {
-            self.commit_alike(batch)?;
-        }
+            self.commit_alike(batch)
+        };
+        // RocksDB may resume after a full disk, and later batches must build on its rows.
+        committed.inspect_err(|_| lock(&self.segments.catalog).replace(&new, &replaced))?;
         for old in &replaced {
             lock(&self.segments.open).remove(&old.last);
             if name(old) != new_name {
@@ -198,6 +225,22 @@ impl Storage {
             }
         }
         Ok(())
+    }
+
+    /// The segments that overlap a new one. It must contain all their retained records.
+    fn replaced_by(&self, info: &SegmentInfo) -> Result<Vec<Arc<SegmentInfo>>, StorageError> {
+        let replaced: Vec<_> = {
+            let catalog = lock(&self.segments.catalog);
+            catalog.since(info.first).take_while(|old| old.first <= info.last).cloned().collect()
+        };
+        let first_kept = self.pruned().unwrap_or_default();
+        let exceeds =
+            |old: &SegmentInfo| old.first.max(first_kept) < info.first || old.last > info.last;
+        if let Some(old) = replaced.iter().find(|old| exceeds(old)) {
+            let what = format!("{} overlaps {}", name(info), name(old));
+            return Err(StorageError::Seal { path: self.path.clone(), what });
+        }
+        Ok(replaced)
     }
 
     /// Commits a change of the catalog durably. During catch-up a commit flushes the memtables
@@ -234,9 +277,17 @@ impl Storage {
         Ok(())
     }
 
-    /// Rewrites the oldest segment without its pruned records, if the disk has room for a copy.
+    /// Rewrites the oldest segment without its pruned records, if the disk has room for a copy. A
+    /// damaged one goes as a whole, or is trimmed once it is replaced.
     pub(in crate::storage) fn trim_oldest_segment(&self) -> Result<(), StorageError> {
         let Some(first) = self.pruned() else { return Ok(()) };
+        if self.damaged_segments().first().is_some_and(|damaged| damaged.first < first) {
+            return Ok(());
+        }
+        undamaged(self.trim_before(first).map(Some)).map(drop)
+    }
+
+    fn trim_before(&self, first: Sequence) -> Result<(), StorageError> {
         let segment = self.segment(first)?.filter(|segment| segment.entry.first < first);
         let Some(segment) = segment else { return Ok(()) };
         let free = self.free_bytes().map_err(|e| self.in_folder(e))?;
@@ -261,10 +312,14 @@ impl Storage {
         self.install_segment(staged, WriteBatch::default(), &pruning)
     }
 
-    /// The average size of a record in the segment that contains a sequence, if one does.
-    pub(in crate::storage) fn sealed_size(&self, sequence: Sequence) -> Option<u64> {
+    /// An estimate of the bytes that pruned records still take in the oldest segment.
+    pub(in crate::storage) fn untrimmed_bytes(&self) -> u64 {
+        let Some(first) = self.pruned() else { return 0 };
         let catalog = lock(&self.segments.catalog);
-        catalog.containing(sequence).map(|info| info.bytes / records_in(info))
+        let share = |info: &Arc<SegmentInfo>| {
+            info.bytes.saturating_mul(first.0 - info.first.0) / records_in(info)
+        };
+        catalog.containing(first).map_or(0, share)
     }
 
     /// Hard-links all segments into a frozen copy, or copies them to another file system. The

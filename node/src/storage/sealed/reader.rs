@@ -22,6 +22,11 @@ struct Start {
     block: Arc<Decoded>,
 }
 
+/// Two files of the same records may differ in their blocks, signatures and certificates.
+pub(in crate::storage) fn has_same_records(one: &SegmentInfo, other: &SegmentInfo) -> bool {
+    (one.first, one.last, one.chain_hash) == (other.first, other.last, other.chain_hash)
+}
+
 impl Storage {
     /// All segments, in order. The first may begin with pruned records.
     #[must_use]
@@ -45,6 +50,11 @@ impl Storage {
 
     pub(in crate::storage) fn is_sealed(&self, sequence: Sequence) -> bool {
         lock(&self.segments.catalog).containing(sequence).is_some()
+    }
+
+    /// Whether no merge, trim, healing or retention has replaced or deleted a segment.
+    pub(in crate::storage) fn is_registered(&self, info: &SegmentInfo) -> bool {
+        lock(&self.segments.catalog).containing(info.last).is_some_and(|it| **it == *info)
     }
 
     /// Whether the vertex that was ordered at a height of a lane is in a segment. Reads no file.
@@ -91,8 +101,7 @@ impl Storage {
                 Err(error) => return Err(self.in_folder(error)),
             };
             let segment = Segment::open(file).map_err(|e| self.segment_failed(&entry, e))?;
-            let range = |info: &SegmentInfo| (info.first, info.last, info.chain_hash);
-            if range(segment.info()) != range(&entry) {
+            if !has_same_records(segment.info(), &entry) {
                 return Err(self.segment_damaged(&entry, "it contains other records".to_owned()));
             }
             let id = self.segments.next_id.fetch_add(1, Ordering::Relaxed);

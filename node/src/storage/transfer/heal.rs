@@ -64,7 +64,7 @@ impl Healing {
         let Some(segment) = segment else { return Ok(false) };
         let staged = storage.stage_segment(segment, |_| Ok(()))?;
         let pruning = lock(&storage.pruning);
-        if storage.segments().contains(&self.damaged) {
+        if storage.is_registered(&self.damaged) {
             storage.install_segment(staged, WriteBatch::default(), &pruning)?;
         }
         Ok(true)

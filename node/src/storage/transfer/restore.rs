@@ -237,9 +237,13 @@ impl Storage {
         into: &Self,
     ) -> Result<(), StorageError> {
         let decision = self.sound_decision(chain_id, sequence, None);
-        let (finalized, vertices) = decision.map_err(|error| {
-            let error = error.brief();
-            self.damaged(format!("sequence {sequence} came from a backup and is lost: {error}"))
+        let (finalized, vertices) = decision.map_err(|error| match error {
+            // A running node heals it.
+            StorageError::Segment { .. } => error,
+            error => {
+                let error = error.brief();
+                self.damaged(format!("sequence {sequence} came from a backup and is lost: {error}"))
+            }
         })?;
         let (mut import, mut first) = (Import::default(), 0_u32);
         for (vertex, outcomes) in vertices.into_iter().zip(&finalized.outcomes) {

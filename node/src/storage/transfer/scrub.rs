@@ -3,7 +3,11 @@
 //! The row `scrub` in `consensus` holds the [`Cursor`], so that a restart continues the pass. Only
 //! a store with segments has it.
 
-use crate::storage::{CONSENSUS, Storage, StorageError, sealed::files::name};
+use crate::storage::{
+    CONSENSUS, Storage, StorageError,
+    sealed::{files::name, reader::has_same_records},
+};
+use crate::sync::lock;
 use borsh::{BorshDeserialize, BorshSerialize};
 use cretoai_archive::{Segment, SegmentError, SegmentInfo};
 use cretoai_types::{Sequence, encode};
@@ -43,7 +47,7 @@ impl Storage {
         let suspect = cursor.damaged.difference(&reported().collect()).next().copied();
         let is_due = cursor.started_ms.is_none_or(|it| now_ms.abs_diff(it) >= interval_ms);
         let wanted = suspect.or(cursor.next).or(is_due.then_some(Sequence(0)));
-        let segment = wanted.and_then(|it| self.segments().into_iter().find(|s| s.last >= it));
+        let segment = wanted.and_then(|it| lock(&self.segments.catalog).since(it).next().cloned());
         if segment.as_ref().is_some_and(|segment| !self.scrub_segment(segment, &mut pace)) {
             return Ok(true);
         }
@@ -70,14 +74,21 @@ impl Storage {
     /// Checks a segment and reports its damage. Returns false if the check must be repeated.
     fn scrub_segment(&self, info: &SegmentInfo, mut pace: impl FnMut(usize) -> bool) -> bool {
         let mut is_interrupted = false;
-        let checked = self.check_segment(info, |bytes| {
+        let was_damaged = lock(&self.segments.catalog).damaged.contains(&info.last);
+        let checked = self.check_segment(info, was_damaged, |bytes| {
             self.metrics.scrub.bytes.inc_by(bytes as u64);
             is_interrupted = !pace(bytes);
             !is_interrupted
         });
-        let Err(error) = checked else { return true };
+        let Err(error) = checked else {
+            // A read failed only once, or an intact copy has taken the file's place.
+            if was_damaged && lock(&self.segments.catalog).damaged.remove(&info.last) {
+                tracing::info!(file = name(info), "a damaged segment is intact again");
+            }
+            return true;
+        };
         // Retention or a merge may have removed the file meanwhile.
-        if is_interrupted || !self.segments().contains(info) {
+        if is_interrupted || !self.is_registered(info) {
             return false;
         }
         let error = self.segment_failed(info, error);
@@ -88,10 +99,11 @@ impl Storage {
     }
 
     /// Checks every byte of a segment. Its records were verified when it was written, so checksums
-    /// and the catalog row suffice.
+    /// and the catalog row suffice, unless a read has failed.
     fn check_segment(
         &self,
         info: &SegmentInfo,
+        should_decode: bool,
         mut pace: impl FnMut(usize) -> bool,
     ) -> Result<(), SegmentError> {
         let damaged = |reason: &str| SegmentError::Damaged { offset: 0, reason: reason.to_owned() };
@@ -102,14 +114,17 @@ impl Storage {
             }
             file => Segment::open(file?)?,
         };
-        if segment.info() != info {
-            return Err(damaged("its trailer differs from the catalog"));
+        // After a crash in healing, the new file has the row of the old one.
+        if !has_same_records(segment.info(), info) {
+            return Err(damaged("it contains other records"));
         }
         // Read the disk rather than the page cache, and leave the cache to other data.
         evict(segment.source());
         let interrupted = || io::Error::from(io::ErrorKind::Interrupted).into();
-        let checked = segment
-            .verify(|block| pace(block.as_bytes().len()).then_some(()).ok_or_else(interrupted));
+        let checked = segment.verify(|block| {
+            should_decode.then(|| block.frames()).transpose()?;
+            pace(block.as_bytes().len()).then_some(()).ok_or_else(interrupted)
+        });
         evict(segment.source());
         checked
     }

@@ -67,7 +67,20 @@ pub(super) fn lose_power(recording: &Path, syncs: &[Fsync], into: &Path, rng: &m
         .flat_map(|(path, sync)| sync.files.iter().filter(move |(it, _)| it.parent() == Some(path)))
         .collect();
     let paths: BTreeSet<_> = interrupted.files.keys().chain(durable.keys().copied()).collect();
-    for path in paths {
+    // The journal lists no directories. One counts as created once its parent was synced with a
+    // file in it; until then it may vanish with all its files.
+    let created: BTreeSet<&Path> = completed
+        .iter()
+        .flat_map(|sync| {
+            let parents = sync.files.keys().filter_map(|file| file.parent());
+            parents.filter(|directory| directory.parent() == Some(&sync.path))
+        })
+        .collect();
+    let loses_directories: bool = rng.random();
+    let is_lost = |directory: &Path| {
+        loses_directories && directory.ends_with("segments") && !created.contains(directory)
+    };
+    for path in paths.into_iter().filter(|path| !path.parent().is_some_and(is_lost)) {
         // Each creation, deletion and rename since the directory's last sync may be undone.
         let (now, before) = (interrupted.files.get(path), durable.get(path).copied());
         let is_unchanged = now.map(|file| file.0) == before.map(|file| file.0);

@@ -1,5 +1,5 @@
 //! Four validators on real stores lose power together, at any fsync of a recorded run. Its
-//! second half runs protocol 2, and seals and merges segments.
+//! second half runs protocol 2, and seals, merges and heals segments.
 //!
 //! `CRETO_POWER_LOSS_STATES` sets the number of seeded states (default 50). The thread schedule of
 //! RocksDB's flushes and compactions differs between runs, so each run records different fsyncs.
@@ -14,7 +14,7 @@ use cretoai_consensus::{
     Message,
     engine::{Mark, Role, Turn, Write},
 };
-use cretoai_node::storage::{Sealing, Storage, StorageOptions};
+use cretoai_node::storage::{Healing, Sealing, Storage, StorageOptions};
 use cretoai_types::{Genesis, Hash, Outcome, Payload, Sequence, encode};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use std::{
@@ -144,7 +144,20 @@ fn record_and_recover(recording: &Path) {
         }
         cluster.validators[n % 4].storage.seal(&SEALING).unwrap();
     }
-    cluster.validators[0].storage.compact(&SEALING, |_, _| {}).unwrap();
+    let [compacted, healed] = [0, 1].map(|n| &cluster.validators[n].storage);
+    compacted.compact(&SEALING, |_, _| {}).unwrap();
+    let unmerged = compacted.segments().len();
+    compacted.compact(&Sealing::default(), |_, _| {}).unwrap();
+    assert!(compacted.segments().len() < unmerged);
+    // Healing renames a file over one that the catalog names.
+    for segment in healed.segments() {
+        let mut healing = Healing::new(healed, &segment).unwrap();
+        let mut is_done = false;
+        while !is_done {
+            let response = compacted.serve_history(&healing.request()).unwrap();
+            is_done = healing.step(healed, &response).unwrap();
+        }
+    }
     cluster.validators.clear();
     let published = published.lock().unwrap();
     assert!(published.iter().map(|turn| turn.executed.len()).sum::<usize>() > 4 * 24);
@@ -226,6 +239,7 @@ fn recover(directory: TempDir, recording: &Path, before: &[Published], run: &Clu
     // Sealing resumes, and what follows reads the segments, too.
     for validator in &cluster.validators {
         validator.storage.seal(&SEALING).unwrap();
+        while validator.storage.scrub(0, 1, |_| true).unwrap() {}
         assert!(validator.storage.damaged_segments().is_empty());
     }
     for (id, sequence) in before.iter().flat_map(|turn| &turn.executed) {

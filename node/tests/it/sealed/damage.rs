@@ -5,9 +5,12 @@ use crate::{
     damage::{Stores, flip_in, parts},
     store::{open, options},
 };
-use cretoai_node::storage::{Sealing, Storage, StorageError};
+use cretoai_node::{
+    metrics::Metrics,
+    storage::{Sealing, Storage, StorageError},
+};
 use cretoai_types::Sequence;
-use std::fs;
+use std::{fs, sync::Arc};
 
 #[test]
 fn damaged_or_missing_segment_fails_its_range_only_and_is_repaired_from_compacted_peers() {
@@ -90,6 +93,69 @@ fn start_deletes_unregistered_segments_and_keeps_other_files() {
     cluster.restart(3);
     assert_eq!(strays.map(|name| directory.join(name).exists()), [false, false, true]);
     assert_eq!(read_record(&cluster.validators[3].storage, &cluster.genesis, Sequence(1)), before);
+}
+
+#[test]
+fn start_registers_a_merged_file_whose_catalog_row_was_lost() {
+    let mut cluster = raised_chain();
+    let (genesis, directory) = (cluster.genesis.clone(), cluster.folder.path().join("before"));
+    let storage = &cluster.validators[3].storage;
+    storage.compact(&EACH_INTERVAL, |_, _| {}).unwrap();
+    let before = read_all(storage, &genesis);
+    storage.freeze(&directory).unwrap();
+    storage.compact(&Sealing::default(), |_, _| {}).unwrap();
+    let merged = storage.segments();
+    drop(cluster.validators.pop());
+    // The catalog before the merge, with the files after it.
+    let segments = directory.join("segments");
+    let sources = cluster.folder.path().join("sources");
+    fs::rename(&segments, &sources).unwrap();
+    fs::rename(cluster.folder.path().join("3/segments"), &segments).unwrap();
+    let storage = open(&directory);
+    assert_eq!((storage.segments(), storage.damaged_segments()), (merged.clone(), vec![]));
+    assert_eq!(read_all(&storage, &genesis), before);
+    drop(storage);
+
+    // The sources of a missing file are no replacement for it, but they stay.
+    fs::remove_dir_all(&segments).unwrap();
+    fs::rename(&sources, &segments).unwrap();
+    let kept = files(&segments, "segment");
+    assert_eq!(open(&directory).damaged_segments(), merged);
+    assert_eq!(files(&segments, "segment"), kept);
+}
+
+#[test]
+fn merge_that_cannot_be_committed_leaves_the_catalog_unchanged() {
+    let cluster = raised_chain();
+    let (storage, copy) = (&cluster.validators[3].storage, cluster.folder.path().join("copy"));
+    storage.compact(&EACH_INTERVAL, |_, _| {}).unwrap();
+    storage.freeze(&copy).unwrap();
+    // This database rejects every write.
+    let frozen = Storage::open_frozen(&copy, Arc::new(Metrics::new().unwrap())).unwrap();
+    let error = frozen.compact(&Sealing::default(), |_, _| {}).unwrap_err();
+    assert!(matches!(error, StorageError::RocksDb { .. }), "{error}");
+    assert_eq!(files(&copy.join("segments"), "segment").len(), storage.segments().len() + 1);
+    assert_eq!(frozen.segments(), storage.segments());
+}
+
+#[test]
+fn scrub_clears_the_damage_once_a_file_with_the_same_records_is_in_place() {
+    let cluster = raised_chain();
+    let [own, other] = [3, 0].map(|n| &cluster.validators[n].storage);
+    // Merging in two steps keeps more signatures than sealing at once.
+    own.compact(&EACH_INTERVAL, |_, _| {}).unwrap();
+    let [path, copy] = [own, other].map(|storage| {
+        storage.compact(&Sealing::default(), |_, _| {}).unwrap();
+        files(&storage.path().join("segments"), "segment").remove(0)
+    });
+    assert_ne!(own.segments(), other.segments());
+    fs::remove_file(&path).unwrap();
+    while own.scrub(0, 1, |_| true).unwrap() {}
+    assert_eq!(own.damaged_segments(), own.segments());
+    fs::copy(copy, path).unwrap();
+    while own.scrub(1, 1, |_| true).unwrap() {}
+    assert_eq!(own.damaged_segments(), []);
+    assert_eq!(faults(own, &cluster.genesis), Vec::<String>::new());
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! Retention and snapshots over sealed history.
 
-use super::{EACH_INTERVAL, SEEDS, faults, files, read_record, seal_all};
+use super::{EACH_INTERVAL, SEEDS, faults, files, put_genesis, read_record, seal_all};
 use crate::{
     pruned::{grown, until},
     restored::archived,
@@ -10,9 +10,117 @@ use cretoai_consensus::{
     Message,
     engine::{Turn, Write},
 };
-use cretoai_node::storage::{Retention, Sealing};
+use cretoai_node::storage::{Receipted, Retention, Sealing, StorageError};
 use cretoai_types::{Epoch, Genesis, Height, NodeId, Sequence};
-use std::sync::Arc;
+use std::{
+    fs,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
+
+const BY_AGE: Retention = Retention { age_ms: Some(1), bytes: None };
+
+/// One validator with a payload in each record. Retention may delete two batches of 256.
+fn long_chain() -> Cluster {
+    let genesis = Genesis { protocol: 2, ..genesis(&SEEDS[..1], WALL) };
+    let seeds = SEEDS[..1].to_vec();
+    let mut cluster = Cluster::on(genesis.clone(), seeds, |it| put_genesis(it, &genesis));
+    for (numbers, valid, pause) in [(1..513, 40, 35), (513..580, 80, 70), (580..582, 150, 0)] {
+        for n in numbers {
+            cluster.submit(0, &until(valid, n));
+            cluster.run_until("a decision", |it| it.all_at_least(Sequence(n.into())));
+        }
+        cluster.at += Duration::from_secs(pause);
+    }
+    cluster
+}
+
+#[test]
+fn size_limit_does_not_count_pruned_records_that_wait_for_a_trim() {
+    let mut cluster = long_chain();
+    let storage = &cluster.validators[0].storage;
+    storage.compact(&Sealing::default(), |_, _| {}).unwrap();
+    let full = storage.sizes();
+    // The first batch takes 44 % of the segment.
+    let limit = Retention { age_ms: None, bytes: Some(full.tables - full.segment_bytes / 16) };
+    let no_room = Sealing { reserve: u64::MAX, ..Sealing::default() };
+    storage.seal(&no_room).unwrap();
+    while storage.prune(limit).unwrap() {}
+    assert_eq!((storage.first().unwrap().0, storage.segments()[0].first.0), (257, 1));
+    cluster.restart(0);
+    let storage = &cluster.validators[0].storage;
+    storage.seal(&Sealing::default()).unwrap();
+    // The restart has flushed the deletions into tables.
+    let limit = Retention { bytes: Some(storage.sizes().tables - 1), ..limit };
+    while storage.prune(limit).unwrap() {}
+    assert_eq!((storage.first().unwrap().0, storage.segments()[0].first.0), (257, 257));
+}
+
+#[test]
+fn retention_passes_a_missing_segment_and_ends_its_damage() {
+    let mut cluster = long_chain();
+    seal_all(&cluster.validators[0].storage, &EACH_INTERVAL);
+    let directory = cluster.folder.path().join("0/segments");
+    fs::remove_file(directory.join("000000000193-000000000256.segment")).unwrap();
+    cluster.restart(0);
+    let storage = &cluster.validators[0].storage;
+    assert_eq!(storage.damaged_segments().len(), 1);
+    assert!(storage.prune(BY_AGE).unwrap());
+    assert_eq!((storage.first().unwrap(), storage.damaged_segments()), (Sequence(258), vec![]));
+    let id = until(40, 200).id(cluster.genesis.chain_id());
+    assert_eq!((storage.location(&id).unwrap(), storage.damage()), (None, None));
+    assert_eq!(faults(storage, &cluster.genesis), Vec::<String>::new());
+}
+
+#[test]
+fn readers_find_a_record_or_its_pruning_while_sealing_and_retention_race() {
+    let cluster = long_chain();
+    let (storage, genesis) = (&cluster.validators[0].storage, &cluster.genesis);
+    let read = |n: u32| {
+        let (sequence, payload) = (Sequence(n.into()), until(40, n));
+        let id = payload.id(genesis.chain_id());
+        let is_whole = (|| {
+            assert!(storage.ordered(NodeId(0), Height(n.into()))? >= Some(sequence));
+            let Some(location) = storage.location(&id)? else { return Ok(false) };
+            assert_eq!(storage.payload(&location)?, payload);
+            let has_record = storage.decided(genesis.chain_id(), sequence, None)?.is_some();
+            Ok(has_record && matches!(storage.receipt(genesis, &id)?, Receipted::Ready(_)))
+        })();
+        match is_whole {
+            Ok(true) => {}
+            Ok(false) | Err(StorageError::Deleted(_)) => assert!(storage.pruned() > Some(sequence)),
+            Err(error) => panic!("record {n}: {error}"),
+        }
+    };
+    let is_done = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            while !is_done.load(Ordering::Relaxed) {
+                [1, 200, 256, 257, 400, 512].into_iter().for_each(read);
+            }
+        });
+        let seal = scope.spawn(|| {
+            seal_all(storage, &EACH_INTERVAL);
+            storage.compact(&Sealing::default(), |_, _| {}).unwrap();
+        });
+        let mut pruned = Ok(true);
+        while storage.sealed() < Sequence(320) && !seal.is_finished() {
+            std::thread::yield_now();
+        }
+        while matches!(pruned, Ok(true)) {
+            pruned = storage.prune(Retention { bytes: Some(1), ..BY_AGE });
+        }
+        let sealed = seal.join();
+        is_done.store(true, Ordering::Relaxed);
+        sealed.unwrap();
+        pruned.unwrap();
+    });
+    assert_eq!((storage.first().unwrap(), storage.damage()), (Sequence(513), None));
+    assert_eq!((faults(storage, genesis), storage.damaged_segments()), (vec![], vec![]));
+}
 
 #[test]
 fn retention_and_snapshots_delete_sealed_records_and_their_files() {
@@ -24,7 +132,7 @@ fn retention_and_snapshots_delete_sealed_records_and_their_files() {
     let storage = &cluster.validators[0].storage;
     seal_all(storage, &EACH_INTERVAL);
     let kept = read_record(storage, &genesis, Sequence(257));
-    while storage.prune(Retention { age_ms: Some(1), bytes: None }).unwrap() {}
+    while storage.prune(BY_AGE).unwrap() {}
     assert_eq!(storage.first().unwrap(), Sequence(257));
     assert_eq!(storage.segments()[0].first, Sequence(257));
     let on_disk = files(&storage.path().join("segments"), "segment");
@@ -34,7 +142,7 @@ fn retention_and_snapshots_delete_sealed_records_and_their_files() {
     // The pruned part of a segment is hidden at once, and erased under a size limit.
     let storage = &cluster.validators[1].storage;
     storage.compact(&Sealing::default(), |_, _| {}).unwrap();
-    while storage.prune(Retention { age_ms: Some(1), bytes: None }).unwrap() {}
+    while storage.prune(BY_AGE).unwrap() {}
     cluster.restart(1);
     let storage = &cluster.validators[1].storage;
     assert_eq!(storage.segments()[0].first, Sequence(1));
@@ -83,7 +191,7 @@ fn old_chain_segment_that_retention_overtakes_leaves_the_live_vertices() {
 
     let overtake = |last_staged: Sequence| {
         assert_eq!(last_staged, genesis.opening());
-        while storage.prune(Retention { age_ms: Some(1), bytes: None }).unwrap() {}
+        while storage.prune(BY_AGE).unwrap() {}
         assert_eq!(storage.first().unwrap(), Sequence(257));
     };
     assert!(storage.seal_with_pause(&Sealing::default(), overtake).unwrap());
