@@ -43,6 +43,9 @@ pub(in crate::storage) fn db_options(options: StorageOptions) -> Options {
     db_options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
     db_options.set_db_write_buffer_size(options.write_buffer_bytes);
     db_options.set_max_total_wal_size(options.write_buffer_bytes as u64);
+    // A start reads the whole MANIFEST, which grows with each flush. RocksDB's default rewrites it
+    // at 1 GiB. It never does so below six times its compacted size.
+    db_options.set_max_manifest_file_size(options.write_buffer_bytes / 64);
     db_options.set_max_open_files(512);
     db_options.set_max_background_jobs(2);
     db_options.set_keep_log_file_num(4);
@@ -175,7 +178,34 @@ impl Storage {
 
 #[cfg(test)]
 mod tests {
-    use super::{FAMILIES, own_write_buffer, with_hints};
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+    use crate::metrics::Metrics;
+    use rocksdb::WriteBatch;
+    use std::{fs, sync::Arc};
+
+    #[test]
+    fn manifest_of_a_long_run_is_rewritten_and_its_torn_tail_is_recovered() {
+        let directory = tempfile::tempdir().unwrap();
+        let options = StorageOptions { cache_bytes: 8 << 20, write_buffer_bytes: 1 << 20 };
+        let open = || Storage::open(directory.path(), options, Arc::new(Metrics::new().unwrap()));
+        let current = || fs::read_to_string(directory.path().join("CURRENT")).unwrap();
+        let storage = open().unwrap();
+        let (first, mut flushes) = (current(), 0_u32);
+        while current() == first {
+            flushes += 1;
+            assert!(flushes < 500, "the MANIFEST only grows");
+            let mut batch = WriteBatch::default();
+            storage.put(&mut batch, CONSENSUS, b"count", &flushes.to_le_bytes()).unwrap();
+            storage.commit(batch, false).unwrap();
+            storage.flush().unwrap();
+        }
+        drop(storage);
+        let manifest = directory.path().join(current().trim_end());
+        fs::write(&manifest, [fs::read(&manifest).unwrap(), vec![7; 100]].concat()).unwrap();
+        assert_eq!(open().unwrap().get(CONSENSUS, b"count").unwrap(), Some(flushes));
+    }
 
     #[test]
     fn rocksdb_takes_the_hints_of_every_family() {
