@@ -7,9 +7,12 @@ use crate::storage::{
 };
 use crate::sync::lock;
 use cretoai_archive::{Era, Frame, Replay};
+use cretoai_consensus::MAX_RECORDS;
 use cretoai_control::keys::MlDsa87;
 use cretoai_http_api::unix_ms;
-use cretoai_types::{CheckpointCertificate, Domain, Genesis, PROTOCOL_2, Sequence, Validators};
+use cretoai_types::{
+    CheckpointCertificate, Domain, Genesis, MAX_FRAME, PROTOCOL_2, Sequence, Validators, encode,
+};
 use rocksdb::WriteBatch;
 use std::sync::{Arc, atomic::Ordering};
 
@@ -260,6 +263,9 @@ impl Storage {
 
     /// The certified sequences of the next segment, of which the last one ends it, and the size of
     /// its vertices in the tail.
+    ///
+    /// A node that follows the chain may have a certificate for every record. Those between two
+    /// checkpoint intervals are left out, as far as each range still fits one response.
     fn plan(
         &self,
         source: &Source,
@@ -268,19 +274,30 @@ impl Storage {
     ) -> Result<(Vec<Sequence>, u64), StorageError> {
         let limit = source.limit.state.sequence;
         let (mut certified, mut bytes, mut next) = (Vec::new(), 0, source.first);
+        // The records up to the newest certificate since the one before it, and their size.
+        let (mut range_records, mut range_bytes) = (0, 0);
+        let checkpoint_interval = source.validators.parameters.checkpoint_interval;
         while next <= limit && next.0 - source.first.0 < STEP_RECORDS {
             let row = self.next_checkpoint_row(next, limit)?;
             let Some(end) = row.or(takes_limit.then_some(limit)) else { break };
-            let mut interval = 0;
+            let (mut interval, mut record_bytes) = (0, 0);
             for sequence in (next.0..=end.0).map(Sequence) {
                 let row = self.tail_decision(sequence)?;
                 let Some(row) = row else { return Ok((certified, bytes)) };
+                record_bytes += encode(&row.record).len();
                 for (author, tip) in row.places() {
                     interval += self.stored_size(&place(author, tip))?;
                 }
             }
             if bytes + interval > budget && !certified.is_empty() {
                 break;
+            }
+            let records = end.next().0 - next.0;
+            (range_records, range_bytes) = (range_records + records, range_bytes + record_bytes);
+            let fits = range_records <= MAX_RECORDS as u64 && range_bytes <= MAX_FRAME / 2;
+            let is_spare = |it: &mut Sequence| fits && !it.0.is_multiple_of(checkpoint_interval);
+            if certified.pop_if(is_spare).is_none() {
+                (range_records, range_bytes) = (records, record_bytes);
             }
             certified.push(end);
             (bytes, next) = (bytes + interval, end.next());

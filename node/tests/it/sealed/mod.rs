@@ -17,7 +17,7 @@ use cretoai_node::{
 };
 use cretoai_types::{
     Change, CheckedVertex, CompactVertex, Domain, Epoch, Genesis, Hash, NodeId, Parameters,
-    Payload, Sequence, SignedGenesis, Tip, Topic, decode, encode,
+    Payload, Proof, Sequence, SignedGenesis, Tip, Topic, decode, encode,
 };
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use std::{
@@ -283,6 +283,24 @@ fn seal_that_fails_on_a_full_disk_still_reclaims_sealed_rows() {
     let no_space = storage.seal(&Sealing { reserve: u64::MAX, ..EACH_INTERVAL });
     assert!(no_space.unwrap_err().to_string().contains("0 are available"));
     assert!(storage.sizes().tables < size, "the space of the rows was not returned");
+}
+
+#[test]
+fn certificates_between_intervals_are_not_sealed() {
+    let genesis = short_intervals(genesis(&SEEDS, WALL), 2);
+    let mut cluster = cluster(&genesis);
+    for n in 0..7 {
+        grow(&mut cluster, n..n + 1);
+        // A learner gets each record with the stable checkpoint of that moment.
+        let storage = &cluster.validators[3].storage;
+        let writes = vec![Write::RangeProof(Proof::Checkpoint(storage.stable().unwrap().unwrap()))];
+        storage.write(&Turn { writes, ..Turn::default() }).unwrap();
+    }
+    let storage = &cluster.validators[3].storage;
+    storage.compact(&Sealing::default(), |_, _| {}).unwrap();
+    let proven = (1..=7).filter(|it| storage.proof(Sequence(*it)).unwrap().is_some());
+    assert_eq!(proven.collect::<Vec<_>>(), [4, 7]);
+    assert_eq!(read_all(storage, &genesis).len(), 7);
 }
 
 #[test]
