@@ -1,10 +1,11 @@
 //! The thread that fetches history from peers: the restored records for a node that joined after
 //! the restore, and the records of damaged segments. The node votes and serves clients meanwhile.
 
-use super::safety::or_stop;
+use super::safety::{or_stop, stop_for_safety};
 use crate::{
+    config::trusted_checkpoint::{OtherHistory, TrustedCheckpoint},
     metrics::Metrics,
-    storage::{Backfill, CertificateGap, Healing, PeerLacksRecords, Storage},
+    storage::{Backfill, CertificateGap, Healing, PeerLacksRecords, Storage, StorageError},
     transport::Transport,
 };
 use anyhow::{anyhow, ensure};
@@ -64,12 +65,29 @@ impl HistoryThread {
     }
 }
 
+/// Compares the stored history with a trusted checkpoint. Returns the checkpoint if its record is
+/// in a damaged segment, which only a running node can heal.
+pub(super) fn check_trusted(
+    storage: &Storage,
+    trusted: Option<TrustedCheckpoint>,
+) -> anyhow::Result<Option<TrustedCheckpoint>> {
+    let Some(trusted) = trusted else { return Ok(None) };
+    let stored = match storage.record_at(trusted.sequence) {
+        Err(StorageError::Segment { .. }) => return Ok(Some(trusted)),
+        stored => stored?,
+    };
+    stored.map(|stored| trusted.check(trusted.sequence, stored.chain_hash)).transpose()?;
+    Ok(None)
+}
+
 pub(super) struct Fetcher {
     pub(super) storage: Arc<Storage>,
     pub(super) transport: Arc<Transport>,
     pub(super) metrics: Arc<Metrics>,
     /// The bytes that must stay free on the disk.
     pub(super) reserve: u64,
+    /// The trusted checkpoint, if the start could not read its record.
+    pub(super) unchecked: Option<TrustedCheckpoint>,
 }
 
 impl Fetcher {
@@ -142,7 +160,13 @@ impl Fetcher {
     async fn heal_all(&self) {
         // The time of the next attempt and the backoff, by the segment's last record.
         let mut retries = HashMap::new();
+        let mut unchecked = self.unchecked;
         loop {
+            match check_trusted(&self.storage, unchecked) {
+                Ok(still) => unchecked = still,
+                Err(error) if error.is::<OtherHistory>() => stop_for_safety(&error.to_string()),
+                Err(error) => tracing::debug!(%error, "cannot check the trusted checkpoint"),
+            }
             tokio::time::sleep(POLL).await;
             let damaged = self.storage.damaged_segments();
             retries.retain(|last, _| damaged.iter().any(|segment| segment.last == *last));

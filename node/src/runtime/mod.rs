@@ -136,10 +136,12 @@ impl Runtime for NodeRuntime {
             stale = recovered.stale,
             "recovered"
         );
-        if let Some(trusted) = config.consensus.trusted_checkpoint
-            && let Some(stored) = storage.finalized(trusted.sequence)?
-        {
-            trusted.check(trusted.sequence, stored.chain_hash)?;
+        let unchecked = history::check_trusted(&storage, config.consensus.trusted_checkpoint)?;
+        if let Some(trusted) = unchecked {
+            tracing::warn!(
+                %trusted,
+                "the trusted checkpoint is in a damaged segment, and is checked once that is healed"
+            );
         }
         for counted in storage.evidence(0, usize::MAX)?.0 {
             metrics.evidence(counted.offence.accused, counted.offence.kind.label());
@@ -262,6 +264,7 @@ impl Runtime for NodeRuntime {
             transport: Arc::clone(&transport),
             metrics,
             reserve: config.storage.reserve_mb << 20,
+            unchecked,
         };
         let history = HistoryThread::spawn(fetcher, backfill)?;
         let scrub = ScrubThread::spawn(Arc::clone(&storage), &config.storage)?;

@@ -64,10 +64,20 @@ pub fn start_member(
     admin: &SecretKey,
     storage: &str,
 ) -> Process {
+    let edit = |toml: String| toml.replace("[storage]\n", &format!("[storage]\n{storage}\n"));
+    start_member_with(n, volume, all, admin, edit)
+}
+
+/// The same with any change of its node.toml.
+pub fn start_member_with(
+    n: usize,
+    volume: &Path,
+    all: &[Addresses],
+    admin: &SecretKey,
+    edit: impl FnOnce(String) -> String,
+) -> Process {
     let config = volume.join(format!("node-{n}.toml"));
-    let toml = node_toml(n, all[n], volume, all);
-    let toml = toml.replace("[storage]\n", &format!("[storage]\n{storage}\n"));
-    std::fs::write(&config, toml).unwrap();
+    std::fs::write(&config, edit(node_toml(n, all[n], volume, all))).unwrap();
     start_with(&config, "exec \"$@\"", all[n], admin, 0, Stdio::inherit())
 }
 

@@ -2,11 +2,11 @@ use super::{RECORDS, Volumes};
 use crate::{
     backfill::forged,
     cluster::{Addresses, addresses, try_http, until},
-    process::{Process, admin, start_member},
+    process::{Process, admin, start_member, start_member_with},
 };
 use cretoai_archive::Frame;
 use cretoai_node::storage::{Healing, Storage};
-use cretoai_types::{Outcome, Sequence};
+use cretoai_types::{Hash, Outcome, Sequence};
 use std::{fs, path::Path};
 
 const DAY_MS: u64 = 86_400_000;
@@ -70,6 +70,25 @@ async fn damaged_and_missing_segments_are_replaced_from_peers() {
         let verified = volumes.store(n).verify(&volumes.genesis, |_, _| {}).unwrap();
         assert_eq!((verified.faults, verified.decisions >= RECORDS), (vec![], true));
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn trusted_checkpoint_in_a_damaged_segment_is_checked_after_healing() {
+    let (volumes, all) = (Volumes::new(2), addresses(4));
+    let chain_hash = volumes.store(0).record_at(Sequence(1)).unwrap().unwrap().chain_hash;
+    let start = |n, trusted: Hash| {
+        corrupt(&volumes.seal(n));
+        let section = format!("[consensus]\ntrusted_checkpoint = '1:{trusted}'");
+        start_member_with(n, volumes.directory.path(), &all, &admin(), |toml| toml + &section)
+    };
+    let (_trusting, mut distrusting) = (start(0, chain_hash), start(1, Hash::ZERO));
+    for node in &all[..2] {
+        until_metric(*node, "cretoai_segments_damaged", |it| it == 1.0).await;
+    }
+    let _peer = start_member(2, volumes.directory.path(), &all, &admin(), "");
+    assert!(!distrusting.ended().await.success());
+    assert_eq!(volumes.store(1).record_at(Sequence(1)).unwrap().unwrap().chain_hash, chain_hash);
+    volumes.until_served(all[0], 1).await;
 }
 
 #[test]
