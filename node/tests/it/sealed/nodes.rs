@@ -7,6 +7,10 @@ use crate::{
 use cretoai_control::{api::Role, client::ControlClient, keys::SecretKey, upgrade::raise};
 use serde_json::Value;
 use std::{fs, ops::Range, path::Path, process::Command, time::Duration};
+use tokio::{
+    io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
+    net::TcpStream,
+};
 
 /// Submits one payload for each record, through all nodes in turn. Returns their ids.
 async fn submit(all: &[Addresses], numbers: Range<usize>) -> Vec<String> {
@@ -27,6 +31,21 @@ async fn metric(node: Addresses, name: &str) -> u64 {
     let text = String::from_utf8(http(node.metrics, "GET /metrics", b"").await.1).unwrap();
     let value = text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
     value.unwrap().parse().unwrap()
+}
+
+/// The data of the first `count` events of a stream.
+async fn events(node: Addresses, path: &str, count: usize) -> Value {
+    let mut stream = TcpStream::connect(node.clients).await.unwrap();
+    // HTTP/1.0 has no chunked encoding.
+    let request = format!("GET {path} HTTP/1.0\r\nHost: localhost\r\n\r\n");
+    stream.write_all(request.as_bytes()).await.unwrap();
+    let (mut lines, mut events) = (BufReader::new(stream).lines(), Vec::<Value>::new());
+    while events.len() < count {
+        let line = lines.next_line().await.unwrap().expect(path);
+        assert_ne!(line, "event: end", "{path}");
+        events.extend(line.strip_prefix("data: ").map(|it| serde_json::from_str(it).unwrap()));
+    }
+    events.into()
 }
 
 /// The responses to all routes that read the first 64 records. `ids` are payloads in them.
@@ -66,6 +85,13 @@ async fn responses(node: Addresses, ids: &[String]) -> Vec<(String, Value)> {
             response.as_object_mut().map(|object| object.remove(key));
         }
         responses.push((path, response));
+    }
+    for (path, count) in [
+        ("/v1/stream?from=1", 64),
+        ("/v1/stream?from=1&topic=orders", 30),
+        ("/v1/stream/entries?from=1&topic=orders", 30),
+    ] {
+        responses.push((path.to_owned(), events(node, path, count).await));
     }
     responses
 }
