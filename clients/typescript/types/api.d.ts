@@ -476,6 +476,19 @@ export interface components {
              */
             validUntil?: number | null;
         };
+        /** @description The progress of the conversion to segments. */
+        Conversion: {
+            /**
+             * Format: int64
+             * @description The certified records that are not in segments yet.
+             */
+            remainingRecords: number;
+            /**
+             * Format: int64
+             * @description The records that are in segments.
+             */
+            sealedRecords: number;
+        };
         /** @description A page of search results. */
         EntryPage: {
             /** @description False if the search reaches back to records that this server does not hold. */
@@ -666,6 +679,11 @@ export interface components {
             /** @description The chain id, 64 hex digits, once there is a genesis. */
             chainId?: string | null;
             /**
+             * Format: int32
+             * @description The protocol version of the node's epoch.
+             */
+            chainProtocol?: number | null;
+            /**
              * Format: int64
              * @description The node's clock when it responded, Unix milliseconds.
              */
@@ -728,6 +746,7 @@ export interface components {
              * @description The sequence of the node's stable checkpoint.
              */
             stable?: number;
+            storage?: components["schemas"]["StorageStatus"] | null;
             /** @description Whether the node votes and takes no payloads, because little space is left on its disk. */
             storageLow?: boolean;
             /** @description The names of the members against whom evidence counted. */
@@ -944,6 +963,31 @@ export interface components {
          * @enum {string}
          */
         Role: "Waiting" | "Learner" | "Checking" | "Validator" | "Stale";
+        /** @description The usage of a node's volume, and its forecast. */
+        StorageStatus: {
+            /**
+             * Format: int64
+             * @description The free bytes above the reserve.
+             */
+            availableBytes: number;
+            conversion?: components["schemas"]["Conversion"] | null;
+            /**
+             * Format: int64
+             * @description The whole days until the node rejects payloads. Absent if the growth is unknown or zero,
+             *     or if retention ends it first.
+             */
+            daysUntilFull?: number | null;
+            /**
+             * Format: int64
+             * @description The lasting growth. Absent while it is unknown.
+             */
+            growthBytesPerDay?: number | null;
+            /**
+             * Format: int64
+             * @description The bytes that the store and its indexes take.
+             */
+            usedBytes: number;
+        };
         /** @description The validators of an epoch. */
         ValidatorList: {
             /**

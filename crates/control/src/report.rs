@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 /// A [`NodeStatus`] with the fields that only nodes report.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct NodeReport {
     /// The fields that gateways report too.
@@ -29,6 +30,7 @@ impl From<NodeStatus> for NodeReport {
 
 /// The usage of a node's volume, and its forecast.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct StorageStatus {
     /// The bytes that the store and its indexes take.
@@ -49,6 +51,7 @@ pub struct StorageStatus {
 
 /// The progress of the conversion to segments.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct Conversion {
     /// The records that are in segments.

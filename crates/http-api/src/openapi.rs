@@ -12,6 +12,7 @@ use axum::{
     routing::get,
 };
 use cretoai_client::api::Problem;
+use cretoai_control::report::{Conversion, NodeReport, StorageStatus};
 use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
 use utoipa::{
     IntoResponses, OpenApi, PartialSchema, ToSchema,
@@ -41,7 +42,7 @@ use utoipa_swagger_ui::Config;
         (name = "evidence", description = "Proofs that a validator broke a rule"),
         (name = "status", description = "The status that one server reports"),
     ),
-    components(schemas(Problem)),
+    components(schemas(Problem, StorageStatus, Conversion)),
 )]
 struct Document;
 
@@ -110,6 +111,20 @@ fn refuse(document: &mut Written, responses: &BTreeMap<String, RefOr<Documented>
     }
 }
 
+/// Adds the fields that only nodes report to `NodeStatus`, the name that generated clients use.
+fn describe_node(document: &mut Written) {
+    let schemas = &mut document.components.get_or_insert_default().schemas;
+    if let Some(RefOr::T(Schema::Object(status))) = schemas.get_mut("NodeStatus")
+        && let RefOr::T(Schema::AllOf(report)) = NodeReport::schema()
+    {
+        for part in report.items {
+            if let RefOr::T(Schema::Object(fields)) = part {
+                status.properties.extend(fields.properties);
+            }
+        }
+    }
+}
+
 /// Adds what a gateway's middleware returns, which no handler declares.
 fn describe_gateway(document: &mut Written) {
     let components = document.components.get_or_insert_default();
@@ -130,6 +145,7 @@ fn describe_gateway(document: &mut Written) {
 /// The document as JSON with line breaks, in the form of `docs/openapi.json`.
 fn text(mut document: Written, description: Description) -> String {
     description.title.clone_into(&mut document.info.title);
+    describe_node(&mut document);
     describe_gateway(&mut document);
     if description.tokens {
         let bearer = Http::new(HttpAuthScheme::Bearer);

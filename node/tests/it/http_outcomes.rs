@@ -378,6 +378,7 @@ async fn the_served_openapi_document_is_the_one_in_the_docs() {
     for path in ["/v1/payloads", "/v1/payloads/{id}", "/v1/evidence", "/v1/status"] {
         assert!(document["paths"][path].is_object(), "{path}");
     }
+    assert!(document["components"]["schemas"]["NodeStatus"]["properties"]["storage"].is_object());
 }
 
 #[tokio::test]

@@ -48,6 +48,21 @@ class BatchedPayload(TypedDict):
     """
 
 
+class Conversion(TypedDict):
+    """
+    The progress of the conversion to segments.
+    """
+
+    remainingRecords: int
+    """
+    The certified records that are not in segments yet.
+    """
+    sealedRecords: int
+    """
+    The records that are in segments.
+    """
+
+
 class EntryView(TypedDict):
     """
     An entry, or a raw payload with a topic. A raw payload has no `sender`.
@@ -418,6 +433,31 @@ A node's role in the chain.
 """
 
 
+class StorageStatus(TypedDict):
+    """
+    The usage of a node's volume, and its forecast.
+    """
+
+    availableBytes: int
+    """
+    The free bytes above the reserve.
+    """
+    conversion: NotRequired[Conversion | None]
+    daysUntilFull: NotRequired[int | None]
+    """
+    The whole days until the node rejects payloads. Absent if the growth is unknown or zero,
+    or if retention ends it first.
+    """
+    growthBytesPerDay: NotRequired[int | None]
+    """
+    The lasting growth. Absent while it is unknown.
+    """
+    usedBytes: int
+    """
+    The bytes that the store and its indexes take.
+    """
+
+
 class ValidatorView(TypedDict):
     """
     A validator of an epoch.
@@ -502,6 +542,10 @@ class NodeStatus(TypedDict):
     """
     The chain id, 64 hex digits, once there is a genesis.
     """
+    chainProtocol: NotRequired[int | None]
+    """
+    The protocol version of the node's epoch.
+    """
     clockMs: NotRequired[int | None]
     """
     The node's clock when it responded, Unix milliseconds.
@@ -578,6 +622,7 @@ class NodeStatus(TypedDict):
     """
     The sequence of the node's stable checkpoint.
     """
+    storage: NotRequired[StorageStatus | None]
     storageLow: NotRequired[bool]
     """
     Whether the node votes and takes no payloads, because little space is left on its disk.
