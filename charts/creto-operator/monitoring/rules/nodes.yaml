@@ -288,6 +288,17 @@ groups:
           description: The node cannot serve their records, and a backup that reads them fails.
           runbook_url: docs/runbooks/SegmentDamaged.md
 
+      # A node retries a failed step every 30 seconds.
+      - alert: SealingFails
+        expr: sum by (namespace, creto, pod) (increase(cretoai_seal_errors_total[5m])) > 0
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.namespace }}/{{ $labels.pod }} fails to seal or merge segments'
+          description: No record is lost, but unsealed records take about ten times the space.
+          runbook_url: docs/runbooks/SealingFails.md
+
       - alert: UnknownKeys
         expr: >-
           sum by (namespace, creto, port) (

@@ -620,6 +620,25 @@ tests:
               description: 'The node cannot serve their records, and a backup that reads them fails.'
               runbook_url: 'docs/runbooks/SegmentDamaged.md'
               summary: 'n/prod-0 has damaged segments that no peer has supplied: 2'
+  - name: one node keeps failing to seal, and another fails once
+    interval: 1m
+    input_series:
+      - series: 'cretoai_seal_errors_total{namespace="n", creto="prod", pod="prod-0"}'
+        values: '0x20 2+2x40'
+      - series: 'cretoai_seal_errors_total{namespace="n", creto="prod", pod="prod-1"}'
+        values: '0x20 1x40'
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: SealingFails
+        exp_alerts: []
+      - eval_time: 40m
+        alertname: SealingFails
+        exp_alerts:
+          - exp_labels: { namespace: 'n', creto: 'prod', severity: 'warning', pod: 'prod-0' }
+            exp_annotations:
+              description: 'No record is lost, but unsealed records take about ten times the space.'
+              runbook_url: 'docs/runbooks/SealingFails.md'
+              summary: 'n/prod-0 fails to seal or merge segments'
   - name: the free space falls below the reserve
     interval: 1m
     input_series:
