@@ -21,6 +21,10 @@ const RESUMED: i64 = 3 * 86_400;
 /// The time for which another writer's newest backup may be waiting for its verification.
 const VERIFYING: SignedDuration = SignedDuration::from_hours(1);
 
+/// The size from which a scheduled backup reuses the last segment of the previous one, instead of
+/// writing it again with the new records. An archiver merges often, so it fills each segment.
+const MIN_REUSED: usize = 1 << 20;
+
 /// The writer of a new backup.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Writer {
@@ -38,8 +42,8 @@ pub(crate) struct Known {
     pub(crate) start: Option<Position>,
     /// The newest backup without its segments up to the last lost one.
     pub(crate) remainder: Option<Manifest>,
-    /// The last one, if there is room in it. It is read again with the records that came since, as
-    /// long as the node has all of it. So many small backups do not make many small segments.
+    /// The last one, if it is small. It is read again with the records that came since, as long as
+    /// the node has all of it. So many small backups do not make many small segments.
     pub(crate) rest: Option<Segment>,
     /// The number of segments without that one. A whole backup notes nothing before it has more,
     /// because it may be of a node that lies.
@@ -172,7 +176,8 @@ pub(crate) async fn known(
             manifest.skip(sound + 1);
         }
     }
-    let rest = known.pop_if(|last| last.object.bytes < SEGMENT as u64);
+    let min_reused = if writer.is_archiver { SEGMENT } else { MIN_REUSED };
+    let rest = known.pop_if(|last| last.object.bytes < min_reused as u64);
     let summaries = backups.iter().filter(|it| it.verified).flat_map(|it| &it.manifest);
     let merged_at = summaries.filter(|it| is_merged(&it.cluster)).map(|it| it.made_at).max();
     Ok(Known {

@@ -342,6 +342,21 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn only_the_archiver_rewrites_a_last_segment_of_a_mebibyte() {
+        static CONTENT: [u8; 1 << 20] = [0; 1 << 20];
+        let bucket = Repository::new(Arc::new(InMemory::new()), "bucket", "", Hash::ZERO, None);
+        backup(&bucket, 1, &CONTENT).await;
+        for is_archiver in [false, true] {
+            let writer = Writer { blocks: true, is_archiver };
+            let known = super::known(&bucket, &Lineage(Vec::new()), writer).await.unwrap();
+            assert_eq!(
+                (known.rest.is_some(), known.segments.is_empty()),
+                (is_archiver, is_archiver)
+            );
+        }
+    }
+
+    #[tokio::test]
     async fn a_backup_builds_on_an_unfinished_one_unless_that_is_damaged() {
         let store = Arc::new(InMemory::new());
         let bucket = Repository::new(store.clone(), "bucket", "", Hash::ZERO, None);

@@ -157,6 +157,10 @@ impl<'a> Records<'a> {
         if sequence >= self.manifest.sequence {
             return Ok((sequence == self.manifest.sequence).then_some(self.manifest.chain_hash));
         }
+        // An earlier backup usually ends where a segment of this one does.
+        if let Some(segment) = self.manifest.segments.iter().find(|it| it.last == sequence) {
+            return Ok(Some(segment.chain_hash));
+        }
         let find = |hashes: &[(u64, Hash)]| {
             hashes.iter().find(|(after, _)| *after == sequence).map(|(_, hash)| *hash)
         };

@@ -96,8 +96,7 @@ pub struct Options {
     /// Seconds of load at each rate, before lasting bytes are measured.
     #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u32).range(2..))]
     lasting_seconds: u32,
-    /// Payloads between two nightly backups; the default is a day at 10/s. A backup also rewrites
-    /// the last object of the previous one, so much less than this mostly measures that object.
+    /// Payloads between two nightly backups; the default is a day at 10/s.
     #[arg(long, default_value_t = 864_000)]
     growth: u32,
     /// Epochs before a receipt is measured.
