@@ -71,19 +71,30 @@ pub async fn restore_timeline(
     nodes: Vec<ArchiveClient>,
 ) -> Result<Verified, BackupError> {
     let last = last_checkpoint(&timeline.id, &timeline.lineage)?;
-    let Some(point) = point else {
-        timeline.check_complete()?;
-        timeline.retain(repository, retained, last.state.sequence.0).await?;
-        let lineage = timeline.lineage.clone();
-        let check = send(repository, &timeline, &lineage, last.state.sequence.0, nodes).await?;
-        return check.finish();
+    let (part, checkpoint) = match point {
+        Some(point) => {
+            let (part, checkpoint) = find(repository, &timeline, last, point).await?;
+            (Some(part), checkpoint)
+        }
+        None => {
+            timeline.check_complete()?;
+            (None, last)
+        }
     };
-    let (verified, checkpoint) = find(repository, &timeline, last, point).await?;
-    timeline.retain(repository, retained, verified.sequence).await?;
+    let end = checkpoint.state.sequence.0;
+    let expired = timeline.count_expired(repository, retained, end).await?;
     let lineage = timeline.lineage.clone().up_to(checkpoint);
-    send(repository, &timeline, &lineage, verified.sequence, nodes).await?;
+    let mut targets = try_join_all(nodes.into_iter().map(|node| begin(node, &lineage))).await?;
+    // The start that retention selects moves as `latest` grows. A node that has records from an
+    // earlier attempt keeps its start, so it needs everything after them.
+    let resumed = targets.iter().map(|target| target.sequence).filter(|it| *it > 0).min();
+    let restored = |sequence| timeline.manifest.segments.partition_point(|it| it.last <= sequence);
+    let skipped = resumed.map_or(expired, |sequence| expired.min(restored(sequence)));
+    timeline.manifest.skip(skipped);
+    try_join_all(targets.iter_mut().map(|target| plan(target, &timeline, retained, end))).await?;
+    let check = send(repository, &timeline, end, targets).await?;
     let first = timeline.manifest.start.map(|_| timeline.manifest.first());
-    Ok(Verified { first, ..verified })
+    part.map_or_else(|| check.finish(), |part| Ok(Verified { first, ..part }))
 }
 
 /// Refuses a backup that no chain can continue. The nodes would take all of it, and their operator
@@ -137,14 +148,11 @@ async fn find(
 async fn send<'a>(
     repository: &Repository,
     timeline: &'a Timeline,
-    lineage: &Lineage,
     end: u64,
-    nodes: Vec<ArchiveClient>,
+    mut targets: Vec<Target>,
 ) -> Result<Check<'a>, BackupError> {
     let manifest = &timeline.manifest;
     let check = Check::begin(&timeline.id, manifest, &timeline.lineage)?;
-    let begun = nodes.into_iter().map(|client| begin(client, timeline, lineage, end));
-    let mut targets = try_join_all(begun).await?;
     let done = targets.iter().map(|target| target.sequence).min().unwrap_or_default();
     // The segment with the end is always read, because the result names its time.
     let skipped = manifest.segments.partition_point(|it| it.last <= done && it.last < end);
@@ -179,26 +187,38 @@ fn ends_with_certificate(content: &Content) -> bool {
     last.is_some_and(|block| block.info().certified)
 }
 
-/// Sends a node the certificates and the plan. It refuses a plan that does not fit its volume.
-async fn begin(
-    client: ArchiveClient,
-    timeline: &Timeline,
-    lineage: &Lineage,
-    end: u64,
-) -> Result<Target, BackupError> {
-    let manifest = &timeline.manifest;
+/// Sends a node the certificates. It responds with its progress.
+async fn begin(client: ArchiveClient, lineage: &Lineage) -> Result<Target, BackupError> {
     let sequence = client.put_lineage(encode(lineage).into()).await?.sequence;
+    Ok(Target { client, sequence })
+}
+
+/// Sends a node the plan. It refuses one that does not fit its volume or its records.
+async fn plan(
+    target: &mut Target,
+    timeline: &Timeline,
+    retained: Retained,
+    end: u64,
+) -> Result<(), BackupError> {
+    let manifest = &timeline.manifest;
     let count = |sequence: u64| manifest.segments.partition_point(|it| it.last <= sequence);
-    let (bytes, payloads) = manifest.volume(count(sequence.min(end))..count(end));
-    let (first, sealed) = (manifest.first(), manifest.has_blocks());
-    match client.plan_restore(&RestorePlan { first, bytes, payloads, sealed }).await? {
-        Some(restored) => Ok(Target { client, sequence: restored.sequence }),
-        None if first == 1 && !sealed => Ok(Target { client, sequence }),
-        None => Err(BackupError::Settings(format!(
-            "restoring backup {} needs nodes of release 0.2.0 or later; upgrade them",
-            timeline.id
-        ))),
+    let (bytes, payloads) = manifest.volume(count(target.sequence.min(end))..count(end));
+    let (mut first, sealed) = (manifest.first(), manifest.has_blocks());
+    if retained != Retained::default() {
+        // After a merge, retention may keep the first segment although the node started later.
+        first = first.max(target.sequence.saturating_add(1).min(end));
     }
+    match target.client.plan_restore(&RestorePlan { first, bytes, payloads, sealed }).await? {
+        Some(restored) => target.sequence = restored.sequence,
+        None if manifest.first() == 1 && !sealed => {}
+        None => {
+            return Err(BackupError::Settings(format!(
+                "restoring backup {} needs nodes of release 0.2.0 or later; upgrade them",
+                timeline.id
+            )));
+        }
+    }
+    Ok(())
 }
 
 /// Sends each node the part of `content` up to `last` that it lacks.

@@ -200,9 +200,21 @@ impl Timeline {
         retained: Retained,
         end: u64,
     ) -> Result<(), BackupError> {
+        let count = self.count_expired(repository, retained, end).await?;
+        self.manifest.skip(count);
+        Ok(())
+    }
+
+    /// The number of segments that [`Self::retain`] drops.
+    pub(crate) async fn count_expired(
+        &self,
+        repository: &Repository,
+        retained: Retained,
+        end: u64,
+    ) -> Result<usize, BackupError> {
         let segments = &self.manifest.segments;
         let Some(last) = segments.iter().position(|segment| segment.last >= end) else {
-            return Ok(());
+            return Ok(0);
         };
         let mut count = 0;
         if let Some(age) = retained.max_age {
@@ -219,8 +231,7 @@ impl Timeline {
             let exceeds = |index: &usize| self.manifest.restore_size_from(*index) - later > size;
             count = count.max(indexes.partition_point(exceeds));
         }
-        self.manifest.skip(count.min(last));
-        Ok(())
+        Ok(count.min(last))
     }
 
     /// The number of segments that end before a time. It reads a logarithmic number of them.

@@ -62,7 +62,7 @@ pub enum RestoreError {
     #[error(
         "the restore needs at least {needed} MiB, and the disk of the database has {available} MiB \
          free beyond storage.reserve_mb = {reserve}; enlarge the volume (storage.size in a \
-         CretoCluster), or set a retention so that the restore starts at a later record"
+         CretoCluster), or set a retention so that the restore of an empty volume starts later"
     )]
     TooLarge {
         /// The size of the records and their indexes, MiB.

@@ -109,18 +109,28 @@ async fn chain_that_loses_all_volumes_under_load_is_restored_up_to_the_reported_
     load.abort();
     drop(volumes);
 
-    let (whole, newest) = tokio::join!(Empty::start(), Empty::start());
-    tokio::join!(whole.open(chain_id), newest.open(chain_id));
+    let (whole, newest, resumed) = tokio::join!(Empty::start(), Empty::start(), Empty::start());
+    tokio::join!(whole.open(chain_id), newest.open(chain_id), resumed.open(chain_id));
     let writer = || vec![whole.writer.clone()];
     let restored = restore(&repository, "latest", None, None, writer()).await.unwrap();
     assert!(restored.sequence >= reported && restored.sequence > scheduled.sequence);
     // A repeated restore sends nothing.
     assert_eq!(restore(&repository, "latest", None, None, writer()).await.unwrap(), restored);
-    let timeline = open(&repository, "latest", None).await.unwrap();
-    let retained = Retained { max_age: None, max_size: Some(1) };
-    let writer = vec![newest.writer.clone()];
-    let part = restore_timeline(&repository, timeline, None, retained, writer).await.unwrap();
+    let retaining = async |node: &Empty, id: &str, size: u64| {
+        let timeline = open(&repository, id, None).await.unwrap();
+        let (retained, nodes) =
+            (Retained { max_age: None, max_size: Some(size) }, vec![node.writer.clone()]);
+        restore_timeline(&repository, timeline, None, retained, nodes).await.unwrap()
+    };
+    let part = retaining(&newest, "latest", 1).await;
     assert!(part.sequence == restored.sequence && part.payloads < restored.payloads);
+    // A restore resumes although its start has moved to the first record, or past the node's last.
+    assert_eq!(retaining(&newest, "latest", u64::MAX).await.sequence, restored.sequence);
+    assert!(Some(retaining(&resumed, &scheduled.id, 1).await.sequence + 1) < part.first);
+    assert_eq!(retaining(&resumed, "latest", 1).await.sequence, restored.sequence);
+    let resumed = resumed.continues(chain_id).await;
+    resumed.grow(1).await;
+    resumed.node.stop().await;
 
     let (whole, newest) = tokio::join!(whole.continues(chain_id), newest.continues(chain_id));
     tokio::join!(whole.grow(1), newest.grow(1));
