@@ -218,6 +218,10 @@ struct VerifyArguments {
     /// The most MiB of older objects to re-read. The result reports the rest as `rereadOverdue`.
     #[arg(long, env = "CRETO_BACKUP_REREAD_LIMIT", value_name = "MIB", requires = "reread_within")]
     reread_limit: Option<u64>,
+    /// The backup whose records need no replay, or `none`. The default is the newest one that the
+    /// bucket calls verified.
+    #[arg(long, env = "CRETO_BACKUP_BASE", value_name = "ID", requires = "reread_within")]
+    base: Option<String>,
     /// Then remove the backups of the same cluster that --keep and --max-age do not keep.
     #[arg(long)]
     prune: bool,
@@ -290,6 +294,7 @@ async fn run(command: Command) -> Result<Value> {
                 chain_hash,
                 reread_within,
                 reread_limit,
+                base,
                 prune: prunes,
                 listed,
                 held,
@@ -298,7 +303,8 @@ async fn run(command: Command) -> Result<Value> {
             let (repository, id) = place.find(&id).await?;
             let limit = reread_limit.map(|mib| mib.saturating_mul(1 << 20));
             let reread = Reread { period: reread_within.unwrap_or_default(), limit };
-            let mut result = json!(verify_with(&repository, &id, chain_hash, reread).await?);
+            let verified = verify_with(&repository, &id, chain_hash, reread, base.as_deref());
+            let mut result = json!(verified.await?);
             if prunes {
                 // The backup is verified, even if the bucket lets nobody remove the old ones.
                 let tracked = Tracked { listed: &listed, held: &held };

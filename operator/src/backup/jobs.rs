@@ -74,6 +74,8 @@ const REREAD_LIMIT_MB: i32 = 65_536;
 const OPENED_AT: &str = "CRETO_ARCHIVE_OPENED";
 /// The variable with the backups that CretoBackups list.
 const LISTED: &str = "CRETO_BACKUPS_LISTED";
+/// The most IDs in it.
+const MOST_LISTED: usize = 100;
 /// Where the result goes. The kubelet reads it there.
 const RESULT: &str = "/dev/termination-log";
 
@@ -154,11 +156,13 @@ pub fn tell_opened(upload: &mut Job, at: Timestamp) {
     tell(upload, OPENED_AT, &at.to_string());
 }
 
-/// Tells a verification which backups CretoBackups list, so that its result names those that are
-/// gone. An earlier pod may have removed them, and was lost before it said so.
+/// Tells a verification which backups CretoBackups list as verified, oldest first. It trusts only
+/// the newest, whatever the bucket says. Its result names those that are gone: an earlier pod may
+/// have removed them, and was lost before it said so.
 pub fn tell_listed(verification: &mut Job, ids: &[String]) {
+    tell(verification, "CRETO_BACKUP_BASE", ids.last().map_or("none", String::as_str));
     if !ids.is_empty() {
-        tell(verification, LISTED, &ids.join(","));
+        tell(verification, LISTED, &ids.get(..MOST_LISTED).unwrap_or(ids).join(","));
     }
 }
 

@@ -51,8 +51,6 @@ const PACE: Duration = Duration::from_secs(10);
 const PATIENCE: SignedDuration = SignedDuration::from_hours(6);
 /// Failed CretoBackups that stay to be looked at.
 const FAILED_KEPT: usize = 3;
-/// A verification hears of so many backups that CretoBackups list. The oldest ones go first.
-const MOST_LISTED: usize = 100;
 
 /// One pass.
 ///
@@ -633,7 +631,7 @@ impl Pass<'_> {
     }
 }
 
-/// The ids of the oldest backups that are there, as CretoBackups of the same chain and place say.
+/// The ids of the verified backups, as CretoBackups of the same chain and place say.
 fn listed(backups: &[CretoBackup], status: &CretoBackupStatus) -> Vec<String> {
     let others = backups.iter().filter_map(|backup| backup.status.as_ref());
     let here = others.filter(|other| {
@@ -642,7 +640,7 @@ fn listed(backups: &[CretoBackup], status: &CretoBackupStatus) -> Vec<String> {
     });
     // An id begins with its time.
     let ids: BTreeSet<&String> = here.filter_map(|other| other.id.as_ref()).collect();
-    ids.into_iter().take(MOST_LISTED).cloned().collect()
+    ids.into_iter().cloned().collect()
 }
 
 /// The IDs of the backups that are exempt from retention.

@@ -271,10 +271,11 @@ pub async fn verify_within(
     expected: Option<Hash>,
     period: SignedDuration,
 ) -> Result<Verified, BackupError> {
-    verify_with(repository, id, expected, Reread { period, limit: None }).await
+    verify_with(repository, id, expected, Reread { period, limit: None }, None).await
 }
 
-/// Like [`verify_within`], with a limit on the bytes that are re-read.
+/// Like [`verify_within`], with a limit on the bytes that are re-read. Anyone who can write to the
+/// bucket can mark a backup as verified, so with `trusted`, only that backup counts as such.
 ///
 /// # Errors
 /// [`BackupError`], with the name of the object that is wrong.
@@ -283,13 +284,14 @@ pub async fn verify_with(
     id: &str,
     expected: Option<Hash>,
     reread: Reread,
+    trusted: Option<&str>,
 ) -> Result<Verified, BackupError> {
     let manifest = repository.manifest(id).await?;
     expect(id, &manifest, expected)?;
     let (backups, now) = (repository.backups().await?, Timestamp::now());
     let verified = async {
         history::check(repository, id, &manifest, &backups).await?;
-        match base(id, &manifest, &backups).filter(|_| reread.period.as_secs() > 0) {
+        match base(id, &manifest, &backups, trusted).filter(|_| reread.period.as_secs() > 0) {
             Some(base) => incremental(repository, id, &manifest, base, reread).await,
             None => Ok((replay(repository, id, &manifest, 0).await?, now)),
         }
@@ -309,10 +311,16 @@ pub async fn verify_with(
 
 /// The newest verified backup that precedes `manifest` and has the same key. One of the same kind
 /// is preferred, so that merges neither move nor reset the cursor of scheduled backups.
-fn base<'a>(id: &str, manifest: &Manifest, backups: &'a [Listed]) -> Option<&'a str> {
+fn base<'a>(
+    id: &str,
+    manifest: &Manifest,
+    backups: &'a [Listed],
+    trusted: Option<&str>,
+) -> Option<&'a str> {
     let candidates = backups.iter().filter(|backup| {
         let same_key = backup.manifest.as_ref().is_ok_and(|it| it.key == manifest.lineage.key);
-        backup.verified && same_key && backup.id.as_str() < id
+        let is_trusted = trusted.is_none_or(|trusted| backup.id == trusted);
+        backup.verified && is_trusted && same_key && backup.id.as_str() < id
     });
     let merged = is_merged(&manifest.cluster);
     // Of equal elements, the last one is the maximum.

@@ -4,7 +4,7 @@ use crate::{bucket, chain::Chain, mock::Mock};
 use cretoai_backup::{
     BackupError,
     repository::Repository,
-    verify::{verify, verify_within},
+    verify::{Reread, verify, verify_with, verify_within},
 };
 use jiff::SignedDuration;
 
@@ -98,6 +98,22 @@ async fn incremental_verification_finds_missing_at_once_and_damaged_within_the_p
     let elapsed = SignedDuration::from_secs(30);
     let error = verify_within(&repository, &id, None, elapsed).await.unwrap_err();
     assert!(matches!(error, BackupError::Damaged { .. }), "{error}");
+}
+
+#[tokio::test]
+async fn forged_backup_that_the_bucket_calls_verified_is_no_base_for_a_verification() {
+    let (_mock, mut chain, repository, _) = backed_up(8).await;
+    let trusted = repository.backups().await.unwrap().remove(0).id;
+    let mut forged = repository.manifest(&trusted).await.unwrap();
+    forged.segments[0].object = repository.put("no records".into(), false).await.unwrap().0;
+    forged.made_at += SignedDuration::from_millis(1);
+    repository.mark_verified(&repository.publish(&forged).await.unwrap()).await.unwrap();
+    let id = chain.grow(2, 0).backup(&repository, "prod").await.unwrap().id;
+    let reread = Reread { period: NEVER, limit: None };
+    for base in [&trusted, "none"] {
+        let error = verify_with(&repository, &id, None, reread, Some(base)).await.unwrap_err();
+        assert!(error.to_string().contains(&forged.segments[0].object.name()), "{error}");
+    }
 }
 
 #[tokio::test]

@@ -133,7 +133,8 @@ async fn verification_that_hits_its_byte_limit_says_so_until_it_has_caught_up() 
     let period = SignedDuration::from_secs(30);
     for (limit, is_overdue) in [(Some(0), true), (Some(1), true), (None, false)] {
         let id = chain.grow(2, 0).backup(&repository, "prod").await.unwrap().id;
-        let verified = verify_with(&repository, &id, None, Reread { period, limit }).await.unwrap();
+        let verified =
+            verify_with(&repository, &id, None, Reread { period, limit }, None).await.unwrap();
         assert_eq!(verified.reread_overdue.is_some(), is_overdue, "{limit:?}");
     }
 }

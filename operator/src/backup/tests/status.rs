@@ -229,6 +229,11 @@ async fn a_verification_hears_which_backups_are_listed() {
     assert_eq!(status["place"], "s3://chains");
     let told = r#"{"name":"CRETO_BACKUPS_LISTED","value":"monday,sunday"}"#;
     assert!(status["message"].as_str().unwrap().contains(told), "{status}");
+    for (others, base) in [(&others[..], "sunday"), (&others[2..], "none")] {
+        let status = status_after(vec![ended("tonight-upload-0", "new", CREATED)], others).await;
+        let told = json!({ "name": "CRETO_BACKUP_BASE", "value": base }).to_string();
+        assert!(status["message"].as_str().unwrap().contains(&told), "{status}");
+    }
 }
 
 #[tokio::test]
