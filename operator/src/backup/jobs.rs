@@ -55,6 +55,9 @@ pub const PLACE: &str = "cretoai.io/place";
 pub const SETTINGS: &str = "cretoai.io/settings";
 /// Annotation on a Job that uploads: what the live validators reported when the archive was opened.
 pub const WITNESS: &str = "cretoai.io/witness";
+/// Annotation on a verification: the result of its upload, whose Job and pod may go before it ends.
+/// It has that Job's [`NODE`] and [`WITNESS`], too.
+pub const UPLOADED: &str = "cretoai.io/uploaded";
 /// Annotation on the Job of a restore: the backup, the point in it, and its place.
 pub const RESTORES: &str = "cretoai.io/restores";
 /// The argument by which a verification removes old backups at its end.
@@ -63,8 +66,6 @@ pub(super) const PRUNE: &str = "--prune";
 const LONGEST: usize = 63;
 /// How long the Jobs stay for people to look at.
 const KEPT_SECONDS: i32 = 24 * 3600;
-/// The same for an upload. Its result is needed until the verification ends.
-const UPLOAD_KEPT_SECONDS: i32 = 7 * 24 * 3600;
 /// The default of `spec.backup.rereadWithinDays`.
 const REREAD_DAYS: i32 = 7;
 /// The default of `spec.backup.rereadLimitMb`.
@@ -268,9 +269,6 @@ impl Frame<'_> {
         let mut job = self.job(&name, arguments, 0, Some(&name));
         let annotations = job.metadata.annotations.get_or_insert_default();
         annotations.insert(NODE.into(), source.pod.clone());
-        if let Some(spec) = &mut job.spec {
-            spec.ttl_seconds_after_finished = Some(UPLOAD_KEPT_SECONDS);
-        }
         job
     }
 

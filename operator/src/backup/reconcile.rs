@@ -3,7 +3,7 @@
 use super::{
     access::{control_key, create, made_key, nodes, open},
     health,
-    jobs::{self, Frame, NODE, OF, PLACE, REACHES, Source, WITNESS},
+    jobs::{self, Frame, NODE, OF, PLACE, REACHES, Source, UPLOADED, WITNESS},
     phase::{COMPLETED, FAILED, PENDING, RUNNING, VERIFYING, set_conditions},
     progress::{self, Created, MOST_TRIES, Next, Run, Upload},
     runs::{end, hindrance, is_gone, prunes, remove, run},
@@ -268,13 +268,18 @@ impl Pass<'_> {
                 (status.phase, status.node) = (Some(RUNNING.into()), Some(node));
             }
             Next::Verify { number, node, created } => {
-                uploaded(status, node, &created, destination);
+                uploaded(status, node.clone(), &created, destination);
                 let (id, chain_hash) = (&created.id, &created.chain_hash);
                 let backups = watch::of_cluster(&self.context.client, &cluster.names).await?;
                 let held = held(&backups);
                 let may_prune = self.against_pruning(&witness, &created, &held).await?.is_none();
                 let retention = may_prune.then_some(&target.retention);
                 let mut job = frame.verify(number, id, chain_hash, retention);
+                job.annotations_mut().extend([
+                    (NODE.to_owned(), node),
+                    (WITNESS.to_owned(), json!(witness).to_string()),
+                    (UPLOADED.to_owned(), json!(created).to_string()),
+                ]);
                 jobs::tell_listed(&mut job, &listed(&backups, status));
                 let is_confirmed = witness.verdict(&created) == Some(true);
                 jobs::set_retention_inputs(&mut job, is_confirmed.then_some(chain_hash), &held);
@@ -400,8 +405,13 @@ impl Pass<'_> {
             jobs.values().filter_map(|job| end(job, "Complete").or_else(|| end(job, "Failed")));
         let ends = ends.filter_map(|end| Some(end.last_transition_time.as_ref()?.0));
         *since = ends.max().max(*since);
-        let upload = |number| jobs.get(&jobs::upload_name(&name, number));
         let verify = |number| jobs.get(&jobs::verify_name(&name, number));
+        let result = |number| verify(number)?.annotations().get(UPLOADED).cloned();
+        // A verification that has the result of its upload stands in for it.
+        let upload = |number| {
+            let job = jobs.get(&jobs::upload_name(&name, number));
+            job.or_else(|| result(number).and(verify(number)))
+        };
         // The next upload of this number would be called verified because of it.
         let left = (0..MOST_TRIES).filter(|number| upload(*number).is_none()).find_map(verify);
         // The CretoBackups of what it removed would stay Completed.
@@ -421,7 +431,8 @@ impl Pass<'_> {
             let node = job.annotations().get(NODE).cloned().unwrap_or_default();
             let check = verify(number).map(|job| run(job, &pods.items));
             let reaches = job.annotations().get(REACHES).and_then(|sequence| sequence.parse().ok());
-            let run = progress::judged(run(job, &pods.items), reaches.unwrap_or_default());
+            let run = result(number).map_or_else(|| run(job, &pods.items), Run::Succeeded);
+            let run = progress::judged(run, reaches.unwrap_or_default());
             let run = annotation::<Witness>(job, WITNESS).unwrap_or_default().judge(run);
             let is_lost = matches!(run, Run::Failed(_)) && is_gone(&node, job, &nodes.items);
             Upload { node, run, check, is_lost }

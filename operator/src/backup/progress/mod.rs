@@ -7,7 +7,7 @@ use super::jobs::Source;
 use cretoai_control::api::{NodeStatus, Role};
 use cretoai_crds::BackupFailure;
 use cretoai_types::believed;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 
 /// How many tries count. A node that is taken away meanwhile says nothing about the backup.
@@ -42,7 +42,7 @@ pub struct Upload {
 }
 
 /// The result that `cretoai-backup create` printed.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Created {
     /// The id of the backup.

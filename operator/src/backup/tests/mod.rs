@@ -9,8 +9,8 @@ use super::{
     access::made_key,
     health,
     jobs::{
-        Frame, NODE, PLACE, REACHES, RESTORES, Source, WITNESS, label, owner, tell_opened,
-        upload_name, verify_name,
+        Frame, NODE, PLACE, REACHES, RESTORES, Source, UPLOADED, WITNESS, label, owner,
+        tell_opened, upload_name, verify_name,
     },
     reconcile::reconcile,
     restore::present,

@@ -59,7 +59,9 @@ async fn status_with(
             let (code, object) = match head.uri.path().rsplit('/').next().unwrap() {
                 _ if head.method == Method::POST || head.uri.path().contains("/secrets/") => {
                     let container = &body["spec"]["template"]["spec"]["containers"][0];
-                    let message = format!("exceeded quota: jobs, for {container}");
+                    let uploaded = body["metadata"]["annotations"][UPLOADED].as_str();
+                    let uploaded = uploaded.unwrap_or_default();
+                    let message = format!("exceeded quota: jobs, for {container} of {uploaded}");
                     let refusal = json!({
                         "apiVersion": "v1", "kind": "Status", "status": "Failure",
                         "reason": "Forbidden", "code": 403, "message": message,
@@ -351,6 +353,19 @@ async fn a_verification_does_not_count_for_the_next_upload() {
     let status = status_after(vec![ended("tonight-verify-0", "new", "{}")], &[]).await;
     assert_eq!(status["phase"], "Pending");
     assert!(status["message"].as_str().unwrap().contains("earlier Jobs of this name"), "{status}");
+}
+
+#[tokio::test]
+async fn verification_outlasts_the_job_and_the_pod_of_its_upload() {
+    let refused = status_after(vec![ended("tonight-upload-0", "new", CREATED)], &[]).await;
+    let (_, uploaded) = refused["message"].as_str().unwrap().rsplit_once(" of ").unwrap();
+    let mut verification = ended("tonight-verify-0", "new", "{}");
+    verification.0["metadata"]["annotations"][UPLOADED] = json!(uploaded);
+    let without_pod = (ended("tonight-upload-0", "new", "").0, ended("another", "new", "").1);
+    for jobs in [vec![verification.clone()], vec![without_pod, verification]] {
+        let status = status_after(jobs, &[]).await;
+        assert_eq!((&status["phase"], &status["id"]), (&json!("Completed"), &json!("a-1")));
+    }
 }
 
 #[tokio::test]
