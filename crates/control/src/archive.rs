@@ -13,6 +13,7 @@
 //! | `PUT /v1/archiver` | control | [`OpenArchive`] | 204: this key may read the live database until the node restarts |
 //! | `DELETE /v1/archiver` | control | | 204 |
 //! | `GET /v1/archiver/lineage` | control, archiver | | the encoded lineage |
+//! | `GET /v1/archiver/snapshot` | control, archiver | | the encoded snapshot; empty if there is none |
 //! | `GET /v1/archiver/increment?after=N&epoch=E` | control, archiver | | the encoded increment; 404 `pruned` |
 //! | `PUT /v1/restore` | control | [`OpenRestore`] | 204: the node takes an archive of this chain from this writer |
 //! | `GET /v1/restore` | control | | [`Restored`]; 404 before there is one |
@@ -54,6 +55,8 @@ pub const SNAPSHOT_PATH: &str = "/v1/archive/snapshot";
 pub const ARCHIVER_PATH: &str = "/v1/archiver";
 /// The path of the live database's certificates.
 pub const ARCHIVER_LINEAGE_PATH: &str = "/v1/archiver/lineage";
+/// The path of the live database's newest snapshot.
+pub const ARCHIVER_SNAPSHOT_PATH: &str = "/v1/archiver/snapshot";
 /// The path of newly certified records.
 pub const INCREMENT_PATH: &str = "/v1/archiver/increment";
 /// The path that takes the plan of a restore.
@@ -298,6 +301,15 @@ impl ArchiveClient {
     /// [`ControlError`].
     pub async fn live_lineage(&self) -> Result<Bytes, ControlError> {
         self.call(Method::GET, ARCHIVER_LINEAGE_PATH, Bytes::new(), MAX_LINEAGE).await
+    }
+
+    /// The encoded newest snapshot of the live database, if it has one.
+    ///
+    /// # Errors
+    /// [`ControlError`].
+    pub async fn live_snapshot(&self) -> Result<Option<Bytes>, ControlError> {
+        let body = self.call(Method::GET, ARCHIVER_SNAPSHOT_PATH, Bytes::new(), SEGMENT).await?;
+        Ok(Some(body).filter(|body| !body.is_empty()))
     }
 
     /// The certified records after the sequence `after`, and the ends of the epochs from `epoch`

@@ -7,7 +7,7 @@ use crate::{
     sync::lock,
 };
 use cretoai_archive::{Increment, Lineage};
-use cretoai_types::{Epoch, Genesis, Hash, Sequence};
+use cretoai_types::{Epoch, Genesis, Hash, Sequence, Snapshot};
 use std::sync::{Arc, Mutex};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -61,6 +61,14 @@ impl Archiver {
     /// When the store cannot be read.
     pub fn lineage(&self) -> Result<Lineage, StorageError> {
         self.storage.lineage()
+    }
+
+    /// The newest snapshot, if there is one. Blocks.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn snapshot(&self) -> Result<Option<Snapshot>, StorageError> {
+        self.storage.newest_snapshot()
     }
 
     /// The certified records after `after`, and the ends of the epochs from `epoch` on. Blocks.

@@ -14,8 +14,9 @@ use axum::{
     routing::{get, put},
 };
 use cretoai_control::archive::{
-    ARCHIVE_PATH, ARCHIVER_LINEAGE_PATH, ARCHIVER_PATH, ArchiveInfo, BLOCKS_PATH, INCREMENT_PATH,
-    INFO_PATH, LINEAGE_PATH, OpenArchive, RECORDS_PATH, Read, SNAPSHOT_PATH,
+    ARCHIVE_PATH, ARCHIVER_LINEAGE_PATH, ARCHIVER_PATH, ARCHIVER_SNAPSHOT_PATH, ArchiveInfo,
+    BLOCKS_PATH, INCREMENT_PATH, INFO_PATH, LINEAGE_PATH, OpenArchive, RECORDS_PATH, Read,
+    SNAPSHOT_PATH,
 };
 use cretoai_types::{Epoch, Genesis, Hash, Sequence, encode};
 use futures::stream;
@@ -39,6 +40,7 @@ pub(super) fn routes() -> Router<Arc<ServerState>> {
         .route(SNAPSHOT_PATH, get(snapshot))
         .route(ARCHIVER_PATH, put(admit_archiver).delete(dismiss_archiver))
         .route(ARCHIVER_LINEAGE_PATH, get(live_lineage))
+        .route(ARCHIVER_SNAPSHOT_PATH, get(live_snapshot))
         .route(INCREMENT_PATH, get(increment))
 }
 
@@ -212,6 +214,13 @@ async fn dismiss_archiver(State(server): State<Arc<ServerState>>) -> StatusCode 
 
 async fn live_lineage(State(server): State<Arc<ServerState>>) -> Result<Vec<u8>, ApiError> {
     read_live(&server, |archiver, _| Ok(encode(&archiver.lineage()?))).await
+}
+
+async fn live_snapshot(State(server): State<Arc<ServerState>>) -> Result<Vec<u8>, ApiError> {
+    read_live(&server, |archiver, _| {
+        Ok(archiver.snapshot()?.as_ref().map(encode).unwrap_or_default())
+    })
+    .await
 }
 
 async fn increment(

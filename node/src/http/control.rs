@@ -23,9 +23,9 @@ use cretoai_control::{
         RotateRequest, Rotated, STATUS_PATH, attest_message, decode_base64, encode_base64,
     },
     archive::{
-        ARCHIVE_PATH, ARCHIVER_LINEAGE_PATH, BLOCKS_PATH, INCREMENT_PATH, INFO_PATH, LINEAGE_PATH,
-        RECORDS_PATH, RESTORE_BLOCKS_PATH, RESTORE_LINEAGE_PATH, RESTORE_PLAN_PATH,
-        RESTORE_RECORDS_PATH, SNAPSHOT_PATH,
+        ARCHIVE_PATH, ARCHIVER_LINEAGE_PATH, ARCHIVER_SNAPSHOT_PATH, BLOCKS_PATH, INCREMENT_PATH,
+        INFO_PATH, LINEAGE_PATH, RECORDS_PATH, RESTORE_BLOCKS_PATH, RESTORE_LINEAGE_PATH,
+        RESTORE_PLAN_PATH, RESTORE_RECORDS_PATH, SNAPSHOT_PATH,
     },
     keys::SecretKey,
     report::NodeReport,
@@ -43,8 +43,9 @@ const PATHS: &str = "POST /v1/attest, POST /v1/datagrams, GET and PUT /v1/genesi
     GET /v1/epochs, GET /v1/status, GET, PUT and DELETE /v1/archive, GET /v1/archive/lineage, \
     GET /v1/archive/records, GET /v1/archive/blocks, GET /v1/archive/info, \
     GET /v1/archive/snapshot, PUT and DELETE /v1/archiver, GET /v1/archiver/lineage, \
-    GET /v1/archiver/increment, GET and PUT /v1/restore, PUT /v1/restore/lineage, \
-    PUT /v1/restore/plan, PUT /v1/restore/records and PUT /v1/restore/blocks";
+    GET /v1/archiver/snapshot, GET /v1/archiver/increment, GET and PUT /v1/restore, \
+    PUT /v1/restore/lineage, PUT /v1/restore/plan, PUT /v1/restore/records and \
+    PUT /v1/restore/blocks";
 /// A projected token has about 1 KiB.
 const MAX_TOKEN: u64 = 64 * 1024;
 
@@ -93,7 +94,9 @@ impl Role {
                     LINEAGE_PATH | RECORDS_PATH | BLOCKS_PATH | INFO_PATH | SNAPSHOT_PATH
                 ) || (path == ARCHIVE_PATH && method == Method::DELETE)
             }
-            Self::Archiver => matches!(path, ARCHIVER_LINEAGE_PATH | INCREMENT_PATH),
+            Self::Archiver => {
+                matches!(path, ARCHIVER_LINEAGE_PATH | ARCHIVER_SNAPSHOT_PATH | INCREMENT_PATH)
+            }
             Self::Writer => matches!(
                 path,
                 RESTORE_LINEAGE_PATH

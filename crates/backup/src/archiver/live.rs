@@ -29,6 +29,10 @@ const BUSY_BACKOFF: Duration = Duration::from_millis(200);
 pub trait LiveSource: Send + Sync {
     /// The encoded [`Lineage`].
     async fn live_lineage(&self) -> Result<Bytes, ControlError>;
+    /// The encoded newest snapshot, if there is one.
+    async fn live_snapshot(&self) -> Result<Option<Bytes>, ControlError> {
+        Ok(None)
+    }
     /// The encoded [`Increment`] after a sequence, with the ends of the epochs from `epoch` on.
     async fn increment(&self, after: u64, epoch: u64) -> Result<Bytes, ControlError>;
 }
@@ -37,6 +41,10 @@ pub trait LiveSource: Send + Sync {
 impl LiveSource for ArchiveClient {
     async fn live_lineage(&self) -> Result<Bytes, ControlError> {
         Self::live_lineage(self).await
+    }
+
+    async fn live_snapshot(&self) -> Result<Option<Bytes>, ControlError> {
+        Self::live_snapshot(self).await
     }
 
     async fn increment(&self, after: u64, epoch: u64) -> Result<Bytes, ControlError> {
@@ -87,9 +95,9 @@ fn invalid(name: &str, why: impl std::fmt::Display) -> BackupError {
 }
 
 /// Repeats a request while the node is busy with other readers.
-async fn admitted<F>(request: impl Fn() -> F) -> Result<Bytes, ControlError>
+async fn admitted<T, F>(request: impl Fn() -> F) -> Result<T, ControlError>
 where
-    F: Future<Output = Result<Bytes, ControlError>>,
+    F: Future<Output = Result<T, ControlError>>,
 {
     loop {
         match request().await {
@@ -167,6 +175,7 @@ fn certified_part(mut increment: Increment) -> Increment {
 pub(super) struct Frozen<'a> {
     node: &'a dyn LiveSource,
     lineage: Lineage,
+    snapshot: Option<Bytes>,
     pub(super) first: u64,
 }
 
@@ -176,11 +185,14 @@ impl<'a> Frozen<'a> {
         node: &'a dyn LiveSource,
         limit: Duration,
     ) -> Result<Self, BackupError> {
+        // Before the lineage, so that it is not newer than the archive's end.
+        let snapshot = timeout(limit, admitted(|| node.live_snapshot())).await;
+        let snapshot = snapshot.map_err(|why| invalid(name, why))??;
         let response = timeout(limit, admitted(|| node.live_lineage())).await;
         let lineage: Lineage = decode(&response.map_err(|why| invalid(name, why))??)
             .map_err(|why| invalid(name, why))?;
         let first = fetch(name, node, NO_RECORDS, lineage.next_epoch().0, limit).await?.first.0;
-        Ok(Self { node, lineage, first })
+        Ok(Self { node, lineage, snapshot, first })
     }
 
     pub(super) fn end(&self) -> u64 {
@@ -198,6 +210,10 @@ impl ArchiveSource for Frozen<'_> {
 
     async fn info(&self) -> Result<Option<ArchiveInfo>, ControlError> {
         Ok(Some(ArchiveInfo { blocks: true, first: self.first, end: self.end() }))
+    }
+
+    async fn snapshot(&self) -> Result<Option<Bytes>, ControlError> {
+        Ok(self.snapshot.clone())
     }
 
     /// A malformed response becomes an empty one, which the backup refuses.

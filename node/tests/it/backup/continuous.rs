@@ -100,6 +100,13 @@ async fn chain_that_loses_all_volumes_under_load_is_restored_up_to_the_reported_
     let scheduled = create(&node, &repository, subject(chain_id)).await.unwrap();
     verify(&repository, &scheduled.id, None).await.unwrap();
     assert_eq!(repository.manifest(&scheduled.id).await.unwrap().version, 2);
+    until("a merged backup with a snapshot", async || {
+        archiver().merge().await.unwrap();
+        let merged = repository.backups().await.unwrap().pop().unwrap().id;
+        assert_ne!(merged, scheduled.id);
+        repository.manifest(&merged).await.unwrap().snapshot
+    })
+    .await;
     // The archiver restarts and runs twice, and a validator is down.
     drop(nodes.pop());
     tokio::join!(archive(archiver()), archive(archiver()));

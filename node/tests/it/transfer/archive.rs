@@ -124,6 +124,7 @@ async fn protocol_2_serves_blocks_and_increments_without_a_frozen_copy() {
     assert_eq!(refusal(archiver.admit_archiver(fingerprint).await).0, 403);
     assert_eq!(refusal(reader.increment(0, 0).await).0, 403);
     let lineage: Lineage = decode(&archiver.live_lineage().await.unwrap()).unwrap();
+    assert_eq!(archiver.live_snapshot().await.unwrap(), reader.snapshot().await.unwrap());
     let mut live = Replay::begin(&lineage, chain_id, Arc::new(MlDsa87)).unwrap();
     let increment = async |after| -> Increment {
         decode(&archiver.increment(after, lineage.next_epoch().0).await.unwrap()).unwrap()
