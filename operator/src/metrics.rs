@@ -34,6 +34,8 @@ pub struct Metrics {
     pub archived_until: IntGaugeVec,
     /// The permitted age of that time.
     pub archive_max_lag: IntGaugeVec,
+    /// 1 for each cluster whose archive has a gap, or whose merges keep failing.
+    pub archive_degraded: IntGaugeVec,
     /// CretoClusters that wait for a person.
     pub clusters_stuck: IntGauge,
     /// 1 for each CretoCluster that hibernates.
@@ -99,6 +101,13 @@ impl Metrics {
                 ),
                 &["cluster_namespace", "cluster_name"],
             )?,
+            archive_degraded: IntGaugeVec::new(
+                Opts::new(
+                    "creto_operator_archive_degraded",
+                    "1 if the continuous archive has a gap, or its merges keep failing",
+                ),
+                &["cluster_namespace", "cluster_name"],
+            )?,
             backup_max_age: IntGaugeVec::new(
                 Opts::new(
                     "creto_operator_backup_max_age_seconds",
@@ -131,6 +140,7 @@ impl Metrics {
         metrics.registry.register(Box::new(metrics.backup_verified.clone()))?;
         metrics.registry.register(Box::new(metrics.archived_until.clone()))?;
         metrics.registry.register(Box::new(metrics.archive_max_lag.clone()))?;
+        metrics.registry.register(Box::new(metrics.archive_degraded.clone()))?;
         metrics.registry.register(Box::new(metrics.backup_max_age.clone()))?;
         metrics.registry.register(Box::new(metrics.clusters_stuck.clone()))?;
         metrics.registry.register(Box::new(metrics.log_lines_dropped.clone()))?;

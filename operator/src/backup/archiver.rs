@@ -43,7 +43,10 @@ use k8s_openapi::{
     },
     jiff::Timestamp,
 };
-use kube::{Api, ResourceExt, api::ListParams};
+use kube::{
+    Api, ResourceExt,
+    api::{DynamicObject, ListParams},
+};
 use std::{
     collections::BTreeMap,
     net::{IpAddr, SocketAddr},
@@ -186,13 +189,15 @@ async fn check(
     let applied = async {
         let reader = reader(context, frame).await?;
         let authorized = authorize(context, cluster, &pods, Some(reader)).await;
+        let mut refusal = None;
         for wanted in objects(frame, spec, reader) {
             let live = read(&context.client, cluster, &wanted.key).await?;
-            keep(&context.client, cluster, &wanted, live, notices).await?;
+            let live = keep(&context.client, cluster, &wanted, live, notices).await?;
+            refusal = refusal.or(live.as_ref().and_then(why_no_pod));
         }
-        authorized
+        authorized.map(|()| refusal)
     };
-    let cause = applied.await.err().map(|error| error.to_string());
+    let cause = applied.await.unwrap_or_else(|error| Some(error.to_string()));
     let (place, selector) = (frame.destination.place(), selector(cluster));
     let own = || {
         let own = pods.iter().filter(|pod| has_labels(pod, &selector));
@@ -206,6 +211,15 @@ async fn check(
         reports: reports.into_iter().flatten().collect(),
         cause: cause.or_else(|| own().find_map(trouble)).or(unreachable),
     }
+}
+
+/// The reason why the archiver's Deployment gets no pod, such as a quota.
+fn why_no_pod(deployment: &DynamicObject) -> Option<String> {
+    let conditions = deployment.data.pointer("/status/conditions")?.as_array()?;
+    let failure =
+        conditions.iter().find(|it| it["type"] == "ReplicaFailure" && it["status"] == "True")?;
+    let message = failure.get("message")?.as_str()?;
+    Some(format!("the API server refuses the archiver's pod: {message}"))
 }
 
 async fn remove(context: &Context, cluster: &Cluster, notices: &mut Vec<Notice>) -> Result<()> {

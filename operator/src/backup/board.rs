@@ -70,8 +70,12 @@ impl Board {
         clusters.sort_by_key(|seen| seen.asked);
         metrics.archived_until.reset();
         metrics.archive_max_lag.reset();
+        metrics.archive_degraded.reset();
         for Seen { cluster, health, lag, .. } in clusters {
-            if let Some((until, max_lag)) = lag.as_ref().and_then(|(lag, ..)| lag.metrics()) {
+            if let Some((lag, ..)) = lag
+                && let Some((until, max_lag)) = lag.metrics()
+            {
+                metrics.archive_degraded.with_label_values(cluster).set(lag.is_degraded().into());
                 metrics.archived_until.with_label_values(cluster).set(until);
                 metrics.archive_max_lag.with_label_values(cluster).set(max_lag);
             }

@@ -100,6 +100,11 @@ impl Lag {
         self.finding.0 == "True"
     }
 
+    /// Whether records are missing from the archive, or its merges keep failing.
+    pub(super) fn is_degraded(&self) -> bool {
+        self.finding.2.starts_with(DEGRADED)
+    }
+
     /// `archivedUntil` in Unix seconds or 0, and the permitted lag, while an archiver should run.
     pub(super) fn metrics(&self) -> Option<(i64, i64)> {
         let until = self.status.archived_until.as_ref().map_or(0, |time| time.0.as_second());
@@ -186,8 +191,10 @@ mod tests {
         let failing = |error: &str| ArchiverStatus { error: Some(error.into()), ..report(9, 5) };
         assert_eq!(world.check(1010, vec![failing("merging: 503")]).0, "True");
         assert!(world.lag.as_ref().unwrap().finding.2.ends_with("merging: 503"));
+        assert!(!world.lag.as_ref().unwrap().is_degraded());
         let degraded = vec![failing("degraded: merging: 503")];
         assert_eq!(world.check(1020, degraded), ("False", "ArchivingFailed"));
+        assert!(world.lag.unwrap().is_degraded());
     }
 
     #[test]

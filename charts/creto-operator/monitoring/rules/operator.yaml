@@ -83,6 +83,18 @@ groups:
           description: Certified records take longer than maxLagSeconds to reach the bucket.
           runbook_url: docs/runbooks/ArchiveLagging.md
 
+      - alert: ArchiveDegraded
+        expr: |
+          max by (namespace, cluster_namespace, cluster_name) (creto_operator_archive_degraded) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: The archive of {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }} is
+            degraded
+          description: Records are missing from the bucket, or merges keep failing.
+          runbook_url: docs/runbooks/ArchiveDegraded.md
+
       - alert: OperatorWithoutLeader
         expr: max by (namespace) (creto_operator_leader) < 1
         for: 2m

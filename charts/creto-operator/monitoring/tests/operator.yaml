@@ -213,6 +213,50 @@ tests:
               description: 'Certified records take longer than maxLagSeconds to reach the bucket.'
               runbook_url: 'docs/runbooks/ArchiveLagging.md'
               summary: 'apps/prod is not being archived'
+  - name: an archiver never starts
+    interval: 1m
+    input_series:
+      - series: 'creto_operator_archived_until_timestamp_seconds{namespace="sys",
+          cluster_namespace="apps", cluster_name="prod"}'
+        values: '0x10'
+      - series: 'creto_operator_archive_max_lag_seconds{namespace="sys", cluster_namespace="apps",
+          cluster_name="prod"}'
+        values: '60x10'
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: ArchiveLagging
+        exp_alerts:
+          - exp_labels:
+              severity: 'warning'
+              namespace: 'sys'
+              cluster_namespace: 'apps'
+              cluster_name: 'prod'
+            exp_annotations:
+              description: 'Certified records take longer than maxLagSeconds to reach the bucket.'
+              runbook_url: 'docs/runbooks/ArchiveLagging.md'
+              summary: 'apps/prod is not being archived'
+  - name: an archiver finds a gap after ten minutes
+    interval: 1m
+    input_series:
+      - series: 'creto_operator_archive_degraded{namespace="sys", cluster_namespace="apps",
+          cluster_name="prod"}'
+        values: '0x10 1x10'
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: ArchiveDegraded
+        exp_alerts: []
+      - eval_time: 20m
+        alertname: ArchiveDegraded
+        exp_alerts:
+          - exp_labels:
+              severity: 'warning'
+              namespace: 'sys'
+              cluster_namespace: 'apps'
+              cluster_name: 'prod'
+            exp_annotations:
+              description: 'Records are missing from the bucket, or merges keep failing.'
+              runbook_url: 'docs/runbooks/ArchiveDegraded.md'
+              summary: 'The archive of apps/prod is degraded'
   - name: a backup fails, and the next one makes up for it
     interval: 1m
     input_series:

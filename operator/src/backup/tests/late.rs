@@ -178,3 +178,47 @@ async fn hibernation_does_not_excuse_a_backup_that_was_due_while_pods_ran() {
         assert_eq!(health.is_ill(), is_ill, "{hibernated:?}");
     }
 }
+
+#[tokio::test]
+async fn archiver_whose_pod_is_refused_is_unavailable_and_its_metric_is_overdue() {
+    let mut spec = spec();
+    // Nothing is written for a paused cluster.
+    (spec["backup"]["continuous"], spec["paused"]) = (json!({}), json!(true));
+    let mut cluster = cluster(spec);
+    cluster.status.chain_id = Some("ff".into());
+    let failure =
+        json!({ "type": "ReplicaFailure", "status": "True", "message": "exceeded quota" });
+    let secret = |name: &str| {
+        let owner = crate::resources::parts::owner(&cluster);
+        let seed = k8s_openapi::ByteString(vec![7; 32]);
+        let metadata = json!({ "name": name, "ownerReferences": [owner] });
+        json!({ "metadata": metadata, "data": { (crate::names::SEED_KEY): seed } })
+    };
+    let (context, mut server) = api_server();
+    let responses = async {
+        while let Some((request, response)) = server.next_request().await {
+            let object = match request.uri().path().rsplit('/').take(2).collect::<Vec<_>>()[..] {
+                [name, "secrets"] => secret(name),
+                [_, "deployments"] => {
+                    json!({ "metadata": {}, "status": { "conditions": [failure] } })
+                }
+                _ => json!({ "metadata": {}, "items": [] }),
+            };
+            response.send_response(Response::new(Body::from(object.to_string().into_bytes())));
+        }
+    };
+    let (mut status, mut notices) = (CretoClusterStatus::default(), Vec::new());
+    tokio::select! {
+        () = crate::backup::archiver::reconcile(&context, &cluster, &mut status, &mut notices) => {}
+        () = responses => unreachable!(),
+    }
+    let condition = &status.conditions[0];
+    assert_eq!((&*condition.status, &*condition.reason), ("False", "ArchiverUnavailable"));
+    assert!(condition.message.contains("exceeded quota"), "{condition:?}");
+    context.backups.count(&context.metrics);
+    let text = context.metrics.text().unwrap();
+    let labels = r#"{cluster_name="prod",cluster_namespace="apps"}"#;
+    for name in ["archived_until_timestamp_seconds", "archive_degraded"] {
+        assert!(text.contains(&format!("{name}{labels} 0\n")), "{text}");
+    }
+}
