@@ -1,6 +1,9 @@
 //! Backups: `CretoCluster.spec.backup`, and the kind `CretoBackup`.
 
-use crate::destination::{Destination, s3_bucket_rule, s3_endpoint_rule};
+use crate::{
+    destination::{Destination, s3_bucket_rule, s3_endpoint_rule},
+    rules,
+};
 use k8s_openapi::apimachinery::pkg::{
     api::resource::Quantity,
     apis::meta::v1::{Condition, Time},
@@ -98,10 +101,12 @@ pub struct BackupResources {
     /// Amounts that the scheduler reserves.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 16))]
+    #[x_kube(validation = rules::memory("spec.backup.resources.requests"))]
     pub requests: BTreeMap<String, Quantity>,
     /// Amounts that the pod may use at most. Allow at least 256Mi of memory.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(extend("maxProperties" = 16))]
+    #[x_kube(validation = rules::memory("spec.backup.resources.limits"))]
     pub limits: BTreeMap<String, Quantity>,
 }
 

@@ -1162,6 +1162,12 @@ spec:
                         description: Amounts that the pod may use at most. Allow at least 256Mi of memory.
                         maxProperties: 16
                         type: object
+                        x-kubernetes-validations:
+                        - message: >-
+                            spec.backup.resources.limits.memory is less than 1M ('m' means milli); add a
+                            unit, such as 512Mi
+                          optionalOldSelf: true
+                          rule: "(!('memory' in self) || (type(self['memory']) == int ? self['memory'] == 0 || self['memory'] >= 1000000 : !isQuantity(self['memory']) || !quantity(self['memory']).isGreaterThan(quantity('0')) || !quantity(self['memory']).isLessThan(quantity('1M')))) || (oldSelf.hasValue() && oldSelf.value() == self)"
                       requests:
                         additionalProperties:
                           description: A quantity, such as 500m or 1Gi.
@@ -1171,6 +1177,12 @@ spec:
                         description: Amounts that the scheduler reserves.
                         maxProperties: 16
                         type: object
+                        x-kubernetes-validations:
+                        - message: >-
+                            spec.backup.resources.requests.memory is less than 1M ('m' means milli); add a
+                            unit, such as 512Mi
+                          optionalOldSelf: true
+                          rule: "(!('memory' in self) || (type(self['memory']) == int ? self['memory'] == 0 || self['memory'] >= 1000000 : !isQuantity(self['memory']) || !quantity(self['memory']).isGreaterThan(quantity('0')) || !quantity(self['memory']).isLessThan(quantity('1M')))) || (oldSelf.hasValue() && oldSelf.value() == self)"
                     type: object
                   retention:
                     default:

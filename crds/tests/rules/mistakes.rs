@@ -73,6 +73,9 @@ fn sizes_without_a_sensible_unit_are_refused() {
         for list in ["requests", "limits"] {
             let resources = json!({ "resources": { list: { "memory": size } } });
             refused_unless_stored(json!({ "api": resources }), &["spec.api.resources", "512Mi"]);
+            let mut jobs = backup("@daily");
+            jobs["backup"]["resources"] = resources["resources"].clone();
+            refused_unless_stored(jobs, &["spec.backup.resources", "512Mi"]);
             refused_unless_stored(resources, &[list, "512Mi"]);
         }
     }
