@@ -112,8 +112,26 @@ pub(crate) async fn fetch_genesis(client: &Client, older: Option<Hash>) -> Resul
     Ok(signed.with_context(|| format!("GET {path} of {}", response.server))?.genesis)
 }
 
+/// The geneses from the server's chain back to that of a receipt.
+pub(crate) async fn lineage(
+    client: &Client,
+    newest: &Genesis,
+    chain_id: Hash,
+) -> Result<Vec<Genesis>> {
+    let mut chains = vec![newest.clone()];
+    while let Some(last) = chains.last().filter(|last| last.chain_id() != chain_id) {
+        let Some(origin) = &last.origin else {
+            bail!("the server sent a receipt of another chain, {chain_id}")
+        };
+        let older = fetch_genesis(client, Some(origin.chain_id)).await?;
+        ensure!(older.chain_id() == origin.chain_id, "the server sent another older genesis");
+        chains.push(older);
+    }
+    Ok(chains)
+}
+
 /// One response of `GET /v1/epochs`, unverified.
-pub(crate) async fn fetch_page(client: &Client, from: u64) -> Result<Vec<EpochStep>> {
+async fn fetch_page(client: &Client, from: u64) -> Result<Vec<EpochStep>> {
     let body = client.get(&format!("/v1/epochs?from={from}")).await?.octets()?;
     let page = FileKind::Epochs.decode(&body);
     page.map_err(|error| anyhow!("the server did not send epochs: {}", error.reason))

@@ -7,13 +7,13 @@ mod spool;
 pub(crate) mod verify;
 
 use crate::{
-    epochs::{Form, fetch_genesis},
+    epochs::{Form, lineage},
     print,
     prover::Prover,
 };
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, ensure};
 use cretoai_client::{Client, encoded};
-use cretoai_types::{EpochPin, Genesis, Hash, Topic};
+use cretoai_types::{EpochPin, Topic};
 use cretoai_verify::{
     Restored,
     extract::{Cursor, Header, Page, parse_time},
@@ -133,20 +133,6 @@ fn report(text: &str, file: Option<&Path>) -> Result<()> {
         return Ok(());
     }
     print(text.as_bytes())
-}
-
-/// The geneses from the server's chain back to that of an extract.
-async fn lineage(client: &Client, newest: &Genesis, chain_id: Hash) -> Result<Vec<Genesis>> {
-    let mut chains = vec![newest.clone()];
-    while let Some(last) = chains.last().filter(|last| last.chain_id() != chain_id) {
-        let Some(origin) = &last.origin else {
-            bail!("the server sent an extract of another chain, {chain_id}")
-        };
-        let older = fetch_genesis(client, Some(origin.chain_id)).await?;
-        ensure!(older.chain_id() == origin.chain_id, "the server sent another older genesis");
-        chains.push(older);
-    }
-    Ok(chains)
 }
 
 /// Gets a page, and waits for a server that lags behind the others.

@@ -9,21 +9,12 @@ use crate::{
     known_epochs::{self, Source},
     signed_points,
 };
-use anyhow::{Context, Result, bail, ensure};
-use cretoai_client::{
-    Client,
-    api::{NodeStatus, PayloadStatus, RecordView, VertexView},
-};
-use cretoai_types::{
-    Domain, EpochPin, Genesis, Hash, Height, NodeId, Proposal, Receipt, ReceiptProof, Tip, View,
-};
+use anyhow::{Context, Result, ensure};
+use cretoai_client::{Client, api::PayloadStatus};
+use cretoai_types::{Domain, EpochPin, Genesis, Proposal, Receipt, decode};
 use cretoai_verify::{Proof, TrustFile, Verified};
 use futures::lock::Mutex;
 use std::{path::Path, sync::Arc};
-
-/// The most views that are tried for a proposal's origin view. A view lasts up to a minute under
-/// load, so these cover at least a year of one epoch.
-const MAX_VIEWS: usize = 1 << 20;
 
 /// A server's chain.
 pub(crate) struct Prover<'a> {
@@ -92,66 +83,29 @@ impl<'a> Prover<'a> {
     }
 }
 
-/// Builds the proof file of an executed payload. If the record's time cannot be proved, it warns
-/// and leaves the time out.
+/// Builds the proof file of an executed payload. If the server is too old to prove the record's
+/// time, it warns and leaves the time out.
 pub(crate) async fn build_proof(client: &Client, receipt: Receipt) -> Result<Proof> {
     let id = receipt.leaf.payload;
     let status: PayloadStatus = fetch_payload(client, &id.to_string(), true).await?.json()?;
     let payload = status.payload().filter(|payload| payload.id(receipt.chain_id) == id);
     let payload = payload.with_context(|| format!("the server did not send payload {id}"))?;
-    let proposal = proposal(client, &receipt).await.inspect_err(|error| {
-        eprintln!("cretoai: warning: the proof of payload {id} has no time: {error:#}");
-    });
-    Ok(Proof::new(receipt, payload.key, payload.valid_until_ms, proposal.ok()))
+    let proposal = fetch_proposal(client, &receipt).await?;
+    Ok(Proof::new(receipt, payload.key, payload.valid_until_ms, proposal))
 }
 
-/// Reconstructs the proposal of a receipt's record. The API has all of its fields but the origin
-/// view, which is searched until the digest matches.
-async fn proposal(client: &Client, receipt: &Receipt) -> Result<Proposal> {
-    let (sequence, epoch) = (receipt.sequence, receipt.epoch());
-    let record: RecordView = client.get_json(&format!("/v1/records/{sequence}")).await?.json()?;
-    let (later_tips, later_view) = match &receipt.proof {
-        ReceiptProof::Commit { next, .. } => (&next.cut, Some(next.origin_view.0)),
-        ReceiptProof::Checkpoint(certificate) => {
-            let status: NodeStatus = client.get_json("/v1/status").await?.json()?;
-            let is_current =
-                status.epoch == epoch.0 && status.chain_id == Some(receipt.chain_id.to_string());
-            (&certificate.state.tips, is_current.then_some(status.view))
-        }
-    };
-    let page = if receipt.is_short() {
-        epochs::fetch_page(client, epoch.0 - 1).await?
-    } else {
-        Vec::new()
-    };
-    let authors: Vec<NodeId> = match page.first().or(receipt.epochs.last()) {
-        Some(step) => step.validators.ids().collect(),
-        None => (0..).map(NodeId).take(later_tips.len()).collect(),
-    };
-    let mut cut = Vec::new();
-    for ((author, height), later) in authors.iter().zip(record.lanes).zip(later_tips) {
-        // The certificate has the tip of an idle lane, whose vertex retention may have deleted.
-        let id = if later.height.0 == height {
-            later.id
-        } else if height == 0 {
-            Hash::ZERO
-        } else {
-            let path = format!("/v1/vertices/{author}/{height}");
-            client.get_json(&path).await?.json::<VertexView>()?.id.parse()?
-        };
-        cut.push(Tip { height: Height(height), id });
+async fn fetch_proposal(client: &Client, receipt: &Receipt) -> Result<Option<Proposal>> {
+    let (sequence, id) = (receipt.sequence, receipt.leaf.payload);
+    let path = format!("/v1/records/{sequence}/proposal");
+    let response = client.get_when_known(&path, false).await?;
+    if response.problem().is_some_and(|problem| problem.code == "no_such_path") {
+        let server = response.server;
+        eprintln!("cretoai: warning: the proof of payload {id} has no time; upgrade {server}");
+        return Ok(None);
     }
-    let (prev, time_ms) = (receipt.previous, record.time_ms);
-    let mut proposal = Proposal { sequence, prev, time_ms, origin_view: View(0), cut };
-    let domain = Domain { chain_id: receipt.chain_id, epoch };
-    // A lagging server may report an earlier view than the record's, so search in both directions.
-    let start = later_view.unwrap_or(0);
-    let views = (0..=u64::MAX).flat_map(|n| [start.checked_sub(n), start.checked_add(n + 1)]);
-    for view in views.flatten().take(MAX_VIEWS) {
-        proposal.origin_view = View(view);
-        if proposal.digest(&domain) == receipt.record.digest {
-            return Ok(proposal);
-        }
-    }
-    bail!("the server's record {sequence} does not match the receipt")
+    let domain = Domain { chain_id: receipt.chain_id, epoch: receipt.epoch() };
+    let proposal = decode::<Proposal>(&response.octets()?).ok();
+    let proposal = proposal.filter(|it| it.digest(&domain) == receipt.record.digest);
+    ensure!(proposal.is_some(), "the server's record {sequence} does not match the receipt");
+    Ok(proposal)
 }

@@ -4,14 +4,14 @@
 //! Nothing is written before they are known to be the receipt of the requested payload.
 
 use crate::{
-    epochs::Form,
+    epochs::{Form, lineage},
     files, print,
     prover::{Prover, build_proof, fetch_receipt},
 };
 use anyhow::{Context, Result, bail, ensure};
 use cretoai_client::Client;
-use cretoai_types::{EpochPin, Receipt};
-use cretoai_verify::{Proof, read_file};
+use cretoai_types::{EpochPin, Genesis, Receipt};
+use cretoai_verify::{Proof, Verified, read_file};
 use serde_json::json;
 use std::path::{Path, PathBuf};
 
@@ -66,7 +66,7 @@ pub(crate) async fn run(
 }
 
 /// Fails if the receipt is false. Without a pin, one that cannot be checked only causes a warning:
-/// a restored chain serves receipts of its predecessor, but not that chain's genesis.
+/// after a restore, a 0.1 server has receipts of the older chain, but not its genesis.
 async fn check(
     client: &Client,
     receipt: &Receipt,
@@ -82,12 +82,30 @@ async fn check(
         Ok(prover) if prover.genesis.origin.is_none() => {
             bail!("the server sent a receipt of another chain, {}", receipt.chain_id)
         }
-        Ok(_) => format!("it needs the genesis of chain {}, before the restore", receipt.chain_id),
+        Ok(prover) => {
+            let id = receipt.chain_id;
+            match lineage(client, &prover.genesis, id).await.ok().and_then(|mut all| all.pop()) {
+                Some(genesis) => return check_older(receipt, &genesis, pin),
+                None => format!("it needs the genesis of chain {id}, before the restore"),
+            }
+        }
         Err(error) if form.epochs.is_some() => return Err(error),
         Err(error) => format!("{error:#}"),
     };
     ensure!(pin.is_none(), "cannot check the receipt against --pin: {why}");
     eprintln!("cretoai: warning: the receipt was not verified: {why}");
+    Ok(())
+}
+
+/// Checks a receipt from before a restore, and says how others can.
+fn check_older(receipt: &Receipt, genesis: &Genesis, pin: Option<EpochPin>) -> Result<()> {
+    ensure!(pin.is_none(), "the payload is from before a restore, so --pin cannot apply");
+    Verified::new(&receipt.encode(), genesis).context("the server's receipt proves nothing")?;
+    eprintln!(
+        "cretoai: warning: the payload is from before a restore; verify it with that chain's \
+         genesis (GET /v1/genesis?chain={}), and the newer ones as --restored",
+        receipt.chain_id
+    );
     Ok(())
 }
 

@@ -47,7 +47,7 @@ fn serve(routes: Routes) -> String {
             let (status, (kind, body)) = match route {
                 Some(route) if !(is_behind && path.contains("receipts")) => (200, route.clone()),
                 _ => {
-                    let code = if route.is_some() { "unknown_payload" } else { "not_found" };
+                    let code = if route.is_some() { "unknown_payload" } else { "no_such_path" };
                     is_behind &= route.is_none();
                     let problem =
                         json!({"type": "", "title": "", "status": 404, "detail": "", "code": code});
@@ -79,24 +79,14 @@ fn receipt_routes(receipt: &[u8]) -> (String, Routes) {
 fn proof_routes(name: &str, data: &[u8]) -> (String, Routes) {
     let Proof { key, valid_until_ms, proposal, receipt, .. } = Proof::decode(&bytes(name)).unwrap();
     let (id, mut routes) = receipt_routes(&receipt.encode());
-    let proposal = proposal.unwrap();
-    let (sequence, tip) = (receipt.sequence.0, proposal.cut[0]);
+    let sequence = receipt.sequence.0;
+    routes.insert(format!("/v1/records/{sequence}/proposal"), (OCTETS, encode(&proposal.unwrap())));
     let payload = Payload { key, valid_until_ms, topic: receipt.leaf.topic, data: data.to_vec() };
     let mut add = |path: String, body: Value| routes.insert(path, (JSON, body.to_string().into()));
     let status = PayloadStatus::pending(&receipt.leaf.payload).with(&payload);
     add(format!("/v1/payloads/{id}"), json!(status));
     add("/v1/payloads".to_owned(), json!({"id": id, "status": "final", "sequence": sequence}));
     add("/v1/status".to_owned(), json!(NodeStatus::default()));
-    add(
-        format!("/v1/records/{sequence}"),
-        json!({"sequence": sequence, "epoch": 0, "chainHash": "", "timeMs": proposal.time_ms,
-            "lanes": [tip.height.0], "payloads": []}),
-    );
-    add(
-        format!("/v1/vertices/0/{}", tip.height),
-        json!({"author": 0, "height": tip.height.0, "id": tip.id.to_string(),
-            "sequence": sequence, "timestampMs": 0, "payloads": []}),
-    );
     (id, routes)
 }
 
@@ -221,12 +211,36 @@ fn receipt_is_saved_if_the_server_is_behind_and_has_no_genesis() {
 }
 
 #[test]
-fn proof_has_no_time_if_the_server_lacks_the_vertex() {
+fn proof_has_no_time_if_the_server_is_too_old() {
     let (id, mut routes) = proof_routes("bytes.proof", &bytes("data.txt"));
-    routes.retain(|path, _| !path.contains("vertices"));
+    routes.retain(|path, _| !path.contains("proposal"));
     let user = User::new();
     user.run(&["-s", &serve(routes), "receipt", &id, "--file", "a.receipt"]).unwrap();
     assert_eq!(user.read("a.proof"), Some(bytes("timeless.proof")));
+}
+
+#[test]
+fn proof_is_not_saved_with_another_time() {
+    let (id, mut routes) = proof_routes("bytes.proof", &bytes("data.txt"));
+    let other = Proof::decode(&bytes("other-time.proof")).unwrap().proposal.unwrap();
+    routes.insert(format!("/v1/records/{}/proposal", other.sequence), (OCTETS, encode(&other)));
+    let user = User::new();
+    let error = user.run(&["-s", &serve(routes), "receipt", &id, "--proof", "a"]).unwrap_err();
+    assert!(error.contains("does not match the receipt") && user.read("a").is_none(), "{error}");
+}
+
+#[test]
+fn receipt_from_before_a_restore_is_checked_against_the_older_genesis() {
+    let (id, mut routes) = proof_routes("bytes.proof", &bytes("data.txt"));
+    let chain_id = Proof::decode(&bytes("bytes.proof")).unwrap().receipt.chain_id;
+    let older = routes.insert("/v1/genesis".into(), (OCTETS, bytes("once.genesis"))).unwrap();
+    routes.insert(format!("/v1/genesis?chain={chain_id}"), older);
+    let user = User::new();
+    user.run(&["-s", &serve(routes.clone()), "receipt", &id, "--proof", "a"]).unwrap();
+    assert_eq!(user.read("a"), Some(bytes("bytes.proof")));
+    *routes.get_mut(&format!("/v1/receipts/{id}")).unwrap().1.last_mut().unwrap() ^= 1;
+    let error = user.run(&["-s", &serve(routes), "receipt", &id]).unwrap_err();
+    assert!(error.contains("proves nothing"), "{error}");
 }
 
 #[test]

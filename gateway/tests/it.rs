@@ -272,6 +272,13 @@ async fn records_and_streams_are_those_that_enough_nodes_tell() {
     let record = client.get("/v1/records/300").await.unwrap().json::<RecordView>().unwrap();
     assert_eq!(record, world.records()[299]);
     assert_eq!(client.get("/v1/records/601").await.unwrap().status, 404);
+    for _ in 0..4 {
+        let bytes = client.get("/v1/records/300/proposal").await.unwrap().octets().unwrap();
+        let proposal: cretoai_types::Proposal = cretoai_types::decode(&bytes).unwrap();
+        assert_eq!(proposal.time_ms, 300);
+    }
+    let beyond = client.get("/v1/records/601/proposal").await.unwrap();
+    assert_eq!(beyond.problem().unwrap().code, "unknown_record");
     let vertex = client.get("/v1/vertices/2/300").await.unwrap().json::<VertexView>().unwrap();
     assert_eq!((vertex.author, vertex.height, vertex.sequence), (2, 300, 300));
     assert_eq!(vertex.payloads, world.records()[299].payloads);

@@ -6,13 +6,15 @@ import json
 from dataclasses import asdict
 from pathlib import Path
 from typing import Any, cast
+from unittest.mock import patch
 
 import pytest
-from builder import KEY, TIME_MS, VALID_UNTIL, Chain, End, tips
+from builder import KEY, TIME_MS, VALID_UNTIL, Chain, End
 from cretoai import (
     Client,
     InvalidReceipt,
     Receipt,
+    Refused,
     fetch_epochs,
     fetch_proof,
     notarize,
@@ -90,14 +92,8 @@ class Ledger:
     def receipt(self, _id: str) -> bytes:
         return self.signed.receipt
 
-    def record(self, sequence: int) -> dict[str, Any]:
-        return {"timeMs": TIME_MS, "lanes": [sequence]}
-
-    def vertex(self, _author: int, height: int) -> dict[str, Any]:
-        return {"id": tips(height)[-32:].hex()}
-
-    def status(self) -> dict[str, Any]:
-        return {"chainId": self.chain.id.hex(), "epoch": 0, "view": 2}
+    def proposal(self, _sequence: int) -> bytes:
+        return self.signed.proposal
 
 
 @pytest.mark.parametrize("by", ["commit", "checkpoint"])
@@ -111,6 +107,23 @@ def test_notarized_large_file_verifies_with_its_time(by: str) -> None:
         verify_proof(proof, ledger.chain.genesis, data[:-1] + b"\1")
     with pytest.raises(InvalidReceipt, match="sent the receipt of payload"):
         fetch_proof(cast(Client, ledger), "00" * 32)
+
+
+def test_proof_lacks_its_time_only_if_the_server_is_too_old() -> None:
+    ledger = Ledger("commit")
+    id = ledger.submit(b"deed", topic=None)["id"]
+
+    def fetch(response: Any) -> bytes:
+        with patch.object(ledger, "proposal", side_effect=[response]):
+            return fetch_proof(cast(Client, ledger), id)
+
+    with pytest.warns(UserWarning, match="no time"):
+        proof = fetch(Refused(cast(Any, {"code": "no_such_path", "detail": ""})))
+    assert proof == ledger.signed.proof(timed=False)
+    with pytest.raises(Refused):
+        fetch(Refused(cast(Any, {"code": "unknown_record", "detail": ""})))
+    with pytest.raises(InvalidReceipt, match="does not match the receipt"):
+        fetch(ledger.signed.proposal + b"\0")
 
 
 class EpochServer:

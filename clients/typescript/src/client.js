@@ -347,6 +347,16 @@ export class Client {
   }
 
   /**
+   * The proposal of a record, encoded as in a proof file.
+   *
+   * @param {number} sequence
+   * @returns {Promise<Uint8Array>}
+   */
+  proposal(sequence) {
+    return this.#get(`/v1/records/${sequence}/proposal`, octets);
+  }
+
+  /**
    * The vertex at a height of a validator's lane.
    *
    * @param {number} author

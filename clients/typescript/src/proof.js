@@ -8,11 +8,10 @@ import { sha256 } from "@noble/hashes/sha2.js";
 import { bytesToHex, concatBytes, hexToBytes, utf8ToBytes } from "@noble/hashes/utils.js";
 import { proposalDigest } from "./certificates.js";
 import { Refused } from "./client.js";
-import { VERSION, asBytes, equal, refuse, u32, u64 } from "./encoding.js";
+import { VERSION, asBytes, equal, refuse, u64 } from "./encoding.js";
 import { decodeReceipt } from "./files.js";
 import { PROOF_MAGIC, hashPayload } from "./formats.js";
 import { payloadId, verify } from "./receipt.js";
-import { fetchPage } from "./trust.js";
 
 /** @import { Client } from "./client.js" */
 /** @import { RawReceipt } from "./formats.js" */
@@ -25,8 +24,6 @@ import { fetchPage } from "./trust.js";
  */
 
 const MAX_PAYLOAD = 128 * 1024;
-// The most views that are tried for a proposal's origin view: at least a year of one epoch.
-const MAX_VIEWS = 1 << 20;
 
 /** @param {Data} data */
 async function* chunks(data) {
@@ -94,9 +91,9 @@ export async function verifyProof(proof, genesis, data, options) {
 }
 
 /**
- * Builds the proof file of an executed payload. Check it with `verifyProof`. If the server cannot
- * prove the record's time, the file leaves it out, and its `timeMs` is undefined. A `short` one
- * has a constant size, and is verified with a trust file from `fetchEpochs`.
+ * Builds the proof file of an executed payload. Check it with `verifyProof`. If the server is too
+ * old to prove the record's time, the file leaves it out, and its `timeMs` is undefined. A `short`
+ * one has a constant size, and is verified with a trust file from `fetchEpochs`.
  *
  * @param {Client} client
  * @param {string} id
@@ -117,58 +114,28 @@ export async function fetchProof(client, id, { short } = {}) {
   if (payloadId(bytesToHex(receipt.chainId), status) !== found) {
     refuse(`the server did not send payload ${found}`);
   }
-  const proposal = await fetchProposal(client, receipt).catch((error) => {
-    if (!(error instanceof Refused)) throw error;
-    return undefined;
-  });
+  const proposal = await fetchProposal(client, receipt);
   const naming = [hexToBytes(status.idempotencyKey ?? ""), u64(BigInt(status.validUntil ?? 0))];
   const time = proposal ? [Uint8Array.of(1), proposal] : [Uint8Array.of(0)];
   return concatBytes(PROOF_MAGIC, Uint8Array.of(VERSION), ...naming, ...time, bytes);
 }
 
 /**
- * Reconstructs the proposal of a receipt's record. The API has all of its fields but the origin
- * view, which is searched until the digest matches.
+ * The proposal of a receipt's record, unless the server is too old to have its route.
  *
  * @param {Client} client
  * @param {RawReceipt} receipt
  */
-async function fetchProposal(client, receipt) {
-  const { chainId, epoch, isShort, steps, sequence, previous, record, certificate } = receipt;
-  const { timeMs, lanes = [] } = await client.record(Number(sequence));
-  let start = 0n;
-  if ("next" in certificate) {
-    start = certificate.next.view;
-  } else {
-    const status = await client.status();
-    const isCurrent = status.chainId === bytesToHex(chainId) && status.epoch === epoch;
-    if (isCurrent) start = BigInt(status.view);
+async function fetchProposal(client, { chainId, epoch, sequence, record }) {
+  const proposal = await client.proposal(Number(sequence)).catch((error) => {
+    if (!(error instanceof Refused && error.problem.code === "no_such_path")) throw error;
+    return undefined;
+  });
+  const digest = proposal && proposalDigest(chainId, BigInt(epoch), proposal);
+  if (digest && !equal(digest, record.subarray(0, 32))) {
+    refuse(`the server's record ${sequence} does not match the receipt`);
   }
-  const later = "next" in certificate ? certificate.next.tips : certificate.tips;
-  const step = isShort ? (await fetchPage(client, epoch - 1)).steps[0] : steps.at(-1);
-  const authors = [...(step?.successors.keys ?? later).keys()];
-  const tips = [];
-  for (const [lane, author] of authors.entries()) {
-    const [height, tip] = [lanes[lane] ?? 0, later[lane]];
-    // The certificate has the tip of an idle lane, whose vertex retention may have deleted.
-    let id = tip?.height === BigInt(height) ? tip.id : undefined;
-    id ??= height ? hexToBytes((await client.vertex(author, height)).id) : new Uint8Array(32);
-    tips.push(u64(BigInt(height)), id);
-  }
-  const before = concatBytes(u64(sequence), previous, u64(BigInt(timeMs)));
-  const after = concatBytes(u32(authors.length), ...tips);
-  // A lagging server may report an earlier view than the record's, so search in both directions.
-  for (let distance = 0n, tried = 0; tried < MAX_VIEWS; distance += 1n) {
-    for (const view of [start - distance, start + distance + 1n].filter((view) => view >= 0n)) {
-      const proposal = concatBytes(before, u64(view), after);
-      const digest = proposalDigest(chainId, BigInt(epoch), proposal);
-      if (equal(digest, record.subarray(0, 32))) return proposal;
-      tried += 1;
-      // A long search must not block the event loop.
-      if (tried % 2048 === 0) await new Promise((resolve) => setTimeout(resolve));
-    }
-  }
-  return undefined;
+  return proposal;
 }
 
 /**

@@ -21,7 +21,7 @@ const MAX_TRUST_FILE = 1 << 30;
  * @param {number} from
  * @param {AbortSignal} [signal]
  */
-export async function fetchPage(client, from, signal) {
+async function fetchPage(client, from, signal) {
   const data = await client.epochs({ from, signal });
   return { steps: decodeSteps(data, "the server did not send epochs"), bytes: data.subarray(4) };
 }

@@ -3,7 +3,9 @@
 import assert from "node:assert/strict";
 import { createReadStream, readFileSync } from "node:fs";
 import { test } from "node:test";
-import { InvalidReceipt, fetchProof, notarize, verify, verifyProof } from "../src/index.js";
+import {
+  InvalidReceipt, Refused, fetchProof, notarize, verify, verifyProof,
+} from "../src/index.js";
 import { decodeReceipt } from "../src/files.js";
 
 const vectors = process.env.CRETO_VECTORS ?? new URL("../../vectors", import.meta.url).pathname;
@@ -63,7 +65,6 @@ test("wrong argument types are not reported as invalid receipts", async () => {
 /** A client that replays what a proof file holds. */
 function replaying(proof) {
   const { key, validUntil, proposal, receipt } = decodeReceipt(proof);
-  const [tip] = proposal.tips;
   const stored = { idempotencyKey: hex(key), validUntil: Number(validUntil) };
   return {
     async submit(data, { topic }) {
@@ -72,9 +73,7 @@ function replaying(proof) {
     },
     payload: async () => stored,
     receipt: async () => proof.subarray(12 + 16 + 8 + 1 + proposal.bytes.length),
-    record: async () => ({ timeMs: Number(proposal.timeMs), lanes: [Number(tip.height)] }),
-    vertex: async () => ({ id: hex(tip.id) }),
-    status: async () => ({ chainId: hex(receipt.chainId), epoch: 0, view: 2 }),
+    proposal: async () => proposal.bytes,
   };
 }
 
@@ -86,4 +85,15 @@ test("notarize and fetchProof rebuild the proof files of the vectors", async () 
   const { id } = await client.submit(new TextDecoder().decode(data), {});
   assert.deepEqual(await fetchProof(client, id), whole);
   await assert.rejects(fetchProof(client, "00".repeat(32)), /sent the receipt of payload/);
+});
+
+test("a proof lacks its time only if the server is too old", async () => {
+  const client = replaying(read("bytes.proof"));
+  const { id } = await client.submit(new TextDecoder().decode(read("data.txt")), {});
+  const fetchWith = (proposal) => fetchProof({ ...client, proposal }, id);
+  const refusing = (code) => () => Promise.reject(new Refused({ code, detail: code }));
+  assert.deepEqual(await fetchWith(refusing("no_such_path")), read("timeless.proof"));
+  await assert.rejects(fetchWith(refusing("unknown_record")), Refused);
+  const other = decodeReceipt(read("other-time.proof")).proposal.bytes;
+  await assert.rejects(fetchWith(async () => other), /does not match the receipt/);
 });

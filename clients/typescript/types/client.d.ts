@@ -113,6 +113,13 @@ export class Client {
      */
     record(sequence: number): Promise<RecordView>;
     /**
+     * The proposal of a record, encoded as in a proof file.
+     *
+     * @param {number} sequence
+     * @returns {Promise<Uint8Array>}
+     */
+    proposal(sequence: number): Promise<Uint8Array>;
+    /**
      * The vertex at a height of a validator's lane.
      *
      * @param {number} author

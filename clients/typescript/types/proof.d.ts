@@ -9,9 +9,9 @@
  */
 export function verifyProof(proof: Uint8Array | ArrayBuffer, genesis: Uint8Array | ArrayBuffer | string, data: Data, options?: VerifyOptions): Promise<Receipt>;
 /**
- * Builds the proof file of an executed payload. Check it with `verifyProof`. If the server cannot
- * prove the record's time, the file leaves it out, and its `timeMs` is undefined. A `short` one
- * has a constant size, and is verified with a trust file from `fetchEpochs`.
+ * Builds the proof file of an executed payload. Check it with `verifyProof`. If the server is too
+ * old to prove the record's time, the file leaves it out, and its `timeMs` is undefined. A `short`
+ * one has a constant size, and is verified with a trust file from `fetchEpochs`.
  *
  * @param {Client} client
  * @param {string} id

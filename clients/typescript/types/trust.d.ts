@@ -1,30 +1,4 @@
 /**
- * One response of `GET /v1/epochs`: its unverified steps, and their bytes.
- *
- * @param {Client} client
- * @param {number} from
- * @param {AbortSignal} [signal]
- */
-export function fetchPage(client: Client, from: number, signal?: AbortSignal): Promise<{
-    steps: {
-        end: {
-            signers: number;
-            verify(validators: Validators, chainId: Uint8Array): void;
-            covers: (last: bigint, chainHash: Uint8Array) => boolean;
-            epoch: bigint;
-            sequence: bigint;
-            chainHash: Uint8Array<ArrayBufferLike>;
-            tips: {
-                height: bigint;
-                id: Uint8Array<ArrayBufferLike>;
-            }[];
-            successor: Uint8Array<ArrayBufferLike> | undefined;
-        };
-        successors: import("./certificates.js").Validators;
-    }[];
-    bytes: Uint8Array<ArrayBufferLike>;
-}>;
-/**
  * Fetches and verifies a trust file, which `verify` takes as `epochs`. `known` is an earlier
  * result, which is extended. The server must prove `pin`. With `fromPin` a new file starts at the
  * pinned epoch instead of the genesis, and every use needs the pin.

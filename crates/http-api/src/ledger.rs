@@ -5,7 +5,8 @@ use cretoai_client::api::{EvidenceList, NodeStatus, Place, RecordPage, VertexVie
 use cretoai_control::report::NodeReport;
 use cretoai_intake::Rules;
 use cretoai_types::{
-    Epoch, EpochStep, Hash, Height, NodeId, Payload, Receipt, Sequence, SignedGenesis, Topic,
+    Epoch, EpochStep, Hash, Height, NodeId, Payload, Proposal, Receipt, Sequence, SignedGenesis,
+    Topic,
 };
 use cretoai_verify::extract::{Cursor, Page, Scope};
 use futures::{
@@ -77,6 +78,11 @@ pub trait ApiBackend: Send + Sync + 'static {
 
     /// The receipt of a payload. It may be short if [`Self::epochs`] has its epochs.
     fn receipt(&self, id: Hash) -> Answer<'_, Box<Receipt>>;
+
+    /// The proposal of an executed record, unless retention has deleted it.
+    fn proposal(&self, _sequence: Sequence) -> Answer<'_, Option<Proposal>> {
+        ready(Ok(None)).boxed()
+    }
 
     /// The frames of an extract's records from a cursor on.
     fn extract_page(&self, _scope: Scope, _cursor: Cursor) -> Answer<'_, Page> {

@@ -28,6 +28,7 @@ mod outcomes;
 mod page;
 mod parameters;
 mod payloads;
+mod proposals;
 mod receipts;
 mod records;
 mod request;

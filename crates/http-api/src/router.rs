@@ -2,8 +2,8 @@
 
 use crate::{
     ApiBackend, ApiError, Description, Layered, batch, caching::marked, entry_stream, epochs,
-    event, evidence, extracts, intake, lookup, openapi, page, receipts, records, request::Api,
-    search, submit,
+    event, evidence, extracts, intake, lookup, openapi, page, proposals, receipts, records,
+    request::Api, search, submit,
 };
 use axum::{Json, extract::State};
 use cretoai_client::api::NodeStatus;
@@ -15,7 +15,7 @@ const PATHS: &str = "POST /v1/payloads, POST /v1/payloads:batch, GET /v1/payload
     /v1/receipts/{id}, GET /v1/records, GET /v1/records/{sequence}, GET /v1/stream, GET \
     /v1/vertices/{author}/{height}, GET /v1/evidence, GET /v1/evidence/{number}, GET /v1/genesis, \
     POST /v1/intake/{topic}, GET /v1/entries, GET /v1/entries/{id}, GET /v1/stream/entries, \
-    GET /v1/extracts/{topic}, \
+    GET /v1/extracts/{topic}, GET /v1/records/{sequence}/proposal, \
     GET /v1/epochs, GET /v1/validators, GET /v1/status, GET /openapi.json, GET /docs and GET /";
 
 /// The router of port 8080. `default_wait_ms` is how long a submission waits for its outcome unless
@@ -31,6 +31,7 @@ pub fn router(
         .merge(batch::documented())
         .merge(lookup::documented())
         .merge(receipts::documented())
+        .merge(proposals::documented())
         .merge(extracts::documented())
         .merge(records::documented())
         .merge(intake::documented())

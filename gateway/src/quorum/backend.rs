@@ -9,7 +9,7 @@
 //! | the receipt of a payload that executed in this epoch | the gateway verified it |
 //! | any other receipt | the same, and `w` nodes name the same outcome |
 //! | what came before a restore | `w` nodes give the same answer, because the ids are the old chain's |
-//! | records, vertices, evidence, searches, extracts | `w` nodes give the same answer |
+//! | records, proposals, vertices, evidence, searches, extracts | `w` nodes give the same answer |
 
 use super::{follower::Chain, members::Node};
 use crate::{client, metrics::Metrics};
@@ -25,8 +25,8 @@ use cretoai_http_api::{
 };
 use cretoai_intake::Rules;
 use cretoai_types::{
-    Epoch, EpochStep, Hash, Height, NodeId, Origin, Payload, Receipt, Sequence, SignedGenesis,
-    Topic,
+    Epoch, EpochStep, Hash, Height, NodeId, Origin, Payload, Proposal, Receipt, Sequence,
+    SignedGenesis, Topic, decode,
 };
 use cretoai_verify::extract::{Cursor, Page, Scope};
 use futures::FutureExt;
@@ -159,6 +159,15 @@ impl Ledger for QuorumBackend {
 
     fn receipt(&self, id: Hash) -> Answer<'_, Box<Receipt>> {
         self.proof(id).boxed()
+    }
+
+    fn proposal(&self, sequence: Sequence) -> Answer<'_, Option<Proposal>> {
+        async move {
+            let path = format!("/v1/records/{sequence}/proposal");
+            let parse = |response: cretoai_client::Answer| decode(&response.octets().ok()?).ok();
+            self.read_with::<Proposal>(&path, parse, |proposal, _| Some(proposal)).await.map(Some)
+        }
+        .boxed()
     }
 
     fn extract_page(&self, scope: Scope, cursor: Cursor) -> Answer<'_, Page> {

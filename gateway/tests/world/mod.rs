@@ -28,8 +28,8 @@ use cretoai_serve::{Arriving, Limits, Listener, Watch};
 use cretoai_types::{
     AdminPolicy, CheckpointCertificate, CheckpointState, Epoch, EpochPin, EpochStep, Genesis,
     GenesisMember, Hash, Height, Member, MerklePath, NodeId, Origin, Outcome, OutcomeLeaf, Payload,
-    PublicKey, Receipt, ReceiptProof, RecordLink, Sequence, SignedGenesis, Topic, Validators,
-    outcomes_root,
+    Proposal, PublicKey, Receipt, ReceiptProof, RecordLink, Sequence, SignedGenesis, Topic,
+    Validators, View, outcomes_root,
 };
 use cretoai_verify::extract::{Cursor, Page, Scope};
 use futures::FutureExt;
@@ -377,6 +377,12 @@ impl Ledger for Node {
     }
 
     /// The topic, in place of frames.
+    fn proposal(&self, sequence: Sequence) -> Answer<'_, Option<Proposal>> {
+        let time_ms = if self.lies() { 0 } else { sequence.0 };
+        let (prev, origin_view, cut) = (Hash::ZERO, View(0), Vec::new());
+        ready(Ok(Some(Proposal { sequence, prev, time_ms, origin_view, cut })))
+    }
+
     fn extract_page(&self, scope: Scope, _: Cursor) -> Answer<'_, Page> {
         let bytes = if self.lies() { "forged" } else { scope.topic.as_str() }.into();
         ready(Ok(Page { bytes, next: None }))

@@ -21,8 +21,8 @@ use cretoai_http_api::{
 };
 use cretoai_intake::Rules;
 use cretoai_types::{
-    Epoch, EpochStep, Hash, Height, NodeId, OutcomeLeaf, Payload, Receipt, Sequence, SignedGenesis,
-    Topic,
+    Epoch, EpochStep, Hash, Height, NodeId, OutcomeLeaf, Payload, Proposal, Receipt, Sequence,
+    SignedGenesis, Topic,
 };
 use cretoai_verify::extract::{Cursor, Page, Scope};
 use futures::{
@@ -260,6 +260,10 @@ impl Ledger for LocalBackend {
             }
         }
         .boxed()
+    }
+
+    fn proposal(&self, sequence: Sequence) -> Answer<'_, Option<Proposal>> {
+        self.read(move |ledger| ledger.proposal(sequence)).boxed()
     }
 
     fn extract_page(&self, scope: Scope, at: Cursor) -> Answer<'_, Page> {

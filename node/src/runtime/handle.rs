@@ -13,7 +13,7 @@ use cretoai_control::{keys::SecretKey, report::NodeReport};
 use cretoai_entry::EntryView;
 use cretoai_serve::Caller;
 use cretoai_types::{
-    Epoch, EpochStep, Hash, Height, NodeId, Origin, Payload, PublicKey, Ready, Sequence,
+    Epoch, EpochStep, Hash, Height, NodeId, Origin, Payload, Proposal, PublicKey, Ready, Sequence,
     SignedGenesis, SignedReconfig, Topic, Void,
 };
 use cretoai_verify::extract::{Cursor, Page, Scope};
@@ -60,6 +60,14 @@ pub trait NodeHandle: Send + Sync + 'static {
 
     /// Asks the engine to sign a checkpoint of this sequence, if it is still the executed one.
     fn request_checkpoint(&self, _sequence: Sequence) {}
+
+    /// The proposal of a record that is here. Reads no vertex.
+    ///
+    /// # Errors
+    /// [`Unreadable`].
+    fn proposal(&self, _sequence: Sequence) -> Result<Option<Proposal>, Unreadable> {
+        Ok(None)
+    }
 
     /// As [`crate::storage::Storage::extract_page`].
     ///

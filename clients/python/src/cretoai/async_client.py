@@ -120,6 +120,10 @@ class AsyncClient(Calls):
         call = self._get(f"/v1/records/{sequence}", document("chainHash"))
         return cast(RecordView, await self._run(call))
 
+    async def proposal(self, sequence: int) -> bytes:
+        """As `Client.proposal`."""
+        return await self._run(self._get(f"/v1/records/{sequence}/proposal", octets))
+
     async def vertex(self, author: int, height: int) -> VertexView:
         """As `Client.vertex`."""
         call = self._get(f"/v1/vertices/{author}/{height}", document("height"))

@@ -242,6 +242,10 @@ class Client(Calls):
         call = self._get(f"/v1/records/{sequence}", document("chainHash"))
         return cast(RecordView, self._run(call))
 
+    def proposal(self, sequence: int) -> bytes:
+        """The proposal of a record, encoded as in a proof file."""
+        return self._run(self._get(f"/v1/records/{sequence}/proposal", octets))
+
     def vertex(self, author: int, height: int) -> VertexView:
         """The vertex at a height of a validator's lane."""
         call = self._get(f"/v1/vertices/{author}/{height}", document("height"))

@@ -5,20 +5,16 @@ import os
 import warnings
 from collections.abc import Iterator
 from dataclasses import replace
-from itertools import count, islice
 from typing import BinaryIO
 
-from .certificates import Commit, proposal_digest, read_proposal
+from .certificates import proposal_digest
 from .client import Client, Refused
-from .encoding import VERSION, Reader, refuse, u32, u64
+from .encoding import VERSION, refuse, u64
 from .files import as_bytes
 from .receipt import Receipt, decode, payload_id, verify
 from .receipt_format import PROOF_MAGIC, RawReceipt, hash_payload
-from .trust import fetch_page
 
 MAX_PAYLOAD = 128 * 1024
-# The most views that are tried for a proposal's origin view: at least a year of one epoch.
-MAX_VIEWS = 1 << 20
 
 Data = bytes | bytearray | memoryview | BinaryIO | os.PathLike[str]
 """A document: its bytes, a file that is open for binary reading, or a `Path`."""
@@ -77,7 +73,7 @@ def fetch_proof(client: Client, id: str, *, short: bool = False) -> bytes:
     """Builds the proof file of an executed payload. Check it with `verify_proof`.
 
     A `short` one has a constant size, and is verified with a trust file from `fetch_epochs`.
-    If the server cannot prove the record's time, this warns and leaves the time out.
+    If the server is too old to prove the record's time, this warns and leaves the time out.
     """
     status = client.payload(id)
     data = client.short_receipt(id) if short else client.receipt(id)
@@ -89,47 +85,23 @@ def fetch_proof(client: Client, id: str, *, short: bool = False) -> bytes:
         refuse("its receipt does not show that the payload executed")
     if not status.get("data") or payload_id(receipt.chain_id.hex(), status) != found:
         refuse(f"the server did not send payload {found}")
-    try:
-        proposal = b"\1" + fetch_proposal(client, receipt)
-    except (Refused, LookupError) as error:
-        warnings.warn(f"the proof of payload {found} has no time: {error}", stacklevel=2)
-        proposal = b"\0"
+    proposal = fetch_proposal(client, receipt)
     key, valid_until = bytes.fromhex(status["idempotencyKey"] or ""), status["validUntil"] or 0
     return PROOF_MAGIC + bytes([VERSION]) + key + u64(valid_until) + proposal + data
 
 
 def fetch_proposal(client: Client, receipt: RawReceipt) -> bytes:
-    """Reconstructs the proposal of a receipt's record.
-
-    The API has all of its fields but the origin view, which is searched until the digest matches.
-    """
-    record, epoch = client.record(receipt.sequence), receipt.epoch
-    if isinstance(receipt.proof, Commit):
-        later = read_proposal(Reader(receipt.proof.proposal))
-        later_tips, start = later.tips, later.view
-    else:
-        status = client.status()
-        is_current = (status.get("chainId"), status["epoch"]) == (receipt.chain_id.hex(), epoch)
-        later_tips, start = receipt.proof.tips, status["view"] if is_current else 0
-    steps = fetch_page(client, epoch - 1)[0][:1] if receipt.is_short else receipt.steps
-    authors = list(steps[-1][1].keys) if steps else range(len(later_tips))
-    tips = []
-    for author, height, tip in zip(authors, record.get("lanes", []), later_tips, strict=False):
-        # The certificate has the tip of an idle lane, whose vertex retention may have deleted.
-        if tip[0] == height:
-            vertex = tip[1]
-        else:
-            vertex = bytes.fromhex(client.vertex(author, height)["id"]) if height else bytes(32)
-        tips.append(u64(height) + vertex)
-    before = u64(receipt.sequence) + receipt.previous + u64(record["timeMs"])
-    after = u32(len(tips)) + b"".join(tips)
-    # A lagging server may report an earlier view than the record's, so search in both directions.
-    views = (view for n in count() for view in (start - n, start + n + 1) if 0 <= view < 1 << 64)
-    for view in islice(views, MAX_VIEWS):
-        proposal = before + u64(view) + after
-        if proposal_digest(receipt.chain_id, epoch, proposal) == receipt.links[0][:32]:
-            return proposal
-    raise LookupError(f"the server's record {receipt.sequence} does not match the receipt")
+    """The proposal of a receipt's record, encoded as an option."""
+    try:
+        proposal = client.proposal(receipt.sequence)
+    except Refused as error:
+        if error.problem["code"] != "no_such_path":
+            raise
+        warnings.warn("the proof has no time; upgrade the server", stacklevel=3)
+        return b"\0"
+    if proposal_digest(receipt.chain_id, receipt.epoch, proposal) != receipt.links[0][:32]:
+        refuse(f"the server's record {receipt.sequence} does not match the receipt")
+    return b"\1" + proposal
 
 
 def notarize(client: Client, data: Data, *, topic: str | None = None, short: bool = False) -> bytes:

@@ -18,7 +18,7 @@ use cretoai_control::report::NodeReport;
 use cretoai_entry::EntryView;
 use cretoai_serve::Caller;
 use cretoai_types::{
-    Epoch, EpochStep, Hash, Height, NodeId, Origin, Payload, PublicKey, Ready, Sequence,
+    Epoch, EpochStep, Hash, Height, NodeId, Origin, Payload, Proposal, PublicKey, Ready, Sequence,
     SignedGenesis, SignedReconfig, Topic, Validators, encode,
 };
 use cretoai_verify::extract::{Cursor, Page, Scope};
@@ -144,6 +144,10 @@ impl NodeHandle for Node {
 
     fn request_checkpoint(&self, sequence: Sequence) {
         self.events.push(Event::Checkpoint(sequence));
+    }
+
+    fn proposal(&self, sequence: Sequence) -> Result<Option<Proposal>, Unreadable> {
+        Ok(self.store.storage().record_at(sequence)?.map(|stored| stored.record.proposal))
     }
 
     fn extract_page(&self, scope: &Scope, at: Cursor) -> Result<Option<Page>, Unreadable> {

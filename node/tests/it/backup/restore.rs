@@ -160,6 +160,12 @@ async fn a_new_chain_goes_on_from_the_backup_of_an_old_one() {
         assert!(receipt.is_kept_by(&new.genesis.genesis));
     }
     verify_by_command(&again.1, &old_genesis, &new.genesis);
+    // The new node also proves the time of that payload.
+    let receipt = Receipt::decode(&again.1).unwrap();
+    let path = format!("GET /v1/records/{}/proposal", receipt.sequence);
+    let proposal = decode(&http(own.clients, &path, b"").await.1).unwrap();
+    let proof = cretoai_verify::Proof::new(receipt, [0; 16], 0, Some(proposal)).encode();
+    cretoai_verify::Verified::new(&proof, &old_genesis.genesis).unwrap();
     // An extract has the payloads of both chains.
     let path = "GET /v1/extracts/backed%20up";
     let mut file = http(own.clients, path, b"").await.1;

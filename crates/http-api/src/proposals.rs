@@ -1,0 +1,65 @@
+//! A record's proposal: the preimage of the digest in a receipt, which holds the record's time.
+
+use crate::{
+    ApiError,
+    caching::tagged,
+    openapi::{Binary, Refusal},
+    parameters::{LARGEST, bad_path, number},
+    request::Api,
+};
+use axum::{
+    extract::{Path, State, rejection::PathRejection},
+    http::header,
+    response::{IntoResponse, Response},
+};
+use cretoai_types::{Sequence, encode};
+use std::sync::Arc;
+use utoipa_axum::{router::OpenApiRouter, routes};
+
+/// The paths with their documents.
+pub(crate) fn documented() -> OpenApiRouter<Arc<Api>> {
+    OpenApiRouter::new().routes(routes!(proposal))
+}
+
+/// Returns the proposal of a record, encoded as in a proof file.
+///
+/// It hashes to the digest in the receipts of the record's payloads, and so proves their time.
+#[utoipa::path(
+    get,
+    path = "/v1/records/{sequence}/proposal",
+    tag = "records",
+    params(
+        ("sequence" = String, Path, pattern = "^[1-9][0-9]{0,17}$", example = "1",
+            description = "The sequence of the decision, from 1"),
+    ),
+    responses(
+        (status = 200, description = "The proposal",
+            body = inline(Binary), content_type = "application/octet-stream",
+            headers(("ETag" = String))),
+        (status = 304, description = "Not modified"),
+        Refusal<400>, Refusal<404>, Refusal<500>, Refusal<503>,
+    )
+)]
+async fn proposal(
+    State(api): State<Arc<Api>>,
+    text: Result<Path<String>, PathRejection>,
+) -> Result<Response, ApiError> {
+    let Path(text) = text.map_err(bad_path)?;
+    let sequence = Sequence(number("sequence", &text, 1..=LARGEST)?);
+    let newest = *api.ledger.newest()?.borrow();
+    let newest = newest.ok_or_else(|| ApiError::not_ready("this server is stopping"))?;
+    let is_held = (api.ledger.first()?..=newest).contains(&sequence);
+    let found = if is_held { api.ledger.proposal(sequence).await? } else { None };
+    let Some(proposal) = found else {
+        // Retention may have deleted the record during the read.
+        let first = api.ledger.first()?;
+        return Err(if sequence < first {
+            ApiError::pruned("sequence", first)
+        } else {
+            ApiError::unknown_record(sequence).field("sequence")
+        });
+    };
+    let bytes = encode(&proposal);
+    let kind = [(header::CONTENT_TYPE, "application/octet-stream")];
+    Ok((kind, tagged(&bytes), bytes).into_response())
+}
