@@ -157,6 +157,20 @@ async function verifyDownloads(page) {
   await verdict("Verified short.proof with order.payload");
 }
 
+/** A file above the payload limit is notarized, and only its digest leaves the browser. */
+async function notarizeFile(page) {
+  const buffer = Buffer.alloc(3 << 20, "deed");
+  await page.locator("#notarize-file").setInputFiles({ name: "deed.pdf", mimeType: "", buffer });
+  await page.locator("#notarize-topic").fill("page-deeds");
+  const sent = page.waitForRequest((request) => request.method() === "POST");
+  await page.keyboard.press("Enter");
+  const digest = createHash("sha256").update(buffer).digest("hex");
+  assert.equal((await sent).postData(), `sha256:${digest}`);
+  const proof = await download(page, "Save proof");
+  const { dataMatch, topic, timeMs } = await verifyProof(proof, await ledger.genesis(), buffer);
+  assert.deepEqual([dataMatch, topic, timeMs > 0], ["digest", "page-deeds", true]);
+}
+
 /** Behind a proxy that strips a prefix and requires a token, on a phone. */
 async function openBehindProxy(id) {
   const page = await browser.newPage({ viewport: { width: 360, height: 740 } });
@@ -256,6 +270,7 @@ try {
   await browseRecords(page, newest);
   await searchEntries(page);
   await verifyDownloads(page);
+  await notarizeFile(page);
   await page.screenshot({ path: process.env.CRETO_PICTURE, fullPage: true });
   assert.deepEqual(faults, []);
   await openBehindProxy(new URL(page.url()).hash.slice(1));
@@ -298,6 +313,16 @@ try {
     await page.unroute("**/v1/status");
     await page.locator("#token").waitFor({ state: "hidden" });
   }
+
+  // So can whoever may read, but not submit.
+  const json = { status: 403, code: "forbidden_role", detail: "the role submit is required" };
+  const forbidden = { status: 403, json, contentType: "application/problem+json" };
+  await page.route("**/v1/payloads?*", (route) => route.fulfill(forbidden));
+  await page.getByRole("button", { name: "Notarize", exact: true }).click();
+  await page.locator("#notarized").getByText(json.detail).waitFor();
+  await page.locator("#token-text").fill("another");
+  await page.keyboard.press("Enter");
+  await page.locator("#token").waitFor({ state: "hidden" });
 
   // The page works under a prefix, and a topic cannot reorder its text.
   const prefixed = `http://127.0.0.1:${proxy.address().port}/ledger`;

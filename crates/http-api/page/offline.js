@@ -104,7 +104,9 @@ export function acceptFiles(fetchGenesis) {
     }
     return update(fetchGenesis);
   };
-  const hasFiles = (event) => event.dataTransfer.types.includes("Files");
+  // A file input takes its own drops.
+  const hasFiles = ({ dataTransfer, target }) =>
+    dataTransfer.types.includes("Files") && target.type !== "file";
   document.addEventListener("dragover", (event) => hasFiles(event) && event.preventDefault());
   document.addEventListener("drop", (event) => {
     if (!hasFiles(event)) return;

@@ -10,6 +10,7 @@
 import { Refused } from "./client.js";
 import { refreshEntries, search } from "./entries.js";
 import { ledger } from "./ledger.js";
+import { acceptDocuments } from "./notarize.js";
 import { acceptFiles } from "./offline.js";
 import { openPayload, openRecord } from "./payload.js";
 import { addRecord, clearRecords, setRange, showRecords } from "./records.js";
@@ -31,6 +32,8 @@ let newest = 0;
 let lately = [];
 let since = Date.now();
 let before;
+/** Whether the token may read, but was refused for a write. */
+let needsToken = false;
 
 const pause = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 const visible = () =>
@@ -135,7 +138,7 @@ async function look() {
     await visible();
     try {
       showStatus(await ledger.status());
-      at("token").hidden = true;
+      at("token").hidden = !needsToken;
       heard = Date.now();
     } catch (error) {
       complain(error);
@@ -191,9 +194,14 @@ addEventListener("click", ({ target }) => {
   if (location.hash && target.closest("a")?.href === location.href) open();
 });
 acceptFiles(() => ledger.genesis());
+acceptDocuments(() => {
+  [needsToken, at("token").hidden] = [true, false];
+  at("token-text").focus();
+});
 at("token").addEventListener("submit", (event) => {
   event.preventDefault();
   sessionStorage.token = at("token-text").value.trim();
+  needsToken = false;
   open();
 });
 addEventListener("hashchange", open);

@@ -94,7 +94,7 @@ async function prove(id, payload, isNewest) {
 }
 
 /** A button that saves the bytes that `load` returns. */
-function download(label, name, load) {
+export function download(label, name, load) {
   const button = element("button", label, { type: "button", className: "plain" });
   button.addEventListener("click", async () => {
     showMessage("complaint");

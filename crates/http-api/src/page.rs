@@ -19,6 +19,7 @@ const FILES: &[(&str, &str, &str)] = &[
     ("/page/page.js", SCRIPT, include_str!("../page/page.js")),
     ("/page/payload.js", SCRIPT, include_str!("../page/payload.js")),
     ("/page/offline.js", SCRIPT, include_str!("../page/offline.js")),
+    ("/page/notarize.js", SCRIPT, include_str!("../page/notarize.js")),
     ("/page/score.js", SCRIPT, include_str!("../page/score.js")),
     ("/page/entries.js", SCRIPT, include_str!("../page/entries.js")),
     ("/page/envelope.js", SCRIPT, include_str!("../../../clients/typescript/src/envelope.js")),
