@@ -105,7 +105,7 @@ def short_receipts(chain: Chain) -> None:
     accept("long from a pin", "its end, sequence 30", "epoch-2.receipt", epochs=tail, pin=pin)
     accept("long before a pin", "closed epoch 0; to rule", "epoch-0.receipt", epochs=tail, pin=pin)
     needs = "needs the validators of epoch 2"
-    refuse("short alone", needs, short, pin=pin)
+    refuse("short alone", f"{needs}, of which a pin has only the hash", short, pin=pin)
     refuse("short with older epochs", needs, short, epochs="chain.epochs")
     refuse("short as the epochs", needs, "epoch-0.receipt", epochs=short)
     refuse("short against the pin", "but the pin is", short, epochs=trust, pin=chain.pin(1, [7]))

@@ -176,8 +176,9 @@ function trustedEpochs(epoch, trust) {
     trust && epoch < trust.oldest
       ? `it is a short receipt of epoch ${epoch}, but the trust file starts at a later pin; add ` +
           "a complete one from `cretoai epochs` or `fetchEpochs`"
-      : `it is a short receipt, and needs the validators of epoch ${epoch}; add a current trust ` +
-          "file from `cretoai epochs` or `fetchEpochs`",
+      : `it is a short receipt, and needs the validators of epoch ${epoch}, of which a pin has ` +
+          "only the hash; add a current trust file from `cretoai epochs` or `fetchEpochs`. With " +
+          "`--from-pin` or `fromPin` that file starts at the pin",
   );
 }
 

@@ -30,8 +30,9 @@ pub enum Error {
     NeedsPin(Epoch),
     /// A short receipt is from an epoch after all known ones.
     #[error(
-        "it is a short receipt, and needs the validators of epoch {0}; save or update a trust \
-         file with `cretoai epochs --file FILE`, and pass it with --epochs"
+        "it is a short receipt, and needs the validators of epoch {0}, of which a pin has only \
+         the hash; save or update a trust file with `cretoai epochs --file FILE`, and pass it with \
+         --epochs. To start that file at a pin of epoch {0} or earlier, add `--from-pin --pin PIN`"
     )]
     UnknownEpoch(Epoch),
     /// A short receipt is from before the pin at which the trust file starts.

@@ -231,8 +231,9 @@ def trusted_epochs(epoch: int, trust: EpochChain | None) -> EpochChain:
         )
     if not trust or epoch > trust.newest:
         refuse(
-            f"it is a short receipt, and needs the validators of epoch {epoch}; get or update a "
-            "trust file with `fetch_epochs` or `cretoai epochs`, and pass it as `epochs`"
+            f"it is a short receipt, and needs the validators of epoch {epoch}, of which a pin has "
+            "only the hash; get or update a trust file with `fetch_epochs` or `cretoai epochs`, "
+            "and pass it as `epochs`. With `from_pin` that file starts at the pin"
         )
     return trust
 
