@@ -5,10 +5,12 @@ receivers:
       http:
         endpoint: localhost:4318
 extensions:
+  # It is in the contrib distribution, and its directory must exist.
   file_storage:
     directory: /var/lib/otelcol
 exporters:
-  otlphttp/creto:
+  # Before Collector 0.144 its name is otlphttp.
+  otlp_http/creto:
     # The exporter appends /v1/logs.
     endpoint: https://ledger.example.com/v1/intake/otel
     headers:
@@ -24,4 +26,4 @@ service:
   pipelines:
     logs:
       receivers: [otlp]
-      exporters: [otlphttp/creto]
+      exporters: [otlp_http/creto]

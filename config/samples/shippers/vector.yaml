@@ -1,4 +1,10 @@
 # Vector. Not tested.
+# Since 0.57 Vector does not expand environment variables, so the token is in /etc/creto/token.
+secret:
+  creto:
+    type: directory
+    path: /etc/creto
+    remove_trailing_whitespace: true
 sources:
   audit:
     type: file
@@ -13,7 +19,7 @@ sinks:
     compression: zstd
     auth:
       strategy: bearer
-      token: ${CRETO_TOKEN}
+      token: SECRET[creto.token]
     tls:
       ca_file: /etc/creto/ca.crt
     acknowledgements:
