@@ -132,7 +132,7 @@ pub fn split(format: &Format, body: Bytes, subject: Option<&str>) -> Result<Even
     let mut out = Collector { body: body.clone(), events: Vec::new(), copied: 0 };
     let pointer = subject.unwrap_or("/subject");
     let key = pointer.trim_start_matches('/');
-    let subject_in = |event: &[u8]| json::pointer(str::from_utf8(event).ok()?, pointer);
+    let subject_in = |event: &[u8]| subject_of(str::from_utf8(event).ok()?, subject);
     match format {
         Format::Whole(content_type) => {
             out.push(&body, is_json(content_type).then(|| subject_in(&body)).flatten())?;
@@ -210,7 +210,6 @@ fn document(bytes: &[u8], what: impl std::fmt::Display + Copy) -> Result<&str, R
 fn values(body: &[u8], rule: Option<&str>, out: &mut Collector) -> Result<(), Rejection> {
     let text = str::from_utf8(body).map_err(|e| not_json("the body", e))?;
     json::check_depth(text)?;
-    let pointer = rule.unwrap_or("/subject");
     for value in serde_json::Deserializer::from_str(text).into_iter::<&RawValue>() {
         let value = value.map_err(|e| not_json("the body", e))?.get();
         let [kind, items] = json::members(value, ["kind", "items"]).unwrap_or_default();
@@ -220,15 +219,21 @@ fn values(body: &[u8], rule: Option<&str>, out: &mut Collector) -> Result<(), Re
                 out.push(event.as_bytes(), subject)
             })?;
         } else if value.starts_with('[') {
-            let add = |event: &str| out.push(event.as_bytes(), json::pointer(event, pointer));
+            let add = |event: &str| out.push(event.as_bytes(), subject_of(event, rule));
             json::elements(value, "the body", add)?;
         } else {
             // A single document keeps its whitespace, so that its SHA-256 is that of its file.
             let event = if value.len() == text.trim().len() { text } else { value };
-            out.push(event.as_bytes(), json::pointer(value, pointer))?;
+            out.push(event.as_bytes(), subject_of(value, rule))?;
         }
     }
     Ok(())
+}
+
+/// The subject of a JSON event. Audit events also come without their list, from a log file.
+fn subject_of(event: &str, rule: Option<&str>) -> Option<String> {
+    json::pointer(event, rule.unwrap_or("/subject"))
+        .or_else(|| (rule.is_none() && event.contains("\"auditID\"")).then(|| object_ref(event))?)
 }
 
 /// `NAMESPACE/RESOURCE/NAME` of a Kubernetes audit event, without the parts that it lacks.
@@ -286,6 +291,17 @@ mod tests {
         let list = format!(r#"{{"kind":"EventList","items":[{event}]}}"#);
         assert_eq!(events(&Format::Json, list.clone(), None), [format!("{event} @n/pods/a")]);
         assert_eq!(events(&Format::Json, list, Some("/ips/0")), [format!("{event} @x")]);
+    }
+
+    #[test]
+    fn audit_event_from_a_log_file_has_the_same_subject() {
+        let event = r#"{"auditID":"1","objectRef":{"resource":"nodes","name":"a"}}"#;
+        let other = r#"{"objectRef":{"name":"a"}}"#;
+        for format in [Format::Json, Format::JsonLines, Format::Lines] {
+            assert_eq!(events(&format, event, None), [format!("{event} @nodes/a")]);
+            assert_eq!(events(&format, event, Some("/user")), [event]);
+            assert_eq!(events(&format, other, None), [other]);
+        }
     }
 
     #[test]
