@@ -4,6 +4,7 @@
 
 use cretoai_control::api::encode_base64;
 use cretoai_entry::{Assembler, Content, Entry, MAX_EVENT_BYTES, Part, Stored, read, sha256};
+use cretoai_intake::otlp_to_json;
 use cretoai_verify::extract::Extracted;
 use serde::Serialize;
 use serde_json::Value;
@@ -17,7 +18,7 @@ const BUFFERED: usize = 8 * MAX_EVENT_BYTES;
 /// Bounds the search for a part, and the memory of tiny ones.
 const BUFFERED_PARTS: usize = 8192;
 
-const COLUMNS: [&str; 13] = [
+const COLUMNS: [&str; 14] = [
     "sequence",
     "index",
     "time",
@@ -31,6 +32,7 @@ const COLUMNS: [&str; 13] = [
     "digest",
     "data",
     "dataBase64",
+    "otlpJson",
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
@@ -62,6 +64,9 @@ struct Row {
     data: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     data_base64: Option<String>,
+    /// A readable form of an OTLP/protobuf event.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    otlp_json: Option<String>,
 }
 
 impl Row {
@@ -178,7 +183,9 @@ impl<W: Write> Rows<W> {
             self.bytes = self.parts.iter().map(|(_, part)| part.data.len()).sum();
         }
         let Entry { metadata, digest, .. } = entry;
+        let otlp_json = event.as_ref().and_then(|it| otlp_to_json(&metadata.content_type, it));
         self.write(&Row {
+            otlp_json,
             envelope: Some(metadata.id),
             sender: Some(metadata.sender),
             subject: metadata.subject,
@@ -251,6 +258,16 @@ mod tests {
         assert_eq!(rows[0]["data"], "paid");
         assert_eq!(rows[0]["digest"], format!("sha256:{}", sha256(b"paid")));
         assert_eq!(rows[2]["dataBase64"], "/w==");
+    }
+
+    #[test]
+    fn protobuf_log_record_is_also_readable() {
+        // One resource, one scope and one record, whose body is a string.
+        let event = b"\x0a\x0c\x12\x0a\x12\x08\x2a\x06\x0a\x04paid";
+        let otlp = Metadata { content_type: "application/x-protobuf".into(), ..metadata() };
+        let (rows, _) = rows(&[otlp.inline(event).unwrap(), metadata().inline(event).unwrap()]);
+        assert!(rows[0]["otlpJson"].as_str().unwrap().contains(r#"{"stringValue":"paid"}"#));
+        assert_eq!(rows[1].get("otlpJson"), None);
     }
 
     #[test]
