@@ -8,6 +8,7 @@ use cretoai_control::api::encode_base64;
 use cretoai_entry::{EntryPage, EntryView, is_json};
 use cretoai_intake::otlp_to_json;
 use cretoai_types::quoted;
+use cretoai_verify::extract::parse_time;
 use serde::Serialize;
 use serde_json::value::RawValue;
 use std::time::Duration;
@@ -36,11 +37,12 @@ pub(crate) struct Options {
     topic: Vec<String>,
     #[command(flatten)]
     filter: Filter,
-    /// Only entries from this time on, such as 2026-03-01T00:00:00Z, or Unix milliseconds.
-    #[arg(long, value_name = "TIME")]
+    /// Only entries from this time on: RFC 3339, a date for its midnight in UTC, or Unix
+    /// milliseconds.
+    #[arg(long, value_name = "TIME", value_parser = milliseconds)]
     since: Option<String>,
     /// Only entries before this time.
-    #[arg(long, value_name = "TIME")]
+    #[arg(long, value_name = "TIME", value_parser = milliseconds)]
     until: Option<String>,
     /// Prints the newest entry first.
     #[arg(long)]
@@ -51,6 +53,11 @@ pub(crate) struct Options {
     /// Continues after this position, SEQUENCE-INDEX.
     #[arg(long)]
     cursor: Option<String>,
+}
+
+/// Reads a time as `extract` does, so that both select the same entries. The server checks numbers.
+fn milliseconds(text: &str) -> Result<String, String> {
+    text.parse().or_else(|_| parse_time(text)).map(|time_ms: u64| time_ms.to_string())
 }
 
 fn query<'a>(pairs: impl IntoIterator<Item = (&'a str, Option<&'a String>)>) -> String {
@@ -230,6 +237,13 @@ mod tests {
             content_type: Some(content_type.into()),
             data: Some(encode_base64(event.as_bytes())),
             ..EntryView::default()
+        }
+    }
+
+    #[test]
+    fn time_may_be_a_date() {
+        for text in ["2026-01-01", "2026-01-01T01:00:00+01:00", "1767225600000"] {
+            assert_eq!(milliseconds(text).as_deref(), Ok("1767225600000"));
         }
     }
 
