@@ -109,6 +109,15 @@ impl EntryView {
         })
     }
 
+    /// The SHA-256 of the file that a raw payload of `cretoai notarize` stands for.
+    #[must_use]
+    pub fn notarized(&self) -> Option<String> {
+        const SIZE: usize = "sha256:".len() + 64;
+        let is_candidate = self.sender.is_none() && self.size == Some(SIZE as u64);
+        let text = String::from_utf8(is_candidate.then(|| self.event())??).ok()?;
+        text.strip_prefix("sha256:").map(str::to_owned)
+    }
+
     fn with_data(self, digest: String, data: &[u8]) -> Self {
         let (size, data) = (Some(data.len() as u64), Some(STANDARD.encode(data)));
         Self { sha256: Some(digest), size, data, ..self }

@@ -79,7 +79,9 @@ pub(super) fn post(batch: &mut WriteBatch, entry: &EntryView) {
     let (at, topic) = (position(entry.cursor()), Some(entry.topic.as_str()));
     let digest = entry.sha256.as_ref().or(entry.hmac_sha256.as_ref());
     let mut lists = vec![list("topic", "", topic)];
-    for (field, value) in fields([digest, entry.subject.as_ref(), entry.sender.as_ref()]) {
+    let notarized = entry.notarized();
+    let own = fields([digest, entry.subject.as_ref(), entry.sender.as_ref()]);
+    for (field, value) in own.chain(notarized.as_deref().map(|digest| ("sha256", digest))) {
         lists.extend([list(field, value, topic), list(field, value, None)]);
     }
     lists.iter().for_each(|list| batch.put(key(list, at), b""));

@@ -193,3 +193,18 @@ fn damaged_index_is_rebuilt() {
     std::fs::write(directory.path().join(DIRECTORY).join("CURRENT"), "garbage").unwrap();
     assert_complete(&SearchIndex::new(directory.path()), &records);
 }
+
+#[test]
+fn notarized_file_is_found_by_its_own_digest() {
+    let (directory, digest) = (tempfile::tempdir().unwrap(), cretoai_entry::sha256(b"deed"));
+    let (at, payload) =
+        (cretoai_entry::Cursor { sequence: 1, index: 0 }, format!("sha256:{digest}"));
+    let entry = EntryView::new(&Hash::ZERO, at, 0, "deeds", payload.as_bytes()).unwrap();
+    let (index, mut batch) = (Index::open(directory.path()).unwrap(), WriteBatch::default());
+    post(&mut batch, &entry);
+    index.write(batch, &Coverage::default()).unwrap();
+    for sha256 in [Some(digest), entry.sha256] {
+        let search = Search { sha256, from: 1, to: 1, limit: 2, ..Search::default() };
+        assert_eq!(index.find(&search).unwrap().0, [at]);
+    }
+}
