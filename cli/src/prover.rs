@@ -91,6 +91,12 @@ pub(crate) async fn build_proof(client: &Client, receipt: Receipt) -> Result<Pro
     let payload = status.payload().filter(|payload| payload.id(receipt.chain_id) == id);
     let payload = payload.with_context(|| format!("the server did not send payload {id}"))?;
     let proposal = fetch_proposal(client, &receipt).await?;
+    if cretoai_entry::read(&payload.data).is_some() {
+        eprintln!(
+            "cretoai: the proof of an entry covers its envelope, so --data must be the output of \
+             `cretoai get {id}`, not the event"
+        );
+    }
     Ok(Proof::new(receipt, payload.key, payload.valid_until_ms, proposal))
 }
 
