@@ -14,9 +14,11 @@
 //!
 //! ```text
 //! epoch 0 members 4 quorum 3 first 0 liars 3
+//! fast 0                                     epoch 0 has the fast path
 //! prepare 0 1 VIEW SEQUENCE DIGEST ORIGIN    PREPARE or PRE-PREPARE of member 1 in epoch 0
 //! commit 0 1 VIEW SEQUENCE DIGEST
 //! enter 0 1 VIEW EXECUTED [VIEW DIGEST]      VIEW-CHANGE, with its prepared certificate
+//! enter ... voted VIEW DIGEST                the same, and its last PREPARE
 //! ```
 
 use crate::mutation::Mutation;
@@ -33,12 +35,15 @@ pub struct Accepted {
     pub beyond: usize,
 }
 
+/// A view and a digest.
+type Claim<'a> = (u64, &'a str);
+
 /// A signature of an honest member.
 #[derive(Clone, Copy, Debug)]
 enum Signed<'a> {
     Prepare { view: u64, sequence: u64, digest: &'a str, origin: u64 },
     Commit { view: u64, sequence: u64, digest: &'a str },
-    Enter { view: u64, executed: u64, prepared: Option<(u64, &'a str)> },
+    Enter { view: u64, executed: u64, prepared: Option<Claim<'a>>, voted: Option<Claim<'a>> },
 }
 
 /// The signatures of honest members in one epoch.
@@ -48,6 +53,7 @@ struct Epoch<'a> {
     quorum: u8,
     first: u8,
     liars: Vec<u8>,
+    fast: bool,
     signed: Vec<(u8, Signed<'a>)>,
 }
 
@@ -97,6 +103,9 @@ fn follow(epoch: &Epoch<'_>, sequence: u64, accepted: &mut Accepted) -> Result<(
     let leader = (u64::from(epoch.first) + first) % u64::from(epoch.members);
     let mut committee = Committee::new(epoch.members, &epoch.liars, leader as u8, VIEWS as u8, 1);
     committee.quorum = epoch.quorum;
+    if epoch.fast {
+        committee.enable_fast_path(Mutation::None);
+    }
     let mut votes = Votes::default();
     let mut names = Names::default();
     for (member, signed) in &epoch.signed {
@@ -119,16 +128,19 @@ fn follow(epoch: &Epoch<'_>, sequence: u64, accepted: &mut Accepted) -> Result<(
                 votes.view[node] = LEFT;
                 continue;
             }
-            Signed::Enter { executed, prepared, .. } => {
-                let prepared = prepared.filter(|_| executed + 1 == sequence);
-                let prepared = prepared.map_or(Some(Prepared::NONE), |(view, digest)| {
-                    Some(Prepared::new((view - first) as u8, names.of(digest)?))
-                });
-                prepared.map(|prepared| Step::Enter {
+            Signed::Enter { executed, prepared, voted, .. } => {
+                let known = |claim: Option<Claim<'_>>| {
+                    let claim = claim.filter(|_| executed + 1 == sequence);
+                    claim.map_or(Some(Prepared::NONE), |(view, digest)| {
+                        Some(Prepared::new(view.checked_sub(first)? as u8, names.of(digest)?))
+                    })
+                };
+                known(prepared).zip(known(voted)).map(|(prepared, voted)| Step::Enter {
                     node: node as u8,
                     view: view as u8,
                     executed: 0,
                     prepared,
+                    voted,
                 })
             }
             Signed::Prepare { digest, origin, .. } => names
@@ -154,7 +166,7 @@ fn follow(epoch: &Epoch<'_>, sequence: u64, accepted: &mut Accepted) -> Result<(
                 step.describe(&votes, *member)
             ));
         }
-        votes = apply(&votes, step);
+        votes = apply(&votes, &committee, step, Mutation::None);
         accepted.steps += 1;
     }
     Ok(())
@@ -200,8 +212,15 @@ fn read_line<'a>(line: &'a str, epochs: &mut BTreeMap<u64, Epoch<'a>>) -> Option
     if words.first() == Some(&"epoch") {
         let liars = words.get(9..)?.iter().map(|liar| liar.parse().ok()).collect::<Option<_>>()?;
         let (members, quorum, first) = (small(3)?, small(5)?, small(7)?);
-        epochs.insert(epoch, Epoch { members, quorum, first, liars, signed: Vec::new() });
+        epochs.insert(
+            epoch,
+            Epoch { members, quorum, first, liars, fast: false, signed: Vec::new() },
+        );
         return (members > 0).then_some(());
+    }
+    if words.first() == Some(&"fast") {
+        epochs.get_mut(&epoch)?.fast = true;
+        return Some(());
     }
     let (member, view) = (small(2)?, number(3)?);
     let signed = match *words.first()? {
@@ -213,11 +232,15 @@ fn read_line<'a>(line: &'a str, epochs: &mut BTreeMap<u64, Epoch<'a>>) -> Option
         },
         "commit" => Signed::Commit { view, sequence: number(4)?, digest: words.get(5)? },
         "enter" => {
-            let prepared = match words.get(5) {
-                Some(_) => Some((number(5)?, *words.get(6)?)),
-                None => None,
+            let claim = |words: &[&'a str]| match words {
+                [] => Some(None),
+                [view, digest] => Some(Some((view.parse().ok()?, *digest))),
+                _ => None,
             };
-            Signed::Enter { view, executed: number(4)?, prepared }
+            let mut claims = words.get(5..)?.splitn(2, |word| *word == "voted");
+            let prepared = claim(claims.next()?)?;
+            let voted = claim(claims.next().unwrap_or_default())?;
+            Signed::Enter { view, executed: number(4)?, prepared, voted }
         }
         _ => return None,
     };
@@ -276,6 +299,26 @@ mod tests {
         };
         assert_eq!(again("x 0").unwrap().steps, 9);
         assert!(again("y 1").unwrap_err().contains("view 1"));
+    }
+
+    #[test]
+    fn a_fast_decision_must_be_reported_and_proposed_again() {
+        let after = |last: &[&str]| {
+            let decided = [
+                "fast 0",
+                "prepare 0 0 0 1 x 0",
+                "prepare 0 1 0 1 x 0",
+                "prepare 0 2 0 1 x 0",
+                "commit 0 2 0 1 x",
+                "enter 0 0 1 0 voted 0 x",
+            ];
+            run(&[&decided, last].concat())
+        };
+        let reported = "enter 0 1 1 0 voted 0 x";
+        let again = after(&[reported, "enter 0 2 1 0 0 x voted 0 x", "prepare 0 1 1 1 x 0"]);
+        assert_eq!(again.unwrap(), Accepted { steps: 8, beyond: 0 });
+        assert!(after(&[reported, "prepare 0 1 1 1 y 1"]).unwrap_err().contains("sends PREPARE"));
+        assert!(after(&["enter 0 1 1 0", "prepare 0 1 1 1 x 0"]).unwrap_err().contains("enters"));
     }
 
     #[test]

@@ -34,6 +34,8 @@ pub enum Change {
     Remove,
     /// A member is added.
     Add,
+    /// The members stay, and the new epoch has the fast path.
+    Raise,
 }
 
 impl Change {
@@ -42,6 +44,7 @@ impl Change {
             Self::Replace => &[0, 1, 2, 4],
             Self::Remove => &[0, 1, 2],
             Self::Add => &[0, 1, 2, 3, 4],
+            Self::Raise => &OLD,
         }
     }
 
@@ -49,7 +52,7 @@ impl Change {
     const fn liars(self) -> &'static [&'static [u8]] {
         match self {
             Self::Replace => &[&[0], &[1], &[2], &[3, 4]],
-            Self::Remove => &[&[0], &[1], &[2], &[3]],
+            Self::Remove | Self::Raise => &[&[0], &[1], &[2], &[3]],
             Self::Add => &[&[0], &[1], &[2], &[3], &[4]],
         }
     }
@@ -109,6 +112,16 @@ impl EpochModel {
             }
         }
         Self { cases, mutation, reduced: true }
+    }
+
+    /// Turns the fast path on in both epochs.
+    #[must_use]
+    pub fn fast(mut self) -> Self {
+        for case in &mut self.cases {
+            case.old.enable_fast_path(self.mutation);
+            case.new.iter_mut().for_each(|new| new.enable_fast_path(self.mutation));
+        }
+        self
     }
 
     /// Turns every reduction off.
@@ -221,13 +234,19 @@ impl Case {
                 .map(|(position, _)| position)
                 .collect()
         };
-        let old = Committee::new(4, &positions(&OLD), first, old.0, old.1);
+        let mut old = Committee::new(4, &positions(&OLD), first, old.0, old.1);
         let size = set.len() as u8;
         let mut new: Vec<Committee> = (0..size)
             .map(|first| Committee::new(size, &positions(set), first, new.0, new.1))
             .collect();
         if mutation == Mutation::OldVotesCount {
             new.iter_mut().for_each(|committee| committee.hostile = liars.len() as u8);
+        }
+        if change == Change::Raise {
+            new.iter_mut().for_each(|committee| committee.enable_fast_path(mutation));
+        }
+        if mutation == Mutation::FastBeforeRaise {
+            old.enable_fast_path(Mutation::IgnoreReports);
         }
         let honest = |set: &[u8]| -> Vec<u8> {
             set.iter().filter(|id| !liars.contains(id)).copied().collect()
@@ -274,7 +293,7 @@ impl Model for EpochModel {
         let mut next = *state;
         let (sequence, _) = self.end(state).unwrap_or_default();
         match step {
-            Step::Old(step) => next.old = steps::apply(&state.old, step),
+            Step::Old(step) => next.old = steps::apply(&state.old, &case.old, step, self.mutation),
             Step::Seal(node) => self.seal(&mut next.old, usize::from(node), sequence),
             Step::New(step) => {
                 // A node that acts in the new epoch has the epoch certificate and executed what it
@@ -282,7 +301,7 @@ impl Model for EpochModel {
                 if let Some(node) = case.came_from[step.node()] {
                     self.seal(&mut next.old, node, sequence);
                 }
-                next.new = steps::apply(&state.new, step);
+                next.new = steps::apply(&state.new, self.opened(state)?, step, self.mutation);
             }
         }
         if self.reduced {

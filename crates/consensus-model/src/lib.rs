@@ -9,6 +9,7 @@
 //! | [`view_change`] | With any choice of liars and every hostile leader, do two commit certificates of one sequence ever differ? |
 //! | [`sync`] | Can liars alone move a node to another view? Do honest nodes always come to a common view? |
 //! | [`epochs`] | Does the new set of validators continue exactly what the old one decided, even past a laggard? |
+//! | [`fast`] | Does all that hold if n PREPAREs decide, also across the raise to protocol 2? |
 //!
 //! A check that cannot fail proves nothing. So each model is also run with one rule taken away
 //! ([`mutation`]), and must then find a counterexample.
@@ -23,16 +24,18 @@
 //!   later time or never. That covers loss, duplication, delay and reordering.
 //! - *Liars are a closure.* Their votes for everything exist at any time, so a certificate exists
 //!   once honest nodes cast as many of its votes as the liars cannot. Their VIEW-CHANGEs are all
-//!   that verify: any executed sequence, and any prepared certificate that exists or none
-//!   ([`new_view`]). A hostile leader proposes two fresh digests at each sequence of its view, and
-//!   every NEW-VIEW that q VIEW-CHANGEs permit, a different one to each node if it likes. A third
-//!   digest would add nothing: at most one can be certified, and a vote for another is no better
-//!   than no vote.
+//!   that verify: any executed sequence, and any prepared certificate that exists or none, and any
+//!   last PREPARE ([`new_view`]). A hostile leader proposes two fresh digests at each sequence of
+//!   its view, and every NEW-VIEW that q VIEW-CHANGEs permit, a different one to each node if it
+//!   likes. A third digest would add nothing: at most one can be certified, and a vote for another
+//!   is no better than no vote. (With the fast path it replaces a report, so there two digests are
+//!   a bound. `tests/selection.rs` checks the choice for any reports.)
 //! - *There is no time.* A node may enter any higher view at any time, which is more than wants
 //!   permit.
 //! - *A crash is no step.* All state here is durable before it is sent. A crash loses only what the
 //!   node might as well never have had: the accepted NEW-VIEW, received votes, a record not yet
-//!   written.
+//!   written. That covers a power loss of all nodes, too: a decision counts from the moment that
+//!   its votes exist, and every node may go on as if it had never seen them.
 //! - *A proposal is its origin view and a choice.* Its `prev` needs no field: a node that votes at
 //!   s + 1 executed s, and there is one chain as long as no two commit certificates of s differ.
 //!   The first two that differ end the search.
@@ -63,12 +66,13 @@
 //! is reached, not that its leader is honest.
 //!
 //! # Whether the engine follows the rules
-//! The simulator writes down what honest nodes signed in a run, and [`accept`] says whether the model
-//! allows each step.
+//! The simulator writes down what honest nodes signed in a run, and [`accept`] says whether the
+//! model allows each step.
 
 pub mod accept;
 pub mod convergence;
 pub mod epochs;
+pub mod fast;
 pub mod mutation;
 pub mod new_view;
 pub mod reduce;

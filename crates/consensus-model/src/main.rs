@@ -1,8 +1,9 @@
 //! Explores the models and prints a table. The exit code is 1 if the protocol fails, or if taking a
 //! rule away gives no counterexample.
 //!
-//! `cretoai-model [--short] [--steps] [--threads N]`: the short form is that of the tests,
-//! `--steps` tells every counterexample, and two threads run unless told otherwise.
+//! `cretoai-model [--short] [--steps] [--threads N] [--only TEXT]`: the short form is that of the
+//! tests, `--steps` tells every counterexample, and two threads run unless told otherwise. `--only`
+//! selects the rows whose "model, configuration" contains the text.
 //!
 //! `cretoai-model accept FILE`: says whether the model allows a run of the simulator.
 
@@ -12,22 +13,24 @@ use cretoai_consensus_model::runs::{Form, Run, mutations, protocol};
 use std::io::{self, Write};
 use std::process::ExitCode;
 
-const USAGE: &str =
-    "usage: cretoai-model [--short] [--steps] [--threads N]\n       cretoai-model accept FILE";
+const USAGE: &str = "usage: cretoai-model [--short] [--steps] [--threads N] [--only TEXT]\n       \
+     cretoai-model accept FILE";
 
 struct Options {
     form: Form,
     steps: bool,
     threads: usize,
+    only: String,
 }
 
 fn options() -> Option<Options> {
-    let mut options = Options { form: Form::Full, steps: false, threads: 2 };
+    let mut options = Options { form: Form::Full, steps: false, threads: 2, only: String::new() };
     let mut arguments = std::env::args().skip(1);
     while let Some(argument) = arguments.next() {
         match argument.as_str() {
             "--short" => options.form = Form::Short,
             "--steps" => options.steps = true,
+            "--only" => options.only = arguments.next()?,
             "--threads" => {
                 options.threads = arguments.next()?.parse().ok().filter(|threads| *threads > 0)?
             }
@@ -58,6 +61,14 @@ fn main() -> io::Result<ExitCode> {
         writeln!(io::stderr(), "{USAGE}")?;
         return Ok(ExitCode::from(2));
     };
+    let is_selected =
+        |run: &Run| format!("{}, {}", run.model, run.configuration).contains(&options.only);
+    let holding: Vec<Run> = protocol(options.form).into_iter().filter(is_selected).collect();
+    let failing: Vec<Run> = mutations().into_iter().filter(is_selected).collect();
+    if holding.is_empty() && failing.is_empty() {
+        writeln!(io::stderr(), "--only {:?} matches no row; omit it to see all", options.only)?;
+        return Ok(ExitCode::from(2));
+    }
     let mut as_expected = true;
     writeln!(
         out,
@@ -65,12 +76,12 @@ fn main() -> io::Result<ExitCode> {
         "model", "configuration", "states", "distinct", "depth", "seconds"
     )?;
     writeln!(out, "\nThe protocol as it is")?;
-    for run in protocol(options.form) {
+    for run in holding {
         let outcome = row(&mut out, &run, &options)?;
         as_expected &= outcome.holds();
     }
     writeln!(out, "\nA rule taken away: each must fail")?;
-    for run in mutations() {
+    for run in failing {
         let outcome = row(&mut out, &run, &options)?;
         as_expected &= !outcome.counterexamples.is_empty();
     }

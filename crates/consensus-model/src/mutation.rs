@@ -1,5 +1,5 @@
 //! Rules taken away on purpose. A check that cannot fail proves nothing, so each of these must give
-//! a counterexample.
+//! a counterexample, unless [`crate::runs::protocol`] lists it as harmless.
 
 /// The rule that an exploration leaves out.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -29,6 +29,45 @@ pub enum Mutation {
     FollowOne,
     /// The wants of other nodes are never a reason.
     NeverFollow,
+    /// n PREPAREs decide, and the view change looks at prepared certificates only.
+    IgnoreReports,
+    /// n PREPAREs also decide in the epoch before the raise, whose VIEW-CHANGEs have no reports.
+    FastBeforeRaise,
+    /// n - 1 PREPAREs decide.
+    DecideOnFewer,
+    /// A prepared certificate beats a candidate of a higher view, as in Zyzzyva.
+    CertificateAlwaysWins,
+    /// A candidate beats a prepared certificate of a higher view.
+    CandidateAlwaysWins,
+    /// A candidate beats a prepared certificate of the same view.
+    CandidateWinsTies,
+    /// A candidate has the highest view of its reports.
+    CandidateAtHighestView,
+    /// A candidate has the lowest view of its reports.
+    CandidateAtLowestView,
+    /// Only reports of one view make a candidate together.
+    CandidateOfOneView,
+    /// A candidate needs one report less.
+    FewerReports,
+    /// A candidate needs one report more.
+    MoreReports,
+    /// A candidate needs w reports. Of several, any may count.
+    WeakThreshold,
+    /// A NEW-VIEW may hold more than q heads. Of several candidates, any may count.
+    SurplusHeads,
+    /// The signature of a head does not cover its report: a hostile leader may strip it.
+    UnsignedReports,
+    /// A leader does not report its PRE-PREPARE.
+    OmitPrePrepare,
+    /// A node reports its first PREPARE of the sequence.
+    ReportFirst,
+    /// A node reports only a PREPARE of the view that it leaves.
+    ReportOnce,
+    /// A power loss takes the PREPARE to report.
+    ForgetReport,
+    /// Executing a sequence drops the PREPARE to report, before the execution is durable and
+    /// proven.
+    DropReportEarly,
 }
 
 impl Mutation {

@@ -6,9 +6,12 @@
 //! VIEW-CHANGE may leave out its certificate or report an older sequence. It cannot carry a
 //! certificate that does not exist. The model does not demand that a certificate is of a lower view
 //! than its VIEW-CHANGE: what is checked here holds without that rule, too.
+//!
+//! With the fast path the heads' reports take part in the choice ([`crate::fast`]).
 
+use crate::fast::{FastPath, named};
 use crate::mutation::Mutation;
-use crate::votes::{Committee, Prepared, SEQUENCES, ViewChange, Votes, bits};
+use crate::votes::{Committee, Prepared, SEQUENCES, ViewChange, Votes, bits, digest};
 
 /// Every choice that some valid NEW-VIEW makes, by c*.
 #[derive(Clone, Copy, Default, Debug)]
@@ -33,18 +36,15 @@ impl Choices {
         self.digests[usize::from(sequence) - 1]
     }
 
-    fn add(&mut self, (executed, prepared): (u8, Prepared), mutation: Mutation) {
+    fn add(&mut self, executed: u8, digests: u8, mutation: Mutation) {
         let executed = usize::from(executed);
         // A VIEW-CHANGE that reports the last explored sequence as executed leaves nothing to vote
         // on.
         if executed >= SEQUENCES {
             return;
         }
-        match prepared.get() {
-            Some((_, digest)) => self.digests[executed] |= 1 << digest,
-            None => self.free[executed] = true,
-        }
-        if mutation == Mutation::LeaderChooses {
+        self.digests[executed] |= digests;
+        if digests == 0 || mutation == Mutation::LeaderChooses {
             self.free[executed] = true;
         }
     }
@@ -63,6 +63,7 @@ pub fn choices(votes: &Votes, committee: &Committee, view: u8, mutation: Mutatio
     }
     let hostile =
         if committee.hostile > 0 { hostile_heads(votes, committee, view) } else { Vec::new() };
+    let mut reports = Vec::new();
     for members in 1..1u8 << committee.honest.len() {
         if members & !sent != 0 || members & own != own {
             continue;
@@ -70,12 +71,32 @@ pub fn choices(votes: &Votes, committee: &Committee, view: u8, mutation: Mutatio
         let heads =
             bits(members).filter_map(|node| votes.view_change(usize::from(node), view).get());
         let Some(head) = heads.reduce(|one, other| merge(one, other, mutation)) else { continue };
-        match committee.quorum.checked_sub(members.count_ones() as u8) {
-            Some(0) => choices.add(head, mutation),
-            Some(missing) if missing <= committee.hostile => {
-                hostile.iter().for_each(|lie| choices.add(merge(head, *lie, mutation), mutation));
+        let liars = match committee.quorum.checked_sub(members.count_ones() as u8) {
+            Some(missing) if missing > committee.hostile => continue,
+            _ if mutation == Mutation::SurplusHeads => committee.hostile,
+            Some(missing) => missing,
+            None => continue,
+        };
+        let lies = if liars == 0 { &[(0, Prepared::NONE)] } else { hostile.as_slice() };
+        for lie in lies {
+            let (executed, certificate) = merge(head, *lie, mutation);
+            let Some(fast) = committee.fast else {
+                choices.add(executed, named(&[certificate]), mutation);
+                continue;
+            };
+            if mutation == Mutation::UnsignedReports && own == 0 {
+                choices.add(executed, named(&[certificate]), mutation);
             }
-            _ => {}
+            let counts = |node: &usize| {
+                votes.view_change(*node, view).get().is_some_and(|head| head.0 == executed)
+            };
+            let counted = bits(members).map(usize::from).filter(counts);
+            reports.clear();
+            reports.extend(counted.map(|node| votes.report(node, view)));
+            let liars = if lie.0 == executed { liars } else { 0 };
+            with_hostile_reports(&mut reports, committee, fast, view, liars, |reports| {
+                choices.add(executed, fast.select(reports, certificate, mutation), mutation);
+            });
         }
     }
     choices
@@ -110,4 +131,29 @@ fn hostile_heads(votes: &Votes, committee: &Committee, view: u8) -> Vec<(u8, Pre
         }
     }
     heads
+}
+
+/// Visits the honest `reports` with everything that `liars` can add. Only one candidate counts, so
+/// they gain nothing from naming several digests. One view for all of them gives it every view that
+/// several would.
+fn with_hostile_reports(
+    reports: &mut Vec<Prepared>,
+    committee: &Committee,
+    fast: FastPath,
+    view: u8,
+    liars: u8,
+    mut visit: impl FnMut(&[Prepared]),
+) {
+    visit(reports);
+    let honest = reports.len();
+    let earlier = (1 << digest(view, 0)) - 1;
+    for digest in bits(if liars >= fast.threshold { earlier } else { named(reports) }) {
+        for voted_in in 0..committee.certificates_below(view) {
+            for _ in 0..liars {
+                reports.push(Prepared::new(voted_in, digest));
+                visit(reports);
+            }
+            reports.truncate(honest);
+        }
+    }
 }

@@ -4,6 +4,8 @@
 //! - *Settled votes.* A node that left a view signs nothing more in it, so its votes there count
 //!   only towards certificates. Where the certificate exists, the votes are set to it. Where it can
 //!   no longer come about, they are erased. (A node's own lock is kept apart, in [`Votes::lock`].)
+//!   With the fast path even a PREPARE without a certificate is reported, so the PREPAREs of a view
+//!   settle only once nobody can add one.
 //! - *Dead VIEW-CHANGEs.* Only a node that may still accept a NEW-VIEW of their view reads them: an
 //!   honest leader that has not proposed in it, or, under a hostile leader, a node that has neither
 //!   left the view nor voted in it.
@@ -19,16 +21,26 @@ pub fn representative(votes: &Votes, committee: &Committee, values: Values) -> V
     let mut next = *votes;
     for view in 0..committee.views {
         for sequence in 1..=committee.sequences {
-            settle(&mut next, committee, view, sequence, Kind::Prepare);
+            if committee.fast.is_some() {
+                settle_fast(&mut next, committee, view, sequence);
+            } else {
+                settle(&mut next, committee, view, sequence, Kind::Prepare);
+            }
             settle(&mut next, committee, view, sequence, Kind::Commit);
         }
         if view > 0 && dead(&next, committee, view) {
-            committee.nodes().for_each(|node| *next.view_change_mut(node, view) = ViewChange::NONE);
+            for node in committee.nodes() {
+                *next.view_change_mut(node, view) = ViewChange::NONE;
+                *next.report_mut(node, view) = Prepared::NONE;
+            }
         }
     }
-    // A node that left the epoch reports nothing more.
-    for node in committee.nodes().filter(|node| votes.view[*node] == LEFT) {
+    // A node that left the epoch reports nothing more, nor does one in the last view. Only the
+    // fast path has states that differ in nothing but what the latter would report.
+    let last = if committee.fast.is_some() { committee.views - 1 } else { LEFT };
+    for node in committee.nodes().filter(|node| votes.view[*node] >= last) {
         next.lock[node] = Prepared::NONE;
+        next.voted[node] = Prepared::NONE;
     }
     if values == Values::Alike {
         for view in (0..committee.views).filter(|view| committee.honest_leader(*view).is_none()) {
@@ -76,6 +88,21 @@ fn settle(votes: &mut Votes, committee: &Committee, view: u8, sequence: u8, kind
     }
 }
 
+/// Settles PREPAREs without making or losing a fast certificate.
+fn settle_fast(votes: &mut Votes, committee: &Committee, view: u8, sequence: u8) {
+    let may_vote =
+        |node: usize| votes.view[node] <= view && votes.prepares(node, view, sequence) == 0;
+    if committee.nodes().any(may_vote) || votes.fast_in(committee, view, sequence) != 0 {
+        return;
+    }
+    settle(votes, committee, view, sequence, Kind::Prepare);
+    for node in committee.nodes() {
+        if votes.view[node] > view && votes.fast_in(committee, view, sequence) != 0 {
+            *votes.prepares_mut(node, view, sequence) = 0;
+        }
+    }
+}
+
 fn dead(votes: &Votes, committee: &Committee, view: u8) -> bool {
     let may_accept = |node: usize| {
         votes.view[node] <= view
@@ -111,12 +138,14 @@ fn rename(votes: &mut Votes, committee: &Committee, origin: u8, sequence: u8) {
         }
         if votes.executed[node] + 1 == sequence {
             votes.lock[node] = swap_certificate(votes.lock[node]);
+            votes.voted[node] = swap_certificate(votes.voted[node]);
         }
         for view in 1..committee.views {
             let sent = votes.view_change_mut(node, view);
             match sent.get() {
                 Some((executed, prepared)) if executed + 1 == sequence => {
-                    *sent = ViewChange::new(executed, swap_certificate(prepared))
+                    *sent = ViewChange::new(executed, swap_certificate(prepared));
+                    *votes.report_mut(node, view) = swap_certificate(votes.report(node, view));
                 }
                 _ => {}
             }

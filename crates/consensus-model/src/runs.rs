@@ -43,7 +43,10 @@ pub enum Form {
 /// The runs of the protocol as it is, each of which must hold.
 #[must_use]
 pub fn protocol(form: Form) -> Vec<Run> {
-    [view_changes(form), synchronisation(form), epoch_changes(form)].into_iter().flatten().collect()
+    [view_changes(form), synchronisation(form), epoch_changes(form), fast_paths(form)]
+        .into_iter()
+        .flatten()
+        .collect()
 }
 
 fn view_changes(form: Form) -> Vec<Run> {
@@ -112,6 +115,7 @@ fn epoch_name(change: Change, old: (u8, u8), new: (u8, u8)) -> String {
         Change::Replace => "4 -> 4 (one replaced)",
         Change::Remove => "4 -> 3",
         Change::Add => "4 -> 5",
+        Change::Raise => "raise to protocol 2",
     };
     format!("{change}, {}x{} then {}x{}", old.0, old.1, new.0, new.1)
 }
@@ -150,5 +154,82 @@ pub fn mutations() -> Vec<Run> {
             refute(EpochModel::new(Change::Replace, old, new, mutation))
         })
     });
-    views.into_iter().chain(wants).chain(epochs).collect()
+    views.into_iter().chain(wants).chain(epochs).chain(fast_mutations()).collect()
+}
+
+fn fast(members: u8, views: u8, sequences: u8, mutation: Mutation) -> ViewChangeModel {
+    ViewChangeModel::new(members, views, sequences, mutation).fast().strict()
+}
+
+fn fast_crash(views: u8, sequences: u8, mutation: Mutation) -> ViewChangeModel {
+    ViewChangeModel::crash(views, sequences, mutation).fast().strict()
+}
+
+/// The fast path as it is, and with the changes that are harmless.
+fn fast_paths(form: Form) -> Vec<Run> {
+    let none = Mutation::None;
+    // Validators, views, sequences.
+    let mut sizes = vec![(4, 3, 1), (4, 2, 2), (3, 3, 2), (5, 2, 1)];
+    let mut variants = vec![
+        ("n=4, 2 x 1, no reductions", fast(4, 2, 1, none).unreduced()),
+        ("crash, 3 x 1", fast_crash(3, 1, none)),
+        ("crash, 3 x 1, w reports", fast_crash(3, 1, Mutation::WeakThreshold)),
+    ];
+    let mut epochs = vec![(Change::Raise, (1, 1), (2, 1)), (Change::Remove, (2, 1), (1, 1))];
+    if form == Form::Full {
+        sizes.extend([(4, 3, 2), (5, 3, 1), (6, 2, 1)]);
+        variants.extend([
+            ("n=4, 3 x 1, no reductions", fast(4, 3, 1, none).unreduced()),
+            ("n=4, 3 x 1, claims of any view", ViewChangeModel::new(4, 3, 1, none).fast()),
+            ("n=4, 3 x 1, more than q heads", fast(4, 3, 1, Mutation::SurplusHeads)),
+            ("crash, 3 x 2", fast_crash(3, 2, none)),
+        ]);
+        epochs.extend([(Change::Raise, (2, 1), (2, 1)), (Change::Remove, (2, 2), (1, 1))]);
+    }
+    let sizes = sizes.into_iter().map(|(members, views, sequences)| {
+        let name = format!("n={members}, {views} views x {sequences} sequences");
+        (name, fast(members, views, sequences, none))
+    });
+    let views = sizes.chain(variants.into_iter().map(|(name, model)| (name.to_owned(), model)));
+    let views = views.map(|(name, model)| {
+        Run::new("fast path", name, move |threads| explore(model.clone(), threads))
+    });
+    let epochs = epochs.into_iter().map(|(change, old, new)| {
+        Run::new("fast path", epoch_name(change, old, new), move |threads| {
+            let model = EpochModel::new(change, old, new, none);
+            explore(if change == Change::Raise { model } else { model.fast() }, threads)
+        })
+    });
+    views.chain(epochs).collect()
+}
+
+fn fast_mutations() -> Vec<Run> {
+    let views = [
+        (Mutation::IgnoreReports, 2, "the view change of the three phases"),
+        (Mutation::DecideOnFewer, 2, "n - 1 PREPAREs decide"),
+        (Mutation::CertificateAlwaysWins, 3, "the certificate always wins (Zyzzyva)"),
+        (Mutation::CandidateAlwaysWins, 2, "the candidate always wins"),
+        (Mutation::CandidateWinsTies, 2, "the candidate wins ties"),
+        (Mutation::CandidateAtHighestView, 3, "a candidate has its highest view"),
+        (Mutation::CandidateAtLowestView, 3, "a candidate has its lowest view"),
+        (Mutation::CandidateOfOneView, 3, "a candidate's reports are of one view"),
+        (Mutation::FewerReports, 2, "a candidate needs one report less"),
+        (Mutation::MoreReports, 2, "a candidate needs one report more"),
+        (Mutation::UnsignedReports, 2, "reports are not signed"),
+        (Mutation::OmitPrePrepare, 2, "the PRE-PREPARE is not reported"),
+        (Mutation::ReportFirst, 3, "the first PREPARE is reported"),
+        (Mutation::ReportOnce, 3, "a PREPARE is reported only once"),
+        (Mutation::ForgetReport, 2, "a power loss takes the report"),
+        (Mutation::DropReportEarly, 2, "an unproven execution drops the report"),
+    ];
+    let views = views.map(|(mutation, views, name)| (name, fast(4, views, 1, mutation)));
+    let three = ("n=3 with a liar, w reports", fast(3, 2, 1, Mutation::WeakThreshold));
+    let views = views
+        .into_iter()
+        .chain([three])
+        .map(|(name, model)| Run::new("fast path", name, move |_| refute(model.clone())));
+    let raise = Run::new("fast path", "n PREPAREs decide before the raise", |_| {
+        refute(EpochModel::new(Change::Raise, (2, 1), (1, 1), Mutation::FastBeforeRaise))
+    });
+    views.chain([raise]).collect()
 }

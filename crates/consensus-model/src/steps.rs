@@ -28,6 +28,8 @@ pub enum Step {
         executed: u8,
         /// The prepared certificate that it reports for the next sequence.
         prepared: Prepared,
+        /// The last PREPARE that it reports for the next sequence.
+        voted: Prepared,
     },
     /// Executes up to `sequence - 1` and signs PREPARE, or PRE-PREPARE where it leads, in its view.
     Prepare {
@@ -52,6 +54,11 @@ pub enum Step {
         /// The node.
         node: u8,
     },
+    /// Loses power, and with it the PREPARE to report (only if that is not durable).
+    LoseReport {
+        /// The node.
+        node: u8,
+    },
 }
 
 impl Step {
@@ -62,7 +69,8 @@ impl Step {
             Self::Enter { node, .. }
             | Self::Prepare { node, .. }
             | Self::Commit { node, .. }
-            | Self::Restart { node } => node as usize,
+            | Self::Restart { node }
+            | Self::LoseReport { node } => node as usize,
         }
     }
 
@@ -71,10 +79,12 @@ impl Step {
     pub fn describe(self, votes: &Votes, name: u8) -> String {
         let current = votes.view[self.node()];
         match self {
-            Self::Enter { view, executed, prepared, .. } => {
+            Self::Enter { view, executed, prepared, voted, .. } => {
+                let voted = voted.get().map(|_| format!(", last PREPARE {voted:?}"));
                 format!(
                     "{name} enters view {view} and reports: executed {executed}, prepared \
-                     {prepared:?}"
+                     {prepared:?}{}",
+                    voted.unwrap_or_default()
                 )
             }
             Self::Prepare { sequence, digest, .. } => {
@@ -86,6 +96,7 @@ impl Step {
                 "{name} sends COMMIT for d{digest} at sequence {sequence} in view {current}"
             ),
             Self::Restart { .. } => format!("{name} restarts and is in view 0 again"),
+            Self::LoseReport { .. } => format!("{name} loses power and forgets its last PREPARE"),
         }
     }
 }
@@ -119,28 +130,43 @@ pub fn steps(
         if mutation == Mutation::ForgetView && votes.view[node] > 0 {
             out.push(Step::Restart { node: node as u8 });
         }
+        if mutation == Mutation::ForgetReport && votes.voted[node] != Prepared::NONE {
+            out.push(Step::LoseReport { node: node as u8 });
+        }
     }
 }
 
 /// The votes after `step`.
 #[must_use]
-pub fn apply(votes: &Votes, step: Step) -> Votes {
+pub fn apply(votes: &Votes, committee: &Committee, step: Step, mutation: Mutation) -> Votes {
     let mut next = *votes;
     let at = step.node();
     let current = votes.view[at];
     match step {
-        Step::Enter { view, executed, prepared, .. } => {
+        Step::Enter { view, executed, prepared, voted, .. } => {
             next.view[at] = view;
             execute(&mut next, at, executed);
             let sent = next.view_change_mut(at, view);
             // A VIEW-CHANGE keeps its bytes, even when the view was forgotten and is entered again.
             if *sent == ViewChange::NONE {
                 *sent = ViewChange::new(executed, prepared);
+                *next.report_mut(at, view) = voted;
+            }
+            if mutation == Mutation::ReportOnce {
+                next.voted[at] = Prepared::NONE;
             }
         }
         Step::Prepare { sequence, digest, .. } => {
             execute(&mut next, at, sequence - 1);
             *next.prepares_mut(at, current, sequence) |= 1 << digest;
+            let is_reported = match mutation {
+                Mutation::OmitPrePrepare => committee.honest_leader(current) != Some(at),
+                Mutation::ReportFirst => next.voted[at] == Prepared::NONE,
+                _ => true,
+            };
+            if committee.fast.is_some() && is_reported {
+                next.voted[at] = Prepared::new(current, digest);
+            }
         }
         Step::Commit { sequence, digest, .. } => {
             *next.commits_mut(at, current, sequence) |= 1 << digest;
@@ -149,6 +175,7 @@ pub fn apply(votes: &Votes, step: Step) -> Votes {
             }
         }
         Step::Restart { .. } => next.view[at] = 0,
+        Step::LoseReport { .. } => next.voted[at] = Prepared::NONE,
     }
     next
 }
@@ -157,6 +184,7 @@ fn execute(votes: &mut Votes, node: usize, sequence: u8) {
     if sequence > votes.executed[node] {
         votes.executed[node] = sequence;
         votes.lock[node] = Prepared::NONE;
+        votes.voted[node] = Prepared::NONE;
     }
 }
 
@@ -173,8 +201,12 @@ fn enter(
     let executable = votes.executable(committee).min(last - 1);
     for view in votes.view[node] + 1..committee.views {
         for executed in votes.executed[node]..=executable {
-            let mut report =
-                |prepared| out.push(Step::Enter { node: node as u8, view, executed, prepared });
+            let is_dropped = executed > votes.executed[node]
+                || mutation == Mutation::DropReportEarly && executed < votes.executable(committee);
+            let voted = if is_dropped { Prepared::NONE } else { votes.voted[node] };
+            let mut report = |prepared| {
+                out.push(Step::Enter { node: node as u8, view, executed, prepared, voted })
+            };
             if mutation == Mutation::OmitLock {
                 report(Prepared::NONE);
                 continue;
@@ -248,8 +280,7 @@ fn proposable(
     if view == 0 || (1..sequence).any(|lower| votes.prepares(node, view, lower) != 0) {
         return fresh;
     }
-    // A commit certificate of the view makes the node active, too, and leaves the sequences above
-    // it free.
+    // A decision of the view makes the node active, too, and leaves the sequences above it free.
     let active = (1..sequence).any(|lower| votes.committed_in(committee, view, lower) != 0);
     let choices = choices(votes, committee, view, mutation);
     choices.chosen(sequence) | if active || choices.allow_fresh(sequence) { fresh } else { 0 }

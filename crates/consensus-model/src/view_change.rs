@@ -4,6 +4,7 @@
 //! crash needs no step. All that a node keeps here is durable before it is sent, and a node may get
 //! again what it loses: the NEW-VIEW that it accepted and the messages that reached it.
 
+use crate::fast::accuses_an_honest_node;
 use crate::mutation::Mutation;
 use crate::reduce::representative;
 use crate::report::Narrate;
@@ -43,6 +44,21 @@ impl ViewChangeModel {
         Self { committees, mutation, reduced: !mutation.forgets() }
     }
 
+    /// A model of three validators under the fault model `crash`: nobody lies, and two are a
+    /// quorum.
+    #[must_use]
+    pub fn crash(views: u8, sequences: u8, mutation: Mutation) -> Self {
+        let committee = Committee { quorum: 2, ..Committee::new(3, &[], 0, views, sequences) };
+        Self { committees: vec![committee], mutation, reduced: !mutation.forgets() }
+    }
+
+    /// Turns the fast path on.
+    #[must_use]
+    pub fn fast(mut self) -> Self {
+        self.committees.iter_mut().for_each(|committee| committee.enable_fast_path(self.mutation));
+        self
+    }
+
     /// Turns every reduction off.
     #[must_use]
     pub fn unreduced(mut self) -> Self {
@@ -50,7 +66,7 @@ impl ViewChangeModel {
         self
     }
 
-    /// Lets VIEW-CHANGEs carry certificates of lower views only.
+    /// Lets VIEW-CHANGEs carry certificates and reports of lower views only.
     #[must_use]
     pub fn strict(mut self) -> Self {
         self.committees.iter_mut().for_each(|committee| committee.any_certificate = false);
@@ -66,6 +82,11 @@ impl ViewChangeModel {
     fn decided_in_last_view(&self, state: &State) -> bool {
         let committee = self.committee(state);
         state.votes.committed_in(committee, committee.views - 1, committee.sequences) != 0
+    }
+
+    fn decided_fast_twice(&self, state: &State) -> bool {
+        let committee = self.committee(state);
+        [0, committee.views - 1].iter().all(|view| state.votes.fast_in(committee, *view, 1) != 0)
     }
 }
 
@@ -85,7 +106,7 @@ impl Model for ViewChangeModel {
     }
 
     fn next_state(&self, state: &State, step: Step) -> Option<State> {
-        let mut votes = apply(&state.votes, step);
+        let mut votes = apply(&state.votes, self.committee(state), step, self.mutation);
         if self.reduced {
             votes = representative(&votes, self.committee(state), Values::Alike);
         }
@@ -101,6 +122,17 @@ impl Model for ViewChangeModel {
                 "the last sequence is decided in the last view",
                 Self::decided_in_last_view,
             ));
+        }
+        if self.mutation == Mutation::None && self.committees[0].fast.is_some() {
+            properties.push(Property::sometimes(
+                "a fast decision of view 0 is repeated in the last view",
+                Self::decided_fast_twice,
+            ));
+            if !self.reduced {
+                properties.push(Property::<Self>::always("no false evidence", |model, state| {
+                    !accuses_an_honest_node(&state.votes, model.committee(state))
+                }));
+            }
         }
         properties
     }

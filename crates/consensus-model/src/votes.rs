@@ -6,6 +6,9 @@
 //! everything at any time, so their votes are never stored: a certificate needs [`Committee::need`]
 //! honest votes.
 
+use crate::fast::FastPath;
+use crate::mutation::Mutation;
+
 /// The most honest members of a committee.
 pub const HONEST: usize = 5;
 /// The most views.
@@ -31,8 +34,8 @@ pub const fn origin(digest: u8) -> u8 {
     digest / FRESH
 }
 
-/// A prepared certificate, by its content: view and digest. Zero is none; a higher view compares as
-/// greater.
+/// A prepared certificate or a reported PREPARE, by its content: view and digest. Zero is none; a
+/// higher view compares as greater.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct Prepared(u8);
 
@@ -113,8 +116,10 @@ pub struct Committee {
     pub views: u8,
     /// Sequences that are explored, from 1.
     pub sequences: u8,
-    /// A VIEW-CHANGE may carry a certificate of any view, not only of a lower one.
+    /// A VIEW-CHANGE may carry a certificate or report of any view, not only of a lower one.
     pub any_certificate: bool,
+    /// The fast path, if the epoch has it.
+    pub fast: Option<FastPath>,
 }
 
 impl Committee {
@@ -132,7 +137,13 @@ impl Committee {
             views,
             sequences,
             any_certificate: true,
+            fast: None,
         }
+    }
+
+    /// Turns the fast path on.
+    pub const fn enable_fast_path(&mut self, mutation: Mutation) {
+        self.fast = Some(FastPath::new(self.members, self.quorum, mutation));
     }
 
     /// The number of honest votes without which no certificate exists.
@@ -171,9 +182,12 @@ pub struct Votes {
     /// The prepared certificate of `executed + 1` of the highest view in which the node sent
     /// COMMIT.
     pub lock: [Prepared; HONEST],
+    /// With the fast path, the node's last PREPARE of `executed + 1`.
+    pub voted: [Prepared; HONEST],
     prepares: [u8; HONEST * VIEWS * SEQUENCES],
     commits: [u8; HONEST * VIEWS * SEQUENCES],
     view_changes: [ViewChange; HONEST * VIEWS],
+    reports: [Prepared; HONEST * VIEWS],
 }
 
 const fn slot(node: usize, view: u8, sequence: u8) -> usize {
@@ -186,9 +200,11 @@ impl Default for Votes {
             view: [0; HONEST],
             executed: [0; HONEST],
             lock: [Prepared::NONE; HONEST],
+            voted: [Prepared::NONE; HONEST],
             prepares: [0; HONEST * VIEWS * SEQUENCES],
             commits: [0; HONEST * VIEWS * SEQUENCES],
             view_changes: [ViewChange::NONE; HONEST * VIEWS],
+            reports: [Prepared::NONE; HONEST * VIEWS],
         }
     }
 }
@@ -228,19 +244,40 @@ impl Votes {
         &mut self.view_changes[node * VIEWS + view as usize]
     }
 
+    /// The PREPARE that the VIEW-CHANGE of `node` into `view` reports.
+    #[must_use]
+    pub const fn report(&self, node: usize, view: u8) -> Prepared {
+        self.reports[node * VIEWS + view as usize]
+    }
+
+    /// Where the report of `node` into `view` is kept.
+    pub const fn report_mut(&mut self, node: usize, view: u8) -> &mut Prepared {
+        &mut self.reports[node * VIEWS + view as usize]
+    }
+
     /// The digests with a prepared certificate in `view`.
     #[must_use]
     pub fn prepared(&self, committee: &Committee, view: u8, sequence: u8) -> u8 {
-        reached(committee, |node| self.prepares(node, view, sequence))
+        reached(committee, committee.need(), |node| self.prepares(node, view, sequence))
     }
 
-    /// The digests with a commit certificate in `view`.
+    /// The digests with a fast certificate in `view`.
+    #[must_use]
+    pub fn fast_in(&self, committee: &Committee, view: u8, sequence: u8) -> u8 {
+        committee.fast.map_or(0, |fast| {
+            let need = u32::from(fast.votes - committee.hostile);
+            reached(committee, need, |node| self.prepares(node, view, sequence))
+        })
+    }
+
+    /// The digests with a commit certificate or a fast one in `view`.
     #[must_use]
     pub fn committed_in(&self, committee: &Committee, view: u8, sequence: u8) -> u8 {
-        reached(committee, |node| self.commits(node, view, sequence))
+        reached(committee, committee.need(), |node| self.commits(node, view, sequence))
+            | self.fast_in(committee, view, sequence)
     }
 
-    /// The digests with a commit certificate in any view.
+    /// The digests with a commit certificate or a fast one in any view.
     #[must_use]
     pub fn committed(&self, committee: &Committee, sequence: u8) -> u8 {
         (0..committee.views).fold(0, |all, view| all | self.committed_in(committee, view, sequence))
@@ -254,7 +291,7 @@ impl Votes {
             .count() as u8
     }
 
-    /// Whether no sequence has commit certificates of two digests.
+    /// Whether no sequence is decided for two digests.
     #[must_use]
     pub fn agree(&self, committee: &Committee) -> bool {
         (1..=committee.sequences)
@@ -262,13 +299,12 @@ impl Votes {
     }
 }
 
-/// The digests for which enough honest nodes voted.
-fn reached(committee: &Committee, vote: impl Fn(usize) -> u8) -> u8 {
+/// The digests for which `need` honest nodes voted.
+fn reached(committee: &Committee, need: u32, vote: impl Fn(usize) -> u8) -> u8 {
     let named = committee.nodes().fold(0, |all, node| all | vote(node));
     bits(named)
         .filter(|digest| {
-            committee.nodes().filter(|node| vote(*node) & (1 << digest) != 0).count() as u32
-                >= committee.need()
+            committee.nodes().filter(|node| vote(*node) & (1 << digest) != 0).count() as u32 >= need
         })
         .fold(0, |all, digest| all | 1 << digest)
 }

@@ -6,7 +6,7 @@
 use cretoai_consensus_model::runs::{Form, mutations, protocol};
 
 /// Distinct states of the short form.
-const DISTINCT: [(&str, &str, usize); 10] = [
+const DISTINCT: [(&str, &str, usize); 19] = [
     ("view change", "n=4, 3 views x 2 sequences", 627_491),
     ("view change", "n=4, 4 views x 1 sequences", 1_412_073),
     ("view change", "n=3, 3 views x 2 sequences", 5_096),
@@ -17,6 +17,15 @@ const DISTINCT: [(&str, &str, usize); 10] = [
     ("epoch change", "4 -> 4 (one replaced), 2x1 then 2x1", 721_252),
     ("epoch change", "4 -> 3, 2x2 then 1x1", 199_252),
     ("epoch change", "4 -> 5, 1x2 then 2x1", 194_254),
+    ("fast path", "n=4, 3 views x 1 sequences", 120_983),
+    ("fast path", "n=4, 2 views x 2 sequences", 66_825),
+    ("fast path", "n=3, 3 views x 2 sequences", 8_457),
+    ("fast path", "n=5, 2 views x 1 sequences", 24_949),
+    ("fast path", "n=4, 2 x 1, no reductions", 14_700),
+    ("fast path", "crash, 3 x 1", 11_173),
+    ("fast path", "crash, 3 x 1, w reports", 9_852),
+    ("fast path", "raise to protocol 2, 1x1 then 2x1", 13_610),
+    ("fast path", "4 -> 3, 2x1 then 1x1", 49_573),
 ];
 
 fn holds(model: &str) {
@@ -98,6 +107,38 @@ fn the_rules_of_epochs_are_needed() {
             ("votes of the old epoch count in the new", 11),
             ("voting past a RECONFIG", 6),
             ("a prepared RECONFIG opens the epoch", 12),
+        ],
+    );
+}
+
+#[test]
+fn the_fast_path_keeps_agreement() {
+    holds("fast path");
+}
+
+#[test]
+fn the_rules_of_the_fast_path_are_needed() {
+    fails(
+        "fast path",
+        &[
+            ("the view change of the three phases", 9),
+            ("n - 1 PREPAREs decide", 6),
+            ("the certificate always wins (Zyzzyva)", 14),
+            ("the candidate always wins", 11),
+            ("the candidate wins ties", 11),
+            ("a candidate has its highest view", 11),
+            ("a candidate has its lowest view", 14),
+            ("a candidate's reports are of one view", 12),
+            ("a candidate needs one report less", 9),
+            ("a candidate needs one report more", 9),
+            ("reports are not signed", 9),
+            ("the PRE-PREPARE is not reported", 9),
+            ("the first PREPARE is reported", 13),
+            ("a PREPARE is reported only once", 10),
+            ("a power loss takes the report", 10),
+            ("an unproven execution drops the report", 9),
+            ("n=3 with a liar, w reports", 6),
+            ("n PREPAREs decide before the raise", 9),
         ],
     );
 }
