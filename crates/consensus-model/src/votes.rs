@@ -8,6 +8,7 @@
 
 use crate::fast::FastPath;
 use crate::mutation::Mutation;
+use std::hash::{Hash, Hasher};
 
 /// The most honest members of a committee.
 pub const HONEST: usize = 5;
@@ -173,7 +174,7 @@ impl Committee {
 
 /// The objects that honest nodes signed in one epoch and hold durably. Certificates and activity
 /// follow from them.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Votes {
     /// The view that each node entered; [`LEFT`] when the epoch is over for it.
     pub view: [u8; HONEST],
@@ -188,6 +189,21 @@ pub struct Votes {
     commits: [u8; HONEST * VIEWS * SEQUENCES],
     view_changes: [ViewChange; HONEST * VIEWS],
     reports: [Prepared; HONEST * VIEWS],
+}
+
+/// Hashes whole arrays. The derived implementation would take a call for each certificate.
+impl Hash for Votes {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        let Self { view, executed, lock, voted, prepares, commits, view_changes, reports } = self;
+        hasher.write(view);
+        hasher.write(executed);
+        hasher.write(&lock.map(|it| it.0));
+        hasher.write(&voted.map(|it| it.0));
+        hasher.write(prepares);
+        hasher.write(commits);
+        hasher.write(&view_changes.map(|it| it.0));
+        hasher.write(&reports.map(|it| it.0));
+    }
 }
 
 const fn slot(node: usize, view: u8, sequence: u8) -> usize {
