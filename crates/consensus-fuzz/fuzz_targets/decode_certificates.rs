@@ -1,5 +1,5 @@
 //! Everything that proves something: certificates, VIEW-CHANGEs, NEW-VIEWs, evidence, orders. The
-//! first byte says which.
+//! first byte says which, and under which protocol.
 
 #![no_main]
 
@@ -8,9 +8,10 @@ mod common;
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use common::{Check, genesis};
+use cretoai_consensus::{NewView, ViewChange};
 use cretoai_types::{
-    Certificate, CheckpointCertificate, Epoch, Evidence, Hash, NewView, Opening, Prepared, Proof,
-    Record, Sequence, SignedReconfig, Validators, View, ViewChange, decode, encode,
+    Certificate, CheckpointCertificate, Epoch, Evidence, Hash, Opening, Prepared, Proof, Record,
+    Sequence, SignedReconfig, Validators, View, decode, encode,
 };
 use libfuzzer_sys::fuzz_target;
 use std::sync::LazyLock;
@@ -29,6 +30,7 @@ fn read<T: BorshSerialize + BorshDeserialize>(bytes: &[u8]) -> Option<T> {
 fuzz_target!(|bytes: &[u8]| {
     let Some((kind, bytes)) = bytes.split_first() else { return };
     let (chain_id, validators) = &*CHAIN;
+    let validators = &Validators { protocol: 1 + u32::from(kind / 9 % 2), ..validators.clone() };
     let (chain_id, opening) = (*chain_id, Opening { sequence: Sequence(0), chain_hash: *chain_id });
     match kind % 9 {
         0 => drop(

@@ -11,18 +11,16 @@
 #[path = "../../types/tests/common/mod.rs"]
 mod common;
 
-use common::{
-    CREATED_MS, Check, Key, certificate, checkpoint, forged, genesis, hash, signed_head, vote_by,
-};
+use common::{CREATED_MS, Check, Key, certificate, checkpoint, forged, genesis, hash, vote_by};
 use cretoai_consensus::{
-    Engine, Message, Recalled, Status,
+    Engine, Message, NewView, Recalled, Status, ViewChange,
     engine::{Config, Input, Limits, Now, Recipient, Recovered, Timing},
 };
 use cretoai_types::{
-    Ballot, Certificate, Change, CheckedVertex, CheckpointState, Domain, Epoch, Evidence, Hash,
-    Height, Item, Link, NewView, NodeId, Parameters, Payload, Phase, Prepared, Proof, Proposal,
-    Reconfig, Record, Sequence, Signature, SignedHeader, SignedReconfig, Signer, Tip, Validators,
-    View, ViewChange, ViewChangeHead, Vote, decode,
+    Ballot, Certificate, Change, CheckedVertex, CheckpointState, Domain, Epoch, Evidence,
+    ExtendedHead, Genesis, Hash, Height, Item, LastPrepare, Link, NodeId, Parameters, Payload,
+    Phase, Prepared, Proof, Proposal, Reconfig, Record, Sequence, Signature, SignedHeader,
+    SignedReconfig, Signer, Tip, Validators, View, ViewChangeHead, Vote, Voted, decode,
 };
 use libfuzzer_sys::fuzz_target;
 use std::{
@@ -86,7 +84,7 @@ struct Heard {
     votes: VecDeque<Vote>,
     tips: VecDeque<(NodeId, Tip)>,
     headers: VecDeque<SignedHeader>,
-    heads: VecDeque<(ViewChangeHead, Signature)>,
+    heads: VecDeque<(ExtendedHead, Signature)>,
     certificates: VecDeque<Certificate>,
     prepared: VecDeque<Prepared>,
     proofs: VecDeque<Proof>,
@@ -107,8 +105,8 @@ struct World {
 }
 
 impl World {
-    fn new(hostile: u32) -> Self {
-        let genesis = genesis(N);
+    fn new(hostile: u32, protocol: u32) -> Self {
+        let genesis = Genesis { protocol, ..genesis(N) };
         let engine = |index: u32| {
             let config = Config {
                 chain_id: genesis.chain_id(),
@@ -474,10 +472,10 @@ impl World {
         script: &mut Script<'_>,
         view: u64,
         prepared: Option<&Prepared>,
-    ) -> (ViewChangeHead, Signature) {
+    ) -> (ExtendedHead, Signature) {
         let claim =
             prepared.map(|prepared| (prepared.certificate.view, prepared.certificate.digest));
-        let head = ViewChangeHead {
+        let base = ViewChangeHead {
             epoch: Epoch(self.epoch(script)),
             view: View(view),
             node: NodeId(self.hostile),
@@ -489,14 +487,27 @@ impl World {
                 Some((View(script.number(0)), hash("nothing")))
             },
         };
-        signed_head(self.chain_id, head)
+        let voted = if self.validators.has_fast_path() == (script.byte() == 255) {
+            Voted::Unreported
+        } else if script.byte() % 3 == 0 {
+            Voted::Nothing
+        } else {
+            let proposal =
+                script.pick(&self.heard.proposals).unwrap_or_else(|| self.proposal(script));
+            let digest = proposal.digest(&Domain { chain_id: self.chain_id, epoch: base.epoch });
+            let view = View(script.number(view.saturating_sub(1)));
+            Voted::For(Box::new(LastPrepare { view, digest, proposal }))
+        };
+        let head = ExtendedHead { base, voted };
+        let signature = self.key().sign(&head.signing_message(self.chain_id));
+        (head, signature)
     }
 
     fn new_view(&self, script: &mut Script<'_>) -> NewView {
         let view = script.number(self.view());
         let prepared = self.prepared(script);
         let own = self.head(script, view, prepared.as_ref());
-        let mut heads: BTreeMap<NodeId, (ViewChangeHead, Signature)> = self
+        let mut heads: BTreeMap<NodeId, (ExtendedHead, Signature)> = self
             .heard
             .heads
             .iter()
@@ -510,7 +521,7 @@ impl World {
         }
         let epoch = Epoch(0);
         let signature =
-            self.key().sign(&NewView::signing_message(epoch, View(view), &heads, self.chain_id));
+            self.key().sign(&NewView::bytes_to_sign(epoch, View(view), &heads, self.chain_id));
         NewView { epoch, view: View(view), heads, proof: self.proof(script), prepared, signature }
     }
 
@@ -524,7 +535,7 @@ impl World {
             ),
             3 => {
                 let (head, signature) = script.pick(&self.heard.heads)?;
-                Evidence::Concealed(script.pick(&self.heard.votes)?, head, signature)
+                Evidence::concealed(script.pick(&self.heard.votes)?, head, signature)
             }
             _ => {
                 let parameters = Parameters { window: script.number(256), ..Parameters::default() };
@@ -595,6 +606,7 @@ impl World {
                     (Phase::PrePrepare, digest, proposal.sequence);
                 Message::PrePrepare { proposal, vote: vote_by(&self.key(), self.chain_id, ballot) }
             }
+            7 if script.byte() < 64 => Message::FastCertificate(self.certificate(script)),
             6 | 7 => Message::Vote(self.vote(script)),
             8 => Message::Status(Status {
                 epoch: Epoch(self.epoch(script)),
@@ -682,7 +694,8 @@ impl World {
 
 fuzz_target!(|bytes: &[u8]| {
     let mut script = Script(bytes);
-    let mut world = World::new(u32::from(script.byte()) % N);
+    let first = u32::from(script.byte());
+    let mut world = World::new(first % N, 1 + first / N % 2);
     for _ in 0..MAX_STEPS {
         if script.0.is_empty() {
             break;

@@ -94,6 +94,8 @@ pub struct Cost {
     pub vertices: u64,
     /// Decisions.
     pub decisions: u64,
+    /// The percentage of them that a node made without its COMMIT.
+    pub fast: u64,
     /// View changes.
     pub views: u64,
     /// The bytes of all messages of all nodes, heartbeats included.
@@ -132,9 +134,16 @@ impl Load {
     /// # Errors
     /// The rule that is broken, or a payload that did not become final.
     pub fn run(self, scenario: Scenario) -> Result<(Cost, World), Broken> {
-        let mut rng = Rng::new(scenario.seed);
-        let (low, high) = scenario.weather.delay;
-        let mut world = World::new(scenario);
+        self.run_in(World::new(scenario))
+    }
+
+    /// The same in a cluster that has not started yet.
+    ///
+    /// # Errors
+    /// The rule that is broken, or a payload that did not become final.
+    pub fn run_in(self, mut world: World) -> Result<(Cost, World), Broken> {
+        let mut rng = Rng::new(world.scenario.seed);
+        let (low, high) = world.scenario.weather.delay;
         let honest = world.machines.iter().filter(|machine| machine.is_honest());
         let nodes: Vec<usize> = honest.map(|machine| machine.index).collect();
         let (payloads, length) = (self.rate * self.seconds, self.seconds * 1_000_000);
@@ -179,6 +188,7 @@ impl Load {
             payloads,
             vertices,
             decisions: world.length().0,
+            fast: 100 * world.fast_decisions() / (world.length().0 * nodes.len() as u64),
             views: world.view().0,
             bytes: world.network.sent.unwrap_or_default(),
         };

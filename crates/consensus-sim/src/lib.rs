@@ -19,6 +19,7 @@
 //! | [`pruning`] | a member that returns after the others have pruned |
 //! | [`compaction`] | catching up over vertices without signatures |
 //! | [`receipts`] | checkpoints on request |
+//! | [`fast_path`], [`fast_views`] | what the fast path saves and costs, and its view changes |
 //! | [`traffic`] | the decision budget, and heartbeats |
 //! | [`uplink`] | an author that reaches only the leader, on narrow uplinks |
 //! | [`latency`] | the time that clients wait when nothing goes wrong |
@@ -38,6 +39,8 @@ pub mod byzantine;
 pub mod compaction;
 pub mod crypto;
 pub mod disk;
+pub mod fast_path;
+pub mod fast_views;
 pub mod invariants;
 pub mod joining;
 pub mod latency;

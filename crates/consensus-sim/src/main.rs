@@ -210,7 +210,7 @@ fn main() -> ExitCode {
 fn latency_table(nodes: &[u8], load: latency::Load) -> Result<(), Broken> {
     println!(
         "| nodes | p50, ms | p90, ms | p50, one-way delays | decisions/s | vertices/decision \
-         | KB/decision | KB/payload |\n|---:|---:|---:|---:|---:|---:|---:|---:|"
+         | KB/decision | KB/payload | fast, % |\n|---:|---:|---:|---:|---:|---:|---:|---:|---:|"
     );
     for n in nodes {
         let (cost, _) = load.run(load.scenario(usize::from(*n), 1))?;
@@ -222,6 +222,7 @@ fn latency_table(nodes: &[u8], load: latency::Load) -> Result<(), Broken> {
             (cost.vertices, cost.decisions),
             (cost.bytes, cost.decisions * 1_000),
             (cost.bytes, cost.payloads * 1_000),
+            (cost.fast, 1),
         ];
         let cells = ratios.map(|(amount, per)| format!("{:.1}", amount as f64 / per as f64));
         println!("| {n} | {} |", cells.join(" | "));

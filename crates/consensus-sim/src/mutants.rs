@@ -7,6 +7,7 @@ use crate::{
     compaction,
     crypto::{admin_keys, member_key},
     disk::DiskFault,
+    fast_path, fast_views,
     invariants::Broken,
     joining::join,
     machine::BEGINNING_MS,
@@ -21,8 +22,8 @@ use crate::{
     world::World,
 };
 use cretoai_types::{
-    Change as Order, Epoch, NodeId, Parameters, Payload, Ready, Reconfig, Sequence, SignedReconfig,
-    Signer,
+    Change as Order, Epoch, NodeId, PROTOCOL_2, Parameters, Payload, Ready, Reconfig, Sequence,
+    SignedReconfig, Signer,
     mutants::{Mutant, set as set_mutant},
 };
 
@@ -151,7 +152,38 @@ impl Breakage {
             }
             Self::Engine(Mutant::BudgetBlamed) => return traffic::differing_budgets(seed),
             Self::Engine(Mutant::BudgetOfOne) => return traffic::claimed_budget(seed),
-            Self::Engine(Mutant::DeferredVotesLost) => return traffic::withheld_votes(seed),
+            Self::Engine(Mutant::FastRangesUnbounded) => {
+                return receipts::withheld_checkpoints(seed);
+            }
+            Self::Engine(Mutant::CheckpointUnagreed) => return receipts::under_load(seed),
+            Self::Engine(Mutant::PrepareUnreported | Mutant::HiddenPrepareIgnored) => {
+                return fast_views::hidden_prepare(seed);
+            }
+            Self::Engine(Mutant::PrePrepareUnreported) => return fast_views::correct_leader(seed),
+            Self::Engine(Mutant::ReportLostOnRestart) => return fast_views::power_loss(seed),
+            Self::Engine(Mutant::CandidateOfOne) => return fast_views::invented_prepare(seed),
+            Self::Engine(Mutant::CandidateOfOneView) => return fast_views::mixed_views(seed),
+            Self::Engine(Mutant::CertificateAlwaysWins) => {
+                return fast_views::old_certificate(seed);
+            }
+            Self::Engine(Mutant::CandidateAlwaysWins | Mutant::CandidateAtHighestView) => {
+                return fast_views::old_candidate(seed);
+            }
+            Self::Engine(Mutant::CandidateWinsTies) => return fast_views::tie(seed),
+            Self::Engine(Mutant::CandidateTimeTrusted) => {
+                return fast_views::future_candidate(seed);
+            }
+            Self::Engine(Mutant::EvidenceBeforeRaise) => return fast_path::early_evidence(seed),
+            Self::Engine(Mutant::FastNotRecalled) => return fast_path::stale_volume(seed),
+            Self::Engine(Mutant::CommitUndelayed) => return fast_path::jitter(seed),
+            Self::Engine(Mutant::SealedAfterPrepare) => return fast_path::distance(seed),
+            Self::Engine(Mutant::CommitUnanswered) => return fast_path::stranded_commit(seed),
+            Self::Engine(Mutant::AbsentAwaited) => return fast_path::dead_member(seed),
+            Self::Engine(Mutant::DebtIgnored) => return fast_path::slow_member(seed),
+            Self::Engine(Mutant::SlowPathIgnored) => return fast_path::selective_member(seed),
+            Self::Engine(Mutant::FastByQuorum | Mutant::FastCertificateUnverified) => {
+                Scenario { protocol: PROTOCOL_2, ..busy(seed, 4, &[S::ForgeVotes], &[], &[]) }
+            }
             Self::Engine(Mutant::OmittedTipsStale) => return traffic::idle_cluster(seed),
             Self::Engine(Mutant::WantForever) => return wants_end(seed),
             Self::Engine(Mutant::LeaderGoneIgnored) => return leader_leaves_alone(seed),

@@ -128,7 +128,7 @@ impl Network {
                 .filters
                 .iter()
                 .any(|filter| filter.phase == vote.ballot.phase && filter.only != to),
-            Message::Records { .. } | Message::Ranges { .. } => {
+            Message::Records { .. } | Message::Ranges { .. } | Message::FastCertificate(_) => {
                 self.filters.iter().any(|filter| filter.only != to)
             }
             _ => false,

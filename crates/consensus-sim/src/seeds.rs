@@ -50,6 +50,7 @@ impl Summary {
                 total.events += report.events;
                 total.crashes += report.crashes;
                 total.sequences += report.sequences;
+                total.fast += report.fast;
                 total.views += report.views;
                 total.epochs += report.epochs;
                 total.snapshots += report.snapshots;

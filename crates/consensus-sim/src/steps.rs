@@ -44,8 +44,10 @@ impl Steps {
             Write::ViewChange(change) => {
                 let head = &change.head;
                 let prepared = head.prepared.map(|(view, digest)| format!(" {} {digest}", view.0));
-                let about =
-                    format!("{} {}{}", head.view.0, head.executed.0, prepared.unwrap_or_default());
+                let voted =
+                    head.voted.last().map(|it| format!(" voted {} {}", it.view.0, it.digest));
+                let claims: String = [prepared, voted].into_iter().flatten().collect();
+                let about = format!("{} {}{claims}", head.view.0, head.executed.0);
                 self.signed.push(Signed { epoch: head.epoch, node, verb: "enter", about });
             }
             _ => {}
@@ -63,11 +65,13 @@ impl Steps {
                 .filter(|(_, id)| !checks.is_honest(*id, *epoch))
                 .map(|(position, _): (usize, _)| format!(" {position}"))
                 .collect();
+            let fast = validators.has_fast_path().then(|| format!("fast {}\n", epoch.0));
             format!(
-                "epoch {} members {n} quorum {} first {} liars{liars}\n",
+                "epoch {} members {n} quorum {} first {} liars{liars}\n{}",
                 epoch.0,
                 validators.quorum().q,
-                validators.first as usize % n.max(1)
+                validators.first as usize % n.max(1),
+                fast.unwrap_or_default()
             )
         };
         let signed =

@@ -107,6 +107,7 @@ pub const fn kind(message: &Message) -> &'static str {
             Phase::Commit => "COMMIT",
             Phase::Prepare | Phase::PrePrepare => "PREPARE",
         },
+        Message::FastCertificate(_) => "FastCertificate",
         Message::Status(_) | Message::Heartbeat(_) => "Status",
         Message::ViewChange(_) => "VIEW-CHANGE",
         Message::NewView(_) => "NEW-VIEW",

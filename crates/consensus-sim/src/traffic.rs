@@ -3,7 +3,7 @@
 use crate::{
     byzantine::Strategy, invariants::Broken, latency::Load, scenario::Scenario, world::World,
 };
-use cretoai_types::{NodeId, PROTOCOL_2, View};
+use cretoai_types::{PROTOCOL_2, View};
 use std::time::Duration;
 
 /// 100 payloads a second within 10 decisions.
@@ -61,22 +61,6 @@ pub fn claimed_budget(seed: u64) -> Result<(), Broken> {
     });
     world.run_until(8_000_000)?;
     if world.view() > View(0) { Ok(()) } else { Err("slow: the leader was kept for 8 s".into()) }
-}
-
-/// A member sends its votes to the leader alone. The deferred votes of the others stand in.
-///
-/// # Errors
-/// The rule that is broken.
-pub fn withheld_votes(seed: u64) -> Result<(), Broken> {
-    let load = Load { seconds: 3, ..STEADY };
-    let attackers = [(NodeId(3), [Strategy::LaneToLeader].into())].into();
-    let (_, world) = load.run(Scenario { attackers, ..load.scenario(4, seed) })?;
-    let timeline = &world.timeline;
-    let took = timeline.executed.iter().map(|((sequence, _), at)| at - timeline.proposed[sequence]);
-    match took.max().unwrap_or_default() {
-        ..90_000 => Ok(()),
-        longest => Err(format!("votes: a decision took {longest} us")),
-    }
 }
 
 /// After a decision the cluster returns to rare heartbeats, whose size does not grow with it.

@@ -9,7 +9,7 @@
 
 use crate::{invariants::Broken, rng::Rng, scenario::Scenario, seeds::text_of, world::World};
 use cretoai_consensus::engine::Timing;
-use cretoai_types::{NodeId, Parameters};
+use cretoai_types::{NodeId, PROTOCOL_2, Parameters};
 use std::time::{Duration, Instant};
 
 const NODES: usize = 4;
@@ -70,6 +70,7 @@ pub fn run(twin: NodeId, rounds: &[Partition]) -> Result<(), Broken> {
     let trouble = ROUND * (rounds.len() as u64 + 1);
     let mut scenario = Scenario::lan(NODES, 7, trouble, 8 * (rounds.len() as u64 + 1));
     scenario.twin = Some(twin);
+    scenario.protocol = PROTOCOL_2;
     scenario.fsync = (0, 0);
     scenario.payload_bytes = 60;
     scenario.parameters = Parameters { checkpoint_interval: 4, window: 8, ..Parameters::default() };

@@ -42,6 +42,16 @@ fn requested_checkpoint_does_not_displace_the_regular_one() {
 }
 
 #[test]
+fn requested_checkpoint_takes_under_a_second_at_any_load() {
+    receipts::under_load(0).unwrap();
+}
+
+#[test]
+fn replay_stays_within_reach_of_a_checkpoint() {
+    receipts::withheld_checkpoints(0).unwrap();
+}
+
+#[test]
 fn budget_of_ten_costs_15_kb_per_payload() {
     traffic::steady_load(0).unwrap();
 }
@@ -54,11 +64,6 @@ fn differing_budgets_cause_no_view_change() {
 #[test]
 fn slow_leader_gains_nothing_by_claiming_a_budget() {
     traffic::claimed_budget(0).unwrap();
-}
-
-#[test]
-fn deferred_votes_replace_withheld_ones() {
-    traffic::withheld_votes(0).unwrap();
 }
 
 #[test]

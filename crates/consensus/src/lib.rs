@@ -6,9 +6,9 @@
 //! *acknowledges* it. The leader of the *view* proposes a *cut* for one *sequence* at a time: for
 //! each lane the highest tip that a quorum acknowledged. A follower votes PREPARE once it holds all
 //! data that the cut names. A member votes COMMIT once it sees a quorum of PREPAREs. A quorum of
-//! COMMITs decides. Executing a decision orders the vertices between the last cut and this one,
-//! decides the outcome of each payload, judges the system items, and extends the *chain hash*,
-//! which is equal on all honest nodes.
+//! COMMITs decides, and under protocol 2 so do the PREPAREs of all members. Executing a decision
+//! orders the vertices between the last cut and this one, decides the outcome of each payload,
+//! judges the system items, and extends the *chain hash*, which is equal on all honest nodes.
 //!
 //! A leader that is silent or leaves work undone is replaced. Each node says which view it `want`s,
 //! and enters the highest view that a quorum wants with a VIEW-CHANGE. NEW-VIEW shows the signed
@@ -55,5 +55,5 @@ pub mod response;
 pub use engine::Engine;
 pub use message::{
     Heartbeat, MAX_FETCHED_BYTES, MAX_FETCHED_VERTICES, MAX_RANGES, MAX_RECALLED_VOTES,
-    MAX_RECORDS, Message, Range, Recalled, Status, Urgency, VERTEX_BYTES,
+    MAX_RECORDS, Message, NewView, Range, Recalled, Status, Urgency, VERTEX_BYTES, ViewChange,
 };

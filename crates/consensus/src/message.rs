@@ -2,11 +2,17 @@
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use cretoai_types::{
-    Checkpoint, CheckpointCertificate, CompactVertex, Epoch, EpochStep, Hash, Height, NewView,
-    NodeId, Phase, Proof, Proposal, Record, Sequence, Signature, SignedHeader, SignedReconfig,
-    Snapshot, Tip, Vertex, View, ViewChange, ViewChangeHead, Vote, read_list,
+    Certificate, Checkpoint, CheckpointCertificate, CompactVertex, Epoch, EpochStep, ExtendedHead,
+    Hash, Height, NodeId, Phase, Proof, Proposal, Record, Sequence, Signature, SignedHeader,
+    SignedReconfig, Snapshot, Tip, Vertex, View, Vote, read_list,
 };
 use std::sync::Arc;
+
+/// A VIEW-CHANGE of either protocol.
+pub type ViewChange = cretoai_types::ViewChange<ExtendedHead>;
+
+/// A NEW-VIEW of either protocol.
+pub type NewView = cretoai_types::NewView<ExtendedHead>;
 
 /// The most records in one answer to [`Message::FetchRecords`].
 pub const MAX_RECORDS: usize = 64;
@@ -193,6 +199,8 @@ pub enum Message {
         /// The position and tip of each undecided lane that changed since the last such message.
         tips: Vec<(u8, Tip)>,
     },
+    /// Protocol 2: the response to a COMMIT from a node that decided without sending its own.
+    FastCertificate(Certificate),
 }
 
 /// At most [`MAX_RECORDS`] consecutive records, and the proof of the last one.
@@ -216,6 +224,8 @@ pub struct Heartbeat {
     pub interval_us: u32,
     /// How long the budget still holds back the sender's next proposal, in microseconds.
     pub hold_us: u32,
+    /// Whether the sender asks all members to COMMIT, because the fast path fails it.
+    pub slow_path: bool,
 }
 
 /// The newest objects of another node that this node holds. Only their signatures count.
@@ -224,7 +234,7 @@ pub struct Recalled {
     /// The answerer's epoch: only answers of the asker's own count as heard.
     pub epoch: Epoch,
     /// The VIEW-CHANGE of the highest view.
-    pub view_change: Option<(ViewChangeHead, Signature)>,
+    pub view_change: Option<(ExtendedHead, Signature)>,
     /// The votes of the highest (view, sequence), at most [`MAX_RECALLED_VOTES`].
     pub votes: Vec<Vote>,
     /// The checkpoint of the highest sequence.
@@ -255,6 +265,7 @@ impl Message {
                 | Self::Vertices(_)
                 | Self::Heartbeat(_)
                 | Self::AcknowledgeChanges { .. }
+                | Self::FastCertificate(_)
         )
     }
 
@@ -287,6 +298,7 @@ impl Message {
             | Self::FetchVertices { .. }
             | Self::Heartbeat(_)
             | Self::AcknowledgeChanges { .. }
+            | Self::FastCertificate(_)
             | Self::Recall
             | Self::Recalled(_) => Urgency::Vote,
             Self::Vertex(_) | Self::Order(_) => Urgency::Data,

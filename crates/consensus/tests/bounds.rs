@@ -10,11 +10,11 @@
 mod common;
 
 use common::{
-    Check, Key, ballot, certificate, checkpoint, forged, genesis, hash, ordered, signed_head, tip,
-    vote_by,
+    Check, Key, ballot, certificate, checkpoint, extended_head, forged, genesis, hash, ordered,
+    tip, vote_by,
 };
 use cretoai_consensus::{
-    Engine, MAX_RECORDS, Message, Status,
+    Engine, MAX_RECORDS, Message, NewView, Status, ViewChange,
     engine::{
         Config, Input, Limits, MAX_ADVANCE, Now, Recovered, Remembered, Role, Sizes, Timing, Turn,
         ViolationKind,
@@ -22,9 +22,9 @@ use cretoai_consensus::{
 };
 use cretoai_types::{
     Certificate, Change, CheckedVertex, CheckpointCertificate, CheckpointState, Domain, Epoch,
-    Evidence, Hash, Height, Item, MAX_BODY, MAX_FRAME, MAX_ITEMS, MAX_PAYLOADS, NewView, NodeId,
-    Parameters, Payload, Phase, Prepared, Proof, Proposal, Reconfig, Record, Sequence, Tip,
-    Validators, View, ViewChange, ViewChangeHead, encode,
+    Evidence, Hash, Height, Item, MAX_BODY, MAX_FRAME, MAX_ITEMS, MAX_PAYLOADS, NodeId, Parameters,
+    Payload, Phase, Prepared, Proof, Proposal, Reconfig, Record, Sequence, Tip, Validators, View,
+    ViewChangeHead, encode,
 };
 use peak_alloc::PeakAlloc;
 use std::{
@@ -441,7 +441,7 @@ fn small_talk(target: &mut Target, rounds: u64) {
                 chain_hash: digest,
                 prepared: Some((View(0), digest)),
             };
-            let (head, signature) = signed_head(chain_id, head);
+            let (head, signature) = extended_head(chain_id, head);
             let small = certificate(
                 chain_id,
                 &validators,

@@ -7,18 +7,19 @@
 mod common;
 
 use borsh::{BorshDeserialize, BorshSerialize};
-use common::{Check, Key, checkpoint, hash, ordered, payload, signed_head, vote_by};
+use common::{Check, Key, checkpoint, extended_head, hash, ordered, payload, vote_by};
 use cretoai_consensus::{
-    Heartbeat, MAX_RECORDS, Message, Range, Recalled, Status, Urgency, engine::Mark,
+    Heartbeat, MAX_RECORDS, Message, NewView, Range, Recalled, Status, Urgency, ViewChange,
+    engine::Mark,
 };
 use cretoai_types::{
     AdminPolicy, Ballot, Certificate, CertificateError, ChainState, Change, CheckedVertex,
-    CheckpointCertificate, CheckpointState, Domain, Epoch, EpochStep, Evidence, FaultModel,
-    Genesis, Hash, Height, Item, Link, MAX_ITEMS, MAX_MEMBERS, MAX_PAYLOAD_DATA, NewView, NodeId,
-    Offence, OffenceKind, Outcome, OutcomeLeaf, PROTOCOL, Parameters, Payload, Phase, Prepared,
-    Proof, Proposal, Ready, Reconfig, Record, Sequence, SignedGenesis, SignedHeader,
-    SignedReconfig, Signer, Snapshot, Tip, Topic, Validators, Vertex, VertexError, View,
-    ViewChange, ViewChangeHead, Vote, decode, encode, outcomes_root,
+    CheckpointCertificate, CheckpointState, Domain, Epoch, EpochStep, Evidence, ExtendedHead,
+    FaultModel, Genesis, Hash, Height, Item, LastPrepare, Link, MAX_ITEMS, MAX_MEMBERS,
+    MAX_PAYLOAD_DATA, NodeId, Offence, OffenceKind, Outcome, OutcomeLeaf, PROTOCOL, Parameters,
+    Payload, Phase, Prepared, Proof, Proposal, Ready, Reconfig, Record, Sequence, SignedGenesis,
+    SignedHeader, SignedReconfig, Signer, Snapshot, Tip, Topic, Validators, Vertex, VertexError,
+    View, ViewChangeHead, Vote, Voted, decode, encode, outcomes_root,
 };
 use proptest::prelude::*;
 use std::{fmt::Debug, sync::Arc};
@@ -147,14 +148,14 @@ fn head(node: u32) -> ViewChangeHead {
 }
 
 fn view_change() -> ViewChange {
-    let (head, signature) = signed_head(domain().chain_id, head(1));
+    let (head, signature) = extended_head(domain().chain_id, head(1));
     let proof = Proof::Commit(certificate(Phase::Commit, &[0, 1, 2]));
     ViewChange { head, signature, proof: Some(proof), prepared: Some(prepared()) }
 }
 
 fn new_view() -> NewView {
-    let heads: Vec<_> = (1..4).map(|node| signed_head(domain().chain_id, head(node))).collect();
-    let message = NewView::signing_message(Epoch(0), View(1), &heads, domain().chain_id);
+    let heads: Vec<_> = (1..4).map(|node| extended_head(domain().chain_id, head(node))).collect();
+    let message = NewView::bytes_to_sign(Epoch(0), View(1), &heads, domain().chain_id);
     NewView {
         epoch: Epoch(0),
         view: View(1),
@@ -165,7 +166,7 @@ fn new_view() -> NewView {
     }
 }
 
-fn signed_header(stamp: u64) -> SignedHeader {
+fn extended_header(stamp: u64) -> SignedHeader {
     let vertex = common::vertex(
         &domain(),
         1,
@@ -179,11 +180,11 @@ fn signed_header(stamp: u64) -> SignedHeader {
 
 fn evidence() -> Vec<Evidence> {
     let (head, signature) =
-        signed_head(domain().chain_id, ViewChangeHead { prepared: None, ..head(1) });
+        extended_head(domain().chain_id, ViewChangeHead { prepared: None, ..head(1) });
     vec![
-        Evidence::Fork(Box::new(signed_header(1)), Box::new(signed_header(2))),
+        Evidence::Fork(Box::new(extended_header(1)), Box::new(extended_header(2))),
         Evidence::Votes(vote(Phase::Prepare, 1, digest()), vote(Phase::Prepare, 1, hash("other"))),
-        Evidence::Concealed(vote(Phase::Commit, 1, digest()), head, signature),
+        Evidence::concealed(vote(Phase::Commit, 1, digest()), head, signature),
     ]
 }
 
@@ -259,10 +260,10 @@ fn messages() -> Vec<Message> {
     };
     let recalled = Recalled {
         epoch: Epoch(0),
-        view_change: Some(signed_head(domain().chain_id, head(2))),
+        view_change: Some(extended_head(domain().chain_id, head(2))),
         votes: vec![vote(Phase::Prepare, 2, digest()), vote(Phase::Commit, 2, digest())],
         checkpoint: Some(checkpoint(domain().chain_id, &state(), 2)),
-        vertex: Some(signed_header(1)),
+        vertex: Some(extended_header(1)),
     };
     vec![
         Message::Vertex(Arc::clone(&vertex)),
@@ -306,8 +307,15 @@ fn messages() -> Vec<Message> {
             self::vertex().to_compact().unsigned(),
             self::vertex().to_compact(),
         ]),
-        Message::Heartbeat(Heartbeat { status, lanes: 15, interval_us: 100_000, hold_us: 7 }),
+        Message::Heartbeat(Heartbeat {
+            status,
+            lanes: 15,
+            interval_us: 100_000,
+            hold_us: 7,
+            slow_path: true,
+        }),
         Message::AcknowledgeChanges { epoch: Epoch(0), tips: vec![(2, proposal().cut[2])] },
+        Message::FastCertificate(certificate(Phase::Prepare, &[0, 1, 2, 3])),
     ]
 }
 
@@ -359,6 +367,67 @@ fn is_strict<T: BorshSerialize + BorshDeserialize + PartialEq + Debug>(value: &T
 }
 
 #[test]
+fn extended_head_has_the_bytes_of_protocol_1_unless_it_reports() {
+    let last =
+        |proposal| Voted::For(Box::new(LastPrepare { view: View(0), digest: digest(), proposal }));
+    for base in [head(1), head(2)] {
+        let unreported = ExtendedHead::from(base.clone());
+        assert_eq!(encode(&unreported), encode(&base));
+        is_strict(&unreported);
+        for voted in [Voted::Nothing, last(proposal())] {
+            let head = ExtendedHead { base: base.clone(), voted };
+            is_strict(&head);
+            assert!(decode::<ViewChangeHead>(&encode(&head)).is_err());
+            assert_ne!(head.signing_message(Hash::ZERO), base.signing_message(Hash::ZERO));
+        }
+        let voted = last(Proposal { cut: vec![Tip::default(); MAX_MEMBERS + 1], ..proposal() });
+        assert!(decode::<ExtendedHead>(&encode(&ExtendedHead { base, voted })).is_err());
+    }
+}
+
+#[test]
+fn head_verifies_only_in_the_form_of_its_epoch_and_with_the_proposal_that_it_names() {
+    let chain_id = domain().chain_id;
+    let verifies = |protocol, voted| {
+        let head = ExtendedHead { base: head(1), voted };
+        let signature = Key::member(1).sign(&head.signing_message(chain_id));
+        head.verifies(&signature, chain_id, &Validators { protocol, ..validators() }, &Check)
+    };
+    let vote = |view, proposal: Proposal| {
+        let digest = proposal.digest(&domain());
+        LastPrepare { view: View(view), digest, proposal }
+    };
+    let reported = |last| Voted::For(Box::new(last));
+    assert!(verifies(1, Voted::Unreported) && !verifies(1, Voted::Nothing));
+    assert!(!verifies(2, Voted::Unreported) && verifies(2, Voted::Nothing));
+    assert!(verifies(2, reported(vote(0, proposal()))));
+    for wrong in [
+        vote(1, proposal()),
+        vote(0, Proposal { sequence: Sequence(10), ..proposal() }),
+        vote(0, Proposal { prev: hash("other"), ..proposal() }),
+        vote(0, Proposal { cut: Vec::new(), ..proposal() }),
+        LastPrepare { digest: hash("other"), ..vote(0, proposal()) },
+    ] {
+        assert!(!verifies(2, reported(wrong.clone())), "{wrong:?}");
+    }
+}
+
+#[test]
+fn prepares_are_a_proof_only_from_all_members_of_an_epoch_with_the_fast_path() {
+    let proves = |validators: Validators, voters: &[u32]| {
+        let proof = Proof::Commit(certificate(Phase::Prepare, voters));
+        proof.verify(domain().chain_id, &validators, &Check).is_ok()
+    };
+    let (all, raised) = ([0, 1, 2, 3], || Validators { protocol: 2, ..validators() });
+    let parameters = Parameters { window: 2_048, ..Parameters::default() };
+    assert!(proves(raised(), &all));
+    assert!(!proves(raised(), &[0, 1, 2]));
+    assert!(!proves(Validators { protocol: 1, ..raised() }, &all));
+    assert!(!proves(Validators { fault_model: FaultModel::Crash, ..raised() }, &all));
+    assert!(!proves(Validators { parameters, ..raised() }, &all));
+}
+
+#[test]
 fn every_object_has_one_strict_encoding() {
     messages().iter().for_each(is_strict);
     items().iter().for_each(is_strict);
@@ -381,6 +450,7 @@ fn every_object_has_one_strict_encoding() {
         OffenceKind::Fork(Height(7)),
         OffenceKind::Votes(true, View(1), Sequence(2)),
         OffenceKind::Concealed(View(1), Sequence(2)),
+        OffenceKind::ConcealedPrepare(View(1), Sequence(2)),
     ] {
         is_strict(&Offence { epoch: Epoch(1), accused: NodeId(2), kind });
     }
@@ -526,7 +596,7 @@ fn the_ids_of_fixed_objects_never_change() {
         ("view change".into(), message(&head(1).signing_message(chain_id))),
         (
             "new view".into(),
-            message(&NewView::signing_message(Epoch(0), View(1), &new_view().heads, chain_id)),
+            message(&NewView::bytes_to_sign(Epoch(0), View(1), &new_view().heads, chain_id)),
         ),
         ("reconfig".into(), message(&reconfig(changes().remove(0)).signing_message(chain_id))),
         (

@@ -10,14 +10,14 @@
 mod common;
 
 use common::{Key, forged, genesis, hash, payload, tip};
-use cretoai_consensus::{Message, engine::MAX_ADVANCE, response};
+use cretoai_consensus::{Message, NewView, ViewChange, engine::MAX_ADVANCE, response};
 use cretoai_types::{
     AdminPolicy, Certificate, ChainState, Change, CheckedVertex, CheckpointCertificate,
-    CheckpointState, CompactVertex, Domain, Epoch, EpochStep, Evidence, Hash, Height, Item, Link,
-    MAX_ADMINS, MAX_BODY, MAX_FRAME, MAX_ITEMS, MAX_PAYLOAD_DATA, NewView, NodeId, Offence,
-    OffenceKind, Outcome, Phase, Prepared, Proof, Proposal, Reconfig, Record, Sequence, Signature,
-    SignedHeader, SignedReconfig, Snapshot, Tip, Validators, View, ViewChange, ViewChangeHead,
-    Vote, encode, items_bytes, pack_outcomes,
+    CheckpointState, CompactVertex, Domain, Epoch, EpochStep, Evidence, ExtendedHead, Hash, Height,
+    Item, LastPrepare, Link, MAX_ADMINS, MAX_BODY, MAX_FRAME, MAX_ITEMS, MAX_PAYLOAD_DATA, NodeId,
+    Offence, OffenceKind, Outcome, Phase, Prepared, Proof, Proposal, Reconfig, Record, Sequence,
+    Signature, SignedHeader, SignedReconfig, Snapshot, Tip, Validators, View, ViewChangeHead, Vote,
+    Voted, encode, items_bytes, pack_outcomes,
 };
 use std::sync::Arc;
 
@@ -86,15 +86,17 @@ impl Largest {
         Prepared { certificate, proposal: self.proposal() }
     }
 
-    fn head() -> ViewChangeHead {
-        ViewChangeHead {
+    fn head(&self) -> ExtendedHead {
+        let last = LastPrepare { view: View(0), digest: hash("digest"), proposal: self.proposal() };
+        let base = ViewChangeHead {
             epoch: Epoch(0),
             view: View(1),
             node: NodeId(0),
             executed: Sequence(64),
             chain_hash: hash("chain hash"),
             prepared: Some((View(0), hash("digest"))),
-        }
+        };
+        ExtendedHead { base, voted: Voted::For(Box::new(last)) }
     }
 
     fn links(&self) -> Vec<Link> {
@@ -157,7 +159,7 @@ impl Largest {
             (
                 "VIEW-CHANGE",
                 Message::ViewChange(Arc::new(ViewChange {
-                    head: Self::head(),
+                    head: self.head(),
                     signature: forged(),
                     proof: Some(proof.clone()),
                     prepared: Some(self.prepared()),
@@ -168,7 +170,7 @@ impl Largest {
                 Message::NewView(Arc::new(NewView {
                     epoch: Epoch(0),
                     view: View(1),
-                    heads: vec![(Self::head(), forged()); q],
+                    heads: vec![(self.head(), forged()); q],
                     proof: Some(proof),
                     prepared: Some(self.prepared()),
                     signature: forged(),

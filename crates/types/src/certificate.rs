@@ -4,6 +4,7 @@ use crate::{
     crypto::{Signature, Verifier},
     hash::Hash,
     ids::{Epoch, NodeId, Sequence, View},
+    mutants::rule,
     validators::Validators,
     vote::{Ballot, Phase},
 };
@@ -11,7 +12,8 @@ use borsh::{BorshDeserialize, BorshSerialize};
 
 /// Votes of a quorum of distinct members for one (epoch, phase, view, sequence, digest). PREPAREs,
 /// with the leader's PRE-PREPARE among them, make a prepared certificate; COMMITs make a commit
-/// certificate.
+/// certificate. The PREPAREs of all members make a fast certificate, which decides like a commit
+/// certificate where the epoch has the fast path, but is in no receipt.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Certificate {
     /// The epoch whose members voted.
@@ -87,6 +89,14 @@ impl Certificate {
             digest: self.digest,
             voter,
         }
+    }
+
+    /// Whether these votes decide their proposal, provided that they verify.
+    #[must_use]
+    pub fn decides(&self, validators: &Validators) -> bool {
+        let is_unanimous = rule!(FastByQuorum, self.votes.len() == validators.members.len());
+        self.phase == Phase::Commit
+            || (self.phase == Phase::Prepare && is_unanimous && validators.has_fast_path())
     }
 
     /// Verifies the certificate against the members of its epoch.

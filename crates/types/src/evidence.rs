@@ -4,13 +4,14 @@
 use crate::{
     crypto::{Signature, Verifier},
     domain::Domain,
+    extended_head::{ExtendedHead, Head, Voted},
     hash::{Hash, TaggedHasher},
     header::VertexHeader,
     ids::{Epoch, Height, NodeId, Sequence, View},
     mutants::mutant,
     validators::Validators,
     view::ViewChangeHead,
-    vote::{Phase, Vote},
+    vote::{Ballot, Phase, Vote},
 };
 use borsh::{BorshDeserialize, BorshSerialize};
 
@@ -33,6 +34,8 @@ pub enum Evidence {
     Votes(Vote, Vote),
     /// A COMMIT, and a VIEW-CHANGE of a later view that conceals it.
     Concealed(Vote, ViewChangeHead, Signature),
+    /// Protocol 2: a vote of any phase, and a VIEW-CHANGE of a later view that conceals it.
+    ConcealedVote(Vote, ExtendedHead, Signature),
 }
 
 /// An offence. Each counts once, however many pieces of evidence prove it.
@@ -59,6 +62,8 @@ pub enum OffenceKind {
     Votes(bool, View, Sequence),
     /// [`Evidence::Concealed`]: the COMMIT's view and sequence.
     Concealed(View, Sequence),
+    /// [`Evidence::ConcealedVote`] of a PREPARE or PRE-PREPARE: its view and sequence.
+    ConcealedPrepare(View, Sequence),
 }
 
 impl OffenceKind {
@@ -70,11 +75,41 @@ impl OffenceKind {
             Self::Votes(false, ..) => "conflicting_prepare",
             Self::Votes(true, ..) => "conflicting_commit",
             Self::Concealed(..) => "concealed_commit",
+            Self::ConcealedPrepare(..) => "concealed_prepare",
         }
     }
 }
 
+/// The offence of a head that does not show an earlier vote of its node.
+fn concealment(ballot: &Ballot, head: &impl Head) -> Option<Offence> {
+    let Ballot { epoch, phase, view, sequence, digest, voter } = *ballot;
+    let (head, voted) = (head.base(), head.voted());
+    let (kind, is_reported) = match voted {
+        _ if phase == Phase::Commit => {
+            (OffenceKind::Concealed(view, sequence), head.prepared.is_some_and(|it| it.0 >= view))
+        }
+        Voted::Unreported if !mutant!(UnreportedIsHidden) => return None,
+        _ => (
+            OffenceKind::ConcealedPrepare(view, sequence),
+            voted.last().is_some_and(|it| it.view > view || (it.view, it.digest) == (view, digest)),
+        ),
+    };
+    let is_shown = head.executed >= sequence
+        || (head.executed.0.checked_add(1) == Some(sequence.0) && is_reported);
+    ((epoch, voter) == (head.epoch, head.node) && head.view > view && !is_shown)
+        .then_some(Offence { epoch, accused: voter, kind })
+}
+
 impl Evidence {
+    /// A vote and a head that may conceal it, in the form that the head's epoch reads.
+    #[must_use]
+    pub fn concealed(vote: Vote, head: ExtendedHead, signature: Signature) -> Self {
+        match head.voted {
+            Voted::Unreported => Self::Concealed(vote, head.base, signature),
+            _ => Self::ConcealedVote(vote, head, signature),
+        }
+    }
+
     /// The offence that the two objects prove if they contradict each other. Signatures are not
     /// checked here.
     #[must_use]
@@ -103,20 +138,10 @@ impl Evidence {
                     kind,
                 })
             }
-            Self::Concealed(commit, head, _) => {
-                let ballot = &commit.ballot;
-                let same = ballot.phase == Phase::Commit
-                    && (ballot.epoch, ballot.voter) == (head.epoch, head.node);
-                let knew = head.executed >= ballot.sequence
-                    || (head.executed.0.checked_add(1) == Some(ballot.sequence.0)
-                        && head.prepared.is_some_and(|(view, _)| view >= ballot.view));
-                let kind = OffenceKind::Concealed(ballot.view, ballot.sequence);
-                (same && head.view > ballot.view && !knew).then_some(Offence {
-                    epoch: ballot.epoch,
-                    accused: ballot.voter,
-                    kind,
-                })
-            }
+            Self::Concealed(vote, head, _) => concealment(&vote.ballot, head),
+            // One offence has one encoding.
+            Self::ConcealedVote(_, ExtendedHead { voted: Voted::Unreported, .. }, _) => None,
+            Self::ConcealedVote(vote, head, _) => concealment(&vote.ballot, head),
         }
     }
 
@@ -159,6 +184,10 @@ impl Evidence {
             Self::Votes(a, b) => vote(a) && vote(b),
             Self::Concealed(commit, head, signature) => {
                 vote(commit)
+                    && verifier.verify(&member.key, &head.signing_message(chain_id), signature)
+            }
+            Self::ConcealedVote(concealed, head, signature) => {
+                vote(concealed)
                     && verifier.verify(&member.key, &head.signing_message(chain_id), signature)
             }
         }

@@ -21,6 +21,14 @@ pub enum Item {
     Reconfig(Box<SignedReconfig>),
 }
 
+impl Item {
+    /// Whether a release without protocol 2 could not decode it. No vertex of protocol 1 has one.
+    #[must_use]
+    pub fn needs_protocol_2(&self) -> bool {
+        matches!(self, Self::Evidence(it) if matches!(**it, Evidence::ConcealedVote(..)))
+    }
+}
+
 /// The number of bytes that system items take in a vertex.
 #[must_use]
 pub fn items_bytes(items: &[Item]) -> usize {

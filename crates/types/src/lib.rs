@@ -15,6 +15,7 @@
 //! | `payload`, `topic`, `item`, `header`, `vertex`, `compact_vertex`, `tip` | the data of a lane, and places in it |
 //! | `encoded` | vertices that are read without a copy of their payloads |
 //! | `proposal`, `vote`, `certificate`, `view` | one decision, and the change of a view |
+//! | `extended_head` | what the fast path adds to a view change |
 //! | `outcome`, `merkle`, `receipt` | the outcome of a payload, and its proof |
 //! | `pin`, `epoch_chain` | what a reader trusts and knows about epochs |
 //! | `file_kind` | decoding of saved files, with errors that identify a wrong one |
@@ -32,6 +33,7 @@ mod domain;
 mod encoded;
 mod epoch_chain;
 mod evidence;
+mod extended_head;
 mod file_kind;
 mod genesis;
 mod hash;
@@ -74,6 +76,7 @@ pub use domain::Domain;
 pub use encoded::{EncodedPayload, EncodedVertex};
 pub use epoch_chain::{EpochChain, EpochEnd, EpochError, EpochStep};
 pub use evidence::{Evidence, Offence, OffenceKind, SignedHeader};
+pub use extended_head::{ExtendedHead, Head, LastPrepare, Voted};
 pub use file_kind::{FileKind, PROOF_MAGIC};
 pub use genesis::{Genesis, GenesisError, GenesisMember, Origin, SignedGenesis};
 pub use hash::{Hash, NotAHash, TaggedHasher};

@@ -6,7 +6,9 @@ use crate::{
     crypto::PublicKey,
     hash::{Hash, TaggedHasher},
     ids::{Epoch, NodeId, View},
+    mutants::rule,
     quorum::{FaultModel, MAX_MEMBERS, Quorum},
+    receipt::MAX_FOLLOWING,
 };
 use borsh::{BorshDeserialize, BorshSerialize};
 
@@ -105,6 +107,16 @@ impl Validators {
     #[must_use]
     pub const fn quorum(&self) -> Quorum {
         Quorum::new(self.members.len(), self.fault_model)
+    }
+
+    /// Whether the PREPAREs of all members decide a proposal without COMMITs. A single validator
+    /// would save nothing by that. Receipts then depend on checkpoints, so these must be near.
+    #[must_use]
+    pub fn has_fast_path(&self) -> bool {
+        rule!(FastBeforeRaise, self.protocol >= PROTOCOL_2)
+            && self.fault_model == FaultModel::Byzantine
+            && self.members.len() > 1
+            && self.parameters.window <= MAX_FOLLOWING as u64 / 2
     }
 
     /// One lane's share of the executed payloads that are remembered while they are still valid.

@@ -8,19 +8,20 @@ use crate::{
     checkpoint::CheckpointCertificate,
     crypto::{Signature, Verifier},
     domain::Domain,
+    extended_head::{self, Head},
     hash::Hash,
     ids::{Epoch, NodeId, Sequence, View},
+    mutants::{mutant, rule},
     proposal::Proposal,
     validators::Validators,
     vote::Phase,
 };
 use borsh::{BorshDeserialize, BorshSerialize};
-use std::collections::BTreeSet;
 
 /// A proof that a sequence was decided.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub enum Proof {
-    /// COMMITs of a quorum. They prove the digest of the sequence.
+    /// COMMITs of a quorum, or a fast certificate. They prove the digest of the sequence.
     Commit(Certificate),
     /// Checkpoints of a quorum. They prove the chain hash of the sequence.
     Checkpoint(CheckpointCertificate),
@@ -47,7 +48,7 @@ impl Proof {
         verifier: &dyn Verifier,
     ) -> Result<(), CertificateError> {
         match self {
-            Self::Commit(certificate) if certificate.phase != Phase::Commit => {
+            Self::Commit(certificate) if !certificate.decides(validators) => {
                 Err(CertificateError::Voters)
             }
             Self::Commit(certificate) => certificate.verify(chain_id, validators, verifier),
@@ -78,7 +79,7 @@ impl ViewChangeHead {
     /// The bytes that the node signs.
     #[must_use]
     pub fn signing_message(&self, chain_id: Hash) -> Vec<u8> {
-        Domain { chain_id, epoch: self.epoch }.signing_message("creto view change v1", self)
+        extended_head::signing_message(self, chain_id)
     }
 
     /// Whether `signature` is the node's signature over this head.
@@ -90,8 +91,7 @@ impl ViewChangeHead {
         validators: &Validators,
         verifier: &dyn Verifier,
     ) -> bool {
-        let key = validators.member(self.node).map(|member| &member.key);
-        key.is_some_and(|key| verifier.verify(key, &self.signing_message(chain_id), signature))
+        extended_head::is_valid(self, signature, chain_id, validators, verifier)
     }
 }
 
@@ -134,9 +134,9 @@ impl Prepared {
 /// what I executed and prepared." The node sends it again with the same bytes as often as it is
 /// needed.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub struct ViewChange {
+pub struct ViewChange<H = ViewChangeHead> {
     /// The signed part.
-    pub head: ViewChangeHead,
+    pub head: H,
     /// The node's signature over the head.
     pub signature: Signature,
     /// The proof of the executed sequence; none at the beginning of an epoch.
@@ -186,7 +186,7 @@ fn is_proven(
     same && proof.verify(chain_id, validators, verifier).is_ok()
 }
 
-impl ViewChange {
+impl<H: Head> ViewChange<H> {
     /// Whether the signature, the proof and the prepared certificate verify.
     #[must_use]
     pub fn verify(
@@ -197,8 +197,9 @@ impl ViewChange {
         verifier: &dyn Verifier,
     ) -> bool {
         let Self { head, signature, proof, prepared } = self;
+        let (signed, head) = (head, head.base());
         head.epoch == validators.epoch
-            && head.verifies(signature, chain_id, validators, verifier)
+            && extended_head::is_valid(signed, signature, chain_id, validators, verifier)
             && is_proven(head, proof.as_ref(), opening, chain_id, validators, verifier)
             && match (head.prepared, prepared) {
                 (None, None) => true,
@@ -225,43 +226,80 @@ pub struct Choice {
     pub executed: Sequence,
     /// The chain hash there.
     pub chain_hash: Hash,
-    /// The prepared (view, digest) for the sequence after `executed`; nothing if the leader is free
-    /// to propose.
+    /// The (view, digest) of the prepared certificate or the candidate for the sequence after
+    /// `executed`; nothing if the leader is free to propose.
     pub prepared: Option<(View, Hash)>,
 }
 
 impl Choice {
-    /// The choice that the heads of a quorum make: the highest executed sequence, and among the
-    /// heads that report it the prepared digest of the highest view. No heads make no choice.
+    /// [`Self::among`] heads of protocol 1.
     pub fn of<'a>(heads: impl IntoIterator<Item = &'a ViewChangeHead> + Clone) -> Option<Self> {
-        let executed = heads.clone().into_iter().map(|head| head.executed).max()?;
-        let highest = heads.into_iter().filter(|head| head.executed == executed);
-        let best = highest.max_by_key(|head| (head.prepared.map(|(view, _)| view), head.node))?;
-        Some(Self { executed, chain_hash: best.chain_hash, prepared: best.prepared })
+        Self::among(heads)
     }
+
+    /// The choice that the heads of a quorum make: the highest executed sequence, and among the
+    /// heads that report it the digest of the highest view, be it that of a prepared certificate or
+    /// the candidate. The certificate wins a tie. No heads make no choice.
+    pub fn among<'a, H: Head + 'a>(heads: impl IntoIterator<Item = &'a H>) -> Option<Self> {
+        let mut heads: Vec<&H> = heads.into_iter().collect();
+        let majority = heads.len() / 2 + 1;
+        let executed = heads.iter().map(|head| head.base().executed).max()?;
+        heads.retain(|head| head.base().executed == executed);
+        let highest = heads.iter().map(|head| head.base());
+        let best = highest.max_by_key(|head| (head.prepared.map(|(view, _)| view), head.node))?;
+        let wins = |(view, _): &(View, Hash)| {
+            best.prepared.is_none_or(|(certified, _)| {
+                let is_higher =
+                    *view > certified || (*view == certified && mutant!(CandidateWinsTies));
+                rule!(CandidateAlwaysWins, is_higher) && !mutant!(CertificateAlwaysWins)
+            })
+        };
+        let prepared = candidate(&heads, majority).filter(wins).or(best.prepared);
+        Some(Self { executed, chain_hash: best.chain_hash, prepared })
+    }
+}
+
+/// The digest that may have been decided on the fast path: the one that a majority of the quorum
+/// reports as its last PREPARE. The correct members alone are such a majority, and the Byzantine
+/// ones are not. Its view is the highest that a majority reaches, so a correct one vouches for it.
+fn candidate<H: Head>(heads: &[&H], majority: usize) -> Option<(View, Hash)> {
+    let reports = || heads.iter().filter_map(|head| head.voted().last());
+    let needed = if mutant!(CandidateOfOne) { 1 } else { majority };
+    reports().find_map(|report| {
+        let alike = reports().filter(|other| {
+            other.digest == report.digest
+                && (other.view == report.view || !mutant!(CandidateOfOneView))
+        });
+        let mut views: Vec<View> = alike.map(|other| other.view).collect();
+        views.sort_unstable_by(|a, b| b.cmp(a));
+        let vouched = views.get(needed - 1)?;
+        let view = if mutant!(CandidateAtHighestView) { views.first()? } else { vouched };
+        Some((*view, report.digest))
+    })
 }
 
 /// A leader's proof that its view may begin: the signed heads of a quorum's VIEW-CHANGEs, and the
 /// proofs of the two claims that decide the choice.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub struct NewView {
+pub struct NewView<H = ViewChangeHead> {
     /// The epoch.
     pub epoch: Epoch,
     /// The view that begins.
     pub view: View,
     /// The heads of the VIEW-CHANGEs with their signatures, in ascending order of the nodes. The
     /// leader's own is among them.
-    pub heads: Vec<(ViewChangeHead, Signature)>,
+    pub heads: Vec<(H, Signature)>,
     /// The proof of the highest executed sequence; none at the beginning of an epoch.
     pub proof: Option<Proof>,
-    /// The proof of the chosen digest, if one is chosen.
+    /// The proof of the chosen digest, if a prepared certificate is chosen. A candidate needs
+    /// none, because the heads hold its reports and its proposal.
     pub prepared: Option<Prepared>,
     /// The leader's signature over the view and the heads.
     pub signature: Signature,
 }
 
 impl NewView {
-    /// The bytes that the leader signs.
+    /// [`Self::bytes_to_sign`] for heads of protocol 1.
     #[must_use]
     pub fn signing_message(
         epoch: Epoch,
@@ -269,14 +307,38 @@ impl NewView {
         heads: &[(ViewChangeHead, Signature)],
         chain_id: Hash,
     ) -> Vec<u8> {
-        let heads: Vec<&ViewChangeHead> = heads.iter().map(|(head, _)| head).collect();
+        Self::bytes_to_sign(epoch, view, heads, chain_id)
+    }
+}
+
+impl<H: Head> NewView<H> {
+    /// The bytes that the leader signs.
+    #[must_use]
+    pub fn bytes_to_sign(
+        epoch: Epoch,
+        view: View,
+        heads: &[(H, Signature)],
+        chain_id: Hash,
+    ) -> Vec<u8> {
+        let heads: Vec<&H> = heads.iter().map(|(head, _)| head).collect();
         Domain { chain_id, epoch }.signing_message("creto new view v1", &(view, heads))
     }
 
     /// The choice that the heads make.
     #[must_use]
     pub fn choice(&self) -> Option<Choice> {
-        Choice::of(self.heads.iter().map(|(head, _)| head))
+        Choice::among(self.heads.iter().map(|(head, _)| head))
+    }
+
+    /// The proposal that `choice`, the choice of this NEW-VIEW, makes the leader repeat.
+    #[must_use]
+    pub fn proposal(&self, choice: Choice) -> Option<&Proposal> {
+        let (_, digest) = choice.prepared?;
+        let certified = self.prepared.as_ref().filter(|it| it.certificate.digest == digest);
+        certified.map(|prepared| &prepared.proposal).or_else(|| {
+            let mut reports = self.heads.iter().filter_map(|(head, _)| head.voted().last());
+            reports.find(|last| last.digest == digest).map(|last| &last.proposal)
+        })
     }
 
     /// Verifies everything and recomputes the choice. The result is nothing if no honest leader
@@ -290,34 +352,32 @@ impl NewView {
         verifier: &dyn Verifier,
     ) -> Option<Choice> {
         let leader = validators.leader(self.view);
-        let nodes: BTreeSet<NodeId> = self.heads.iter().map(|(head, _)| head.node).collect();
-        let in_order =
-            self.heads.windows(2).all(|pair| matches!(pair, [a, b] if a.0.node < b.0.node));
+        let heads = self.heads.iter().map(|(head, _)| head.base());
+        let in_order = heads.clone().is_sorted_by(|a, b| a.node < b.node);
         let well_formed = self.epoch == validators.epoch
             && in_order
             && self.heads.len() == validators.quorum().q
-            && nodes.contains(&leader)
-            && self
-                .heads
-                .iter()
-                .all(|(head, _)| (head.epoch, head.view) == (self.epoch, self.view));
+            && heads.clone().any(|head| head.node == leader)
+            && heads.clone().all(|head| (head.epoch, head.view) == (self.epoch, self.view));
         if !well_formed {
             return None;
         }
         let choice = self.choice()?;
-        let highest =
-            self.heads.iter().map(|(head, _)| head).filter(|head| head.executed == choice.executed);
+        let highest = heads.filter(|head| head.executed == choice.executed);
         // A commit certificate does not prove a chain hash. Heads that disagree about it cannot all
         // be honest.
         if highest.clone().any(|head| head.chain_hash != choice.chain_hash) {
             return None;
         }
         let best = highest.clone().next()?;
-        let message = Self::signing_message(self.epoch, self.view, &self.heads, chain_id);
+        let message = Self::bytes_to_sign(self.epoch, self.view, &self.heads, chain_id);
         let signed = validators
             .member(leader)
             .is_some_and(|leader| verifier.verify(&leader.key, &message, &self.signature));
-        let prepared = || match (choice.prepared, &self.prepared) {
+        // No head claims a certificate in the view of a candidate that won.
+        let certified =
+            choice.prepared.filter(|chosen| highest.clone().any(|it| it.prepared == Some(*chosen)));
+        let prepared = || match (certified, &self.prepared) {
             (None, None) => true,
             (Some(claim), Some(prepared)) => {
                 claim.0 < self.view
@@ -335,10 +395,9 @@ impl NewView {
         let valid = signed
             && prepared()
             && is_proven(best, self.proof.as_ref(), opening, chain_id, validators, verifier)
-            && self
-                .heads
-                .iter()
-                .all(|(head, signature)| head.verifies(signature, chain_id, validators, verifier));
+            && self.heads.iter().all(|(head, signature)| {
+                extended_head::is_valid(head, signature, chain_id, validators, verifier)
+            });
         valid.then_some(choice)
     }
 }

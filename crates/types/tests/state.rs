@@ -358,7 +358,8 @@ fn nobody_is_accused_without_two_signatures_of_his() {
             Evidence::Votes(a, b) => {
                 *(if second { &mut b.signature } else { &mut a.signature }) = forged()
             }
-            Evidence::Concealed(commit, _, signature) => {
+            Evidence::Concealed(commit, _, signature)
+            | Evidence::ConcealedVote(commit, _, signature) => {
                 *(if second { signature } else { &mut commit.signature }) = forged()
             }
         }

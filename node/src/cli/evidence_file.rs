@@ -7,8 +7,9 @@ use crate::storage::Counted;
 use cretoai_client::api::{Accused, EvidenceItem};
 use cretoai_control::api::{decode_base64, encode_base64};
 use cretoai_types::{
-    AdminPolicy, Domain, Epoch, Evidence, FaultModel, Hash, Member, NodeId, Offence, OffenceKind,
-    PROTOCOL, Parameters, Phase, PublicKey, SignedGenesis, Validators, Verifier, decode, encode,
+    AdminPolicy, Domain, Epoch, Evidence, FaultModel, Hash, Head, Member, NodeId, Offence,
+    OffenceKind, PROTOCOL, Parameters, Phase, PublicKey, SignedGenesis, Validators, Verifier, Vote,
+    Voted, decode, encode,
 };
 use std::fmt::Write;
 
@@ -69,9 +70,9 @@ pub fn item(chain_id: Hash, number: usize, counted: &Counted, member: &Member) -
     let Offence { epoch, kind, .. } = counted.offence;
     let (view, voted_sequence, height) = match kind {
         OffenceKind::Fork(height) => (None, None, Some(height.0)),
-        OffenceKind::Votes(_, view, sequence) | OffenceKind::Concealed(view, sequence) => {
-            (Some(view.0), Some(sequence.0), None)
-        }
+        OffenceKind::Votes(_, view, sequence)
+        | OffenceKind::Concealed(view, sequence)
+        | OffenceKind::ConcealedPrepare(view, sequence) => (Some(view.0), Some(sequence.0), None),
     };
     EvidenceItem {
         chain_id: chain_id.to_string(),
@@ -203,6 +204,12 @@ impl Proven {
                     "committed sequence {sequence} in view {view} and later signed that it had not"
                 )
             }
+            OffenceKind::ConcealedPrepare(view, sequence) => {
+                format!(
+                    "proposed or prepared a decision for sequence {sequence} in view {view} and \
+                     later signed that it had not"
+                )
+            }
         };
         let (first, second) = self.objects();
         let mut told = format!(
@@ -229,30 +236,35 @@ impl Proven {
                 };
                 (vertex(&a.header), vertex(&b.header))
             }
-            Evidence::Votes(a, b) => {
-                let vote = |vote: &cretoai_types::Vote| {
-                    let phase = match vote.ballot.phase {
-                        Phase::PrePrepare => "PRE-PREPARE",
-                        Phase::Prepare => "PREPARE",
-                        Phase::Commit => "COMMIT",
-                    };
-                    format!("{phase} of {}", vote.ballot.digest)
-                };
-                (vote(a), vote(b))
-            }
-            Evidence::Concealed(commit, head, _) => {
-                let prepared = head.prepared.map_or_else(
-                    || "nothing prepared".to_owned(),
-                    |(view, _)| format!("prepared in view {view}"),
-                );
-                (
-                    format!("COMMIT of {}", commit.ballot.digest),
-                    format!(
-                        "VIEW-CHANGE to view {}: executed up to {}, {prepared}",
-                        head.view, head.executed
-                    ),
-                )
-            }
+            Evidence::Votes(a, b) => (describe_vote(a), describe_vote(b)),
+            Evidence::Concealed(vote, head, _) => (describe_vote(vote), describe_head(head)),
+            Evidence::ConcealedVote(vote, head, _) => (describe_vote(vote), describe_head(head)),
         }
     }
+}
+
+fn describe_vote(vote: &Vote) -> String {
+    let phase = match vote.ballot.phase {
+        Phase::PrePrepare => "PRE-PREPARE",
+        Phase::Prepare => "PREPARE",
+        Phase::Commit => "COMMIT",
+    };
+    format!("{phase} of {}", vote.ballot.digest)
+}
+
+fn describe_head(head: &impl Head) -> String {
+    let voted = match head.voted() {
+        Voted::Unreported => String::new(),
+        Voted::Nothing => ", no PREPARE".to_owned(),
+        Voted::For(last) => format!(", last PREPARE of {} in view {}", last.digest, last.view),
+    };
+    let head = head.base();
+    let prepared = head.prepared.map_or_else(
+        || "nothing prepared".to_owned(),
+        |(view, _)| format!("prepared in view {view}"),
+    );
+    format!(
+        "VIEW-CHANGE to view {}: executed up to {}, {prepared}{voted}",
+        head.view, head.executed
+    )
 }

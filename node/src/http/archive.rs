@@ -242,7 +242,7 @@ async fn request_checkpoint(server: &ServerState) {
     let target = server.status().sequence;
     let covered = async {
         while server.status().stable < target {
-            // A request lapses when the next decision executes, so it is repeated.
+            // A request lapses with the next commit certificate, so it is repeated.
             ledger.request_checkpoint(Sequence(server.status().sequence));
             tokio::time::sleep(Duration::from_millis(50)).await;
         }

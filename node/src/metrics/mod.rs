@@ -55,6 +55,8 @@ pub struct Metrics {
     pub view_active: IntGauge,
     /// Views that this node entered.
     pub view_changes: IntCounter,
+    /// Decisions that this node made without sending a COMMIT.
+    pub fast_decisions: IntCounter,
     /// The stable checkpoint.
     pub stable_sequence: IntGauge,
     /// `cretoai_first_sequence`.
@@ -210,6 +212,11 @@ impl Metrics {
                 "1 if the current view is active, 0 during a view change",
             )?,
             view_changes: counter(r, "cretoai_view_changes_total", "Views that this node entered")?,
+            fast_decisions: counter(
+                r,
+                "cretoai_fast_decisions_total",
+                "Decisions that the PREPAREs of all validators made before this node sent a COMMIT",
+            )?,
             first_sequence: gauge(
                 r,
                 "cretoai_first_sequence",
@@ -554,6 +561,7 @@ mod tests {
             "cretoai_epoch 0",
             "cretoai_view_active 0",
             "cretoai_view_changes_total 0",
+            "cretoai_fast_decisions_total 0",
             "cretoai_stable_sequence 0",
             "cretoai_first_sequence 0",
             "cretoai_clock_offset_seconds 0",

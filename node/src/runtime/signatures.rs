@@ -8,10 +8,9 @@
 //! keys of another epoch.
 
 use crate::sync::lock;
-use cretoai_consensus::{Message, Urgency, engine::Write};
+use cretoai_consensus::{Message, NewView, Urgency, engine::Write};
 use cretoai_types::{
-    Domain, Epoch, Hash, NewView, NodeId, Phase, PublicKey, Sequence, Signature, Validators,
-    Verifier,
+    Domain, Epoch, Hash, NodeId, Phase, PublicKey, Sequence, Signature, Validators, Verifier,
 };
 use std::{
     collections::HashMap,
@@ -176,7 +175,7 @@ impl<V: Verifier> Readers<V> {
             }
             Message::NewView(new_view) => {
                 let NewView { epoch, view, heads, signature, .. } = new_view.as_ref();
-                let message = NewView::signing_message(*epoch, *view, heads, chain_id);
+                let message = NewView::bytes_to_sign(*epoch, *view, heads, chain_id);
                 (*epoch, validators.leader(*view), message, signature)
             }
             _ => return None,
@@ -217,10 +216,11 @@ mod tests {
     #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
     use super::*;
+    use cretoai_consensus::ViewChange;
     use cretoai_control::keys::{MlDsa87, SecretKey};
     use cretoai_types::{
         AdminPolicy, Ballot, CheckedVertex, Checkpoint, CheckpointState, FaultModel, Member,
-        PROTOCOL, Parameters, Tip, View, ViewChange, ViewChangeHead, Vote,
+        PROTOCOL, Parameters, Tip, View, ViewChangeHead, Vote,
     };
 
     const CHAIN: Hash = Hash([7; 32]);
@@ -294,8 +294,8 @@ mod tests {
         let signature = signer.sign(&state.signing_message(CHAIN));
         let checkpoint = Checkpoint { state, node: NodeId(1), signature };
         let signature = signer.sign(&head.signing_message(CHAIN));
-        let change = ViewChange { head, signature, proof: None, prepared: None };
-        let signature = signer.sign(&NewView::signing_message(Epoch(0), View(1), &[], CHAIN));
+        let change = ViewChange { head: head.into(), signature, proof: None, prepared: None };
+        let signature = signer.sign(&NewView::bytes_to_sign(Epoch(0), View(1), &[], CHAIN));
         let new_view = NewView {
             epoch: Epoch(0),
             view: View(1),

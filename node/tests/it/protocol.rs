@@ -5,7 +5,12 @@ use crate::{
     host,
     init::{Process, command, finalised, init, logged, run},
 };
-use cretoai_control::{keys::SecretKey, report::NodeReport};
+use cretoai_control::{
+    keys::{MlDsa87, SecretKey},
+    report::NodeReport,
+};
+use cretoai_node::init::read_genesis;
+use cretoai_types::Receipt;
 use std::{fs, net::SocketAddr, path::Path};
 
 async fn report(at: SocketAddr) -> NodeReport {
@@ -18,6 +23,33 @@ fn protocol(directory: &Path, arguments: &[&str]) -> Result<String, String> {
     let output = output.unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();
     if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
+}
+
+/// Submits payloads until one is decided on the fast path. Its receipt verifies.
+async fn receipt_follows_fast_decision(client: SocketAddr, directory: &Path) {
+    let fast_decisions = async || {
+        let metrics = http(SocketAddr::new(client.ip(), 9090), "GET /metrics", b"").await.1;
+        let metrics = String::from_utf8(metrics).unwrap();
+        let count = metrics.lines().find_map(|it| it.strip_prefix("cretoai_fast_decisions_total "));
+        count.unwrap().to_owned()
+    };
+    let mut number = 0_u32;
+    let outcome = until("a fast decision", async || {
+        let before = fast_decisions().await;
+        number += 1;
+        let outcome = finalised(client, &number.to_be_bytes()).await;
+        (fast_decisions().await != before).then_some(outcome)
+    })
+    .await;
+    let outcome: serde_json::Value = serde_json::from_str(&outcome).unwrap();
+    let request = format!("GET /v1/receipts/{}", outcome["id"].as_str().unwrap());
+    let receipt = until("a receipt", async || {
+        let (status, body) = http(client, &request, b"").await;
+        (status == 200).then_some(body)
+    })
+    .await;
+    let genesis = read_genesis(directory).unwrap().unwrap().genesis;
+    assert_eq!(Receipt::decode(&receipt).unwrap().verify(&genesis, &MlDsa87), Ok(()));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -52,6 +84,7 @@ async fn protocol_raises_a_running_chain_once_every_validator_consents() {
         assert_eq!((report.chain_protocol, report.status.epoch), (Some(2), 1));
     }
     finalised(clients[3], b"after").await;
+    receipt_follows_fast_decision(clients[3], &directory).await;
     let node = format!("{}:9000", hosts[1]);
     assert!(protocol(&directory, &["2", "--node", &node]).unwrap().contains("already runs"));
     assert!(refusal(&["1"]).contains("cannot be lowered"));

@@ -54,6 +54,7 @@ impl Attacker {
         if self.does(Strategy::BogusStatus) {
             heartbeat.interval_us = rng.pick(&[0, 100_000, u32::MAX]);
             heartbeat.hold_us = rng.pick(&[0, 100_000, u32::MAX]);
+            heartbeat.slow_path = rng.chance(500);
             heartbeat.lanes ^= rng.pick(&[0, 0, 0, 1, 1 << 31]);
         }
         Message::Heartbeat(heartbeat)

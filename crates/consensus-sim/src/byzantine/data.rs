@@ -218,15 +218,15 @@ pub(super) fn forged_outcomes(rng: &mut Rng, from: Sequence, mut records: Vec<Ve
     Message::Outcomes { from, records }
 }
 
-/// A COMMIT and a VIEW-CHANGE of one node. Both are true and do not contradict each other, unless
+/// A vote and a VIEW-CHANGE of one node. Both are true and do not contradict each other, unless
 /// one is changed, which breaks its signature.
-fn conceals(rng: &mut Rng, mut vote: Vote, change: &cretoai_types::ViewChange) -> Evidence {
+fn conceals(rng: &mut Rng, mut vote: Vote, change: &cretoai_consensus::ViewChange) -> Evidence {
     let mut head = change.head.clone();
     if rng.chance(500) {
-        (head.prepared, head.executed) = (None, Sequence(0));
+        (head.base.prepared, head.base.executed) = (None, Sequence(0));
         vote.ballot.phase = cretoai_types::Phase::Commit;
     }
-    Evidence::Concealed(vote, head, change.signature.clone())
+    Evidence::concealed(vote, head, change.signature.clone())
 }
 
 pub(super) fn forged_records(

@@ -21,10 +21,10 @@ mod views;
 mod votes;
 
 use crate::{crypto::SimKey, disk::Disk, rng::Rng};
-use cretoai_consensus::Message;
+use cretoai_consensus::{Message, ViewChange};
 use cretoai_types::{
-    Ballot, Domain, Epoch, Evidence, Hash, Height, NodeId, Phase, Sequence, SignedHeader, Signer,
-    Tip, Validators, View, ViewChange, Vote,
+    Ballot, Domain, Epoch, Evidence, Hash, Height, LastPrepare, NodeId, Phase, Sequence,
+    SignedHeader, Signer, Tip, Validators, View, Vote,
 };
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -63,7 +63,9 @@ strategies! {
     Withhold,
     /// Sends nothing at all to some.
     Selective,
-    /// VIEW-CHANGEs that hide what it knows.
+    /// Sends its PREPAREs to some only, and neither COMMITs nor fast certificates.
+    SplitPrepares,
+    /// VIEW-CHANGEs that hide what it knows, or report a PREPARE that it never sent.
     HidePrepared,
     /// NEW-VIEWs with a wrong choice, different ones to different members.
     LieNewView,
@@ -217,6 +219,8 @@ pub struct Attacker {
     memory: VecDeque<Message>,
     /// VIEW-CHANGEs of others, of their highest view.
     view_changes: BTreeMap<NodeId, Arc<ViewChange>>,
+    /// A PREPARE that another member reported, to be passed off as its own.
+    rival: Option<LastPrepare>,
     /// The members that received a NEW-VIEW in which the view may begin with any proposal.
     freed: BTreeSet<(View, NodeId)>,
     /// A vertex header of each slot, and pairs of different epochs.
@@ -259,6 +263,7 @@ impl Attacker {
             silent_turns: 0,
             memory: VecDeque::new(),
             view_changes: BTreeMap::new(),
+            rival: None,
             freed: BTreeSet::new(),
             headers: BTreeMap::new(),
             frames: VecDeque::new(),
@@ -324,6 +329,9 @@ impl Attacker {
         }
         match message {
             Message::ViewChange(change) => {
+                if let Some(last) = change.head.voted.last().filter(|_| rng.chance(500)) {
+                    self.rival = Some(last.clone());
+                }
                 let newest =
                     self.view_changes.entry(change.head.node).or_insert_with(|| Arc::clone(change));
                 if (newest.head.epoch, newest.head.view) < (change.head.epoch, change.head.view) {
@@ -402,6 +410,7 @@ impl Attacker {
             Message::PrePrepare { proposal, vote } => {
                 self.proposal(rng, collusion, situation, to, proposal, vote)
             }
+            Message::FastCertificate(_) if self.does(Strategy::SplitPrepares) => Vec::new(),
             Message::Vote(vote) => self.voted(rng, collusion, situation, to, vote),
             Message::Acknowledge { epoch, tips } if self.does(Strategy::WrongAcknowledgements) => {
                 vec![Message::Acknowledge { epoch, tips: wrong_tips(rng, tips) }]

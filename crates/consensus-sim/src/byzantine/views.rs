@@ -2,15 +2,15 @@
 
 use super::{Attacker, Situation, Strategy};
 use crate::{crypto::nonsense, rng::Rng};
-use cretoai_consensus::{Message, Recalled};
+use cretoai_consensus::{Message, NewView, Recalled, ViewChange};
 use cretoai_types::{
-    Checkpoint, Choice, NewView, NodeId, Sequence, Signature, Signer, View, ViewChange,
-    ViewChangeHead,
+    Checkpoint, Choice, ExtendedHead, LastPrepare, NodeId, Sequence, Signature, Signer, View,
+    ViewChangeHead, Voted,
 };
 use std::sync::Arc;
 
 impl Attacker {
-    /// A VIEW-CHANGE that hides this node's certificates.
+    /// A VIEW-CHANGE that hides this node's certificates and votes.
     pub(super) fn view_change(
         &self,
         rng: &mut Rng,
@@ -20,22 +20,33 @@ impl Attacker {
         let Some(key) = self.key(situation) else { return Vec::new() };
         let mut lie = (**change).clone();
         match rng.below(6) {
-            0 | 1 => (lie.head.prepared, lie.prepared) = (None, None),
+            0 | 1 => (lie.head.base.prepared, lie.prepared) = (None, None),
             2 => {
                 // As if it had executed nothing since the epoch began.
                 let opening = situation.validators.epoch.0 == 0;
-                (lie.head.executed, lie.head.prepared, lie.proof, lie.prepared) =
+                (lie.head.base.executed, lie.head.base.prepared, lie.proof, lie.prepared) =
                     (Sequence(0), None, None, None);
                 if opening {
-                    lie.head.chain_hash = self.chain_id;
+                    lie.head.base.chain_hash = self.chain_id;
                 }
             }
             3 => {
-                lie.head.prepared =
+                lie.head.base.prepared =
                     Some((View(lie.head.view.0.saturating_sub(1)), nonsense(rng.next())))
             }
-            4 => lie.head.chain_hash = nonsense(rng.next()),
+            4 => lie.head.base.chain_hash = nonsense(rng.next()),
             _ => return vec![Message::ViewChange(Arc::clone(change))],
+        }
+        if lie.head.voted != Voted::Unreported {
+            let next = lie.head.executed.next();
+            let rival = self.rival.as_ref().filter(|rival| rival.proposal.sequence == next);
+            let view = View(lie.head.view.0.saturating_sub(rng.pick(&[0, 1, 1, 1, 2])));
+            lie.head.voted = match (rng.below(8), rival) {
+                (0, _) => Voted::Unreported,
+                (1 | 2, _) => lie.head.voted,
+                (3..=6, Some(rival)) => Voted::For(Box::new(LastPrepare { view, ..rival.clone() })),
+                _ => Voted::Nothing,
+            };
         }
         lie.signature = key.sign(&lie.head.signing_message(self.chain_id));
         vec![Message::ViewChange(Arc::new(lie))]
@@ -74,7 +85,7 @@ impl Attacker {
             _ => return vec![Message::NewView(Arc::clone(new_view))],
         }
         lie.signature =
-            key.sign(&NewView::signing_message(lie.epoch, lie.view, &lie.heads, self.chain_id));
+            key.sign(&NewView::bytes_to_sign(lie.epoch, lie.view, &lie.heads, self.chain_id));
         vec![Message::NewView(Arc::new(lie))]
     }
 
@@ -87,7 +98,10 @@ impl Attacker {
     ) -> Option<NewView> {
         let own = new_view.heads.iter().find(|(head, _)| head.node == self.own)?;
         let mut own = own.clone();
-        own.0.prepared = None;
+        own.0.base.prepared = None;
+        if own.0.voted != Voted::Unreported {
+            own.0.voted = Voted::Nothing;
+        }
         own.1 = key.sign(&own.0.signing_message(self.chain_id));
         let of_view = |change: &&Arc<ViewChange>| {
             (change.head.epoch, change.head.view) == (new_view.epoch, new_view.view)
@@ -99,13 +113,14 @@ impl Attacker {
             .filter(|c| c.head.node != self.own)
             .collect();
         others.sort_by_key(|change| {
-            (change.head.prepared.map(|(view, _)| view), change.head.executed)
+            let voted = change.head.voted.last().map(|last| last.view);
+            (change.head.prepared.map(|(view, _)| view), voted, change.head.executed)
         });
         others.truncate(situation.validators.quorum().q - 1);
-        let mut heads: Vec<(ViewChangeHead, Signature)> =
+        let mut heads: Vec<(ExtendedHead, Signature)> =
             others.iter().map(|c| (c.head.clone(), c.signature.clone())).chain([own]).collect();
         heads.sort_by_key(|(head, _)| head.node);
-        let choice = Choice::of(heads.iter().map(|(head, _)| head))?;
+        let choice = Choice::among(heads.iter().map(|(head, _)| head))?;
         let shows = |change: &&&Arc<ViewChange>| {
             change.head.executed == choice.executed && change.head.prepared == choice.prepared
         };
@@ -160,7 +175,7 @@ impl Attacker {
             prepared: None,
         };
         let signature = key.sign(&head.signing_message(self.chain_id));
-        recalled.view_change = Some((head, signature));
+        recalled.view_change = Some((head.into(), signature));
         if let Some(vertex) = &mut recalled.vertex {
             vertex.header.height.0 += 10;
         }

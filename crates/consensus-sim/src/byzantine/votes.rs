@@ -3,7 +3,10 @@
 use super::{Attacker, Collusion, Situation, Strategy};
 use crate::{crypto::nonsense, rng::Rng};
 use cretoai_consensus::{Message, Status};
-use cretoai_types::{Epoch, Height, NodeId, Phase, Proposal, Sequence, Signature, Tip, View, Vote};
+use cretoai_types::{
+    Ballot, Certificate, Epoch, Height, NodeId, Phase, Proposal, Sequence, Signature, Tip, View,
+    Vote,
+};
 
 impl Attacker {
     pub(super) fn proposal(
@@ -53,6 +56,11 @@ impl Attacker {
         vote: Vote,
     ) -> Vec<Message> {
         let ballot = vote.ballot;
+        if self.does(Strategy::SplitPrepares)
+            && (ballot.phase == Phase::Commit || self.other_face.contains(&to))
+        {
+            return Vec::new();
+        }
         if self.does(Strategy::Equivocate)
             && let Some(digest) = collusion.told.get(&(ballot.view, ballot.sequence, to))
         {
@@ -73,6 +81,7 @@ impl Attacker {
         }
         if self.does(Strategy::ForgeVotes) && rng.chance(300) {
             messages.push(Message::Vote(forged(rng, &vote)));
+            messages.push(forged_certificate(situation, &vote));
         }
         messages.push(Message::Vote(vote));
         if rng.chance(500) {
@@ -139,6 +148,14 @@ fn bad(rng: &mut Rng, proposal: &mut Proposal) {
             proposal.cut.pop();
         }
     }
+}
+
+/// A fast certificate in which one signature stands for all.
+fn forged_certificate(situation: &Situation<'_>, vote: &Vote) -> Message {
+    let Ballot { epoch, view, sequence, digest, .. } = vote.ballot;
+    let votes = situation.validators.ids().map(|id| (id, vote.signature.clone())).collect();
+    let phase = Phase::Prepare;
+    Message::FastCertificate(Certificate { epoch, phase, view, sequence, digest, votes })
 }
 
 fn forged(rng: &mut Rng, vote: &Vote) -> Vote {

@@ -6,15 +6,16 @@
 mod compaction;
 
 use cretoai_consensus::{
-    MAX_FETCHED_BYTES, MAX_FETCHED_VERTICES, MAX_RECORDS, Message, VERTEX_BYTES,
+    MAX_FETCHED_BYTES, MAX_FETCHED_VERTICES, MAX_RECORDS, Message, NewView, VERTEX_BYTES,
+    ViewChange,
     engine::{Certified, Execution, Mark, Recovered, Remembered, Write},
     response,
 };
 use cretoai_types::{ChainState, Opening};
 use cretoai_types::{
     CheckedVertex, Checkpoint, CheckpointCertificate, Epoch, EpochStep, Genesis, Hash, Height,
-    MAX_FRAME, NewView, NodeId, Outcome, Phase, Prepared, Proof, Proposal, REMEMBERED_MS, Sequence,
-    Snapshot, Tip, Validators, ViewChange, Vote, encode, pack_outcomes,
+    MAX_FRAME, NodeId, Outcome, Phase, Prepared, Proof, Proposal, REMEMBERED_MS, Sequence,
+    Snapshot, Tip, Validators, Vote, encode, pack_outcomes,
 };
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -13,8 +13,8 @@ mod unsigned;
 use crate::crypto::SimVerifier;
 use cretoai_consensus::engine::{Execution, MAX_LEARNT_RECORDS, Sizes, Violation};
 use cretoai_types::{
-    ChainState, Domain, Epoch, Genesis, Hash, Height, NodeId, Opening, Outcome, Phase, Proof,
-    Sequence, Tip, VALIDITY_WINDOW_MS, Validators, View,
+    ChainState, Domain, Epoch, FaultModel, Genesis, Hash, Height, NodeId, Opening, Outcome,
+    PROTOCOL_2, Phase, Proof, Sequence, Tip, VALIDITY_WINDOW_MS, Validators, View,
 };
 use std::{
     collections::{BTreeMap, BTreeSet, HashMap},
@@ -33,13 +33,21 @@ macro_rules! rule {
 }
 use rule;
 
+/// Stated here once more, so that the checks do not rely on the rule that they check.
+fn has_fast_path(validators: &Validators) -> bool {
+    validators.protocol >= PROTOCOL_2
+        && validators.fault_model == FaultModel::Byzantine
+        && validators.members.len() > 1
+        && validators.parameters.window <= 1_024
+}
+
 /// One step of the chain as the first honest node executed it.
 struct Step {
     execution: Arc<Execution>,
     by: NodeId,
 }
 
-/// The members that committed one digest in one view of an epoch.
+/// The members that voted for one digest in one view of an epoch.
 type Commits = HashMap<(Epoch, Sequence, Hash), BTreeMap<View, BTreeSet<NodeId>>>;
 
 /// The history against which everything is checked.
@@ -63,6 +71,7 @@ pub struct Checks {
     /// valid.
     alive: BTreeMap<(NodeId, u64), u64>,
     commits: Commits,
+    prepares: Commits,
     signed: signed::Signed,
 }
 
@@ -88,6 +97,7 @@ impl Checks {
             executed: HashMap::new(),
             alive: BTreeMap::new(),
             commits: Commits::new(),
+            prepares: Commits::new(),
             signed: signed::Signed::default(),
         }
     }
@@ -230,8 +240,10 @@ impl Checks {
             .digest(&Domain { chain_id: self.chain_id, epoch: execution.epoch });
         let about = match proof {
             Proof::Commit(certificate) => {
-                (certificate.phase, certificate.sequence, certificate.digest)
-                    == (Phase::Commit, sequence, digest)
+                let is_fast = has_fast_path(validators)
+                    && certificate.votes.len() == validators.members.len();
+                (certificate.sequence, certificate.digest) == (sequence, digest)
+                    && (certificate.phase == Phase::Commit || is_fast)
             }
             Proof::Checkpoint(certificate) => {
                 (certificate.state.sequence, certificate.state.chain_hash)
@@ -297,16 +309,21 @@ impl Checks {
         Ok(())
     }
 
-    /// Whether a quorum committed the digest in some view, as far as honest members show it.
+    /// Whether in some view a quorum committed the digest or all prepared it, as far as honest
+    /// members show it.
     fn is_committed(&self, sequence: Sequence, digest: Hash) -> Result<(), Broken> {
         let Some(validators) = self.validators() else { return Ok(()) };
-        let by_view = self.commits.get(&(validators.epoch, sequence, digest));
-        let committed =
-            by_view.into_iter().flatten().map(|(_, nodes)| nodes.len()).max().unwrap_or(0);
-        let q = validators.quorum().q;
+        let most = |votes: &Commits| {
+            let by_view = votes.get(&(validators.epoch, sequence, digest));
+            by_view.into_iter().flatten().map(|(_, nodes)| nodes.len()).max().unwrap_or(0)
+        };
+        let (committed, prepared) = (most(&self.commits), most(&self.prepares));
+        let (quorum, liars) = (validators.quorum(), self.liars(validators));
         rule!(
-            committed + self.liars(validators) >= q,
-            "quorum: only {committed} honest nodes committed sequence {sequence}"
+            committed + liars >= quorum.q
+                || (has_fast_path(validators) && prepared + liars >= quorum.n),
+            "quorum: only {committed} honest nodes committed sequence {sequence}, and {prepared} \
+             prepared it"
         );
         Ok(())
     }

@@ -2,15 +2,15 @@
 //! the view that the node entered, none before it is durable, and none while the node is no
 //! validator.
 
-use super::{Broken, Checks, Slot, rule};
+use super::{Broken, Checks, Slot, has_fast_path, rule};
 use crate::{crypto::SimVerifier, disk::Disk};
 use cretoai_consensus::{
-    Heartbeat, Message,
+    Heartbeat, Message, NewView, ViewChange,
     engine::{Role, Write},
 };
 use cretoai_types::{
-    Ballot, Checkpoint, Domain, Epoch, Hash, NewView, NodeId, Phase, Proof, Proposal, Record,
-    Sequence, Tip, View, ViewChange, Vote,
+    Ballot, Checkpoint, Domain, Epoch, Hash, NodeId, Phase, Proof, Proposal, Record, Sequence, Tip,
+    View, Vote,
 };
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
@@ -21,6 +21,8 @@ pub(super) struct Signed {
     votes: HashMap<(Epoch, NodeId, bool, View, Sequence), Hash>,
     /// The newest COMMIT: sequence and view.
     committed: BTreeMap<(Epoch, NodeId), (Sequence, View)>,
+    /// The newest PREPARE or PRE-PREPARE.
+    prepared: BTreeMap<(Epoch, NodeId), (Sequence, View)>,
     /// The view that each entered.
     entered: BTreeMap<(Epoch, NodeId), View>,
     view_changes: HashMap<(Epoch, NodeId, View), ViewChange>,
@@ -328,6 +330,11 @@ impl Checks {
                 .insert(node);
             let newest = self.signed.committed.entry((epoch, node)).or_default();
             *newest = (*newest).max((sequence, view));
+        } else {
+            let by_view = self.prepares.entry((epoch, sequence, digest)).or_default();
+            by_view.entry(view).or_default().insert(node);
+            let newest = self.signed.prepared.entry((epoch, node)).or_default();
+            *newest = (*newest).max((sequence, view));
         }
         Ok(())
     }
@@ -385,10 +392,11 @@ impl Checks {
     pub fn names(&mut self, message: &Message) {
         let (epoch, proposals): (Epoch, Vec<&Proposal>) = match message {
             Message::PrePrepare { proposal, vote } => (vote.ballot.epoch, vec![proposal]),
-            Message::NewView(new_view) => (
-                new_view.epoch,
-                new_view.prepared.iter().map(|prepared| &prepared.proposal).collect(),
-            ),
+            Message::NewView(new_view) => {
+                let chosen = new_view.choice().and_then(|choice| new_view.proposal(choice));
+                let certified = new_view.prepared.iter().map(|prepared| &prepared.proposal);
+                (new_view.epoch, certified.chain(chosen).collect())
+            }
             Message::ViewChange(change) => (
                 change.head.epoch,
                 change.prepared.iter().map(|prepared| &prepared.proposal).collect(),
@@ -484,6 +492,15 @@ impl Checks {
         else {
             return Ok(());
         };
+        let prepared = self.signed.prepared.get(&(epoch, node)).filter(|_| has_fast_path(set));
+        if let Some((sequence, voted)) = prepared.filter(|(_, voted)| *voted < view) {
+            let reported = head.voted.last().map(|last| (last.proposal.sequence, last.view));
+            rule!(
+                head.executed >= *sequence || reported == Some((*sequence, *voted)),
+                "views: VIEW-CHANGE {view} of honest node {node} conceals its PREPARE of \
+                 {sequence} in view {voted}"
+            );
+        }
         rule!(
             change.verify(self.chain_id, set, *opening, &SimVerifier),
             "certificate: VIEW-CHANGE {view} of honest node {node} proves nothing"

@@ -18,7 +18,7 @@ use crate::{
     disk::Disk,
     invariants::{Broken, Checks},
     machine::{BEGINNING_MS, Machine},
-    network::{Network, Weather},
+    network::{Network, Pair, Weather},
     rng::Rng,
     scenario::{self, Scenario},
     steps::Steps,
@@ -125,6 +125,8 @@ pub struct Report {
     pub crashes: u64,
     /// Decisions.
     pub sequences: u64,
+    /// Decisions that an honest node made without its COMMIT, once for each node.
+    pub fast: u64,
     /// Views that were changed.
     pub views: u64,
     /// Reconfigurations.
@@ -144,6 +146,9 @@ pub struct Report {
     pub faults: BTreeMap<String, u64>,
 }
 
+/// Replaces a message on a link by another that leaves so many microseconds later, or drops it.
+pub type Script = Box<dyn FnMut(Pair, Message) -> Option<(u64, Message)>>;
+
 /// A whole cluster.
 pub struct World {
     /// The scenario that is played.
@@ -160,6 +165,8 @@ pub struct World {
     pub steps: Option<Steps>,
     /// The network.
     pub network: Network,
+    /// The adversary of a scripted scene.
+    pub script: Option<Script>,
     /// The admin.
     pub admin: Admin,
     rng: Rng,
@@ -232,6 +239,7 @@ impl World {
             report: Report::default(),
             trace: None,
             steps: None,
+            script: None,
             scenario,
         };
         for node in 0..world.machines.len() {
@@ -381,6 +389,12 @@ impl World {
     #[must_use]
     pub const fn events(&self) -> u64 {
         self.report.events
+    }
+
+    /// The decisions so far that an honest node made without its COMMIT, once for each node.
+    #[must_use]
+    pub const fn fast_decisions(&self) -> u64 {
+        self.report.fast
     }
 
     /// The waiting time of each client that has its answer, microseconds.

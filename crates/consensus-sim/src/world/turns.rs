@@ -76,6 +76,7 @@ impl World {
                 machine.snapshots = 0;
             }
             self.report.unsigned += self.checks.unsigned_vertices(own, &turn, &machine.disk)?;
+            self.report.fast += turn.fast_decisions;
             self.checks.bounds(own, engine.sizes(), engine.validators())?;
             let epoch = engine.epoch();
             let forged = |violation: &&Violation| violation.kind == ViolationKind::InvalidSignature;
@@ -325,7 +326,8 @@ impl World {
         Ok(())
     }
 
-    pub(super) fn send(&mut self, from: usize, to: usize, message: Message) -> Result<(), Broken> {
+    /// Sends a message in the name of a machine.
+    pub(crate) fn send(&mut self, from: usize, to: usize, message: Message) -> Result<(), Broken> {
         let recipient = self.machines[to].own;
         let machine = &mut self.machines[from];
         if machine.is_honest() {
@@ -354,6 +356,12 @@ impl World {
         };
         let life = self.machines[to].life;
         for (late, message) in messages {
+            let scripted = match &mut self.script {
+                Some(script) => script((from, to), message),
+                None => Some((0, message)),
+            };
+            let Some((later, message)) = scripted else { continue };
+            let late = late + later;
             self.checks.names(&message);
             let delays = self.network.delays(&mut self.rng, (from, to), &message);
             let Some(leaves) = self.network.leaves(from, self.now + late, &message) else {

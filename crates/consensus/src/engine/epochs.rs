@@ -57,6 +57,7 @@ impl Engine {
             opened_by: Some(Arc::clone(&certificate)),
             proven: Proven::opening(opening),
             prepared: None,
+            last_prepare: None,
             lanes: state.tips.iter().map(|tip| Lane::new(*tip)).collect(),
             // Every epoch begins with a vertex, which proves at once that the epoch works.
             sealing: Sealing::new(own.is_some()),

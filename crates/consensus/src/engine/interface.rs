@@ -1,12 +1,11 @@
 //! The engine's interface: its inputs, its outputs, and the state that it starts from.
 
 use super::{Mark, Reason, Stop};
-use crate::message::{MAX_RANGES, MAX_RECORDS, Message};
+use crate::message::{MAX_RANGES, MAX_RECORDS, Message, NewView, ViewChange};
 use cretoai_types::{
     ChainState, CheckedVertex, Checkpoint, CheckpointCertificate, Epoch, EpochStep, Evidence,
-    Genesis, Hash, NewView, NodeId, Offence, Opening, Outcome, Payload, Prepared, Proof, Proposal,
-    Record, Sequence, SignedReconfig, Signer, Snapshot, Validators, Verifier, View, ViewChange,
-    Vote,
+    Genesis, Hash, NodeId, Offence, Opening, Outcome, Payload, Prepared, Proof, Proposal, Record,
+    Sequence, SignedReconfig, Signer, Snapshot, Validators, Verifier, View, Vote,
 };
 use std::{sync::Arc, time::Duration};
 
@@ -173,7 +172,8 @@ pub struct Recovered {
     pub new_view: Option<Arc<NewView>>,
     /// The prepared certificate of the highest view.
     pub prepared: Option<Prepared>,
-    /// The proposal that this node voted for last, with the leader's vote.
+    /// The proposal that this node voted for last, with the leader's vote. On the fast path a
+    /// VIEW-CHANGE reports it, so it must outlast its view.
     pub proposal: Option<(Proposal, Vote)>,
     /// This node's newest PREPARE (or PRE-PREPARE) and COMMIT.
     pub votes: Vec<Vote>,
@@ -411,6 +411,8 @@ pub struct Turn {
     pub sends: Vec<(Recipient, Message)>,
     /// Executed decisions, in order. The driver tells the clients that wait for them.
     pub executions: Vec<Arc<Execution>>,
+    /// How many of them the PREPAREs of all members decided before this node sent a COMMIT.
+    pub fast_decisions: u64,
     /// The validators of an epoch that this turn opened. The driver talks to them from now on.
     pub opened: Option<Arc<Validators>>,
     /// The view that this node left, and the reason. The new view is [`super::Engine::view`].

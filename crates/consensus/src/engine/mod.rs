@@ -141,6 +141,7 @@ impl Engine {
                 opened_by: recovered.opened_by,
                 proven,
                 prepared: None,
+                last_prepare: None,
                 lanes: state.tips.iter().map(|tip| Lane::new(*tip)).collect(),
                 sealing: Sealing::new(false),
                 catch_up: CatchUp::new(n),
@@ -202,6 +203,7 @@ impl Engine {
 
     /// Does all due work, and returns its results.
     pub fn end_turn(&mut self, now: Now) -> Turn {
+        self.epoch.sealing.with_vote = false;
         self.begin_clocks(now);
         self.conclude_check(now);
         self.settle(now);
@@ -212,7 +214,6 @@ impl Engine {
             self.settle(now);
         }
         self.acknowledge();
-        self.send_deferred_votes(now);
         if self.fetches_certified() {
             self.fetch_certified(now);
         } else {
@@ -315,7 +316,10 @@ impl Engine {
             Message::PrePrepare { proposal, vote } => {
                 self.receive_proposal(now, from, proposal, vote)
             }
-            Message::Vote(vote) => self.receive_vote(from, &vote),
+            Message::Vote(vote) => self.receive_vote(now, from, &vote),
+            Message::FastCertificate(certificate) => {
+                self.receive_fast_certificate(from, certificate)
+            }
             Message::ViewChange(change) => self.receive_view_change(from, change),
             Message::NewView(new_view) => self.receive_new_view(now, from, new_view),
             Message::Checkpoint(checkpoint) => self.receive_checkpoint(from, checkpoint),
@@ -390,7 +394,7 @@ impl Engine {
             self.proposal_due(now),
             self.election_due(now),
             self.checkpoint_due(),
-            self.deferred_votes_due(),
+            self.commit_due(),
         ];
         due.into_iter().flatten().fold(heartbeat, Duration::min)
     }

@@ -5,9 +5,10 @@
 //! at the place of the rule, so that the rule itself can be read without them.
 
 use super::{Engine, Now, OwnKey, Recovered, Write, lanes::lane::Lane};
+use crate::message::NewView;
 use cretoai_types::{
-    Ballot, CheckedVertex, Choice, Hash, Item, Link, NewView, NodeId, Quorum, TaggedHasher, Vertex,
-    View, mutants::mutant,
+    Ballot, CheckedVertex, Choice, Hash, Item, Link, NodeId, Quorum, TaggedHasher, Vertex, View,
+    mutants::mutant,
 };
 use std::time::Duration;
 

@@ -1,8 +1,11 @@
 //! The state that this node keeps of another member of the epoch.
 
-use super::lanes::{gap::Gap, rate_limit::Intake, relay::Relay};
-use crate::message::Status;
-use cretoai_types::{Height, Signature, Tip, ViewChange, ViewChangeHead, Vote};
+use super::{
+    lanes::{gap::Gap, rate_limit::Intake, relay::Relay},
+    token_bucket::TokenBucket,
+};
+use crate::message::{Status, ViewChange};
+use cretoai_types::{ExtendedHead, Height, Sequence, Signature, Tip, Vote};
 use std::{sync::Arc, time::Duration};
 
 /// The timing of one kind of repair, which is repeated while a peer makes no progress.
@@ -66,6 +69,12 @@ pub(super) struct Peer {
     pub(super) status: Option<(Status, Duration)>,
     /// The decision interval that it reports.
     pub(super) decision_interval: Duration,
+    /// Whether it reports that the fast path fails it.
+    pub(super) asks_for_commits: bool,
+    /// The newest sequence for which it sent a PREPARE or PRE-PREPARE.
+    pub(super) prepared: Sequence,
+    /// Limits the fast certificates that its COMMITs are answered with.
+    pub(super) certificates: TokenBucket,
     /// Its view, sequence and vote.
     pub(super) progress: Standstill,
     /// The repair of this node's own lane. It has its own timing, because a cluster that goes on
@@ -81,7 +90,7 @@ pub(super) struct Peer {
     /// The end of its penalty for the proposals of this node that waited for its lane.
     pub(super) prompt_from: Duration,
     /// The head of its VIEW-CHANGE of the highest view, verified.
-    pub(super) signed_view: Option<(ViewChangeHead, Signature)>,
+    pub(super) signed_view: Option<(ExtendedHead, Signature)>,
     /// The peer's newest vote of an abandoned round.
     pub(super) newest_vote: Option<Vote>,
     /// When this node last told the peer what it had signed, or what ended its epoch.
@@ -97,6 +106,9 @@ impl Peer {
             confirmed: vec![Tip::default(); lanes],
             status: None,
             decision_interval: Duration::ZERO,
+            asks_for_commits: false,
+            prepared: Sequence(0),
+            certificates: TokenBucket::default(),
             progress: Standstill::default(),
             lane: Standstill::default(),
             lost: Lost::default(),

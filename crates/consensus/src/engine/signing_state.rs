@@ -10,8 +10,9 @@ use super::{Engine, Now, Recipient, Write};
 use crate::message::{MAX_RECALLED_VOTES, Message, Recalled};
 use borsh::{BorshDeserialize, BorshSerialize};
 use cretoai_types::{
-    Checkpoint, Domain, Epoch, Height, NodeId, Phase, Sequence, Signature, SignedHeader, Signer,
-    Validators, View, ViewChangeHead, Vote, mutants::rule,
+    Checkpoint, Domain, Epoch, ExtendedHead, Height, NodeId, Phase, Sequence, Signature,
+    SignedHeader, Signer, Validators, View, Vote,
+    mutants::{mutant, rule},
 };
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -184,7 +185,8 @@ impl Engine {
         let certificates = [
             self.epoch.prepared.as_ref().map(|p| &p.certificate),
             chosen.map(|p| &p.certificate),
-            self.certified_by_votes(),
+            self.certified_by_votes()
+                .filter(|it| it.phase == Phase::Commit || !mutant!(FastNotRecalled)),
         ];
         let in_certificates = certificates.into_iter().flatten().filter_map(|certificate| {
             let (_, signature) = certificate.votes.iter().find(|(id, _)| *id == voter)?;
@@ -233,7 +235,7 @@ impl Engine {
                 .iter()
                 .any(|signer| self.config.verifier.verify(signer.public_key(), &message, signature))
         };
-        let view = |(head, signature): &(ViewChangeHead, Signature)| {
+        let view = |(head, signature): &(ExtendedHead, Signature)| {
             head.node == own
                 && (head.epoch, head.view) > (mark.epoch, mark.view)
                 && verifies(head.signing_message(self.config.chain_id), signature)

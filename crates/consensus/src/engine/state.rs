@@ -18,7 +18,7 @@ use super::{
     Certified, OwnKey,
     lanes::{lane::Lane, pacing::Rhythm},
     ordering::{
-        budget::Budget, checkpoints::Checkpoints, dedup::RecentIds, deferred_votes::DeferredVote,
+        budget::Budget, checkpoints::Checkpoints, dedup::RecentIds, fast_path::FastPath,
         round::Round,
     },
     peer::Peer,
@@ -27,10 +27,10 @@ use super::{
     token_bucket::TokenBucket,
     views::{election::Election, slow_leader::LastViews},
 };
-use crate::message::Message;
+use crate::message::{Message, NewView, ViewChange};
 use cretoai_types::{
-    ChainState, CheckpointCertificate, Choice, Hash, Item, NewView, NodeId, Offence, Opening,
-    Payload, Phase, Prepared, Proof, REMEMBERED_MS, Sequence, Tip, Validators, View, ViewChange,
+    ChainState, CheckpointCertificate, Choice, Hash, Item, LastPrepare, NodeId, Offence, Opening,
+    Payload, Phase, Prepared, Proof, REMEMBERED_MS, Sequence, Tip, Validators, View,
 };
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -65,6 +65,7 @@ pub(super) struct Process {
     pub(super) reported: Sequence,
     pub(super) joining: Joining,
     pub(super) budget: Budget,
+    pub(super) fast_path: FastPath,
     /// Limits the checkpoints that this node signs on request.
     pub(super) requested_checkpoints: TokenBucket,
     /// The validators of the latest epoch that was proven in search of protocol 2.
@@ -228,6 +229,8 @@ pub(super) struct EpochState {
     pub(super) proven: Proven,
     /// The prepared certificate of the highest view, of the sequence after the proven one.
     pub(super) prepared: Option<Prepared>,
+    /// This node's newest PREPARE or PRE-PREPARE, of whatever view.
+    pub(super) last_prepare: Option<LastPrepare>,
     /// One of each member, in their order.
     pub(super) lanes: Vec<Lane>,
     pub(super) sealing: Sealing,
@@ -254,15 +257,17 @@ pub(super) struct Sealing {
     pub(super) offences: BTreeSet<Offence>,
     /// When the last vertex was sealed.
     pub(super) last: Option<Duration>,
-    /// When the vertex for the next proposal is due, if the last COMMIT came too early for it.
+    /// When the vertex for the next proposal is due, if the last vote came too early for it.
     pub(super) deferred: Option<Duration>,
+    /// Whether this turn cast this node's last vote for a decision.
+    pub(super) with_vote: bool,
     /// Whether a vertex is due even if it is empty, because somebody waits for a decision.
     pub(super) even_empty: bool,
 }
 
 impl Sealing {
     pub(super) const fn new(even_empty: bool) -> Self {
-        Self { offences: BTreeSet::new(), last: None, deferred: None, even_empty }
+        Self { offences: BTreeSet::new(), last: None, deferred: None, with_vote: false, even_empty }
     }
 }
 
@@ -308,8 +313,6 @@ pub(super) struct ViewState {
     pub(super) round_since: Duration,
     /// The tips that this node acknowledged to the leader last.
     pub(super) told_leader: Vec<Tip>,
-    /// Votes that their recipients probably do not need.
-    pub(super) deferred_votes: Vec<DeferredVote>,
     pub(super) election: Election,
 }
 
@@ -326,7 +329,6 @@ impl ViewState {
             next_round: Round::default(),
             round_since: now,
             told_leader: Vec::new(),
-            deferred_votes: Vec::new(),
             election,
         }
     }

@@ -14,7 +14,7 @@ mod views;
 
 use common::{CREATED_MS, Check, Key, ballot, certificate, genesis, payload, vote_by};
 use cretoai_consensus::{
-    Engine, Message, Recalled, Status,
+    Engine, Message, NewView, Recalled, Status, ViewChange,
     engine::{
         Config, Input, Limits, Now, Recipient, Recovered, Role, Timing, Violation, ViolationKind,
         Write,
@@ -22,10 +22,9 @@ use cretoai_consensus::{
 };
 use cretoai_types::{
     ChainState, Change, CheckedVertex, Checkpoint, CheckpointCertificate, CheckpointState, Domain,
-    Epoch, Genesis, Hash, Height, MAX_FRAME, MAX_PAYLOADS, NewView, NodeId, Opening, Outcome,
-    Payload, Phase, Proof, Proposal, PublicKey, Reconfig, Record, Sequence, Signature,
-    SignedHeader, Signer, Tip, Verifier, View, ViewChange, ViewChangeHead, Vote, encode,
-    outcome_leaves, outcomes_root,
+    Epoch, Genesis, Hash, Height, MAX_FRAME, MAX_PAYLOADS, NodeId, Opening, Outcome, Payload,
+    Phase, Proof, Proposal, PublicKey, Reconfig, Record, Sequence, Signature, SignedHeader, Signer,
+    Tip, Verifier, View, ViewChangeHead, Vote, encode, outcome_leaves, outcomes_root,
 };
 use std::{
     cell::Cell,
@@ -355,8 +354,8 @@ fn new_view(chain_id: Hash, members: &[u32]) -> Message {
         prepared: None,
     };
     let heads: Vec<_> =
-        members.iter().map(|node| common::signed_head(chain_id, head(node))).collect();
-    let message = NewView::signing_message(Epoch(0), View(1), &heads, chain_id);
+        members.iter().map(|node| common::extended_head(chain_id, head(node))).collect();
+    let message = NewView::bytes_to_sign(Epoch(0), View(1), &heads, chain_id);
     let signature = Key::member(1).sign(&message);
     let (proof, prepared) = (None, None);
     let new_view = NewView { epoch: Epoch(0), view: View(1), heads, proof, prepared, signature };

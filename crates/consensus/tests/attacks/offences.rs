@@ -142,7 +142,7 @@ fn what_belongs_to_a_later_epoch_is_no_offence_under_another_id() {
             prepared: None,
         };
         let signature = common::forged();
-        let change = ViewChange { head, signature, proof: None, prepared: None };
+        let change = ViewChange { head: head.into(), signature, proof: None, prepared: None };
         let state = CheckpointState {
             epoch,
             sequence: Sequence(64),
@@ -183,7 +183,7 @@ fn a_commit_that_is_concealed_after_the_view_was_left_is_evidence() {
         prepared: None,
     };
     let signature = Key::member(2).sign(&head.signing_message(honest.domain.chain_id));
-    let change = ViewChange { head, signature, proof: None, prepared: None };
+    let change = ViewChange { head: head.into(), signature, proof: None, prepared: None };
     honest.hear(2, Message::ViewChange(Arc::new(change)));
     assert_eq!(honest.engine.sizes().waiting_items, 1, "the contradiction is evidence");
 }

@@ -33,7 +33,7 @@ fn a_needless_proof_keeps_no_view_from_beginning() {
             chain_hash: chain_id,
             prepared: None,
         };
-        let (head, signature) = common::signed_head(chain_id, head);
+        let (head, signature) = common::extended_head(chain_id, head);
         let change = ViewChange { head, signature, proof, prepared: None };
         let message = Message::ViewChange(Arc::new(change));
         assert!(encode(&message).len() <= MAX_FRAME, "it arrives");
@@ -66,7 +66,7 @@ fn a_false_chain_hash_spoils_no_new_view_of_a_leader_that_restarted() {
             chain_hash,
             prepared: None,
         };
-        let (head, signature) = common::signed_head(chain_id, head);
+        let (head, signature) = common::extended_head(chain_id, head);
         let proof = Some(proof(executed, common::hash("digest")));
         Arc::new(ViewChange { head, signature, proof, prepared: None })
     };

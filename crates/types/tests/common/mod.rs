@@ -5,9 +5,9 @@
 
 use cretoai_types::{
     AdminPolicy, Ballot, Certificate, CheckedVertex, Checkpoint, CheckpointCertificate,
-    CheckpointState, Domain, Epoch, FaultModel, Genesis, GenesisMember, Hash, Height, Item, NodeId,
-    Origin, Payload, Phase, PublicKey, Reconfig, Sequence, Signature, SignedReconfig, Signer, Tip,
-    Validators, Verifier, View, ViewChangeHead, Vote,
+    CheckpointState, Domain, Epoch, ExtendedHead, FaultModel, Genesis, GenesisMember, Hash, Height,
+    Item, NodeId, Origin, Payload, Phase, PublicKey, Reconfig, Sequence, Signature, SignedReconfig,
+    Signer, Tip, Validators, Verifier, View, ViewChangeHead, Vote,
 };
 
 const TAG: usize = 32;
@@ -204,4 +204,10 @@ pub fn checkpoint_certificate(
 pub fn signed_head(chain_id: Hash, head: ViewChangeHead) -> (ViewChangeHead, Signature) {
     let signature = Key::member(head.node.0).sign(&head.signing_message(chain_id));
     (head, signature)
+}
+
+/// The same in the form that the engine takes.
+pub fn extended_head(chain_id: Hash, head: ViewChangeHead) -> (ExtendedHead, Signature) {
+    let (head, signature) = signed_head(chain_id, head);
+    (head.into(), signature)
 }

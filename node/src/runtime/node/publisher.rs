@@ -105,6 +105,7 @@ impl Node {
         let entered =
             turn.writes.iter().filter(|write| matches!(write, Write::ViewChange(_))).count();
         self.metrics.view_changes.inc_by(entered as u64);
+        self.metrics.fast_decisions.inc_by(turn.fast_decisions);
         self.metrics.sizes.show(&engine.sizes());
         self.metrics.pending_payload_bytes.set(lock(&self.pending).bytes as i64);
     }

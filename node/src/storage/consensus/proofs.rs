@@ -9,6 +9,8 @@
 //! | `stable` | the stable checkpoint, even one that a pause made | until the next |
 //! | `epoch-certificate/` epoch | the checkpoint that ended it | for ever |
 //!
+//! A fast certificate is stored like a commit certificate, but no receipt may contain one.
+//!
 //! The rule: a proof is kept within [`MAX_RECORDS`] records and within one frame of any sequence,
 //! so that every range can be served as long as its records are here.
 
@@ -20,14 +22,17 @@ use cretoai_consensus::{
     engine::{Execution, Turn, Write},
 };
 use cretoai_types::{
-    Certificate, CheckpointCertificate, Epoch, MAX_FOLLOWING, MAX_FRAME, Parameters, Proof,
-    Sequence, decode, encode,
+    Certificate, CheckpointCertificate, Epoch, MAX_FOLLOWING, MAX_FRAME, Parameters, Phase, Proof,
+    Sequence, decode, decode_first, encode,
 };
 use rocksdb::{Direction, IteratorMode, ReadOptions, WriteBatch};
 
 /// The most bytes of records between two kept proofs: half a frame, which leaves room for the
 /// largest record and certificate.
 const MAX_RANGE: usize = MAX_FRAME / 2;
+
+/// The longest checkpoint interval of an epoch with the fast path.
+const MAX_CHECKPOINT_GAP: u64 = MAX_FOLLOWING as u64 / 4;
 
 /// The records since the newest proof that stays with its record. The genesis needs none.
 #[derive(Clone, Copy, Debug)]
@@ -81,6 +86,11 @@ pub(in crate::storage) fn checkpoint(sequence: Sequence) -> Vec<u8> {
 
 fn end_of(epoch: Epoch) -> Vec<u8> {
     [b"epoch-certificate/".as_slice(), &epoch.0.to_be_bytes()].concat()
+}
+
+/// Whether an encoded [`Certificate`] is a fast one. Its signatures are not decoded.
+fn is_fast(mut row: &[u8]) -> bool {
+    matches!(decode_first::<(Epoch, Phase)>(&mut row), Ok((_, Phase::Prepare)))
 }
 
 impl Storage {
@@ -147,7 +157,8 @@ impl Storage {
         first: Sequence,
         last: Sequence,
     ) -> Result<Option<Sequence>, StorageError> {
-        let found: Option<CheckpointCertificate> = self.first_proof(checkpoint, first, last)?;
+        let found: Option<CheckpointCertificate> =
+            self.first_proof(checkpoint, first, last, |_| true)?;
         Ok(found.map(|certificate| certificate.state.sequence))
     }
 
@@ -168,8 +179,8 @@ impl Storage {
 
     /// The nearest proof that covers a sequence, if it is at most [`MAX_FOLLOWING`] records away:
     /// the checkpoint certificate of this sequence or a later one, or the commit certificate of a
-    /// later one. Each kind has its rows in order, so the records between need not be asked for
-    /// their proofs.
+    /// later one, but never a fast certificate. Each kind has its rows in order, so the records
+    /// between need not be asked for their proofs.
     pub(in crate::storage) fn nearest_proof(
         &self,
         sequence: Sequence,
@@ -181,7 +192,8 @@ impl Storage {
             (sequence.next(), checkpoint.as_ref().map_or(far.next(), |it| it.state.sequence));
         let mut commits = Vec::new();
         for kind in [recent, kept] {
-            commits.extend(self.first_proof::<Certificate>(kind, first, last)?);
+            commits
+                .extend(self.first_proof::<Certificate>(kind, first, last, |row| !is_fast(row))?);
         }
         let commit = commits.into_iter().min_by_key(|certificate| certificate.sequence);
         if commit.is_none() && checkpoint.is_none() {
@@ -199,17 +211,18 @@ impl Storage {
     ) -> Result<Option<CheckpointCertificate>, StorageError> {
         let at = |certificate: &CheckpointCertificate| certificate.state.sequence;
         let stable = self.stable()?.filter(|stable| (first..=last).contains(&at(stable)));
-        let found = self.first_proof(checkpoint, first, last)?;
+        let found = self.first_proof(checkpoint, first, last, |_| true)?;
         let sealed = self.sealed_checkpoint(first, last)?;
         Ok(found.into_iter().chain(sealed).chain(stable).min_by_key(at))
     }
 
-    /// The first proof of one kind between two sequences, which count as well.
+    /// The first proof of one kind between two sequences, which count as well, whose row `fits`.
     fn first_proof<T: BorshDeserialize>(
         &self,
         key: fn(Sequence) -> Vec<u8>,
         first: Sequence,
         last: Sequence,
+        fits: impl Fn(&[u8]) -> bool,
     ) -> Result<Option<T>, StorageError> {
         let mut options = ReadOptions::default();
         // Without it, the search would go through all certificates that were deleted.
@@ -217,7 +230,8 @@ impl Storage {
         let first = key(first);
         let from = IteratorMode::From(&first, Direction::Forward);
         let mut rows = self.db.iterator_cf_opt(&self.family(CONSENSUS)?, options, from);
-        let Some(row) = rows.next() else { return Ok(None) };
+        let found = rows.find(|row| !row.as_ref().is_ok_and(|(_, proof)| !fits(proof)));
+        let Some(row) = found else { return Ok(None) };
         let (_, certificate) = row.map_err(|e| self.failed(e))?;
         decode(&certificate).map(Some).map_err(|e| self.unreadable(&e))
     }
@@ -266,7 +280,8 @@ impl Storage {
         // A checkpoint that a pause made is kept only as the stable one, because later checkpoints
         // prove its records too.
         let interval = self.parameters(state.epoch)?.checkpoint_interval.max(1);
-        if state.sequence.0.is_multiple_of(interval) || state.successor.is_some() {
+        let is_regular = state.sequence.0.is_multiple_of(interval) || state.successor.is_some();
+        if is_regular || self.lacks_checkpoint_below(state.epoch, state.sequence)? {
             batch.delete_cf(&family, kept(state.sequence));
             self.put(batch, CONSENSUS, &checkpoint(state.sequence), &encode(certificate))?;
             self.put_snapshot(batch, certificate)?;
@@ -276,6 +291,24 @@ impl Storage {
             }
         }
         Ok(())
+    }
+
+    /// Whether this node missed so many checkpoints of the interval that receipts need the one of
+    /// `sequence` instead. On the fast path no commit certificates stand in for them.
+    fn lacks_checkpoint_below(
+        &self,
+        epoch: Epoch,
+        sequence: Sequence,
+    ) -> Result<bool, StorageError> {
+        let first = Sequence(sequence.0.saturating_sub(MAX_CHECKPOINT_GAP));
+        if first <= self.before_first()?
+            || self.next_checkpoint_row(first, sequence)?.is_some()
+            || self.sealed() >= first
+        {
+            return Ok(false);
+        }
+        let Some(genesis) = self.genesis()? else { return Ok(false) };
+        Ok(self.validators(&genesis.genesis, epoch)?.is_some_and(|it| it.has_fast_path()))
     }
 
     /// Intervals of an epoch; the usual ones in a store without a genesis.

@@ -11,7 +11,7 @@
 //! | `successor` | those of the next epoch, between its order and its beginning |
 //! | `view-change`, `new-view` | the messages that made this node enter its view, and that began the view |
 //! | `prepared` | the prepared certificate of the highest view, with its proposal |
-//! | `proposed` | the proposal that this node voted for last, with the leader's vote |
+//! | `proposed` | the last proposal voted for, with the leader's vote; VIEW-CHANGE reports it |
 //! | `prepare`, `commit` | the node's newest vote of each kind |
 //! | `checkpoint`, `stable` | the node's newest checkpoint; the stable one |
 //! | `swept` | up to which height of each lane leftovers were deleted; see `lanes` |

@@ -12,7 +12,7 @@ pub enum Receipted {
     /// No known sequence ordered the payload.
     Unknown,
     /// A sequence ordered the payload, but the store has no proof of its record yet. The next
-    /// decision or checkpoint will be one.
+    /// commit certificate or checkpoint will be one.
     NotYet(Sequence),
     /// The receipt.
     Ready(Box<Receipt>),

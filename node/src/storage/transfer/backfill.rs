@@ -316,8 +316,9 @@ impl Descent {
         // Until the chain is raised, the store stays readable by releases of protocol 1.
         let is_compact = storage.is_compact()?;
         ensure!(
-            is_compact || !self.fetch.has_unsigned,
-            "the peer has these records without signatures, which needs protocol 2"
+            is_compact || !self.fetch.needs_protocol_2,
+            "the peer has these records without signatures or with newer evidence, which needs \
+             protocol 2"
         );
         let (mut indexer, mut blocks) = (BlockIndexer::executed_only(), Vec::new());
         let staged = storage.stage_segment(segment, |block| {

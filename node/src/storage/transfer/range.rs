@@ -9,7 +9,7 @@ use anyhow::{Context, bail, ensure};
 use borsh::{BorshDeserialize, BorshSerialize};
 use cretoai_archive::{Block, Blocks, Era, Lineage, Replay};
 use cretoai_control::keys::MlDsa87;
-use cretoai_types::{CheckpointCertificate, Hash, MAX_FOLLOWING, Sequence, decode, encode};
+use cretoai_types::{CheckpointCertificate, Hash, Item, MAX_FOLLOWING, Sequence, decode, encode};
 use std::sync::Arc;
 
 /// The size at which a response ends. Its last block may exceed it.
@@ -120,7 +120,8 @@ pub(super) struct RangeFetch {
     received: Option<Received>,
     /// The oldest record that came with a certificate.
     pub(super) first_certified: Option<Sequence>,
-    pub(super) has_unsigned: bool,
+    /// Whether a vertex lacks its signature, or has an item that protocol 1 cannot decode.
+    pub(super) needs_protocol_2: bool,
     /// Whether more than [`MAX_UNCERTIFIED`] records may lack a certificate.
     pub(super) allows_gaps: bool,
 }
@@ -146,7 +147,7 @@ impl RangeFetch {
             certificates: within.cloned().collect(),
             received: None,
             first_certified: None,
-            has_unsigned: false,
+            needs_protocol_2: false,
             allows_gaps: false,
         }
     }
@@ -172,7 +173,9 @@ impl RangeFetch {
                 None => self.start(storage, &block)?,
             };
             let taken = received.replay.take_block(&block)?;
-            self.has_unsigned |= taken.iter().any(|taken| taken.unsigned.is_some());
+            let signed = taken.iter().filter_map(|taken| taken.vertex.as_ref());
+            self.needs_protocol_2 |= taken.iter().any(|taken| taken.unsigned.is_some())
+                || signed.flat_map(|it| &it.vertex.vertex().items).any(Item::needs_protocol_2);
             let info = block.info();
             if !self.allows_gaps && info.last.0 - received.certified.0 > MAX_UNCERTIFIED {
                 bail!(CertificateGap(received.certified.next()));

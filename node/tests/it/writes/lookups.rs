@@ -4,7 +4,8 @@ use super::{Disk, carrying};
 use cretoai_consensus::engine::Write;
 use cretoai_node::storage::Receipted;
 use cretoai_types::{
-    CheckedVertex, Height, NodeId, Outcome, Payload, ReceiptProof, Sequence, Topic,
+    CheckedVertex, Genesis, Hash, Height, NodeId, Outcome, Payload, Phase, Proof, ReceiptProof,
+    Sequence, SignedGenesis, Topic,
 };
 use std::sync::Arc;
 
@@ -15,9 +16,15 @@ fn payload(number: u32, topic: Option<&str>) -> Payload {
 
 /// Decides vertices with one payload each. The first `stored` of them are in the store.
 fn decide(disk: &mut Disk, payloads: &[Payload], stored: usize) {
+    decide_by(disk, Phase::Commit, payloads, stored);
+}
+
+/// The same under a certificate of this phase.
+fn decide_by(disk: &mut Disk, phase: Phase, payloads: &[Payload], stored: usize) {
     let sealed = (0..).zip(payloads).map(|(author, payload)| carrying(disk, author, payload));
     let vertices: Vec<Arc<CheckedVertex>> = sealed.collect();
     let mut execution = Arc::unwrap_or_clone(disk.execution(true, 0));
+    execution.proof = Some(Proof::Commit(disk.certificate(phase, disk.state.sequence, 4)));
     execution.record.vertices = vertices.iter().map(|vertex| vertex.id()).collect();
     execution.vertices =
         vertices.iter().map(|vertex| (Arc::clone(vertex), vec![Outcome::Executed])).collect();
@@ -88,6 +95,31 @@ fn a_receipt_has_the_nearest_proof() {
     disk.write(vec![Write::Stable(disk.checkpoint(None))]);
     check(&disk, &[(65, Some((63, false))), (70, Some((58, false))), (128, Some((0, false)))]);
     check(&disk, &old);
+    // Fast certificates are kept for peers and restarts, and no receipt has one.
+    (129..=131)
+        .for_each(|number| decide_by(&mut disk, Phase::Prepare, &[payload(number, None)], 1));
+    assert!(matches!(disk.storage.proof(Sequence(131)), Ok(Some(Proof::Commit(_)))));
+    check(&disk, &[(129, None), (130, None)]);
+    grow(&mut disk, 132..=132);
+    check(&disk, &[(129, Some((2, true))), (131, Some((0, true))), (132, None)]);
+}
+
+#[test]
+fn requested_checkpoint_is_retained_in_place_of_many_missed_ones() {
+    let mut disk = Disk::new();
+    let genesis = Genesis { protocol: 2, ..disk.genesis.clone() };
+    disk.storage
+        .put_genesis(&SignedGenesis { genesis, signatures: vec![] }, Hash([1; 32]))
+        .unwrap();
+    let stable = [500, 520, 530, 540];
+    for sequence in stable {
+        let executions = (disk.state.sequence.0..sequence).map(|_| disk.execution(true, 0));
+        let writes = executions.map(Write::Execution).collect();
+        disk.write(writes);
+        disk.write(vec![Write::Stable(disk.checkpoint(None))]);
+    }
+    let is_kept = |it| matches!(disk.storage.proof(Sequence(it)), Ok(Some(Proof::Checkpoint(_))));
+    assert_eq!(stable.map(is_kept), [false, true, false, true]);
 }
 
 #[test]

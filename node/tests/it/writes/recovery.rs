@@ -2,12 +2,11 @@
 
 use super::{Disk, Metrics, Storage, key, open, signature};
 use cretoai_consensus::{
-    Message,
+    Message, NewView, ViewChange,
     engine::{Mark, Turn, Write},
 };
 use cretoai_types::{
-    CheckedVertex, Checkpoint, Epoch, NewView, NodeId, Phase, Prepared, Sequence, Tip, View,
-    ViewChange, ViewChangeHead,
+    CheckedVertex, Checkpoint, Epoch, NodeId, Phase, Prepared, Sequence, Tip, View, ViewChangeHead,
 };
 use std::sync::Arc;
 
@@ -46,12 +45,12 @@ fn everything_that_is_signed_comes_back() {
         prepared: None,
     };
     let change = Arc::new(ViewChange {
-        head: head.clone(),
+        head: head.clone().into(),
         signature: signature(3),
         proof: None,
         prepared: None,
     });
-    let heads = vec![(head, signature(3))];
+    let heads = vec![(head.into(), signature(3))];
     let new_view = Arc::new(NewView {
         epoch: Epoch(0),
         view: View(2),

@@ -12,8 +12,9 @@ use crate::{
     message::Message,
 };
 use cretoai_types::{
-    CheckedVertex, Epoch, Height, Link, MAX_BODY, MAX_PAYLOADS, NodeId, Outcome, Payload, Tip,
-    Vertex, VertexError, items_bytes, mutants::mutant,
+    CheckedVertex, Epoch, Height, Item, Link, MAX_BODY, MAX_PAYLOADS, NodeId, Outcome, Payload,
+    Tip, Vertex, VertexError, items_bytes,
+    mutants::{mutant, rule},
 };
 use std::{sync::Arc, time::Duration};
 
@@ -88,23 +89,23 @@ impl Engine {
         self.payload_share().saturating_sub(used).min(MAX_PAYLOADS as u64) as usize
     }
 
-    /// Seals the waiting payloads with the COMMIT of this turn or as much later as the next proposal
-    /// allows, at once when neither a proposal nor this lane waits for a decision, before this node
-    /// proposes, when a vertex is full, or when a payload has waited long enough.
+    /// Seals the waiting payloads with this node's last vote for a decision or as much later as the
+    /// next proposal allows, at once when neither a proposal nor this lane waits for a decision,
+    /// before this node proposes, when a vertex is full, or when a payload has waited long enough.
     pub(in crate::engine) fn seal(&mut self, now: Now) {
         loop {
             let due = self.seal_due(now).is_some_and(|due| due <= now.at)
-                || (self.seals_with_commit(now) && self.has_something_to_seal(now));
+                || (self.seals_with_vote(now) && self.has_something_to_seal(now));
             if !due || !self.may_seal() || !self.seal_one(now) {
                 return;
             }
         }
     }
 
-    fn seals_with_commit(&self, now: Now) -> bool {
+    fn seals_with_vote(&self, now: Now) -> bool {
         self.epoch.sealing.deferred.is_none()
             && self.seal_slot(now).is_none()
-            && self.turn.writes.iter().any(|write| matches!(write, Write::Prepared(_)))
+            && self.epoch.sealing.with_vote
     }
 
     /// The latest time to seal the waiting payloads. Nothing when there is none, or no room.
@@ -129,7 +130,7 @@ impl Engine {
             return Some(if is_decided { self.next_proposal(now).min(latest) } else { latest });
         }
         // The next proposal names what this lane has already. Another vertex would cost all nodes
-        // signatures and writes, and be decided no earlier than one that is sealed with the COMMIT.
+        // signatures and writes, and be decided no earlier than one that is sealed with the vote.
         // Only the leader can still seal one for that proposal.
         let waits = self.own_lane().is_some_and(|(_, lane)| lane.undecided() > 0)
             && self.proposal_due(now).is_none_or(|due| due > now.at);
@@ -246,6 +247,12 @@ impl Engine {
             || self.finds_fault_with(&vertex)
         {
             return;
+        }
+        // A release without protocol 2 refuses such a vertex, because it cannot decode it.
+        let is_readable =
+            self.runs_protocol_2() || !vertex.items.iter().any(Item::needs_protocol_2);
+        if !rule!(EvidenceBeforeRaise, is_readable) {
+            return self.violation(from, ViolationKind::Malformed);
         }
         let validators = Arc::clone(&self.epoch.validators);
         match CheckedVertex::check(vertex, &self.domain(), &*self.config.verifier, |author| {

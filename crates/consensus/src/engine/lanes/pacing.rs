@@ -1,6 +1,6 @@
 //! When a vertex has to leave so that the next proposal names it.
 //!
-//! A leader on busy processors pauses between its decisions. A vertex that is sealed with the COMMIT
+//! A leader on busy processors pauses between its decisions. A vertex sealed with the last vote
 //! then lies at the leader through the pause, and payloads that come meanwhile wait for one more
 //! decision. So an author seals as late as the next proposal allows. On busy processors it is often
 //! a little late, and the leader waits for it.
@@ -37,10 +37,12 @@ impl Rhythm {
         self.voted = Some(now);
     }
 
-    /// The proposal that it voted for is decided.
-    pub(in crate::engine) fn decided(&mut self, now: Duration) {
+    /// The proposal that it voted for is decided. A fast decision lacks the second round of votes,
+    /// so the first one, which ended at `prepared`, counts twice.
+    pub(in crate::engine) fn decided(&mut self, now: Duration, prepared: Option<Duration>) {
         let Some(voted) = self.voted else { return };
-        let took = now.saturating_sub(voted).min(LONGEST_PACE);
+        let second_round = prepared.map_or(Duration::ZERO, |at| at.saturating_sub(voted));
+        let took = (now.saturating_sub(voted) + second_round).min(LONGEST_PACE);
         self.deciding = self.deciding - self.deciding / WEIGHT + took / WEIGHT;
     }
 
@@ -69,7 +71,7 @@ impl Engine {
     }
 
     /// The time by which busy processors lengthen the pace.
-    fn slowed_by(&self) -> Duration {
+    pub(in crate::engine) fn slowed_by(&self) -> Duration {
         self.process.pace.saturating_sub(self.timing.pace)
     }
 
@@ -97,8 +99,8 @@ impl Engine {
             && !mutant!(LeaderSealsTwice)
     }
 
-    /// When to seal for the next proposal, if that is after the COMMIT that this node casts now.
-    pub(in crate::engine) fn later_than_commit(&self, now: Now) -> Option<Duration> {
+    /// When to seal for the next proposal, if that is after this node's last vote, cast now.
+    pub(in crate::engine) fn later_than_vote(&self, now: Now) -> Option<Duration> {
         let rhythm = &self.process.rhythm;
         let last = rhythm.last_moment(self.pace())?;
         // The leader's own vertex leaves with its proposal.

@@ -47,8 +47,7 @@ impl Engine {
         let budget = &mut self.process.budget;
         (budget.paced, budget.allowed, budget.round_trip) = (paced, allowed, round_trip);
         if !mutant!(BudgetBlamed) {
-            // One interval for the budget, and at most one for deferred votes.
-            self.timing.deciding += 2 * allowed;
+            self.timing.deciding += allowed;
         }
     }
 

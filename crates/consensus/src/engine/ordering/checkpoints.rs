@@ -5,13 +5,16 @@
 //! A receipt needs a checkpoint of its sequence or the next decision. A node signs its executed
 //! sequence when a receipt waits for it or a peer has signed it. Either a quorum is at that
 //! sequence and joins in, or the next one is decided.
+//!
+//! A fast certificate is in no receipt, and under load no quorum stays at one sequence for long
+//! enough. So while a request is open, all nodes sign at sequences that follow from the chain.
 
 use crate::{
     engine::{Engine, Now, OwnKey, Recipient, Stop, ViolationKind, Write, mutants},
     message::Message,
 };
 use cretoai_types::{
-    Checkpoint, CheckpointCertificate, CheckpointState, NodeId, Proof, Sequence,
+    Checkpoint, CheckpointCertificate, CheckpointState, NodeId, Phase, Proof, Sequence,
     mutants::{mutant, rule},
 };
 use std::{sync::Arc, time::Duration};
@@ -19,6 +22,11 @@ use std::{sync::Arc, time::Duration};
 /// The average time between two requested checkpoints, at least. Each costs every member a
 /// signature and an fsync.
 const REQUEST_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The agreed sequences: the first of each such period of chain time, and, in case that time stands
+/// still, the multiples of a number.
+const AGREED_MS: u64 = 100;
+const AGREED_EVERY: u64 = 16;
 
 #[derive(Debug)]
 pub(in crate::engine) struct Checkpoints {
@@ -35,6 +43,8 @@ pub(in crate::engine) struct Checkpoints {
     collected: Vec<[Option<Checkpoint>; 2]>,
     /// The newest sequence that a receipt waits for.
     requested: Sequence,
+    /// The newest sequence that is signed at once for an open request.
+    agreed: Sequence,
     /// Whether a checkpoint may have become stable.
     changed: bool,
 }
@@ -52,6 +62,7 @@ impl Checkpoints {
             replayed: None,
             collected: vec![[None, None]; members],
             requested: Sequence(0),
+            agreed: Sequence(0),
             changed: true,
         }
     }
@@ -134,12 +145,39 @@ impl Engine {
             && !self.epoch.checkpoints.is_replayed(sequence)
     }
 
+    /// Has the sequence that was just executed signed if it is an agreed one and a request is open.
+    /// A commit certificate serves the requests before it. `previous_ms` is the time before it.
+    pub(super) fn agree_on_checkpoint(&mut self, previous_ms: u64) {
+        if !self.epoch.validators.has_fast_path() {
+            return;
+        }
+        let (state, stable) = (&self.chain.state, self.stable_or_opening());
+        let is_committed = self
+            .certified_by_votes()
+            .is_some_and(|it| (it.phase, it.sequence) == (Phase::Commit, state.sequence));
+        let checkpoints = &mut self.epoch.checkpoints;
+        if is_committed && checkpoints.requested < state.sequence {
+            checkpoints.requested = Sequence(0);
+        }
+        let is_open = |sequence: Sequence| stable < sequence && sequence <= state.sequence;
+        let is_wanted = is_open(checkpoints.requested)
+            || checkpoints.collected().any(|signed| is_open(signed.state.sequence));
+        let is_agreed = state.time_ms / AGREED_MS != previous_ms / AGREED_MS
+            || state.sequence.0.is_multiple_of(AGREED_EVERY);
+        if is_wanted && is_agreed && !mutant!(CheckpointUnagreed) {
+            checkpoints.agreed = state.sequence;
+        }
+    }
+
     /// When to sign the executed sequence, if a receipt or a peer waits for that.
     fn request_due(&self) -> Option<Duration> {
         let (checkpoints, sequence) = (&self.epoch.checkpoints, self.chain.state.sequence);
         let joins = checkpoints.collected().any(|signed| signed.state.sequence == sequence)
             && !mutant!(CheckpointNotJoined);
-        if checkpoints.requested != sequence && !joins {
+        // Fast decisions leave the request of an earlier sequence open.
+        let is_late = self.epoch.validators.has_fast_path()
+            && (self.stable_or_opening().next()..sequence).contains(&checkpoints.requested);
+        if checkpoints.requested != sequence && !is_late && !joins {
             return None;
         }
         // The next decision proves this one at no cost, so it gets a moment if it is under way.
@@ -174,7 +212,8 @@ impl Engine {
         let full = sequence.next().0
             > self.stable_or_opening().0.saturating_add(self.epoch.validators.parameters.window);
         if !regular && !pause && !full {
-            if self.request_due().is_none_or(|due| due > now.at) {
+            let is_agreed = self.epoch.checkpoints.agreed == sequence;
+            if !is_agreed && self.request_due().is_none_or(|due| due > now.at) {
                 return;
             }
             self.process.requested_checkpoints.take(now.at, REQUEST_INTERVAL);

@@ -9,15 +9,24 @@ use cretoai_types::{
 use std::sync::Arc;
 
 impl Engine {
-    /// Executes the proposal that a quorum committed in this view, once all its data is here.
-    /// Returns whether it did.
+    /// Executes the proposal that a quorum committed in this view, or that all members prepared,
+    /// once all its data is here. Returns whether it made progress.
     pub(in crate::engine) fn execute_decided(&mut self, now: Now) -> bool {
         if self.epoch.successor.is_some() {
             return false;
         }
-        let Some(digest) = self.view.round.decided(self.quorum().q) else { return false };
-        let Some(proposed) = self.view.round.proposed.as_ref().filter(|p| p.digest == digest)
-        else {
+        // A commit certificate is smaller than a fast one, and receipts can use it.
+        let q = self.quorum().q;
+        let committed = self.view.round.decided(q);
+        let committed = committed.and_then(|digest| self.certificate(Phase::Commit, digest, q));
+        let Some(certificate) = committed.or_else(|| self.fast_certificate()) else { return false };
+        if certificate.phase == Phase::Prepare && !self.expects_fast_decision() && self.commit(now)
+        {
+            // Another member may lack a PREPARE, and depend on this COMMIT.
+            return true;
+        }
+        let proposed = self.view.round.proposed.as_ref();
+        let Some(proposed) = proposed.filter(|p| p.digest == certificate.digest) else {
             return false;
         };
         let proposal = proposed.proposal.clone();
@@ -33,23 +42,12 @@ impl Engine {
                 return false;
             }
         }
-        let (epoch, leader, q) = (self.epoch.validators.epoch, self.leader(), self.quorum().q);
-        let certificate = self.view.round.certificate(
-            epoch,
-            Phase::Commit,
-            self.view.number,
-            proposal.sequence,
-            digest,
-            leader,
-            q,
-        );
-        let Some(certificate) = certificate else {
-            self.stop(Stop::Impossible("the COMMITs of a quorum make no certificate"));
-            return false;
-        };
         if self.view.round.prepared().is_some() {
-            self.process.rhythm.decided(now.at);
+            let prepared = self.view.round.quorum_at.unwrap_or(now.at);
+            let is_fast = certificate.phase == Phase::Prepare;
+            self.process.rhythm.decided(now.at, is_fast.then_some(prepared));
         }
+        self.settle_fast_path(now, &certificate);
         self.execute(now, proposal, vertices, learnt, Some(Proof::Commit(certificate)));
         true
     }
@@ -79,6 +77,7 @@ impl Engine {
         proof: Option<Proof>,
     ) -> Arc<Execution> {
         let Proposal { sequence, time_ms, origin_view, .. } = proposal;
+        let previous_ms = self.chain.state.time_ms;
         self.process.rhythm.ordered(&vertices);
         self.chain.recent.forget_before(time_ms);
         let outcomes = match learnt {
@@ -136,11 +135,12 @@ impl Engine {
         self.view.round = std::mem::take(&mut self.view.next_round);
         self.view.round_since = now.at;
         self.chain.last_executed = now.at;
-        // Peers then drop the votes that they deferred.
+        // Regular heartbeats are rare while the budget binds.
         self.process.status_due |= self.throttled_to(now).is_some();
         self.view.election.executed(sequence);
         self.epoch.catch_up.moved_on();
         self.epoch.checkpoints.executed();
+        self.agree_on_checkpoint(previous_ms);
         let execution = Arc::new(Execution {
             epoch: validators.epoch,
             record,
@@ -212,7 +212,7 @@ impl Engine {
         self.stop(Stop::OtherHistory { sequence, certified, executed, own });
     }
 
-    /// The commit certificate of the newest executed sequence, if that is its proof.
+    /// The commit or fast certificate of the newest executed sequence, if that is its proof.
     pub(in crate::engine) fn certified_by_votes(&self) -> Option<&Certificate> {
         match &self.epoch.proven.proof {
             Some(Proof::Commit(certificate)) => Some(certificate),

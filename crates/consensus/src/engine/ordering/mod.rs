@@ -3,9 +3,9 @@
 //! | module | responsibility |
 //! |---|---|
 //! | `normal` | PRE-PREPARE, PREPARE, COMMIT |
+//! | `fast_path` | when COMMIT waits for a decision by all PREPAREs |
 //! | `round` | the votes of one sequence in one view |
 //! | `budget` | the limit on decisions per second |
-//! | `deferred_votes` | fewer copies of each vote while that limit binds |
 //! | `execute` | payload outcomes and system items |
 //! | `dedup` | ids of executed payloads that are still valid |
 //! | `checkpoints` | signing and collecting checkpoints |
@@ -13,7 +13,7 @@
 pub(super) mod budget;
 pub(super) mod checkpoints;
 pub(super) mod dedup;
-pub(super) mod deferred_votes;
 mod execute;
+pub(super) mod fast_path;
 mod normal;
 pub(super) mod round;

@@ -4,12 +4,14 @@ use super::round::{Proposed, Round, VoteCheck};
 use crate::{
     engine::{
         Engine, MAX_ADVANCE, MAX_AHEAD_MS, MAX_BEHIND_MS, MAX_UNACKNOWLEDGED, Now, OwnKey,
-        Recipient, ViolationKind, Write, lanes::lane::Lane, mutants, state::EarlyVote,
+        Recipient, ViolationKind, Write, lanes::lane::Lane, mutants, signing_state::SigningState,
+        state::EarlyVote,
     },
     message::Message,
 };
 use cretoai_types::{
-    Ballot, Evidence, Hash, Height, NodeId, Phase, Prepared, Proposal, Sequence, Tip, View, Vote,
+    Ballot, Certificate, Evidence, Hash, Height, LastPrepare, NodeId, Phase, Prepared, Proposal,
+    Sequence, Tip, View, Vote,
     mutants::{mutant, rule},
 };
 use std::time::Duration;
@@ -48,7 +50,7 @@ impl Engine {
     /// Whether this node votes for the next sequence. It must be allowed to sign, its view must
     /// have begun, it must be able to prove its newest executed sequence, the epoch must go on, and
     /// the stable checkpoint must be near.
-    fn may_vote(&self) -> bool {
+    pub(super) fn may_vote(&self) -> bool {
         let state = &self.chain.state;
         let window = self.epoch.validators.parameters.window;
         self.may_sign()
@@ -67,7 +69,7 @@ impl Engine {
             return false;
         }
         let proposal = match self.chosen() {
-            Some(prepared) => prepared.proposal.clone(),
+            Some(chosen) => chosen.clone(),
             None => Proposal {
                 sequence: self.chain.state.sequence.next(),
                 prev: self.chain.state.chain_hash,
@@ -130,7 +132,7 @@ impl Engine {
             return None;
         }
         let ready = match self.chosen() {
-            Some(prepared) => self.holds_all(&prepared.proposal.cut),
+            Some(chosen) => self.holds_all(&chosen.cut) && self.time_has_come(now, chosen),
             None => self.some_lane_advances(now),
         };
         ready.then(|| self.next_proposal(now))
@@ -274,6 +276,9 @@ impl Engine {
         if !leads || !belongs || ballot.digest != proposal.digest(&self.domain()) {
             return self.violation(from, ViolationKind::Malformed);
         }
+        if from == ballot.voter {
+            self.note_vote(now, &ballot);
+        }
         let quorum = self.quorum().q;
         let Some(round) = self.round_of(proposal.sequence) else { return };
         if round.proposed.as_ref().is_some_and(|p| p.digest == ballot.digest) {
@@ -356,7 +361,7 @@ impl Engine {
                 };
                 self.pin(&proposal);
                 self.cast(now, prepare.clone(), Some((proposal, vote)));
-                self.broadcast_vote(now, prepare);
+                self.send(Recipient::All, Message::Vote(prepare));
                 true
             }
         }
@@ -368,12 +373,12 @@ impl Engine {
         if !is_next || !rule!(TimeGoesBack, proposal.time_ms >= state.time_ms) {
             return Verdict::Refuse;
         }
-        // If NEW-VIEW chose a digest, only that digest is allowed, whatever the clocks say.
+        // If NEW-VIEW chose a digest, only that digest is allowed, however old it is.
         // Otherwise the proposal must be fresh from this view's leader.
-        let chosen = self.chosen().map(|prepared| prepared.certificate.digest);
+        let chosen = self.chosen();
         let is_fresh = chosen.is_none();
         let is_expected = match chosen {
-            Some(chosen) => proposed.digest == chosen,
+            Some(chosen) => proposal == chosen,
             None => proposal.origin_view == self.view.number,
         };
         if !is_expected {
@@ -406,14 +411,21 @@ impl Engine {
         if !advances || !is_in_time {
             return Verdict::Refuse;
         }
-        // A clock that was set back does not stop the chain: the previous time is always allowed.
-        let has_come = !is_fresh
-            || proposal.time_ms <= now.wall_ms + MAX_AHEAD_MS
-            || proposal.time_ms == state.time_ms;
-        if holds_all && has_come { Verdict::Vote } else { Verdict::Wait }
+        if holds_all && self.time_has_come(now, proposal) { Verdict::Vote } else { Verdict::Wait }
     }
 
-    pub(in crate::engine) fn receive_vote(&mut self, from: NodeId, vote: &Vote) {
+    /// Whether a proposal's time is not too far ahead to vote for it.
+    fn time_has_come(&self, now: Now, proposal: &Proposal) -> bool {
+        // The clocks of a quorum vouch for the time of a prepared certificate, but perhaps only one
+        // correct clock for that of a candidate.
+        let is_certified = self.view.new_view.as_ref().is_some_and(|it| it.prepared.is_some());
+        // A clock that was set back does not stop the chain: the previous time is always allowed.
+        (self.chosen().is_some() && rule!(CandidateTimeTrusted, is_certified))
+            || proposal.time_ms <= now.wall_ms + MAX_AHEAD_MS
+            || proposal.time_ms == self.chain.state.time_ms
+    }
+
+    pub(in crate::engine) fn receive_vote(&mut self, now: Now, from: NodeId, vote: &Vote) {
         let Ballot { epoch, phase, view, sequence, digest, voter } = vote.ballot;
         if epoch == self.epoch.validators.epoch && view > self.view.number {
             return self.keep_for_later(from, view, Message::Vote(vote.clone()));
@@ -429,9 +441,11 @@ impl Engine {
         {
             return self.violation(from, ViolationKind::Malformed);
         }
-        let quorum = self.quorum().q;
+        self.note_vote(now, &vote.ballot);
+        let (q, all) = (self.quorum().q, self.prepares_needed());
         let Some(round) = self.round_of(sequence) else { return };
-        let check = round.check(phase, voter, digest, quorum);
+        let needed = if phase == Phase::Commit || round.committed() { q } else { all };
+        let check = round.check(phase, voter, digest, needed);
         if check == VoteCheck::Needless {
             return;
         }
@@ -455,7 +469,7 @@ impl Engine {
     // ---- COMMIT
 
     /// Once a quorum has prepared the same digest as this node in this view, keeps the certificate
-    /// and votes COMMIT. Returns whether it did.
+    /// and votes COMMIT, unless it waits for a fast decision. Returns whether it did.
     pub(in crate::engine) fn commit(&mut self, now: Now) -> bool {
         if self.view.round.committed() || !self.may_vote() {
             return false;
@@ -466,27 +480,47 @@ impl Engine {
         if !rule!(CommitUnprepared, round.prepared() == Some(digest)) {
             return false;
         }
-        let sequence = self.chain.state.sequence.next();
-        let certificate = round.certificate(
-            self.epoch.validators.epoch,
-            Phase::Prepare,
-            self.view.number,
-            sequence,
-            digest,
-            self.leader(),
-            self.quorum().q,
-        );
-        let Some(certificate) = certificate else { return false };
+        let Some(certificate) = self.certificate(Phase::Prepare, digest, self.quorum().q) else {
+            return false;
+        };
+        let sequence = certificate.sequence;
         let prepared = Prepared { certificate, proposal: proposed.proposal.clone() };
-        let Some(commit) = self.sign(Phase::Commit, sequence, digest) else { return false };
+        self.view.round.quorum_at.get_or_insert(now.at);
+        if self.commit_due().is_some_and(|due| due > now.at) {
+            return false;
+        }
+        let Some(commit) = self.sign(Phase::Commit, sequence, digest) else {
+            self.view.round.quorum_at = None;
+            return false;
+        };
+        self.view.round.committed_at = Some(now.at);
         self.persist(Write::Prepared(prepared.clone()));
         self.epoch.prepared = Some(prepared);
         self.cast(now, commit.clone(), None);
-        self.broadcast_vote(now, commit);
+        self.send(Recipient::All, Message::Vote(commit));
         true
     }
 
     // ---- votes
+
+    /// The certificate of so many votes for the next sequence in this view, if they are here.
+    pub(super) fn certificate(
+        &self,
+        phase: Phase,
+        digest: Hash,
+        votes: usize,
+    ) -> Option<Certificate> {
+        let (epoch, sequence) = (self.epoch.validators.epoch, self.chain.state.sequence.next());
+        self.view.round.certificate(
+            epoch,
+            phase,
+            self.view.number,
+            sequence,
+            digest,
+            self.leader(),
+            votes,
+        )
+    }
 
     /// Keeps a vote of a later view, because this node may enter that view a moment later. The
     /// newest view counts, and within it the newest sequence.
@@ -512,7 +546,7 @@ impl Engine {
                 Message::PrePrepare { proposal, vote } => {
                     self.receive_proposal(now, from, proposal, vote)
                 }
-                Message::Vote(vote) => self.receive_vote(from, &vote),
+                Message::Vote(vote) => self.receive_vote(now, from, &vote),
                 _ => {}
             }
         }
@@ -583,17 +617,22 @@ impl Engine {
 
     /// Counts this node's vote, and has it written before the turn's messages leave.
     fn cast(&mut self, now: Now, vote: Vote, proposed: Option<(Proposal, Vote)>) {
-        let Ballot { view, sequence, phase, .. } = vote.ballot;
+        let Ballot { view, sequence, phase, digest, .. } = vote.ballot;
         self.signing.mark.vote = Some((view, sequence, phase));
         self.view.round.add(&vote);
         self.view.round.own.push(vote.clone());
         self.view.round_since = now.at;
-        self.epoch.sealing.deferred = if phase == Phase::Commit {
-            self.later_than_commit(now)
-        } else {
+        if let Some((proposal, _)) = &proposed {
             self.process.rhythm.voted(now.at);
-            None
-        };
+            if phase == Phase::Prepare || !mutant!(PrePrepareUnreported) {
+                self.epoch.last_prepare =
+                    Some(LastPrepare { view, digest, proposal: proposal.clone() });
+            }
+        }
+        let is_last = phase == Phase::Commit
+            || (self.expects_fast_decision() && !mutant!(SealedAfterPrepare));
+        self.epoch.sealing.with_vote |= is_last;
+        self.epoch.sealing.deferred = self.later_than_vote(now).filter(|_| is_last);
         self.persist(Write::Vote { vote, proposed });
     }
 
@@ -607,6 +646,7 @@ impl Engine {
         let place =
             (self.epoch.validators.epoch, self.view.number, self.chain.state.sequence.next());
         let of = |vote: &Vote| (vote.ballot.epoch, vote.ballot.view, vote.ballot.sequence);
+        self.recall_last_prepare(proposed.as_ref());
         if let Some((proposal, vote)) = proposed.filter(|(_, vote)| of(vote) == place) {
             self.pin(&proposal);
             self.view.round.add(&vote);
@@ -626,6 +666,29 @@ impl Engine {
             self.view.round.add(&vote);
             self.view.round.own.push(vote);
         }
+    }
+
+    /// Restores the vote that the next VIEW-CHANGE reports, which may be of an earlier view.
+    fn recall_last_prepare(&mut self, proposed: Option<&(Proposal, Vote)>) {
+        let (validators, proven) = (&self.epoch.validators, self.epoch.proven.sequence);
+        let Some((proposal, Vote { ballot, .. })) = proposed else { return };
+        if !validators.has_fast_path()
+            || ballot.epoch != validators.epoch
+            || ballot.sequence <= proven
+            || (ballot.view < self.view.number && mutant!(ReportLostOnRestart))
+        {
+            return;
+        }
+        if ballot.sequence > proven.next() {
+            // The store lost the proof that this vote rests on, so a report would conceal the vote.
+            self.signing.state = SigningState::Stale;
+        }
+        self.pin(proposal);
+        self.epoch.last_prepare = Some(LastPrepare {
+            view: ballot.view,
+            digest: ballot.digest,
+            proposal: proposal.clone(),
+        });
     }
 
     /// Keeps the data that a proposal names until its sequence is decided, even if the view ends.

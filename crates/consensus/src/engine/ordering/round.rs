@@ -5,7 +5,10 @@ use cretoai_types::{
     Certificate, Epoch, Hash, NodeId, Phase, Proposal, Sequence, Signature, View, Vote,
     mutants::mutant,
 };
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 /// A proposal that its leader signed.
 #[derive(Clone, Debug)]
@@ -25,6 +28,11 @@ pub(in crate::engine) struct Round {
     commits: BTreeMap<NodeId, (Hash, Signature)>,
     /// This node's own votes, oldest first.
     pub(in crate::engine) own: Vec<Vote>,
+    /// When this node had prepared and held a quorum's PREPAREs, and when it voted COMMIT.
+    pub(in crate::engine) quorum_at: Option<Duration>,
+    pub(in crate::engine) committed_at: Option<Duration>,
+    /// A verified fast certificate that a peer sent.
+    pub(in crate::engine) certified: Option<Certificate>,
     /// Whether the proposal was found to break a rule.
     pub(in crate::engine) refused: bool,
     /// Members that sent an invalid or a second conflicting vote of a phase. All their further
@@ -38,7 +46,7 @@ pub(in crate::engine) struct Round {
 pub(in crate::engine) enum VoteCheck {
     /// The vote is new.
     New,
-    /// The vote is known, comes from a muted voter, or comes after a quorum has made it needless.
+    /// The vote is known, comes from a muted voter, or comes after enough equal ones.
     Needless,
     /// The voter has voted another digest in this phase.
     Conflicts,
@@ -52,6 +60,11 @@ impl Round {
 
     pub(in crate::engine) fn committed(&self) -> bool {
         self.own.iter().any(|v| v.ballot.phase == Phase::Commit)
+    }
+
+    /// Whether any member's COMMIT is here.
+    pub(in crate::engine) fn has_commits(&self) -> bool {
+        !self.commits.is_empty()
     }
 
     fn votes(&self, phase: Phase) -> &BTreeMap<NodeId, (Hash, Signature)> {
@@ -136,7 +149,7 @@ impl Round {
         })
     }
 
-    /// The certificate of a quorum for `digest`, the leader's vote included where the phase needs
+    /// The certificate of `quorum` votes for `digest`, the leader's included where the phase needs
     /// it.
     #[allow(clippy::too_many_arguments, reason = "the parts of a certificate, each once")]
     pub(in crate::engine) fn certificate(

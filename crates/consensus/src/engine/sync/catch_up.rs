@@ -579,7 +579,7 @@ impl Engine {
         let learnt =
             self.epoch.catch_up.records.front().map(|it| (&it.record.proposal.cut, u64::MAX));
         let proposed = || self.view.round.proposed.as_ref().map(|p| (&p.proposal.cut, MAX_ADVANCE));
-        let chosen = || self.chosen().map(|prepared| (&prepared.proposal.cut, MAX_ADVANCE));
+        let chosen = || self.chosen().map(|chosen| (&chosen.cut, MAX_ADVANCE));
         let Some((cut, reach)) = learnt.or_else(proposed).or_else(chosen) else { return };
         let cut = cut.clone();
         let mut found = Vec::new();
@@ -637,7 +637,7 @@ impl Engine {
             .into_iter()
             .filter_map(|round| round.proposed.as_ref());
         let learnt = self.epoch.catch_up.records.back().map(|it| (&it.record.proposal.cut, true));
-        let chosen = self.chosen().map(|prepared| (&prepared.proposal.cut, false));
+        let chosen = self.chosen().map(|chosen| (&chosen.cut, false));
         proposed.map(|p| (&p.proposal.cut, false)).chain(chosen).chain(learnt)
     }
 }

@@ -35,11 +35,12 @@ impl Engine {
             lanes: self.undecided_tips().fold(0, |lanes, (position, _)| lanes | 1 << position),
             interval_us: micros(self.config.timing.decision_interval),
             hold_us: micros(self.budget_hold(now)),
+            slow_path: self.process.fast_path.asks_for_commits,
         })
     }
 
     pub(in crate::engine) fn receive_heartbeat(&mut self, now: Now, from: NodeId, beat: Heartbeat) {
-        let Heartbeat { mut status, lanes, interval_us, hold_us } = beat;
+        let Heartbeat { mut status, lanes, interval_us, hold_us, slow_path } = beat;
         let position = self.position(from).filter(|_| status.epoch == self.epoch.validators.epoch);
         let Some(position) = position else { return self.receive_status(now, from, status) };
         let fits = lanes.checked_shr(self.epoch.lanes.len() as u32) == Some(0);
@@ -53,6 +54,7 @@ impl Engine {
         let listed = tips.iter_mut().enumerate().filter(|(position, _)| lanes >> position & 1 == 1);
         listed.zip(&status.acknowledged).for_each(|((_, tip), listed)| *tip = *listed);
         status.acknowledged = tips;
+        peer.asks_for_commits = slow_path;
         let interval = Duration::from_micros(interval_us.into());
         if std::mem::replace(&mut peer.decision_interval, interval) != interval {
             self.follow_the_network();

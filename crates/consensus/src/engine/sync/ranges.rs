@@ -9,7 +9,15 @@ use crate::{
     engine::{Engine, Now, ViolationKind, Write},
     message::{MAX_RECORDS, Range},
 };
-use cretoai_types::{Domain, Epoch, Hash, NodeId, Phase, Proof, Record, Sequence, mutants::mutant};
+use cretoai_types::{
+    Domain, Epoch, Hash, MAX_FOLLOWING, NodeId, Phase, Proof, Record, Sequence,
+    mutants::{mutant, rule},
+};
+
+/// How far above the newest checkpoint a fast certificate may stand in for one. Receipts cannot use
+/// it, so a peer that withheld checkpoints would leave these records without receipts for ever.
+/// Correct nodes vote within the window, at most half of [`MAX_FOLLOWING`] on the fast path.
+const MAX_FAST_RECORDS: u64 = MAX_FOLLOWING as u64 * 5 / 8;
 
 impl Engine {
     /// Takes the ranges that continue the newest record here, or put records under a checkpoint.
@@ -64,6 +72,14 @@ impl Engine {
         {
             return Ok(None);
         }
+        let is_fast = matches!(&range.proof, Proof::Commit(it) if it.phase == Phase::Prepare);
+        let checkpoint = self.stable_or_opening().max(self.epoch.catch_up.certified);
+        let is_near = end.0.saturating_sub(checkpoint.0) <= MAX_FAST_RECORDS;
+        let interval = self.epoch.validators.parameters.checkpoint_interval.max(1);
+        let skips_checkpoint = end.0 / interval > newest.0 / interval;
+        if is_fast && skips_checkpoint && !rule!(FastRangesUnbounded, is_near) {
+            return Ok(None);
+        }
         self.verify_range(&range, last)?;
         if only_proves {
             if last.chain_hash(&self.domain()) == self.chain.state.chain_hash {
@@ -106,8 +122,8 @@ impl Engine {
         let domain = self.domain();
         let about = match &range.proof {
             Proof::Commit(certificate) => {
-                (certificate.phase, certificate.sequence, certificate.digest)
-                    == (Phase::Commit, last.proposal.sequence, last.proposal.digest(&domain))
+                (certificate.sequence, certificate.digest)
+                    == (last.proposal.sequence, last.proposal.digest(&domain))
             }
             Proof::Checkpoint(certificate) => {
                 (certificate.state.sequence, certificate.state.chain_hash)

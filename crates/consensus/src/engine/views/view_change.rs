@@ -5,6 +5,9 @@
 //! propose that very digest for s. The NEW-VIEW holds the signed heads of q VIEW-CHANGEs and the
 //! proofs of the two claims that decide, so that every node recomputes the choice from this one
 //! message.
+//!
+//! A fast decision leaves no certificate, but the PREPARE of every honest node. Each head therefore
+//! reports its node's last PREPARE, and [`Choice::among`] weighs these against the certificates.
 
 use super::election::Election;
 use crate::{
@@ -16,11 +19,11 @@ use crate::{
         signing_state::SigningState,
         state::{Proven, ViewState},
     },
-    message::Message,
+    message::{Message, NewView, ViewChange},
 };
 use cretoai_types::{
-    Choice, Evidence, NewView, NodeId, Phase, Prepared, Signature, View, ViewChange,
-    ViewChangeHead,
+    Choice, Evidence, ExtendedHead, NodeId, Phase, Prepared, Proposal, Signature, View,
+    ViewChangeHead, Voted,
     mutants::{mutant, rule},
 };
 use std::{sync::Arc, time::Duration};
@@ -60,7 +63,17 @@ impl Engine {
             .clone()
             .filter(|p| p.certificate.sequence == executed.next() && !mutant!(PreparedDropped));
         let claimed = prepared.as_ref().map(|p| (p.certificate.view, p.certificate.digest));
-        let head = ViewChangeHead { epoch, view, node, executed, chain_hash, prepared: claimed };
+        let base = ViewChangeHead { epoch, view, node, executed, chain_hash, prepared: claimed };
+        let voted = match &self.epoch.last_prepare {
+            _ if !self.epoch.validators.has_fast_path() => Voted::Unreported,
+            Some(last)
+                if last.proposal.sequence == executed.next() && !mutant!(PrepareUnreported) =>
+            {
+                Voted::For(Box::new(last.clone()))
+            }
+            _ => Voted::Nothing,
+        };
+        let head = ExtendedHead { base, voted };
         let signature = signer.sign(&head.signing_message(self.config.chain_id));
         let change = Arc::new(ViewChange { head, signature, proof, prepared });
         self.signing.mark.view = view;
@@ -135,16 +148,17 @@ impl Engine {
         peer.view_change = will_lead.then_some(HeldViewChange { change, is_valid: None });
     }
 
-    /// Looks for evidence: a VIEW-CHANGE that conceals an earlier COMMIT of its node.
+    /// Looks for evidence: a VIEW-CHANGE that conceals an earlier vote of its node.
     ///
-    /// The COMMIT may be of a round that this node has left or decided since.
-    fn look_for_concealment(&mut self, head: &ViewChangeHead, signature: &Signature) {
-        let commits = self
-            .votes_of(head.node)
+    /// The vote may be of a round that this node has left or decided since.
+    fn look_for_concealment(&mut self, head: &ExtendedHead, signature: &Signature) {
+        let mut votes = self.votes_of(head.node);
+        votes.retain(|vote| vote.ballot.phase == Phase::Commit || !mutant!(HiddenPrepareIgnored));
+        // A concealed COMMIT is the stronger accusation.
+        votes.sort_by_key(|vote| vote.ballot.phase != Phase::Commit);
+        let mut evidence = votes
             .into_iter()
-            .filter(|vote| vote.ballot.phase == Phase::Commit && vote.ballot.view < head.view);
-        let mut evidence = commits
-            .map(|commit| Evidence::Concealed(commit, head.clone(), signature.clone()))
+            .map(|vote| Evidence::concealed(vote, head.clone(), signature.clone()))
             .filter(|evidence| evidence.offence().is_some());
         if let Some(evidence) = evidence.next() {
             self.accuse(evidence);
@@ -172,7 +186,7 @@ impl Engine {
         // The leader must have executed every sequence that the view builds on. While too few
         // members report only such sequences, the leader catches up.
         let executed = self.chain.state.sequence;
-        let follows = |head: &ViewChangeHead| {
+        let follows = |head: &ExtendedHead| {
             // This node signed the chain hash of its own report. So it still knows this one after a
             // restart, and however much it has executed since.
             let known = if head.executed == own.head.executed {
@@ -198,18 +212,18 @@ impl Engine {
             return false;
         }
         changes.sort_by_key(|change| change.head.node);
-        let Some(choice) = Choice::of(changes.iter().map(|change| &change.head)) else {
+        let Some(choice) = Choice::among(changes.iter().map(|change| &change.head)) else {
             return false;
         };
-        let shows = |change: &&Arc<ViewChange>| {
-            change.head.executed == choice.executed && change.head.prepared == choice.prepared
-        };
-        let Some(best) = changes.iter().find(shows) else { return false };
-        let (proof, prepared) = (best.proof.clone(), best.prepared.clone());
+        let mut highest = changes.iter().filter(|change| change.head.executed == choice.executed);
+        // If no head has the choice as its certificate, it is a candidate, which the heads prove.
+        let certified = highest.clone().find(|change| change.head.prepared == choice.prepared);
+        let Some(best) = certified.or_else(|| highest.next()) else { return false };
+        let (proof, prepared) = (best.proof.clone(), certified.and_then(|it| it.prepared.clone()));
         let heads: Vec<_> =
             changes.iter().map(|change| (change.head.clone(), change.signature.clone())).collect();
         let epoch = self.epoch.validators.epoch;
-        let message = NewView::signing_message(epoch, view, &heads, self.config.chain_id);
+        let message = NewView::bytes_to_sign(epoch, view, &heads, self.config.chain_id);
         let Some(OwnKey { signer, .. }) = &self.epoch.own else { return false };
         let new_view = Arc::new(NewView {
             epoch,
@@ -283,15 +297,12 @@ impl Engine {
         self.take_in_early(now);
     }
 
-    /// The prepared digest that this view's NEW-VIEW makes every member propose and prepare next,
-    /// if there is one.
-    pub(in crate::engine) fn chosen(&self) -> Option<&Prepared> {
+    /// The proposal that this view's NEW-VIEW makes every member propose and prepare next, if there
+    /// is one.
+    pub(in crate::engine) fn chosen(&self) -> Option<&Proposal> {
         let executed = self.chain.state.sequence;
         let choice = self.view.choice.filter(|choice| choice.executed == executed)?;
-        let prepared = self.view.new_view.as_ref()?.prepared.as_ref()?;
-        let certificate = &prepared.certificate;
-        let is_chosen = choice.prepared == Some((certificate.view, certificate.digest));
-        (is_chosen && !mutant!(ChoiceIgnored)).then_some(prepared)
+        self.view.new_view.as_ref()?.proposal(choice).filter(|_| !mutant!(ChoiceIgnored))
     }
 
     /// Whether this node has executed every sequence that its view builds on, and may vote in it.
