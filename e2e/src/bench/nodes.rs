@@ -51,6 +51,8 @@ pub struct Setup {
     pub consensus: String,
     /// The nodes whose peer traffic goes through the relay.
     pub relayed: Vec<usize>,
+    /// Whether a new chain stays at protocol 1.
+    pub protocol_1: bool,
 }
 
 /// How a new node caught up.
@@ -182,7 +184,7 @@ impl<'a> Nodes<'a> {
         }
         self.ready().await?;
         self.genesis = Some(signed);
-        self.raise_protocol().await
+        if self.setup.protocol_1 { Ok(()) } else { self.raise_protocol().await }
     }
 
     /// Waits until all of them are ready and connected to each other.

@@ -47,6 +47,8 @@ pub enum Part {
     Faults,
     /// Bytes and CPU per decision, for each of --validators.
     Validators,
+    /// Bytes and p50 at --low-rate under protocol 2, with its fast path, against protocol 1.
+    FastPath,
     /// Bytes per payload with a decision budget.
     Budget,
     /// Finality for each of --delays.
@@ -131,6 +133,7 @@ pub async fn run(arguments: &Arguments, directory: &Path) -> Result<()> {
             Part::Submit => before::submit(&bench).await,
             Part::Faults => before::faults(&bench).await,
             Part::Validators => scale::validators(&bench).await,
+            Part::FastPath => scale::fast_path(&bench).await,
             Part::Budget => scale::budget(&bench).await,
             Part::Distance => scale::distance(&bench).await,
             Part::Intake => entries::intake(&bench).await,

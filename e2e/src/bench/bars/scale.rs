@@ -1,7 +1,7 @@
 //! Traffic and CPU as a cluster grows, and latency over distance.
 
 use super::{
-    Bench, Release, slowest,
+    Bench, Release, middle, slowest,
     table::{self, Bar},
 };
 use crate::{
@@ -82,6 +82,29 @@ pub(super) async fn validators(bench: &Bench<'_>) -> Result<()> {
         let name = format!("n = {count}: payloads per decision");
         table::beside(&name, payloads, table::decimal, Bar::None);
     }
+    Ok(())
+}
+
+/// The fast path is worth its rules if it lowers the p50 or the bytes by a quarter.
+pub(super) async fn fast_path(bench: &Bench<'_>) -> Result<()> {
+    let (node, rate) = (bench.node(Release::New)?, bench.arguments.bars.low_rate);
+    table::head(&format!("{rate} payloads/s, four nodes"), ["protocol 1", "protocol 2"]);
+    let mut costs = [Vec::new(), Vec::new()];
+    for _ in 0..bench.arguments.runs {
+        for (protocol_1, costs) in [true, false].into_iter().zip(&mut costs) {
+            let setup = Setup { protocol_1, ..Setup::default() };
+            let mut nodes =
+                Nodes::start_with(Programs::honest(&node), setup, COUNT, &bench.directory).await?;
+            let cost = cost(bench.arguments, &nodes, rate).await;
+            costs.push(nodes.end(cost).await?);
+        }
+    }
+    let both = |figure: fn(&Cost) -> f64| costs.each_ref().map(|it| middle(it.iter().map(figure)));
+    let bar = Bar::AtMost(0.75);
+    table::ratio("bytes sent per decision", both(|it| it.bytes / it.decisions), table::bytes, bar);
+    table::ratio("bytes sent per payload", both(|it| it.bytes / it.payloads), table::bytes, bar);
+    table::ratio("p50", both(|it| it.p50_ms), table::ms, bar);
+    table::ratio("CPU per decision", both(|it| it.cpu_ms / it.decisions), table::ms, Bar::None);
     Ok(())
 }
 
