@@ -72,8 +72,8 @@ fuzz_target!(|bytes: &[u8]| {
             }
         })),
         _ => {
-            drop(read::<Record>(bytes).map(|record| {
-                record.chain_hash(&cretoai_types::Domain { chain_id, epoch: Epoch(0) })
+            drop(read::<Record>(bytes).inspect(|record| {
+                let _ = record.chain_hash(&cretoai_types::Domain { chain_id, epoch: Epoch(0) });
             }))
         }
     }

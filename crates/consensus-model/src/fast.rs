@@ -20,33 +20,9 @@
 //! reports.
 
 use crate::mutation::Mutation;
-use crate::votes::{Committee, Prepared, VIEWS, Votes, bits};
-
-/// The counts of an epoch with the fast path.
-#[derive(Clone, Copy, Debug)]
-pub struct FastPath {
-    /// PREPAREs that decide.
-    pub votes: u8,
-    /// Reports that make a candidate.
-    pub threshold: u8,
-}
+use crate::votes::{Committee, FastPath, Prepared, VIEWS, Votes, bits};
 
 impl FastPath {
-    /// For `members` validators with this quorum.
-    #[must_use]
-    pub const fn new(members: u8, quorum: u8, mutation: Mutation) -> Self {
-        let majority = quorum / 2 + 1;
-        let threshold = match mutation {
-            Mutation::IgnoreReports => u8::MAX,
-            Mutation::FewerReports => majority - 1,
-            Mutation::MoreReports => majority + 1,
-            Mutation::WeakThreshold => 2 * quorum - members,
-            _ => majority,
-        };
-        let votes = if matches!(mutation, Mutation::DecideOnFewer) { members - 1 } else { members };
-        Self { votes, threshold }
-    }
-
     /// The digests that a NEW-VIEW with these reports and this highest certificate may choose. None
     /// leaves the leader free. Only a mutation allows several.
     #[must_use]

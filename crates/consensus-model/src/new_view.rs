@@ -9,9 +9,9 @@
 //!
 //! With the fast path the heads' reports take part in the choice ([`crate::fast`]).
 
-use crate::fast::{FastPath, named};
+use crate::fast::named;
 use crate::mutation::Mutation;
-use crate::votes::{Committee, Prepared, SEQUENCES, ViewChange, Votes, bits, digest};
+use crate::votes::{Committee, FastPath, Prepared, SEQUENCES, ViewChange, Votes, bits, digest};
 
 /// Every choice that some valid NEW-VIEW makes, by c*.
 #[derive(Clone, Copy, Default, Debug)]

@@ -6,7 +6,6 @@
 //! everything at any time, so their votes are never stored: a certificate needs [`Committee::need`]
 //! honest votes.
 
-use crate::fast::FastPath;
 use crate::mutation::Mutation;
 use std::hash::{Hash, Hasher};
 
@@ -97,6 +96,32 @@ impl std::fmt::Debug for ViewChange {
             None => write!(f, "-"),
             Some((executed, prepared)) => write!(f, "(executed {executed}, {prepared:?})"),
         }
+    }
+}
+
+/// The counts of an epoch with the fast path.
+#[derive(Clone, Copy, Debug)]
+pub struct FastPath {
+    /// PREPAREs that decide.
+    pub votes: u8,
+    /// Reports that make a candidate.
+    pub threshold: u8,
+}
+
+impl FastPath {
+    /// For `members` validators with this quorum.
+    #[must_use]
+    pub const fn new(members: u8, quorum: u8, mutation: Mutation) -> Self {
+        let majority = quorum / 2 + 1;
+        let threshold = match mutation {
+            Mutation::IgnoreReports => u8::MAX,
+            Mutation::FewerReports => majority - 1,
+            Mutation::MoreReports => majority + 1,
+            Mutation::WeakThreshold => 2 * quorum - members,
+            _ => majority,
+        };
+        let votes = if matches!(mutation, Mutation::DecideOnFewer) { members - 1 } else { members };
+        Self { votes, threshold }
     }
 }
 

@@ -1,9 +1,8 @@
 //! The inductive step of the fast path, for more validators and views than can be explored: if
 //! honest nodes have prepared only the decided digest since its view, the next NEW-VIEW chooses it.
 
-use cretoai_consensus_model::fast::FastPath;
 use cretoai_consensus_model::mutation::Mutation;
-use cretoai_consensus_model::votes::{Prepared, VIEWS};
+use cretoai_consensus_model::votes::{FastPath, Prepared, VIEWS};
 
 const DECIDED: u8 = 0;
 const RIVAL: u8 = 1;

@@ -4,13 +4,12 @@
 use crate::{
     crypto::{Signature, Verifier},
     domain::Domain,
-    extended_head::{ExtendedHead, Head, Voted},
     hash::{Hash, TaggedHasher},
+    head::{ExtendedHead, Head, ViewChangeHead, Voted},
     header::VertexHeader,
     ids::{Epoch, Height, NodeId, Sequence, View},
     mutants::mutant,
     validators::Validators,
-    view::ViewChangeHead,
     vote::{Ballot, Phase, Vote},
 };
 use borsh::{BorshDeserialize, BorshSerialize};

@@ -15,7 +15,7 @@
 //! | `payload`, `topic`, `item`, `header`, `vertex`, `compact_vertex`, `tip` | the data of a lane, and places in it |
 //! | `encoded` | vertices that are read without a copy of their payloads |
 //! | `proposal`, `vote`, `certificate`, `view` | one decision, and the change of a view |
-//! | `extended_head` | what the fast path adds to a view change |
+//! | `head` | the signed part of a VIEW-CHANGE |
 //! | `outcome`, `merkle`, `receipt` | the outcome of a payload, and its proof |
 //! | `pin`, `epoch_chain` | what a reader trusts and knows about epochs |
 //! | `file_kind` | decoding of saved files, with errors that identify a wrong one |
@@ -33,10 +33,10 @@ mod domain;
 mod encoded;
 mod epoch_chain;
 mod evidence;
-mod extended_head;
 mod file_kind;
 mod genesis;
 mod hash;
+mod head;
 mod header;
 mod ids;
 mod item;
@@ -76,10 +76,10 @@ pub use domain::Domain;
 pub use encoded::{EncodedPayload, EncodedVertex};
 pub use epoch_chain::{EpochChain, EpochEnd, EpochError, EpochStep};
 pub use evidence::{Evidence, Offence, OffenceKind, SignedHeader};
-pub use extended_head::{ExtendedHead, Head, LastPrepare, Voted};
 pub use file_kind::{FileKind, PROOF_MAGIC};
 pub use genesis::{Genesis, GenesisError, GenesisMember, Origin, SignedGenesis};
 pub use hash::{Hash, NotAHash, TaggedHasher};
+pub use head::{ExtendedHead, Head, LastPrepare, ViewChangeHead, Voted};
 pub use header::VertexHeader;
 pub use ids::{Epoch, Height, NodeId, Sequence, View};
 pub use item::{Item, MAX_ITEMS, items_bytes};
@@ -90,9 +90,9 @@ pub use outcome::{
 };
 pub use payload::{MAX_PAYLOAD_DATA, Payload, REMEMBERED_MS, VALIDITY_WINDOW_MS};
 pub use pin::{EpochPin, NotAPin, PinError};
-pub use proposal::{Cut, Proposal, Record, RecordLink};
+pub use proposal::{Cut, MAX_FOLLOWING, Proposal, Record, RecordLink};
 pub use quorum::{FaultModel, MAX_MEMBERS, Quorum, believed};
-pub use receipt::{MAX_FOLLOWING, MAX_RECEIPT, Receipt, ReceiptProof};
+pub use receipt::{MAX_RECEIPT, Receipt, ReceiptProof};
 pub use receipt_error::ReceiptError;
 pub use reconfig::{Approval, Change, ORDER_VALID_MS, Ready, Reconfig, SignedReconfig, Void};
 pub use snapshot::{Snapshot, SnapshotError};
@@ -102,6 +102,6 @@ pub use topic::{NotATopic, Topic, quoted};
 pub use validators::{GENESIS_PROTOCOL, Member, PROTOCOL, PROTOCOL_2, Parameters, Validators};
 pub use version::Version;
 pub use vertex::{CheckedVertex, MAX_BODY, MAX_PAYLOADS, Vertex, VertexError};
-pub use view::{Choice, NewView, Opening, Prepared, Proof, ViewChange, ViewChangeHead};
+pub use view::{Choice, NewView, Opening, Prepared, Proof, ViewChange};
 pub use vote::{Ballot, Phase, Vote};
 pub use wire::{DecodeError, MAX_FRAME, decode, decode_first, encode, read_list};

@@ -9,6 +9,10 @@ use crate::{
 };
 use borsh::{BorshDeserialize, BorshSerialize};
 
+/// The most records between the record of a receipt's payload and its certificate: those of two
+/// checkpoint intervals.
+pub const MAX_FOLLOWING: usize = 2_048;
+
 /// One tip for each lane, in order of the lanes. Everything up to the tips is decided.
 pub type Cut = Vec<Tip>;
 

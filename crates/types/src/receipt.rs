@@ -22,7 +22,7 @@ use crate::{
     ids::{Epoch, Sequence},
     merkle::MerklePath,
     outcome::{Outcome, OutcomeLeaf},
-    proposal::{Proposal, RecordLink},
+    proposal::{MAX_FOLLOWING, Proposal, RecordLink},
     receipt_error::{ReceiptError, VERSION},
     topic::quoted,
     validators::Validators,
@@ -36,10 +36,6 @@ use std::fmt;
 /// each epoch of its chain, unless it is [short](Receipt::is_short): by 27 KiB with 4 validators,
 /// and by 180 KiB with 31.
 pub const MAX_RECEIPT: usize = 64 << 20;
-
-/// The most records between the record of the payload and the certificate: those of two checkpoint
-/// intervals.
-pub const MAX_FOLLOWING: usize = 2_048;
 
 /// The certificate of a quorum that covers the record.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]

@@ -7,8 +7,8 @@ use crate::{
     hash::{Hash, TaggedHasher},
     ids::{Epoch, NodeId, View},
     mutants::rule,
+    proposal::MAX_FOLLOWING,
     quorum::{FaultModel, MAX_MEMBERS, Quorum},
-    receipt::MAX_FOLLOWING,
 };
 use borsh::{BorshDeserialize, BorshSerialize};
 

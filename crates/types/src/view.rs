@@ -8,9 +8,9 @@ use crate::{
     checkpoint::CheckpointCertificate,
     crypto::{Signature, Verifier},
     domain::Domain,
-    extended_head::{self, Head},
     hash::Hash,
-    ids::{Epoch, NodeId, Sequence, View},
+    head::{self, Head, ViewChangeHead},
+    ids::{Epoch, Sequence, View},
     mutants::{mutant, rule},
     proposal::Proposal,
     validators::Validators,
@@ -54,44 +54,6 @@ impl Proof {
             Self::Commit(certificate) => certificate.verify(chain_id, validators, verifier),
             Self::Checkpoint(certificate) => certificate.verify(chain_id, validators, verifier),
         }
-    }
-}
-
-/// The part of a VIEW-CHANGE that its signature covers. A NEW-VIEW repeats only this part.
-#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub struct ViewChangeHead {
-    /// The epoch.
-    pub epoch: Epoch,
-    /// The view that the node enters.
-    pub view: View,
-    /// The node that enters it.
-    pub node: NodeId,
-    /// The newest sequence that the node executed and can prove.
-    pub executed: Sequence,
-    /// The chain hash there.
-    pub chain_hash: Hash,
-    /// The view and digest of the node's prepared certificate for the sequence after `executed`. Of
-    /// several certificates it is the one of the highest view.
-    pub prepared: Option<(View, Hash)>,
-}
-
-impl ViewChangeHead {
-    /// The bytes that the node signs.
-    #[must_use]
-    pub fn signing_message(&self, chain_id: Hash) -> Vec<u8> {
-        extended_head::signing_message(self, chain_id)
-    }
-
-    /// Whether `signature` is the node's signature over this head.
-    #[must_use]
-    pub fn verifies(
-        &self,
-        signature: &Signature,
-        chain_id: Hash,
-        validators: &Validators,
-        verifier: &dyn Verifier,
-    ) -> bool {
-        extended_head::is_valid(self, signature, chain_id, validators, verifier)
     }
 }
 
@@ -199,7 +161,7 @@ impl<H: Head> ViewChange<H> {
         let Self { head, signature, proof, prepared } = self;
         let (signed, head) = (head, head.base());
         head.epoch == validators.epoch
-            && extended_head::is_valid(signed, signature, chain_id, validators, verifier)
+            && head::is_valid(signed, signature, chain_id, validators, verifier)
             && is_proven(head, proof.as_ref(), opening, chain_id, validators, verifier)
             && match (head.prepared, prepared) {
                 (None, None) => true,
@@ -396,7 +358,7 @@ impl<H: Head> NewView<H> {
             && prepared()
             && is_proven(best, self.proof.as_ref(), opening, chain_id, validators, verifier)
             && self.heads.iter().all(|(head, signature)| {
-                extended_head::is_valid(head, signature, chain_id, validators, verifier)
+                head::is_valid(head, signature, chain_id, validators, verifier)
             });
         valid.then_some(choice)
     }

@@ -1,4 +1,4 @@
-//! The head of a VIEW-CHANGE in an epoch with the fast path, which also reports the last PREPARE.
+//! The signed head of a VIEW-CHANGE. With the fast path it also reports the node's last PREPARE.
 //!
 //! A fast decision leaves no prepared certificate behind. What it leaves is the PREPARE of every
 //! correct member, so these reports are what carries it into the next view.
@@ -7,14 +7,51 @@ use crate::{
     crypto::{Signature, Verifier},
     domain::Domain,
     hash::Hash,
-    ids::View,
+    ids::{Epoch, NodeId, Sequence, View},
     proposal::Proposal,
     quorum::MAX_MEMBERS,
     validators::Validators,
-    view::ViewChangeHead,
 };
 use borsh::{BorshDeserialize, BorshSerialize, io};
 use std::ops::Deref;
+
+/// The part of a VIEW-CHANGE that its signature covers. A NEW-VIEW repeats only this part.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct ViewChangeHead {
+    /// The epoch.
+    pub epoch: Epoch,
+    /// The view that the node enters.
+    pub view: View,
+    /// The node that enters it.
+    pub node: NodeId,
+    /// The newest sequence that the node executed and can prove.
+    pub executed: Sequence,
+    /// The chain hash there.
+    pub chain_hash: Hash,
+    /// The view and digest of the node's prepared certificate for the sequence after `executed`. Of
+    /// several certificates it is the one of the highest view.
+    pub prepared: Option<(View, Hash)>,
+}
+
+impl ViewChangeHead {
+    /// The bytes that the node signs.
+    #[must_use]
+    pub fn signing_message(&self, chain_id: Hash) -> Vec<u8> {
+        signing_message(self, chain_id)
+    }
+
+    /// Whether `signature` is the node's signature over this head.
+    #[must_use]
+    pub fn verifies(
+        &self,
+        signature: &Signature,
+        chain_id: Hash,
+        validators: &Validators,
+        verifier: &dyn Verifier,
+    ) -> bool {
+        is_valid(self, signature, chain_id, validators, verifier)
+    }
+}
 
 /// A node's newest PREPARE, or its PRE-PREPARE as the leader.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
@@ -85,7 +122,7 @@ impl Head for ExtendedHead {
     }
 }
 
-pub(crate) fn signing_message(head: &impl Head, chain_id: Hash) -> Vec<u8> {
+fn signing_message(head: &impl Head, chain_id: Hash) -> Vec<u8> {
     Domain { chain_id, epoch: head.base().epoch }.signing_message("creto view change v1", head)
 }
 
