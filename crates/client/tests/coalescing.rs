@@ -141,7 +141,13 @@ fn submission(data: &'static str) -> Submission {
 }
 
 async fn submit_all(client: &Client, all: &[Submission]) -> Vec<Result<PayloadStatus, Error>> {
-    join_all(all.iter().map(|one| client.submit(one, true, LIMIT))).await
+    let mut calls: Vec<_> =
+        all.iter().map(|one| Box::pin(client.submit(one, true, LIMIT))).collect();
+    // `join_all` yields between calls, so the host's speed would decide how many share a batch.
+    for call in &mut calls {
+        assert!(call.now_or_never().is_none());
+    }
+    join_all(calls).await
 }
 
 async fn submit_equal(client: &Client, count: usize) {
