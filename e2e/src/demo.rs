@@ -326,16 +326,30 @@ async fn lose_the_leader(
     Ok(())
 }
 
-/// Stores the namespace's Events in the ledger, and verifies an extract of them.
+/// A description of the demo's audit events, and one event on each line. Only the local cluster's
+/// audit log is within reach.
+async fn audit_events(settings: &Settings) -> Result<(&'static str, String)> {
+    if matches!(settings.reach, Reach::Direct) {
+        let kubeconfig = std::env::var_os("KUBECONFIG").context("KUBECONFIG is not set")?;
+        let log = std::fs::read_to_string(Path::new(&kubeconfig).with_file_name("audit.jsonl"));
+        // A cluster that an older commit started has logged nothing.
+        if let Some(log) = log.ok().filter(|log| !log.is_empty()) {
+            return Ok(("kube-apiserver's audit events", log));
+        }
+    }
+    let events = kubectl(settings, &["get", "events", "-n", NAMESPACE, "--no-headers"]).await?;
+    Ok(("this namespace's Kubernetes Events", events))
+}
+
+/// Stores audit events in the ledger, and verifies an extract of them.
 async fn audit_trail(settings: &Settings, door: &Door) -> Result<()> {
-    title("An audit trail: this namespace's Kubernetes Events go in, a verified extract comes out");
+    let (source, events) = audit_events(settings).await?;
+    title(&format!("An audit trail: {source} go in, a verified extract comes out"));
     let directory = Path::new("target/demo");
     std::fs::create_dir_all(directory).context("creating target/demo")?;
-    let events = ["get", "events", "-n", NAMESPACE, "--no-headers"];
     let genesis = ["get", "configmap", &format!("{CLUSTER}-genesis"), "-n", NAMESPACE, "-o=yaml"];
-    for (file, arguments) in [("events.txt", &events[..]), ("genesis.yaml", &genesis)] {
-        std::fs::write(directory.join(file), kubectl(settings, arguments).await?)?;
-    }
+    std::fs::write(directory.join("genesis.yaml"), kubectl(settings, &genesis).await?)?;
+    std::fs::write(directory.join("events.txt"), events)?;
     let binaries = std::path::absolute(&settings.client_binary)?.with_file_name("");
     let path = format!("{}:{}", binaries.display(), std::env::var("PATH").unwrap_or_default());
     let status = Command::new(std::path::absolute("scripts/demo/audit-trail")?)
