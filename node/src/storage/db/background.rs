@@ -12,6 +12,10 @@ use std::{io, panic::resume_unwind, sync::Once, thread};
 const FLUSHES: i32 = 5;
 const COMPACTIONS: i32 = 15;
 
+/// The ledger and the search index share the process's thread pools, and each runs one flush and
+/// one compaction at a time. With fewer threads a long compaction of the index stalls the ledger.
+const DATABASES: i32 = 2;
+
 /// Starts them, before the first database of this process would. A thread is as nice as the one
 /// that starts it.
 pub(in crate::storage) fn start() {
@@ -20,9 +24,9 @@ pub(in crate::storage) fn start() {
         let start = || -> anyhow::Result<()> {
             let mut env = Env::new()?;
             rustix::process::nice(FLUSHES)?;
-            env.set_high_priority_background_threads(1);
+            env.set_high_priority_background_threads(DATABASES);
             rustix::process::nice(COMPACTIONS - FLUSHES)?;
-            env.set_background_threads(1);
+            env.set_background_threads(DATABASES);
             Ok(())
         };
         if let Ok(Ok(Err(error))) = thread::Builder::new().spawn(start).map(|it| it.join()) {
@@ -57,18 +61,18 @@ mod tests {
     use std::fs;
 
     #[test]
-    fn flushes_and_compactions_yield_and_the_caller_does_not() {
+    fn each_database_has_background_threads_that_yield_and_the_caller_does_not() {
         let own = getpriority_process(None).unwrap();
         start();
         let nice_of = |name: &str| {
-            let mut threads = fs::read_dir("/proc/self/task").unwrap().map(|it| it.unwrap());
+            let threads = fs::read_dir("/proc/self/task").unwrap().map(|it| it.unwrap());
             let comm = |it: &fs::DirEntry| fs::read_to_string(it.path().join("comm"));
-            let found = threads.find(|it| comm(it).is_ok_and(|comm| comm.trim() == name)).unwrap();
-            let id = found.file_name().to_string_lossy().parse().unwrap();
-            getpriority_process(Pid::from_raw(id)).unwrap()
+            let named = threads.filter(|it| comm(it).is_ok_and(|comm| comm.trim() == name));
+            let ids = named.map(|it| it.file_name().to_string_lossy().parse().unwrap());
+            ids.map(|id| getpriority_process(Pid::from_raw(id)).unwrap()).collect::<Vec<_>>()
         };
-        assert_eq!(nice_of("rocksdb:high"), (own + 5).min(19));
-        assert_eq!(nice_of("rocksdb:low"), (own + 15).min(19));
+        assert_eq!(nice_of("rocksdb:high"), [(own + 5).min(19); 2]);
+        assert_eq!(nice_of("rocksdb:low"), [(own + 15).min(19); 2]);
         assert_eq!(getpriority_process(None).unwrap(), own);
     }
 }
