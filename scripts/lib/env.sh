@@ -45,7 +45,8 @@ system_python() { if [ -x /usr/bin/python3 ]; then echo /usr/bin/python3; else c
 # The compiler cache only saves time: where it does not run, the build goes on without it.
 started_cache=no
 use_compiler_cache() {
-    [ "${RUSTC_WRAPPER-}" != sccache ] || return 0
+    # It is in use already, or the caller chose another wrapper or none.
+    [ ! -v RUSTC_WRAPPER ] || return 0
     [ -x "$CRETO_LOCAL/bin/sccache" ] || return 0
     export SCCACHE_DIR=${SCCACHE_DIR:-$CRETO_LOCAL/sccache} SCCACHE_CACHE_SIZE=${SCCACHE_CACHE_SIZE:-20G} SCCACHE_IDLE_TIMEOUT=${SCCACHE_IDLE_TIMEOUT:-900}
     # The server stays after us: nothing of ours, least of all our output, may be open in it.
