@@ -35,7 +35,7 @@ struct Edit {
     min_wal: u64,
     /// Absent in the snapshot with which a MANIFEST begins.
     next_file: Option<u64>,
-    last_sequence: u64,
+    last_sequence: Option<u64>,
     deleted: Vec<u64>,
     added: Vec<u64>,
     synced_wals: Vec<(u64, u64)>,
@@ -67,16 +67,18 @@ impl Manifest {
         self.families.len() > FAMILIES.len()
     }
 
-    /// Whether an edit adds a column family or table that exists. RocksDB never writes one, so it
-    /// is a misplaced copy of an earlier page, whose checksum is still valid.
+    /// Whether an edit adds a column family or table that exists, or lowers the last sequence
+    /// number. RocksDB never writes one, so it is a misplaced copy of an earlier page, whose
+    /// checksum is still valid. RocksDB would accept the lower number, and hide all newer rows.
     fn is_repeated(&self, edit: &Edit) -> bool {
         let is_live = |table: &u64| self.tables.contains(table) && !edit.deleted.contains(table);
         (edit.adds_family && self.families.contains_key(&edit.family))
             || edit.added.iter().any(is_live)
+            || edit.last_sequence.is_some_and(|sequence| sequence < self.last_sequence)
     }
 
     fn apply(&mut self, edit: Edit) {
-        self.last_sequence = self.last_sequence.max(edit.last_sequence);
+        self.last_sequence = self.last_sequence.max(edit.last_sequence.unwrap_or_default());
         self.min_wal = self.min_wal.max(edit.min_wal);
         self.first_next_file = self.first_next_file.or(edit.next_file);
         self.has_snapshot |= edit.adds_family && edit.next_file.is_none();
@@ -149,7 +151,7 @@ impl Edit {
             match input.number()? {
                 2 => edit.wal = Some(input.number()?),
                 3 => edit.next_file = Some(input.number()?),
-                4 => edit.last_sequence = input.number()?,
+                4 => edit.last_sequence = Some(input.number()?),
                 10 => edit.min_wal = input.number()?,
                 200 => edit.family = input.number()?,
                 202 => edit.drops_family = true,
@@ -230,5 +232,46 @@ impl Input<'_> {
             self.bytes()?;
         }
         Some(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+    use crate::{
+        metrics::Metrics,
+        storage::{PAYLOADS, Storage, StorageOptions},
+    };
+    use std::{fs, sync::Arc};
+
+    #[test]
+    fn misplaced_copy_of_an_edit_with_an_older_sequence_number_ends_the_valid_prefix() {
+        let directory = tempfile::tempdir().unwrap();
+        let options = StorageOptions { cache_bytes: 8 << 20, write_buffer_bytes: 8 << 20 };
+        let metrics = Arc::new(Metrics::new().unwrap());
+        let storage = Storage::open(directory.path(), options, metrics).unwrap();
+        for key in [b"a", b"b"] {
+            storage.db.put_cf(&storage.family(PAYLOADS).unwrap(), key, key).unwrap();
+            storage.flush().unwrap();
+        }
+        drop(storage);
+        let current = fs::read_to_string(directory.path().join("CURRENT")).unwrap();
+        let bytes = fs::read(directory.path().join(current.trim())).unwrap();
+        let intact = Manifest::read(&bytes).unwrap();
+        assert_eq!(intact.valid, bytes.len());
+        let (mut start, mut copies) = (0, 0);
+        for record in log_format::records(&bytes) {
+            let edit = Edit::decode(Input(&record.data)).unwrap();
+            if edit.last_sequence.is_some_and(|sequence| sequence < intact.last_sequence) {
+                let torn = [&bytes[..], &bytes[start..record.end]].concat();
+                assert_eq!(Manifest::read(&torn).unwrap().valid, bytes.len());
+                let is_plain = !edit.adds_family && edit.added.is_empty() && edit.remaining == 0;
+                copies += usize::from(is_plain);
+            }
+            start = record.end;
+        }
+        assert!(copies > 0, "each copy also repeats a table or a column family");
     }
 }
