@@ -40,7 +40,12 @@ impl Backoff {
     }
 
     pub(crate) fn is_waiting(&self, server: usize) -> bool {
-        self.times().get(server).is_some_and(|time| *time > Instant::now())
+        !self.remaining(server).is_zero()
+    }
+
+    /// The time until a server accepts another attempt.
+    pub(crate) fn remaining(&self, server: usize) -> Duration {
+        self.times().get(server).map_or(Duration::ZERO, |time| *time - Instant::now())
     }
 
     /// Whether no server accepts another attempt before the deadline.

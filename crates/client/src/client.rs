@@ -189,8 +189,12 @@ impl Client {
     ) -> Result<(usize, Response<Received>), Error> {
         let (at, server) = self.server(first, nth).ok_or(Error::NoServer)?;
         if backoff.is_waiting(at) {
-            // The race moves on by itself, and keeps the response that asked for the delay.
-            return std::future::pending().await;
+            if self.again < self.patience {
+                // The race moves on by itself, and keeps the response that asked for the delay.
+                return std::future::pending().await;
+            }
+            // A request that is not hedged gets no further attempt while this one is pending.
+            sleep(backoff.remaining(at)).await;
         }
         self.meet(at, server).await?;
         let response = self.send(at, server, request, batchable).await?;

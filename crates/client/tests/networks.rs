@@ -236,3 +236,15 @@ async fn retry_after_holds_back_only_the_server_that_sent_it() {
     let (good, _) = serve(OK, None).await;
     assert_eq!(client(&[limited, good]).get("/v1/status").await.unwrap().status, 200);
 }
+
+#[tokio::test]
+async fn post_is_retried_once_retry_after_has_passed() {
+    let (listener, address, requests) = listen().await;
+    tokio::spawn(async move {
+        for response in ["503 Unavailable\r\nretry-after: 1\r\n\r\n", OK] {
+            respond(listener.accept().await.unwrap().0, response, &requests).await;
+        }
+    });
+    let response = client(&[address]).post("/v1/intake/audit", "text/plain", "".into()).await;
+    assert_eq!(response.unwrap().status, 200);
+}
