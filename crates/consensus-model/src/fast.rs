@@ -6,14 +6,14 @@
 //! at the t-th highest of these views. It is chosen unless a prepared certificate has that view or
 //! a higher one.
 //!
-//! With b liars, b < t <= q - b:
+//! With b Byzantine nodes, b < t <= q - b:
 //! - After a fast decision in view v, every honest head reports its digest from v or above. So it
 //!   is the candidate at v or above, where no other digest has a certificate.
 //! - After a three-phase decision in view v, some head has its certificate from v or above. One of
 //!   a rival's t highest reports is honest, so the rival's view is at most v.
 //!
-//! t equals the weak quorum w unless 3 divides n. There w is one more, and would let one liar among
-//! three validators, which the three phases withstand, hide a fast decision.
+//! t equals the weak quorum w unless 3 divides n. There w is one more, and would let one Byzantine
+//! node of three, which the three phases withstand, hide a fast decision.
 //!
 //! Three changes are harmless, and runs show that: more than q heads with any of several
 //! candidates, reports of views not below the head's, and the fault model `crash`, even with w = 1
