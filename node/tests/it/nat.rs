@@ -68,15 +68,16 @@ async fn is_dialled(outside: &UdpSocket, behind_nat: &NatSection) {
     let address = outside.local_addr().unwrap();
     let addresses = ports::<3>();
     let known = members(3);
-    // The first and the third member know only the second.
-    let first = start_among(0, &addresses, &known, &addresses[1..2]).await;
-    let second = start_among(1, &addresses, &known, &[]).await;
-    let third = start_among(2, &addresses, &known, &addresses[1..2]).await;
+    // Nothing blocks the first member's local address, and nobody dials a connected member. So the
+    // first does not know the third, and the others start only when it has its outside address.
+    let first = start_among(0, &addresses, &known[..2], &[]).await;
     exchange_addresses(&first, 0, behind_nat);
     eventually("the outside address", || {
         first.transport.nat().is_some_and(|nat| nat.outside == Some(address.to_string()))
     })
     .await;
+    let second = start_among(1, &addresses, &known, &addresses[..1]).await;
+    let third = start_among(2, &addresses, &known, &addresses[1..2]).await;
     exchange_addresses(&second, 1, &NatSection::default());
     exchange_addresses(&third, 2, &NatSection::default());
     let mut packet = [0; 1500];
