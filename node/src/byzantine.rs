@@ -104,6 +104,10 @@ impl Outbox for Attacker {
         lie.map_or(0, |answer| self.outbox.answer(to, answer))
     }
 
+    fn send_block(&self, to: NodeId, block: &cretoai_archive::Block) -> usize {
+        crate::frames::vertices_of(block).map_or(0, |vertices| self.answer(to, vertices))
+    }
+
     fn opened(&self, validators: &Arc<Validators>) {
         *lock(&self.validators) = Arc::clone(validators);
         self.outbox.opened(validators);

@@ -5,6 +5,7 @@ pub mod backup;
 mod byzantine;
 pub mod cli;
 pub mod config;
+pub mod frames;
 pub mod guest;
 pub mod http;
 pub mod identity;

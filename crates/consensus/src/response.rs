@@ -18,7 +18,8 @@ const VERTEX_OVERHEAD: usize = 1_024;
 const MAX_STEPS: usize = 8;
 
 /// What a vertex counts against the size of a response, with or without its signature.
-pub(crate) const fn size_of(body_bytes: usize) -> usize {
+#[must_use]
+pub const fn size_of(body_bytes: usize) -> usize {
     body_bytes + VERTEX_OVERHEAD
 }
 

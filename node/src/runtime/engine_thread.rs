@@ -13,6 +13,7 @@ use super::{
 };
 use crate::{
     config::{Config, trusted_checkpoint::TrustedCheckpoint},
+    frames::FrameDecoder,
     storage::Storage,
     transport::Transport,
 };
@@ -60,6 +61,7 @@ pub(super) struct EngineThread {
     /// The verifier that the engine has.
     pub(super) verifier: Arc<Believing<MlDsa87>>,
     pub(super) readers: Arc<Readers<MlDsa87>>,
+    pub(super) decoder: Arc<FrameDecoder>,
     pub(super) events: Arc<Events>,
     pub(super) storage: Arc<Storage>,
     pub(super) transport: Arc<Transport>,
@@ -189,6 +191,9 @@ impl EngineThread {
             matches!(message, Message::FetchRanges { .. } | Message::FetchVertices { .. })
         };
         for (to, message) in turn.sends.iter().filter(is_prefetch) {
+            if let Recipient::One(peer) = to {
+                self.decoder.expect_response(*peer, message);
+            }
             self.outbox.say(*to, message);
         }
         if !turn.writes.is_empty() {

@@ -11,6 +11,7 @@ use crate::{
     storage::{Storage, StorageError},
     sync::lock,
 };
+use cretoai_archive::Block;
 use cretoai_consensus::Message;
 use cretoai_types::NodeId;
 use std::{
@@ -173,7 +174,8 @@ pub(super) fn spawn(
             }
             let Some(outbox) = outbox.upgrade() else { break };
             let say = |answer| requests.charge(from, outbox.answer(from, answer));
-            if let Err(error) = answer(&storage, &message, say) {
+            let send_block = |block| requests.charge(from, outbox.send_block(from, &block));
+            if let Err(error) = answer(&storage, &message, say, send_block) {
                 tracing::debug!(%error, "cannot serve a peer's fetch request");
             }
         }
@@ -189,6 +191,7 @@ fn answer(
     storage: &Storage,
     request: &Message,
     mut say: impl FnMut(Message),
+    send_block: impl FnMut(Block),
 ) -> Result<(), StorageError> {
     match request {
         Message::FetchRecords { epoch, from } => {
@@ -199,7 +202,9 @@ fn answer(
             storage.ranges(*epoch, *from)?.into_iter().for_each(say);
         }
         Message::FetchVertices { from, skip, to, bytes } => {
-            storage.certified_vertices(*from, *skip, *to, *bytes).into_iter().for_each(say);
+            let (blocks, vertices) = storage.blocks_and_vertices(*from, *skip, *to, *bytes);
+            blocks.into_iter().for_each(send_block);
+            vertices.into_iter().for_each(say);
         }
         Message::FetchLane { author, above, up_to } => {
             for vertex in storage.lane(*author, *above, *up_to)? {
@@ -296,7 +301,7 @@ mod tests {
         storage.write(&Turn { writes, ..Turn::default() }).unwrap();
         let request = Message::FetchLane { author, above: Height(0), up_to: tip.height };
         let mut read = vec![];
-        answer(&storage, &request, |_| read.push(metrics.vertices_read.get())).unwrap();
+        answer(&storage, &request, |_| read.push(metrics.vertices_read.get()), drop).unwrap();
         assert_eq!(read, [1, 2, 3]);
     }
 }

@@ -38,6 +38,7 @@ mod traces;
 
 use crate::{
     config::Config,
+    frames::FrameDecoder,
     guest::is_guest,
     identity::Identity,
     metrics::Metrics,
@@ -50,7 +51,7 @@ use cretoai_consensus::{
     engine::{self, Engine},
 };
 use cretoai_control::keys::{MlDsa87, SecretKey, make_folder};
-use cretoai_types::{Member, PROTOCOL, SignedGenesis, Validators, Verifier, decode};
+use cretoai_types::{Member, PROTOCOL, SignedGenesis, Validators, Verifier};
 use engine_thread::EngineThread;
 pub use engine_thread::POINTS;
 use event::{Event, Events};
@@ -152,10 +153,12 @@ impl Runtime for NodeRuntime {
         let events = Arc::new(Events::default());
         let requests = Arc::new(Requests::default());
         let readers = Arc::new(Readers::new(genesis.chain_id(), Arc::clone(&validators), MlDsa87));
+        let decoder = Arc::new(FrameDecoder::default());
         let inbound = {
+            let decoder = Arc::clone(&decoder);
             let (events, requests) = (Arc::clone(&events), Arc::clone(&requests));
             let (readers, metrics) = (Arc::clone(&readers), Arc::clone(&metrics));
-            move |inbound| dispatch(inbound, &readers, &events, &requests, &metrics)
+            move |inbound| dispatch(inbound, &decoder, &readers, &events, &requests, &metrics)
         };
         let peers = config.network.bootstrap_peers.clone();
         let transport = Transport::start(
@@ -272,6 +275,7 @@ impl Runtime for NodeRuntime {
             engine,
             verifier,
             readers,
+            decoder,
             events,
             storage,
             transport,
@@ -327,6 +331,7 @@ fn anothers_volume(member: &Member, config: &Config) -> String {
 /// verifying a signature costs the time of the peer that sent it.
 fn dispatch(
     inbound: Inbound,
+    decoder: &FrameDecoder,
     readers: &Readers<MlDsa87>,
     events: &Events,
     requests: &Requests,
@@ -337,8 +342,9 @@ fn dispatch(
         Inbound::RoundTrip(peer, time) => Event::RoundTrip(peer, time),
         Inbound::Disconnected(_) => return Heard::Fair,
         Inbound::Ended => stop_for_safety("the peer transport stopped"),
-        Inbound::Frame { from, frame, budget } => match decode::<Message>(&frame) {
-            Ok(message) if message.is_fetch() || matches!(message, Message::Order(_)) => {
+        Inbound::Frame { from, frame, budget } => match decoder.decode(from, &frame) {
+            Ok(None) => return Heard::Fair,
+            Ok(Some(message)) if message.is_fetch() || matches!(message, Message::Order(_)) => {
                 if let Err(reason) = requests.push(from, message) {
                     metrics.dropped_fetches.with_label_values(&[reason]).inc();
                 }
@@ -346,7 +352,7 @@ fn dispatch(
             }
             // A guest may fetch and hand in orders. All its other messages are ignored.
             Ok(_) if is_guest(from) => return Heard::Fair,
-            Ok(message) => match readers.check(from, &message) {
+            Ok(Some(message)) => match readers.check(from, &message) {
                 Ok(proven) => Event::Message { from, message, proven, _budget: budget },
                 Err(Unheard::Forged) => {
                     metrics.violation(from, "invalid_signature");

@@ -5,7 +5,8 @@
 
 use crate::transport::Transport;
 use bytes::Bytes;
-use cretoai_consensus::{Message, engine::Recipient};
+use cretoai_archive::Block;
+use cretoai_consensus::{Message, Urgency, engine::Recipient};
 use cretoai_types::{NodeId, Validators, encode};
 use std::sync::Arc;
 
@@ -16,6 +17,9 @@ pub(crate) trait Outbox: Send + Sync {
 
     /// Sends one of the answers to a peer's fetch, and returns how many bytes it has.
     fn answer(&self, to: NodeId, answer: Message) -> usize;
+
+    /// Sends a segment block in response to a peer's fetch, and returns how many bytes it has.
+    fn send_block(&self, to: NodeId, block: &Block) -> usize;
 
     /// An epoch begins: these are its members.
     fn opened(&self, validators: &Arc<Validators>);
@@ -36,6 +40,11 @@ impl Outbox for Transport {
         let length = frame.len();
         self.send(to, answer.urgency().into(), frame);
         length
+    }
+
+    fn send_block(&self, to: NodeId, block: &Block) -> usize {
+        self.send(to, Urgency::Bulk.into(), Bytes::copy_from_slice(block.as_bytes()));
+        block.as_bytes().len()
     }
 
     fn opened(&self, validators: &Arc<Validators>) {

@@ -247,6 +247,18 @@ impl Block {
         &self.bytes
     }
 
+    /// Whether `bytes` start as a block does.
+    #[must_use]
+    pub fn has_magic(bytes: &[u8]) -> bool {
+        bytes.starts_with(&HEADER_MAGIC.to_le_bytes())
+    }
+
+    /// The length of the decompressed body. Decoding fails if the header understates it.
+    #[must_use]
+    pub const fn decompressed_len(&self) -> usize {
+        self.header.frame_bytes as usize
+    }
+
     /// All frames, with the certificate last.
     ///
     /// # Errors

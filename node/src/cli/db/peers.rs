@@ -5,6 +5,7 @@
 
 use super::Node;
 use crate::{
+    frames::FrameDecoder,
     metrics::Metrics,
     storage::Others,
     transport::{Budget, Heard, Inbound, KnownEpochs, Transport},
@@ -12,7 +13,7 @@ use crate::{
 use anyhow::{Context, bail};
 use bytes::Bytes;
 use cretoai_consensus::{MAX_FETCHED_VERTICES, Message};
-use cretoai_types::{NodeId, decode, encode};
+use cretoai_types::{NodeId, encode};
 use std::{
     sync::{Arc, mpsc},
     time::{Duration, Instant},
@@ -36,6 +37,7 @@ pub(super) struct Peers {
     transport: Arc<Transport>,
     members: Vec<NodeId>,
     answers: mpsc::Receiver<Part>,
+    decoder: Arc<FrameDecoder>,
 }
 
 impl Peers {
@@ -46,15 +48,17 @@ impl Peers {
         let validators = validators.context("the validators of the newest epoch are missing")?;
         let key = &node.identity.key;
         let (sender, answers) = mpsc::channel();
+        let decoder = Arc::new(FrameDecoder::default());
+        let frames = Arc::clone(&decoder);
         let inbound = move |event| {
             // Any other message is for an engine, and this process has none.
             if let Inbound::Frame { from, frame, budget } = event
-                && let Ok(
+                && let Ok(Some(
                     message @ (Message::Records { .. }
                     | Message::Ranges { .. }
                     | Message::Fetched(_)
                     | Message::Vertices(_)),
-                ) = decode(&frame)
+                )) = frames.decode(from, &frame)
                 && sender.send(Part { from, message, _budget: budget }).is_err()
             {
                 tracing::trace!("dropped an unsolicited response");
@@ -79,7 +83,7 @@ impl Peers {
             ends: Box::new(|_, _| Vec::new()),
         };
         transport.follow_epochs(key, known)?;
-        let peers = Self { transport, members, answers };
+        let peers = Self { transport, members, answers, decoder };
         let began = Instant::now();
         while !peers.members.is_empty() && peers.connected() == 0 {
             if began.elapsed() > REACH_LIMIT {
@@ -111,6 +115,7 @@ impl Others for Peers {
         let Some(peer) = self.members.get(which).copied() else { return Vec::new() };
         // Late answers to earlier requests.
         while self.answers.try_recv().is_ok() {}
+        self.decoder.expect_response(peer, &request);
         self.transport.send(peer, request.urgency().into(), Bytes::from(encode(&request)));
         let most = match request {
             // A vertex of each height.

@@ -1,6 +1,10 @@
 //! Answers to peers' fetches, straight from the store.
 
-use crate::storage::{Storage, StorageError};
+use crate::{
+    frames::{MAX_BLOCK_BYTES, fits_frame},
+    storage::{Storage, StorageError},
+};
+use cretoai_archive::Block;
 use cretoai_consensus::{
     MAX_FETCHED_BYTES, MAX_FETCHED_VERTICES, MAX_RECORDS, Message, VERTEX_BYTES, response,
 };
@@ -32,8 +36,49 @@ impl Storage {
         response::ranges(from, |from| self.range(epoch, from, true))
     }
 
-    /// The response to [`Message::FetchVertices`]. It ends before the first vertex that is missing
-    /// or damaged, and the peer asks another node for the rest.
+    /// The response to [`Message::FetchVertices`]: sealed blocks as they are stored, and then
+    /// [`Self::certified_vertices`] for the rest. The requester ignores the vertices of a block
+    /// that it did not ask for.
+    #[must_use]
+    pub fn blocks_and_vertices(
+        &self,
+        mut from: Sequence,
+        mut skip: u32,
+        to: Sequence,
+        bytes: u32,
+    ) -> (Vec<Block>, Vec<Message>) {
+        let mut left = MAX_FETCHED_BYTES.min(bytes as usize);
+        let (mut blocks, mut decompressed) = (Vec::new(), 0);
+        while from <= to
+            && let Ok(Some((block, decoded))) = self.sealed_block(from, skip)
+        {
+            decompressed += block.decompressed_len();
+            if !fits_frame(&block) || decompressed > MAX_BLOCK_BYTES {
+                break;
+            }
+            blocks.push(block);
+            // The requester waits until it has this size, which a block's header does not give.
+            for stored in &decoded.vertices {
+                if (stored.sequence, stored.position) >= (from, skip) {
+                    let body_bytes = stored.vertex.header.payload_bytes as usize;
+                    left = left.saturating_sub(response::size_of(body_bytes));
+                }
+            }
+            if left == 0 {
+                return (blocks, Vec::new());
+            }
+            let info = &decoded.info;
+            (from, skip) = if info.ends_record() {
+                (info.last.next(), 0)
+            } else {
+                (info.last, info.skipped + info.vertices)
+            };
+        }
+        (blocks, self.certified_vertices(from, skip, to, left as u32))
+    }
+
+    /// The response to [`Message::FetchVertices`] without blocks. It ends before the first vertex
+    /// that is missing or damaged, and the peer asks another node for the rest.
     #[must_use]
     pub fn certified_vertices(
         &self,

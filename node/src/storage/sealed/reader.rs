@@ -6,7 +6,7 @@ use super::{
 };
 use crate::storage::{Finalized, Storage, StorageError, StoredRecord, recovery::files::is_lost};
 use crate::sync::lock;
-use cretoai_archive::{Decoded, Segment, SegmentError, SegmentInfo, StoredVertex};
+use cretoai_archive::{Block, Decoded, Segment, SegmentError, SegmentInfo, StoredVertex};
 use cretoai_types::{CheckpointCertificate, Height, NodeId, Sequence, Tip};
 use std::{
     fs::File,
@@ -218,6 +218,19 @@ impl Storage {
         let found = block.vertices_of(sequence).iter().find(|it| it.position == position);
         self.metrics.vertices_read.inc();
         found.map(read).ok_or_else(|| self.incomplete(&segment)).map(Some)
+    }
+
+    /// The block with the vertex at a position of a record, as stored and decoded. Returns `None`
+    /// if it also holds pruned records.
+    pub(in crate::storage) fn sealed_block(
+        &self,
+        sequence: Sequence,
+        position: u32,
+    ) -> Result<Option<(Block, Arc<Decoded>)>, StorageError> {
+        let Some(segment) = self.segment(sequence)? else { return Ok(None) };
+        let (number, decoded) = self.found(&segment, segment.find_vertex(sequence, position))?;
+        let block = segment.block(number).map_err(|e| self.segment_failed(&segment.entry, e))?;
+        Ok((!self.is_pruned(decoded.info.first)).then_some((block, decoded)))
     }
 
     /// Reads a vertex that a record names.

@@ -1,0 +1,66 @@
+//! Decodes peers' frames. A frame is a [`Message`], or a segment block that stands for
+//! [`Message::Vertices`] with the block's vertices. No message starts with a block's magic number.
+//!
+//! A small block can decompress to a full frame, which the transport's budget does not cover. So
+//! a peer's blocks are decoded only up to the size that this node requested from it.
+
+use crate::sync::lock;
+use anyhow::{Context, ensure};
+use cretoai_archive::{Block, Blocks, Frame};
+use cretoai_consensus::{MAX_FETCHED_BYTES, Message};
+use cretoai_types::{MAX_FRAME, NodeId, decode};
+use std::{collections::HashMap, sync::Mutex};
+
+/// The most decompressed bytes of the blocks in one response.
+pub(crate) const MAX_BLOCK_BYTES: usize = 2 * MAX_FETCHED_BYTES;
+
+/// Whether a block fits a frame, both compressed and decompressed.
+pub(crate) fn fits_frame(block: &Block) -> bool {
+    block.as_bytes().len().max(block.decompressed_len()) <= MAX_FRAME
+}
+
+/// The message that a block stands for.
+pub(crate) fn vertices_of(block: &Block) -> anyhow::Result<Message> {
+    let vertices = block.frames()?.into_iter().filter_map(Frame::into_vertex);
+    Ok(Message::Vertices(vertices.map(|(vertex, _)| vertex).collect()))
+}
+
+/// A decoder for the frames of all peers.
+#[derive(Debug, Default)]
+pub struct FrameDecoder {
+    /// The decompressed bytes of blocks that each peer may still send.
+    credit: Mutex<HashMap<NodeId, usize>>,
+}
+
+impl FrameDecoder {
+    /// Notes a message to a peer. Call it before sending.
+    pub fn expect_response(&self, peer: NodeId, request: &Message) {
+        if matches!(request, Message::FetchVertices { .. }) {
+            let mut credit = lock(&self.credit);
+            let left = credit.entry(peer).or_default();
+            // The response to a request that timed out may still arrive.
+            *left = MAX_BLOCK_BYTES + MAX_BLOCK_BYTES.min(*left);
+        }
+    }
+
+    /// Returns `None` for a block that was not requested.
+    ///
+    /// # Errors
+    /// The frame is malformed.
+    pub fn decode(&self, peer: NodeId, frame: &[u8]) -> anyhow::Result<Option<Message>> {
+        if !Block::has_magic(frame) {
+            return Ok(Some(decode(frame)?));
+        }
+        let block = Blocks::new(frame).next().context("the frame has no block")??;
+        ensure!(block.as_bytes().len() == frame.len(), "bytes follow the block");
+        ensure!(fits_frame(&block), "the block decompresses to more than a frame");
+        self.charge(peer, block.decompressed_len()).map(|()| vertices_of(&block)).transpose()
+    }
+
+    fn charge(&self, peer: NodeId, bytes: usize) -> Option<()> {
+        let mut credit = lock(&self.credit);
+        let left = credit.get_mut(&peer)?;
+        *left = left.checked_sub(bytes)?;
+        Some(())
+    }
+}
