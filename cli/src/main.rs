@@ -14,6 +14,7 @@ mod receipt;
 mod search;
 mod settings;
 mod signed_points;
+mod status;
 mod verify;
 
 use anyhow::{Context, Result, anyhow, bail};
@@ -135,7 +136,7 @@ enum Verb {
     Extract(extract::Options),
     /// Verifies a receipt, a proof file or an extract offline, and prints what it proves.
     Verify(verify::Options),
-    /// Prints the status of one node and of its quorum.
+    /// Prints the status of one node, its quorum and its disk.
     Status,
     /// Submits payloads at a constant rate, and prints how soon they are final.
     Bench(bench::Load),
@@ -288,7 +289,7 @@ async fn run(arguments: &Arguments) -> Result<()> {
         Verb::Extract(options) => {
             extract::run(&client, options, arguments.home().as_deref(), json).await?;
         }
-        Verb::Status => status(client.get("/v1/status").await?, json)?,
+        Verb::Status => status::run(&client, json).await?,
         Verb::Bench(load) => bench::run(&client, load, VALID, json).await?,
         Verb::Verify(_) | Verb::Completion { .. } => {}
     }
@@ -350,36 +351,6 @@ fn record(data: &str) -> Result<String> {
 /// A payload's bytes or JSON, even if the server learns of it only now.
 async fn fetch_payload(client: &Client, id: &str, json: bool) -> Result<Answer, Error> {
     client.get_when_known(&format!("/v1/payloads/{}", encoded(id)), json).await
-}
-
-fn status(answer: Answer, json: bool) -> Result<()> {
-    if json {
-        return line::<NodeStatus>(answer);
-    }
-    let status: NodeStatus = answer.json()?;
-    let quorum = status.quorum.as_ref().map_or_else(
-        || "no quorum is known".to_owned(),
-        |quorum| {
-            format!(
-                "a decision needs {} of {} validators, and {} may be faulty",
-                quorum.required, quorum.members, quorum.fault_tolerance
-            )
-        },
-    );
-    let ready = if status.ready { "ready".to_owned() } else { status.waiting_for.clone() };
-    print(
-        format!(
-            "{} ({:?}, {}): {ready}\nsequence {}, view {}, epoch {}, led by {}\n{quorum}\n",
-            status.name,
-            status.role,
-            status.version,
-            status.sequence,
-            status.view,
-            status.epoch,
-            status.leader.as_deref().unwrap_or("an unknown node"),
-        )
-        .as_bytes(),
-    )
 }
 
 /// Reads a file, or the standard input, of at most so many bytes.

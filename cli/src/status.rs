@@ -1,0 +1,109 @@
+//! `cretoai status`: one node, its quorum and its disk.
+
+use crate::{line, print};
+use anyhow::Result;
+use cretoai_client::{Client, api::NodeStatus};
+use cretoai_control::report::{NodeReport, StorageStatus};
+
+pub(crate) async fn run(client: &Client, json: bool) -> Result<()> {
+    let response = client.get("/v1/status").await?;
+    if json {
+        return line::<NodeStatus>(response);
+    }
+    print(describe(&response.json::<NodeReport>()?).as_bytes())
+}
+
+fn describe(report: &NodeReport) -> String {
+    let status = &report.status;
+    let quorum = status.quorum.as_ref().map_or_else(
+        || "no quorum is known".to_owned(),
+        |quorum| {
+            format!(
+                "a decision needs {} of {} validators, and {} may be faulty",
+                quorum.required, quorum.members, quorum.fault_tolerance
+            )
+        },
+    );
+    let ready = if status.ready { "ready" } else { status.waiting_for.as_str() };
+    let mut text = format!(
+        "{} ({:?}, {}): {ready}\nsequence {}, view {}, epoch {}, led by {}\n{quorum}\n",
+        status.name,
+        status.role,
+        status.version,
+        status.sequence,
+        status.view,
+        status.epoch,
+        status.leader.as_deref().unwrap_or("an unknown node"),
+    );
+    // Gateways and nodes of release 0.1 report neither.
+    if let Some(protocol) = report.chain_protocol {
+        text += &format!("the chain runs protocol version {protocol}\n");
+    }
+    if let Some(storage) = &report.storage {
+        text += &format!("disk: {}\n", disk(storage));
+    }
+    text
+}
+
+fn disk(storage: &StorageStatus) -> String {
+    let (used, available) = (size(storage.used_bytes), size(storage.available_bytes));
+    let growth = match (storage.conversion, storage.growth_bytes_per_day) {
+        (Some(conversion), _) => format!("{}% converted to segments", conversion.percent()),
+        (None, None) => "growth is not known yet".to_owned(),
+        (None, Some(0)) => "no growth".to_owned(),
+        (None, Some(bytes)) => format!("grows by {} a day", size(bytes)),
+    };
+    let full = match storage.days_until_full {
+        None => String::new(),
+        Some(0) => "; full within a day".to_owned(),
+        Some(1) => "; full in 1 day".to_owned(),
+        Some(days) => format!("; full in {days} days"),
+    };
+    format!("{used} used, {available} available; {growth}{full}")
+}
+
+fn size(bytes: u64) -> String {
+    match bytes {
+        0..0x10_0000 => format!("{} KiB", bytes.div_ceil(1 << 10)),
+        0x10_0000..0x4000_0000 => format!("{} MiB", bytes >> 20),
+        _ => format!("{:.1} GiB", bytes as f64 / f64::from(1 << 30)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use cretoai_control::report::Conversion;
+
+    #[test]
+    fn protocol_and_disk_forecast_are_shown_if_the_server_reports_them() {
+        let gateway = NodeReport::default();
+        let quorum = describe(&gateway);
+        assert_eq!(quorum.lines().count(), 3, "{quorum}");
+
+        let new = StorageStatus {
+            used_bytes: 2_000,
+            available_bytes: 9 << 30,
+            ..StorageStatus::default()
+        };
+        let conversion = Some(Conversion { sealed_records: 1, remaining_records: 3 });
+        let growing = StorageStatus {
+            growth_bytes_per_day: Some(412 << 20),
+            days_until_full: Some(22),
+            ..new
+        };
+        for (storage, forecast) in [
+            (new, "growth is not known yet"),
+            (StorageStatus { conversion, ..new }, "25% converted to segments"),
+            (growing, "grows by 412 MiB a day; full in 22 days"),
+        ] {
+            let node =
+                NodeReport { chain_protocol: Some(2), storage: Some(storage), ..gateway.clone() };
+            let expected = format!(
+                "{quorum}the chain runs protocol version 2\n\
+                 disk: 2 KiB used, 9.0 GiB available; {forecast}\n"
+            );
+            assert_eq!(describe(&node), expected);
+        }
+    }
+}
