@@ -4,7 +4,7 @@ use super::{Node, Progress, owner::give_to_owner_of, print, size};
 use crate::{metrics::Metrics, storage::Storage};
 use anyhow::{Context, ensure};
 use cretoai_types::PROTOCOL_2;
-use std::sync::Arc;
+use std::{fs, io, path::Path, sync::Arc};
 
 pub(super) fn run(node: Node) -> anyhow::Result<()> {
     let Node { config, stopped, genesis, .. } = node;
@@ -18,10 +18,11 @@ pub(super) fn run(node: Node) -> anyhow::Result<()> {
          with `kubectl creto protocol` or `cretoai-node protocol 2`. Nodes then compact their \
          stores in the background"
     );
-    let before = stopped.sizes().tables;
+    let path = &config.storage.path;
+    let wal = || wal_bytes(path).with_context(|| format!("listing {}", path.display()));
+    let before = stopped.sizes().tables + wal()?;
     drop(stopped);
 
-    let path = &config.storage.path;
     let compact = || -> anyhow::Result<_> {
         let storage = Storage::open(path, config.storage_options(), Arc::new(Metrics::new()?))?;
         let mut progress = Progress::new("sealed");
@@ -35,11 +36,39 @@ pub(super) fn run(node: Node) -> anyhow::Result<()> {
     let (sealed, sizes) = compacted?;
     print(&format!(
         "sealed up to sequence {sealed} of {}, in {} segments ({})\n\
-         the store has {}; its tables, vertex files and segments had {}\n",
+         the store has {}, and had {}\n",
         state.sequence,
         sizes.segments,
         size(sizes.segment_bytes),
-        size(sizes.tables),
+        size(sizes.tables + wal()?),
         size(before)
     ))
+}
+
+/// The size of the write-ahead log. It holds most of a small store.
+fn wal_bytes(database: &Path) -> io::Result<u64> {
+    let mut bytes = 0;
+    for entry in fs::read_dir(database)? {
+        let entry = entry?;
+        if entry.path().extension().is_some_and(|extension| extension == "log") {
+            bytes += entry.metadata()?.len();
+        }
+    }
+    Ok(bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    #[test]
+    fn wal_size_leaves_out_tables_and_the_info_log() {
+        let directory = tempfile::tempdir().unwrap();
+        for name in ["000004.log", "000009.log", "000005.sst", "LOG"] {
+            fs::write(directory.path().join(name), "12345").unwrap();
+        }
+        assert_eq!(wal_bytes(directory.path()).unwrap(), 10);
+    }
 }
