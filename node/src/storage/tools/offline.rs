@@ -18,7 +18,7 @@ use cretoai_types::{
 };
 use rocksdb::{Cache, DB, IteratorMode, Options, ReadOptions};
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fs::{File, OpenOptions},
     io,
     ops::Deref,
@@ -201,12 +201,16 @@ impl Storage {
                 verified.fault(format!("rows of {name} cannot be read: {}", error.brief()));
             }
         }
+        let mut damaged_segments = BTreeSet::new();
         for info in self.segments() {
             let segment = self.segment(info.last).transpose();
             let checked =
                 segment.map(|it| it?.verify(|_| Ok(())).map_err(|e| self.segment_failed(&info, e)));
             match checked {
-                Some(Err(error)) => verified.fault(error.brief()),
+                Some(Err(error)) => {
+                    verified.fault(error.brief());
+                    damaged_segments.insert(info.first);
+                }
                 _ => verified.bytes += info.bytes,
             }
         }
@@ -221,6 +225,10 @@ impl Storage {
                     verified.payloads +=
                         vertices.iter().map(|v| v.vertex().payloads.len() as u64).sum::<u64>();
                     previous = Some(finalized.chain_hash);
+                }
+                // Listing each of its records would crowd out all other faults.
+                Err(StorageError::Segment { first, .. }) if damaged_segments.contains(&first) => {
+                    previous = None;
                 }
                 Err(error) => {
                     verified.fault(format!("sequence {sequence}: {}", error.brief()));

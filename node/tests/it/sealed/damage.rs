@@ -38,7 +38,10 @@ fn damaged_or_missing_segment_fails_its_range_only_and_is_repaired_from_compacte
     }
     assert_eq!(storage.finalized(Sequence(1)).unwrap().unwrap().record.vertices.len(), 1);
     assert!(storage.decided(genesis.chain_id(), segments[2].first, None).unwrap().is_some());
-    assert!(faults(storage, &genesis)[0].contains("the segment of records 5 to 8"));
+    let found = faults(storage, &genesis);
+    assert!(found[0].contains("the segment of records 5 to 8"));
+    let replaced = format!("records {} to {}:", segments[3].first, segments[3].last);
+    assert_eq!(found.iter().filter(|fault| fault.contains(&replaced)).count(), 1, "{found:?}");
     assert_eq!(storage.damaged_segments(), [1, 3, newest].map(|n| segments[n].clone()));
     assert_eq!(storage.damage(), None, "the node stays ready");
     // Merging goes around the damage.
