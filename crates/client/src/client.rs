@@ -10,7 +10,7 @@ use crate::{
     api::PayloadStatus,
     backoff::Backoff,
     coalesce::{Coalesced, Coalescer, Destination},
-    race::{PAUSE, Rule, race},
+    race::{PAUSE, Rule, race_with_backoff},
     server::{Answer, Credentials, Error, JSON, Server, foreign, is_passing, media_type, request},
     signed_point::meet,
     submission::Submission,
@@ -188,14 +188,6 @@ impl Client {
         backoff: &Backoff,
     ) -> Result<(usize, Response<Received>), Error> {
         let (at, server) = self.server(first, nth).ok_or(Error::NoServer)?;
-        if backoff.is_waiting(at) {
-            if self.again < self.patience {
-                // The race moves on by itself, and keeps the response that asked for the delay.
-                return std::future::pending().await;
-            }
-            // A request that is not hedged gets no further attempt while this one is pending.
-            sleep(backoff.remaining(at)).await;
-        }
         self.meet(at, server).await?;
         let response = self.send(at, server, request, batchable).await?;
         if is_passing(response.status()) {
@@ -268,7 +260,8 @@ impl Client {
             let ends = |told: &Result<(usize, Response<Received>), Error>| {
                 stays(told) || backoff.outlasts(until)
             };
-            let told = race(rule, until, ask, ends).await.unwrap_or_else(silent);
+            let wait = |nth: usize| backoff.remaining((first + nth) % rule.servers.max(1));
+            let told = race_with_backoff(rule, until, ask, ends, wait).await.unwrap_or_else(silent);
             // A server that took the payload in says more than one that cannot answer now.
             if !stays(&told)
                 && let Some(taken) = taken

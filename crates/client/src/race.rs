@@ -24,13 +24,35 @@ pub struct Rule {
 pub async fn race<T, F: Future<Output = T>>(
     rule: Rule,
     until: Instant,
-    mut ask: impl FnMut(usize) -> F,
+    ask: impl FnMut(usize) -> F,
     stays: impl Fn(&T) -> bool,
 ) -> Option<T> {
+    race_with_backoff(rule, until, ask, stays, |_| Duration::ZERO).await
+}
+
+/// As [`race`]. `backoff` gives the rest of the `Retry-After` of a try's server. Unless that is
+/// zero, the try is skipped, and the next one follows after a pause.
+pub(crate) async fn race_with_backoff<T, F: Future<Output = T>>(
+    rule: Rule,
+    until: Instant,
+    mut ask: impl FnMut(usize) -> F,
+    stays: impl Fn(&T) -> bool,
+    backoff: impl Fn(usize) -> Duration,
+) -> Option<T> {
+    // Returns the time of the next try.
+    let mut begin = move |nth: usize, tries: &FuturesUnordered<F>| {
+        let wait = backoff(nth);
+        if !wait.is_zero() {
+            return Instant::now() + wait.min(PAUSE);
+        }
+        tries.push(ask(nth));
+        let rounds = u32::try_from(nth / rule.servers.max(1)).unwrap_or(u32::MAX);
+        Instant::now() + rule.again + rule.longer.saturating_mul(rounds)
+    };
     let mut tries = FuturesUnordered::new();
     // A timer would delay the first attempt by up to a millisecond.
-    tries.push(ask(0));
-    let (mut begun, mut next, mut newest) = (1_usize, Instant::now() + rule.again, None);
+    let mut next = begin(0, &tries);
+    let (mut begun, mut newest) = (1_usize, None);
     loop {
         tokio::select! {
             biased;
@@ -46,10 +68,8 @@ pub async fn race<T, F: Future<Output = T>>(
                 if next >= until {
                     return newest;
                 }
-                let rounds = u32::try_from(begun / rule.servers.max(1)).unwrap_or(u32::MAX);
-                tries.push(ask(begun));
+                next = begin(begun, &tries);
                 begun += 1;
-                next = Instant::now() + rule.again + rule.longer.saturating_mul(rounds);
             }
         }
     }

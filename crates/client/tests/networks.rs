@@ -248,3 +248,18 @@ async fn post_is_retried_once_retry_after_has_passed() {
     let response = client(&[address]).post("/v1/intake/audit", "text/plain", "".into()).await;
     assert_eq!(response.unwrap().status, 200);
 }
+
+#[tokio::test]
+async fn post_passes_a_server_whose_retry_after_is_not_over() {
+    let (limited, refused) = serve("429 Too Many\r\nretry-after: 50\r\n\r\n", None).await;
+    let (listener, address, requests) = listen().await;
+    tokio::spawn(async move {
+        for response in ["503 Unavailable\r\n\r\n", OK] {
+            respond(listener.accept().await.unwrap().0, response, &requests).await;
+        }
+    });
+    let client = client(&[limited, address]);
+    let response = client.post("/v1/intake/audit", "text/plain", "".into()).await;
+    assert_eq!(response.unwrap().status, 200);
+    assert_eq!(refused.lock().unwrap().len(), 1);
+}
