@@ -4,7 +4,7 @@ use crate::{
     ApiError,
     caching::tagged,
     openapi::{Binary, Refusal},
-    parameters::{LARGEST, bad_path, number},
+    records::{check_retained, path_sequence},
     request::Api,
 };
 use axum::{
@@ -12,7 +12,7 @@ use axum::{
     http::header,
     response::{IntoResponse, Response},
 };
-use cretoai_types::{Sequence, encode};
+use cretoai_types::encode;
 use std::sync::Arc;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
@@ -44,20 +44,15 @@ async fn proposal(
     State(api): State<Arc<Api>>,
     text: Result<Path<String>, PathRejection>,
 ) -> Result<Response, ApiError> {
-    let Path(text) = text.map_err(bad_path)?;
-    let sequence = Sequence(number("sequence", &text, 1..=LARGEST)?);
+    let sequence = path_sequence(text)?;
+    check_retained(&api, sequence)?;
     let newest = *api.ledger.newest()?.borrow();
     let newest = newest.ok_or_else(|| ApiError::not_ready("this server is stopping"))?;
-    let is_held = (api.ledger.first()?..=newest).contains(&sequence);
-    let found = if is_held { api.ledger.proposal(sequence).await? } else { None };
+    let found = if sequence <= newest { api.ledger.proposal(sequence).await? } else { None };
     let Some(proposal) = found else {
         // Retention may have deleted the record during the read.
-        let first = api.ledger.first()?;
-        return Err(if sequence < first {
-            ApiError::pruned("sequence", first)
-        } else {
-            ApiError::unknown_record(sequence).field("sequence")
-        });
+        check_retained(&api, sequence)?;
+        return Err(ApiError::unknown_record(sequence).field("sequence"));
     };
     let bytes = encode(&proposal);
     let kind = [(header::CONTENT_TYPE, "application/octet-stream")];

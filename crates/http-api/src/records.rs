@@ -194,6 +194,20 @@ fn with_tag(
     Ok((kind, tagged(&json), api.held(caller, json)?).into_response())
 }
 
+/// The sequence in the path of a record.
+pub(crate) fn path_sequence(
+    text: Result<Path<String>, PathRejection>,
+) -> Result<Sequence, ApiError> {
+    let Path(text) = text.map_err(bad_path)?;
+    number("sequence", &text, 1..=LARGEST).map(Sequence)
+}
+
+/// Refuses a sequence before the first record of this server.
+pub(crate) fn check_retained(api: &Api, sequence: Sequence) -> Result<(), ApiError> {
+    let first = api.ledger.first()?;
+    if sequence < first { Err(ApiError::pruned("sequence", first)) } else { Ok(()) }
+}
+
 /// Returns one record, once it is decided.
 #[utoipa::path(
     get,
@@ -215,12 +229,8 @@ async fn one_record(
     caller: Option<Extension<Caller>>,
     topics: Option<Extension<Topics>>,
 ) -> Result<Response, ApiError> {
-    let Path(text) = text.map_err(bad_path)?;
-    let wanted = Sequence(number("sequence", &text, 1..=LARGEST)?);
-    let first = api.ledger.first()?;
-    if wanted < first {
-        return Err(ApiError::pruned("sequence", first));
-    }
+    let wanted = path_sequence(text)?;
+    check_retained(&api, wanted)?;
     let mut page = api.ledger.records(wanted, 1, None).await?;
     narrow(&mut page, topics.as_deref(), None);
     match page.records.first() {
