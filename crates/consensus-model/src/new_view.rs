@@ -71,13 +71,13 @@ pub fn choices(votes: &Votes, committee: &Committee, view: u8, mutation: Mutatio
         let heads =
             bits(members).filter_map(|node| votes.view_change(usize::from(node), view).get());
         let Some(head) = heads.reduce(|one, other| merge(one, other, mutation)) else { continue };
-        let liars = match committee.quorum.checked_sub(members.count_ones() as u8) {
+        let byzantine = match committee.quorum.checked_sub(members.count_ones() as u8) {
             Some(missing) if missing > committee.hostile => continue,
             _ if mutation == Mutation::SurplusHeads => committee.hostile,
             Some(missing) => missing,
             None => continue,
         };
-        let lies = if liars == 0 { &[(0, Prepared::NONE)] } else { hostile.as_slice() };
+        let lies = if byzantine == 0 { &[(0, Prepared::NONE)] } else { hostile.as_slice() };
         for lie in lies {
             let (executed, certificate) = merge(head, *lie, mutation);
             let Some(fast) = committee.fast else {
@@ -93,8 +93,8 @@ pub fn choices(votes: &Votes, committee: &Committee, view: u8, mutation: Mutatio
             let counted = bits(members).map(usize::from).filter(counts);
             reports.clear();
             reports.extend(counted.map(|node| votes.report(node, view)));
-            let liars = if lie.0 == executed { liars } else { 0 };
-            with_hostile_reports(&mut reports, committee, fast, view, liars, |reports| {
+            let byzantine = if lie.0 == executed { byzantine } else { 0 };
+            with_hostile_reports(&mut reports, committee, fast, view, byzantine, |reports| {
                 choices.add(executed, fast.select(reports, certificate, mutation), mutation);
             });
         }
@@ -133,23 +133,23 @@ fn hostile_heads(votes: &Votes, committee: &Committee, view: u8) -> Vec<(u8, Pre
     heads
 }
 
-/// Visits the honest `reports` with everything that `liars` can add. Only one candidate counts, so
-/// they gain nothing from naming several digests. One view for all of them gives it every view that
-/// several would.
+/// Visits the honest `reports` with everything that `byzantine` nodes can add. Only one candidate
+/// counts, so they gain nothing from naming several digests. One view for all of them gives it
+/// every view that several would.
 fn with_hostile_reports(
     reports: &mut Vec<Prepared>,
     committee: &Committee,
     fast: FastPath,
     view: u8,
-    liars: u8,
+    byzantine: u8,
     mut visit: impl FnMut(&[Prepared]),
 ) {
     visit(reports);
     let honest = reports.len();
     let earlier = (1 << digest(view, 0)) - 1;
-    for digest in bits(if liars >= fast.threshold { earlier } else { named(reports) }) {
+    for digest in bits(if byzantine >= fast.threshold { earlier } else { named(reports) }) {
         for voted_in in 0..committee.certificates_below(view) {
-            for _ in 0..liars {
+            for _ in 0..byzantine {
                 reports.push(Prepared::new(voted_in, digest));
                 visit(reports);
             }

@@ -26,7 +26,7 @@ fn multisets(size: u8) -> Vec<Vec<Prepared>> {
 }
 
 /// Whether every NEW-VIEW after a decision chooses it.
-fn keeps_decisions(members: u8, liars: usize, mutation: Mutation) -> bool {
+fn keeps_decisions(members: u8, byzantine: usize, mutation: Mutation) -> bool {
     let quorum = members - (members - 1) / 3;
     let fast = FastPath::new(members, quorum, mutation);
     let since = |claim: Prepared, view: u8, digest: u8| {
@@ -35,8 +35,8 @@ fn keeps_decisions(members: u8, liars: usize, mutation: Mutation) -> bool {
     let follows_a_decision = |reports: &[Prepared], certificate: Prepared, view: u8| {
         let hidden = reports.iter().filter(|report| !since(**report, view, DECIDED)).count();
         let invented = reports.iter().filter(|report| since(**report, view + 1, RIVAL)).count();
-        let was_fast = hidden <= liars && !since(certificate, view, RIVAL);
-        let was_slow = invented <= liars && since(certificate, view, DECIDED);
+        let was_fast = hidden <= byzantine && !since(certificate, view, RIVAL);
+        let was_slow = invented <= byzantine && since(certificate, view, DECIDED);
         was_fast || was_slow
     };
     let certificates = claims();
@@ -49,17 +49,17 @@ fn keeps_decisions(members: u8, liars: usize, mutation: Mutation) -> bool {
 }
 
 #[test]
-fn a_decision_is_chosen_with_up_to_this_many_liars() {
-    for (members, liars) in
+fn a_decision_is_chosen_with_up_to_this_many_byzantine_nodes() {
+    for (members, byzantine) in
         [(1, 0), (3, 1), (4, 1), (5, 1), (6, 2), (7, 2), (8, 2), (9, 3), (10, 3)]
     {
-        assert!(keeps_decisions(members, liars, Mutation::None), "n = {members}");
-        assert!(!keeps_decisions(members, liars + 1, Mutation::None), "n = {members}");
+        assert!(keeps_decisions(members, byzantine, Mutation::None), "n = {members}");
+        assert!(!keeps_decisions(members, byzantine + 1, Mutation::None), "n = {members}");
     }
 }
 
 #[test]
-fn a_threshold_of_w_withstands_only_f_liars() {
+fn a_threshold_of_w_withstands_only_f_byzantine_nodes() {
     for members in 3..=10 {
         let faulty = usize::from((members - 1) / 3);
         assert!(keeps_decisions(members, faulty, Mutation::WeakThreshold), "n = {members}");
