@@ -69,6 +69,8 @@ class Ledger(ThreadingHTTPServer):
             self.release.wait(20)
         if data in (b"", b"forbidden"):
             return 403 if data else 400, {"code": data.decode() or "empty", "detail": "no"}
+        if data == b"limited" and len(self.seen[data]) <= 2:
+            return 429, {"code": "rate_limited", "detail": "no"}
         if data == b"pending" and len(self.seen[data]) == 1:
             return 202, payload | {"status": "pending"}
         return 200, payload | {"status": "final"}
@@ -115,6 +117,25 @@ def test_missing_batch_route_falls_back_to_single_requests(ledger: Ledger) -> No
     ledger.batch_status = 404
     assert all(result["status"] == "final" for result in submit_all(ledger.url, [b"a"] * 5))
     assert len(ledger.batches) == 1
+
+
+@pytest.mark.parametrize("is_interrupted", [False, True])
+def test_batch_with_unknown_outcome_is_retried_with_the_same_validity(
+    ledger: Ledger, monkeypatch: pytest.MonkeyPatch, is_interrupted: bool
+) -> None:
+    send_batch = AsyncClient._send_batch
+
+    async def interrupted(client: AsyncClient, batch: Any) -> None:
+        await send_batch(client, batch)
+        raise RuntimeError
+
+    if is_interrupted:
+        monkeypatch.setattr(AsyncClient, "_send_batch", interrupted)
+    else:
+        ledger.batch_status = 203
+    results = submit_all(ledger.url, [b"first", b"limited", b"last"])
+    [(_, [batched, _])] = ledger.batches
+    assert results[1] == batched | {"status": "final"}
 
 
 def test_coalescing_can_be_turned_off(ledger: Ledger) -> None:

@@ -157,9 +157,9 @@ export class Coalescer {
       }
       for (const [index, { resolve }] of attempts.entries()) resolve(replies[index]);
     } catch (error) {
-      // This is a redirect. A call adds its key to the error, so each needs one of its own.
-      if (error instanceof Refused) for (const { resolve } of attempts) resolve(undefined);
-      else for (const { reject } of attempts) reject(error);
+      // `Refused` is a redirect, whose target may have got the batch.
+      const failure = error instanceof Refused ? this.#unknown() : error;
+      for (const { reject } of attempts) reject(failure);
     } finally {
       release();
     }
@@ -178,10 +178,20 @@ export class Coalescer {
       if (count >= this.#maxPayloads) this.#maxPayloads = Math.min(MAX_PAYLOADS, 2 * count);
       return replies;
     }
+    if (reply.response.ok) throw this.#unknown();
     if (status === 429) this.#maxPayloads = INITIAL_PAYLOADS;
     if (isPassing({ status }) || status === 401) return Array(count).fill(reply);
     // 400 may be the fault of one payload.
     if (status !== 400) this.#suspendedUntil = performance.now() + SUSPENSION;
     return [];
+  }
+
+  /**
+   * Fails the attempts of a batch that may have executed. Their retries go alone. A call that saw
+   * no failure would renew its validity after a rate limit, and execute twice.
+   */
+  #unknown() {
+    this.#suspendedUntil = performance.now() + SUSPENSION;
+    return new Error("the outcome of a batch request is unknown");
   }
 }

@@ -16,6 +16,7 @@ function mocked(t, options = {}, onBatch = () => undefined) {
     if (data === "stuck") return new Promise(() => {});
     if (!data) return { status: 400, problem: { code: "empty" } };
     if (data === "forbidden") return { status: 403, problem: { code: data } };
+    if (data === "limited" && isFirst) return { status: 429, problem: { code: "rate_limited" } };
     const isPending = data === "pending" && isFirst;
     const status = isPending ? "pending" : "final";
     return { status: isPending ? 202 : 200, payload: { ...payload, status } };
@@ -101,6 +102,15 @@ test("each call retries after a rate-limited batch", async (t) => {
   const { ledger, seen } = mocked(t, {}, () => responses.pop());
   assert.ok((await submitAll(ledger, [..."abcd"])).every(({ status }) => status === "final"));
   assert.deepEqual([responses.length, seen.length], [0, 4]);
+});
+
+test("a batch with an unknown outcome is retried with the same validity", async (t) => {
+  const redirect = new Response("", { status: 303, headers: { Location: "/elsewhere" } });
+  for (const response of [Response.json({}), redirect]) {
+    const { ledger, batches } = mocked(t, {}, () => response);
+    const results = await submitAll(ledger, ["first", "limited", "last"]);
+    assert.deepEqual(results[1], { ...batches[0].payloads[0], status: "final" });
+  }
 });
 
 test("calls with different tokens share no batch", async (t) => {

@@ -53,6 +53,7 @@ class Batch:
     departure: float
     attempts: list[tuple[dict[str, Any], Reply]] = field(default_factory=list)
     size: int = 0
+    is_sent: bool = False
 
 
 @dataclass
@@ -168,6 +169,7 @@ class Coalescer:
         batch.attempts = [attempt for attempt in batch.attempts if not attempt[1].cancelled()]
         if len(batch.attempts) < 2:
             return None
+        batch.is_sent = True
         url, authorization = batch.destination
         content = json.dumps({"payloads": [on_wire(options) for options, _ in batch.attempts]})
         headers = {"Content-Type": "application/json"}
@@ -179,18 +181,23 @@ class Coalescer:
         """Gives each attempt its part of the outcome. Called exactly once for every batch."""
         self._close(batch)
         self._release(batch.destination)
-        outcomes = self._outcomes(outcome, len(batch.attempts))
+        outcomes = self._outcomes(batch, outcome)
         for (_, reply), own in zip(batch.attempts, outcomes, strict=True):
             if reply.set_running_or_notify_cancel():
                 reply.set_result(own)
 
-    def _outcomes(self, outcome: Outcome, count: int) -> list[Outcome]:
+    def _outcomes(self, batch: Batch, outcome: Outcome) -> list[Outcome]:
+        count = len(batch.attempts)
+        if outcome is None and batch.is_sent:
+            return [self._unknown()] * count
         if not isinstance(outcome, httpx.Response):
             return [outcome] * count
         if len(responses := split(outcome)) == count:
             if count >= self.max_payloads:
                 self.max_payloads = min(MOST, 2 * count)
             return responses
+        if outcome.is_success:
+            return [self._unknown()] * count
         if outcome.status_code == 429:
             self.max_payloads = INITIAL_PAYLOADS
         if is_passing(outcome.status_code) or outcome.status_code == 401:
@@ -199,3 +206,11 @@ class Coalescer:
         if outcome.status_code != 400:
             self.suspended_until = time.monotonic() + SUSPENSION
         return [None] * count
+
+    def _unknown(self) -> Outcome:
+        """Fails the attempts of a batch that may have executed. Their retries go alone.
+
+        A call that saw no failure would renew its validity after a rate limit, and execute twice.
+        """
+        self.suspended_until = time.monotonic() + SUSPENSION
+        return httpx.RequestError("the outcome of a batch request is unknown")
