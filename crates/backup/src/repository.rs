@@ -5,6 +5,7 @@
 //! PREFIX/CHAIN/objects/HASH.KEY   the same, encrypted with the key that has this id
 //! PREFIX/CHAIN/backups/ID.json    a manifest, never encrypted
 //! PREFIX/CHAIN/verified/ID        there once the backup was verified; holds the re-read cursor
+//! PREFIX/CHAIN/damaged/ID         there once a verification found an object lost or damaged
 //! PREFIX/CHAIN/continuous/NAME    an increment, compressed and encrypted like an object
 //! PREFIX/CHAIN/held/ID            there while the backup is exempt from retention
 //! PREFIX/CHAIN/unfinished/NAME    the segments that a cluster's unfinished backup has
@@ -162,6 +163,10 @@ impl Repository {
 
     fn verified_path(&self, id: &str) -> Path {
         self.root.clone().join("verified").join(id)
+    }
+
+    fn damaged_path(&self, id: &str) -> Path {
+        self.root.clone().join("damaged").join(id)
     }
 
     fn hold_path(&self, id: &str) -> Path {
@@ -497,9 +502,19 @@ impl Repository {
         }
     }
 
-    /// Records that a backup no longer verifies.
-    pub(crate) async fn unmark_verified(&self, id: &str) -> Result<(), BackupError> {
-        self.remove(&self.verified_path(id)).await
+    /// Records that a backup does not verify, because an object is lost or damaged.
+    pub(crate) async fn mark_damaged(&self, id: &str) -> Result<(), BackupError> {
+        let unmarked = self.remove(&self.verified_path(id)).await;
+        let path = self.damaged_path(id);
+        let written = self.store.put(&path, Timestamp::now().to_string().into()).await;
+        unmarked.and(written.map(drop).map_err(|error| self.failed("writing", &path, &error)))
+    }
+
+    /// Whether one of `backups` was found damaged, and has not been verified since.
+    pub(crate) async fn has_damaged(&self, backups: &[Listed]) -> Result<bool, BackupError> {
+        let marks: BTreeSet<String> =
+            self.list("damaged").await?.into_iter().map(|(id, _)| id).collect();
+        Ok(backups.iter().any(|backup| !backup.verified && marks.contains(&backup.id)))
     }
 
     /// Exempts a backup from retention.
@@ -542,7 +557,8 @@ impl Repository {
     /// [`BackupError::Bucket`].
     pub async fn withdraw(&self, id: &str) -> Result<(), BackupError> {
         self.remove(&self.manifest_path(id)).await?;
-        self.remove(&self.verified_path(id)).await
+        self.remove(&self.verified_path(id)).await?;
+        self.remove(&self.damaged_path(id)).await
     }
 
     /// Removes an object.

@@ -138,6 +138,10 @@ pub(crate) async fn known(
                 || (!is_checked && age.ok().is_none_or(|age| age > VERIFYING))
         })
     });
+    // A verification that was interrupted or never ran casts no doubt on what an earlier one read.
+    let is_intact = doubt && !repository.has_damaged(&backups).await?;
+    let intact = verified.as_ref().filter(|_| is_intact).map(|it| it.segments.clone());
+    let intact = intact.unwrap_or_default();
     let objects = repository.objects().await?;
     let is_there = |segment: &Segment| {
         segment.object.key == key && objects.contains_key(&segment.object.name())
@@ -157,7 +161,8 @@ pub(crate) async fn known(
         let mut error = absent.map(|segment| repository.missing(&segment.object));
         if doubt {
             let present = segments.get(..usable).unwrap_or_default();
-            let (sound, damage) = sound(repository, present, &known).await?;
+            let skipped = common_prefix(present, &known).max(common_prefix(present, &intact));
+            let (sound, damage) = sound(repository, present, skipped).await?;
             (usable, error) = (sound, damage.or(error));
         }
         lost.extend(segments.get(usable).map(|segment| segment.last).zip(error));
@@ -172,7 +177,7 @@ pub(crate) async fn known(
     if let Some(manifest) = &mut remainder {
         manifest
             .skip(manifest.segments.iter().rposition(|it| !is_there(it)).map_or(0, |at| at + 1));
-        while doubt && let (sound, Some(_)) = sound(repository, &manifest.segments, &[]).await? {
+        while doubt && let (sound, Some(_)) = sound(repository, &manifest.segments, 0).await? {
             manifest.skip(sound + 1);
         }
     }
@@ -211,13 +216,17 @@ async fn unfinished(repository: &Repository) -> Result<Vec<Manifest>, BackupErro
     Ok(unfinished)
 }
 
-/// The number of segments before the first lost one, and its error. Those in `known` are intact.
+fn common_prefix(one: &[Segment], other: &[Segment]) -> usize {
+    one.iter().zip(other).take_while(|(one, other)| one == other).count()
+}
+
+/// The number of segments before the first lost one, and its error. It skips the first `intact`.
 async fn sound(
     repository: &Repository,
     all: &[Segment],
-    known: &[Segment],
+    intact: usize,
 ) -> Result<(usize, Option<BackupError>), BackupError> {
-    let mut sound = all.iter().zip(known).take_while(|(one, other)| one == other).count();
+    let mut sound = intact;
     let mut segments = pin!(segments(repository, all.get(sound..).unwrap_or_default()));
     loop {
         match segments.try_next().await {

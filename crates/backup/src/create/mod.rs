@@ -1,7 +1,8 @@
 //! Makes a backup from the archive of a node. It neither reads nor writes again the segments that
 //! the newest backup or an unfinished one has already. It replays the rest before anything of it
 //! counts, so that it notices a lying node. If the newest backup was not verified, it reads that
-//! one back first, and replaces what is damaged.
+//! one back first, and replaces what is damaged. It skips what a verified backup shares with it,
+//! unless a verification found damage.
 //!
 //! Once in a while a backup notes its segments in the bucket. Each node has other segments of the
 //! same records, because a checkpoint has the signatures that came to that node first. So without

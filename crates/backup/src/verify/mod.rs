@@ -300,8 +300,8 @@ pub async fn verify_with(
     match &verified {
         Ok((_, cursor)) => repository.mark_reread(id, *cursor).await?,
         Err(error) if error.is_lost() => {
-            if let Err(error) = repository.unmark_verified(id).await {
-                warn!(%error, "the broken backup is still marked as verified");
+            if let Err(error) = repository.mark_damaged(id).await {
+                warn!(%error, "cannot mark the backup as damaged; it may still count as verified");
             }
         }
         Err(_) => {}

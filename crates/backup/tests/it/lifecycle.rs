@@ -86,6 +86,30 @@ async fn incremental_verification_reads_the_same_for_a_short_and_a_long_chain() 
 }
 
 #[tokio::test]
+async fn backup_reads_verified_segments_back_only_after_a_verification_found_damage() {
+    let mut reads = Vec::new();
+    for records in [6, 24] {
+        let (mock, mut chain, repository, first) = backed_up(records).await;
+        // This one is never verified.
+        chain.grow(6, 0).backup(&repository, "prod").await.unwrap();
+        mock.state().object_reads = 0;
+        let id = chain.backup(&repository, "prod").await.unwrap().id;
+        reads.push(mock.state().object_reads);
+
+        let key = format!("some/team a/{}/objects/{first}", chain.id);
+        mock.state().objects.insert(key, vec![0; 8].into());
+        verify(&repository, &id, None).await.unwrap_err();
+        let made = chain.backup(&repository, "prod").await.unwrap();
+        assert!(made.warnings[0].contains(&first), "{made:?}");
+        verify(&repository, &made.id, None).await.unwrap();
+
+        repository.withdraw(&id).await.unwrap();
+        assert!(mock.state().objects.keys().all(|key| !key.contains(&id)));
+    }
+    assert_eq!(reads[0], reads[1]);
+}
+
+#[tokio::test]
 async fn incremental_verification_finds_missing_at_once_and_damaged_within_the_period() {
     let (mock, mut chain, repository, first) = backed_up(8).await;
     let id = chain.grow(2, 0).backup(&repository, "prod").await.unwrap().id;
