@@ -8,11 +8,18 @@ use crate::{
 };
 use cretoai_archive::{Increment, Lineage};
 use cretoai_types::{Epoch, Genesis, Hash, Sequence, Snapshot};
-use std::sync::{Arc, Mutex};
+use std::{
+    panic::resume_unwind,
+    sync::{Arc, Mutex},
+    thread,
+};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// The most concurrent reads. Each holds its whole response in memory.
 const READS: usize = 2;
+/// How much nicer than the node the encoding of an increment is. Like a flush it has seconds; at
+/// the priority of sealing, a saturated node would exceed the permitted lag.
+const NICE: i32 = 5;
 
 /// The reason why an increment is not served.
 #[derive(Debug, thiserror::Error)]
@@ -94,12 +101,48 @@ impl Archiver {
             epochs.retain(|end| end.certificate.state.epoch < state.epoch);
         }
         let last = state.map_or(genesis.opening(), |state| state.sequence);
-        let (mut blocks, mut pacer) = (Vec::new(), Pacer::new(Arc::clone(&self.metrics)));
-        write_blocks(&self.storage, from..=last, checkpoint.as_ref(), |block, cost| {
-            blocks.extend_from_slice(block.as_bytes());
-            pacer.count(cost);
-            true
+        let blocks = at_low_priority(|| {
+            let (mut blocks, mut pacer) = (Vec::new(), Pacer::new(Arc::clone(&self.metrics)));
+            write_blocks(&self.storage, from..=last, checkpoint.as_ref(), |block, cost| {
+                blocks.extend_from_slice(block.as_bytes());
+                pacer.count(cost);
+                true
+            })?;
+            Ok::<_, StorageError>(blocks)
         })?;
         Ok(Increment { chain_id: genesis.chain_id(), first, epochs, checkpoint, blocks })
+    }
+}
+
+/// Runs `work` on a thread that yields to consensus, or on this one if none can be started. A
+/// pooled thread could not regain its priority.
+fn at_low_priority<T: Send>(work: impl Fn() -> T + Sync) -> T {
+    let lowered = || {
+        // The storage has logged it at the start if priorities cannot be lowered.
+        rustix::process::nice(NICE).unwrap_or_default();
+        work()
+    };
+    thread::scope(|scope| {
+        let worker = thread::Builder::new().name("creto-increment".to_owned());
+        match worker.spawn_scoped(scope, lowered) {
+            Ok(worker) => worker.join().unwrap_or_else(|panic| resume_unwind(panic)),
+            Err(_) => work(),
+        }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::{NICE, at_low_priority};
+    use rustix::process::getpriority_process;
+
+    #[test]
+    fn work_runs_at_a_lower_priority_and_the_caller_keeps_its_own() {
+        let priority = || getpriority_process(None).unwrap();
+        let own = priority();
+        assert_eq!(at_low_priority(priority), (own + NICE).min(19));
+        assert_eq!(priority(), own);
     }
 }
