@@ -137,10 +137,11 @@ async fn a_gateway_with_the_genesis_of_another_chain_says_so_and_accepts_nothing
     // The first argument names the genesis, and of two addresses of a node the last one counts.
     let nodes = other.arguments(folder.path()).split_off(1);
     let nodes: Vec<&str> = nodes.iter().map(String::as_str).collect();
-    let (client, _gateway) = gateway(&own, &nodes).await;
-    let told = client.submit(&submission(1, None), true, Duration::from_millis(300)).await;
-    let told = told.unwrap_err().to_string();
-    assert!(told.contains("runs chain"), "{told}");
+    let (_, gateway) = gateway(&own, &nodes).await;
+    let request = submission(1, None).request(Duration::from_secs(20)).unwrap();
+    let told = server(gateway.clients).call(request, Duration::from_secs(30)).await.unwrap();
+    assert_eq!(told.status, 503, "{}", told.message());
+    assert!(told.message().contains("runs chain"), "{}", told.message());
     assert!(other.records().is_empty());
 }
 
@@ -737,6 +738,9 @@ async fn told_by_a_gateway_that_stops(manners: [Manner; 4]) -> PayloadStatus {
     let server = server(gateway.clients);
     let request = submission(1, None).request(Duration::from_secs(60)).unwrap();
     let waiting = tokio::spawn(async move { server.call(request, Duration::from_secs(60)).await });
+    while world.chosen().is_empty() && !waiting.is_finished() {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
     tokio::time::sleep(Duration::from_millis(500)).await;
     gateway.stop();
     waiting.await.unwrap().unwrap().json().unwrap()

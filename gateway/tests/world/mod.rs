@@ -44,7 +44,7 @@ use std::{
     time::{Duration, UNIX_EPOCH},
 };
 use tokio::{
-    net::TcpListener,
+    net::{TcpListener, TcpSocket},
     sync::{oneshot, watch},
     task::JoinHandle,
 };
@@ -673,10 +673,20 @@ impl World {
                 served.push(task);
                 continue;
             }
+            if manner == Manner::Dead {
+                // A bound socket refuses connections, and keeps other servers off its port.
+                let socket = TcpSocket::new_v4().unwrap();
+                socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+                addresses.push(format!("http://{}", socket.local_addr().unwrap()));
+                served.push(tokio::spawn(async move {
+                    let _socket = socket;
+                    std::future::pending::<()>().await;
+                }));
+                continue;
+            }
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
             addresses.push(format!("http://{}", listener.local_addr().unwrap()));
             match manner {
-                Manner::Dead => {}
                 Manner::Silent => served.push(tokio::spawn(async move {
                     let mut held = Vec::new();
                     loop {
