@@ -12,13 +12,23 @@ use object_store::{
     azure::{AzureAccessKey, AzureAuthorizer, AzureCredential},
     client::{HttpRequest, HttpRequestBody},
 };
-use std::{net::TcpListener, process::Stdio, time::Duration};
+use std::{process::Stdio, time::Duration};
 use tempfile::TempDir;
-use tokio::process::{Child, Command};
+use tokio::{
+    net::TcpSocket,
+    process::{Child, Command},
+};
 
-fn free_ports<const N: usize>() -> [u16; N] {
-    let listeners = [(); N].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-    listeners.map(|listener| listener.local_addr().unwrap().port())
+/// Ports that the kernel assigns to nobody else while their sockets live. A server can still listen
+/// on them, because both sides set `SO_REUSEADDR`.
+fn reserve_ports<const N: usize>() -> ([u16; N], [TcpSocket; N]) {
+    let sockets = [(); N].map(|()| {
+        let socket = TcpSocket::new_v4().unwrap();
+        socket.set_reuseaddr(true).unwrap();
+        socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        socket
+    });
+    (sockets.each_ref().map(|socket| socket.local_addr().unwrap().port()), sockets)
 }
 
 /// Starts a server in a temporary directory.
@@ -57,7 +67,7 @@ async fn s3_request(request: http::request::Builder, body: &'static str) -> Opti
 
 #[tokio::test]
 async fn seaweedfs_passes_the_backup_cycle() {
-    let ports = free_ports::<10>();
+    let (ports, _sockets) = reserve_ports::<10>();
     let mut weed =
         Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../scripts/lib/s3-server"));
     weed.args(["127.0.0.1", ".", "chains"])
@@ -74,7 +84,7 @@ async fn seaweedfs_passes_the_backup_cycle() {
 
 #[tokio::test]
 async fn minio_with_object_lock_locks_reused_objects_for_the_full_period() {
-    let [port] = free_ports();
+    let ([port], _sockets) = reserve_ports::<1>();
     let _server = start(
         Command::new("minio")
             .args(["server", "data", "--address", &format!("127.0.0.1:{port}")])
@@ -107,7 +117,8 @@ async fn minio_with_object_lock_locks_reused_objects_for_the_full_period() {
 
 #[tokio::test]
 async fn azurite_passes_the_backup_cycle() {
-    let ([port], key) = (free_ports(), BASE64_STANDARD.encode("account key"));
+    let ([port], _sockets) = reserve_ports::<1>();
+    let key = BASE64_STANDARD.encode("account key");
     let _server = start(
         Command::new("azurite-blob")
             .args(["--blobHost", "127.0.0.1", "--blobPort", &port.to_string()])
