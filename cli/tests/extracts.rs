@@ -37,8 +37,10 @@ fn serve(extract: &str, genesis: &str) -> String {
             let mut stream = stream.unwrap();
             let lines = BufReader::new(&stream).lines().map_while(Result::ok);
             let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+            // A client abandons its second attempt when the response to the first one arrives.
+            let Some(line) = head.first() else { continue };
             let (first, second) = file.split_at(file.len() - 10);
-            let (cursor, body) = match head[0].split(' ').nth(1).unwrap() {
+            let (cursor, body) = match line.split(' ').nth(1).unwrap() {
                 "/v1/genesis" => ("", &genesis[..]),
                 target if older.contains_key(target) => ("", &older[target][..]),
                 "/v1/epochs?from=0" if has_epochs => ("", &epochs[..]),
@@ -51,7 +53,7 @@ fn serve(extract: &str, genesis: &str) -> String {
                  content-type: application/octet-stream\r\n\r\n",
                 body.len()
             );
-            stream.write_all(&[head.as_bytes(), body].concat()).unwrap();
+            drop(stream.write_all(&[head.as_bytes(), body].concat()));
         }
     });
     address

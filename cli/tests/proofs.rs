@@ -37,10 +37,14 @@ fn serve(routes: Routes) -> String {
         let mut is_behind = true;
         for stream in listener.incoming() {
             let mut stream = BufReader::new(stream.unwrap());
-            let lines = stream.by_ref().lines().map(Result::unwrap);
+            let lines = stream.by_ref().lines().map_while(Result::ok);
             let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
             let length = head.iter().find_map(|line| line.strip_prefix("content-length: "));
-            stream.read_exact(&mut vec![0; length.map_or(0, |n| n.parse().unwrap())]).unwrap();
+            let mut body = vec![0; length.map_or(0, |n| n.parse().unwrap())];
+            // A client abandons its second attempt when the response to the first one arrives.
+            if head.is_empty() || stream.read_exact(&mut body).is_err() {
+                continue;
+            }
             let target = head[0].split(' ').nth(1).unwrap();
             let path = target.split('?').next().unwrap();
             let route = routes.get(target).or(routes.get(path));
@@ -59,7 +63,7 @@ fn serve(routes: Routes) -> String {
                  content-length: {}\r\n\r\n",
                 body.len()
             );
-            stream.get_mut().write_all(&[head.as_bytes(), &body].concat()).unwrap();
+            drop(stream.get_mut().write_all(&[head.as_bytes(), &body].concat()));
         }
     });
     address
