@@ -504,9 +504,10 @@ impl Repository {
 
     /// Records that a backup does not verify, because an object is lost or damaged.
     pub(crate) async fn mark_damaged(&self, id: &str) -> Result<(), BackupError> {
-        let unmarked = self.remove(&self.verified_path(id)).await;
+        // Without this mark, the next backup would trust what an older one shares with this one.
         let path = self.damaged_path(id);
         let written = self.store.put(&path, Timestamp::now().to_string().into()).await;
+        let unmarked = self.remove(&self.verified_path(id)).await;
         unmarked.and(written.map(drop).map_err(|error| self.failed("writing", &path, &error)))
     }
 
