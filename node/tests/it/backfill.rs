@@ -236,8 +236,12 @@ async fn validators_that_joined_after_a_restore_serve_the_restored_payloads() {
             (status == 200).then_some(body)
         };
         assert_eq!(until("a restored payload", served).await, old.data);
-        let (status, page) = http(node.clients, "GET /v1/records?from=1", b"").await;
+        // The node lowers its first record after the write.
+        let (_, page) = until("the first record", async || {
+            Some(http(node.clients, "GET /v1/records?from=1", b"").await).filter(|it| it.0 == 200)
+        })
+        .await;
         let page: serde_json::Value = serde_json::from_slice(&page).unwrap();
-        assert_eq!((status, &page["records"][0]["sequence"]), (200, &1.into()));
+        assert_eq!(page["records"][0]["sequence"], 1);
     }
 }

@@ -63,9 +63,10 @@ async fn old_volume_replays_compacted_epochs_of_both_protocols_and_is_stale() {
     fs::rename(&copy, home(3)).unwrap();
     let _nodes = start(&directory);
     decide(140..141).await;
-    let chain = status(clients[0]).await.unwrap();
-    let replayed = until("the replay", async || {
-        status(clients[3]).await.filter(|it| it.sequence == chain.sequence)
+    let (chain, replayed) = until("the replay", async || {
+        let (chain, replayed) = (status(clients[0]).await?, status(clients[3]).await?);
+        let is_level = chain.sequence > newest && replayed.sequence == chain.sequence;
+        is_level.then_some((chain, replayed))
     })
     .await;
     assert_eq!((replayed.chain_hash, replayed.first), (chain.chain_hash, chain.first));

@@ -325,22 +325,22 @@ async fn four_nodes_are_born_decide_stop_and_go_on() {
         http(all[others[0]].clients, "POST /v1/payloads?wait=20000", b"without the old leader")
             .await;
     assert_eq!(status, 200, "{}", String::from_utf8_lossy(&body));
+    // On a busy machine a further view change may be under way, even one to the old leader.
     for n in &others {
-        let status = client.status(all[*n].control, &keys[*n]).await.unwrap();
-        assert!(
-            status.view > 0 && status.leader.is_some_and(|now| now != leader),
-            "node-{n} is in view {} still",
-            status.view
-        );
+        until("a view with another leader", async || {
+            let status = client.status(all[*n].control, &keys[*n]).await.unwrap();
+            (status.view > 0 && status.leader.is_some_and(|now| now != leader)).then_some(())
+        })
+        .await;
     }
-    let metrics = http(all[others[1]].metrics, "GET /metrics", b"").await.1;
-    let metrics = String::from_utf8_lossy(&metrics);
-    for name in [
-        "cretoai_view_changes_total",
-        "cretoai_reputation{node_id=\"0\"} 10",
-        "cretoai_epoch 0",
-        "cretoai_view_active 1",
-    ] {
+    let metrics = until("an active view", async || {
+        let metrics = http(all[others[1]].metrics, "GET /metrics", b"").await.1;
+        Some(String::from_utf8(metrics).unwrap()).filter(|it| it.contains("cretoai_view_active 1"))
+    })
+    .await;
+    for name in
+        ["cretoai_view_changes_total", "cretoai_reputation{node_id=\"0\"} 10", "cretoai_epoch 0"]
+    {
         assert!(metrics.contains(name), "{name} is missing in\n{metrics}");
     }
     running.insert(old, start(old, volume.path(), &all, &admin));

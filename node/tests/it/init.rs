@@ -389,7 +389,11 @@ async fn dev_is_a_chain_in_one_process_that_stays_in_its_folder() {
     assert_eq!(read_genesis(&folder).unwrap().unwrap().genesis.chain_id(), chain);
     let id: serde_json::Value = serde_json::from_str(&answer).unwrap();
     let path = format!("GET /v1/payloads/{}", id["id"].as_str().unwrap());
-    assert_eq!(http(at(8180), &path, b"").await, (200, b"to the fourth node".to_vec()));
+    // The other three are a quorum, so this node may still be starting.
+    let read = until("an answer", async || {
+        try_http(at(8180), &path, b"").await.filter(|(status, _)| *status != 503)
+    });
+    assert_eq!(read.await, (200, b"to the fourth node".to_vec()));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -300,6 +300,8 @@ async fn without_a_quorum_the_intake_responds_503_and_a_deleted_index_is_rebuilt
     indexes.sort();
     std::fs::remove_dir_all(&indexes[3]).unwrap();
     cluster.running.extend((2..4).map(|n| start(n, volume, &cluster.all, &cluster.admin)));
+    // A quorum needs only one of the two, and the other may not listen yet.
+    all_ready(&ControlClient::new(&cluster.admin).unwrap(), &cluster.all, &cluster.keys).await;
     until("a quorum", async || {
         (root.try_post("/v1/intake/later", &[TEXT], b"after").await.status == 200).then_some(())
     })

@@ -67,7 +67,11 @@ async fn protocol_raises_a_running_chain_once_every_validator_consents() {
     }
 
     let refusal = |arguments: &[&str]| protocol(&directory, arguments).unwrap_err();
-    assert!(refusal(&["2", "--timeout", "0"]).contains("node-3 is missing"));
+    // The refusal names the first obstacle, and one late heartbeat makes the others unready.
+    until("the refusal without node-3", async || {
+        refusal(&["2", "--timeout", "0"]).contains("node-3 is missing").then_some(())
+    })
+    .await;
     assert!(refusal(&["3"]).contains("versions 1 to 2"));
     let other = volume.path().join("other.key");
     SecretKey::create(&other).unwrap();

@@ -487,9 +487,16 @@ async fn with_big_records() -> (Arc<Fake>, Ports) {
 
 #[tokio::test]
 async fn a_reader_that_took_nothing_for_half_a_minute_finds_where_to_go_on() {
-    let (_ledger, ports) = with_big_records().await;
+    let (ledger, ports) = with_big_records().await;
     let mut stuck = Reader::open(ports.clients, "/v1/stream?from=1", "").await;
-    tokio::time::sleep(Duration::from_secs(32)).await;
+    // The half minute begins once the sockets are full, and the stream reads no more records.
+    let (mut read, mut since) = (0, Instant::now());
+    while since.elapsed() < Duration::from_secs(32) {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        if ledger.most_decided() > read {
+            (read, since) = (ledger.most_decided(), Instant::now());
+        }
+    }
     let mut next = 1;
     loop {
         let (id, name, data) = stuck.event().await.expect("an event");

@@ -182,7 +182,7 @@ async fn three_members_exchange_frames_of_all_classes_and_sizes() {
         })
         .await;
         assert_eq!(node.transport.connected().len(), 2);
-        assert_eq!(node.metrics.quic_connections.get(), 4);
+        eventually("they are counted", || node.metrics.quic_connections.get() == 4).await;
     }
     let sizes = [1, 100, 65_536, MAX_FRAME_BYTES];
     for class in Class::ALL {
@@ -784,6 +784,8 @@ async fn a_guest_may_ask_and_is_answered_on_its_own_connection() {
     let (from, answer, _budget) = learner.frame().await;
     assert_eq!((from, answer), (NodeId(0), Bytes::from_static(b"8")));
     while learner.inbound.try_recv().is_ok() {}
+    eventually("both directions", || nodes[0].transport.connected().contains(&(NodeId(1), true)))
+        .await;
     // The guest is no member: no broadcast reaches it, and it is not counted.
     nodes[0].transport.broadcast(Class::Bulk, Bytes::from_static(b"for members"));
     assert_eq!(nodes[0].transport.connected().len(), 1);

@@ -52,7 +52,10 @@ async fn whatever_breaks_off_leaves_nothing_that_looks_like_a_backup() {
         (7, Fault::Says("507 Insufficient Storage", "XMinioStorageFull"), "the bucket is full"),
     ] {
         proxy.always("PUT", Some(fault));
-        refused(Bucket { retry, ..through.clone() }, seed, words).await;
+        // With little patience, a slow response to an earlier request would be the error.
+        let is_silent = matches!(fault, Fault::Silent);
+        let bucket = if is_silent { through.clone() } else { proxy.bucket(&s3) };
+        refused(Bucket { retry, ..bucket }, seed, words).await;
     }
 
     // A server that fails now and then costs some time and no backup.
