@@ -183,6 +183,24 @@ async fn stops_end_without_a_signal() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn status_includes_every_payload_that_the_node_called_final() {
+    let volume = tempfile::tempdir().unwrap();
+    let [own] = addresses(1)[..] else { unreachable!() };
+    let process = start(volume.path(), own, &admin(), 0);
+    birth(&ControlClient::new(&admin()).unwrap(), &[own], &admin()).await;
+    process.ready().await;
+    let sequence = async |head: &str, body: &[u8]| {
+        let response = http(own.clients, head, body).await.1;
+        let response: serde_json::Value = serde_json::from_slice(&response).unwrap();
+        response["sequence"].as_u64().unwrap()
+    };
+    for _ in 0..100 {
+        let decided = sequence("POST /v1/payloads?wait=20000", b"x").await;
+        assert!(sequence("GET /v1/status", b"").await >= decided);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_with_a_genesis_does_not_deny_it_when_it_stops_early() {
     let volume = tempfile::tempdir().unwrap();
     let [own] = addresses(1)[..] else { unreachable!() };

@@ -31,24 +31,10 @@ impl Node {
         tracing::debug!(node = node.0, kind, "protocol violation by a peer");
     }
 
-    /// Publishes a turn: answers clients, counts, renews the snapshot.
+    /// Publishes a turn: renews the snapshot, counts, answers clients.
     pub(in crate::runtime) fn turned(&self, engine: &Engine, turn: &Turn) {
         if let Some(traces) = &*lock(&self.traces) {
             traces.turned(turn);
-        }
-        let mut finality = Vec::new();
-        for execution in &turn.executions {
-            self.answer(execution, &mut finality);
-        }
-        if turn.writes.iter().any(|write| matches!(write, Write::Snapshot(_))) {
-            self.joined(engine.executed());
-        }
-        if !turn.refused.is_empty() {
-            let mut pending = lock(&self.pending);
-            for id in &turn.refused {
-                // Dropping the senders tells the clients that the payload was not accepted.
-                pending.remove(id);
-            }
         }
         let mut snapshot = lock(&self.snapshot);
         if let Some((left, reason)) = turn.left {
@@ -71,9 +57,6 @@ impl Node {
         let judged = snapshot.take(engine, &self.facts.key);
         for execution in &turn.executions {
             snapshot.executed(execution.record.proposal.sequence, execution.chain_hash);
-        }
-        for seconds in finality {
-            snapshot.measured(seconds * 1000.0);
         }
         self.metrics.quorum_participating.set(snapshot.participating() as i64);
         self.metrics.quorum_voters.set(snapshot.voters() as i64);
@@ -107,6 +90,26 @@ impl Node {
         self.metrics.view_changes.inc_by(entered as u64);
         self.metrics.fast_decisions.inc_by(turn.fast_decisions);
         self.metrics.sizes.show(&engine.sizes());
+        // Clients come last: a status, search or backup after a response must include its record.
+        let mut finality = Vec::new();
+        for execution in &turn.executions {
+            self.answer(execution, &mut finality);
+        }
+        let mut snapshot = lock(&self.snapshot);
+        for seconds in finality {
+            snapshot.measured(seconds * 1000.0);
+        }
+        drop(snapshot);
+        if turn.writes.iter().any(|write| matches!(write, Write::Snapshot(_))) {
+            self.joined(engine.executed());
+        }
+        if !turn.refused.is_empty() {
+            let mut pending = lock(&self.pending);
+            for id in &turn.refused {
+                // Dropping the senders tells the clients that the payload was not accepted.
+                pending.remove(id);
+            }
+        }
         self.metrics.pending_payload_bytes.set(lock(&self.pending).bytes as i64);
     }
 
