@@ -216,3 +216,20 @@ def test_released_verifiers_accept_receipts_of_a_new_chain(programs, verify_as_r
         payload = request("POST", f"{API}/v1/payloads", OCTETS, "new").json()["id"]
         receipt = save_receipt(0, payload, tmp_path / "new.receipt")
     verify_as_released(payload, receipt, chain / "genesis")
+
+
+def test_released_backup_tool_reads_backups_made_before_the_raise(
+    programs, released, saved, tmp_path
+):
+    chain = saved / "chain"
+    with programs.chain(chain), programs.bucket(tmp_path / "s3") as bucket:
+        key = request("GET", f"{API}/v1/validators", {}).json()["validators"][0]["keyFingerprint"]
+        place = [*bucket, "--chain-id", status(0)["chainId"]]
+        source = ["--node", f"{HOST}:9000", "--node-key", key]
+        source += ["--open", "--reader", chain / "control/control.key"]
+        for writer, reader in [(programs, released), (released, programs), (programs, released)]:
+            assert request("POST", f"{API}/v1/payloads", OCTETS, "more").status == 200
+            backup = json.loads(writer.run("cretoai-backup", "create", *place, *source))["id"]
+            assert backup in reader.run("cretoai-backup", "list", *place)
+            reader.run("cretoai-backup", "verify", *place, backup)
+            writer.run("cretoai-backup", "verify", *place, backup)
