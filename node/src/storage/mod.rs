@@ -496,6 +496,7 @@ impl Storage {
                     if last.is_some_and(|last| last.sequence == execution.record.proposal.sequence)
                     {
                         self.put_signed(batch, STATE, &execution.state)?;
+                        self.put_filed(batch, execution.record.proposal.sequence)?;
                     }
                 }
                 Write::Epoch { certificate, validators, state } => {
@@ -615,7 +616,6 @@ impl Storage {
             }
         }
         self.put_locations(batch, locations)?;
-        self.put_filed(batch, sequence)?;
         self.put(batch, FINALIZED, &sequence.0.to_be_bytes(), &encode(finalized))
     }
 

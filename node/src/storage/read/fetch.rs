@@ -33,7 +33,24 @@ impl Storage {
     /// # Errors
     /// When the first range cannot be read.
     pub fn ranges(&self, epoch: Epoch, from: Sequence) -> Result<Option<Message>, StorageError> {
-        response::ranges(from, |from| self.range(epoch, from, true))
+        response::ranges(from, |from| match self.sealed_range(epoch, from) {
+            None => self.range(epoch, from, true),
+            range => Ok(range),
+        })
+    }
+
+    /// The range up to the next sealed checkpoint, without a lookup of other proofs for each
+    /// record. Returns `None` if it is not a complete response or cannot be read.
+    fn sealed_range(&self, epoch: Epoch, from: Sequence) -> Option<Message> {
+        let last = Sequence(from.0.saturating_add(MAX_RECORDS as u64 - 1));
+        let certificate = self.sealed_checkpoint(from, last).ok()??;
+        let record = |sequence| {
+            let stored = self.sealed_record(Sequence(sequence)).ok()??;
+            (stored.epoch == epoch).then_some(stored.record)
+        };
+        let records = (from.0..=certificate.state.sequence.0).map(record).collect::<Option<_>>()?;
+        let range = Message::Records { epoch, records, proof: Proof::Checkpoint(certificate) };
+        (borsh::object_length(&range).ok()? <= MAX_FRAME).then_some(range)
     }
 
     /// The response to [`Message::FetchVertices`]: sealed blocks as they are stored, and then

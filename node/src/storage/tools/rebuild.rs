@@ -138,6 +138,7 @@ impl Stopped {
                 into.put_vertex(&mut batch, vertex)?;
             }
             into.put_finalized(&mut batch, &mut HashMap::new(), &finalized, vertices.iter())?;
+            into.put_filed(&mut batch, finalized.record.proposal.sequence)?;
             into.commit(batch, false)?;
             if !self.copy_checkpoint(sequence, into)? {
                 self.fetch_checkpoint(others, (chain_id, &validators), sequence, into)?;
