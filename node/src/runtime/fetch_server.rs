@@ -174,7 +174,11 @@ pub(super) fn spawn(
             }
             let Some(outbox) = outbox.upgrade() else { break };
             let say = |answer| requests.charge(from, outbox.answer(from, answer));
-            let send_block = |block| requests.charge(from, outbox.send_block(from, &block));
+            // The store decoded the block, however few bytes it has on the wire.
+            let send_block = |block: Block| {
+                requests
+                    .charge(from, outbox.send_block(from, &block).max(block.decompressed_len()));
+            };
             if let Err(error) = answer(&storage, &message, say, send_block) {
                 tracing::debug!(%error, "cannot serve a peer's fetch request");
             }
