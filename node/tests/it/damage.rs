@@ -93,7 +93,12 @@ impl Others for Stores<'_> {
                 self.0[which].ranges(epoch, from).unwrap_or_default().into_iter().collect()
             }
             Message::FetchVertices { from, skip, to, bytes } => {
-                self.0[which].certified_vertices(from, skip, to, bytes)
+                let decoder = cretoai_node::frames::FrameDecoder::default();
+                let peer = cretoai_types::NodeId(0);
+                decoder.expect_response(peer, &request);
+                let (blocks, rest) = self.0[which].blocks_and_vertices(from, skip, to, bytes);
+                let blocks = blocks.iter().map(|it| decoder.decode(peer, it.as_bytes()).unwrap());
+                blocks.flatten().chain(rest).collect()
             }
             other => panic!("{other:?}"),
         }

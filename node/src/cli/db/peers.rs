@@ -112,6 +112,15 @@ impl Others for Peers {
     }
 
     fn ask(&mut self, which: usize, request: Message) -> Vec<Message> {
+        self.ask_matching(which, request, &|frame| !matches!(frame, Message::Vertices(_)))
+    }
+
+    fn ask_matching(
+        &mut self,
+        which: usize,
+        request: Message,
+        is_response: &dyn Fn(&Message) -> bool,
+    ) -> Vec<Message> {
         let Some(peer) = self.members.get(which).copied() else { return Vec::new() };
         // Late answers to earlier requests.
         while self.answers.try_recv().is_ok() {}
@@ -122,7 +131,7 @@ impl Others for Peers {
             Message::FetchBranch { tip, above, .. } => tip.height.0.saturating_sub(above.0),
             _ => MAX_FETCHED_VERTICES,
         };
-        answer_of(peer, &self.answers, most.min(MAX_FETCHED_VERTICES), ANSWER_LIMIT)
+        answer_of(peer, &self.answers, most.min(MAX_FETCHED_VERTICES), ANSWER_LIMIT, is_response)
     }
 }
 
@@ -133,13 +142,14 @@ fn answer_of(
     answers: &mpsc::Receiver<Part>,
     most: u64,
     limit: Duration,
+    is_response: &dyn Fn(&Message) -> bool,
 ) -> Vec<Message> {
     let mut found = Vec::new();
     let mut until = Instant::now() + limit;
     while let Some(left) = until.checked_duration_since(Instant::now())
         && let Ok(Part { from, message, .. }) = answers.recv_timeout(left)
     {
-        if from != peer {
+        if from != peer || !is_response(&message) {
             continue;
         }
         let is_whole = matches!(
@@ -175,8 +185,17 @@ mod tests {
     fn an_answer_without_end_is_cut_off() {
         let (sender, answers) = mpsc::channel();
         (0..10).for_each(|_| sender.send(part(ASKED)).unwrap());
-        assert_eq!(answer_of(ASKED, &answers, 3, ANSWER_LIMIT).len(), 3);
-        assert_eq!(answer_of(ASKED, &answers, 0, ANSWER_LIMIT).len(), 1);
+        assert_eq!(answer_of(ASKED, &answers, 3, ANSWER_LIMIT, &|_| true).len(), 3);
+        assert_eq!(answer_of(ASKED, &answers, 0, ANSWER_LIMIT, &|_| true).len(), 1);
+    }
+
+    #[test]
+    fn late_frame_of_an_earlier_response_is_skipped() {
+        let (sender, answers) = mpsc::channel();
+        sender.send(Part { message: Message::Vertices(Vec::new()), ..part(ASKED) }).unwrap();
+        sender.send(part(ASKED)).unwrap();
+        let response = answer_of(ASKED, &answers, 1, ANSWER_LIMIT, &|it| *it == Message::Recall);
+        assert_eq!(response, [Message::Recall]);
     }
 
     #[test]
@@ -189,7 +208,7 @@ mod tests {
         });
         let (tell, told) = mpsc::channel();
         let limit = Duration::from_millis(100);
-        thread::spawn(move || tell.send(answer_of(ASKED, &answers, 3, limit)));
+        thread::spawn(move || tell.send(answer_of(ASKED, &answers, 3, limit, &|_| true)));
         assert_eq!(told.recv_timeout(Duration::from_secs(10)), Ok(vec![]));
     }
 }

@@ -32,6 +32,17 @@ pub trait Others {
 
     /// The answer of one of them to a fetch: nothing if it cannot be reached.
     fn ask(&mut self, which: usize, request: Message) -> Vec<Message>;
+
+    /// As [`Self::ask`], but skips the frames that `is_response` rejects: those of an earlier
+    /// response may still arrive.
+    fn ask_matching(
+        &mut self,
+        which: usize,
+        request: Message,
+        is_response: &dyn Fn(&Message) -> bool,
+    ) -> Vec<Message> {
+        self.ask(which, request).into_iter().filter(is_response).collect()
+    }
 }
 
 /// The parts of a new store.
@@ -50,7 +61,7 @@ const BATCH: usize = 4 << 20;
 
 /// The records between two rounds of sealing, which keep the new store as small as the old one.
 const SEAL_EVERY: u64 = 16_384;
-/// The bytes of vertices that one request asks for. The response then fits one frame.
+/// The bytes of vertices that one request asks for. The response may have several frames.
 const FETCH_BYTES: u32 = 64 << 10;
 
 /// What the requests for earlier records have left.
@@ -440,10 +451,15 @@ impl Missing<'_> {
     ) {
         let from = self.record.proposal.sequence;
         let to = Sequence(from.0.saturating_add(MAX_RECORDS as u64));
-        while let Some(skip) = self.record.vertices.iter().position(|id| !found.contains_key(id)) {
+        let ids = || self.record.vertices.iter().enumerate();
+        while let Some((skip, wanted)) = ids().find(|(_, id)| !found.contains_key(id)) {
             let request =
                 Message::FetchVertices { from, skip: skip as u32, to, bytes: FETCH_BYTES };
-            let frames = others.ask(which, request).into_iter();
+            let has_wanted = |frame: &Message| {
+                matches!(frame, Message::Vertices(vertices)
+                    if vertices.iter().any(|vertex| vertex.header.id(&self.domain) == *wanted))
+            };
+            let frames = others.ask_matching(which, request, &has_wanted).into_iter();
             let vertices = frames.flat_map(|frame| match frame {
                 Message::Vertices(vertices) => vertices,
                 _ => Vec::new(),
