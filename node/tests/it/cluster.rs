@@ -134,6 +134,11 @@ pub(crate) fn run(n: usize, own: Addresses, node_toml: &str, admin: &SecretKey) 
         "the test"
     };
     let ended = tokio::spawn(async move {
+        // The network threads of a stopped node close its socket in the background.
+        let began = Instant::now();
+        while UdpSocket::bind(config.quic_address()).is_err() && began.elapsed().as_secs() < 10 {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
         let ended = run_until::<NodeRuntime>(config, options, stopped).await;
         if let Err(error) = &ended {
             println!("node-{n}: {error:#}");
