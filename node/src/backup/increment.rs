@@ -3,16 +3,12 @@
 use super::response::{Pacer, write_blocks};
 use crate::{
     metrics::Metrics,
-    storage::{Storage, StorageError},
+    storage::{Storage, StorageError, run_nicer},
     sync::lock,
 };
 use cretoai_archive::{Increment, Lineage};
 use cretoai_types::{Epoch, Genesis, Hash, Sequence, Snapshot};
-use std::{
-    panic::resume_unwind,
-    sync::{Arc, Mutex},
-    thread,
-};
+use std::sync::{Arc, Mutex};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// The most concurrent reads. Each holds its whole response in memory.
@@ -114,21 +110,9 @@ impl Archiver {
     }
 }
 
-/// Runs `work` on a thread that yields to consensus, or on this one if none can be started. A
-/// pooled thread could not regain its priority.
+/// Runs `work` on a thread that yields to consensus, or on this one if none can be started.
 fn at_low_priority<T: Send>(work: impl Fn() -> T + Sync) -> T {
-    let lowered = || {
-        // The storage has logged it at the start if priorities cannot be lowered.
-        rustix::process::nice(NICE).unwrap_or_default();
-        work()
-    };
-    thread::scope(|scope| {
-        let worker = thread::Builder::new().name("creto-increment".to_owned());
-        match worker.spawn_scoped(scope, lowered) {
-            Ok(worker) => worker.join().unwrap_or_else(|panic| resume_unwind(panic)),
-            Err(_) => work(),
-        }
-    })
+    run_nicer("creto-increment", NICE, &work).unwrap_or_else(|_| work())
 }
 
 #[cfg(test)]

@@ -43,6 +43,7 @@ use cretoai_types::{
     CheckedVertex, DecodeError, Epoch, Hash, Height, NodeId, Outcome, OutcomeLeaf, Payload, Record,
     Sequence, Tip, decode, encode, outcome_leaves,
 };
+pub(crate) use db::background::run_nicer;
 pub use db::options::{StorageOptions, own_write_buffer};
 use db::options::{cache, db_options, families, families_with, family_options};
 pub use db::page_cache::Released;
@@ -53,6 +54,7 @@ use error::is_locked;
 pub use read::history::{Decided, OrderedVertex};
 pub use read::receipt::Receipted;
 use recovery::files;
+pub(crate) use recovery::files::{length_of, numbered};
 pub use recovery::power_loss::TornTail;
 use recovery::power_loss::{self, Recovery};
 use recovery::wal::SyncMarker;

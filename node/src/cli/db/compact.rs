@@ -1,10 +1,13 @@
 //! `cretoai-node db compact`.
 
 use super::{Node, Progress, owner::give_to_owner_of, print, size};
-use crate::{metrics::Metrics, storage::Storage};
+use crate::{
+    metrics::Metrics,
+    storage::{Storage, length_of, numbered},
+};
 use anyhow::{Context, ensure};
 use cretoai_types::PROTOCOL_2;
-use std::{fs, io, path::Path, sync::Arc};
+use std::{io, path::Path, sync::Arc};
 
 pub(super) fn run(node: Node) -> anyhow::Result<()> {
     let Node { config, stopped, genesis, .. } = node;
@@ -47,14 +50,7 @@ pub(super) fn run(node: Node) -> anyhow::Result<()> {
 
 /// The size of the write-ahead log. It holds most of a small store.
 fn wal_bytes(database: &Path) -> io::Result<u64> {
-    let mut bytes = 0;
-    for entry in fs::read_dir(database)? {
-        let entry = entry?;
-        if entry.path().extension().is_some_and(|extension| extension == "log") {
-            bytes += entry.metadata()?.len();
-        }
-    }
-    Ok(bytes)
+    Ok(length_of(&numbered(database, ".log")?))
 }
 
 #[cfg(test)]
@@ -62,6 +58,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
+    use std::fs;
 
     #[test]
     fn wal_size_leaves_out_tables_and_the_info_log() {

@@ -41,13 +41,23 @@ pub(in crate::storage) fn start() {
 /// Runs `work` at the priority of compactions, and waits for it. It must not take a lock for which
 /// a turn waits: on busy CPUs it would hold that for long.
 pub(in crate::storage) fn run<T: Send>(work: impl FnOnce() -> T + Send) -> io::Result<T> {
+    run_nicer("creto-seal-work", COMPACTIONS, work)
+}
+
+/// Runs `work` on a new thread that is `nice` nicer than this one, and waits for it. A pooled
+/// thread could not regain its priority.
+pub(crate) fn run_nicer<T: Send>(
+    name: &str,
+    nice: i32,
+    work: impl FnOnce() -> T + Send,
+) -> io::Result<T> {
     thread::scope(|scope| {
         let lowered = || {
             // `start` has logged it if the priority cannot be lowered.
-            rustix::process::nice(COMPACTIONS).unwrap_or_default();
+            rustix::process::nice(nice).unwrap_or_default();
             work()
         };
-        let worker = thread::Builder::new().name("creto-seal-work".to_owned());
+        let worker = thread::Builder::new().name(name.to_owned());
         Ok(worker.spawn_scoped(scope, lowered)?.join().unwrap_or_else(|panic| resume_unwind(panic)))
     })
 }

@@ -43,10 +43,7 @@ pub(in crate::storage) const VERTEX_FILE: &str = ".vertices";
 pub(in crate::storage) const SEGMENTS: &str = "segments";
 
 /// The files with this ending in a folder, by their numbers.
-pub(in crate::storage) fn numbered(
-    folder: &Path,
-    ending: &str,
-) -> io::Result<BTreeMap<u64, PathBuf>> {
+pub(crate) fn numbered(folder: &Path, ending: &str) -> io::Result<BTreeMap<u64, PathBuf>> {
     let mut files = BTreeMap::new();
     for entry in fs::read_dir(folder)? {
         let path = entry?.path();
@@ -57,7 +54,7 @@ pub(in crate::storage) fn numbered(
 }
 
 /// The length of these files together.
-pub(in crate::storage) fn length_of(files: &BTreeMap<u64, PathBuf>) -> u64 {
+pub(crate) fn length_of(files: &BTreeMap<u64, PathBuf>) -> u64 {
     files.values().filter_map(|path| Some(fs::metadata(path).ok()?.len())).sum()
 }
 
