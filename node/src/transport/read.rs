@@ -5,10 +5,14 @@ use super::{
     discovery::gossip,
     peers::{Peer, Violation},
 };
-use bytes::BytesMut;
+use bytes::{BufMut, Bytes, BytesMut};
 use quinn::{Connection, ReadExactError, RecvStream};
 use std::sync::Arc;
-use tokio::{sync::Semaphore, task::JoinSet};
+use tokio::{
+    io::{AsyncRead, AsyncReadExt},
+    sync::Semaphore,
+    task::JoinSet,
+};
 
 /// The number of frames that are taken from a stream before the other peers' readers have their
 /// turn. Each frame may cost the verification of a signature.
@@ -125,16 +129,15 @@ async fn frames(
         let Ok(permit) = budget.clone().acquire_many_owned(kib).await else {
             return Read::Closed(Violation::Ended);
         };
-        let mut frame = BytesMut::zeroed(length);
-        if stream.read_exact(&mut frame).await.is_err() {
+        let Some(frame) = read_frame(&mut stream, length).await else {
             return Read::Closed(Violation::Ended);
-        }
+        };
         if peer.is_shut_out() {
             // The engine shut it out, or its other connection did.
             return Read::Closed(Violation::Ended);
         }
         shared.metrics.received_from(from, length as u64);
-        let frame = Inbound::Frame { from, frame: frame.freeze(), budget: Budget(permit) };
+        let frame = Inbound::Frame { from, frame, budget: Budget(permit) };
         if (shared.inbound)(frame) == Heard::Forged && peer.strike() {
             let detail = "signatures that do not verify".to_owned();
             return Read::Closed(Violation::Broke { rule: "bad_signatures", detail });
@@ -146,6 +149,18 @@ async fn frames(
     Read::Closed(Violation::Ended)
 }
 
+/// Reads exactly `length` bytes, or returns `None` if the stream ends first. Unlike `read_exact`,
+/// it needs no zeroed buffer.
+async fn read_frame(stream: &mut (impl AsyncRead + Unpin), length: usize) -> Option<Bytes> {
+    let mut frame = BytesMut::with_capacity(length).limit(length);
+    while frame.has_remaining_mut() {
+        if stream.read_buf(&mut frame).await.ok()? == 0 {
+            return None;
+        }
+    }
+    Some(frame.into_inner().freeze())
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
@@ -155,6 +170,14 @@ mod tests {
 
     /// Bytes that an allocator adds to the smallest allocation.
     const ALLOCATION: usize = 32;
+
+    #[tokio::test]
+    async fn a_frame_is_read_to_its_length_however_the_stream_is_split() {
+        let mut stream = AsyncReadExt::chain(&b"ab"[..], &b"cdefg"[..]);
+        assert_eq!(read_frame(&mut stream, 3).await, Some(Bytes::from_static(b"abc")));
+        assert_eq!(read_frame(&mut stream, 2).await, Some(Bytes::from_static(b"de")));
+        assert_eq!(read_frame(&mut stream, 3).await, None, "only two bytes are left");
+    }
 
     #[test]
     fn the_budget_of_a_peer_covers_its_frames_as_they_are_in_memory() {
