@@ -22,6 +22,7 @@ use std::{
     sync::Arc,
     time::{Duration, Instant},
 };
+use tokio::task::JoinSet;
 
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
@@ -370,12 +371,16 @@ pub(super) async fn serve(
     }
     *lock(&peer.address) = Some(connection.remote_address());
     (shared.inbound)(Inbound::Connected(peer.id));
-    let [vote, data, bulk] = streams;
+    // In a task of its own, a frame wakes only the writers and not every branch below. Dropping the
+    // set aborts the task.
+    let mut writer = JoinSet::new();
+    writer.spawn(write_streams(Arc::clone(shared), peer.id, Arc::clone(&outgoing), streams));
     let remote = connection.remote_address();
     let reason = tokio::select! {
-        error = write(shared, peer.id, &outgoing, vote, Class::Vote) => error.to_string(),
-        error = write(shared, peer.id, &outgoing, data, Class::Data) => error.to_string(),
-        error = write(shared, peer.id, &outgoing, bulk, Class::Bulk) => error.to_string(),
+        Some(ended) = writer.join_next() => match ended {
+            Ok(error) => error.to_string(),
+            Err(panic) => panic.to_string(),
+        },
         error = connection.closed() => error.to_string(),
         () = hear_answers(shared, &peer, &connection) => "a response was truncated".to_owned(),
         () = peer.left() => "its standing changed".to_owned(),
@@ -434,6 +439,23 @@ async fn open_streams(connection: &Connection) -> Result<[SendStream; 3], String
     tokio::time::timeout(HANDSHAKE_LIMIT, opened)
         .await
         .unwrap_or_else(|_| Err("the peer allows no streams".into()))
+}
+
+/// Writes all classes until a stream breaks. They share a task, so that frames which are queued
+/// together reach QUIC before its driver runs, and can share packets.
+async fn write_streams(
+    shared: Arc<Shared>,
+    to: NodeId,
+    outgoing: Arc<Outgoing>,
+    streams: [SendStream; 3],
+) -> WriteError {
+    let [vote, data, bulk] = streams;
+    tokio::select! {
+        biased;
+        error = write(&shared, to, &outgoing, vote, Class::Vote) => error,
+        error = write(&shared, to, &outgoing, data, Class::Data) => error,
+        error = write(&shared, to, &outgoing, bulk, Class::Bulk) => error,
+    }
 }
 
 /// Writes frames from the queue to the stream, each after its length, until the connection breaks.
@@ -516,6 +538,31 @@ mod tests {
             () = all_reached => true,
         };
         assert!(is_reached, "only the first address was tried");
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn the_writer_task_ends_when_serving_its_connection_is_cancelled() {
+        let [own, member] = [0, 1].map(|n| start(n, 2, ANY));
+        let address = member.local_addr().unwrap();
+        let connection = connect(&own.shared, &own.endpoint, address).await.unwrap();
+        let peer = own.shared.peers.get(NodeId(1)).unwrap();
+        let served = async {
+            while lock(&peer.address).is_none() {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+            lock(&peer.outgoing).clone()
+        };
+        let outgoing = tokio::select! {
+            _ = serve(&own.shared, &own.endpoint, connection, None) => None,
+            outgoing = served => outgoing,
+        };
+        let outgoing = outgoing.unwrap();
+        let is_released = async {
+            while Arc::strong_count(&outgoing) > 1 {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        assert!(tokio::time::timeout(Duration::from_secs(60), is_released).await.is_ok());
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
