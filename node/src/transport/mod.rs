@@ -47,6 +47,7 @@ mod read;
 mod socket;
 #[cfg(test)]
 mod testing;
+mod udp;
 
 use crate::{
     metrics::{Metrics, Port},
