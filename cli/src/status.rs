@@ -3,7 +3,10 @@
 use crate::{line, print};
 use anyhow::Result;
 use cretoai_client::{Client, api::NodeStatus};
-use cretoai_control::report::{NodeReport, StorageStatus};
+use cretoai_control::{
+    forecast::{Forecast, size},
+    report::{NodeReport, StorageStatus},
+};
 
 pub(crate) async fn run(client: &Client, json: bool) -> Result<()> {
     let response = client.get("/v1/status").await?;
@@ -47,27 +50,11 @@ fn describe(report: &NodeReport) -> String {
 
 fn disk(storage: &StorageStatus) -> String {
     let (used, available) = (size(storage.used_bytes), size(storage.available_bytes));
-    let growth = match (storage.conversion, storage.growth_bytes_per_day) {
-        (Some(conversion), _) => format!("{}% converted to segments", conversion.percent()),
-        (None, None) => "growth is not known yet".to_owned(),
-        (None, Some(0)) => "no growth".to_owned(),
-        (None, Some(bytes)) => format!("grows by {} a day", size(bytes)),
-    };
-    let full = match storage.days_until_full {
-        None => String::new(),
-        Some(0) => "; full within a day".to_owned(),
-        Some(1) => "; full in 1 day".to_owned(),
-        Some(days) => format!("; full in {days} days"),
-    };
-    format!("{used} used, {available} available; {growth}{full}")
-}
-
-fn size(bytes: u64) -> String {
-    match bytes {
-        0..0x10_0000 => format!("{} KiB", bytes.div_ceil(1 << 10)),
-        0x10_0000..0x4000_0000 => format!("{} MiB", bytes >> 20),
-        _ => format!("{:.1} GiB", bytes as f64 / f64::from(1 << 30)),
+    let mut forecast = Forecast::from(storage).phrases("grows");
+    if forecast.is_empty() {
+        forecast.push("growth is not known yet".to_owned());
     }
+    format!("{used} used, {available} available; {}", forecast.join("; "))
 }
 
 #[cfg(test)]

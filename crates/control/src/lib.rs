@@ -12,6 +12,7 @@ pub mod api;
 pub mod archive;
 pub mod archiver;
 pub mod client;
+pub mod forecast;
 pub mod keys;
 pub mod peer_address;
 pub mod report;

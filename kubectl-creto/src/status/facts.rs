@@ -2,6 +2,7 @@
 
 use super::{ACTS, ago, condition};
 use crate::seen::Seen;
+use cretoai_control::forecast::Forecast;
 use cretoai_crds::{CretoCluster, CretoClusterStatus, StorageStatus};
 use cretoai_types::owner_of;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
@@ -43,18 +44,12 @@ pub(super) fn storage(seen: &Seen, forecast: Option<&StorageStatus>) -> String {
     let mut parts = vec![volumes(seen)];
     let StorageStatus { growth_bytes_per_day, days_until_full, conversion_percent } =
         forecast.cloned().unwrap_or_default();
-    parts.extend(growth_bytes_per_day.map(|bytes| match bytes {
-        0 => "no growth".to_owned(),
-        1..0x10_0000 => "each grows by less than 1 MiB a day".to_owned(),
-        0x10_0000..0x4000_0000 => format!("each grows by {} MiB a day", bytes >> 20),
-        _ => format!("each grows by {:.1} GiB a day", bytes as f64 / f64::from(1 << 30)),
-    }));
-    parts.extend(days_until_full.map(|days| match days {
-        0 => "full within a day".to_owned(),
-        1 => "full in 1 day".to_owned(),
-        _ => format!("full in {days} days"),
-    }));
-    parts.extend(conversion_percent.map(|percent| format!("{percent}% converted to segments")));
+    let forecast = Forecast {
+        growth_bytes_per_day: growth_bytes_per_day.and_then(|bytes| bytes.try_into().ok()),
+        days_until_full: days_until_full.and_then(|days| days.try_into().ok()),
+        conversion_percent: conversion_percent.and_then(|percent| percent.try_into().ok()),
+    };
+    parts.extend(forecast.phrases("each grows"));
     parts.join("; ")
 }
 
