@@ -13,7 +13,7 @@ use cretoai_control::{
 use cretoai_node::{
     config::Config,
     http::server_state::Identification,
-    run::{Options, run_until},
+    run::{KILLED, Options, run_until},
     runtime::NodeRuntime,
 };
 use cretoai_types::{
@@ -64,18 +64,32 @@ pub(crate) fn addresses(nodes: usize) -> Vec<Addresses> {
         .collect()
 }
 
+/// A node in this process, which stops when this is dropped. Drop it before its volume: a failed
+/// write kills the process, and under `cargo test` all other tests with it.
 pub(crate) struct Running {
-    stop: oneshot::Sender<()>,
+    stop: Option<oneshot::Sender<()>>,
     ended: JoinHandle<anyhow::Result<()>>,
 }
 
 impl Running {
     /// Stops the node as SIGTERM does. Returns how long that took.
-    pub(crate) async fn stop(self) -> Duration {
+    pub(crate) async fn stop(mut self) -> Duration {
         let started = Instant::now();
-        self.stop.send(()).unwrap();
-        self.ended.await.unwrap().unwrap();
+        self.stop.take().unwrap().send(()).unwrap();
+        (&mut self.ended).await.unwrap().unwrap();
         started.elapsed()
+    }
+}
+
+impl Drop for Running {
+    /// The node's threads would outlive the test's runtime. That runtime must be multi-threaded, so
+    /// that its workers stop the node while this thread waits.
+    fn drop(&mut self) {
+        drop(self.stop.take());
+        let started = Instant::now();
+        while !self.ended.is_finished() && started.elapsed() < Duration::from_secs(30) {
+            std::thread::sleep(Duration::from_millis(5));
+        }
     }
 }
 
@@ -129,10 +143,7 @@ pub(crate) fn run(n: usize, own: Addresses, node_toml: &str, admin: &SecretKey) 
         file: None,
     };
     let (stop, stopped) = oneshot::channel::<()>();
-    let stopped = async move {
-        drop(stopped.await);
-        "the test"
-    };
+    let stopped = async move { stopped.await.map_or(KILLED, |()| "the test") };
     let ended = tokio::spawn(async move {
         // The network threads of a stopped node close its socket in the background.
         let began = Instant::now();
@@ -145,7 +156,7 @@ pub(crate) fn run(n: usize, own: Addresses, node_toml: &str, admin: &SecretKey) 
         }
         ended
     });
-    Running { stop, ended }
+    Running { stop: Some(stop), ended }
 }
 
 pub(crate) async fn http(to: SocketAddr, head: &str, body: &[u8]) -> (u16, Vec<u8>) {

@@ -89,13 +89,14 @@ async fn a_stranger_is_a_member_once_a_quorum_of_the_epoch_before_signed_for_it(
 
 /// Four nodes and their keys.
 struct Chain {
-    volume: tempfile::TempDir,
     all: Vec<Addresses>,
     admin: SecretKey,
     client: ControlClient,
     genesis: SignedGenesis,
     keys: Vec<PublicKey>,
     running: Vec<Option<Running>>,
+    /// Dropped after the nodes that write to it.
+    volume: tempfile::TempDir,
     epoch: Epoch,
 }
 
