@@ -608,6 +608,10 @@ impl World {
         kept: &[u64],
         genesis: Option<Genesis>,
     ) -> Self {
+        // Under `cargo test` all tests share one process and its limit of open files.
+        if let Err(error) = cretoai_serve::raise_file_limit() {
+            eprintln!("{error}");
+        }
         let keys: Vec<SecretKey> = (0..4).map(key).collect();
         let admin = key(200);
         let members = keys.iter().enumerate().map(|(index, key)| {

@@ -50,6 +50,7 @@ pub(crate) struct Addresses {
 /// because the S3 server takes no others.
 pub(crate) fn addresses(nodes: usize) -> Vec<Addresses> {
     static NEXT: AtomicU32 = AtomicU32::new(0);
+    crate::raise_file_limit();
     let ip = host(0, 1).parse().unwrap();
     let free = || loop {
         let next = std::process::id() * 64 + NEXT.fetch_add(1, Ordering::Relaxed);

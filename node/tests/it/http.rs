@@ -424,6 +424,7 @@ pub async fn ports(ledger: Option<Arc<Fake>>) -> Ports {
 }
 
 pub async fn ports_with(ledger: Option<Arc<Fake>>, limits: Limits) -> Ports {
+    crate::raise_file_limit();
     let identification = Identification {
         name: "prod-0".into(),
         pod_uid: "uid-0".into(),

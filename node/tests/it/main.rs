@@ -44,3 +44,10 @@ fn host(test: u8, node: u8) -> String {
     let pid = std::process::id();
     format!("127.{}.{}.{}", 64 + pid % 64, pid / 64 % 256, u16::from(test) * 8 + u16::from(node))
 }
+
+/// Under `cargo test` all tests share one process, whose soft limit is often 1,024 open files.
+fn raise_file_limit() {
+    if let Err(error) = cretoai_serve::raise_file_limit() {
+        eprintln!("{error}");
+    }
+}

@@ -57,6 +57,7 @@ pub(crate) fn open(folder: &Path) -> Storage {
 }
 
 fn open_with(folder: &Path, options: StorageOptions) -> Storage {
+    crate::raise_file_limit();
     Storage::open(folder, options, Arc::new(Metrics::new().unwrap())).unwrap()
 }
 

@@ -37,6 +37,7 @@ pub fn key(n: u8) -> SecretKey {
 /// nobody takes one in between. They are free at all addresses, because a test listens at all.
 pub fn ports<const N: usize>() -> [SocketAddr; N] {
     static NEXT: AtomicU32 = AtomicU32::new(0);
+    crate::raise_file_limit();
     let ip = host(0, 1).parse().unwrap();
     std::array::from_fn(|_| {
         loop {

@@ -1,7 +1,7 @@
 //! Callers that are silent, drip bytes or never read hold no place of others, and every place comes
 //! back.
 
-use crate::support::{LARGE, ask, connect, honest, serve, serve_by, until};
+use crate::support::{LARGE, ask, connect, honest, raise_file_limit, serve, serve_by, until};
 use cretoai_serve::{Arriving, Budget, Caller, Limits};
 use http_body_util::Full;
 use hyper::{Request, Response, StatusCode};
@@ -18,11 +18,12 @@ fn limits(places: usize) -> Limits {
 
 /// Raises the soft limit of open files. Returns how many connections this process may then open.
 fn room_for(wanted: usize) -> usize {
+    raise_file_limit();
     let text = std::fs::read_to_string("/proc/self/limits").unwrap();
     let line = text.lines().find(|line| line.starts_with("Max open files")).unwrap();
     let soft: usize = line.split_whitespace().nth(3).unwrap().parse().unwrap();
-    // Both ends are in this process.
-    wanted.min(soft.saturating_sub(200) / 2)
+    // Both ends are in this process, and under `cargo test` so are the other tests' connections.
+    wanted.min(soft.saturating_sub(2_000) / 2)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

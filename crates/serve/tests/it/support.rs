@@ -80,6 +80,13 @@ async fn answer(request: Request<Arriving>) -> Response<Full<Bytes>> {
     response
 }
 
+/// Under `cargo test` all tests share one process, whose soft limit is often 1,024 open files.
+pub fn raise_file_limit() {
+    if let Err(error) = cretoai_serve::raise_file_limit() {
+        eprintln!("{error}");
+    }
+}
+
 pub async fn serve(limits: Limits) -> Served {
     serve_by(limits, answer).await
 }
@@ -89,6 +96,7 @@ where
     F: Fn(Request<Arriving>) -> R + Clone + Send + Sync + 'static,
     R: Future<Output = Response<Full<Bytes>>> + Send + 'static,
 {
+    raise_file_limit();
     let listener = Listener::bind("0.0.0.0:0".parse().unwrap(), "the test", limits).await.unwrap();
     let port = listener.local_addr().unwrap().port();
     let counts = Arc::new(Counts::default());

@@ -36,6 +36,7 @@ struct Disk {
 }
 
 fn open(folder: &Path) -> Storage {
+    crate::raise_file_limit();
     let options = StorageOptions { cache_bytes: 8 << 20, write_buffer_bytes: 8 << 20 };
     Storage::open(folder, options, Arc::new(Metrics::new().unwrap())).unwrap()
 }
