@@ -9,6 +9,7 @@ use cretoai_types::{
     CheckpointCertificate, CompactVertex, DecodeError, Item, Outcome, Payload, Record, Vertex,
     VertexHeader, decode, encode,
 };
+use std::io;
 
 /// The largest encoding of a frame, in bytes. A vertex has at most 256 KiB of payloads, 2,048
 /// outcomes and its header; a record fits a frame of the peers' protocol.
@@ -107,10 +108,22 @@ impl Frame {
     /// The frame with its length before it.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
-        let body = encode(self);
+        encode(&self.with_length())
+    }
+
+    /// [`Self::to_bytes`] of each frame, in one buffer that never grows.
+    pub(crate) fn concat(frames: &[Self]) -> io::Result<Vec<u8>> {
+        let frames: Vec<_> = frames.iter().map(Self::with_length).collect();
+        let length = frames.iter().map(|(length, _)| LENGTH + *length as usize).sum();
+        let mut bytes = Vec::with_capacity(length);
+        frames.iter().try_for_each(|frame| frame.serialize(&mut bytes))?;
+        Ok(bytes)
+    }
+
+    fn with_length(&self) -> (u32, &Self) {
         // Every frame is bounded far below 4 GiB.
-        let length = u32::try_from(body.len()).unwrap_or(u32::MAX);
-        [length.to_le_bytes().as_slice(), &body].concat()
+        let length = borsh::object_length(self).ok().and_then(|length| u32::try_from(length).ok());
+        (length.unwrap_or(u32::MAX), self)
     }
 
     /// Reads the first frame of `bytes` and returns it with its length. Returns nothing while the

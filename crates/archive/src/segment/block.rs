@@ -197,7 +197,7 @@ impl Block {
         if info.starts_record() && info.ends_record() {
             transform(Direction::Encode, info.domain, &mut frames);
         }
-        let plain = frames.iter().map(Frame::to_bytes).collect::<Vec<_>>().concat();
+        let plain = Frame::concat(&frames)?;
         let mut body = vec![0; zstd_safe::compress_bound(plain.len())];
         let length = zstd_safe::compress(body.as_mut_slice(), &plain, LEVEL)
             .map_err(|code| SegmentError::Invalid(zstd_safe::get_error_name(code).to_owned()))?;
