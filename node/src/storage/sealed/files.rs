@@ -24,6 +24,8 @@ use tempfile::TempPath;
 const CATALOG: u8 = 254;
 const EXTENSION: &str = ".segment";
 const TEMPORARY: &str = ".tmp";
+/// Small blocks share a write. A full block is larger, and so goes to the file without a copy.
+const WRITE_BUFFER: usize = 64 << 10;
 
 /// A segment that is being written. Dropping it deletes its file.
 pub(in crate::storage) struct NewSegment {
@@ -153,7 +155,7 @@ impl Storage {
             let id = self.segments.next_id.fetch_add(1, Ordering::Relaxed);
             let path = self.segment_path(&format!("{id}{TEMPORARY}"));
             let file = File::options().read(true).write(true).create_new(true).open(&path)?;
-            let writer = Writer::new(BufWriter::with_capacity(1 << 20, file));
+            let writer = Writer::new(BufWriter::with_capacity(WRITE_BUFFER, file));
             Ok(NewSegment { writer, path: TempPath::try_from_path(path)? })
         };
         create().map_err(|e| self.in_folder(e))

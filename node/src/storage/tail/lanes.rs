@@ -40,7 +40,7 @@ const PER_VERTEX: [&str; 3] = [VERTICES, METADATA, INDEX_HEIGHT];
 
 /// Precedes the [`CompactVertex`] in the row of an unsigned vertex. A [`Vertex`] begins with its
 /// epoch, which is never this large.
-const UNSIGNED: &[u8] = &[u8::MAX; 8];
+const UNSIGNED: [u8; 8] = [u8::MAX; 8];
 
 /// The place of a vertex in the chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
@@ -60,11 +60,11 @@ pub(in crate::storage) enum Encoded<'db> {
 impl Encoded<'_> {
     /// Whether these bytes encode a [`Vertex`].
     pub(in crate::storage) fn is_signed(&self) -> bool {
-        !self.starts_with(UNSIGNED)
+        !self.starts_with(&UNSIGNED)
     }
 
     pub(in crate::storage) fn decode(&self) -> Result<CompactVertex, DecodeError> {
-        match self.strip_prefix(UNSIGNED) {
+        match self.strip_prefix(UNSIGNED.as_slice()) {
             Some(compact) => decode(compact),
             None => decode::<Vertex>(self).map(CompactVertex::from),
         }
@@ -129,7 +129,7 @@ impl Storage {
         self.raise_format(FORMAT)?;
         let Vertex { header, payloads, items, .. } = vertex.vertex();
         // The encoding of a `CompactVertex`, without a copy of the payloads.
-        Ok([UNSIGNED, &encode(&(header, None::<()>, payloads, items))].concat())
+        Ok(encode(&(UNSIGNED, header, None::<()>, payloads, items)))
     }
 
     /// Writes the rows of a vertex. `row` is its own: the vertex, or its extent.
