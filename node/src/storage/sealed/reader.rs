@@ -137,12 +137,20 @@ impl Storage {
     }
 
     fn decoded(&self, segment: &OpenSegment, number: u32) -> Result<Arc<Decoded>, StorageError> {
+        self.cached_or(segment, number, || segment.decode(number))
+    }
+
+    fn cached_or(
+        &self,
+        segment: &OpenSegment,
+        number: u32,
+        decode: impl FnOnce() -> Result<Decoded, SegmentError>,
+    ) -> Result<Arc<Decoded>, StorageError> {
         let key = (segment.id, number);
         if let Some(block) = lock(&self.segments.blocks).get(&key) {
             return Ok(block);
         }
-        let block = segment.decode(number).map_err(|e| self.segment_failed(&segment.entry, e))?;
-        let block = Arc::new(block);
+        let block = Arc::new(decode().map_err(|e| self.segment_failed(&segment.entry, e))?);
         lock(&self.segments.blocks).insert(key, Arc::clone(&block), block.weight());
         Ok(block)
     }
@@ -228,8 +236,11 @@ impl Storage {
         position: u32,
     ) -> Result<Option<(Block, Arc<Decoded>)>, StorageError> {
         let Some(segment) = self.segment(sequence)? else { return Ok(None) };
-        let (number, decoded) = self.found(&segment, segment.find_vertex(sequence, position))?;
-        let block = segment.block(number).map_err(|e| self.segment_failed(&segment.entry, e))?;
+        let failed = |error| self.segment_failed(&segment.entry, error);
+        let number = segment.find_vertex(sequence, position).map_err(failed)?;
+        let number = number.ok_or_else(|| self.incomplete(&segment))?;
+        let block = segment.block(number).map_err(failed)?;
+        let decoded = self.cached_or(&segment, number, || block.decode())?;
         Ok((!self.is_pruned(decoded.info.first)).then_some((block, decoded)))
     }
 
