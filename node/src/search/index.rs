@@ -64,9 +64,13 @@ fn position_in(key: &[u8]) -> u128 {
 }
 
 /// The key prefix of a posting list.
-fn list(field: &str, value: &str, topic: Option<&str>) -> Vec<u8> {
+type List = [u8; 1 + TERM_BYTES];
+
+fn list(field: &str, value: &str, topic: Option<&str>) -> List {
     let hash = blake3::hash(&encode(&(field, value, topic)));
-    [&[POSTINGS], &hash.as_bytes()[..TERM_BYTES]].concat()
+    let mut list = [POSTINGS; 1 + TERM_BYTES];
+    list[1..].copy_from_slice(&hash.as_bytes()[..TERM_BYTES]);
+    list
 }
 
 fn fields(values: [Option<&String>; 3]) -> impl Iterator<Item = (&'static str, &str)> {
@@ -74,8 +78,16 @@ fn fields(values: [Option<&String>; 3]) -> impl Iterator<Item = (&'static str, &
     named.filter_map(|(field, value)| Some((field, value?.as_str())))
 }
 
+/// The changes of one write.
+#[derive(Default)]
+pub(super) struct Batch {
+    rows: WriteBatch,
+    /// They are written in key order, so that the memtable finds each one's place from the last.
+    postings: Vec<(List, u128)>,
+}
+
 /// Adds the postings of an entry.
-pub(super) fn post(batch: &mut WriteBatch, entry: &EntryView) {
+pub(super) fn post(batch: &mut Batch, entry: &EntryView) {
     let (at, topic) = (position(entry.cursor()), Some(entry.topic.as_str()));
     let digest = entry.sha256.as_ref().or(entry.hmac_sha256.as_ref());
     let mut lists = vec![list("topic", "", topic)];
@@ -84,8 +96,8 @@ pub(super) fn post(batch: &mut WriteBatch, entry: &EntryView) {
     for (field, value) in own.chain(notarized.as_deref().map(|digest| ("sha256", digest))) {
         lists.extend([list(field, value, topic), list(field, value, None)]);
     }
-    lists.iter().for_each(|list| batch.put(key(list, at), b""));
-    batch.put(key(ENTRIES, at), lists.concat());
+    batch.postings.extend(lists.iter().map(|list| (*list, at)));
+    batch.rows.put(key(ENTRIES, at), lists.as_flattened());
 }
 
 /// The union of some posting lists, within a range.
@@ -117,7 +129,9 @@ impl Index {
     pub(super) fn open(directory: &Path) -> Result<Self, Error> {
         let mut table = BlockBasedOptions::default();
         table.set_block_cache(&Cache::new_lru_cache(32 << 20));
-        let mut options = Options::default();
+        // Each kind of row is inserted from the last one of its kind, not from the memtable's root.
+        let hints = "memtable_insert_with_hint_prefix_extractor=fixed:1";
+        let mut options = Options::default().get_options_from_string(hints)?;
         options.create_if_missing(true);
         options.set_block_based_table_factory(&table);
         options.set_compression_type(DBCompressionType::Lz4);
@@ -133,9 +147,12 @@ impl Index {
         Ok(self.0.get(COVERAGE)?.and_then(|bytes| decode(&bytes).ok()))
     }
 
-    pub(super) fn write(&self, mut batch: WriteBatch, coverage: &Coverage) -> Result<(), Error> {
-        batch.put(COVERAGE, encode(coverage));
-        self.0.write(batch)
+    pub(super) fn write(&self, batch: Batch, coverage: &Coverage) -> Result<(), Error> {
+        let Batch { mut rows, mut postings } = batch;
+        postings.sort_unstable();
+        postings.iter().for_each(|(list, at)| rows.put(key(list, *at), b""));
+        rows.put(COVERAGE, encode(coverage));
+        self.0.write(rows)
     }
 
     fn rows(&self, list: &[u8], range: &RangeInclusive<u128>) -> DBRawIterator<'_> {
@@ -147,12 +164,7 @@ impl Index {
 
     /// Deletes entries of the sequences from `start` up to but not including `first`. Returns the
     /// first sequence that may still have some.
-    pub(super) fn prune(
-        &self,
-        batch: &mut WriteBatch,
-        start: u64,
-        first: u64,
-    ) -> Result<u64, Error> {
+    pub(super) fn prune(&self, batch: &mut Batch, start: u64, first: u64) -> Result<u64, Error> {
         let mut rows =
             self.rows(ENTRIES, &(u128::from(start) << 32..=(u128::from(first) << 32) - 1));
         rows.seek_to_first();
@@ -163,8 +175,8 @@ impl Index {
             if deleted >= PRUNE_BATCH && cursor(at).sequence > last {
                 return Ok(cursor(at).sequence);
             }
-            lists.chunks(1 + TERM_BYTES).for_each(|list| batch.delete(key(list, at)));
-            batch.delete(entry);
+            lists.chunks(1 + TERM_BYTES).for_each(|list| batch.rows.delete(key(list, at)));
+            batch.rows.delete(entry);
             (deleted, last) = (deleted + 1, cursor(at).sequence);
             rows.next();
         }
@@ -193,7 +205,8 @@ impl Index {
         let union = |(field, value): (&str, &str)| {
             let open = |topic: &Option<&str>| {
                 let is_all = field == "topic" && topic.is_none();
-                let list = if is_all { ENTRIES.to_vec() } else { list(field, value, *topic) };
+                let list =
+                    if is_all { ENTRIES.to_vec() } else { list(field, value, *topic).to_vec() };
                 let rows = self.rows(&list, &range);
                 (list, rows)
             };

@@ -15,8 +15,8 @@ use axum::http::StatusCode;
 use cretoai_entry::EntryView;
 use cretoai_http_api::{ApiError, Found, Search};
 use cretoai_types::{Hash, Sequence};
-use index::{Coverage, Index, post};
-use rocksdb::{ErrorKind, WriteBatch};
+use index::{Batch, Coverage, Index, post};
+use rocksdb::ErrorKind;
 use std::{
     io,
     path::{Path, PathBuf},
@@ -237,7 +237,7 @@ impl SearchIndex {
         (first, newest): (u64, u64),
     ) -> Result<bool, IndexError> {
         let before = *self.coverage.borrow();
-        let (mut coverage, mut batch) = (before, WriteBatch::default());
+        let (mut coverage, mut batch) = (before, Batch::default());
         if coverage.start < first {
             coverage.start = index.prune(&mut batch, coverage.start, first)?;
             coverage.end = coverage.end.max(coverage.start);

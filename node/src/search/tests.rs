@@ -200,7 +200,7 @@ fn notarized_file_is_found_by_its_own_digest() {
     let (at, payload) =
         (cretoai_entry::Cursor { sequence: 1, index: 0 }, format!("sha256:{digest}"));
     let entry = EntryView::new(&Hash::ZERO, at, 0, "deeds", payload.as_bytes()).unwrap();
-    let (index, mut batch) = (Index::open(directory.path()).unwrap(), WriteBatch::default());
+    let (index, mut batch) = (Index::open(directory.path()).unwrap(), Batch::default());
     post(&mut batch, &entry);
     index.write(batch, &Coverage::default()).unwrap();
     for sha256 in [Some(digest), entry.sha256] {
