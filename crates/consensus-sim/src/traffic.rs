@@ -49,6 +49,45 @@ pub fn differing_budgets(seed: u64) -> Result<(), Broken> {
     }
 }
 
+/// The members' overload intervals change twice a second, and differ. The leader follows them
+/// without a stall, and nobody blames it.
+///
+/// # Errors
+/// The rule that is broken.
+pub fn changing_budgets(seed: u64) -> Result<(), Broken> {
+    const ALL: [u64; 4] = [56; 4];
+    const ROUNDS: [[u64; 4]; 7] =
+        [ALL, [8, 8, 56, 8], [56, 24, 0, 40], [0, 0, 0, 56], ALL, [0, 56, 56, 0], [56, 56, 56, 0]];
+    let mut world = World::new(Load::DEFAULT.scenario(4, seed));
+    world.run_until(500_000)?;
+    for intervals in ROUNDS.into_iter().cycle().take(2 * ROUNDS.len()) {
+        for (index, ms) in intervals.into_iter().enumerate() {
+            world.overload((index + seed as usize) % 4, Duration::from_millis(ms));
+        }
+        let before = world.length().0;
+        for step in 0..250 {
+            world.submit_sized(step % 4, 100)?;
+            world.run_until(world.now + 2_000)?;
+            // A payload may wait one interval to be sealed, and its vertex another.
+            if since_proposal(&world) > 150_000 && world.length().0 > 0 {
+                return Err(format!("stall: no proposal for 150 ms under {intervals:?}"));
+            }
+        }
+        // Nine intervals, a burst, and the decisions that were under way.
+        let (view, decisions) = (world.view(), world.length().0 - before);
+        if view > View(0) || decisions < 4 || (intervals == ALL && decisions > 18) {
+            return Err(format!("budget: view {view}, {decisions} decisions under {intervals:?}"));
+        }
+    }
+    Ok(())
+}
+
+/// The time since the newest proposal, microseconds.
+fn since_proposal(world: &World) -> u64 {
+    let newest = world.timeline.proposed.last_key_value();
+    world.now.saturating_sub(newest.map_or(0, |(_, at)| *at))
+}
+
 /// A slow leader claims a budget that no correct member has. It is replaced.
 ///
 /// # Errors

@@ -62,6 +62,11 @@ fn differing_budgets_cause_no_view_change() {
 }
 
 #[test]
+fn changing_budgets_cause_no_stall_or_view_change() {
+    (0..4).for_each(|seed| traffic::changing_budgets(seed).unwrap());
+}
+
+#[test]
 fn slow_leader_gains_nothing_by_claiming_a_budget() {
     traffic::claimed_budget(0).unwrap();
 }

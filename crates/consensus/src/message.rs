@@ -220,7 +220,7 @@ pub struct Heartbeat {
     pub status: Status,
     /// One bit for the position of each lane that has undecided vertices.
     pub lanes: u32,
-    /// The sender's configured decision interval, in microseconds.
+    /// The sender's decision interval, in microseconds: as configured, or longer under overload.
     pub interval_us: u32,
     /// How long the budget still holds back the sender's next proposal, in microseconds.
     pub hold_us: u32,

@@ -165,6 +165,7 @@ mod switch {
         BudgetUnshared: "an author seals once for each decision that the budget allows",
         BudgetBlamed: "a leader is not to blame for keeping to the budget",
         BudgetOfOne: "followers allow only for a budget that a correct member has",
+        BucketNotRescaled: "a rate limit follows a change of its interval at once",
         OmittedTipsStale: "a lane that a heartbeat omits is at its decided tip",
         FastBeforeRaise: "only an epoch of protocol 2 has the fast path",
         FastByQuorum: "a fast certificate has the PREPAREs of all members",

@@ -12,7 +12,7 @@ use cretoai_types::{
     Hash, MAX_PAYLOAD_DATA, Member, NodeId, Outcome, Payload, Ready, SignedReconfig, Signer, Topic,
     Validators,
 };
-use std::{collections::HashMap, sync::Arc};
+use std::{collections::HashMap, sync::Arc, time::Duration};
 
 /// The time after which a client submits the same bytes again, microseconds.
 const CLIENT_RETRY: u64 = 300_000;
@@ -130,6 +130,14 @@ impl World {
     pub fn request_receipt(&mut self, node: usize) -> Result<(), Broken> {
         let executed = self.machines[node].engine.as_ref().map(Engine::executed);
         executed.map_or(Ok(()), |sequence| self.input(node, Input::Checkpoint(sequence)))
+    }
+
+    /// Has a node's driver ask for this decision interval, as under overload.
+    pub fn overload(&mut self, node: usize, interval: Duration) {
+        if let Some(engine) = &mut self.machines[node].engine {
+            engine.set_overload_interval(interval);
+            self.wake_at(node, self.now);
+        }
     }
 
     /// Has a node hand over the lead.

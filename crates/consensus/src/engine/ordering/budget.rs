@@ -3,7 +3,9 @@
 //! Each member reports its interval in its heartbeat. A leader keeps the longest interval that q
 //! members have. Followers allow for the longest that n - q + 1 members have. So many of the
 //! leader's q are correct, and so is one of a follower's n - q + 1. Hence no correct leader is
-//! blamed, and no Byzantine leader gets more time than a correct member configured.
+//! blamed, and no Byzantine leader gets more time than a correct member reports.
+//!
+//! A member reports its configured interval, or a longer one while it is overloaded.
 
 use crate::engine::{
     Engine, LONGEST_PACE, MAX_ADVANCE, Now, lanes::lane::Lane, token_bucket::TokenBucket,
@@ -16,6 +18,8 @@ const LONGEST_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Default)]
 pub(in crate::engine) struct Budget {
+    /// The interval that the driver asks for because this node is overloaded.
+    overload: Duration,
     /// The interval that this node keeps as the leader; zero if there is none.
     paced: Duration,
     /// The interval that it allows another leader.
@@ -28,9 +32,26 @@ pub(in crate::engine) struct Budget {
 }
 
 impl Engine {
+    /// Has this node report at least this decision interval, because it is overloaded. Zero
+    /// restores the configured one. Like that one, it applies under protocol 2, as far as a quorum
+    /// reports it. The next turn tells the peers.
+    pub fn set_overload_interval(&mut self, interval: Duration) {
+        let before = self.reported_interval();
+        self.process.budget.overload = interval;
+        if self.reported_interval() != before && self.runs_protocol_2() {
+            self.follow_the_network();
+            self.process.status_due = true;
+        }
+    }
+
+    /// The decision interval in this node's heartbeat.
+    pub(in crate::engine) fn reported_interval(&self) -> Duration {
+        self.config.timing.decision_interval.max(self.process.budget.overload)
+    }
+
     /// Derives the intervals in force from those that the members report.
     pub(in crate::engine) fn agree_on_budget(&mut self, round_trip: Duration) {
-        let own = self.config.timing.decision_interval;
+        let own = self.reported_interval();
         let mut intervals: Vec<Duration> =
             self.others().map(|peer| peer.decision_interval).chain([own]).collect();
         intervals.sort_unstable_by(|a, b| b.cmp(a));
@@ -44,7 +65,11 @@ impl Engine {
         let one_correct =
             if mutant!(BudgetOfOne) { 1 } else { quorum.n.saturating_sub(quorum.q) + 1 };
         let (paced, allowed) = (of(quorum.q), of(one_correct));
+        let moves_release = paced != self.process.budget.paced && self.leads();
         let budget = &mut self.process.budget;
+        if moves_release && budget.release.is_some() {
+            budget.release = Some(budget.proposals.next(paced));
+        }
         (budget.paced, budget.allowed, budget.round_trip) = (paced, allowed, round_trip);
         if !mutant!(BudgetBlamed) {
             self.timing.deciding += allowed;
@@ -100,7 +125,9 @@ impl Engine {
     pub(in crate::engine) fn throttled_to(&self, now: Now) -> Option<Duration> {
         let budget = &self.process.budget;
         let interval = if self.leads() { budget.paced } else { budget.allowed };
-        budget.release.filter(|release| now.at < *release + interval).map(|_| interval)
+        // A wait that was announced under a budget ends with that budget.
+        let release = budget.release.filter(|_| !interval.is_zero())?;
+        (now.at < release + interval).then_some(interval)
     }
 
     /// When to seal the pooled payloads while throttled: once for each proposal, just in time for

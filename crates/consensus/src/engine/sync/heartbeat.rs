@@ -33,7 +33,7 @@ impl Engine {
         Message::Heartbeat(Heartbeat {
             status: Status { acknowledged, ..status },
             lanes: self.undecided_tips().fold(0, |lanes, (position, _)| lanes | 1 << position),
-            interval_us: micros(self.config.timing.decision_interval),
+            interval_us: micros(self.reported_interval()),
             hold_us: micros(self.budget_hold(now)),
             slow_path: self.process.fast_path.asks_for_commits,
         })
