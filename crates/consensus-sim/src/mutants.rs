@@ -151,7 +151,9 @@ impl Breakage {
                 return traffic::steady_load(seed);
             }
             Self::Engine(Mutant::BudgetBlamed) => return traffic::differing_budgets(seed),
-            Self::Engine(Mutant::BucketNotRescaled) => return traffic::changing_budgets(seed),
+            Self::Engine(
+                Mutant::BucketNotRescaled | Mutant::BudgetInTurnaround | Mutant::AllowanceWithdrawn,
+            ) => return traffic::relaxed_budget(seed),
             Self::Engine(Mutant::BudgetOfOne) => return traffic::claimed_budget(seed),
             Self::Engine(Mutant::FastRangesUnbounded) => {
                 return receipts::withheld_checkpoints(seed);

@@ -1,8 +1,10 @@
 //! What the decision budget and the heartbeats of protocol 2 save, and what they may not cost.
 
 use crate::{
-    byzantine::Strategy, invariants::Broken, latency::Load, scenario::Scenario, world::World,
+    byzantine::Strategy, invariants::Broken, latency::Load, network::Pair, scenario::Scenario,
+    world::World,
 };
+use cretoai_consensus::Message;
 use cretoai_types::{PROTOCOL_2, View};
 use std::time::Duration;
 
@@ -80,6 +82,47 @@ pub fn changing_budgets(seed: u64) -> Result<(), Broken> {
         }
     }
     Ok(())
+}
+
+/// An interval of a second drops to 20 ms while vertices have waited for longer than T, and the
+/// leader learns of it last. It speeds up at once, and nobody blames it for the earlier waits.
+///
+/// # Errors
+/// The rule that is broken.
+pub fn relaxed_budget(seed: u64) -> Result<(), Broken> {
+    const STEP: u64 = 50_000;
+    // Empty vertices are sealed at once, so they wait for most of an interval.
+    let run = |world: &mut World, steps: u64| -> Result<(), Broken> {
+        for _ in 0..steps {
+            (0..4).try_for_each(|node| world.move_time(node))?;
+            world.run_until(world.now + STEP)?;
+        }
+        Ok(())
+    };
+    let mut world = World::new(Load::DEFAULT.scenario(4, seed));
+    world.run_until(500_000)?;
+    (0..4).for_each(|node| world.overload(node, Duration::from_secs(1)));
+    run(&mut world, 200)?;
+    while !(650_000..650_000 + STEP).contains(&since_proposal(&world)) {
+        if world.now > 13_000_000 {
+            return Err("budget: the leader does not keep the overload interval".into());
+        }
+        run(&mut world, 1)?;
+    }
+
+    let (leader, before) = (world.leader().0 as usize, world.length().0);
+    world.script = Some(Box::new(move |(_, to): Pair, message: Message| {
+        let is_lost = to == leader && matches!(message, Message::Heartbeat(_));
+        (!is_lost).then_some((0, message))
+    }));
+    (0..4).for_each(|node| world.overload(node, Duration::from_millis(20)));
+    run(&mut world, 2)?;
+    world.script = None;
+    run(&mut world, 40)?;
+    match (world.view(), world.length().0 - before) {
+        (View(0), 20..) => Ok(()),
+        (view, decisions) => Err(format!("budget: view {view}, {decisions} decisions in 2 s")),
+    }
 }
 
 /// The time since the newest proposal, microseconds.

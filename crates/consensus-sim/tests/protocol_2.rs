@@ -67,6 +67,11 @@ fn changing_budgets_cause_no_stall_or_view_change() {
 }
 
 #[test]
+fn relaxed_budget_causes_no_stall_or_view_change() {
+    (0..2).for_each(|seed| traffic::relaxed_budget(seed).unwrap());
+}
+
+#[test]
 fn slow_leader_gains_nothing_by_claiming_a_budget() {
     traffic::claimed_budget(0).unwrap();
 }

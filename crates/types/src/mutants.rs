@@ -166,6 +166,8 @@ mod switch {
         BudgetBlamed: "a leader is not to blame for keeping to the budget",
         BudgetOfOne: "followers allow only for a budget that a correct member has",
         BucketNotRescaled: "a rate limit follows a change of its interval at once",
+        BudgetInTurnaround: "waits for an earlier budget do not make a leader slow",
+        AllowanceWithdrawn: "a wait keeps the longest budget that was allowed during it",
         OmittedTipsStale: "a lane that a heartbeat omits is at its decided tip",
         FastBeforeRaise: "only an epoch of protocol 2 has the fast path",
         FastByQuorum: "a fast certificate has the PREPAREs of all members",

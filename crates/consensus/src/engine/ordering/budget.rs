@@ -5,7 +5,8 @@
 //! leader's q are correct, and so is one of a follower's n - q + 1. Hence no correct leader is
 //! blamed, and no Byzantine leader gets more time than a correct member reports.
 //!
-//! A member reports its configured interval, or a longer one while it is overloaded.
+//! A member reports its configured interval, or a longer one while it is overloaded. Intervals thus
+//! change, and each wait is judged by the longest one that was allowed while it lasted.
 
 use crate::engine::{
     Engine, LONGEST_PACE, MAX_ADVANCE, Now, lanes::lane::Lane, token_bucket::TokenBucket,
@@ -23,7 +24,7 @@ pub(in crate::engine) struct Budget {
     /// The interval that this node keeps as the leader; zero if there is none.
     paced: Duration,
     /// The interval that it allows another leader.
-    pub(in crate::engine) allowed: Duration,
+    allowed: Duration,
     /// The round trip to a quorum.
     pub(in crate::engine) round_trip: Duration,
     proposals: TokenBucket,
@@ -71,9 +72,13 @@ impl Engine {
             budget.release = Some(budget.proposals.next(paced));
         }
         (budget.paced, budget.allowed, budget.round_trip) = (paced, allowed, round_trip);
-        if !mutant!(BudgetBlamed) {
-            self.timing.deciding += allowed;
-        }
+        let allowance = self.budget_allowance();
+        self.view.election.allow_for_budget(allowance);
+    }
+
+    /// How long the budget may now hold back a proposal without blame for the leader.
+    pub(in crate::engine) fn budget_allowance(&self) -> Duration {
+        if mutant!(BudgetBlamed) { Duration::ZERO } else { self.process.budget.allowed }
     }
 
     /// The earliest proposal that the budget allows. It yields to a backlog that one cut cannot

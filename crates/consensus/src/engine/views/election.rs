@@ -54,6 +54,8 @@ pub(in crate::engine) struct Undecided {
     pub(in crate::engine) since: Duration,
     /// How much longer the leader may take, because it lacks that part of the lane.
     fetching: Duration,
+    /// The longest decision interval that was allowed since then.
+    budget: Duration,
 }
 
 /// The leader's record in one view, and the view that this node wants because of it.
@@ -129,6 +131,16 @@ impl Election {
         }
     }
 
+    /// Notes the decision interval that is allowed now. A shorter one takes no time from a wait
+    /// that has begun, because the leader may learn of it later than this node.
+    pub(in crate::engine) fn allow_for_budget(&mut self, allowed: Duration) {
+        for undecided in self.undecided.iter_mut().flatten() {
+            if allowed > undecided.budget || mutant!(AllowanceWithdrawn) {
+                undecided.budget = allowed;
+            }
+        }
+    }
+
     /// The part of a lane that a weak quorum holds beyond the part that a quorum holds.
     pub(in crate::engine) fn weakly_held(&self, lane: usize) -> Option<Undecided> {
         self.weak.get(lane).copied().flatten()
@@ -153,9 +165,9 @@ impl Engine {
     }
 
     /// How long a leader may leave undone what it could decide. A decision that is under way comes
-    /// first.
-    fn working_timeout(&self) -> Duration {
-        self.view_timeout() + self.timing.deciding * self.multiplier()
+    /// first, and so does a wait for the `budget`.
+    fn working_timeout(&self, budget: Duration) -> Duration {
+        self.view_timeout() + (self.timing.deciding + budget) * self.multiplier()
     }
 
     /// The node is about to stop: if it leads, another one should.
@@ -284,11 +296,11 @@ impl Engine {
     /// Notes the time since which a quorum, or only a weak quorum, has held undecided data.
     fn watch_lanes(&mut self, now: Now) {
         let banned = self.banned_lanes();
-        let quorum = self.quorum();
+        let (quorum, budget) = (self.quorum(), self.budget_allowance());
         let note = |known: Option<Undecided>, height: Height, above: Height| match known {
             _ if height <= above => None,
             Some(known) if known.height > above => Some(known),
-            _ => Some(Undecided { height, since: now.at, fetching: Duration::ZERO }),
+            _ => Some(Undecided { height, since: now.at, fetching: Duration::ZERO, budget }),
         };
         let (mut undecided, mut weak, mut waits) = (Vec::new(), Vec::new(), Vec::new());
         for (position, lane) in self.epoch.lanes.iter().enumerate() {
@@ -302,14 +314,16 @@ impl Engine {
             let held = self.acknowledged_by(position, lane, quorum.w).height;
             let known = self.view.election.undecided.get(position).copied().flatten();
             if let Some(known) = known.filter(|known| known.height <= decided) {
-                waits.push((position, now.at.saturating_sub(known.since)));
+                waits.push((position, now.at.saturating_sub(known.since), known.budget));
             }
             let noted = note(known, certain, decided);
             undecided.push(noted.map(|noted| self.with_time_to_fetch(now, position, lane, noted)));
             let known = self.view.election.weakly_held(position);
             weak.push(note(known, held, certain.max(decided)));
         }
-        waits.into_iter().for_each(|(lane, waited)| self.turned_around(lane, waited));
+        waits
+            .into_iter()
+            .for_each(|(lane, waited, budget)| self.turned_around(lane, waited, budget));
         self.view.election.undecided = undecided;
         self.view.election.weak = weak;
     }
@@ -327,7 +341,7 @@ impl Engine {
         lane: &Lane,
         noted: Undecided,
     ) -> Undecided {
-        let working = self.working_timeout();
+        let working = self.working_timeout(noted.budget);
         let leader = self.peer(self.leader()).filter(|_| !self.leads());
         let held = leader.and_then(|leader| leader.acknowledged.get(position));
         let Some(held) = held.filter(|held| held.height < noted.height) else { return noted };
@@ -353,7 +367,7 @@ impl Engine {
     /// The first of this node's own reasons to leave the view that holds.
     fn own_reason(&self, now: Now) -> Option<Reason> {
         let election = &self.view.election;
-        let (timeout, working) = (self.view_timeout(), self.working_timeout());
+        let timeout = self.view_timeout();
         let lasted = |since: Duration, time: Duration| {
             now.at.saturating_sub(since.max(election.entered)) >= time
         };
@@ -364,12 +378,11 @@ impl Engine {
             self.epoch.catch_up.has_records() || self.epoch.successor.is_some() || self.is_behind();
         let heard = election.leader_heard.max(election.entered);
         let silent = !leads && self.silence(now, heard) >= timeout;
+        let working = self.working_timeout(self.budget_allowance());
         let not_begun = !self.view.active && lasted(election.entered, working);
-        let undone = election
-            .undecided
-            .iter()
-            .flatten()
-            .any(|undecided| lasted(undecided.since, working + undecided.fetching));
+        let undone = election.undecided.iter().flatten().any(|undecided| {
+            lasted(undecided.since, self.working_timeout(undecided.budget) + undecided.fetching)
+        });
         let decided = self.chain.state.sequence.0.saturating_sub(election.entered_at.0);
         let parameters = &self.epoch.validators.parameters;
         let served =

@@ -3,7 +3,8 @@
 //! A leader that decides everything just before the timeout is never silent and leaves nothing
 //! undone. Its turnaround shows it: the time from when a quorum holds a vertex until the vertex is
 //! decided. A view is left when that takes several times as long as in the views before it (compare
-//! Prime, DSN'08, and Aardvark, NSDI'09).
+//! Prime, DSN'08, and Aardvark, NSDI'09). The decision budget is deducted from each wait, so that
+//! averages stay comparable when it changes.
 //!
 //! The rule: fewer members than can lie change no verdict. An author can keep its lane from a leader,
 //! so the slowest f lanes of a view do not count. A liar can be as slow as it likes while it leads, so
@@ -69,15 +70,24 @@ fn longest_but(ignored: usize, times: impl Iterator<Item = Duration>) -> Duratio
 }
 
 impl Engine {
-    /// A vertex of a lane was decided, so long after a quorum held it.
-    pub(in crate::engine) fn turned_around(&mut self, lane: usize, waited: Duration) {
+    /// A vertex of a lane was decided, so long after a quorum held it. The decision budget
+    /// accounts for up to `budget` of that time.
+    pub(in crate::engine) fn turned_around(
+        &mut self,
+        lane: usize,
+        waited: Duration,
+        budget: Duration,
+    ) {
+        let waited =
+            if mutant!(BudgetInTurnaround) { waited } else { waited.saturating_sub(budget) };
         // One stall, of this node or of all, makes no view slow.
         let most = self.slowest_allowed() * (WEIGHT / 2);
         self.view.election.turnaround.note(lane, waited.min(most));
     }
 
     fn slowest_allowed(&self) -> Duration {
-        self.epoch.last_views.limit(&self.timing, self.quorum())
+        let limit = self.epoch.last_views.limit(&self.timing, self.quorum());
+        if mutant!(BudgetInTurnaround) { limit + self.budget_allowance() } else { limit }
     }
 
     /// Whether the leader takes much longer than those before it did.
