@@ -55,6 +55,13 @@ const HISTORY_MS: u64 = 10_000;
 /// The points of a turn at which tests end the process.
 pub const POINTS: &str = "cretoai_node::turn";
 
+/// The payloads that a turn decided. Replayed history says nothing of the chain's load.
+fn recent_payloads(turn: &Turn, now: Now) -> usize {
+    let oldest = now.wall_ms.saturating_sub(HISTORY_MS);
+    let recent = turn.executions.iter().filter(|it| it.record.proposal.time_ms >= oldest);
+    recent.flat_map(|it| &it.vertices).map(|(_, outcomes)| outcomes.len()).sum()
+}
+
 /// The state of the engine's thread.
 pub(super) struct EngineThread {
     pub(super) engine: Engine,
@@ -93,12 +100,13 @@ impl EngineThread {
         loop {
             // A thread that waits is alive, and shows it.
             self.vitals.turned();
-            if let Some(pace) = processors.pace() {
-                self.engine.slow_down(pace);
-            }
             let wait = wake.saturating_sub(self.began.elapsed()).min(SIGN_OF_LIFE);
             let first = self.events.wait(wait, held);
             let turn_began = Instant::now();
+            if let Some(pacing) = processors.sample() {
+                self.engine.slow_down(pacing.pace);
+                self.engine.set_overload_interval(pacing.overload_interval);
+            }
             self.engine.keep_history(!self.config.borrow().storage.retention.is_on());
             let executed = self.engine.executed();
             let now = self.now();
@@ -113,6 +121,7 @@ impl EngineThread {
             }
             let turn = self.engine.end_turn(self.now());
             wake = turn.wake;
+            processors.decided(recent_payloads(&turn, now));
             copies = self.copies_history(copies, &turn);
             self.carry_out(&turn, executed, copies);
             held = Held::until(Instant::now() + GATHERING);
