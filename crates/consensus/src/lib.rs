@@ -45,8 +45,8 @@
 //! # Quorums
 //! With n validators f = floor((n - 1) / 3) may be faulty and q = n - f are a
 //! [`Quorum`](cretoai_types::Quorum); any two quorums share an honest node, so no two decisions of
-//! one sequence differ. `docs/internals/protocol.md` states every rule, and [`engine`] says
-//! which module keeps which.
+//! one sequence differ. `docs/internals/protocol.md` states the rules that safety depends on. The
+//! timers of fetching and pacing are documented in their modules, which [`engine`] lists.
 
 pub mod engine;
 mod message;
