@@ -10,6 +10,8 @@ pub mod guest;
 pub mod http;
 pub mod identity;
 pub mod metrics;
+#[cfg(test)]
+mod own_process;
 pub mod process;
 pub mod run;
 pub mod runtime;

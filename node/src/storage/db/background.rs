@@ -72,17 +72,19 @@ mod tests {
 
     #[test]
     fn each_database_has_background_threads_that_yield_and_the_caller_does_not() {
-        let own = getpriority_process(None).unwrap();
-        start();
-        let nice_of = |name: &str| {
-            let threads = fs::read_dir("/proc/self/task").unwrap().map(|it| it.unwrap());
-            let comm = |it: &fs::DirEntry| fs::read_to_string(it.path().join("comm"));
-            let named = threads.filter(|it| comm(it).is_ok_and(|comm| comm.trim() == name));
-            let ids = named.map(|it| it.file_name().to_string_lossy().parse().unwrap());
-            ids.map(|id| getpriority_process(Pid::from_raw(id)).unwrap()).collect::<Vec<_>>()
-        };
-        assert_eq!(nice_of("rocksdb:high"), [(own + 5).min(19); 2]);
-        assert_eq!(nice_of("rocksdb:low"), [(own + 15).min(19); 2]);
-        assert_eq!(getpriority_process(None).unwrap(), own);
+        crate::own_process::in_own_process(|| {
+            let own = getpriority_process(None).unwrap();
+            start();
+            let nice_of = |name: &str| {
+                let threads = fs::read_dir("/proc/self/task").unwrap().map(|it| it.unwrap());
+                let comm = |it: &fs::DirEntry| fs::read_to_string(it.path().join("comm"));
+                let named = threads.filter(|it| comm(it).is_ok_and(|comm| comm.trim() == name));
+                let ids = named.map(|it| it.file_name().to_string_lossy().parse().unwrap());
+                ids.map(|id| getpriority_process(Pid::from_raw(id)).unwrap()).collect::<Vec<_>>()
+            };
+            assert_eq!(nice_of("rocksdb:high"), [(own + 5).min(19); 2]);
+            assert_eq!(nice_of("rocksdb:low"), [(own + 15).min(19); 2]);
+            assert_eq!(getpriority_process(None).unwrap(), own);
+        });
     }
 }

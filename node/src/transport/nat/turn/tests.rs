@@ -45,22 +45,24 @@ fn both_families() -> BTreeSet<IpAddr> {
 
 #[test]
 fn not_even_a_log_of_traces_has_the_key_that_proves_the_password() {
-    let mut client = Client::new("node".into(), "secret".into(), 0, false);
-    let key = client.credentials.to_key("creto".into()).make_key(IntegrityAlgorithm::Sha1);
-    let (realm, nonce) = (Realm::new("creto").unwrap(), Nonce::new("once").unwrap());
-    client.challenge = Some(Challenge { realm, nonce, key });
-    let file = NamedTempFile::new().unwrap();
-    let log = tracing_subscriber::fmt()
-        .with_max_level(tracing::Level::TRACE)
-        .with_span_events(FmtSpan::NEW)
-        .with_ansi(false)
-        .with_writer(file.reopen().unwrap())
-        .finish();
-    let next = tracing::subscriber::with_default(log, || client.poll(Instant::now()));
-    assert!(matches!(next, Ok(Next::Send(_))), "{next:?}");
-    let log = std::fs::read_to_string(file.path()).unwrap();
-    assert!(log.contains("message_add_attribute"), "the library logs what it does: {log}");
-    assert!(!log.contains("IntegrityKey"), "{log}");
+    crate::own_process::in_own_process(|| {
+        let mut client = Client::new("node".into(), "secret".into(), 0, false);
+        let key = client.credentials.to_key("creto".into()).make_key(IntegrityAlgorithm::Sha1);
+        let (realm, nonce) = (Realm::new("creto").unwrap(), Nonce::new("once").unwrap());
+        client.challenge = Some(Challenge { realm, nonce, key });
+        let file = NamedTempFile::new().unwrap();
+        let log = tracing_subscriber::fmt()
+            .with_max_level(tracing::Level::TRACE)
+            .with_span_events(FmtSpan::NEW)
+            .with_ansi(false)
+            .with_writer(file.reopen().unwrap())
+            .finish();
+        let next = tracing::subscriber::with_default(log, || client.poll(Instant::now()));
+        assert!(matches!(next, Ok(Next::Send(_))), "{next:?}");
+        let log = std::fs::read_to_string(file.path()).unwrap();
+        assert!(log.contains("message_add_attribute"), "the library logs what it does: {log}");
+        assert!(!log.contains("IntegrityKey"), "{log}");
+    });
 }
 
 /// The attributes that the client reads, and a few others.
