@@ -5,11 +5,11 @@ use axum::{
     body::{Body, Bytes, HttpBody},
     http::{HeaderMap, HeaderValue, StatusCode, header},
 };
-use cretoai_serve::Charge;
+use cretoai_serve::{Charge, timeout_at};
 use cretoai_types::MAX_PAYLOAD_DATA;
 use http_body_util::BodyExt;
 use std::time::Duration;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 /// How long a small body may take to arrive.
 const BODY_LIMIT: Duration = Duration::from_secs(10);
@@ -137,21 +137,21 @@ pub(crate) async fn read_announced(
     // Waiting for the end of a body that is complete would take another poll and a timer.
     while !body.is_end_stream() {
         let frame = match timeout_at(span.min(end), body.frame()).await {
-            Ok(None) => break,
-            Ok(Some(Ok(frame))) => frame,
-            Ok(Some(Err(_))) => {
+            Some(None) => break,
+            Some(Some(Ok(frame))) => frame,
+            Some(Some(Err(_))) => {
                 let detail = "the body ended before it was complete";
                 return Err(ApiError::new(StatusCode::BAD_REQUEST, "truncated", detail)
                     .field("body")
                     .fix("send the whole request again; the payload was not accepted"));
             }
-            Err(_) if Instant::now() >= end => return Err(unfinished(form, data.len())),
-            Err(_) if in_span < LEAST => {
+            None if Instant::now() >= end => return Err(unfinished(form, data.len())),
+            None if in_span < LEAST => {
                 let detail = format!("the body arrives at less than {LEAST} bytes in 2 s");
                 let fix = "send the whole request again, at 2 KiB/s at least";
                 return Err(slow(StatusCode::REQUEST_TIMEOUT, detail, fix));
             }
-            Err(_) => {
+            None => {
                 (span, in_span) = (Instant::now() + SPAN, 0);
                 continue;
             }

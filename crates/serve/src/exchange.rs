@@ -2,6 +2,7 @@
 //! of places share it.
 
 use std::{
+    pin::Pin,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -9,7 +10,7 @@ use std::{
     task::Waker,
     time::{Duration, Instant},
 };
-use tokio::sync::Notify;
+use tokio::{sync::Notify, time::Sleep};
 
 tokio::task_local! {
     /// The connection that this task serves.
@@ -31,6 +32,7 @@ pub(crate) struct Exchange {
     /// Milliseconds after `opened`, plus 1, at which the reader stopped reading; 0 while it reads.
     stalled: AtomicU64,
     pub(crate) evicted: Notify,
+    timer: Mutex<Option<Pin<Box<Sleep>>>>,
 }
 
 /// The end of the requests of a caller that has closed its own direction. hyper drops the request
@@ -56,7 +58,13 @@ impl Exchange {
             half_closed: Mutex::default(),
             stalled: AtomicU64::new(0),
             evicted: Notify::new(),
+            timer: Mutex::default(),
         }
+    }
+
+    /// The connection's timer, while no deadline has borrowed it.
+    pub(crate) fn timer(&self) -> MutexGuard<'_, Option<Pin<Box<Sleep>>>> {
+        self.timer.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// How long the connection has been open.

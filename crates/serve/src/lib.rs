@@ -10,6 +10,7 @@
 mod body;
 mod budget;
 mod common;
+mod deadline;
 mod exchange;
 mod files;
 mod guarded;
@@ -23,6 +24,7 @@ mod refusal;
 pub use body::{Arriving, Leaving};
 pub use budget::{Budget, Charge};
 pub use common::{PeerCertificate, Watch};
+pub use deadline::timeout_at;
 pub use files::{FilesError, raise_file_limit};
 pub use limits::Limits;
 pub use listener::{BindError, Listener};

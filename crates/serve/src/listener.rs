@@ -3,6 +3,7 @@
 use crate::{
     body::{Arriving, Leaving},
     common::{PeerCertificate, Watch, closed, is_event_stream, report},
+    deadline::ConnectionTimer,
     exchange::{Exchange, SERVED},
     guarded::{Guarded, Socket},
     http2::{self, Session},
@@ -19,7 +20,7 @@ use hyper::{
     server::conn::http1,
     service::service_fn,
 };
-use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::rt::TokioIo;
 use socket2::SockRef;
 use std::{convert::Infallible, error::Error, io, net::SocketAddr, sync::Arc, time::Duration};
 use tokio::{
@@ -319,7 +320,7 @@ impl Connection {
             async move { Ok::<_, Infallible>(leave(answer.await, exchange, limits.age)) }
         });
         let connection = http1::Builder::new()
-            .timer(TokioTimer::new())
+            .timer(ConnectionTimer)
             .keep_alive(limits.keep_alive)
             .header_read_timeout(limits.head)
             .max_buf_size(limits.buffer)

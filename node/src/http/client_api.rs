@@ -20,6 +20,7 @@ use cretoai_http_api::{
     Search, Submitted, router as serve,
 };
 use cretoai_intake::Rules;
+use cretoai_serve::timeout_at;
 use cretoai_types::{
     Epoch, EpochStep, Hash, Height, NodeId, OutcomeLeaf, Payload, Proposal, Receipt, Sequence,
     SignedGenesis, Topic,
@@ -118,10 +119,10 @@ impl LocalBackend {
             Err(TryRecvError::Empty) if tokio::time::Instant::now() >= deadline => {
                 Progress::Pending
             }
-            Err(TryRecvError::Empty) => match tokio::time::timeout_at(deadline, outcome).await {
-                Ok(Ok(place)) => Progress::Ordered(place),
-                Ok(Err(_)) => Progress::GivenUp,
-                Err(_) => Progress::Pending,
+            Err(TryRecvError::Empty) => match timeout_at(deadline, outcome).await {
+                Some(Ok(place)) => Progress::Ordered(place),
+                Some(Err(_)) => Progress::GivenUp,
+                None => Progress::Pending,
             },
         };
         Ok(Submitted { id, progress })
