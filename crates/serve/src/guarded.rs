@@ -22,6 +22,10 @@ use tokio_rustls::server::TlsStream;
 /// The bytes of a refused request that are read and thrown away.
 pub(crate) const LINGERED: usize = 4 << 20;
 
+/// Slices of at most this many bytes in all are copied and sent as one, because `send` costs less
+/// than `writev`. hyper's `writev(false)` would copy responses of any size, out of their budget.
+const SMALL_WRITE: usize = 1_024;
+
 /// A connection over TCP.
 pub(crate) trait Socket: AsyncRead + AsyncWrite + Unpin + Send + 'static {
     fn tcp(&self) -> &TcpStream;
@@ -161,6 +165,17 @@ impl<S: Socket> Guarded<S> {
     }
 }
 
+/// Copies the slices into `space`, if they fit.
+fn concatenate<'a>(slices: &[io::IoSlice<'_>], space: &'a mut [u8]) -> Option<&'a [u8]> {
+    let bytes = space.get_mut(..slices.iter().map(|slice| slice.len()).sum::<usize>())?;
+    let mut start = 0;
+    for slice in slices {
+        bytes[start..start + slice.len()].copy_from_slice(slice);
+        start += slice.len();
+    }
+    Some(bytes)
+}
+
 impl<S: Socket> AsyncRead for Guarded<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
@@ -195,6 +210,10 @@ impl<S: Socket> AsyncWrite for Guarded<S> {
         if this.instead.is_some() || this.speaks_for_itself() {
             let first = slices.iter().find(|slice| !slice.is_empty());
             return this.write(cx, first.map_or(&[], |slice| slice));
+        }
+        let mut space = [0; SMALL_WRITE];
+        if let Some(bytes) = concatenate(slices, &mut space) {
+            return this.write(cx, bytes);
         }
         this.clean = None;
         let result = Pin::new(&mut this.inner).poll_write_vectored(cx, slices);
@@ -256,5 +275,18 @@ impl<S: Socket> Drop for Guarded<S> {
         {
             tracing::trace!(%error, "a stalled connection was gone already");
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn slices_are_concatenated_only_if_all_of_them_fit() {
+        let slices = ["head", "", "body"].map(|text| io::IoSlice::new(text.as_bytes()));
+        assert_eq!(concatenate(&slices, &mut [0; 9]), Some("headbody".as_bytes()));
+        assert_eq!(concatenate(&slices, &mut [0; 8]), Some("headbody".as_bytes()));
+        assert_eq!(concatenate(&slices, &mut [0; 7]), None);
     }
 }
