@@ -10,7 +10,7 @@ use crate::{
 };
 use bytes::Bytes;
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::BTreeMap,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Instant,
 };
@@ -25,9 +25,10 @@ pub struct Budget {
 #[derive(Debug, Default)]
 struct Held {
     bytes: usize,
-    by_caller: HashMap<Caller, usize>,
-    next: u64,
-    parts: BTreeMap<u64, Part>,
+    by_caller: BTreeMap<Caller, usize>,
+    /// A slot for each charge. An eviction empties the slot, but only dropping its charge frees it.
+    parts: Vec<Option<Part>>,
+    free_slots: Vec<usize>,
 }
 
 #[derive(Debug)]
@@ -54,12 +55,22 @@ impl Part {
 #[derive(Debug)]
 pub struct Charge {
     budget: Arc<Budget>,
-    number: u64,
+    slot: usize,
 }
 
 impl Held {
-    fn give_back(&mut self, number: u64) -> Option<Part> {
-        let part = self.parts.remove(&number)?;
+    /// Adds a part, and returns its slot.
+    fn add(&mut self, part: Part) -> usize {
+        let slot = self.free_slots.pop().unwrap_or_else(|| {
+            self.parts.push(None);
+            self.parts.len() - 1
+        });
+        self.parts[slot] = Some(part);
+        slot
+    }
+
+    fn give_back(&mut self, slot: usize) -> Option<Part> {
+        let part = self.parts[slot].take()?;
         self.bytes -= part.bytes;
         if let Some(own) = self.by_caller.get_mut(&part.caller) {
             *own -= part.bytes;
@@ -73,11 +84,15 @@ impl Held {
     /// Closes the connection of a slow caller. Its part is free at once. Its memory is free when its
     /// task is polled.
     fn evict(&mut self) -> bool {
-        let slow = self.parts.iter().filter(|(_, part)| part.gives_way());
-        let largest = slow
-            .max_by_key(|(_, part)| (self.by_caller.get(&part.caller).copied(), part.bytes))
-            .map(|(number, _)| *number);
-        let exchange = largest.and_then(|number| self.give_back(number)?.exchange);
+        let parts = self.parts.iter().enumerate();
+        let parts = parts.filter_map(|(slot, part)| Some((slot, part.as_ref()?)));
+        let largest = parts
+            .filter(|(_, part)| part.gives_way())
+            .max_by_key(|(_, part)| {
+                (self.by_caller.get(&part.caller).copied(), part.bytes, part.since)
+            })
+            .map(|(slot, _)| slot);
+        let exchange = largest.and_then(|slot| self.give_back(slot)?.exchange);
         if let Some(exchange) = &exchange {
             exchange.evicted.notify_one();
         }
@@ -100,11 +115,8 @@ impl Budget {
     #[must_use]
     pub fn charge(self: &Arc<Self>, caller: Caller) -> Charge {
         let exchange = SERVED.try_with(Arc::clone).ok();
-        let mut held = self.held();
-        let number = held.next;
-        held.next += 1;
-        held.parts.insert(number, Part { caller, bytes: 0, since: Instant::now(), exchange });
-        Charge { budget: Arc::clone(self), number }
+        let slot = self.held().add(Part { caller, bytes: 0, since: Instant::now(), exchange });
+        Charge { budget: Arc::clone(self), slot }
     }
 
     /// Bytes held now.
@@ -127,7 +139,7 @@ impl Charge {
     #[must_use]
     pub fn grow(&mut self, bytes: usize) -> bool {
         let mut held = self.budget.held();
-        let Some(caller) = held.parts.get(&self.number).map(|part| part.caller) else {
+        let Some(caller) = held.parts[self.slot].as_ref().map(|part| part.caller) else {
             return false;
         };
         let own = held.by_caller.get(&caller).copied().unwrap_or_default();
@@ -142,7 +154,7 @@ impl Charge {
             }
         }
         // This connection itself may have been closed.
-        let Some(part) = held.parts.get_mut(&self.number) else { return false };
+        let Some(part) = held.parts[self.slot].as_mut() else { return false };
         part.bytes += bytes;
         held.bytes += bytes;
         *held.by_caller.entry(caller).or_default() += bytes;
@@ -164,8 +176,10 @@ impl<T: AsRef<[u8]>> AsRef<[u8]> for Charged<T> {
 
 impl Drop for Charge {
     fn drop(&mut self) {
+        let mut held = self.budget.held();
         // Nothing is left of a part whose connection was closed to make room.
-        drop(self.budget.held().give_back(self.number));
+        drop(held.give_back(self.slot));
+        held.free_slots.push(self.slot);
     }
 }
 
@@ -198,7 +212,24 @@ mod tests {
         assert_eq!((part.len(), budget.in_use()), (1, 100));
         drop(part);
         let held = budget.held();
-        assert_eq!((held.bytes, held.by_caller.len(), held.parts.len()), (0, 0, 0));
+        let parts = held.parts.iter().flatten().count();
+        assert_eq!((held.bytes, held.by_caller.len(), parts), (0, 0, 0));
+        assert_eq!(held.free_slots.len(), held.parts.len());
+    }
+
+    #[test]
+    fn the_slot_of_an_evicted_charge_is_reused_only_after_the_charge_is_dropped() {
+        let budget = Budget::new(400);
+        let caller = Caller::from(IpAddr::from([10, 0, 0, 1]));
+        let mut evicted = budget.charge(caller);
+        assert!(evicted.grow(10) && budget.held().give_back(evicted.slot).is_some());
+        let mut other = budget.charge(caller);
+        assert!(other.grow(20) && !evicted.grow(1));
+        drop(evicted);
+        let mut next = budget.charge(caller);
+        assert!(next.grow(30));
+        assert_eq!(budget.in_use(), 50);
+        assert_eq!(budget.held().parts.len(), 2);
     }
 
     #[test]
