@@ -1,9 +1,9 @@
 //! Deadlines that reuse the timer of their connection.
 //!
-//! Each request has deadlines that almost never pass, and each tokio timer locks the runtime's timer
-//! wheel when it starts and when it is dropped. So a connection keeps one timer running, and lends
-//! it to one deadline at a time. The timer moves only if it would fire too late, or has fired too
-//! early.
+//! Each request has deadlines that almost never pass, and each tokio timer locks the runtime's
+//! timer wheel when it starts and when it is dropped. So a connection keeps one timer running, and
+//! lends it to one deadline at a time. The timer moves only if it would fire too late, or has fired
+//! too early.
 
 use crate::exchange::{Exchange, SERVED};
 use std::{
@@ -17,8 +17,8 @@ use tokio::time::{Instant, Sleep, sleep_until};
 
 /// The output of `future`, or nothing if `deadline` passes first.
 ///
-/// A future that is ready at once needs no timer. Any other borrows the timer of the connection that
-/// this task serves, if there is one and it is free.
+/// A future that is ready at once needs no timer. Any other borrows the timer of the connection
+/// that this task serves, if there is one and it is free.
 pub fn timeout_at<F: Future + Unpin>(
     deadline: Instant,
     mut future: F,
