@@ -12,7 +12,10 @@
 
 use crate::engine::{Engine, Timing};
 use cretoai_types::{Quorum, mutants::mutant};
-use std::{collections::VecDeque, time::Duration};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    time::Duration,
+};
 
 /// A turnaround is slow if it takes so many times as long as in the views before.
 const SLOW: u32 = 4;
@@ -23,20 +26,16 @@ const WEIGHT: u32 = 8;
 /// that begin at nothing. A view therefore decides several cuts before it can be called slow, and no
 /// network is too slow to decide anything.
 #[derive(Debug, Default)]
-pub(in crate::engine) struct Turnaround(Vec<Duration>);
+pub(in crate::engine) struct Turnaround(BTreeMap<usize, Duration>);
 
 impl Turnaround {
     fn note(&mut self, lane: usize, waited: Duration) {
-        if self.0.len() <= lane {
-            self.0.resize(lane + 1, Duration::ZERO);
-        }
-        if let Some(average) = self.0.get_mut(lane) {
-            *average = *average - *average / WEIGHT + waited / WEIGHT;
-        }
+        let average = self.0.entry(lane).or_default();
+        *average = *average - *average / WEIGHT + waited / WEIGHT;
     }
 
     fn of_view(&self, quorum: Quorum) -> Duration {
-        longest_but(quorum.f, self.0.iter().copied())
+        longest_but(quorum.f, self.0.values().copied())
     }
 }
 
@@ -45,6 +44,14 @@ impl Turnaround {
 pub(in crate::engine) struct LastViews(VecDeque<Duration>);
 
 impl LastViews {
+    /// Adds a view in which more than f lanes were measured. A turnaround of zero counts too: under
+    /// a budget it is that of a correct leader, and without it only slow views would remain.
+    fn remember(&mut self, view: &Turnaround, quorum: Quorum) {
+        if view.0.len() > quorum.f {
+            self.note(view.of_view(quorum), quorum);
+        }
+    }
+
     fn note(&mut self, view: Duration, quorum: Quorum) {
         self.0.push_back(view);
         while self.0.len() > quorum.n {
@@ -99,10 +106,7 @@ impl Engine {
     /// The view ends: what it showed is what the next ones are compared with.
     pub(in crate::engine) fn remember_turnaround(&mut self) {
         let quorum = self.quorum();
-        let turnaround = self.view.election.turnaround.of_view(quorum);
-        if !turnaround.is_zero() {
-            self.epoch.last_views.note(turnaround, quorum);
-        }
+        self.epoch.last_views.remember(&self.view.election.turnaround, quorum);
     }
 }
 
@@ -143,6 +147,33 @@ mod tests {
         assert_eq!(pass(&[5, 6, 30, 32]), 4 * ms(30));
         // Only the last n count.
         assert_eq!(pass(&[5, 5, 5, 5]), floor);
+    }
+
+    /// A view in which each of `lanes` lanes waited this long beyond the budget.
+    fn view_of(lanes: usize, waited: Duration) -> Turnaround {
+        let mut view = Turnaround::default();
+        (0..50 * lanes).for_each(|sample| view.note(sample % lanes, waited));
+        view
+    }
+
+    #[test]
+    fn slow_leader_cannot_raise_the_limit_while_the_others_stay_within_the_budget() {
+        let (timing, mut last) = (Timing::default(), LastViews::default());
+        let floor = last.limit(&timing, four());
+        for waited in [floor, ms(0), ms(0), ms(0)].repeat(3) {
+            last.remember(&view_of(4, waited), four());
+            assert_eq!(last.limit(&timing, four()), floor);
+        }
+    }
+
+    #[test]
+    fn view_with_at_most_f_measured_lanes_is_not_remembered() {
+        let mut last = LastViews::default();
+        last.remember(&Turnaround::default(), four());
+        last.remember(&view_of(1, ms(30)), four());
+        assert!(last.0.is_empty());
+        last.remember(&view_of(2, ms(30)), four());
+        assert_eq!(last.0.len(), 1);
     }
 
     #[test]
