@@ -125,6 +125,31 @@ pub fn relaxed_budget(seed: u64) -> Result<(), Broken> {
     }
 }
 
+/// Every engine shows the longest interval that a quorum reports, and none under protocol 1.
+///
+/// # Errors
+/// The rule that is broken.
+pub fn imposed_interval(seed: u64) -> Result<(), Broken> {
+    const ROUNDS: [([u64; 4], u64); 4] =
+        [([56, 56, 0, 0], 0), ([56, 24, 0, 40], 24), ([56; 4], 56), ([0; 4], 0)];
+    for protocol in [1, PROTOCOL_2] {
+        let mut world = World::new(Load { protocol, ..Load::DEFAULT }.scenario(4, seed));
+        world.run_until(500_000)?;
+        for (reported, imposed) in ROUNDS {
+            for (node, ms) in reported.into_iter().enumerate() {
+                world.overload(node, Duration::from_millis(ms));
+            }
+            world.run_until(world.now + 500_000)?;
+            let imposed = Duration::from_millis(if protocol == PROTOCOL_2 { imposed } else { 0 });
+            let shown = [0, 1, 2, 3].map(|node| world.decision_interval(node));
+            if shown != [Some(imposed); 4] {
+                return Err(format!("budget: {shown:?} under {reported:?}, protocol {protocol}"));
+            }
+        }
+    }
+    Ok(())
+}
+
 /// The time since the newest proposal, microseconds.
 fn since_proposal(world: &World) -> u64 {
     let newest = world.timeline.proposed.last_key_value();

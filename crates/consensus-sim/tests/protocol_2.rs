@@ -72,6 +72,11 @@ fn relaxed_budget_causes_no_stall_or_view_change() {
 }
 
 #[test]
+fn engines_show_the_interval_of_a_quorum() {
+    traffic::imposed_interval(0).unwrap();
+}
+
+#[test]
 fn slow_leader_gains_nothing_by_claiming_a_budget() {
     traffic::claimed_budget(0).unwrap();
 }

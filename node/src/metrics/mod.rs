@@ -57,6 +57,8 @@ pub struct Metrics {
     pub view_changes: IntCounter,
     /// Decisions that this node made without sending a COMMIT.
     pub fast_decisions: IntCounter,
+    /// Seconds between decisions that the decision budget imposes on a leader; 0 if none.
+    pub decision_interval: Gauge,
     /// The stable checkpoint.
     pub stable_sequence: IntGauge,
     /// `cretoai_first_sequence`.
@@ -216,6 +218,11 @@ impl Metrics {
                 r,
                 "cretoai_fast_decisions_total",
                 "Decisions that the PREPAREs of all validators made before this node sent a COMMIT",
+            )?,
+            decision_interval: float(
+                r,
+                "cretoai_decision_interval_seconds",
+                "The interval that the decision budget imposes on a leader, or 0",
             )?,
             first_sequence: gauge(
                 r,
@@ -562,6 +569,7 @@ mod tests {
             "cretoai_view_active 0",
             "cretoai_view_changes_total 0",
             "cretoai_fast_decisions_total 0",
+            "cretoai_decision_interval_seconds 0",
             "cretoai_stable_sequence 0",
             "cretoai_first_sequence 0",
             "cretoai_clock_offset_seconds 0",

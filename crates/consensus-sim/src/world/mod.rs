@@ -35,6 +35,7 @@ use std::{
     cmp::Ordering,
     collections::{BTreeMap, BTreeSet, BinaryHeap},
     sync::Arc,
+    time::Duration,
 };
 
 /// T0, the timeout of the default timing, in microseconds.
@@ -475,6 +476,12 @@ impl World {
     #[must_use]
     pub fn role(&self, node: usize) -> Option<Role> {
         self.machines.get(node)?.engine.as_ref().map(cretoai_consensus::Engine::role)
+    }
+
+    /// The interval that the decision budget imposes, as a machine's engine reports it.
+    #[must_use]
+    pub fn decision_interval(&self, node: usize) -> Option<Duration> {
+        self.machines.get(node)?.engine.as_ref().map(cretoai_consensus::Engine::decision_interval)
     }
 
     /// The leader of the newest view that a running member entered.

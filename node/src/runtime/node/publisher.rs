@@ -89,6 +89,7 @@ impl Node {
             turn.writes.iter().filter(|write| matches!(write, Write::ViewChange(_))).count();
         self.metrics.view_changes.inc_by(entered as u64);
         self.metrics.fast_decisions.inc_by(turn.fast_decisions);
+        self.metrics.decision_interval.set(engine.decision_interval().as_secs_f64());
         self.metrics.sizes.show(&engine.sizes());
         // Clients come last: a status, search or backup after a response must include its record.
         let mut finality = Vec::new();

@@ -45,6 +45,13 @@ impl Engine {
         }
     }
 
+    /// The interval that the decision budget now imposes on a leader, by the reports that this node
+    /// has. Zero if there is none.
+    #[must_use]
+    pub const fn decision_interval(&self) -> Duration {
+        self.process.budget.paced
+    }
+
     /// The decision interval in this node's heartbeat.
     pub(in crate::engine) fn reported_interval(&self) -> Duration {
         self.config.timing.decision_interval.max(self.process.budget.overload)
