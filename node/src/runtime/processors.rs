@@ -29,6 +29,8 @@ const OVERLOAD_STEPS: f64 = 14.0;
 const HEAVY_LOAD: Range<f64> = 2_000.0..8_000.0;
 /// The share of time in the run queue over which the overload interval grows.
 const CPU_SHORTAGE: Range<f64> = 0.05..0.25;
+/// A decision of this many payloads costs little beside them, so the interval need not be longer.
+const PAYLOADS_PER_DECISION: f64 = 1_000.0;
 /// The weight of a sample in a moving average.
 const WEIGHT: f64 = 0.5;
 /// The weight of a sample that lowers the wait share. A longer interval itself lowers that share,
@@ -108,7 +110,8 @@ impl Overload {
 /// The decision interval for this many payloads a second and this wait share.
 fn overload_interval(rate: f64, waiting: f64) -> Duration {
     let steps = OVERLOAD_STEPS * ramp(rate, HEAVY_LOAD) * ramp(waiting, CPU_SHORTAGE);
-    OVERLOAD_STEP * steps.round() as u32
+    let enough = PAYLOADS_PER_DECISION / rate / OVERLOAD_STEP.as_secs_f64();
+    OVERLOAD_STEP * steps.min(enough).round() as u32
 }
 
 /// 0 below the range, 1 above it, and linear within it.
@@ -153,7 +156,13 @@ mod tests {
         assert_eq!(ms(8_000.0, 0.15), 28);
         assert_eq!(ms(5_100.0, 0.15), 16);
         assert_eq!(ms(8_000.0, 0.25), 56);
-        assert_eq!(ms(100_000.0, 7.0), 56);
+        assert_eq!(ms(15_000.0, 7.0), 56);
+    }
+
+    #[test]
+    fn overload_interval_collects_no_more_than_a_thousand_payloads() {
+        assert_eq!(overload_interval(25_000.0, 1.0).as_millis(), 40);
+        assert_eq!(overload_interval(50_000.0, 1.0).as_millis(), 20);
     }
 
     #[test]

@@ -89,7 +89,7 @@ impl Engine {
     }
 
     /// The earliest proposal that the budget allows. It yields to a backlog that one cut cannot
-    /// take, so it limits decisions and never throughput.
+    /// take, so it limits no throughput of clients that keep enough payloads in flight.
     pub(in crate::engine) fn budget_allows(&self) -> Duration {
         let Budget { paced, proposals, .. } = &self.process.budget;
         let has_backlog = |(position, lane): (usize, &Lane)| {
