@@ -109,6 +109,17 @@ pub struct ConsensusSection {
     pub trusted_checkpoint: Option<TrustedCheckpoint>,
 }
 
+impl ConsensusSection {
+    /// Whether an overloaded node may ask for fewer decisions. A budget above the default opts out.
+    #[must_use]
+    pub const fn adapts_to_overload(&self) -> bool {
+        self.max_decisions_per_second <= DEFAULT_BUDGET
+    }
+}
+
+/// The default of `consensus.max_decisions_per_second`.
+const DEFAULT_BUDGET: u64 = 200;
+
 /// `[network]`
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NetworkSection {
@@ -366,7 +377,11 @@ fn consensus(mut section: Section) -> Result<ConsensusSection, ConfigError> {
         quorum_threshold: section.fraction("quorum_threshold", 0.67)?,
         finality_timeout_ms: section.number("finality_timeout_ms", 500, 50..=60_000)?,
         max_pending_vertices: section.number("max_pending_vertices", 10_000, 32..=1_000_000)?,
-        max_decisions_per_second: section.number("max_decisions_per_second", 200, 1..=1_000)?,
+        max_decisions_per_second: section.number(
+            "max_decisions_per_second",
+            DEFAULT_BUDGET,
+            1..=1_000,
+        )?,
         trusted_checkpoint: section.optional("trusted_checkpoint", &NotACheckpoint.to_string())?,
     };
     section.finish()?;

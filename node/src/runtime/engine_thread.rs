@@ -105,7 +105,9 @@ impl EngineThread {
             let turn_began = Instant::now();
             if let Some(pacing) = processors.sample() {
                 self.engine.slow_down(pacing.pace);
-                self.engine.set_overload_interval(pacing.overload_interval);
+                if self.config.borrow().consensus.adapts_to_overload() {
+                    self.engine.set_overload_interval(pacing.overload_interval);
+                }
             }
             self.engine.keep_history(!self.config.borrow().storage.retention.is_on());
             let executed = self.engine.executed();

@@ -26,6 +26,15 @@ fn the_documented_file_is_valid_and_shows_the_defaults() {
 }
 
 #[test]
+fn budget_above_the_default_opts_out_of_the_overload_interval() {
+    assert!(parse("").unwrap().consensus.adapts_to_overload());
+    for (budget, adapts) in [(50, true), (200, true), (201, false)] {
+        let config = parse(&format!("[consensus]\nmax_decisions_per_second = {budget}")).unwrap();
+        assert_eq!(config.consensus.adapts_to_overload(), adapts, "{budget}");
+    }
+}
+
+#[test]
 fn file_saved_on_windows_gives_the_same_configuration_or_names_its_encoding() {
     let text = "# Zürich\n[node]\nid = 'zurich'\n[storage]\ncache_size_mb = 9\n";
     let directory = tempfile::tempdir().unwrap();
