@@ -43,6 +43,4 @@ configure() {
     render 10-pods.conflist "$run/cni/10-pods.conflist"
     render kubelet.yaml "$run/kubelet.yaml"
     render Corefile "$run/Corefile"
-    render volumes.json "$run/volumes.json"
-    render helper-pod.yaml "$run/helper-pod.yaml"
 }

@@ -1,6 +1,6 @@
 # shellcheck shell=bash
 # The programs of the cluster: Debian's packages for containers and networks; Kubernetes, etcd and CoreDNS from PATH or from packages, or
-# else built from the Go modules in programs/go.mod, as the volume provisioner always is. A build is kept under a name made of its inputs,
+# else built from the Go modules in programs/go.mod. A build is kept under a name made of its inputs,
 # so that a changed version builds again and nothing else does.
 
 kubernetes=(etcd kube-apiserver kube-controller-manager kube-scheduler kube-proxy kubelet kubectl)
@@ -21,11 +21,9 @@ install_packages() {
 
 build_programs() {
     if [ -e "$programs/complete" ]; then touch "$programs" && return; fi
-    command -v go >/dev/null || die "needs Go 1.24 or later to build Kubernetes; install it, or name another cluster in CRETO_KUBECONFIG"
     rm -rf "$programs" && mkdir -p "$programs"
     link_prebuilt "${kubernetes[@]}" || compile_kubernetes
     link_prebuilt coredns || compile coredns ./coredns ""
-    compile local-path-provisioner github.com/rancher/local-path-provisioner ""
     build_busybox
     sync -f "$programs"
     touch "$programs/complete"
@@ -41,7 +39,7 @@ link_prebuilt() { # PROGRAM...
 
 compile_kubernetes() {
     local version minor program stamp=k8s.io/component-base/version
-    version=$(cd "$here/programs" && go list -m -f '{{.Version}}' k8s.io/kubernetes) || die "this Go cannot build Kubernetes; install Go 1.24 or later"
+    version=$(cd "$here/programs" && go list -m -f '{{.Version}}' k8s.io/kubernetes) || die "cannot build Kubernetes; install micromamba, or Go 1.24 or later"
     say "compiling Kubernetes $version, once: about 5 minutes on 2 cores, which micromamba would avoid"
     minor=${version#v1.} minor=${minor%%.*}
     compile kubernetes ./kubernetes "-X $stamp.gitVersion=$version -X $stamp.gitMajor=1 -X $stamp.gitMinor=$minor"
@@ -64,7 +62,7 @@ compile() { # NAME PACKAGE LINKER-FLAGS
     say "  $1 after $((SECONDS - started)) s"
 }
 
-# One small image serves as the pods' pause container, as the volume provisioner's helper, and as a shell for tests.
+# One small image serves as the pods' pause container and as a shell for tests.
 build_busybox() {
     local folder=$base/busybox store=(--root "$base/images" --runroot "$base/images-run" --storage-driver vfs)
     rm -rf "$folder" && mkdir -p "$folder" && cp "$(command -v busybox)" "$folder/busybox"
