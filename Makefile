@@ -1,6 +1,7 @@
 # Each target runs a script that documents itself, installs what it needs, and may be run again.
 .DEFAULT_GOAL := help
 .PHONY: $(shell sed -n 's/^\([a-z0-9-]*\):.*\#\#.*/\1/p' $(lastword $(MAKEFILE_LIST)))
+quickstart demo demo-down docker-demo e2e clients compatibility: export CRETO_PROFILE ?= dev
 TEST_BINARIES := CRETO_ROCKSDB=$${CRETO_ROCKSDB:-prebuilt} scripts/build/binaries
 
 help: ## this list
@@ -8,6 +9,9 @@ help: ## this list
 	@printf '\nTimes are for 2 cores, once everything is compiled. docs/how-to/build.md has the details.\n'
 
 ##@ Everyday
+
+quickstart: ## build node and CLI, start a chain, verify an extract; needs no root
+	@scripts/demo/embedded --quickstart
 
 demo: ## the operator and four validators on Kubernetes; without root or CRETO_KUBECONFIG, on the embedded chain
 	@scripts/demo/run up
@@ -20,6 +24,10 @@ check: ## the quick loop: format, clippy, unit tests
 
 test: ## everything that CI runs; needs root
 	@scripts/check/all
+
+test-release: ## the same with optimised binaries, the tuned RocksDB and the image size limits
+	@env -u CRETO_IMAGE_REPOSITORY -u COSIGN_KEY -u COSIGN_PRIVATE_KEY -u COSIGN_PASSWORD \
+		CRETO_PROFILE=release CRETO_ROCKSDB=tuned scripts/check/all
 
 build: ## the binaries, in target/release, with the tuned RocksDB
 	@scripts/build/binaries
@@ -44,7 +52,7 @@ docker-demo-down: ## remove it, with its volumes
 lint: ## all static checks: Rust, Python, shell, licences, charts, alerts, docs
 	@scripts/check/lint
 
-e2e: ## the scenarios on Kubernetes; CRETO_KEEP=1 leaves the cluster up (13 min)
+e2e: ## the scenarios on Kubernetes; CRETO_KEEP=1 leaves the cluster up
 	@scripts/check/e2e
 
 clients: ## the Python and JavaScript clients, the web page and the HTTP API against a real chain (2 min)
@@ -139,5 +147,5 @@ images: ## the container images; loaded into the local Kubernetes if it is up
 plugin: ## kubectl creto with a krew manifest, in target/krew
 	@scripts/build/binaries && scripts/release/plugin
 
-release: ## signed images, charts, archives and SBOMs in target/dist; pushed to CRETO_IMAGE_REPOSITORY if set
+release: test-release ## signed images, charts, archives and SBOMs in target/dist; pushed to CRETO_IMAGE_REPOSITORY if set
 	@scripts/release/release

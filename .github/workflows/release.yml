@@ -10,7 +10,7 @@ defaults: { run: { shell: bash } }
 jobs:
   release:
     runs-on: ubuntu-24.04
-    timeout-minutes: 240
+    timeout-minutes: 360
     permissions: { contents: read, packages: write }
     container: { image: "docker.io/library/rust:1.95-bookworm", options: --privileged }
     steps:

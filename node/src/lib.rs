@@ -1,7 +1,7 @@
 //! A CretoAI node: the consensus engine between a RocksDB store, a QUIC network and four ports.
 
 pub mod backup;
-#[cfg(feature = "byzantine")]
+#[cfg(any(test, feature = "byzantine"))]
 mod byzantine;
 pub mod cli;
 pub mod config;

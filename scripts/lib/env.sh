@@ -5,6 +5,7 @@
 #   CRETO_KUBECONFIG        a kubeconfig of a cluster to use instead of the local Kubernetes
 #   CRETO_IMAGE_REPOSITORY  where that cluster takes images from, and where they are pushed, such as ghcr.io/me
 #   CRETO_ARCHITECTURE      amd64 or arm64, where binaries and images are not for this machine's own architecture
+#   CRETO_PROFILE           the cargo profile of binaries and images: release, or dev (default of make demo and make test)
 #   CRETO_ROCKSDB           tuned: compile RocksDB; prebuilt: use conda-forge's if it can be had (default of demo and tests)
 #   CARGO                   the cargo to use
 
@@ -29,7 +30,12 @@ as_duration() { if [ "$1" -lt 60 ]; then echo "$1 s"; else echo "$(($1 / 60)) mi
 
 # What binaries and images are made for, and the folder below target that has the binaries. `cross` is the compilers' name for an
 # architecture that is not this machine's own.
-architecture=$(uname -m) cross='' built=release
+architecture=$(uname -m) cross='' profile=${CRETO_PROFILE:-release}
+case $profile in
+    dev) built=debug && export RUST_MIN_STACK=16777216 ;; # as in .cargo/config.toml
+    release) built=release ;;
+    *) die "CRETO_PROFILE is '$profile'; set it to dev or release" ;;
+esac
 architecture=${architecture/x86_64/amd64} architecture=${architecture/aarch64/arm64}
 case ${CRETO_ARCHITECTURE:-$architecture} in
     "$architecture") ;;
@@ -37,7 +43,7 @@ case ${CRETO_ARCHITECTURE:-$architecture} in
     arm64) cross=aarch64 ;;
     *) die "CRETO_ARCHITECTURE is '$CRETO_ARCHITECTURE'; set it to amd64 or arm64" ;;
 esac
-[ -z "$cross" ] || architecture=$CRETO_ARCHITECTURE built=$cross-unknown-linux-gnu/release
+[ -z "$cross" ] || architecture=$CRETO_ARCHITECTURE built=$cross-unknown-linux-gnu/$built
 
 workspace_version() { sed -n '/^\[workspace.package\]/,/^\[/s/^version = "\(.*\)"/\1/p' Cargo.toml; }
 system_python() { if [ -x /usr/bin/python3 ]; then echo /usr/bin/python3; else command -v python3; fi; }

@@ -5,6 +5,8 @@ runs:
   steps:
     - uses: actions/setup-go@v5
       with: { go-version: "1.26", cache: false }
+    - uses: actions/setup-node@v4
+      with: { node-version: "22" }
     - uses: actions/cache@v4
       with:
         path: ~/.cache/creto

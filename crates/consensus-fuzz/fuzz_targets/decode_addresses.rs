@@ -2,10 +2,8 @@
 
 #![no_main]
 
-#[path = "../../types/tests/common/mod.rs"]
-mod common;
 
-use common::Check;
+use cretoai_test_support::objects::Check;
 use cretoai_types::{Hash, PublicKey, SignedAddressRecord, decode, encode};
 use libfuzzer_sys::fuzz_target;
 

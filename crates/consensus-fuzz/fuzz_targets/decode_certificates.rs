@@ -3,11 +3,9 @@
 
 #![no_main]
 
-#[path = "../../types/tests/common/mod.rs"]
-mod common;
 
 use borsh::{BorshDeserialize, BorshSerialize};
-use common::{Check, genesis};
+use cretoai_test_support::objects::{Check, genesis};
 use cretoai_consensus::{NewView, ViewChange};
 use cretoai_types::{
     Certificate, CheckpointCertificate, Epoch, Evidence, Hash, Opening, Prepared, Proof, Record,

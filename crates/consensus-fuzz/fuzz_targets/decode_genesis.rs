@@ -3,10 +3,8 @@
 
 #![no_main]
 
-#[path = "../../types/tests/common/mod.rs"]
-mod common;
 
-use common::Check;
+use cretoai_test_support::objects::Check;
 use cretoai_types::{Approval, ChainState, Genesis, Offer, SignedGenesis, Signer, decode, encode};
 use libfuzzer_sys::fuzz_target;
 
@@ -23,7 +21,7 @@ fuzz_target!(|bytes: &[u8]| {
     let _refused = signed.verify(&Check).map_err(|error| error.to_string());
     let _refused = signed.genesis.validate(&Check).map_err(|error| error.to_string());
     // The genesis is signed again with the keys that it names.
-    let admins: Vec<_> = signed.genesis.admins.keys.iter().cloned().map(common::Key).collect();
+    let admins: Vec<_> = signed.genesis.admins.keys.iter().cloned().map(cretoai_test_support::objects::Key).collect();
     let signers: Vec<&dyn Signer> = admins.iter().map(|admin| admin as &dyn Signer).collect();
     signed = SignedGenesis::sign(signed.genesis, &signers);
     if signed.verify(&Check).is_ok() {

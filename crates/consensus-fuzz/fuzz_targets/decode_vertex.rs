@@ -3,10 +3,8 @@
 
 #![no_main]
 
-#[path = "../../types/tests/common/mod.rs"]
-mod common;
 
-use common::{Check, genesis};
+use cretoai_test_support::objects::{Check, genesis};
 use cretoai_types::{
     ChainState, CheckedVertex, Domain, EncodedVertex, Epoch, Item, Validators, Vertex, decode,
     encode,

@@ -8,10 +8,8 @@
 
 #![no_main]
 
-#[path = "../../types/tests/common/mod.rs"]
-mod common;
 
-use common::{CREATED_MS, Check, Key, certificate, checkpoint, forged, genesis, hash, vote_by};
+use cretoai_test_support::objects::{CREATED_MS, Check, Key, certificate, checkpoint, forged, genesis, hash, vote_by};
 use cretoai_consensus::{
     Engine, Message, NewView, Recalled, Status, ViewChange,
     engine::{Config, Input, Limits, Now, Recipient, Recovered, Timing},
@@ -281,7 +279,7 @@ impl World {
                 self.submitted = self.submitted.wrapping_add(1);
                 let payload = Payload {
                     valid_until_ms: self.at().wall_ms + 1_000,
-                    ..common::payload(self.submitted, 1 + script.below(64))
+                    ..cretoai_test_support::objects::payload(self.submitted, 1 + script.below(64))
                 };
                 self.handle(node, Some(Input::Submit(payload)));
             }
@@ -575,7 +573,7 @@ impl World {
             vec![Link { author: NodeId(script.below(5) as u32), tip }]
         };
         let payloads = (0..script.below(3))
-            .map(|number| common::payload(number as u8, script.below(9)))
+            .map(|number| cretoai_test_support::objects::payload(number as u8, script.below(9)))
             .collect();
         let items = (0..script.below(6)).filter_map(|_| self.item(script)).collect();
         let domain = Domain { chain_id: self.chain_id, epoch: Epoch(self.epoch(script)) };

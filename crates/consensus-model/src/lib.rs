@@ -29,7 +29,7 @@
 //!   its view, and every NEW-VIEW that q VIEW-CHANGEs permit, a different one to each node if it
 //!   likes. A third digest would add nothing: at most one can be certified, and a vote for another
 //!   is no better than no vote. (With the fast path it replaces a report, so there two digests are
-//!   a bound. `tests/selection.rs` checks the choice for any reports.)
+//!   a bound. `tests/it/selection.rs` checks the choice for any reports.)
 //! - *There is no time.* A node may enter any higher view at any time, which is more than wants
 //!   permit.
 //! - *A crash is no step.* All state here is durable before it is sent. A crash loses only what the

@@ -13,14 +13,11 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, missing_docs)]
 
-#[path = "../../types/tests/common/mod.rs"]
-mod common;
-
-use common::{CREATED_MS, Key, genesis};
 use cretoai_consensus::{
     Engine, Message,
     engine::{Config, Input, Limits, Now, Recipient, Recovered, Timing},
 };
+use cretoai_test_support::objects::{CREATED_MS, Key, genesis};
 use cretoai_types::{NodeId, Payload, PublicKey, Sequence, Signature, Signer, Verifier};
 use criterion::{Criterion, Throughput, criterion_group, criterion_main};
 use std::{

@@ -6,19 +6,16 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, missing_docs)]
 
-#[path = "../../types/tests/common/mod.rs"]
-mod common;
-
-use common::{
-    Check, Key, ballot, certificate, checkpoint, extended_head, forged, genesis, hash, ordered,
-    tip, vote_by,
-};
 use cretoai_consensus::{
     Engine, MAX_RECORDS, Message, NewView, Status, ViewChange,
     engine::{
         Config, Input, Limits, MAX_ADVANCE, Now, Recovered, Remembered, Role, Sizes, Timing, Turn,
         ViolationKind,
     },
+};
+use cretoai_test_support::objects::{
+    Check, Key, ballot, certificate, checkpoint, extended_head, forged, genesis, hash, ordered,
+    tip, vote_by,
 };
 use cretoai_types::{
     Certificate, Change, CheckedVertex, CheckpointCertificate, CheckpointState, Domain, Epoch,
@@ -96,7 +93,12 @@ impl Target {
     }
 
     fn at(&self) -> Now {
-        Now { at: self.now, wall_ms: common::CREATED_MS + 1_000 + self.now.as_millis() as u64 }
+        Now {
+            at: self.now,
+            wall_ms: cretoai_test_support::objects::CREATED_MS
+                + 1_000
+                + self.now.as_millis() as u64,
+        }
     }
 
     fn send(&mut self, from: u32, message: Message) {
@@ -200,13 +202,13 @@ fn assert_within_bounds(sizes: Sizes) {
 // ---- bodies of the largest size
 
 fn large_payloads() -> (Vec<Payload>, Vec<Item>) {
-    let payload = |number| common::payload(number, 128 * 1024 - 29);
+    let payload = |number| cretoai_test_support::objects::payload(number, 128 * 1024 - 29);
     (vec![payload(1), payload(2)], Vec::new())
 }
 
 /// The most payloads that a vertex may hold, each as small as possible.
 fn tiny_payloads() -> (Vec<Payload>, Vec<Item>) {
-    ((0..MAX_PAYLOADS).map(|_| common::payload(1, 1)).collect(), Vec::new())
+    ((0..MAX_PAYLOADS).map(|_| cretoai_test_support::objects::payload(1, 1)).collect(), Vec::new())
 }
 
 /// Items that fill the body: a name of an order, and evidence.
@@ -312,7 +314,10 @@ fn forks_that_a_hostile_leader_names() {
                                 author,
                                 previous,
                                 branch,
-                                vec![common::payload(branch as u8, 55 * 1024)],
+                                vec![cretoai_test_support::objects::payload(
+                                    branch as u8,
+                                    55 * 1024,
+                                )],
                                 Vec::new(),
                             ));
                         }
@@ -334,7 +339,10 @@ fn forks_that_a_hostile_leader_names() {
                 origin_view,
                 cut: cut.clone(),
             };
-            for time_ms in [common::CREATED_MS + 1_500, common::CREATED_MS + 1_501] {
+            for time_ms in [
+                cretoai_test_support::objects::CREATED_MS + 1_500,
+                cretoai_test_support::objects::CREATED_MS + 1_501,
+            ] {
                 let proposal = proposal(time_ms);
                 let digest = proposal.digest(&target.domain());
                 let leader = view as u32;
@@ -393,7 +401,7 @@ fn status(target: &Target, view: View, want: View) -> Status {
         stable: Sequence(0),
         voted: None,
         acknowledged: vec![Tip::default(); N as usize],
-        clock_ms: common::CREATED_MS,
+        clock_ms: cretoai_test_support::objects::CREATED_MS,
     }
 }
 
@@ -555,7 +563,7 @@ fn small_talk(target: &mut Target, rounds: u64) {
 fn clients_that_submit_more_than_there_is_room_for() {
     bounded("a pool full of payloads of one byte", |target| {
         for number in 0..700_000_u32 {
-            let mut payload = common::payload(1, 1);
+            let mut payload = cretoai_test_support::objects::payload(1, 1);
             payload.key[..4].copy_from_slice(&number.to_be_bytes());
             let now = target.at();
             target.engine.handle(now, Input::Submit(payload));
@@ -573,7 +581,8 @@ fn full_memory_of_payloads() -> Vec<Remembered> {
         Remembered {
             author: NodeId((number % u64::from(N)) as u32),
             id: Hash(id),
-            valid_until_ms: common::CREATED_MS + 1_000 * (1 + number % seconds),
+            valid_until_ms: cretoai_test_support::objects::CREATED_MS
+                + 1_000 * (1 + number % seconds),
             sequence: Sequence(number),
         }
     };

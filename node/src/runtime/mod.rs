@@ -212,7 +212,7 @@ impl Runtime for NodeRuntime {
             .context("starting peer discovery (network.discovery)")?;
         transport.remember(&config.node.data_dir);
         let outbox: Arc<dyn Outbox> = transport.clone();
-        #[cfg(feature = "byzantine")]
+        #[cfg(any(test, feature = "byzantine"))]
         let outbox = crate::byzantine::before(outbox, key, genesis.chain_id(), &validators)?;
         let vitals = Arc::new(Vitals::new(config.storage.reserve_mb << 20));
         let orders = Arc::new(Orders::new(&genesis, key, &storage, &events));

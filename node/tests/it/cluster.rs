@@ -524,10 +524,10 @@ async fn a_fifth_node_learns_joins_leaves_and_comes_back_as_another() {
 }
 
 /// A process that ends with its test, even if the test fails.
-#[cfg(feature = "byzantine")]
+#[cfg(feature = "external-tools")]
 struct Ended(std::process::Child);
 
-#[cfg(feature = "byzantine")]
+#[cfg(feature = "external-tools")]
 impl Drop for Ended {
     fn drop(&mut self) {
         for ended in [self.0.kill(), self.0.wait().map(drop)] {
@@ -540,7 +540,7 @@ impl Drop for Ended {
 
 /// One of four nodes is a separate process that attacks: as the leader it proposes and commits two
 /// decisions for one sequence, and it forks its lane.
-#[cfg(feature = "byzantine")]
+#[cfg(feature = "external-tools")]
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_attacker_is_proven_guilty_and_the_others_go_on() {
     use std::process::{Command, Stdio};
@@ -551,7 +551,8 @@ async fn an_attacker_is_proven_guilty_and_the_others_go_on() {
     let config = volume.path().join("attacker.toml");
     std::fs::write(&config, node_toml(0, all[0], volume.path(), &all)).unwrap();
     let binary = env!("CARGO_BIN_EXE_cretoai-node");
-    let attacker = Command::new(binary)
+    // `scripts/build/binaries byzantine` puts it beside the node.
+    let attacker = Command::new(std::path::Path::new(binary).with_file_name("cretoai-byzantine"))
         .args(["run", "--config"])
         .arg(&config)
         .args(["--api-listen", &all[0].clients.to_string()])

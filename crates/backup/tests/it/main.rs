@@ -9,6 +9,7 @@ mod identity;
 mod lifecycle;
 mod mock;
 mod network;
+mod process;
 mod retention;
 mod rollback;
 mod segments;

@@ -1,0 +1,142 @@
+//! `extract` against a server that replays the shared vectors, and `verify` of extracts.
+
+use serde_json::Value;
+use std::{
+    fs,
+    io::{BufRead, BufReader, Write},
+    net::TcpListener,
+    path::Path,
+    process::{Command, Output},
+    thread,
+};
+
+fn vector(name: &str) -> String {
+    format!("{}/../clients/vectors/extracts/{name}", env!("CARGO_MANIFEST_DIR"))
+}
+
+fn read_json(name: &str) -> Value {
+    serde_json::from_slice(&fs::read(vector(name)).unwrap()).unwrap()
+}
+
+/// Serves an extract in two pages, with the genesis and the epochs of its chain.
+fn serve(extract: &str, genesis: &str) -> String {
+    let read = |name: &str| fs::read(vector(name)).unwrap();
+    let (file, genesis, epochs) = (read(extract), read(genesis), read("chain.epochs"));
+    let has_epochs = genesis == read("chain.genesis");
+    let older = ["chain.genesis", "between.genesis"].map(|name| {
+        let id = cretoai_verify::decode_genesis(&read(name)).unwrap().genesis.chain_id();
+        (format!("/v1/genesis?chain={id}"), read(name))
+    });
+    let older = std::collections::BTreeMap::from(older);
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = format!("http://{}", listener.local_addr().unwrap());
+    thread::spawn(move || {
+        for stream in listener.incoming() {
+            let mut stream = stream.unwrap();
+            let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+            let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+            // A client abandons its second attempt when the response to the first one arrives.
+            let Some(line) = head.first() else { continue };
+            let (first, second) = file.split_at(file.len() - 10);
+            let (cursor, body) = match line.split(' ').nth(1).unwrap() {
+                "/v1/genesis" => ("", &genesis[..]),
+                target if older.contains_key(target) => ("", &older[target][..]),
+                "/v1/epochs?from=0" if has_epochs => ("", &epochs[..]),
+                target if target.starts_with("/v1/epochs") => ("", &[0; 4][..]),
+                target if target.ends_with("cursor=1.0.7") => ("", second),
+                _ => ("x-creto-cursor: 1.0.7\r\n", first),
+            };
+            let head = format!(
+                "HTTP/1.1 200 OK\r\nconnection: close\r\n{cursor}content-length: {}\r\n\
+                 content-type: application/octet-stream\r\n\r\n",
+                body.len()
+            );
+            drop(stream.write_all(&[head.as_bytes(), body].concat()));
+        }
+    });
+    address
+}
+
+fn run(directory: &Path, arguments: &[&str]) -> Output {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_cretoai"));
+    let home = tempfile::tempdir().unwrap();
+    command.current_dir(directory).arg("--home").arg(home.path()).args(arguments).output().unwrap()
+}
+
+/// The file that `extract` wrote, or its error. Nothing else may be left behind.
+fn extract(server: &str, period: &[&str]) -> Result<Vec<u8>, String> {
+    let directory = tempfile::tempdir().unwrap();
+    let arguments = [&["--server", server, "extract", "--topic", "audit"], period].concat();
+    let output = run(directory.path(), &arguments);
+    let files = fs::read_dir(&directory).unwrap().count();
+    assert_eq!(files, usize::from(output.status.success()));
+    fs::read(directory.path().join("audit.extract"))
+        .map_err(|_| String::from_utf8(output.stderr).unwrap())
+}
+
+const SINCE: &str = "2026-09-21T14:13:24.234Z";
+const THIRD: [&str; 4] = ["--since", SINCE, "--until", "2026-09-21T14:13:25.234Z"];
+const PERIOD: [&str; 4] = ["--since", SINCE, "--until", "2026-09-21T14:13:27.234Z"];
+
+#[test]
+fn extract_is_the_concatenation_of_its_pages() {
+    let short = [&PERIOD[..], &["--short"]].concat();
+    for (name, genesis, period) in [
+        ("epochs.extract", "chain.genesis", &PERIOD[..]),
+        ("short.extract", "chain.genesis", &short),
+        ("open.extract", "chain.genesis", &[]),
+        ("open.extract", "chain.genesis", &["--until", "2030-01-01"]),
+        ("restores.extract", "restored.genesis", &[]),
+        // It ends before the first of two restores.
+        ("valid.extract", "restored.genesis", &THIRD),
+    ] {
+        let expected = fs::read(vector(name)).unwrap();
+        assert!(extract(&serve(name, genesis), period).unwrap() == expected, "{name}");
+    }
+}
+
+#[test]
+fn extract_fails_if_the_server_hides_something_or_changes_the_period() {
+    for (name, period, cause) in [
+        ("entry-removed.extract", &THIRD[..], "was changed"),
+        ("valid.extract", &PERIOD, "another topic or period"),
+        ("valid.extract", &THIRD[2..], "another topic or period"),
+        ("unused.extract", &THIRD, "another topic or period"),
+        ("restores.extract", &[], "another chain"),
+    ] {
+        let error = extract(&serve(name, "chain.genesis"), period).unwrap_err();
+        assert!(error.contains(cause), "{name}: {error}");
+    }
+}
+
+#[test]
+fn entries_equal_the_shared_rows() {
+    let (file, genesis) = (vector("envelopes.extract"), vector("chain.genesis"));
+    let output = run(Path::new("."), &["verify", &file, "--genesis", &genesis, "--entries", "-"]);
+    let rows = |bytes: &[u8]| {
+        let rows = serde_json::Deserializer::from_slice(bytes).into_iter::<Value>();
+        rows.map(Result::unwrap).collect::<Vec<_>>()
+    };
+    assert_eq!(rows(&output.stdout), rows(&fs::read(vector("entries.jsonl")).unwrap()));
+}
+
+#[test]
+fn verify_writes_entries_only_for_a_valid_extract() {
+    let (directory, genesis) = (tempfile::tempdir().unwrap(), vector("chain.genesis"));
+    let verify = |name: &str, entries: &str| {
+        let file = vector(name);
+        run(directory.path(), &["verify", &file, "--genesis", &genesis, "--entries", entries])
+    };
+    for entries in ["out.csv", "-"] {
+        let output = verify("cut.extract", entries);
+        assert!(!output.status.success() && output.stdout.is_empty());
+        assert_eq!(fs::read_dir(&directory).unwrap().count(), 0);
+    }
+    let count = read_json("index.json")["across epochs"]["payloads"].as_array().unwrap().len();
+    let lines = String::from_utf8(verify("epochs.extract", "-").stdout).unwrap();
+    let first: Value = serde_json::from_str(lines.lines().next().unwrap()).unwrap();
+    assert_eq!((lines.lines().count(), first["time"].as_str()), (count, Some(SINCE)));
+    assert!(verify("epochs.extract", "out.csv").status.success());
+    let csv = fs::read_to_string(directory.path().join("out.csv")).unwrap();
+    assert!(csv.lines().count() == count + 1 && csv.contains("\"'=1+1\""), "{csv}");
+}

@@ -1,0 +1,9 @@
+//! The integration tests, in one binary so that the crate is linked once.
+
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+
+mod alone;
+mod attacks;
+mod encoding;
+mod largest;
+mod purity;

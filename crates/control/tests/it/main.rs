@@ -1,0 +1,8 @@
+//! The integration tests, in one binary so that the crate is linked once.
+
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+
+mod attestation;
+mod client;
+mod key_file;
+mod tls;

@@ -1,0 +1,214 @@
+//! A chain of several owners, as one of them sees it. Only its own nodes answer, and they tell what
+//! they hear from the others.
+
+use cretoai_roster::{
+    account::{Account, Answer, Heard, PodFacts, Role, Sighting},
+    budget::{Allowance, Budget, Denial},
+    membership::{Newcomer, Obstacle, Outlook, Task, Wanted, outlook},
+    roll::{self, MemberState, RollCall},
+    roster::Roster,
+};
+use cretoai_types::{AdminPolicy, Genesis, GenesisMember, NodeId, PublicKey, Signature};
+use std::collections::BTreeMap;
+
+const NOW: u64 = 10_000_000;
+
+fn key(number: usize) -> PublicKey {
+    PublicKey::from_slice(&[u8::try_from(number).unwrap(); 2592]).unwrap()
+}
+
+/// The owner alice, whose nodes hear all others.
+struct Alice {
+    roster: Roster,
+    accounts: BTreeMap<NodeId, Account>,
+}
+
+impl Alice {
+    fn of(members: &[&str]) -> Self {
+        let proof = Signature::from_slice(&[0; 4627]).unwrap();
+        let member = |(at, name): (usize, &&str)| GenesisMember {
+            name: (*name).into(),
+            key: key(at),
+            proof: proof.clone(),
+        };
+        let members = members.iter().enumerate().map(member).collect();
+        let genesis = Genesis::new("trade", AdminPolicy::one(key(200)), members, 0);
+        let ordinal = |name: &str| name.strip_prefix("alice-")?.parse().ok();
+        let roster = Roster::of_epoch(genesis.chain_id(), &genesis.validators(), ordinal);
+        let account = |own: &str| Account {
+            role: Role::Validator,
+            chain: Some(roster.chain.to_string()),
+            epoch: 0,
+            view: 0,
+            leader: Some("bob-0".into()),
+            sequence: 100,
+            chain_hash: "h-100".into(),
+            recent: vec![(100, "h-100".into())],
+            suspected: Vec::new(),
+            hears: (roster.validators.iter().filter(|one| one.name != own))
+                .map(|one| Heard {
+                    name: one.name.clone(),
+                    connected: true,
+                    sequence: 100,
+                    ago_ms: Some(100),
+                })
+                .collect(),
+            storage_low: false,
+            ready: true,
+            waits_for: String::new(),
+            version: "1".into(),
+        };
+        let ours = roster.validators.iter().filter(|one| one.ordinal.is_some());
+        let accounts = ours.map(|one| (one.id, account(&one.name))).collect();
+        Self { roster, accounts }
+    }
+
+    /// Makes this member silent for all of our nodes.
+    fn lose(&mut self, name: &str) {
+        for heard in self.accounts.values_mut().flat_map(|account| &mut account.hears) {
+            if heard.name == name {
+                heard.ago_ms = Some(5_000);
+            }
+        }
+    }
+
+    fn roll(&self) -> RollCall {
+        let pod = PodFacts {
+            running: true,
+            ready: true,
+            made_ms: Some(0),
+            ready_since_ms: Some(1_000),
+            ..PodFacts::default()
+        };
+        let sighting = |account: &Account| Sighting {
+            pod: Some(pod.clone()),
+            answer: Some(Answer::Account(Box::new(account.clone()))),
+            ..Sighting::default()
+        };
+        let seen = self.accounts.iter().map(|(id, account)| (*id, sighting(account)));
+        roll::call(&self.roster, &seen.collect())
+    }
+
+    fn allows(&self, id: u32) -> Result<Allowance, Denial> {
+        let roll = self.roll();
+        let (now_ms, known_head) = (NOW, 100);
+        Budget { roll: &roll, born: true, now_ms, known_head, accepted: false }.allows(NodeId(id))
+    }
+}
+
+const FOUR: [&str; 4] = ["alice-0", "bob-0", "carol-0", "dave-0"];
+
+static NOBODY: BTreeMap<usize, Newcomer> = BTreeMap::new();
+
+/// So many validators of ours in a chain of several owners.
+fn ours(count: usize) -> Wanted<'static> {
+    Wanted {
+        count,
+        epoch: 0,
+        joined: None,
+        newcomers: &NOBODY,
+        replaces: true,
+        replaces_suspects: true,
+        signing: None,
+        is_shared: true,
+        expels: None,
+    }
+}
+
+#[test]
+fn the_others_take_part_while_a_node_of_ours_hears_them() {
+    let mut alice = Alice::of(&FOUR);
+    let roll = alice.roll();
+    assert_eq!((roll.participating(), roll.ours().count()), (4, 1));
+    assert_eq!(roll.agreement.head.as_ref().map(|head| head.sequence), Some(100));
+    assert!(roll.members.iter().all(roll::Member::votes));
+
+    alice.lose("dave-0");
+    let roll = alice.roll();
+    assert_eq!(roll.participating(), 3);
+    let dave = roll.member(NodeId(3)).unwrap();
+    assert_eq!(dave.state, MemberState::Unreachable, "it may vote anyway");
+    assert!(roll.absent().join(", ").contains("dave-0 (Unreachable: it runs elsewhere"));
+}
+
+#[test]
+fn one_node_alone_is_believed_only_where_ours_are_no_quorum() {
+    let needed = |members: &[&str]| Alice::of(members).roll().quorum.w;
+    assert_eq!(needed(&FOUR), 1);
+    assert_eq!(needed(&["alice-0", "alice-1", "bob-0", "carol-0"]), 1);
+    assert_eq!(needed(&["alice-0", "alice-1", "alice-2", "bob-0"]), 2);
+    assert_eq!(needed(&["alice-0", "alice-1", "alice-2", "alice-3"]), 2);
+}
+
+#[test]
+fn our_pod_goes_only_while_the_others_are_a_quorum() {
+    let mut alice = Alice::of(&FOUR);
+    assert_eq!(alice.allows(0), Ok(Allowance::QuorumStays));
+    alice.lose("dave-0");
+    let Err(Denial::TooFewStay { stay, needed, missing, .. }) = alice.allows(0) else { panic!() };
+    assert_eq!((stay, needed), (2, 3));
+    assert!(missing.contains("dave-0"), "{missing}");
+}
+
+#[test]
+fn nobody_removes_the_members_of_another_owner_unless_that_one_is_to_leave() {
+    let mut alice = Alice::of(&FOUR);
+    let outlook =
+        |alice: &Alice, expels: Option<&str>| outlook(&alice.roll(), &Wanted { expels, ..ours(1) });
+    assert_eq!(outlook(&alice, None), Outlook::default());
+    alice.lose("dave-0");
+    let dave = Task::Remove(NodeId(3));
+    assert_eq!(outlook(&alice, Some("dave")).order, Some(dave));
+    // Three validators all have to take part.
+    alice.lose("carol-0");
+    let told = outlook(&alice, Some("dave"));
+    assert_eq!(told.order, None);
+    assert!(matches!(&told.waits[..], [(task, Obstacle::TooFew { .. })] if *task == dave));
+}
+
+#[test]
+fn a_validator_of_somebody_else_leaves_the_chain_of_one_owner() {
+    let alice = Alice::of(&["alice-0", "alice-1", "alice-2", "alice-3", "mallory-0"]);
+    let order = |is_shared: bool| outlook(&alice.roll(), &Wanted { is_shared, ..ours(4) }).order;
+    assert_eq!(order(false), Some(Task::Remove(NodeId(4))));
+    assert_eq!(order(true), None);
+}
+
+#[test]
+fn a_change_that_owners_are_signing_is_not_exchanged_for_another_one() {
+    let roll = Alice::of(&FOUR).roll();
+    let order = |signing: Option<Task>, second: u64| {
+        let newcomer = |ordinal, sequence| {
+            (ordinal, Newcomer { key: key(100 + ordinal), epoch: Some(0), sequence })
+        };
+        let newcomers = [newcomer(1, 100), newcomer(2, second)].into();
+        outlook(&roll, &Wanted { newcomers: &newcomers, signing, ..ours(3) }).order
+    };
+    assert_eq!(order(None, 100), Some(Task::Add(1)));
+    assert_eq!(order(Some(Task::Add(2)), 100), Some(Task::Add(2)));
+    assert_eq!(order(Some(Task::Add(2)), 1), None, "its node is behind for a moment");
+    assert_eq!(order(Some(Task::Add(3)), 100), Some(Task::Add(1)), "nobody wants that any more");
+}
+
+#[test]
+fn the_node_of_another_owner_makes_ours_neither_seem_behind_nor_gone() {
+    let mut alice = Alice::of(&FOUR);
+    for heard in alice.accounts.values_mut().flat_map(|account| &mut account.hears) {
+        if heard.name == "bob-0" {
+            heard.sequence = 1_000_000;
+        }
+    }
+    assert!(alice.roll().members.iter().all(roll::Member::votes));
+}
+
+#[test]
+fn an_owner_with_more_members_than_may_be_faulty_is_named() {
+    let dominant = |members: &[&str]| Alice::of(members).roll().dominant();
+    assert!(dominant(&FOUR).is_empty());
+    assert_eq!(dominant(&["alice-0", "bob-0", "bob-1", "carol-0"]), ["bob with 2"]);
+    let three = ["alice-0", "bob-0", "carol-0"];
+    assert_eq!(dominant(&three).len(), 3, "three owners tolerate none that fails");
+    let seven = ["alice-0", "alice-1", "bob-0", "bob-1", "carol-0", "carol-1", "dave-0"];
+    assert!(dominant(&seven).is_empty());
+    assert!(dominant(&["alice-0", "alice-1", "alice-2"]).is_empty(), "a chain of one owner");
+}

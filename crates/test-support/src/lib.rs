@@ -1,0 +1,6 @@
+//! Helpers that the tests, benchmarks and fuzz targets of several crates share.
+
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, missing_docs)]
+
+pub mod linked;
+pub mod objects;

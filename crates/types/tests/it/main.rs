@@ -1,0 +1,11 @@
+//! The integration tests, in one binary so that the crate is linked once.
+
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+
+mod offer;
+mod purity;
+mod quorum;
+mod receipt;
+mod reconfig;
+mod state;
+mod view;

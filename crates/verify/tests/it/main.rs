@@ -1,0 +1,7 @@
+//! The integration tests, in one binary so that the crate is linked once.
+
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+
+mod extracts;
+mod vectors;
+mod writer;

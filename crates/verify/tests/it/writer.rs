@@ -1,0 +1,108 @@
+//! The writer's extracts verify, for any period of a history with a restore.
+
+use cretoai_control::keys::SecretKey;
+use cretoai_types::{
+    AdminPolicy, CheckpointCertificate, CheckpointState, Domain, Epoch, Genesis, GenesisMember,
+    NodeId, Origin, Outcome, OutcomeLeaf, Payload, Proposal, Record, Sequence, Topic, View,
+    outcomes_root,
+};
+use cretoai_verify::{
+    Options,
+    extract::{Scope, Writer},
+};
+use std::io::Cursor;
+
+/// A record, its payloads and its certificate.
+type Decision = (Domain, Record, Vec<Payload>, CheckpointCertificate);
+
+fn key() -> SecretKey {
+    SecretKey::from_seed(&[1; 32]).unwrap()
+}
+
+fn topic() -> Topic {
+    Topic::new("audit").unwrap()
+}
+
+/// A chain of six records, each at ten times its sequence. Every third one is empty; the others
+/// have one payload of the topic, whose data is the sequence, and one without a topic.
+fn chain(origin: Option<Origin>) -> (Genesis, Vec<Decision>) {
+    let key = key();
+    let proof = key.sign(&Genesis::possession_message("chain", "node"));
+    let member = GenesisMember { name: "node".into(), key: key.public_key().clone(), proof };
+    let admins = AdminPolicy::one(key.public_key().clone());
+    let genesis = Genesis { origin, ..Genesis::new("chain", admins, vec![member], 0) };
+    let domain = Domain { chain_id: genesis.chain_id(), epoch: Epoch(0) };
+    let mut prev = domain.chain_id;
+    let decide = |number: u64| {
+        let payload =
+            |topic| Payload { key: [0; 16], valid_until_ms: 0, topic, data: vec![number as u8] };
+        let mut payloads = vec![payload(None), payload(Some(topic()))];
+        payloads.retain(|_| !number.is_multiple_of(3));
+        let leaf = |(index, payload): (u32, &Payload)| OutcomeLeaf {
+            index,
+            topic: payload.topic.clone(),
+            payload: payload.id(domain.chain_id),
+            outcome: Outcome::Executed,
+        };
+        let outcomes = outcomes_root(&(0..).zip(&payloads).map(leaf).collect::<Vec<_>>());
+        let (sequence, time_ms) = (Sequence(number), 10 * number);
+        let proposal = Proposal { sequence, prev, time_ms, origin_view: View(0), cut: Vec::new() };
+        let record = Record { proposal, vertices: Vec::new(), outcomes };
+        prev = record.chain_hash(&domain);
+        let (epoch, tips) = (domain.epoch, Vec::new());
+        let state = CheckpointState {
+            epoch,
+            sequence,
+            chain_hash: prev,
+            tips,
+            root: prev,
+            successor: None,
+        };
+        let signatures = vec![(NodeId(0), key.sign(&state.signing_message(domain.chain_id)))];
+        (domain, record, payloads, CheckpointCertificate { state, signatures })
+    };
+    let decisions = (genesis.opening().0 + 1..).take(6).map(decide).collect();
+    (genesis, decisions)
+}
+
+#[test]
+fn written_extract_has_exactly_the_certified_payloads_of_its_period() {
+    let (old, mut history) = chain(None);
+    let checkpoint = history[5].3.clone();
+    let (new, later) = chain(Some(Origin { chain_id: old.chain_id(), checkpoint, time_ms: 65 }));
+    history.extend(later);
+    let chains = [(&old, &[][..]), (&new, &[][..])];
+    let ends = (0..=130).step_by(10).map(Some).chain([None]);
+    for (since_ms, until_ms) in ends.flat_map(|end| (0..=100).step_by(5).map(move |it| (it, end))) {
+        if until_ms.is_some_and(|until| until <= since_ms) {
+            continue;
+        }
+        let scope = Scope { topic: topic(), since_ms, until_ms };
+        let mut writer = Writer::new(scope, &chains, Cursor::new(Vec::new()));
+        for (domain, record, payloads, certificate) in &history {
+            writer.record(*domain, record).unwrap();
+            for payload in payloads {
+                writer.payload(payload.id(domain.chain_id), payload, Outcome::Executed).unwrap();
+            }
+            // The origin certifies record 6, and nothing certifies 11 and 12.
+            if [3, 10].contains(&record.proposal.sequence.0) {
+                writer.certificate(certificate).unwrap();
+            }
+        }
+        let (mut file, mut found) = (Vec::new(), Vec::new());
+        let written = writer.finish(false, &mut file).unwrap();
+        let genesis = if written.chain_id == new.chain_id() { &new } else { &old };
+        let verified = Options::default().verify_extract("x".as_ref(), &file[..], genesis, |it| {
+            found.push(u64::from(it.data[0]));
+            Ok(())
+        });
+        let period = since_ms..until_ms.unwrap_or(u64::MAX);
+        assert_eq!(verified.unwrap().scope.until_ms, until_ms.filter(|until| *until <= 100));
+        let expected = (1..=10).filter(|n| n % 3 != 0 && period.contains(&(10 * n)));
+        assert_eq!(found, expected.collect::<Vec<u64>>(), "{period:?}");
+    }
+    let scope = Scope { topic: topic(), since_ms: 0, until_ms: None };
+    assert!(
+        Writer::new(scope, &chains, Cursor::new(Vec::new())).finish(false, &mut vec![]).is_err()
+    );
+}
