@@ -16,19 +16,21 @@ fn limits(places: usize) -> Limits {
     Limits { head: Duration::from_secs(30), stall: Duration::from_secs(1), ..Limits::new(places) }
 }
 
-/// Raises the soft limit of open files. Returns how many connections this process may then open.
-fn room_for(wanted: usize) -> usize {
+/// Raises the soft limit of open files. Fails unless that allows `wanted` connections.
+fn room_for(wanted: usize) {
     raise_file_limit();
     let text = std::fs::read_to_string("/proc/self/limits").unwrap();
     let line = text.lines().find(|line| line.starts_with("Max open files")).unwrap();
     let soft: usize = line.split_whitespace().nth(3).unwrap().parse().unwrap();
     // Both ends are in this process, and under `cargo test` so are the other tests' connections.
-    wanted.min(soft.saturating_sub(2_000) / 2)
+    let needed = 2 * wanted + 2_000;
+    assert!(soft >= needed, "this test needs {needed} open files, and `ulimit -Hn` is {soft}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn silent_callers_of_many_addresses_do_not_keep_an_honest_one_out() {
-    let places = room_for(4_096);
+    let places = 4_096;
+    room_for(places);
     let served = serve(limits(places)).await;
     let mut silent = Vec::new();
     for n in 0..places + 200 {
