@@ -3,6 +3,7 @@
 use crate::exchange::Exchange;
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
+use hyper::Version;
 use hyper::body::Incoming;
 use std::{
     pin::Pin,
@@ -11,22 +12,23 @@ use std::{
 };
 use tokio::sync::oneshot;
 
-/// The body of a request.
+/// The body of a request. It ends only if the client sent all of it.
 #[derive(Debug)]
 pub struct Arriving {
     /// Present until the body is dropped.
     inner: Option<Incoming>,
+    version: Version,
     exchange: Arc<Exchange>,
     unread: Option<oneshot::Sender<Incoming>>,
 }
 
 impl Arriving {
-    pub(crate) fn new(inner: Incoming, exchange: Arc<Exchange>) -> Self {
+    pub(crate) fn new(inner: Incoming, version: Version, exchange: Arc<Exchange>) -> Self {
         exchange.begin();
         if inner.is_end_stream() {
             exchange.arrived();
         }
-        Self { inner: Some(inner), exchange, unread: None }
+        Self { inner: Some(inner), version, exchange, unread: None }
     }
 
     /// Receives the rest of the body, if the service drops it before its end.
@@ -50,6 +52,12 @@ impl Body for Arriving {
             self.exchange.lacks(cx.waker());
             return Poll::Pending;
         };
+        // hyper reports RST_STREAM(NO_ERROR) as the end of the body, although END_STREAM never came.
+        // It cancels the handler of a reset stream as soon as that handler is pending.
+        if frame.is_none() && self.version == Version::HTTP_2 && !self.is_end_stream() {
+            self.exchange.lacks(cx.waker());
+            return Poll::Pending;
+        }
         if frame.is_none() || self.is_end_stream() {
             self.exchange.arrived();
         }

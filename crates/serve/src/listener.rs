@@ -311,7 +311,9 @@ impl Connection {
         let exchange = &seat.exchange;
         let service = service_fn(|request: Request<Incoming>| {
             let exchange = Arc::clone(exchange);
-            let mut request = request.map(|body| Arriving::new(body, Arc::clone(&exchange)));
+            let version = request.version();
+            let mut request =
+                request.map(|body| Arriving::new(body, version, Arc::clone(&exchange)));
             request.extensions_mut().insert(caller);
             if let Some(peer) = &peer {
                 request.extensions_mut().insert(peer.clone());
@@ -383,7 +385,9 @@ fn prepare(stream: &TcpStream, limits: &Limits) -> io::Result<()> {
     let socket = SockRef::from(stream);
     socket.set_send_buffer_size(limits.send_buffer)?;
     // The limit also covers the bytes that the system holds after the connection is closed.
-    socket.set_tcp_user_timeout(Some(limits.stall))
+    #[cfg(target_os = "linux")]
+    socket.set_tcp_user_timeout(Some(limits.stall))?;
+    Ok(())
 }
 
 #[cfg(test)]

@@ -197,7 +197,7 @@ impl Session {
         if let Some(peer) = &self.peer {
             head.extensions.insert(peer.clone());
         }
-        let mut body = Arriving::new(body, Arc::clone(&stream.exchange));
+        let mut body = Arriving::new(body, head.version, Arc::clone(&stream.exchange));
         stream.set_unread(body.unread());
         Request::from_parts(head, body)
     }

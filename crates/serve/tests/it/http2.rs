@@ -253,3 +253,42 @@ async fn shutdown_sends_goaway_and_finishes_open_streams() {
     assert_eq!(body(waiting.await.unwrap()).await, "hello");
     served.ended.await.unwrap();
 }
+
+#[tokio::test]
+async fn body_is_complete_only_after_end_stream() {
+    const HEADERS: u8 = 1;
+    let frame = |kind: u8, flags: u8, payload: &[u8]| {
+        [&[0, 0, payload.len() as u8, kind, flags, 0, 0, 0, 1], payload].concat()
+    };
+    // Each handler hands out a channel, on which it then sends the body if that was complete.
+    let (started, mut handlers) = tokio::sync::mpsc::unbounded_channel();
+    let service = move |request: Request<Arriving>| {
+        let (complete, receiver) = tokio::sync::oneshot::channel();
+        started.send(receiver).unwrap();
+        async move {
+            if let Ok(body) = request.into_body().collect().await {
+                complete.send(body.to_bytes()).unwrap();
+            }
+            Response::new(Full::default())
+        }
+    };
+    let served = serve_by(limits(64), service).await;
+    for (name, last, expected) in [
+        ("END_STREAM", frame(DATA, 1, b"0000"), Some("transfer 1000000")),
+        ("trailers", frame(HEADERS, 5, b"\x00\x01a\x01b"), Some("transfer 100")),
+        ("NO_ERROR", frame(RST_STREAM, 0, &[0, 0, 0, 0]), None),
+        ("CANCEL", frame(RST_STREAM, 0, &[0, 0, 0, 8]), None),
+    ] {
+        let mut socket = connect(1, served.at, None).await;
+        // POST http://a/ in HPACK.
+        let head = frame(HEADERS, 4, b"\x83\x86\x84\x01\x01a");
+        socket
+            .write_all(&[PREFACE, &head, &frame(DATA, 0, b"transfer 100")].concat())
+            .await
+            .unwrap();
+        let handler = timeout(LIMIT, handlers.recv()).await.unwrap().unwrap();
+        socket.write_all(&last).await.unwrap();
+        let body = timeout(LIMIT, handler).await.unwrap().ok();
+        assert_eq!(body, expected.map(Bytes::from), "{name}");
+    }
+}
