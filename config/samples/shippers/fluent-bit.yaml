@@ -6,6 +6,10 @@ pipeline:
     - name: tail
       path: /var/log/app/audit.log
       db: /var/lib/fluent-bit/audit.db
+      # By default, lines that exist at the first start are skipped.
+      read_from_head: true
+      # A longer line makes Fluent Bit stop following the file. The default is 32k.
+      buffer_max_size: 8M
       storage.type: filesystem
   outputs:
     - name: http
@@ -18,5 +22,6 @@ pipeline:
       compress: gzip
       header: Authorization Bearer ${CRETO_TOKEN}
       tls: "on"
+      tls.verify_hostname: "on"
       tls.ca_file: /etc/creto/ca.crt
       retry_limit: no_limits

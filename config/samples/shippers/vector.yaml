@@ -9,6 +9,8 @@ sources:
   audit:
     type: file
     include: [/var/log/app/audit.log]
+    # Longer lines are discarded. The default is 100 KiB.
+    max_line_bytes: 8388608
 sinks:
   creto:
     type: http
