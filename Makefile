@@ -25,7 +25,7 @@ check: ## the quick loop: format, clippy, unit tests
 test: ## everything that CI runs; needs root
 	@scripts/check/all
 
-test-release: ## the same with optimised binaries, the tuned RocksDB and the image size limits
+test-release: ## the same, with release binaries for clients, images and scenarios; checks image sizes
 	@env -u CRETO_IMAGE_REPOSITORY -u COSIGN_KEY -u COSIGN_PRIVATE_KEY -u COSIGN_PASSWORD \
 		CRETO_PROFILE=release CRETO_ROCKSDB=tuned scripts/check/all
 
