@@ -79,7 +79,8 @@ async fn leads_to(cluster: &Cluster) -> Result<String> {
 /// Puts two gateways before the nodes, and waits until they serve. Returns how long that took.
 pub async fn switched_on(cluster: &Cluster) -> Result<Duration> {
     let began = Instant::now();
-    let resources = json!({ "requests": { "cpu": "10m", "memory": "32Mi" } });
+    // A busy host shares its CPUs by request. With less than a node, the gateway would starve.
+    let resources = json!({ "requests": { "cpu": "100m", "memory": "32Mi" } });
     let api = json!({ "replicas": 2, "resources": resources });
     cluster.change(&json!({ "api": api })).await?;
     until(
