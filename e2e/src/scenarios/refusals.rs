@@ -122,10 +122,14 @@ async fn storm(lab: &mut Lab, victim: &str, address: SocketAddr) -> Result<Strin
         .copied()
         .with_context(|| format!("the process of {victim} is not seen from here"))?;
     let restarts_before: i32 = lab.cluster.pods().await?.iter().map(restarts).sum();
+    let mut template = vec![0; LARGEST];
+    rand::rng().fill_bytes(&mut template);
+    let template = Bytes::from(template);
     let tally = Arc::new(Tally::default());
     let began = Instant::now();
-    let stormers: Vec<_> =
-        (0..STORMERS).map(|_| tokio::spawn(stormer(address, Arc::clone(&tally)))).collect();
+    let stormers: Vec<_> = (0..STORMERS)
+        .map(|_| tokio::spawn(stormer(address, template.clone(), Arc::clone(&tally))))
+        .collect();
     let mut peak = 0;
     while began.elapsed() < STORM
         && (tally.refused.load(Ordering::Relaxed) < ENOUGH
@@ -206,11 +210,12 @@ async fn storm(lab: &mut Lab, victim: &str, address: SocketAddr) -> Result<Strin
     ))
 }
 
-async fn stormer(address: SocketAddr, tally: Arc<Tally>) {
+async fn stormer(address: SocketAddr, template: Bytes, tally: Arc<Tally>) {
     let mut client = Client::new(address).with_limit(Duration::from_secs(30));
     while !tally.stop.load(Ordering::Relaxed) {
-        let mut data = vec![0; LARGEST];
-        rand::rng().fill_bytes(&mut data);
+        // Unoptimised, generating a whole payload takes longer than the node needs to accept it.
+        let mut data = template.to_vec();
+        rand::rng().fill_bytes(&mut data[..32]);
         let data = Bytes::from(data);
         let complain = |what: String| {
             tally.other.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(what);
