@@ -7,17 +7,10 @@
 use crate::sync::lock;
 use anyhow::{Context, ensure};
 use cretoai_archive::{Block, Blocks, Frame};
-use cretoai_consensus::{MAX_FETCHED_BYTES, Message};
-use cretoai_types::{MAX_FRAME, NodeId, decode};
+use cretoai_consensus::Message;
+use cretoai_store::{MAX_BLOCK_BYTES, fits_frame};
+use cretoai_types::{NodeId, decode};
 use std::{collections::HashMap, sync::Mutex};
-
-/// The most decompressed bytes of the blocks in one response.
-pub(crate) const MAX_BLOCK_BYTES: usize = 2 * MAX_FETCHED_BYTES;
-
-/// Whether a block fits a frame, both compressed and decompressed.
-pub(crate) fn fits_frame(block: &Block) -> bool {
-    block.as_bytes().len().max(block.decompressed_len()) <= MAX_FRAME
-}
 
 /// The message that a block stands for.
 pub(crate) fn vertices_of(block: &Block) -> anyhow::Result<Message> {

@@ -10,16 +10,16 @@ pub mod guest;
 pub mod http;
 pub mod identity;
 pub mod metrics;
-#[cfg(test)]
-mod own_process;
 pub mod process;
 pub mod run;
 pub mod runtime;
 pub mod search;
-pub mod storage;
 mod sync;
 mod text_file;
 pub mod transport;
+
+#[doc(inline)]
+pub use cretoai_store as storage;
 
 // The paths that these modules had in 0.1.
 pub use backup::{export as archive, import as restore};

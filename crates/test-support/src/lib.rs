@@ -4,3 +4,4 @@
 
 pub mod linked;
 pub mod objects;
+pub mod own_process;

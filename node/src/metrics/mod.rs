@@ -10,6 +10,7 @@ mod segments;
 mod sizes;
 
 use crate::{guest::is_guest, process::version::VERSION};
+use cretoai_store::StoreMetrics;
 use cretoai_types::{Member, NodeId};
 use exemplars::Exemplars;
 use peers::PeerMetrics;
@@ -25,6 +26,7 @@ use std::time::Duration;
 /// All counters of a node. Their fields are public, so that the code that sees an event counts it.
 pub struct Metrics {
     registry: Registry,
+    store: StoreMetrics,
     /// Vertices that a decision ordered.
     pub vertices_finalized: IntCounter,
     /// Vertices written to the database.
@@ -132,6 +134,12 @@ const WRITE_SECONDS: &[f64] = &[
     0.25, 1.0,
 ];
 
+impl AsRef<StoreMetrics> for Metrics {
+    fn as_ref(&self) -> &StoreMetrics {
+        &self.store
+    }
+}
+
 impl Metrics {
     /// A registry with everything at zero.
     ///
@@ -148,12 +156,8 @@ impl Metrics {
             &["version"],
         )?;
         build.with_label_values(&[VERSION]).set(1);
-        Ok(Self {
-            vertices_finalized: counter(
-                r,
-                "cretoai_vertices_finalized_total",
-                "Vertices that a decision ordered",
-            )?,
+        let scrub = ScrubMetrics::new(r)?;
+        let store = StoreMetrics {
             vertices_stored: counter(
                 r,
                 "cretoai_vertices_stored_total",
@@ -169,6 +173,24 @@ impl Metrics {
                 "cretoai_edges_stored_total",
                 "Links between vertices written to the database",
             )?,
+            rocksdb_write: histogram(
+                r,
+                "cretoai_rocksdb_write_seconds",
+                "One fsynced batch",
+                WRITE_SECONDS,
+            )?,
+            scrub_bytes: scrub.bytes.clone(),
+            scrub_completed: scrub.completed.clone(),
+        };
+        Ok(Self {
+            vertices_finalized: counter(
+                r,
+                "cretoai_vertices_finalized_total",
+                "Vertices that a decision ordered",
+            )?,
+            vertices_stored: store.vertices_stored.clone(),
+            vertices_read: store.vertices_read.clone(),
+            edges_stored: store.edges_stored.clone(),
             finality_time: histogram(
                 r,
                 "cretoai_finality_time_seconds",
@@ -241,7 +263,7 @@ impl Metrics {
             )?,
             sizes: SizeMetrics::new(r)?,
             segments: SegmentMetrics::new(r)?,
-            scrub: ScrubMetrics::new(r)?,
+            scrub,
             evidence: labelled(
                 r,
                 "cretoai_evidence_total",
@@ -259,12 +281,8 @@ impl Metrics {
                 "cretoai_quorum_participating",
                 "Members heard from recently, this node included",
             )?,
-            rocksdb_write: histogram(
-                r,
-                "cretoai_rocksdb_write_seconds",
-                "One fsynced batch",
-                WRITE_SECONDS,
-            )?,
+            rocksdb_write: store.rocksdb_write.clone(),
+            store,
             payloads_accepted: counter(
                 r,
                 "cretoai_payloads_accepted_total",

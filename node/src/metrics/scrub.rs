@@ -7,7 +7,7 @@ use prometheus::{IntCounter, IntGauge, Registry};
 pub struct ScrubMetrics {
     /// Bytes of segments that the scrub has read.
     pub bytes: IntCounter,
-    completed: IntGauge,
+    pub(super) completed: IntGauge,
     /// Damaged segments that were replaced.
     pub healed: IntCounter,
     /// Attempts in which no peer supplied a damaged segment.

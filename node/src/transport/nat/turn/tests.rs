@@ -45,7 +45,7 @@ fn both_families() -> BTreeSet<IpAddr> {
 
 #[test]
 fn not_even_a_log_of_traces_has_the_key_that_proves_the_password() {
-    crate::own_process::in_own_process(|| {
+    cretoai_test_support::own_process::in_own_process(|| {
         let mut client = Client::new("node".into(), "secret".into(), 0, false);
         let key = client.credentials.to_key("creto".into()).make_key(IntegrityAlgorithm::Sha1);
         let (realm, nonce) = (Realm::new("creto").unwrap(), Nonce::new("once").unwrap());

@@ -1,0 +1,167 @@
+//! The evidence that counted, by its place in the chain. It is equal on all nodes, and kept for
+//! ever.
+//!
+//! | key in `consensus` | value |
+//! |---|---|
+//! | `evidence/` sequence, index | [`Counted`] |
+//!
+//! The protocol bounds the number of offences of one key, so the length of the list is bounded by
+//! the number of keys.
+
+use crate::sync::lock;
+use crate::{CONSENSUS, Storage, StorageError, consensus::votes::STATE};
+use borsh::{BorshDeserialize, BorshSerialize};
+use cretoai_consensus::engine::Execution;
+use cretoai_types::{ChainState, Evidence, Hash, Offence, Sequence, decode, encode};
+use rocksdb::{Direction, IteratorMode, WriteBatch};
+use std::sync::MutexGuard;
+
+const PREFIX: &[u8] = b"evidence/";
+
+/// One piece of evidence that counted.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct Counted {
+    /// The sequence that executed it.
+    pub sequence: Sequence,
+    /// The offence that the evidence proves.
+    pub offence: Offence,
+    /// The two signed objects.
+    pub evidence: Evidence,
+}
+
+/// The place of one piece in the list of all.
+#[derive(Debug)]
+pub(crate) struct Listed {
+    key: Vec<u8>,
+    sequence: Sequence,
+    /// The hash over all evidence up to this piece.
+    all: Hash,
+}
+
+fn key(sequence: Sequence, index: u32) -> Vec<u8> {
+    [PREFIX, &sequence.0.to_be_bytes(), &index.to_be_bytes()].concat()
+}
+
+impl Storage {
+    pub(crate) fn put_evidence(
+        &self,
+        batch: &mut WriteBatch,
+        execution: &Execution,
+    ) -> Result<(), StorageError> {
+        let sequence = execution.record.proposal.sequence;
+        for (index, (offence, evidence)) in (0..).zip(&execution.evidence) {
+            let counted = Counted { sequence, offence: *offence, evidence: evidence.clone() };
+            self.put(batch, CONSENSUS, &key(sequence, index), &encode(&counted))?;
+        }
+        Ok(())
+    }
+
+    /// Evidence in the order of the chain, at most `count` pieces from number `first` on, and the
+    /// total number.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn evidence(
+        &self,
+        first: usize,
+        count: usize,
+    ) -> Result<(Vec<Counted>, usize), StorageError> {
+        let (keys, total) = {
+            let listed = self.listed_evidence()?;
+            let page = listed.iter().skip(first).take(count);
+            (page.map(|piece| piece.key.clone()).collect::<Vec<_>>(), listed.len())
+        };
+        let mut page = Vec::with_capacity(keys.len());
+        for key in &keys {
+            let counted = self.get(CONSENSUS, key)?;
+            page.push(counted.ok_or_else(|| self.damaged("evidence is missing"))?);
+        }
+        Ok((page, total))
+    }
+
+    /// The list of all evidence. Each piece is read once after a start.
+    fn listed_evidence(&self) -> Result<MutexGuard<'_, Vec<Listed>>, StorageError> {
+        let mut listed = lock(&self.evidence);
+        // New evidence always has a greater key.
+        let after = listed.last().map(|last| [last.key.as_slice(), &[0]].concat());
+        let after = after.unwrap_or_else(|| PREFIX.to_vec());
+        let from = IteratorMode::From(&after, Direction::Forward);
+        for entry in self.db.iterator_cf(&self.family(CONSENSUS)?, from) {
+            let (key, bytes) = entry.map_err(|e| self.failed(e))?;
+            if !key.starts_with(PREFIX) {
+                break;
+            }
+            let Counted { sequence, evidence, .. } =
+                decode(&bytes).map_err(|e| self.unreadable(&e))?;
+            let before = listed.last().map_or(Hash::ZERO, |last| last.all);
+            let all = evidence.counted_after(before, sequence);
+            listed.push(Listed { key: key.into_vec(), sequence, all });
+        }
+        Ok(listed)
+    }
+
+    /// Whether evidence that counted is missing here, because this node began at a later snapshot.
+    /// The evidence that is here then has other numbers than on other nodes.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn lacks_evidence(&self) -> Result<bool, StorageError> {
+        if self.base()?.is_none_or(|base| base.joined_ms.is_none()) {
+            return Ok(false);
+        }
+        let Some(state) = self.get::<ChainState>(CONSENSUS, STATE)? else { return Ok(false) };
+        let listed = self.listed_evidence()?;
+        // More evidence may have counted since the state was read.
+        let counted = listed.iter().rfind(|piece| piece.sequence <= state.sequence);
+        Ok(counted.map_or(Hash::ZERO, |last| last.all) != state.evidence)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+    use crate::{StorageOptions, metrics::StoreMetrics};
+    use cretoai_types::{Ballot, Epoch, NodeId, OffenceKind, Phase, Signature, View, Vote};
+    use std::sync::Arc;
+
+    #[test]
+    fn a_page_of_evidence_is_read_without_the_pages_before_it() {
+        let folder = tempfile::tempdir().unwrap();
+        let options = StorageOptions { cache_bytes: 8 << 20, write_buffer_bytes: 8 << 20 };
+        let metrics = Arc::new(StoreMetrics::unregistered().unwrap());
+        let storage = Storage::open(folder.path(), options, metrics).unwrap();
+        let vote = Vote {
+            ballot: Ballot {
+                epoch: Epoch(0),
+                phase: Phase::Commit,
+                view: View(1),
+                sequence: Sequence(2),
+                digest: Hash::ZERO,
+                voter: NodeId(3),
+            },
+            signature: Signature::from([4; Signature::SIZE]),
+        };
+        let kind = OffenceKind::Votes(true, View(1), Sequence(2));
+        let counted = |sequence: u64| Counted {
+            sequence: Sequence(sequence),
+            offence: Offence { epoch: Epoch(0), accused: NodeId(3), kind },
+            evidence: Evidence::Votes(vote.clone(), vote.clone()),
+        };
+        let write = |sequence: u64| {
+            let mut batch = WriteBatch::default();
+            let row = encode(&counted(sequence));
+            storage.put(&mut batch, CONSENSUS, &key(Sequence(sequence), 0), &row).unwrap();
+            storage.commit(batch, false).unwrap();
+        };
+        (5..8).for_each(write);
+        assert_eq!(storage.evidence(1, 1).unwrap(), (vec![counted(6)], 3));
+        // A reader of the rows before would count one less.
+        let family = storage.family(CONSENSUS).unwrap();
+        storage.db.delete_cf(&family, key(Sequence(5), 0)).unwrap();
+        write(8);
+        assert_eq!(storage.evidence(2, 9).unwrap(), (vec![counted(7), counted(8)], 4));
+        assert_eq!(storage.evidence(4, 9).unwrap(), (vec![], 4));
+    }
+}

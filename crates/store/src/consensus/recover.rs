@@ -1,0 +1,197 @@
+//! The state that the engine gets back when a node starts.
+
+use crate::{
+    CONSENSUS, METADATA, Storage, StorageError, VertexMetadata,
+    consensus::votes::{
+        COMMIT, NEW_VIEW, PREPARE, PREPARED, PROPOSED, STALE, STATE, SUCCESSOR, VIEW_CHANGE,
+    },
+    tail::lanes::place,
+};
+use cretoai_consensus::engine::{Certified, Limits, Recovered};
+use cretoai_types::{
+    ChainState, CheckedVertex, Domain, Epoch, Genesis, Hash, Height, NodeId, Opening, PublicKey,
+    Sequence, Tip, Validators, Vertex, Vote,
+};
+use std::sync::Arc;
+
+/// `None` for what is in a damaged segment, which must not keep a node from starting.
+fn unless_segment<T>(read: Result<Option<T>, StorageError>) -> Result<Option<T>, StorageError> {
+    match read {
+        Err(StorageError::Segment { .. }) => Ok(None),
+        read => read,
+    }
+}
+
+impl Storage {
+    /// Reads the state after the newest decision, and the newest signatures of the node with this
+    /// key.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn recover(&self, genesis: &Genesis, key: &PublicKey) -> Result<Recovered, StorageError> {
+        let mut recovered = Recovered::at_genesis(genesis);
+        let chain_id = genesis.chain_id();
+        if let Some(state) = self.get::<ChainState>(CONSENSUS, STATE)? {
+            recovered.validators = self.validators_of(genesis, state.epoch)?;
+            if let Some(before) = state.epoch.0.checked_sub(1).map(Epoch) {
+                recovered.previous = Some(self.validators_of(genesis, before)?);
+                let certificate = self.epoch_certificate(before)?;
+                let certificate = certificate
+                    .ok_or_else(|| self.damaged(format!("the end of epoch {before} is missing")))?;
+                let end = &certificate.state;
+                recovered.opening = Opening { sequence: end.sequence, chain_hash: end.chain_hash };
+                recovered.opened_by = Some(Arc::new(certificate));
+            }
+            if state.successor.is_some() {
+                recovered.successor = self.get(CONSENSUS, SUCCESSOR)?.map(Arc::new);
+            }
+            let first = recovered.opening.sequence.max(self.before_first()?);
+            recovered.certified = self.certified(first, state.sequence)?;
+            recovered.state = state;
+        }
+        recovered.recent = self.recent(recovered.state.time_ms)?;
+        let domain = Domain { chain_id, epoch: recovered.validators.epoch };
+        let lanes: Vec<(NodeId, Tip)> =
+            recovered.validators.ids().zip(recovered.state.tips.iter().copied()).collect();
+        let own = recovered.validators.by_key(key).map(|member| member.id);
+        for (author, tip) in lanes {
+            self.recover_lane(&domain, author, tip, &mut recovered.undecided)?;
+            if Some(author) == own {
+                recovered.left_behind = self.left_behind(&domain, author, tip)?;
+            }
+        }
+        recovered.view_change = self.get(CONSENSUS, VIEW_CHANGE)?.map(Arc::new);
+        recovered.new_view = self.get(CONSENSUS, NEW_VIEW)?.map(Arc::new);
+        recovered.prepared = self.get(CONSENSUS, PREPARED)?;
+        recovered.proposal = self.get(CONSENSUS, PROPOSED)?;
+        let votes: [Option<Vote>; 2] =
+            [self.get(CONSENSUS, PREPARE)?, self.get(CONSENSUS, COMMIT)?];
+        recovered.votes = votes.into_iter().flatten().collect();
+        recovered.joined_ms = self.base()?.and_then(|base| base.joined_ms);
+        recovered.has_records = self.first()? <= recovered.state.sequence;
+        recovered.mark = self.mark()?.unwrap_or_default();
+        recovered.stale = self.get::<()>(CONSENSUS, STALE)?.is_some();
+        recovered.checkpoint = self.own_checkpoint()?;
+        recovered.stable = self.stable()?.map(Arc::new);
+        Ok(recovered)
+    }
+
+    /// The validators of an epoch that must be here.
+    pub(crate) fn validators_of(
+        &self,
+        genesis: &Genesis,
+        epoch: Epoch,
+    ) -> Result<Arc<Validators>, StorageError> {
+        let validators = self.validators(genesis, epoch)?;
+        validators
+            .map(Arc::new)
+            .ok_or_else(|| self.damaged(format!("the validators of epoch {epoch} are missing")))
+    }
+
+    /// The newest sequence of the epoch whose proof is kept.
+    fn certified(
+        &self,
+        opening: Sequence,
+        executed: Sequence,
+    ) -> Result<Option<Certified>, StorageError> {
+        for sequence in (opening.next().0..=executed.0).rev().map(Sequence) {
+            if let Some(proof) = self.proof(sequence)? {
+                let chain_hash = match self.stable()?.filter(|it| it.state.sequence == sequence) {
+                    Some(stable) if self.is_sealed(sequence) => stable.state.chain_hash,
+                    _ => self.required_record(sequence)?.chain_hash,
+                };
+                return Ok(Some(Certified { sequence, chain_hash, proof }));
+            }
+        }
+        Ok(None)
+    }
+
+    /// A lane's decided tip and the stored vertices above it, by height, with all vertices of a
+    /// slot. The engine's votes decide which branch of a fork counts. Vertices of older epochs are
+    /// left out.
+    fn recover_lane(
+        &self,
+        domain: &Domain,
+        author: NodeId,
+        decided: Tip,
+        into: &mut Vec<Arc<CheckedVertex>>,
+    ) -> Result<(), StorageError> {
+        let mut recall = |vertex: Vertex| {
+            if vertex.header.epoch == domain.epoch {
+                into.push(Arc::new(CheckedVertex::trusted(vertex, domain)));
+            }
+        };
+        if let Some(tip) = unless_segment(self.vertex(author, decided))? {
+            recall(tip);
+        }
+        let mut height = decided.height.next();
+        loop {
+            let slot = self.tail_slots(author, height, height)?;
+            if slot.is_empty() {
+                return Ok(());
+            }
+            for tip in slot {
+                let missing = || self.damaged(format!("vertex {} is indexed but missing", tip.id));
+                // An unsigned vertex counts only together with the record that orders it.
+                if let Some(vertex) =
+                    self.tail_vertex(author, tip)?.ok_or_else(missing)?.into_signed()
+                {
+                    recall(vertex);
+                }
+            }
+            height = height.next();
+        }
+    }
+
+    /// A lane's vertices of older epochs that no sequence decided, by height. They are above the
+    /// tip at which this epoch began. The node seals their payloads and items first.
+    fn left_behind(
+        &self,
+        domain: &Domain,
+        author: NodeId,
+        decided: Tip,
+    ) -> Result<Vec<Arc<CheckedVertex>>, StorageError> {
+        let mut left = Vec::new();
+        let mut height =
+            Height(decided.height.0.saturating_sub(Limits::default().lane as u64)).next();
+        loop {
+            let slot = self.tail_slots(author, height, height)?;
+            if slot.is_empty() && height > decided.height {
+                return Ok(left);
+            }
+            for tip in slot {
+                // Most of them are decided, and their payloads need not be read.
+                if self.get::<VertexMetadata>(METADATA, &place(author, tip))?.is_some() {
+                    continue;
+                }
+                let vertex = self.vertex(author, tip)?;
+                if let Some(vertex) = vertex.filter(|vertex| vertex.header.epoch < domain.epoch) {
+                    let domain = Domain { epoch: vertex.header.epoch, ..*domain };
+                    left.push(Arc::new(CheckedVertex::trusted(vertex, &domain)));
+                }
+            }
+            height = height.next();
+        }
+    }
+
+    /// Chain hashes of the newest `count` decisions, oldest first. They begin after a damaged
+    /// segment.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn recent_chain_hashes(
+        &self,
+        executed: Sequence,
+        count: u64,
+    ) -> Result<Vec<(Sequence, Hash)>, StorageError> {
+        let first = executed.0.saturating_sub(count).max(self.before_first()?.0) + 1;
+        let mut hashes = Vec::new();
+        for sequence in (first..=executed.0).map(Sequence) {
+            match unless_segment(self.required_record(sequence).map(Some))? {
+                Some(record) => hashes.push((sequence, record.chain_hash)),
+                None => hashes.clear(),
+            }
+        }
+        Ok(hashes)
+    }
+}

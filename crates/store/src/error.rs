@@ -1,0 +1,169 @@
+//! The errors of a store, each with its remedy.
+
+use super::FORMAT;
+use cretoai_types::{Hash, Sequence};
+use std::path::{Path, PathBuf};
+
+/// An error of a store.
+#[derive(Debug, thiserror::Error)]
+pub enum StorageError {
+    /// The folder cannot be looked through.
+    #[error("the store at {path}: {source}")]
+    Folder {
+        /// The database.
+        path: PathBuf,
+        /// The system's error.
+        source: std::io::Error,
+    },
+    /// RocksDB refused.
+    #[error("RocksDB at {path}: {source}")]
+    RocksDb {
+        /// The database.
+        path: PathBuf,
+        /// The error of RocksDB.
+        source: rocksdb::Error,
+    },
+    /// An object in the store cannot be read, or is missing.
+    #[error(
+        "the store at {path} is damaged: {what}. Leave the volume as it is and never give this key \
+         an empty or older one: `cretoai-node db repair` repairs it where that is possible; \
+         otherwise put the undamaged files back, or replace this validator by one with a new key \
+         (\"A damaged database\" in docs/operations.md)"
+    )]
+    Damaged {
+        /// The database.
+        path: PathBuf,
+        /// The damage.
+        what: String,
+    },
+    /// A segment file is missing or damaged. Only reads of its records fail.
+    #[error(
+        "records {first} to {last} cannot be read from {path}: {what}; a running node fetches \
+         them from the other validators"
+    )]
+    Segment {
+        /// The file.
+        path: PathBuf,
+        /// Its first record.
+        first: Sequence,
+        /// Its last record.
+        last: Sequence,
+        /// The damage.
+        what: String,
+    },
+    /// A new segment could not be written or failed its verification. The store is unchanged.
+    #[error("cannot write a segment of the store at {path}: {what}")]
+    Seal {
+        /// The database.
+        path: PathBuf,
+        /// The reason.
+        what: String,
+    },
+    /// Retention deleted the record, or a snapshot took its place.
+    #[error("the record of sequence {0} was deleted while it was read")]
+    Deleted(Sequence),
+    /// A release with another format wrote the store.
+    #[error(
+        "the store at {path} has format {found}, and this release reads and writes format \
+         {FORMAT}; {}",
+        format_remedy(*.found)
+    )]
+    Format {
+        /// The database.
+        path: PathBuf,
+        /// The format that was found; 1 is the one before formats were numbered.
+        found: u32,
+    },
+    /// A store of format 1, which cannot be repaired, has a missing or changed row.
+    #[error("the store at {path} (format 1) is damaged: {what}; export another node's store")]
+    Format1Damaged {
+        /// The database.
+        path: PathBuf,
+        /// The damage.
+        what: String,
+    },
+    /// The database has column families that this release does not know.
+    #[error(
+        "a newer release or another program wrote the database at {path} ({source}): run that \
+         release, or correct storage.path"
+    )]
+    Foreign {
+        /// The database.
+        path: PathBuf,
+        /// The error of RocksDB, which names the column families.
+        source: rocksdb::Error,
+    },
+    /// A node works on it.
+    #[error("the database at {path} is in use: stop the node that runs on it first")]
+    InUse {
+        /// The database.
+        path: PathBuf,
+    },
+    /// The votes in the store are another key's.
+    #[error(
+        "the store at {path} holds the votes of key {owner}, but this node's key is {key}; a key \
+         must never be separated from its votes: use the key and the store of one volume"
+    )]
+    Owner {
+        /// The database.
+        path: PathBuf,
+        /// The fingerprint of the key whose votes the store holds.
+        owner: Hash,
+        /// This node's key.
+        key: Hash,
+    },
+}
+
+const fn format_remedy(found: u32) -> &'static str {
+    if found == 1 {
+        "the store is unchanged. Save its payloads with `cretoai-node db export FILE`, then load \
+         them into a new chain with `cretoai-node db import FILE --server URL`"
+    } else {
+        "run the release that wrote it, or give this node an empty volume and a new identity"
+    }
+}
+
+impl StorageError {
+    /// An error of RocksDB, with damage as its own kind.
+    pub(super) fn of(path: &Path, source: rocksdb::Error) -> Self {
+        let path = path.to_owned();
+        let is_refused = source.kind() == rocksdb::ErrorKind::InvalidArgument;
+        if is_refused && source.as_ref().contains("Column families not opened") {
+            return Self::Foreign { path, source };
+        }
+        let missing_family = is_refused && source.as_ref().contains("olumn famil");
+        // A missing file and an unreadable part of the disk are lost data, too.
+        let lost = source.kind() == rocksdb::ErrorKind::IOError
+            && ["No such file", "Input/output error"]
+                .iter()
+                .any(|why| source.as_ref().contains(why));
+        if source.kind() == rocksdb::ErrorKind::Corruption || missing_family || lost {
+            return Self::Damaged { path, what: source.into_string() };
+        }
+        Self::RocksDb { path, source }
+    }
+
+    /// The error alone, without its place and the advice.
+    pub fn brief(&self) -> String {
+        match self {
+            Self::Damaged { what, .. } => what.clone(),
+            Self::Segment { first, last, what, .. } => {
+                format!("the segment of records {first} to {last}: {what}")
+            }
+            Self::RocksDb { source, .. } => source.to_string(),
+            other => other.to_string(),
+        }
+    }
+
+    /// Whether the error shows that data on the disk has changed since it was written.
+    #[must_use]
+    pub const fn is_damage(&self) -> bool {
+        matches!(self, Self::Damaged { .. } | Self::Segment { .. })
+    }
+}
+
+/// Whether the database is in use. RocksDB has no error kind for this, only the name of the lock
+/// file in its message.
+pub(super) fn is_locked(error: &rocksdb::Error) -> bool {
+    error.as_ref().contains("LOCK")
+}

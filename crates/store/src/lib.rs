@@ -1,0 +1,675 @@
+//! The durable state of a node, in RocksDB.
+//!
+//! | column family | key | value |
+//! |---|---|---|
+//! | `vertices`, `metadata`, `index_height` | see `lanes` | the vertices of each lane |
+//! | `edges`, `index_timestamp` | | empty; release 0.1 needs the families |
+//! | `metadata`, too | see `sealed` | the catalog of segments |
+//! | `index_height`, too | see `topics` | the records of each topic |
+//! | `finalized` | sequence | [`Finalized`] |
+//! | `payloads` | payload id | [`Location`] |
+//! | `recent` | see `recent` | the executed payloads that are still valid |
+//! | `consensus` | see `votes`, `proofs`, `evidence` | genesis, state, votes, certificates, evidence |
+//!
+//! The first six are the specification's. Numbers in keys are big-endian, values are canonical
+//! borsh. One turn of the engine is one write batch, and batches are written in the order of turns,
+//! so a prefix of them survives a crash. Large vertices lie in files of their own, and their rows
+//! may come with a later turn: see `vertex_files`. From protocol 2 on, certified records move from
+//! this tail into segment files: see `sealed`.
+
+mod clock;
+mod consensus;
+mod db;
+mod error;
+mod metrics;
+mod read;
+mod recovery;
+mod retention;
+mod sealed;
+mod sync;
+mod tail;
+mod tools;
+mod transfer;
+
+use crate::sync::lock;
+use borsh::{BorshDeserialize, BorshSerialize};
+pub use consensus::evidence::Counted;
+use consensus::evidence::Listed;
+use consensus::proofs::{Range, Sweep};
+pub use consensus::snapshot::Base;
+use consensus::votes::{
+    CHECKPOINT, MARK, NEW_VIEW, PREPARED, STALE, STATE, SUCCESSOR, VIEW_CHANGE,
+};
+use cretoai_archive::ChainProof;
+use cretoai_consensus::engine::{Execution, Turn, Write};
+use cretoai_types::{
+    CheckedVertex, DecodeError, Epoch, Hash, Height, NodeId, Outcome, OutcomeLeaf, Payload, Record,
+    Sequence, Tip, decode, encode, outcome_leaves,
+};
+pub use db::background::run_nicer;
+pub use db::options::{StorageOptions, own_write_buffer};
+use db::options::{cache, db_options, families, families_with, family_options};
+pub use db::page_cache::Released;
+use db::reclaim::Unfreed;
+pub use db::sizes::Sizes;
+pub use error::StorageError;
+use error::is_locked;
+pub use metrics::StoreMetrics;
+pub use read::fetch::{MAX_BLOCK_BYTES, fits_frame};
+pub use read::history::{Decided, OrderedVertex};
+pub use read::receipt::Receipted;
+use recovery::files;
+pub use recovery::files::{length_of, numbered};
+pub use recovery::power_loss::TornTail;
+use recovery::power_loss::{self, Recovery};
+use recovery::wal::SyncMarker;
+pub use retention::Retention;
+use rocksdb::{DB, FlushOptions, WriteBatch, WriteOptions};
+use sealed::catalog::Segments;
+pub use sealed::{catalog::OpenSegment, settings::Sealing};
+use std::{
+    collections::HashMap,
+    path::{Path, PathBuf},
+    sync::{
+        Arc, Mutex, MutexGuard, OnceLock,
+        atomic::{AtomicBool, AtomicU64},
+    },
+    time::{Duration, Instant},
+};
+pub use tail::lanes::VertexMetadata;
+use tail::vertex_files::{Extent, VertexFiles};
+pub use tools::format1::{Decision, Format1Store};
+pub use tools::offline::{FamilySize, MAX_FAULTS, Stopped, Verified};
+pub use tools::rebuild::{Others, Rebuilt};
+pub use transfer::archive::RetentionHold;
+pub use transfer::backfill::Backfill;
+pub use transfer::blocks::Signatures;
+pub use transfer::heal::Healing;
+pub use transfer::range::{CertificateGap, PeerLacksRecords};
+pub use transfer::restore::{Import, Progress};
+pub use transfer::segment_import::{ImportError, SegmentImport};
+
+const VERTICES: &str = "vertices";
+const EDGES: &str = "edges";
+const METADATA: &str = "metadata";
+const INDEX_HEIGHT: &str = "index_height";
+const INDEX_TIMESTAMP: &str = "index_timestamp";
+const FINALIZED: &str = "finalized";
+const PAYLOADS: &str = "payloads";
+const CONSENSUS: &str = "consensus";
+const RECENT: &str = "recent";
+/// An earlier release opens no store that has another family. With a new one, nobody could go back
+/// to the release before.
+const FAMILIES: [&str; 9] = [
+    VERTICES,
+    EDGES,
+    METADATA,
+    INDEX_HEIGHT,
+    INDEX_TIMESTAMP,
+    FINALIZED,
+    PAYLOADS,
+    CONSENSUS,
+    RECENT,
+];
+
+/// A decision as it is kept. Most of it are the outcomes, so readers that need none read it with
+/// nothing in their place.
+#[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct Finalized<O = Vec<Vec<Outcome>>> {
+    /// The epoch that decided it.
+    pub epoch: Epoch,
+    /// The record.
+    pub record: Record,
+    /// The chain hash after it.
+    pub chain_hash: Hash,
+    /// The author and height of each vertex of the record.
+    pub places: Vec<(NodeId, Height)>,
+    /// For each vertex of the record the outcomes of its payloads.
+    pub outcomes: O,
+}
+
+/// A record without its vertices and outcomes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoredRecord {
+    /// The epoch that decided it.
+    pub epoch: Epoch,
+    /// The record.
+    pub record: Record,
+    /// The chain hash after it.
+    pub chain_hash: Hash,
+}
+
+/// The authors and heights of vertices.
+fn places_of<'v>(vertices: impl IntoIterator<Item = &'v CheckedVertex>) -> Vec<(NodeId, Height)> {
+    vertices.into_iter().map(|vertex| (vertex.header().author, vertex.header().height)).collect()
+}
+
+impl<O> Finalized<O> {
+    /// The place of a vertex of the record, by its position.
+    #[must_use]
+    pub fn place(&self, index: usize) -> Option<(NodeId, Tip)> {
+        let ((author, height), id) = self.places.get(index).zip(self.record.vertices.get(index))?;
+        Some((*author, Tip { height: *height, id: *id }))
+    }
+
+    /// The places of all its vertices, in their order.
+    pub fn places(&self) -> impl Iterator<Item = (NodeId, Tip)> + '_ {
+        (0..self.places.len()).filter_map(|index| self.place(index))
+    }
+}
+
+impl Finalized {
+    /// The outcomes of its payloads, in order. `vertices` are those of the record.
+    fn leaves(&self, vertices: &[CheckedVertex]) -> Vec<OutcomeLeaf> {
+        outcome_leaves(vertices.iter().zip(self.outcomes.iter().map(Vec::as_slice)))
+    }
+}
+
+/// The place of a payload in the chain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct Location {
+    /// The sequence that ordered it.
+    pub sequence: Sequence,
+    /// Its position among all payloads of that sequence.
+    pub index: u32,
+    /// The position of its vertex among those of the sequence.
+    pub vertex: u32,
+    /// Its position in that vertex.
+    pub position: u32,
+    /// The payload's outcome there.
+    pub outcome: Outcome,
+}
+
+/// The newest format of rows and of the objects in them. A store gets it with its first segment or
+/// unsigned vertex, and release 0.1 refuses it from then on. Opening upgrades a store of format 3
+/// to format 4. Any other format is refused by its number.
+pub const FORMAT: u32 = 6;
+/// The format of a store with files of large vertices.
+const WITH_VERTEX_FILES: u32 = 5;
+/// The format of a new store.
+const WITHOUT_VERTEX_FILES: u32 = 4;
+
+/// How long a start waits for another process to release the database.
+const LOCK_PATIENCE: Duration = Duration::from_secs(10);
+
+/// The first capacity of a turn's batch. A batch is copied each time that it outgrows its capacity.
+const BATCH_CAPACITY: usize = 128 << 10;
+
+/// The store of one node.
+pub struct Storage {
+    db: DB,
+    path: PathBuf,
+    metrics: StoreMetrics,
+    vertex_files: VertexFiles,
+    segments: Segments,
+    /// A lower bound of the format row. It is held while the format is raised.
+    format: Mutex<u32>,
+    /// The id of the chain, once its genesis was read.
+    chain_id: OnceLock<Hash>,
+    /// No record after this sequence has a payload with a topic.
+    last_with_topic: AtomicU64,
+    has_dropped_indexes: AtomicBool,
+    /// Whether rows may be in memory alone, and not in the log. It is held during each write.
+    unlogged: Mutex<bool>,
+    sync_marker: SyncMarker,
+    /// The records since the newest kept proof; nothing until they are counted.
+    range: Mutex<Option<Range>>,
+    sweep: Mutex<Sweep>,
+    states: Mutex<consensus::snapshot::States>,
+    /// The second of the chain's time before which `recent` has no rows.
+    forgotten: AtomicU64,
+    /// Held by whoever moves the place at which the records begin.
+    pruning: Mutex<()>,
+    /// Each [`RetentionHold`] has a clone.
+    retention_holds: Arc<()>,
+    /// The sequence of that place, or 0 if no record is missing.
+    pruned: AtomicU64,
+    unfreed: Mutex<Unfreed>,
+    /// The first damage that anything which reads or writes here came upon.
+    damage: Mutex<Option<String>>,
+    /// The chains whose records a restore brought, the oldest first, with their ids; nothing until
+    /// they are read.
+    past: OnceLock<Vec<(Hash, ChainProof)>>,
+    /// Replaces an empty `past` when a backfill begins.
+    adopted_past: OnceLock<Vec<(Hash, ChainProof)>>,
+    /// The evidence that counted, as far as a reader has asked.
+    evidence: Mutex<Vec<Listed>>,
+}
+
+impl Storage {
+    /// Opens the database. In a folder without any file of a database it makes one. Over the
+    /// remains of one it makes nothing. Writes that a power loss tore are truncated first.
+    ///
+    /// # Errors
+    /// When RocksDB cannot open the database: another process holds it, a permission is missing, or
+    /// there is damage. Damage that is found before the database is opened leaves every file as it
+    /// is.
+    pub fn open(
+        path: &Path,
+        options: StorageOptions,
+        metrics: Arc<impl AsRef<StoreMetrics>>,
+    ) -> Result<Self, StorageError> {
+        // One pass over the MANIFEST suffices for an intact database with all column families.
+        let plan = Recovery::plan(path).ok();
+        let has_all_families = plan.as_ref().is_some_and(|plan| plan.has_all_families);
+        if !has_all_families {
+            Format1Store::refuse(path)?;
+        }
+        if !plan.is_some_and(|plan| plan.is_empty() && plan.corrupt_wal.is_none()) {
+            power_loss::recover(path)?;
+        }
+        let found = files::look(path)?;
+        db::background::start();
+        let mut db_options = db_options(options);
+        db_options.create_if_missing(found == files::Found::Nothing);
+        db_options.create_missing_column_families(found.is_new());
+        let cache = cache(options.cache_bytes);
+        let began = Instant::now();
+        let db = loop {
+            let families =
+                if has_all_families { families_with(&cache, true) } else { families(&cache, path) };
+            match DB::open_cf_descriptors(&db_options, path, families) {
+                Ok(db) => break db,
+                // A pod that was deleted by force may still be ending while its successor starts.
+                Err(error)
+                    if error.kind() == rocksdb::ErrorKind::IOError
+                        && is_locked(&error)
+                        && began.elapsed() < LOCK_PATIENCE =>
+                {
+                    std::thread::sleep(Duration::from_millis(100));
+                }
+                Err(source) => return Err(StorageError::of(path, source)),
+            }
+        };
+        let mut storage = Self::of(db, path, metrics);
+        storage.vertex_files.full = options.write_buffer_bytes as u64 / 4;
+        storage.check_files()?;
+        storage.upgrade(&cache)?;
+        let storage = storage.of_this_format()?;
+        storage.compress_quickly()?;
+        storage.flush_places_early(options)?;
+        storage.segments.size_cache(options.cache_bytes);
+        storage.load_catalog()?;
+        storage.open_segments()?;
+        storage.open_vertex_files()?;
+        storage.open_topics()?;
+        storage.note_unfreed()?;
+        Ok(storage)
+    }
+
+    fn of(db: DB, path: &Path, metrics: Arc<impl AsRef<StoreMetrics>>) -> Self {
+        Self {
+            db,
+            path: path.to_owned(),
+            metrics: (*metrics).as_ref().clone(),
+            vertex_files: VertexFiles::of(path),
+            segments: Segments::default(),
+            format: Mutex::default(),
+            chain_id: OnceLock::new(),
+            last_with_topic: AtomicU64::new(u64::MAX),
+            has_dropped_indexes: AtomicBool::default(),
+            unlogged: Mutex::default(),
+            sync_marker: SyncMarker::of(path),
+            range: Mutex::new(None),
+            sweep: Mutex::default(),
+            states: Mutex::default(),
+            forgotten: AtomicU64::default(),
+            pruning: Mutex::default(),
+            retention_holds: Arc::default(),
+            pruned: AtomicU64::default(),
+            unfreed: Mutex::default(),
+            damage: Mutex::default(),
+            past: OnceLock::new(),
+            adopted_past: OnceLock::new(),
+            evidence: Mutex::default(),
+        }
+    }
+
+    /// The folder of the database.
+    #[must_use]
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    fn family(
+        &self,
+        name: &'static str,
+    ) -> Result<Arc<rocksdb::BoundColumnFamily<'_>>, StorageError> {
+        self.db
+            .cf_handle(name)
+            .ok_or_else(|| self.damaged(format!("column family {name} is missing")))
+    }
+
+    fn damaged(&self, what: impl Into<String>) -> StorageError {
+        self.noted(StorageError::Damaged { path: self.path.clone(), what: what.into() })
+    }
+
+    /// The error for a missing part of a record. It is damage, unless retention deleted the whole
+    /// record after the reader had found it.
+    fn missing(&self, sequence: Sequence, what: String) -> StorageError {
+        if self.pruned().is_some_and(|first| sequence < first) {
+            return StorageError::Deleted(sequence);
+        }
+        match self.base() {
+            Ok(Some(base)) if sequence <= base.sequence => StorageError::Deleted(sequence),
+            Ok(_) => self.damaged(format!("{what} is missing")),
+            Err(error) => error,
+        }
+    }
+
+    fn failed(&self, source: rocksdb::Error) -> StorageError {
+        self.noted(StorageError::of(&self.path, source))
+    }
+
+    fn in_folder(&self, source: std::io::Error) -> StorageError {
+        StorageError::Folder { path: self.path.clone(), source }
+    }
+
+    fn noted(&self, error: StorageError) -> StorageError {
+        if error.is_damage() {
+            lock(&self.damage).get_or_insert_with(|| error.to_string());
+        }
+        error
+    }
+
+    /// The first damage that any reader or compaction found since the start.
+    #[must_use]
+    pub fn damage(&self) -> Option<String> {
+        self.ask_compactions();
+        lock(&self.damage).clone()
+    }
+
+    /// Notes damage because of which a compaction failed. RocksDB takes no write from then on, and
+    /// an idle node would not notice it.
+    fn ask_compactions(&self) {
+        let failed = self.db.property_int_value("rocksdb.background-errors").ok().flatten();
+        // An empty batch changes nothing.
+        if failed.is_some_and(|failed| failed > 0)
+            && let Err(source) = self.db.write(WriteBatch::default())
+        {
+            let error = self.failed(source);
+            tracing::debug!(%error, "the database rejects writes");
+        }
+    }
+
+    fn unreadable(&self, error: &DecodeError) -> StorageError {
+        self.damaged(error.to_string())
+    }
+
+    fn get<T: BorshDeserialize>(
+        &self,
+        family: &'static str,
+        key: &[u8],
+    ) -> Result<Option<T>, StorageError> {
+        let bytes =
+            self.db.get_pinned_cf(&self.family(family)?, key).map_err(|e| self.failed(e))?;
+        bytes.map(|bytes| decode(&bytes).map_err(|e| self.unreadable(&e))).transpose()
+    }
+
+    fn put(
+        &self,
+        batch: &mut WriteBatch,
+        family: &'static str,
+        key: &[u8],
+        value: &[u8],
+    ) -> Result<(), StorageError> {
+        batch.put_cf(&self.family(family)?, key, value);
+        Ok(())
+    }
+
+    /// Writes a turn of the engine in one batch, durably if the turn asks for it.
+    ///
+    /// # Errors
+    /// When the write fails. The node must then stop, because it would vote on a state that it may
+    /// forget.
+    pub fn write(&self, turn: &Turn) -> Result<(), StorageError> {
+        let joins = turn.writes.iter().any(|write| matches!(write, Write::Snapshot(_)));
+        if !joins {
+            return self.write_turn(turn);
+        }
+        let pruning = lock(&self.pruning);
+        // A snapshot deletes vertices, so all rows before and after it keep their order.
+        self.write_waiting()?;
+        self.commit(self.batch(turn)?, turn.sync)?;
+        self.free_segments(&pruning)?;
+        self.free_vertex_files(&pruning)
+    }
+
+    /// Writes a turn of a node that copies old records and signs nothing. Without the log, each byte
+    /// goes to the disk once. A crash takes back the newest of these turns, which others have.
+    ///
+    /// # Errors
+    /// As [`Self::write`].
+    pub fn copy(&self, turn: &Turn) -> Result<(), StorageError> {
+        if turn.sync {
+            return self.write(turn);
+        }
+        self.write_waiting()?;
+        let batch = self.batch(turn)?;
+        *lock(&self.unlogged) = true;
+        self.commit_alike(batch)
+    }
+
+    /// An empty batch for a turn. Its leading sync marker outlives the loss of the batch's end.
+    fn turn_batch(&self) -> WriteBatch {
+        let mut batch = WriteBatch::with_capacity_bytes(BATCH_CAPACITY);
+        self.sync_marker.append_to(&mut batch);
+        batch
+    }
+
+    /// The rows of a turn, with its vertices in them.
+    fn batch(&self, turn: &Turn) -> Result<WriteBatch, StorageError> {
+        let mut batch = self.turn_batch();
+        self.put_writes(&mut batch, turn, turn.writes.iter())?;
+        Ok(batch)
+    }
+
+    /// Adds the rows of some writes of a turn to a batch.
+    fn put_writes<'t>(
+        &self,
+        batch: &mut WriteBatch,
+        turn: &Turn,
+        writes: impl Iterator<Item = &'t Write>,
+    ) -> Result<(), StorageError> {
+        let mut decided = HashMap::new();
+        // A turn of a node that catches up has many decisions. Only the last one's state lasts.
+        let last = turn.writes.iter().rev().find_map(|write| match write {
+            Write::Execution(execution) => Some(&execution.record.proposal),
+            _ => None,
+        });
+        if let Some(last) = last {
+            self.forget_expired(batch, last.time_ms)?;
+        }
+        for write in writes {
+            match write {
+                Write::Vertex(vertex) => self.put_vertex(batch, vertex)?,
+                Write::Vote { vote, proposed } => self.put_vote(batch, vote, proposed.as_ref())?,
+                Write::Prepared(prepared) => self.put_signed(batch, PREPARED, prepared)?,
+                Write::ViewChange(change) => {
+                    self.put_signed(batch, VIEW_CHANGE, change.as_ref())?
+                }
+                Write::NewView(new_view) => self.put_signed(batch, NEW_VIEW, new_view.as_ref())?,
+                Write::Checkpoint(checkpoint) => self.put_signed(batch, CHECKPOINT, checkpoint)?,
+                Write::Mark(mark) => self.put_signed(batch, MARK, mark)?,
+                Write::Stale => self.put_signed(batch, STALE, &())?,
+                Write::Stable(certificate) => {
+                    self.put_stable(batch, certificate)?;
+                    self.erase_votes(batch, turn, certificate.state.sequence)?;
+                }
+                Write::Proof(sequence, proof) => self.put_late_proof(batch, *sequence, proof)?,
+                Write::RangeProof(proof) => self.put_kept(batch, proof)?,
+                Write::Execution(execution) => {
+                    self.put_execution(batch, &mut decided, turn, execution)?;
+                    if last.is_some_and(|last| last.sequence == execution.record.proposal.sequence)
+                    {
+                        self.put_signed(batch, STATE, &execution.state)?;
+                        self.put_filed(batch, execution.record.proposal.sequence)?;
+                    }
+                }
+                Write::Epoch { certificate, validators, state } => {
+                    self.put_epoch(batch, certificate, validators, state)?
+                }
+                Write::EpochEnd(step) => self.put_epoch_end(batch, step)?,
+                Write::Snapshot(snapshot) => self.put_joined(batch, turn, snapshot)?,
+            }
+        }
+        Ok(())
+    }
+
+    fn commit(&self, batch: WriteBatch, sync: bool) -> Result<(), StorageError> {
+        self.commit_after(Duration::ZERO, batch, sync)
+    }
+
+    /// Writes a batch whose vertices took so long to become durable. The metrics count both.
+    fn commit_after(
+        &self,
+        synced: Duration,
+        mut batch: WriteBatch,
+        sync: bool,
+    ) -> Result<(), StorageError> {
+        let mut unlogged = lock(&self.unlogged);
+        if *unlogged {
+            // After a crash the log would otherwise bring this batch back without those before it.
+            self.flush()?;
+            *unlogged = false;
+        }
+        let mut options = WriteOptions::default();
+        options.set_sync(sync);
+        self.sync_marker.append_to(&mut batch);
+        let began = Instant::now();
+        self.db.write_opt(batch, &options).map_err(|e| self.failed(e))?;
+        if sync {
+            self.sync_marker.advance(self.db.latest_sequence_number());
+            self.metrics.rocksdb_write.observe((synced + began.elapsed()).as_secs_f64());
+        }
+        Ok(())
+    }
+
+    /// Writes a batch that needs no fsync, with the log or without it, as those before it.
+    fn commit_alike(&self, batch: WriteBatch) -> Result<(), StorageError> {
+        self.write_alike(batch, &lock(&self.unlogged))
+    }
+
+    /// The same for a caller that keeps other writes from beginning.
+    fn write_alike(
+        &self,
+        mut batch: WriteBatch,
+        unlogged: &MutexGuard<'_, bool>,
+    ) -> Result<(), StorageError> {
+        let mut options = WriteOptions::default();
+        options.disable_wal(**unlogged);
+        self.sync_marker.append_to(&mut batch);
+        self.db.write_opt(batch, &options).map_err(|e| self.failed(e))
+    }
+
+    /// Writes everything that is in memory alone to the tables.
+    fn flush(&self) -> Result<(), StorageError> {
+        let families = FAMILIES.into_iter().map(|name| self.family(name));
+        let families = families.collect::<Result<Vec<_>, _>>()?;
+        let families: Vec<_> = families.iter().collect();
+        self.db.flush_cfs_opt(&families, &FlushOptions::default()).map_err(|e| self.failed(e))
+    }
+
+    /// Writes a decision. `decided` has the outcomes that payloads got in this batch already. The
+    /// database does not have them yet, and outcomes must not depend on the number of decisions in
+    /// one turn.
+    fn put_execution(
+        &self,
+        batch: &mut WriteBatch,
+        decided: &mut HashMap<Hash, Outcome>,
+        turn: &Turn,
+        execution: &Execution,
+    ) -> Result<(), StorageError> {
+        let finalized = Finalized {
+            epoch: execution.epoch,
+            record: execution.record.clone(),
+            chain_hash: execution.chain_hash,
+            places: places_of(execution.vertices.iter().map(|(vertex, _)| vertex.as_ref())),
+            outcomes: execution.vertices.iter().map(|(_, outcomes)| outcomes.clone()).collect(),
+        };
+        let vertices = execution.vertices.iter().map(|(vertex, _)| vertex.as_ref());
+        self.put_finalized(batch, decided, &finalized, vertices)?;
+        if let Some(successor) = &execution.successor {
+            self.put_signed(batch, SUCCESSOR, successor.as_ref())?;
+        }
+        self.put_evidence(batch, execution)?;
+        self.note_state(execution)?;
+        self.put_proof(batch, turn, execution)
+    }
+
+    /// Writes the record of a decision, and the new places of its vertices and payloads.
+    fn put_finalized<'v>(
+        &self,
+        batch: &mut WriteBatch,
+        decided: &mut HashMap<Hash, Outcome>,
+        finalized: &Finalized,
+        vertices: impl Iterator<Item = &'v CheckedVertex> + Clone,
+    ) -> Result<(), StorageError> {
+        self.put_recent(batch, finalized, vertices.clone())?;
+        let sequence = finalized.record.proposal.sequence;
+        let payloads = vertices.clone().flat_map(|vertex| &vertex.vertex().payloads);
+        self.put_topics(batch, sequence, payloads)?;
+        decided.reserve(finalized.outcomes.iter().map(Vec::len).sum());
+        let mut locations = Vec::new();
+        let mut index = 0;
+        for (nth, (vertex, outcomes)) in (0..).zip(vertices.zip(&finalized.outcomes)) {
+            let metadata = VertexMetadata { finalized: sequence, index: nth };
+            self.put_decided(batch, vertex, metadata)?;
+            for ((position, payload), outcome) in (0..).zip(vertex.payloads()).zip(outcomes) {
+                let location =
+                    Location { sequence, index, vertex: nth, position, outcome: *outcome };
+                locations.extend(self.new_location(decided, payload, location)?);
+                index += 1;
+            }
+        }
+        self.put_locations(batch, locations)?;
+        self.put(batch, FINALIZED, &sequence.0.to_be_bytes(), &encode(finalized))
+    }
+
+    /// Writes the places of payloads in the order of their ids. The search for each row in the
+    /// memory table then begins at the row before. Of two places with one id the later one stays.
+    fn put_locations(
+        &self,
+        batch: &mut WriteBatch,
+        mut locations: Vec<(Hash, Location)>,
+    ) -> Result<(), StorageError> {
+        locations.sort_by_key(|(id, _)| id.0.first_chunk().copied().map(u64::from_be_bytes));
+        let family = self.family(PAYLOADS)?;
+        for (id, location) in locations {
+            batch.put_cf(&family, id.0, encode(&location));
+        }
+        Ok(())
+    }
+
+    /// The row for the place of a payload, if it gets one. Only an execution may replace a place
+    /// that is known already.
+    fn new_location(
+        &self,
+        decided: &mut HashMap<Hash, Outcome>,
+        (id, payload): (Hash, &Payload),
+        location: Location,
+    ) -> Result<Option<(Hash, Location)>, StorageError> {
+        let takes_place = match location.outcome {
+            Outcome::Executed => true,
+            Outcome::Duplicate { .. } => false,
+            outcome => {
+                let known = match decided.get(&id) {
+                    Some(known) => Some(*known),
+                    None => self.location(&id)?.map(|known| known.outcome),
+                };
+                match known {
+                    Some(known) => !known.is_final(),
+                    // An earlier copy may have executed in a record that is not here.
+                    None if outcome == Outcome::Expired => {
+                        !self.base()?.is_some_and(|base| base.may_have_executed(payload))
+                    }
+                    None => true,
+                }
+            }
+        };
+        if takes_place {
+            decided.insert(id, location.outcome);
+        }
+        Ok(takes_place.then_some((id, location)))
+    }
+}

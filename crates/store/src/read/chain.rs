@@ -1,0 +1,243 @@
+//! Records, vertices and payloads, wherever they are stored.
+//!
+//! Every read tries the tail first and the segments second. A concurrent seal registers its
+//! segment before it deletes the rows, so this order finds the data in one of them.
+
+use crate::{
+    FINALIZED, Finalized, Location, METADATA, PAYLOADS, Storage, StorageError, StoredRecord,
+    VertexMetadata,
+    tail::lanes::{Encoded, place},
+};
+use cretoai_archive::StoredVertex;
+use cretoai_types::{
+    CompactVertex, EncodedVertex, Hash, Height, NodeId, Payload, Sequence, Tip, Vertex, decode,
+    decode_first, encode,
+};
+use rocksdb::IteratorMode;
+
+impl Storage {
+    /// The newest decision, if there is one.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn newest(&self) -> Result<Option<Finalized>, StorageError> {
+        let row = self.db.iterator_cf(&self.family(FINALIZED)?, IteratorMode::End).next();
+        let row = row.transpose().map_err(|e| self.failed(e))?;
+        let row = row.map(|(_, bytes)| decode::<Finalized>(&bytes));
+        let sealed = self.sealed();
+        match row.transpose().map_err(|e| self.unreadable(&e))? {
+            Some(row) if row.record.proposal.sequence >= sealed => Ok(Some(row)),
+            _ => self.sealed_finalized(sealed),
+        }
+    }
+
+    /// The decision of a sequence.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn finalized(&self, sequence: Sequence) -> Result<Option<Finalized>, StorageError> {
+        match self.get(FINALIZED, &sequence.0.to_be_bytes())? {
+            None => self.sealed_finalized(sequence),
+            found => Ok(found),
+        }
+    }
+
+    /// The decision of a sequence, without the outcomes of its payloads.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn decision(&self, sequence: Sequence) -> Result<Option<Finalized<()>>, StorageError> {
+        if let Some(row) = self.tail_decision(sequence)? {
+            return Ok(Some(row));
+        }
+        let sealed = self.sealed_finalized(sequence)?;
+        Ok(sealed.map(|Finalized { epoch, record, chain_hash, places, .. }| Finalized {
+            epoch,
+            record,
+            chain_hash,
+            places,
+            outcomes: (),
+        }))
+    }
+
+    /// The same for a record in the tail.
+    pub(crate) fn tail_decision(
+        &self,
+        sequence: Sequence,
+    ) -> Result<Option<Finalized<()>>, StorageError> {
+        let found = self.db.get_pinned_cf(&self.family(FINALIZED)?, sequence.0.to_be_bytes());
+        let found = found.map_err(|e| self.failed(e))?;
+        found.map(|row| decode_first(&mut &*row).map_err(|e| self.unreadable(&e))).transpose()
+    }
+
+    /// The record of a sequence. This reads at most one block, however large the decision is.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn record_at(&self, sequence: Sequence) -> Result<Option<StoredRecord>, StorageError> {
+        match self.tail_decision(sequence)? {
+            Some(Finalized { epoch, record, chain_hash, .. }) => {
+                Ok(Some(StoredRecord { epoch, record, chain_hash }))
+            }
+            None => self.sealed_record(sequence),
+        }
+    }
+
+    /// The decision of a sequence whose record must be here.
+    pub(crate) fn record(&self, sequence: Sequence) -> Result<Finalized, StorageError> {
+        self.finalized(sequence)?.ok_or_else(|| self.lacks_record(sequence))
+    }
+
+    /// A record that must be here.
+    pub(crate) fn required_record(&self, sequence: Sequence) -> Result<StoredRecord, StorageError> {
+        self.record_at(sequence)?.ok_or_else(|| self.lacks_record(sequence))
+    }
+
+    fn lacks_record(&self, sequence: Sequence) -> StorageError {
+        self.missing(sequence, format!("the record of sequence {sequence}"))
+    }
+
+    /// The place of a payload, if it was ordered and its record is still here.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn location(&self, id: &Hash) -> Result<Option<Location>, StorageError> {
+        let Some(location) = self.get::<Location>(PAYLOADS, &id.0)? else { return Ok(None) };
+        let base = self.base()?.map_or(Sequence(0), |base| base.sequence);
+        Ok(Some(location).filter(|location| location.sequence > base))
+    }
+
+    /// The payload at a location.
+    ///
+    /// # Errors
+    /// When the store cannot be read, or the vertex is not there.
+    pub fn payload(&self, location: &Location) -> Result<Payload, StorageError> {
+        let Location { sequence, vertex, position, .. } = *location;
+        let missing = || {
+            let what = format!("payload {position} of vertex {vertex} of sequence {sequence}");
+            self.missing(sequence, what)
+        };
+        let Some(decision) = self.tail_decision(sequence)? else {
+            let read = |it: &StoredVertex| it.vertex.payloads.get(position as usize).cloned();
+            return self.sealed_vertex_at(sequence, vertex, read)?.flatten().ok_or_else(missing);
+        };
+        let (author, tip) = decision.place(vertex as usize).ok_or_else(missing)?;
+        let bytes = self.encoded_vertex(sequence, author, tip)?;
+        let vertex = EncodedVertex::parse(&bytes).map_err(|e| self.unreadable(&e))?;
+        let payload = vertex.payloads.get(position as usize).ok_or_else(missing)?;
+        payload.decode().map_err(|e| self.unreadable(&e))
+    }
+
+    /// A vertex of this chain by its place, if it is stored with its signature.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn vertex(&self, author: NodeId, tip: Tip) -> Result<Option<Vertex>, StorageError> {
+        Ok(self.compact_vertex(author, tip)?.and_then(CompactVertex::into_signed))
+    }
+
+    /// A vertex of this chain by its place, with or without its signature.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn compact_vertex(
+        &self,
+        author: NodeId,
+        tip: Tip,
+    ) -> Result<Option<CompactVertex>, StorageError> {
+        if let Some(vertex) = self.tail_vertex(author, tip)? {
+            return Ok(Some(vertex));
+        }
+        let read = |stored: &StoredVertex| (stored.id == tip.id).then(|| stored.vertex.clone());
+        Ok(self.sealed_slot(author, tip.height, read)?.flatten())
+    }
+
+    /// A vertex that a record names, also of an older chain.
+    ///
+    /// # Errors
+    /// When the store cannot be read, or the vertex is not there.
+    pub fn compact_of(
+        &self,
+        sequence: Sequence,
+        author: NodeId,
+        tip: Tip,
+    ) -> Result<CompactVertex, StorageError> {
+        // An ordered vertex has its rows, so this needs no lock that a turn takes.
+        match self.encoded(&place(author, tip))? {
+            Some(row) => row.decode().map_err(|e| self.unreadable(&e)),
+            None => self.sealed_or_missing(sequence, author, tip),
+        }
+    }
+
+    fn sealed_or_missing(
+        &self,
+        sequence: Sequence,
+        author: NodeId,
+        tip: Tip,
+    ) -> Result<CompactVertex, StorageError> {
+        let vertex = self.sealed_vertex_of(sequence, author, tip, |it| it.vertex.clone())?;
+        let what = || format!("vertex {} of sequence {sequence}", tip.id);
+        vertex.ok_or_else(|| self.missing(sequence, what()))
+    }
+
+    /// A vertex that a record names. It may have the placeholder for a signature.
+    pub(crate) fn vertex_of(
+        &self,
+        sequence: Sequence,
+        author: NodeId,
+        tip: Tip,
+    ) -> Result<Vertex, StorageError> {
+        self.compact_of(sequence, author, tip).map(CompactVertex::into_vertex)
+    }
+
+    /// The encoding of such a vertex, for [`EncodedVertex::parse`].
+    pub(crate) fn encoded_vertex(
+        &self,
+        sequence: Sequence,
+        author: NodeId,
+        tip: Tip,
+    ) -> Result<Encoded<'_>, StorageError> {
+        let vertex = match self.encoded(&place(author, tip))? {
+            Some(row) if row.is_signed() => return Ok(row),
+            Some(row) => row.decode().map_err(|e| self.unreadable(&e))?,
+            None => self.sealed_or_missing(sequence, author, tip)?,
+        };
+        Ok(Encoded::Owned(encode(&vertex.into_vertex())))
+    }
+
+    /// The place of a vertex in the chain, if a sequence decided it.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn metadata(
+        &self,
+        author: NodeId,
+        tip: Tip,
+    ) -> Result<Option<VertexMetadata>, StorageError> {
+        if let Some(metadata) = self.get(METADATA, &place(author, tip))? {
+            return Ok(Some(metadata));
+        }
+        let read = |it: &StoredVertex| {
+            (it.id == tip.id)
+                .then_some(VertexMetadata { finalized: it.sequence, index: it.position })
+        };
+        Ok(self.sealed_slot(author, tip.height, read)?.flatten())
+    }
+
+    /// The vertices of a lane from one height up to another, by height.
+    pub(crate) fn slots(
+        &self,
+        author: NodeId,
+        first: Height,
+        last: Height,
+    ) -> Result<Vec<Tip>, StorageError> {
+        let mut tips = self.tail_slots(author, first, last)?;
+        for height in (first.0..=last.0).map(Height) {
+            let Some(id) = self.sealed_slot(author, height, |it| it.id)? else { break };
+            tips.push(Tip { height, id });
+        }
+        tips.sort_unstable_by_key(|tip| (tip.height, tip.id));
+        tips.dedup();
+        Ok(tips)
+    }
+}

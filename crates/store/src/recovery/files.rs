@@ -1,0 +1,182 @@
+//! Checks the files of a database, before RocksDB opens them and right after.
+//!
+//! Invariant: nothing is created over the remains of a database. If the file CURRENT is missing,
+//! RocksDB would make a new database. Nor does a node begin on a database that lacks a file:
+//! RocksDB opens most of them only when they are read. `power_loss` checks the MANIFEST and the
+//! WAL.
+
+use crate::{Storage, StorageError, VERTICES};
+use rocksdb::LiveFile;
+use rustix::fs::{FlockOperation, fcntl_lock};
+use std::{
+    collections::BTreeMap,
+    fs::{self, File},
+    io,
+    path::{Path, PathBuf},
+};
+
+/// The content of a folder.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Found {
+    Nothing,
+    /// A database, with tables or without.
+    Database {
+        tables: bool,
+        /// The file that CURRENT names.
+        manifest: String,
+    },
+}
+
+impl Found {
+    /// Whether column families may be made. A first start that was cut off has made some of them,
+    /// and no table yet.
+    pub(crate) const fn is_new(&self) -> bool {
+        matches!(self, Self::Nothing | Self::Database { tables: false, .. })
+    }
+}
+
+/// The ending of RocksDB's files of vertices.
+pub(crate) const BLOB: &str = ".blob";
+/// The ending of the store's own files of large vertices.
+pub(crate) const VERTEX_FILE: &str = ".vertices";
+/// The subdirectory of the segments.
+pub(crate) const SEGMENTS: &str = "segments";
+
+/// The files with this ending in a folder, by their numbers.
+pub fn numbered(folder: &Path, ending: &str) -> io::Result<BTreeMap<u64, PathBuf>> {
+    let mut files = BTreeMap::new();
+    for entry in fs::read_dir(folder)? {
+        let path = entry?.path();
+        let name = path.file_name().and_then(|name| name.to_str()?.strip_suffix(ending));
+        files.extend(name.and_then(|name| name.parse().ok()).map(|number| (number, path)));
+    }
+    Ok(files)
+}
+
+/// The length of these files together.
+pub fn length_of(files: &BTreeMap<u64, PathBuf>) -> u64 {
+    files.values().filter_map(|path| Some(fs::metadata(path).ok()?.len())).sum()
+}
+
+/// Hard-links a file, or copies it to another file system.
+pub(crate) fn link(from: &Path, to: &Path) -> io::Result<()> {
+    match fs::hard_link(from, to) {
+        Err(error) if error.kind() == io::ErrorKind::CrossesDevices => fs::copy(from, to).map(drop),
+        linked => linked,
+    }
+}
+
+/// Whether an error says that a file is cut off, or that the disk cannot read it.
+pub(crate) fn is_lost(error: &io::Error) -> bool {
+    error.kind() == io::ErrorKind::UnexpectedEof
+        || rustix::io::Errno::from_io_error(error) == Some(rustix::io::Errno::IO)
+}
+
+/// The sorted names of the files in a directory.
+pub(crate) fn names(path: &Path) -> io::Result<Vec<String>> {
+    let name = |entry: io::Result<fs::DirEntry>| Ok(entry?.file_name().to_string_lossy().into());
+    let mut names: Vec<String> = fs::read_dir(path)?.map(name).collect::<io::Result<_>>()?;
+    names.sort_unstable();
+    Ok(names)
+}
+
+/// Inspects a directory without changing it.
+pub(crate) fn look(path: &Path) -> Result<Found, StorageError> {
+    let folder = |source| StorageError::Folder { path: path.to_owned(), source };
+    let damaged = |what| StorageError::Damaged { path: path.to_owned(), what };
+    let files = match names(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Found::Nothing),
+        files => files.map_err(folder)?,
+    };
+    let endings = [".sst", ".log", VERTEX_FILE, SEGMENTS];
+    let data = files.iter().find(|file| endings.iter().any(|ending| file.ends_with(ending)));
+    // An interrupted first start leaves CURRENT or its first MANIFEST, and has stored nothing yet.
+    if !files.iter().any(|file| file == "CURRENT") {
+        return match data {
+            None => Ok(Found::Nothing),
+            Some(file) => Err(damaged(format!("{file} exists, but CURRENT is missing"))),
+        };
+    }
+    let named = fs::read(path.join("CURRENT")).map_err(folder)?;
+    let named = named.strip_suffix(b"\n").unwrap_or_default();
+    let manifest = String::from_utf8_lossy(named).into_owned();
+    if manifest == "MANIFEST-000001" && data.is_none() && !files.contains(&manifest) {
+        return Ok(Found::Nothing);
+    }
+    if !manifest.starts_with("MANIFEST-") {
+        return Err(damaged("CURRENT names no MANIFEST".to_owned()));
+    }
+    Ok(Found::Database { tables: files.iter().any(|file| file.ends_with(".sst")), manifest })
+}
+
+/// Holds RocksDB's lock of a database, so that no node begins to work on it. `lock` is its file.
+pub(crate) fn hold(path: &Path, lock: io::Result<File>) -> Result<Option<File>, StorageError> {
+    let folder = |source| StorageError::Folder { path: path.to_owned(), source };
+    match lock {
+        Ok(file) => match fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive) {
+            Ok(()) => Ok(Some(file)),
+            Err(rustix::io::Errno::AGAIN | rustix::io::Errno::ACCESS) => {
+                Err(StorageError::InUse { path: path.to_owned() })
+            }
+            Err(error) => Err(folder(error.into())),
+        },
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        // No node can work there, and the data may have to be saved from a disk that fails.
+        Err(error) if error.kind() == io::ErrorKind::ReadOnlyFilesystem => Ok(None),
+        Err(error) => Err(folder(error)),
+    }
+}
+
+impl Storage {
+    /// Checks that no file of tables or vertices is missing or has another length than before.
+    pub(crate) fn check_files(&self) -> Result<(), StorageError> {
+        let tables = || self.db.live_files().map_err(|e| self.failed(e));
+        let is_whole = |table: &LiveFile| {
+            let path = self.path().join(table.name.trim_start_matches('/'));
+            fs::metadata(path).is_ok_and(|file| file.len() == table.size as u64)
+        };
+        let suspects: Vec<String> = tables()?
+            .into_iter()
+            .filter(|table| !is_whole(table))
+            .map(|table| table.name)
+            .collect();
+        if !suspects.is_empty() {
+            // A compaction may have replaced a table since it was listed.
+            let lost = tables()?.into_iter().find(|table| suspects.contains(&table.name));
+            if let Some(LiveFile { name, size, .. }) = lost {
+                return Err(self.damaged(format!("{name} is missing or not {size} bytes long")));
+            }
+        }
+        // RocksDB does not name the files of vertices, only their number and total length.
+        let family = self.family(VERTICES)?;
+        let number = |property: &str| {
+            self.db.property_int_value_cf(&family, property).ok().flatten().unwrap_or_default()
+        };
+        let noted = || (number("rocksdb.num-blob-files"), number("rocksdb.live-blob-file-size"));
+        let before = noted();
+        let found = numbered(self.path(), BLOB).map_err(|e| self.in_folder(e))?;
+        let (files, bytes) = (found.len() as u64, length_of(&found));
+        if (files < before.0 || bytes < before.1) && noted() == before {
+            return Err(self.damaged(format!(
+                "its .blob files have {bytes} bytes in {files} files, and were {} bytes in {}",
+                before.1, before.0
+            )));
+        }
+        self.check_vertex_files()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    #[test]
+    fn a_database_on_a_read_only_file_system_is_read_without_its_lock() {
+        let read_only = io::ErrorKind::ReadOnlyFilesystem.into();
+        assert!(hold(Path::new("db"), Err(read_only)).unwrap().is_none());
+        let forbidden = io::ErrorKind::PermissionDenied.into();
+        assert!(hold(Path::new("db"), Err(forbidden)).is_err());
+    }
+}

@@ -1,0 +1,353 @@
+//! Reads of sealed records. Each returns `None` for what is in the tail or pruned.
+
+use super::{
+    catalog::{Catalog, OpenSegment},
+    files::name,
+};
+use crate::sync::lock;
+use crate::{Finalized, Storage, StorageError, StoredRecord, recovery::files::is_lost};
+use cretoai_archive::{Block, Decoded, Segment, SegmentError, SegmentInfo, StoredVertex};
+use cretoai_types::{CheckpointCertificate, Height, NodeId, Sequence, Tip};
+use std::{
+    fs::File,
+    io::ErrorKind,
+    ops::RangeInclusive,
+    sync::{Arc, Mutex, atomic::Ordering},
+};
+
+/// The block in which a record begins.
+struct Start {
+    segment: Arc<OpenSegment>,
+    number: u32,
+    block: Arc<Decoded>,
+}
+
+/// Two files of the same records may differ in their blocks, signatures and certificates.
+pub(crate) fn has_same_records(one: &SegmentInfo, other: &SegmentInfo) -> bool {
+    (one.first, one.last, one.chain_hash) == (other.first, other.last, other.chain_hash)
+}
+
+impl Storage {
+    /// All segments, in order. The first may begin with pruned records.
+    #[must_use]
+    pub fn segments(&self) -> Vec<SegmentInfo> {
+        lock(&self.segments.catalog).since(Sequence(0)).map(|it| SegmentInfo::clone(it)).collect()
+    }
+
+    /// The segments that were found damaged or missing, and not replaced since.
+    #[must_use]
+    pub fn damaged_segments(&self) -> Vec<SegmentInfo> {
+        let catalog = lock(&self.segments.catalog);
+        let damaged = catalog.damaged.iter().filter_map(|last| catalog.containing(*last));
+        damaged.map(|info| SegmentInfo::clone(info)).collect()
+    }
+
+    /// The newest sealed record, or 0.
+    #[must_use]
+    pub fn sealed(&self) -> Sequence {
+        lock(&self.segments.catalog).newest().map_or(Sequence(0), |info| info.last)
+    }
+
+    pub(crate) fn is_sealed(&self, sequence: Sequence) -> bool {
+        lock(&self.segments.catalog).containing(sequence).is_some()
+    }
+
+    /// Whether no merge, trim, healing or retention has replaced or deleted a segment.
+    pub(crate) fn is_registered(&self, info: &SegmentInfo) -> bool {
+        lock(&self.segments.catalog).containing(info.last).is_some_and(|it| **it == *info)
+    }
+
+    /// Whether the vertex that was ordered at a height of a lane is in a segment. Reads no file.
+    ///
+    /// # Errors
+    /// When the genesis cannot be read.
+    pub fn is_height_sealed(&self, author: NodeId, height: Height) -> Result<bool, StorageError> {
+        let Some(chain_id) = self.chain_id()? else { return Ok(false) };
+        Ok(lock(&self.segments.catalog).with_height(chain_id, author, height).is_some())
+    }
+
+    fn is_pruned(&self, sequence: Sequence) -> bool {
+        self.pruned().is_some_and(|first| sequence < first)
+    }
+
+    /// The segment that contains a record.
+    ///
+    /// # Errors
+    /// When its file is missing or cannot be opened.
+    pub fn segment(&self, sequence: Sequence) -> Result<Option<Arc<OpenSegment>>, StorageError> {
+        if self.is_pruned(sequence) {
+            return Ok(None);
+        }
+        self.open_segment(|catalog| catalog.containing(sequence))
+    }
+
+    fn open_segment(
+        &self,
+        find: impl Fn(&Catalog) -> Option<&Arc<SegmentInfo>>,
+    ) -> Result<Option<Arc<OpenSegment>>, StorageError> {
+        let current = || find(&lock(&self.segments.catalog)).cloned();
+        while let Some(entry) = current() {
+            let cached = lock(&self.segments.open).get(&entry.last);
+            if let Some(open) = cached.filter(|open| Arc::ptr_eq(&open.entry, &entry)) {
+                return Ok(Some(open));
+            }
+            let file = match File::open(self.segment_path(&name(&entry))) {
+                Ok(file) => file,
+                // A merge or retention removed it after the lookup.
+                Err(_) if current().is_none_or(|now| !Arc::ptr_eq(&now, &entry)) => continue,
+                Err(error) if error.kind() == ErrorKind::NotFound || is_lost(&error) => {
+                    return Err(self.segment_damaged(&entry, error.to_string()));
+                }
+                Err(error) => return Err(self.in_folder(error)),
+            };
+            let segment = Segment::open(file).map_err(|e| self.segment_failed(&entry, e))?;
+            if !has_same_records(segment.info(), &entry) {
+                return Err(self.segment_damaged(&entry, "it contains other records".to_owned()));
+            }
+            let id = self.segments.next_id.fetch_add(1, Ordering::Relaxed);
+            let open = Arc::new(OpenSegment { segment, entry, id, hint: Mutex::default() });
+            lock(&self.segments.open).insert(open.entry.last, Arc::clone(&open), 1);
+            return Ok(Some(open));
+        }
+        Ok(None)
+    }
+
+    /// Maps the error of a read of a segment, and reports damage to [`Self::damaged_segments`].
+    pub fn segment_failed(&self, info: &SegmentInfo, error: SegmentError) -> StorageError {
+        match error {
+            SegmentError::Io(source) if !is_lost(&source) => self.in_folder(source),
+            error => self.segment_damaged(info, error.to_string()),
+        }
+    }
+
+    pub(super) fn segment_damaged(&self, info: &SegmentInfo, what: String) -> StorageError {
+        let is_new = {
+            let mut catalog = lock(&self.segments.catalog);
+            let current = catalog.containing(info.last).map(|it| (it.first, it.last));
+            current == Some((info.first, info.last)) && catalog.damaged.insert(info.last)
+        };
+        // The next read opens the file again, in case an intact copy has taken its place.
+        lock(&self.segments.open).remove(&info.last);
+        let path = self.segment_path(&name(info));
+        let error = StorageError::Segment { path, first: info.first, last: info.last, what };
+        if is_new {
+            tracing::error!(%error, "a segment is damaged");
+        }
+        error
+    }
+
+    fn decoded(&self, segment: &OpenSegment, number: u32) -> Result<Arc<Decoded>, StorageError> {
+        self.cached_or(segment, number, || segment.decode(number))
+    }
+
+    fn cached_or(
+        &self,
+        segment: &OpenSegment,
+        number: u32,
+        decode: impl FnOnce() -> Result<Decoded, SegmentError>,
+    ) -> Result<Arc<Decoded>, StorageError> {
+        let key = (segment.id, number);
+        if let Some(block) = lock(&self.segments.blocks).get(&key) {
+            return Ok(block);
+        }
+        let block = Arc::new(decode().map_err(|e| self.segment_failed(&segment.entry, e))?);
+        lock(&self.segments.blocks).insert(key, Arc::clone(&block), block.weight());
+        Ok(block)
+    }
+
+    /// Decodes the block that a search of the index must have found.
+    fn found(
+        &self,
+        segment: &OpenSegment,
+        number: Result<Option<u32>, SegmentError>,
+    ) -> Result<(u32, Arc<Decoded>), StorageError> {
+        let number = number.map_err(|e| self.segment_failed(&segment.entry, e))?;
+        let number = number.ok_or_else(|| self.incomplete(segment))?;
+        Ok((number, self.decoded(segment, number)?))
+    }
+
+    fn incomplete(&self, segment: &OpenSegment) -> StorageError {
+        self.segment_damaged(&segment.entry, "a record or vertex is missing in it".to_owned())
+    }
+
+    fn start_of(&self, sequence: Sequence) -> Result<Option<Start>, StorageError> {
+        let Some(segment) = self.segment(sequence)? else { return Ok(None) };
+        let hint = lock(&segment.hint).clone().filter(|(records, _)| records.contains(&sequence));
+        let number = hint.map_or_else(|| segment.find(sequence), |(_, number)| Ok(Some(number)));
+        let (number, block) = self.found(&segment, number)?;
+        let first = block.records.first().map(|(record, _)| record.proposal.sequence);
+        *lock(&segment.hint) = first.map(|first| (first..=block.info.last, number));
+        Ok(Some(Start { segment, number, block }))
+    }
+
+    fn record_in(&self, start: &Start, sequence: Sequence) -> Result<StoredRecord, StorageError> {
+        let found = start.block.record(sequence).cloned();
+        let (record, chain_hash) = found.ok_or_else(|| self.incomplete(&start.segment))?;
+        Ok(StoredRecord { epoch: start.block.info.domain.epoch, record, chain_hash })
+    }
+
+    pub(crate) fn sealed_record(
+        &self,
+        sequence: Sequence,
+    ) -> Result<Option<StoredRecord>, StorageError> {
+        self.start_of(sequence)?.map(|start| self.record_in(&start, sequence)).transpose()
+    }
+
+    pub(crate) fn sealed_finalized(
+        &self,
+        sequence: Sequence,
+    ) -> Result<Option<Finalized>, StorageError> {
+        let Some(start) = self.start_of(sequence)? else { return Ok(None) };
+        let StoredRecord { epoch, record, chain_hash } = self.record_in(&start, sequence)?;
+        let Start { segment, mut number, mut block } = start;
+        let (mut places, mut outcomes) = (Vec::new(), Vec::new());
+        loop {
+            for stored in block.vertices_of(sequence) {
+                places.push((stored.vertex.header.author, stored.vertex.header.height));
+                outcomes.push(stored.outcomes.clone());
+            }
+            if block.info.last > sequence || block.info.ends_record() {
+                return Ok(Some(Finalized { epoch, record, chain_hash, places, outcomes }));
+            }
+            number += 1;
+            block = self.decoded(&segment, number)?;
+        }
+    }
+
+    /// Reads the vertex at a position of a record.
+    pub(crate) fn sealed_vertex_at<T>(
+        &self,
+        sequence: Sequence,
+        position: u32,
+        read: impl FnOnce(&StoredVertex) -> T,
+    ) -> Result<Option<T>, StorageError> {
+        let Some(segment) = self.segment(sequence)? else { return Ok(None) };
+        let (_, block) = self.found(&segment, segment.find_vertex(sequence, position))?;
+        let found = block.vertices_of(sequence).iter().find(|it| it.position == position);
+        self.metrics.vertices_read.inc();
+        found.map(read).ok_or_else(|| self.incomplete(&segment)).map(Some)
+    }
+
+    /// The block with the vertex at a position of a record, as stored and decoded. Returns `None`
+    /// if it also holds pruned records.
+    pub(crate) fn sealed_block(
+        &self,
+        sequence: Sequence,
+        position: u32,
+    ) -> Result<Option<(Block, Arc<Decoded>)>, StorageError> {
+        let Some(segment) = self.segment(sequence)? else { return Ok(None) };
+        let failed = |error| self.segment_failed(&segment.entry, error);
+        let number = segment.find_vertex(sequence, position).map_err(failed)?;
+        let number = number.ok_or_else(|| self.incomplete(&segment))?;
+        let block = segment.block(number).map_err(failed)?;
+        let decoded = self.cached_or(&segment, number, || block.decode())?;
+        Ok((!self.is_pruned(decoded.info.first)).then_some((block, decoded)))
+    }
+
+    /// Reads a vertex that a record names.
+    pub(crate) fn sealed_vertex_of<T>(
+        &self,
+        sequence: Sequence,
+        author: NodeId,
+        tip: Tip,
+        read: impl FnOnce(&StoredVertex) -> T,
+    ) -> Result<Option<T>, StorageError> {
+        let Some(Start { segment, mut block, .. }) = self.start_of(sequence)? else {
+            return Ok(None);
+        };
+        let is_wanted = |stored: &&StoredVertex| stored.id == tip.id;
+        if !block.vertices_of(sequence).iter().any(|stored| is_wanted(&stored)) {
+            let number = segment.find_lane(block.info.domain.chain_id, author, tip.height);
+            (_, block) = self.found(&segment, number)?;
+        }
+        let found = block.vertices_of(sequence).iter().find(is_wanted);
+        found.map(read).ok_or_else(|| self.incomplete(&segment)).map(Some)
+    }
+
+    /// Reads the vertex that this chain ordered at a height of a lane.
+    pub(crate) fn sealed_slot<T>(
+        &self,
+        author: NodeId,
+        height: Height,
+        read: impl FnOnce(&StoredVertex) -> T,
+    ) -> Result<Option<T>, StorageError> {
+        let retained = |it: &StoredVertex| (!self.is_pruned(it.sequence)).then(|| read(it));
+        Ok(self.sealed_slot_with_pruned(author, height, retained)?.flatten())
+    }
+
+    /// The same, but also reads a pruned vertex that is still in its segment.
+    pub(crate) fn sealed_slot_with_pruned<T>(
+        &self,
+        author: NodeId,
+        height: Height,
+        read: impl FnOnce(&StoredVertex) -> T,
+    ) -> Result<Option<T>, StorageError> {
+        let Some(chain_id) = self.chain_id()? else { return Ok(None) };
+        let segment = self.open_segment(|catalog| catalog.with_height(chain_id, author, height))?;
+        let Some(segment) = segment else { return Ok(None) };
+        let (_, block) = self.found(&segment, segment.find_lane(chain_id, author, height))?;
+        let slot = |it: &StoredVertex| (it.vertex.header.author, it.vertex.header.height);
+        let found = block.vertices.iter().find(|stored| slot(stored) == (author, height));
+        let found = found.ok_or_else(|| self.incomplete(&segment))?;
+        Ok(Some(read(found)))
+    }
+
+    /// Bounds of the first retained record at or after a time, from the catalog and one index. A
+    /// search within them decodes one block, and no damage elsewhere affects it.
+    ///
+    /// # Errors
+    /// When the segment that covers the time cannot be read.
+    pub fn time_bounds(&self, time_ms: u64) -> Result<RangeInclusive<Sequence>, StorageError> {
+        let first_kept = self.pruned().unwrap_or_default();
+        let (mut low, mut next) = (first_kept, None);
+        for info in lock(&self.segments.catalog).since(first_kept) {
+            if info.last_time_ms >= time_ms {
+                next = Some(Arc::clone(info));
+                break;
+            }
+            low = info.last.next();
+        }
+        let Some(next) = next else { return Ok(low..=Sequence(u64::MAX)) };
+        if next.first_time_ms >= time_ms {
+            return Ok(low..=next.first.max(low));
+        }
+        let Some(segment) = self.segment(next.last)? else { return Ok(low..=Sequence(u64::MAX)) };
+        let failed = |error| self.segment_failed(&segment.entry, error);
+        let number = segment.find_time(time_ms).map_err(failed)?;
+        let block = segment.block_info(number.ok_or_else(|| self.incomplete(&segment))?);
+        let block = block.map_err(failed)?;
+        Ok(block.first.max(low)..=block.last.max(low))
+    }
+
+    /// The first sealed checkpoint certificate of a sequence in `first..=last`.
+    pub(crate) fn sealed_checkpoint(
+        &self,
+        mut first: Sequence,
+        last: Sequence,
+    ) -> Result<Option<CheckpointCertificate>, StorageError> {
+        while first <= last
+            && let Some(segment) = self.segment(first)?
+        {
+            let found = segment.certificate_from(first);
+            if let Some(found) = found.map_err(|e| self.segment_failed(&segment.entry, e))? {
+                return Ok(Some(found).filter(|found| found.state.sequence <= last));
+            }
+            first = segment.entry.last.next();
+        }
+        Ok(None)
+    }
+
+    /// The sealed checkpoint certificate of exactly this sequence.
+    pub(crate) fn sealed_checkpoint_at(
+        &self,
+        sequence: Sequence,
+    ) -> Result<Option<CheckpointCertificate>, StorageError> {
+        // A certificate ends its block, so most records need no further read.
+        match self.start_of(sequence)? {
+            Some(start) if start.block.info.last == sequence => {
+                self.sealed_checkpoint(sequence, sequence)
+            }
+            _ => Ok(None),
+        }
+    }
+}

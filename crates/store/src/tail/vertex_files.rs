@@ -1,0 +1,457 @@
+//! Large vertices, in files of the node's own. RocksDB would write each of them twice: to its log,
+//! and later to a file beside the tables.
+//!
+//! | where | what |
+//! |---|---|
+//! | file `000001.vertices` and so on | vertices one after the other, compressed if that helps |
+//! | row of such a vertex in `vertices` | its [`Extent`] |
+//! | `metadata`, [`FILE_KEY`] and the number of a file | its [`Contents`] |
+//!
+//! The rule: a row names only bytes that are durable. A vertex is appended in its turn, and its
+//! rows wait in memory for the next turn that needs them. That turn syncs the file, and writes the
+//! rows in its own batch. So a crash leaves nothing to repair. It takes back the vertices that
+//! waited, as a power loss may, and no vote of this node names them. Readers see a vertex
+//! only after its turn, because this node's own must be durable before anybody gets it.
+
+use crate::sync::lock;
+use crate::{
+    METADATA, Storage, StorageError, VERTICES, WITH_VERTEX_FILES,
+    recovery::files::{VERTEX_FILE, is_lost, length_of, link, numbered},
+    retention::undamaged,
+    tail::lanes::{Place, place, slot_of},
+};
+use borsh::{BorshDeserialize, BorshSerialize};
+use cretoai_consensus::engine::{Turn, Write};
+use cretoai_types::{CheckedVertex, Height, NodeId, Sequence, Tip, decode, encode};
+use rocksdb::{Direction, IteratorMode, ReadOptions, WriteBatch};
+use std::{
+    collections::BTreeMap,
+    fs::{self, File},
+    io::{self, ErrorKind, Write as _},
+    ops::RangeInclusive,
+    os::unix::fs::FileExt,
+    path::Path,
+    sync::{
+        Arc, Mutex, MutexGuard,
+        atomic::{AtomicU64, Ordering},
+    },
+    time::{Duration, Instant},
+};
+
+/// The beginning of the keys of their contents. These lie behind all lanes, and are too short to be
+/// taken for a slot that a client names.
+const FILE_KEY: &[u8] = &[u8::MAX];
+
+/// The smallest body for which a vertex is worth one more fsync, in bytes.
+const LARGE: usize = 8 << 10;
+/// The same for the vertices that this node seals in one turn. Their clients wait for that fsync,
+/// and no other vertex shares it.
+const LARGE_OF_OWN: usize = 64 << 10;
+/// The most bytes of vertices whose rows wait.
+const MOST_WAITING: usize = 8 << 20;
+/// The bytes of a vertex that tell whether it can be compressed.
+const SAMPLE: usize = 2 << 10;
+
+/// The place of a vertex in the files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub(crate) struct Extent {
+    number: u64,
+    offset: u64,
+    length: u32,
+    /// The CRC-32 of these bytes.
+    checksum: u32,
+    /// Whether they are the length of the vertex and a block of LZ4.
+    is_compressed: bool,
+}
+
+impl Extent {
+    /// The length of its encoding. The header of a vertex alone is longer.
+    pub(crate) const SIZE: usize = 25;
+
+    pub(crate) const fn length(self) -> u32 {
+        self.length
+    }
+
+    /// The extent in a row of `vertices`, unless the row is the vertex itself.
+    pub(crate) fn of(row: &[u8]) -> Option<Self> {
+        (row.len() == Self::SIZE).then(|| decode(row).ok()).flatten()
+    }
+}
+
+/// The durable part of a file.
+#[derive(Clone, Debug, Default, BorshSerialize, BorshDeserialize)]
+struct Contents {
+    bytes: u64,
+    /// The newest record when its last vertex came.
+    sequence: Sequence,
+    /// The lowest and the highest height of each lane.
+    lanes: BTreeMap<NodeId, (Height, Height)>,
+}
+
+/// Vertices that have no rows yet.
+type Waiting = BTreeMap<Place, (Arc<CheckedVertex>, Extent)>;
+
+/// The files of one store.
+pub(crate) struct VertexFiles {
+    /// Held through each turn.
+    newest: Mutex<Newest>,
+    /// The number of that file. All files below it have their last rows.
+    number: AtomicU64,
+    /// Those of earlier turns, and so none of this node's own.
+    waiting: Mutex<Waiting>,
+    /// The length of all files together.
+    bytes: AtomicU64,
+    /// The length at which a file is full.
+    pub(crate) full: u64,
+}
+
+/// The file that takes the next vertex. Each start begins a new one, so nothing is ever written
+/// over what a crash left.
+#[derive(Default)]
+struct Newest {
+    /// Nothing before its first vertex.
+    file: Option<File>,
+    contents: Contents,
+    /// The newest record when its first vertex came.
+    first: Sequence,
+    /// The bytes of the vertices that wait, before compression.
+    waiting: usize,
+    /// Whether a row names it.
+    is_named: bool,
+}
+
+impl VertexFiles {
+    /// The files in a folder. If it cannot be listed, RocksDB has not opened it either.
+    pub(crate) fn of(folder: &Path) -> Self {
+        let files = numbered(folder, VERTEX_FILE).unwrap_or_default();
+        let number = files.last_key_value().map_or(1, |(last, _)| last.saturating_add(1));
+        Self {
+            newest: Mutex::default(),
+            number: AtomicU64::new(number),
+            waiting: Mutex::default(),
+            bytes: AtomicU64::new(length_of(&files)),
+            full: u64::MAX,
+        }
+    }
+
+    pub(crate) fn number(&self) -> u64 {
+        self.number.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes.load(Ordering::Relaxed)
+    }
+
+    /// Ends the newest file, all of whose rows are written.
+    fn close(&self, newest: &mut Newest) {
+        *newest = Newest::default();
+        self.number.fetch_add(1, Ordering::Release);
+    }
+
+    /// A vertex that has no rows yet. Ask this before the database, because rows are written before
+    /// their vertex leaves here.
+    pub(crate) fn waiting(&self, author: NodeId, tip: Tip) -> Option<Arc<CheckedVertex>> {
+        lock(&self.waiting).get(&place(author, tip)).map(|(vertex, _)| Arc::clone(vertex))
+    }
+
+    /// All such vertices of a lane at these heights.
+    pub(crate) fn waiting_at(&self, author: NodeId, heights: RangeInclusive<Height>) -> Vec<Tip> {
+        let waiting = lock(&self.waiting);
+        let of_lane = waiting.values().filter(|(vertex, _)| vertex.header().author == author);
+        of_lane
+            .map(|(vertex, _)| vertex.tip())
+            .filter(|tip| heights.contains(&tip.height))
+            .collect()
+    }
+}
+
+/// The vertices that a turn writes.
+fn vertices(turn: &Turn) -> impl Iterator<Item = &Arc<CheckedVertex>> + Clone {
+    turn.writes.iter().filter_map(|write| match write {
+        Write::Vertex(vertex) => Some(vertex),
+        _ => None,
+    })
+}
+
+/// This node's lane, if the turn's vertices of that lane go into their rows. The fsync of the turn
+/// then needs none of a file.
+fn lane_in_rows(turn: &Turn) -> Option<NodeId> {
+    turn.only_lane.filter(|own| {
+        let of_lane = vertices(turn).filter(|vertex| vertex.header().author == *own);
+        of_lane.map(|vertex| vertex.body_bytes()).sum::<usize>() < LARGE_OF_OWN
+    })
+}
+
+/// Whether a turn is written after the rows that wait. An execution need not be, unless it orders
+/// one of their vertices, and so its clients wait for no fsync.
+fn needs(turn: &Turn, waiting: &Waiting) -> bool {
+    let waits = |it: &CheckedVertex| waiting.contains_key(&place(it.header().author, it.tip()));
+    let is_alone = lane_in_rows(turn).is_some();
+    let needs = |write: &Write| match write {
+        Write::Vertex(_) => false,
+        Write::Execution(execution) => execution.vertices.iter().any(|(vertex, _)| waits(vertex)),
+        _ => !is_alone,
+    };
+    (turn.sync && !is_alone) || turn.writes.iter().any(needs)
+}
+
+fn name(number: u64) -> String {
+    format!("{number:06}{VERTEX_FILE}")
+}
+
+fn key(number: u64) -> Vec<u8> {
+    [FILE_KEY, &number.to_be_bytes()].concat()
+}
+
+/// A vertex compressed, if a sample from its middle gets smaller by an eighth. Payloads that are
+/// encrypted or compressed already then cost hardly any time.
+fn compressed(vertex: &[u8]) -> Option<Vec<u8>> {
+    let sample = vertex.get(vertex.len() / 2..)?.get(..SAMPLE)?;
+    (lz4_flex::compress(sample).len() < SAMPLE - SAMPLE / 8)
+        .then(|| lz4_flex::compress_prepend_size(vertex))
+        .filter(|compressed| compressed.len() < vertex.len())
+}
+
+impl Storage {
+    /// Writes a turn. Its vertices go to the newest file if one of them is large, or if an fsync of
+    /// that file is due anyway.
+    pub(crate) fn write_turn(&self, turn: &Turn) -> Result<(), StorageError> {
+        let mut newest = lock(&self.vertex_files.newest);
+        let in_rows = lane_in_rows(turn);
+        let is_for_file = |vertex: &CheckedVertex| Some(vertex.header().author) != in_rows;
+        let vertices = vertices(turn).filter(|vertex| is_for_file(vertex));
+        if newest.waiting == 0 && vertices.clone().all(|vertex| vertex.body_bytes() < LARGE) {
+            return self.commit(self.batch(turn)?, turn.sync);
+        }
+        let mut waiting = lock(&self.vertex_files.waiting).clone();
+        for vertex in vertices {
+            let row = self.row_of(vertex)?;
+            let extent = self.append(&mut newest, vertex, row).map_err(|e| self.in_folder(e))?;
+            let place = place(vertex.header().author, vertex.tip());
+            waiting.insert(place, (Arc::clone(vertex), extent));
+        }
+        let others =
+            turn.writes.iter().filter(|it| !matches!(it, Write::Vertex(it) if is_for_file(it)));
+        let is_due = newest.waiting >= MOST_WAITING || needs(turn, &waiting);
+        if is_due || others.clone().next().is_some() {
+            let mut batch = self.turn_batch();
+            let mut synced = Duration::ZERO;
+            if is_due {
+                synced =
+                    self.put_waiting(&mut batch, &mut newest, &std::mem::take(&mut waiting))?;
+            }
+            self.put_writes(&mut batch, turn, others)?;
+            self.commit_after(synced, batch, turn.sync)?;
+        }
+        *lock(&self.vertex_files.waiting) = waiting;
+        if newest.waiting == 0 && newest.contents.bytes >= self.vertex_files.full {
+            self.vertex_files.close(&mut newest);
+        }
+        Ok(())
+    }
+
+    /// Writes the rows that wait, if any do.
+    pub(crate) fn write_waiting(&self) -> Result<(), StorageError> {
+        if lock(&self.vertex_files.waiting).is_empty() {
+            return Ok(());
+        }
+        self.write_turn(&Turn { sync: true, ..Turn::default() })
+    }
+
+    /// Appends a vertex to the newest file, without an fsync.
+    fn append(
+        &self,
+        newest: &mut Newest,
+        vertex: &CheckedVertex,
+        encoded: Vec<u8>,
+    ) -> io::Result<Extent> {
+        newest.contents.sequence = self.last_written();
+        let file = match &mut newest.file {
+            Some(file) => file,
+            none => {
+                let file = File::create_new(self.path.join(name(self.vertex_files.number())))?;
+                File::open(&self.path)?.sync_all()?;
+                newest.first = newest.contents.sequence;
+                none.insert(file)
+            }
+        };
+
+        let compressed = compressed(&encoded);
+        let bytes = compressed.as_ref().unwrap_or(&encoded);
+        file.write_all(bytes)?;
+        let extent = Extent {
+            number: self.vertex_files.number(),
+            offset: newest.contents.bytes,
+            length: u32::try_from(bytes.len()).map_err(io::Error::other)?,
+            checksum: crc32fast::hash(bytes),
+            is_compressed: compressed.is_some(),
+        };
+        let (author, tip) = (vertex.header().author, vertex.tip());
+        let lane = newest.contents.lanes.entry(author).or_insert((tip.height, tip.height));
+        *lane = (lane.0.min(tip.height), lane.1.max(tip.height));
+        newest.contents.bytes += u64::from(extent.length);
+        newest.waiting += encoded.len();
+        self.vertex_files.bytes.fetch_add(extent.length.into(), Ordering::Relaxed);
+        Ok(extent)
+    }
+
+    /// Syncs the newest file, and writes the rows that waited for it. Returns the time of the fsync.
+    fn put_waiting(
+        &self,
+        batch: &mut WriteBatch,
+        newest: &mut Newest,
+        waiting: &Waiting,
+    ) -> Result<Duration, StorageError> {
+        let began = Instant::now();
+        newest.file.as_ref().map_or(Ok(()), File::sync_data).map_err(|e| self.in_folder(e))?;
+        let synced = began.elapsed();
+        for (vertex, extent) in waiting.values() {
+            self.put_rows(batch, vertex, &encode(extent))?;
+        }
+        self.put(batch, METADATA, &key(self.vertex_files.number()), &encode(&newest.contents))?;
+        if !newest.is_named {
+            // Releases without these files would take an extent for a damaged vertex.
+            self.raise_format(WITH_VERTEX_FILES)?;
+        }
+        (newest.waiting, newest.is_named) = (0, true);
+        Ok(synced)
+    }
+
+    /// The encoding of the vertex in an extent. Nothing if its file is gone.
+    pub(crate) fn read_extent(&self, extent: Extent) -> Result<Option<Vec<u8>>, StorageError> {
+        let Extent { number, offset, .. } = extent;
+        let damaged = |what| self.damaged(format!("{} at byte {offset}: {what}", name(number)));
+        let mut bytes = vec![0; extent.length as usize];
+        let read = File::open(self.path.join(name(number)))
+            .and_then(|file| file.read_exact_at(&mut bytes, offset));
+        match read {
+            Ok(()) if crc32fast::hash(&bytes) != extent.checksum => {
+                Err(damaged("the checksum of a vertex does not match".to_owned()))
+            }
+            Ok(()) if extent.is_compressed => lz4_flex::decompress_size_prepended(&bytes)
+                .map(Some)
+                .map_err(|error| damaged(error.to_string())),
+            Ok(()) => Ok(Some(bytes)),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            Err(error) if is_lost(&error) => Err(damaged(error.to_string())),
+            Err(error) => Err(self.in_folder(error)),
+        }
+    }
+
+    /// The error for an extent without its file.
+    pub(crate) fn lacks_file(&self, extent: Extent) -> StorageError {
+        self.damaged(format!("{} is missing", name(extent.number)))
+    }
+
+    /// The files that rows may name, the oldest first.
+    fn contents(
+        &self,
+    ) -> Result<impl Iterator<Item = Result<(u64, Contents), StorageError>>, StorageError> {
+        let from = IteratorMode::From(FILE_KEY, Direction::Forward);
+        Ok(self.db.iterator_cf(&self.family(METADATA)?, from).map(|row| {
+            let (key, value) = row.map_err(|e| self.failed(e))?;
+            let number = key.last_chunk().copied().map(u64::from_be_bytes).unwrap_or_default();
+            Ok((number, decode(&value).map_err(|e| self.unreadable(&e))?))
+        }))
+    }
+
+    /// Checks that no file is missing or shorter than what was durable in it.
+    pub(crate) fn check_vertex_files(&self) -> Result<(), StorageError> {
+        for row in self.contents()? {
+            let (number, Contents { bytes, .. }) = row?;
+            let name = name(number);
+            if !fs::metadata(self.path.join(&name)).is_ok_and(|file| file.len() >= bytes) {
+                return Err(self.damaged(format!("{name} is missing or not {bytes} bytes long")));
+            }
+        }
+        Ok(())
+    }
+
+    /// Makes a checked store ready for vertices. Deletes the files that a crash left before their
+    /// first row or after their last record.
+    pub(crate) fn open_vertex_files(&self) -> Result<(), StorageError> {
+        let mut unnamed = numbered(&self.path, VERTEX_FILE).map_err(|e| self.in_folder(e))?;
+        for row in self.contents()? {
+            unnamed.remove(&row?.0);
+        }
+        unnamed.into_keys().try_for_each(|number| self.remove_vertex_file(number))?;
+        self.free_vertex_files(&lock(&self.pruning))
+    }
+
+    /// Deletes the files that are older than all records in the tail. Damage is noted, and keeps its file.
+    pub(crate) fn free_vertex_files(
+        &self,
+        _pruning: &MutexGuard<'_, ()>,
+    ) -> Result<(), StorageError> {
+        let sealed = Some(self.sealed()).filter(|sealed| *sealed > Sequence(0));
+        let Some(base) = self.base()?.map(|base| base.sequence).max(sealed) else { return Ok(()) };
+        let mut newest = lock(&self.vertex_files.newest);
+        // Deleted payloads would stay on the disk for as long as their file takes new ones.
+        if newest.file.is_some() && newest.first < base && newest.waiting == 0 {
+            self.vertex_files.close(&mut newest);
+        }
+        let open = self.vertex_files.number();
+        drop(newest);
+        let (mut batch, mut empty) = (WriteBatch::default(), Vec::new());
+        for row in self.contents()? {
+            let Some((number, contents)) = undamaged(row.map(Some))? else { break };
+            if number >= open || contents.sequence > base {
+                break;
+            }
+            if undamaged(self.empty_vertex_file(number, &contents).map(Some))?.is_some() {
+                batch.delete_cf(&self.family(METADATA)?, key(number));
+                empty.push(number);
+            }
+        }
+        if !empty.is_empty() {
+            // No row that names them comes back after this.
+            self.commit(batch, true)?;
+        }
+        empty.into_iter().try_for_each(|number| self.remove_vertex_file(number))
+    }
+
+    /// Moves the vertices that are left in an old file into their rows. They were undecided when
+    /// its last vertex came, so they are few. An author could otherwise keep each file here with a
+    /// vertex that is decided late or never.
+    fn empty_vertex_file(&self, number: u64, contents: &Contents) -> Result<(), StorageError> {
+        let family = self.family(VERTICES)?;
+        for (author, (lowest, highest)) in &contents.lanes {
+            let mut options = ReadOptions::default();
+            options.set_iterate_range(slot_of(*author, *lowest)..slot_of(*author, highest.next()));
+            for row in self.db.iterator_cf_opt(&family, options, IteratorMode::Start) {
+                let (place, row) = row.map_err(|e| self.failed(e))?;
+                if Extent::of(&row).is_none_or(|extent| extent.number != number) {
+                    continue;
+                }
+                // A turn may delete it at any moment.
+                let unlogged = lock(&self.unlogged);
+                if let Some(vertex) = self.encoded(&place)? {
+                    let mut batch = WriteBatch::default();
+                    batch.put_cf(&family, &place, &*vertex);
+                    self.write_alike(batch, &unlogged)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives all files a second name in another folder, or a copy on another file system.
+    pub(crate) fn link_vertex_files(&self, folder: &Path) -> io::Result<()> {
+        for (number, path) in numbered(&self.path, VERTEX_FILE)? {
+            link(&path, &folder.join(name(number)))?;
+        }
+        Ok(())
+    }
+
+    fn remove_vertex_file(&self, number: u64) -> Result<(), StorageError> {
+        let path = self.path.join(name(number));
+        let removed = fs::metadata(&path).and_then(|file| fs::remove_file(path).map(|()| file));
+        let bytes = removed.map_err(|e| self.in_folder(e))?.len();
+        let less = |all: u64| Some(all.saturating_sub(bytes));
+        self.vertex_files
+            .bytes
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, less)
+            .unwrap_or(0);
+        Ok(())
+    }
+}

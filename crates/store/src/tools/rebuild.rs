@@ -1,0 +1,570 @@
+//! A new store made from a damaged one. The node's signatures are copied as they are, and the chain
+//! as far as it can be read. The other validators send the rest.
+//!
+//! The rule: a record enters the new store only if its hashes lead to the state that this node
+//! kept, and a vertex only if such a record names it and any signature it has is valid. So no
+//! response has to be trusted. If the node's signatures cannot be read, there is no new store,
+//! because the key must never sign again.
+
+use crate::{
+    CONSENSUS, Finalized, Sealing, Storage, StorageError, places_of, tools::offline::Stopped,
+};
+use cretoai_consensus::{
+    MAX_RECORDS, Message,
+    engine::{Limits, MAX_ADVANCE},
+};
+use cretoai_control::keys::MlDsa87;
+use cretoai_types::{
+    ChainState, CheckedVertex, Domain, Epoch, Genesis, Hash, Height, NodeId, Outcome, PROTOCOL_2,
+    Payload, Proof, Record, Sequence, Tip, VALIDITY_WINDOW_MS, Validators, Vertex, outcome_leaves,
+    outcomes_root,
+};
+use rocksdb::{IteratorMode, WriteBatch};
+use std::{
+    collections::{BTreeMap, HashMap, HashSet},
+    sync::Arc,
+};
+
+/// The other validators. They are asked one after the other.
+pub trait Others {
+    /// How many there are.
+    fn count(&self) -> usize;
+
+    /// The answer of one of them to a fetch: nothing if it cannot be reached.
+    fn ask(&mut self, which: usize, request: Message) -> Vec<Message>;
+
+    /// As [`Self::ask`], but skips the frames that `is_response` rejects: those of an earlier
+    /// response may still arrive.
+    fn ask_matching(
+        &mut self,
+        which: usize,
+        request: Message,
+        is_response: &dyn Fn(&Message) -> bool,
+    ) -> Vec<Message> {
+        self.ask(which, request).into_iter().filter(is_response).collect()
+    }
+}
+
+/// The parts of a new store.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Rebuilt {
+    /// All decisions.
+    pub decisions: u64,
+    /// Records that came from others.
+    pub records: u64,
+    /// Vertices that came from others.
+    pub vertices: u64,
+}
+
+/// Bytes of rows that are written at a time.
+const BATCH: usize = 4 << 20;
+
+/// The records between two rounds of sealing, which keep the new store as small as the old one.
+const SEAL_EVERY: u64 = 16_384;
+/// The bytes of vertices that one request asks for. The response may have several frames.
+const FETCH_BYTES: u32 = 64 << 10;
+
+/// What the requests for earlier records have left.
+struct Fetching {
+    /// The validator that helped last.
+    helper: usize,
+    /// Whether peers may have dropped signatures, and support [`Message::FetchVertices`].
+    is_protocol_2: bool,
+    /// Verified vertices of the next records.
+    ahead: BTreeMap<Hash, CheckedVertex>,
+}
+
+/// A decision whose vertices are missing here.
+struct Missing<'r> {
+    record: &'r Record,
+    /// The authors and heights of its vertices, if they can be read.
+    places: Vec<(NodeId, Height)>,
+    /// The validators of its epoch.
+    validators: Arc<Validators>,
+    /// The tips of the lanes before it.
+    before: Vec<Tip>,
+    domain: Domain,
+}
+
+impl Stopped {
+    /// Fills an empty store with the chain from this one and from the other validators. After each
+    /// decision, `told` is called with the number of written decisions and their total.
+    ///
+    /// # Errors
+    /// When the node's signatures cannot be read, when no validator has a missing part, or when the
+    /// new store cannot be written.
+    pub fn rebuild(
+        &self,
+        genesis: &Genesis,
+        into: &Storage,
+        others: &mut impl Others,
+        mut told: impl FnMut(u64, u64),
+    ) -> Result<Rebuilt, StorageError> {
+        self.copy_signed(into)?;
+        let state = self.state(genesis)?;
+        let chain_id = genesis.chain_id();
+        let mut rebuilt = Rebuilt::default();
+        let (before, mut previous, mut cut) = self.beginning(genesis)?;
+        for sequence in (self.first()?.0..=before.0).map(Sequence) {
+            self.copy_past(chain_id, sequence, into)?;
+            self.copy_checkpoint(sequence, into)?;
+            rebuilt.decisions += 1;
+            told(sequence.0, state.sequence.0);
+        }
+        let (mut fetched, mut epoch) = (BTreeMap::new(), Epoch(0));
+        let is_protocol_2 = self.validators_of(genesis, state.epoch)?.protocol >= PROTOCOL_2;
+        let mut fetching = Fetching { helper: 0, is_protocol_2, ahead: BTreeMap::new() };
+        for sequence in (before.next().0..=state.sequence.0).map(Sequence) {
+            epoch = self.epoch_of(epoch, sequence)?;
+            let domain = Domain { chain_id, epoch };
+            let held = self.finalized(sequence).ok().flatten();
+            let held = held.filter(|held| follows(held, sequence, previous, &domain));
+            if held.is_none() && !fetched.contains_key(&sequence) {
+                let to = self.next_known(sequence, &state);
+                fetched = self.fetch_records(others, &domain, (sequence, previous), to)?;
+            }
+            let (record, places, outcomes) = match held {
+                Some(held) => (held.record, held.places, held.outcomes),
+                None => {
+                    rebuilt.records += 1;
+                    let record = fetched.remove(&sequence);
+                    (record.ok_or_else(|| self.nobody_has("record", sequence))?, vec![], vec![])
+                }
+            };
+            let validators = self.validators_of(genesis, epoch)?;
+            let missing = Missing {
+                record: &record,
+                places,
+                validators: Arc::clone(&validators),
+                before: cut,
+                domain,
+            };
+            let vertices = self.vertices_of(&missing, others, &mut fetching, &mut rebuilt)?;
+            let outcomes = into.outcomes_of(&record, &vertices, outcomes)?;
+            let chain_hash = record.chain_hash(&domain);
+            let places = places_of(&vertices);
+            let finalized = Finalized { epoch, record, chain_hash, places, outcomes };
+            let mut batch = WriteBatch::default();
+            for vertex in &vertices {
+                into.put_vertex(&mut batch, vertex)?;
+            }
+            into.put_finalized(&mut batch, &mut HashMap::new(), &finalized, vertices.iter())?;
+            into.put_filed(&mut batch, finalized.record.proposal.sequence)?;
+            into.commit(batch, false)?;
+            if !self.copy_checkpoint(sequence, into)? {
+                self.fetch_checkpoint(others, (chain_id, &validators), sequence, into)?;
+            }
+            (previous, cut) = (chain_hash, finalized.record.proposal.cut);
+            rebuilt.decisions += 1;
+            told(sequence.0, state.sequence.0);
+        }
+        if previous != state.chain_hash {
+            return Err(self.damaged("the chain that can be read does not lead to its state"));
+        }
+        self.copy_undecided(genesis, &state, into)?;
+        // One sync for everything before it.
+        let mut last = WriteBatch::default();
+        into.put_signed(&mut last, crate::STATE, &state)?;
+        into.commit(last, true)?;
+        if self.sealed() > Sequence(0) {
+            into.compact(&Sealing::default(), |_, _| {})?;
+        }
+        Ok(rebuilt)
+    }
+
+    /// Copies the checkpoint certificate of a sealed record, if it has one, and seals the new store
+    /// now and then. Returns false if the segment is damaged there.
+    fn copy_checkpoint(&self, sequence: Sequence, into: &Storage) -> Result<bool, StorageError> {
+        if sequence.0.is_multiple_of(SEAL_EVERY) && self.sealed() > Sequence(0) {
+            while into.seal(&Sealing::default())? {}
+        }
+        match self.sealed_checkpoint_at(sequence) {
+            Ok(Some(certificate)) => {
+                let mut batch = WriteBatch::default();
+                into.put_kept(&mut batch, &Proof::Checkpoint(certificate))?;
+                into.commit(batch, false).map(|()| true)
+            }
+            Ok(None) => Ok(true),
+            Err(error) if error.is_damage() => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Replaces the lost certificate of a checkpoint interval. If no peer has it, the next
+    /// certificate covers its records, too.
+    fn fetch_checkpoint(
+        &self,
+        others: &mut impl Others,
+        (chain_id, validators): (Hash, &Validators),
+        sequence: Sequence,
+        into: &Storage,
+    ) -> Result<(), StorageError> {
+        let (epoch, interval) = (validators.epoch, validators.parameters.checkpoint_interval);
+        if !sequence.0.is_multiple_of(interval) {
+            return Ok(());
+        }
+        for which in 0..others.count() {
+            let responses = others.ask(which, Message::FetchRanges { epoch, from: sequence });
+            let proofs = responses.into_iter().filter_map(|response| match response {
+                Message::Records { proof, .. } => Some(proof),
+                Message::Ranges { ranges, .. } => ranges.into_iter().next().map(|it| it.proof),
+                _ => None,
+            });
+            for proof in proofs.filter(|proof| proof.sequence() == sequence) {
+                if let Proof::Checkpoint(certificate) = &proof
+                    && certificate.verify(chain_id, validators, &MlDsa87).is_ok()
+                {
+                    let mut batch = WriteBatch::default();
+                    into.put_kept(&mut batch, &proof)?;
+                    return into.commit(batch, false);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Copies, row by row, the node's identity and the state that says what it may still sign.
+    fn copy_signed(&self, into: &Storage) -> Result<(), StorageError> {
+        self.check_signed()?;
+        let mut batch = WriteBatch::default();
+        for row in self.db.iterator_cf(&self.family(CONSENSUS)?, IteratorMode::Start) {
+            let (key, value) = row.map_err(|source| {
+                self.damaged(format!("the signatures of this node cannot be read ({source})"))
+            })?;
+            into.put(&mut batch, CONSENSUS, &key, &value)?;
+            if batch.size_in_bytes() > BATCH {
+                into.commit(std::mem::take(&mut batch), false)?;
+            }
+        }
+        into.commit(batch, false)
+    }
+
+    fn nobody_has(&self, what: &str, sequence: Sequence) -> StorageError {
+        self.damaged(format!(
+            "no other validator that responds has the {what} of sequence {sequence}; start all of \
+             them, or, if they have pruned that record, start this node: with the same retention \
+             it prunes the record, too"
+        ))
+    }
+
+    /// The epoch that decided a sequence: `epoch` or a later one. A chain may have thousands, and
+    /// this is asked for each record.
+    fn epoch_of(&self, mut epoch: Epoch, sequence: Sequence) -> Result<Epoch, StorageError> {
+        while self.epoch_certificate(epoch)?.is_some_and(|end| end.state.sequence < sequence) {
+            epoch = epoch.next();
+        }
+        Ok(epoch)
+    }
+
+    /// The first sequence after `from` with a known chain hash, and that hash.
+    fn next_known(&self, from: Sequence, state: &ChainState) -> (Sequence, Hash) {
+        for sequence in (from.0 + 1..=state.sequence.0).map(Sequence) {
+            if let Ok(Some(next)) = self.finalized(sequence) {
+                return (Sequence(sequence.0 - 1), next.record.proposal.prev);
+            }
+        }
+        (state.sequence, state.chain_hash)
+    }
+
+    /// Fetches the records between two known chain hashes. Each of the other validators is asked
+    /// for all of them, because one honest validator is enough. If none has all, they are asked in
+    /// turn: their databases may be damaged, too, in other places.
+    fn fetch_records(
+        &self,
+        others: &mut impl Others,
+        domain: &Domain,
+        (from, previous): (Sequence, Hash),
+        (to, last): (Sequence, Hash),
+    ) -> Result<BTreeMap<Sequence, Record>, StorageError> {
+        let all = 0..others.count();
+        for asked in all.clone().map(|which| which..which + 1).chain([all]) {
+            let mut records = BTreeMap::new();
+            let (mut next, mut hash) = (from, previous);
+            let (mut which, mut in_vain) = (asked.start, 0);
+            while next <= to && in_vain < asked.len() {
+                let epoch = self.epoch_of(domain.epoch, next)?;
+                let domain = Domain { epoch, ..*domain };
+                let answer = others.ask(which, Message::FetchRecords { epoch, from: next });
+                let found = answer.into_iter().find_map(|answer| match answer {
+                    Message::Records { records, .. } => Some(records),
+                    _ => None,
+                });
+                let before = next;
+                for record in found.unwrap_or_default() {
+                    let proposal = &record.proposal;
+                    if (proposal.sequence, proposal.prev) != (next, hash) || next > to {
+                        break;
+                    }
+                    hash = record.chain_hash(&domain);
+                    records.insert(next, record);
+                    next = next.next();
+                }
+                if next == before {
+                    in_vain += 1;
+                    which = if which + 1 < asked.end { which + 1 } else { asked.start };
+                } else {
+                    in_vain = 0;
+                }
+            }
+            if next > to && hash == last {
+                return Ok(records);
+            }
+        }
+        Err(self.nobody_has("record", from))
+    }
+
+    /// The vertices of a decision, in their order. The validator that helped last is asked first,
+    /// because one that does not answer costs time.
+    fn vertices_of(
+        &self,
+        missing: &Missing<'_>,
+        others: &mut impl Others,
+        fetching: &mut Fetching,
+        rebuilt: &mut Rebuilt,
+    ) -> Result<Vec<CheckedVertex>, StorageError> {
+        let Missing { record, domain, .. } = missing;
+        let mut found = BTreeMap::new();
+        let sequence = record.proposal.sequence;
+        for ((author, height), id) in missing.places.iter().zip(&record.vertices) {
+            let tip = Tip { height: *height, id: *id };
+            let stored = self.compact_of(sequence, *author, tip);
+            if let Ok(vertex) = stored.and_then(|it| self.sound_vertex(domain, it, tip)) {
+                found.insert(tip.id, vertex);
+            }
+        }
+        // Without its places, a record's vertices may still be found in their lanes.
+        let lanes = missing.validators.ids().zip(&record.proposal.cut);
+        let wanted: HashSet<Hash> = record.vertices.iter().copied().collect();
+        for (author, tip) in lanes.filter(|_| missing.places.is_empty()) {
+            // A decision takes a lane no further.
+            let below = tip.height.0.saturating_sub(MAX_ADVANCE);
+            for height in (below + 1..=tip.height.0).map(Height) {
+                let slot = self.tail_slots(author, height, height).unwrap_or_default();
+                for tip in slot.into_iter().filter(|tip| wanted.contains(&tip.id)) {
+                    if let Ok(Some(vertex)) = self.tail_vertex(author, tip)
+                        && let Ok(vertex) = self.sound_vertex(domain, vertex, tip)
+                    {
+                        found.insert(tip.id, vertex);
+                    }
+                }
+            }
+        }
+        let stored = found.len();
+        missing.take(&mut fetching.ahead, &mut found);
+        for which in (fetching.helper..others.count()).chain(0..fetching.helper) {
+            let before = found.len();
+            if fetching.is_protocol_2 {
+                missing.fetch_compact(others, which, &mut fetching.ahead, &mut found);
+            } else {
+                missing.fetch(others, which, &mut found);
+            }
+            if found.len() > before {
+                fetching.helper = which;
+            }
+        }
+        rebuilt.vertices += (found.len() - stored) as u64;
+        let in_order = record.vertices.iter().map(|id| found.remove(id));
+        let vertices: Option<Vec<CheckedVertex>> = in_order.collect();
+        vertices.ok_or_else(|| self.nobody_has("vertices", record.proposal.sequence))
+    }
+
+    /// Copies undecided vertices, and those that an epoch's end left behind, as far as they can be
+    /// read. The engine asks the others for missing ones.
+    fn copy_undecided(
+        &self,
+        genesis: &Genesis,
+        state: &ChainState,
+        into: &Storage,
+    ) -> Result<(), StorageError> {
+        let Some(validators) = self.validators(genesis, state.epoch)? else { return Ok(()) };
+        let reach = Limits::default().lane as u64;
+        for (author, tip) in validators.ids().zip(&state.tips) {
+            let heights = tip.height.0.saturating_sub(reach)..=tip.height.0 + reach;
+            for height in heights.map(Height) {
+                for tip in self.tail_slots(author, height, height).unwrap_or_default() {
+                    let Ok(Some(vertex)) = self.vertex(author, tip) else { continue };
+                    if into.compact_vertex(author, tip)?.is_some() {
+                        continue;
+                    }
+                    let domain =
+                        Domain { chain_id: genesis.chain_id(), epoch: vertex.header.epoch };
+                    let mut batch = WriteBatch::default();
+                    into.put_vertex(&mut batch, &CheckedVertex::trusted(vertex, &domain))?;
+                    into.commit(batch, false)?;
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn follows(held: &Finalized, sequence: Sequence, previous: Hash, domain: &Domain) -> bool {
+    let proposal = &held.record.proposal;
+    (proposal.sequence, proposal.prev) == (sequence, previous)
+        && held.chain_hash == held.record.chain_hash(domain)
+}
+
+impl Missing<'_> {
+    /// Asks one of the other validators for the missing vertices: in each lane from the tip that
+    /// the record names downwards.
+    fn fetch(
+        &self,
+        others: &mut impl Others,
+        which: usize,
+        found: &mut BTreeMap<Hash, CheckedVertex>,
+    ) {
+        for (position, (author, tip)) in
+            self.validators.ids().zip(&self.record.proposal.cut).enumerate()
+        {
+            let same_epoch = self.before.len() == self.validators.members.len();
+            let before = self.before.get(position).filter(|_| same_epoch).copied();
+            let above = before.unwrap_or_default().height;
+            let mut wanted = *tip;
+            while wanted.height > above && self.lacks(found) {
+                let request = Message::FetchBranch { author, tip: wanted, above };
+                let mut went = false;
+                for answer in others.ask(which, request) {
+                    let Message::Fetched(vertex) = answer else { continue };
+                    let Some(vertex) = self.check(vertex, wanted) else { break };
+                    let below = Height(wanted.height.0 - 1);
+                    wanted = Tip { height: below, id: vertex.header().parent };
+                    went = true;
+                    if self.record.vertices.contains(&vertex.id()) {
+                        found.entry(vertex.id()).or_insert(vertex);
+                    }
+                }
+                if !went {
+                    break;
+                }
+            }
+        }
+    }
+
+    /// Asks one of the other validators for the missing vertices, with or without signatures. The
+    /// response continues into the next records, whose vertices replace those in `ahead`.
+    fn fetch_compact(
+        &self,
+        others: &mut impl Others,
+        which: usize,
+        ahead: &mut BTreeMap<Hash, CheckedVertex>,
+        found: &mut BTreeMap<Hash, CheckedVertex>,
+    ) {
+        let from = self.record.proposal.sequence;
+        let to = Sequence(from.0.saturating_add(MAX_RECORDS as u64));
+        let ids = || self.record.vertices.iter().enumerate();
+        while let Some((skip, wanted)) = ids().find(|(_, id)| !found.contains_key(id)) {
+            let request =
+                Message::FetchVertices { from, skip: skip as u32, to, bytes: FETCH_BYTES };
+            let has_wanted = |frame: &Message| {
+                matches!(frame, Message::Vertices(vertices)
+                    if vertices.iter().any(|vertex| vertex.header.id(&self.domain) == *wanted))
+            };
+            let frames = others.ask_matching(which, request, &has_wanted).into_iter();
+            let vertices = frames.flat_map(|frame| match frame {
+                Message::Vertices(vertices) => vertices,
+                _ => Vec::new(),
+            });
+            let key = |id| self.validators.member(id).map(|member| &member.key);
+            let checked = vertices.filter_map(|vertex| {
+                let is_signed = vertex.signature.is_some();
+                vertex.verify_body(&self.domain).ok()?;
+                if is_signed {
+                    CheckedVertex::check(vertex.into_vertex(), &self.domain, &MlDsa87, key).ok()
+                } else {
+                    Some(CheckedVertex::trusted(vertex.into_vertex(), &self.domain))
+                }
+            });
+            *ahead = checked.map(|vertex| (vertex.id(), vertex)).collect();
+            if !self.take(ahead, found) {
+                break;
+            }
+        }
+    }
+
+    /// Moves the vertices that this record names and lacks. Returns whether there were any.
+    fn take(
+        &self,
+        ahead: &mut BTreeMap<Hash, CheckedVertex>,
+        found: &mut BTreeMap<Hash, CheckedVertex>,
+    ) -> bool {
+        let before = found.len();
+        for (id, vertex) in self.record.vertices.iter().filter_map(|id| ahead.remove_entry(id)) {
+            found.entry(id).or_insert(vertex);
+        }
+        found.len() > before
+    }
+
+    /// The vertex, if it is the wanted one with its author's signature, which no id covers.
+    fn check(&self, vertex: Arc<Vertex>, wanted: Tip) -> Option<CheckedVertex> {
+        let key = |id| self.validators.member(id).map(|member| &member.key);
+        let vertex = Arc::unwrap_or_clone(vertex);
+        let checked = CheckedVertex::check(vertex, &self.domain, &MlDsa87, key).ok();
+        checked.filter(|vertex| vertex.tip() == wanted)
+    }
+
+    fn lacks(&self, found: &BTreeMap<Hash, CheckedVertex>) -> bool {
+        found.len() < self.record.vertices.len()
+    }
+}
+
+impl Storage {
+    /// The outcomes of a record's payloads. They were kept, or follow from the chain before the
+    /// record, which is in this store. The record's root decides which is right.
+    fn outcomes_of(
+        &self,
+        record: &Record,
+        vertices: &[CheckedVertex],
+        kept: Vec<Vec<Outcome>>,
+    ) -> Result<Vec<Vec<Outcome>>, StorageError> {
+        let holds = |outcomes: &[Vec<Outcome>]| {
+            let leaves = outcome_leaves(vertices.iter().zip(outcomes.iter().map(Vec::as_slice)));
+            outcomes.len() == vertices.len() && outcomes_root(&leaves) == record.outcomes
+        };
+        if holds(&kept) {
+            return Ok(kept);
+        }
+        let mut here = BTreeMap::new();
+        let mut outcomes = Vec::with_capacity(vertices.len());
+        for vertex in vertices {
+            let mut of_vertex = vec![];
+            for (id, payload) in vertex.payloads() {
+                let outcome = self.judge(record, id, payload, &here)?;
+                if outcome == Outcome::Executed {
+                    here.insert(id, record.proposal.sequence);
+                }
+                of_vertex.push(outcome);
+            }
+            outcomes.push(of_vertex);
+        }
+        if holds(&outcomes) {
+            return Ok(outcomes);
+        }
+        Err(self.damaged(format!(
+            "the outcomes of sequence {} are lost, and do not follow from the remaining data",
+            record.proposal.sequence
+        )))
+    }
+
+    /// The outcome of a payload, unless its lane had used up its share.
+    fn judge(
+        &self,
+        record: &Record,
+        id: Hash,
+        payload: &Payload,
+        here: &BTreeMap<Hash, Sequence>,
+    ) -> Result<Outcome, StorageError> {
+        let time_ms = record.proposal.time_ms;
+        if time_ms > payload.valid_until_ms {
+            return Ok(Outcome::Expired);
+        }
+        let before = self.location(&id)?.filter(|place| place.outcome == Outcome::Executed);
+        let executed_at = here.get(&id).copied().or_else(|| before.map(|place| place.sequence));
+        Ok(match executed_at {
+            Some(executed_at) => Outcome::Duplicate { executed_at },
+            None if payload.valid_until_ms > time_ms.saturating_add(VALIDITY_WINDOW_MS) => {
+                Outcome::Early
+            }
+            None => Outcome::Executed,
+        })
+    }
+}
