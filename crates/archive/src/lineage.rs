@@ -4,7 +4,7 @@ use crate::ArchiveError;
 use borsh::{BorshDeserialize, BorshSerialize};
 use cretoai_types::{
     CertificateError, CheckpointCertificate, CheckpointState, Domain, Epoch, EpochStep, Hash,
-    Sequence, SignedGenesis, Validators, Verifier,
+    ReceiptError, Sequence, SignedGenesis, Validators, Verifier,
 };
 
 /// The proof of the records of one chain.
@@ -90,12 +90,12 @@ impl Frontier {
         let mut eras = Vec::new();
         for step in epochs {
             let (epoch, state) = (self.validators.epoch, &step.certificate.state);
-            let wrong = |why: String| ArchiveError::Epoch { epoch, why };
-            let signed = step.certificate.verify(self.chain_id, &self.validators, verifier);
-            signed.map_err(|why| wrong(why.to_string()))?;
-            if state.successor != Some(step.validators.hash()) {
-                return Err(wrong("it names other validators for the next epoch".to_owned()));
-            }
+            step.verify(self.chain_id, &self.validators, verifier).map_err(
+                |error| match error {
+                    ReceiptError::Epoch { epoch, why } => ArchiveError::Epoch { epoch, why },
+                    other => ArchiveError::Epoch { epoch, why: other.to_string() },
+                },
+            )?;
             eras.push(self.era(state)?);
             self.validators = step.validators.clone();
             (self.opening, self.previous) = (state.sequence, state.chain_hash);
