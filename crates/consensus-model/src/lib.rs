@@ -10,6 +10,7 @@
 //! | [`sync`] | Can liars alone move a node to another view? Do honest nodes always come to a common view? |
 //! | [`epochs`] | Does the new set of validators continue exactly what the old one decided, even past a laggard? |
 //! | [`fast`] | Does all that hold if n PREPAREs decide, also across the raise to protocol 2? |
+//! | [`clocks`] | Can wrong clocks halt the fast path, or can too few of them move chain time? |
 //!
 //! A check that cannot fail proves nothing. So each model is also run with one rule taken away
 //! ([`mutation`]), and must then find a counterexample.
@@ -70,6 +71,7 @@
 //! model allows each step.
 
 pub mod accept;
+pub mod clocks;
 pub mod convergence;
 pub mod epochs;
 pub mod fast;

@@ -68,6 +68,10 @@ pub enum Mutation {
     /// Executing a sequence drops the PREPARE to report, before the execution is durable and
     /// proven.
     DropReportEarly,
+    /// A node checks a fresh time against its own clock alone.
+    OwnClockOnly,
+    /// A node votes for a candidate only once its own clock has reached that time.
+    AwaitCandidate,
 }
 
 impl Mutation {

@@ -1,5 +1,6 @@
 //! The list of explorations. The short form is part of the tests; the full form takes minutes.
 
+use crate::clocks::ClockModel;
 use crate::epochs::{Change, EpochModel};
 use crate::mutation::Mutation;
 use crate::report::{Outcome, explore, refute};
@@ -200,7 +201,12 @@ fn fast_paths(form: Form) -> Vec<Run> {
             explore(if change == Change::Raise { model } else { model.fast() }, threads)
         })
     });
-    views.chain(epochs).collect()
+    let clocks = (3..=7).map(|members| {
+        Run::new("clocks", format!("n={members}"), move |threads| {
+            explore(ClockModel::new(members, none), threads)
+        })
+    });
+    views.chain(epochs).chain(clocks).collect()
 }
 
 fn fast_mutations() -> Vec<Run> {
@@ -231,5 +237,12 @@ fn fast_mutations() -> Vec<Run> {
     let raise = Run::new("fast path", "n PREPAREs decide before the raise", |_| {
         refute(EpochModel::new(Change::Raise, (2, 1), (1, 1), Mutation::FastBeforeRaise))
     });
-    views.chain([raise]).collect()
+    let clocks = [
+        (Mutation::OwnClockOnly, "a voter checks only its own clock"),
+        (Mutation::AwaitCandidate, "a candidate waits for the local clock"),
+    ]
+    .map(|(mutation, name)| {
+        Run::new("clocks", name, move |_| refute(ClockModel::new(4, mutation)))
+    });
+    views.chain([raise]).chain(clocks).collect()
 }

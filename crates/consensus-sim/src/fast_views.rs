@@ -316,13 +316,14 @@ pub fn tie(seed: u64) -> Result<(), Broken> {
     Scene { views: VIEWS, ..SCENE }.play(seed).map(drop)
 }
 
-/// The Byzantine member and one wrong clock make a candidate whose time is far ahead. The chain's
-/// time does not jump.
+/// The Byzantine member and one wrong clock try to make a candidate whose time is far ahead. The
+/// chain's time does not jump.
 ///
 /// # Errors
 /// The rule that is broken.
 pub fn future_candidate(seed: u64) -> Result<(), Broken> {
-    const AHEAD_MS: u64 = 20_000;
+    // Too little for the node to take it for a leap.
+    const AHEAD_MS: u64 = 9_000;
     const VIEWS: &[Plan] = &[
         Plan { rival: &[2], ..CLOSED },
         Plan { reporters: &[0, 2], report: Report::Rival(0), ..OPEN },

@@ -20,6 +20,7 @@
 //! | [`compaction`] | catching up over vertices without signatures |
 //! | [`receipts`] | checkpoints on request |
 //! | [`fast_path`], [`fast_views`] | what the fast path saves and costs, and its view changes |
+//! | [`clocks`] | several wrong clocks at once |
 //! | [`traffic`] | the decision budget, and heartbeats |
 //! | [`uplink`] | an author that reaches only the leader, on narrow uplinks |
 //! | [`latency`] | the time that clients wait when nothing goes wrong |
@@ -36,6 +37,7 @@
 
 pub mod admin;
 pub mod byzantine;
+pub mod clocks;
 pub mod compaction;
 pub mod crypto;
 pub mod disk;

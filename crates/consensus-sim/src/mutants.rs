@@ -4,7 +4,7 @@
 
 use crate::{
     byzantine::Strategy,
-    compaction,
+    clocks, compaction,
     crypto::{admin_keys, member_key},
     disk::DiskFault,
     fast_path, fast_views,
@@ -176,6 +176,8 @@ impl Breakage {
             Self::Engine(Mutant::CandidateTimeTrusted) => {
                 return fast_views::future_candidate(seed);
             }
+            Self::Engine(Mutant::CandidateAwaited) => return clocks::attested_candidate(seed),
+            Self::Engine(Mutant::LeapSigned) => return clocks::brief_leap(4, seed),
             Self::Engine(Mutant::EvidenceBeforeRaise) => return fast_path::early_evidence(seed),
             Self::Engine(Mutant::FastNotRecalled) => return fast_path::stale_volume(seed),
             Self::Engine(Mutant::CommitUndelayed) => return fast_path::jitter(seed),

@@ -81,6 +81,8 @@ faults! {
     ClockForward,
     /// A clock is set back.
     ClockBack,
+    /// Several clocks are set forward together, by up to four years, and their nodes may restart.
+    ClocksLeap,
     /// The fsyncs of one node take long.
     SlowDisk,
     /// A write fails: the node stops, and is started later.

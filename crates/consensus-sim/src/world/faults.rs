@@ -15,6 +15,8 @@ pub(super) struct Undo {
     cut: Vec<Pair>,
     slow: Vec<Pair>,
     filter: Option<Filter>,
+    /// The machines whose clocks leapt.
+    leapt: Vec<usize>,
     /// The machine that is paused, full, slow, short of bandwidth or out of time.
     machine: Option<usize>,
 }
@@ -71,6 +73,16 @@ impl World {
                     if fault == Fault::ClockForward { by } else { -by };
                 undo.machine = Some(victim);
             }
+            Fault::ClocksLeap => {
+                let (by, restarts) = (1 << self.rng.range(10, 37), self.rng.chance(500));
+                undo.leapt = (0..self.machines.len()).filter(|_| self.rng.chance(600)).collect();
+                for node in undo.leapt.iter().copied() {
+                    self.machines[node].skew_ms += by;
+                    if restarts {
+                        self.schedule(self.now, Event::Restart(node));
+                    }
+                }
+            }
             Fault::SlowDisk => {
                 self.machines[victim].slow_disk = self.rng.range(5_000, 120_000);
                 undo.machine = Some(victim);
@@ -102,6 +114,7 @@ impl World {
         {
             self.network.filters.swap_remove(place);
         }
+        undo.leapt.iter().for_each(|node| self.machines[*node].skew_ms = 0);
         let Some(victim) = undo.machine else { return Ok(()) };
         let machine = &mut self.machines[victim];
         match fault {

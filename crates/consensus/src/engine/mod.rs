@@ -22,6 +22,7 @@
 //! | `evidence` | proofs of equivocation, until they are sealed |
 //! | `mutants` | rules that only a test breaks |
 
+mod clock;
 mod epochs;
 mod evidence;
 mod interface;
@@ -204,6 +205,7 @@ impl Engine {
     /// Does all due work, and returns its results.
     pub fn end_turn(&mut self, now: Now) -> Turn {
         self.epoch.sealing.with_vote = false;
+        self.observe_clock(now);
         self.begin_clocks(now);
         self.conclude_check(now);
         self.settle(now);

@@ -1,6 +1,7 @@
 //! The state that this node keeps of another member of the epoch.
 
 use super::{
+    clock::LeapDetector,
     lanes::{gap::Gap, rate_limit::Intake, relay::Relay},
     token_bucket::TokenBucket,
 };
@@ -67,6 +68,8 @@ pub(super) struct Peer {
     pub(super) confirmed: Vec<Tip>,
     /// Its newest status of this epoch, and when it came.
     pub(super) status: Option<(Status, Duration)>,
+    /// Follows the clock in its heartbeats.
+    pub(super) clock: LeapDetector,
     /// The decision interval that it reports.
     pub(super) decision_interval: Duration,
     /// Whether it reports that the fast path fails it.
@@ -105,6 +108,7 @@ impl Peer {
             acknowledged: vec![Tip::default(); lanes],
             confirmed: vec![Tip::default(); lanes],
             status: None,
+            clock: LeapDetector::default(),
             decision_interval: Duration::ZERO,
             asks_for_commits: false,
             prepared: Sequence(0),

@@ -106,6 +106,18 @@ impl Engine {
         }
     }
 
+    /// Keeps this node from signing until it has executed `sequence`, which its store shows to be
+    /// decided. Call it before the first turn.
+    pub fn catch_up_before_signing(&mut self, sequence: Sequence) {
+        self.process.lost = sequence;
+    }
+
+    /// That sequence, until this node has executed it.
+    #[must_use]
+    pub fn awaited_sequence(&self) -> Option<Sequence> {
+        Some(self.process.lost).filter(|lost| *lost > self.chain.state.sequence)
+    }
+
     /// Asks every member that has not answered. The question is repeated with the heartbeat.
     pub(super) fn ask_what_was_signed(&mut self) {
         let (SigningState::Checking(answers), Some(own)) = (&self.signing.state, self.own_id())
@@ -130,7 +142,10 @@ impl Engine {
         let quorum = self.epoch.validators.quorum().q;
         let SigningState::Checking(answers) = &mut self.signing.state else { return };
         let known = answers.from.len() + 1;
-        if self.epoch.own.is_none() || known < quorum {
+        if self.epoch.own.is_none()
+            || known < quorum
+            || self.chain.state.sequence < self.process.lost
+        {
             return;
         }
         let enough = *answers.enough.get_or_insert(now.at);

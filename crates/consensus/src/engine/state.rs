@@ -16,6 +16,7 @@
 
 use super::{
     Certified, OwnKey,
+    clock::LeapDetector,
     lanes::{lane::Lane, pacing::Rhythm},
     ordering::{
         budget::Budget, checkpoints::Checkpoints, dedup::RecentIds, fast_path::FastPath,
@@ -58,12 +59,15 @@ pub(super) struct Process {
     pub(super) pace: Duration,
     pub(super) last_proposed: Option<Duration>,
     pub(super) rhythm: Rhythm,
+    pub(super) clock: LeapDetector,
     pub(super) last_status: Option<Duration>,
     /// Whether the Status has a change that others wait for.
     pub(super) status_due: bool,
     /// The executed sequence in the last Status.
     pub(super) reported: Sequence,
     pub(super) joining: Joining,
+    /// A certified sequence that this node executed once, and whose state its store lost.
+    pub(super) lost: Sequence,
     pub(super) budget: Budget,
     pub(super) fast_path: FastPath,
     /// Limits the checkpoints that this node signs on request.

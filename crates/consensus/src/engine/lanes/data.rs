@@ -84,7 +84,8 @@ impl Engine {
         let Some((own, (_, lane))) = self.own_id().zip(self.own_lane()) else { return 0 };
         let sealed: usize =
             lane.above(lane.decided().height).map(|vertex| vertex.vertex().payloads.len()).sum();
-        let earliest = now.wall_ms.saturating_sub(MAX_AHEAD_MS).max(self.chain.state.time_ms);
+        let earliest =
+            self.steady_ms(now).saturating_sub(MAX_AHEAD_MS).max(self.chain.state.time_ms);
         let used = self.chain.recent.used_at(own, earliest).saturating_add(sealed as u64);
         self.payload_share().saturating_sub(used).min(MAX_PAYLOADS as u64) as usize
     }
@@ -177,7 +178,7 @@ impl Engine {
             own,
             previous,
             links,
-            now.wall_ms,
+            self.steady_ms(now),
             payloads,
             items,
         ));

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `normal` | PRE-PREPARE, PREPARE, COMMIT |
 //! | `fast_path` | when COMMIT waits for a decision by all PREPAREs |
+//! | `time` | the times that a node proposes and votes for |
 //! | `round` | the votes of one sequence in one view |
 //! | `budget` | the limit on decisions per second |
 //! | `execute` | payload outcomes and system items |
@@ -17,3 +18,4 @@ mod execute;
 pub(super) mod fast_path;
 mod normal;
 pub(super) mod round;
+mod time;

@@ -3,9 +3,8 @@
 use super::round::{Proposed, Round, VoteCheck};
 use crate::{
     engine::{
-        Engine, MAX_ADVANCE, MAX_AHEAD_MS, MAX_BEHIND_MS, MAX_UNACKNOWLEDGED, Now, OwnKey,
-        Recipient, ViolationKind, Write, lanes::lane::Lane, mutants, signing_state::SigningState,
-        state::EarlyVote,
+        Engine, MAX_ADVANCE, MAX_UNACKNOWLEDGED, Now, OwnKey, Recipient, ViolationKind, Write,
+        lanes::lane::Lane, mutants, signing_state::SigningState, state::EarlyVote,
     },
     message::Message,
 };
@@ -40,7 +39,7 @@ fn penalty(waited: Duration) -> Duration {
 /// Whether a proposal may be voted for.
 enum Verdict {
     Vote,
-    /// The vote has to wait: data is missing, the proposal's time is ahead of this node's clock, or
+    /// The vote has to wait: data is missing, the proposal's time does not match the clocks, or
     /// the view begins after a sequence that this node has not executed.
     Wait,
     Refuse,
@@ -87,7 +86,7 @@ impl Engine {
             digest: vote.ballot.digest,
             proposal: proposal.clone(),
             vote: vote.clone(),
-            arrived_ms: now.wall_ms,
+            arrived: now,
         });
         self.pin(&proposal);
         self.cast(now, vote.clone(), Some((proposal.clone(), vote.clone())));
@@ -95,31 +94,6 @@ impl Engine {
         self.process.last_proposed = Some(now.at);
         self.charge_budget(now);
         true
-    }
-
-    /// The time of the next proposal: this node's clock, but never before the previous decision,
-    /// and within the range that the clocks of a quorum accept.
-    fn proposal_time(&self, now: Now) -> u64 {
-        let aged = |came: Duration| {
-            u64::try_from(now.at.saturating_sub(came).as_millis()).unwrap_or(u64::MAX)
-        };
-        // The clock of a silent member says nothing.
-        let heard = self.others().filter_map(|peer| peer.status.as_ref());
-        let heard = heard.filter(|(_, came)| self.silence(now, *came) < self.timing.timeout);
-        let mut clocks: Vec<u64> = heard
-            .map(|(status, came)| status.clock_ms.saturating_add(aged(*came)))
-            .chain([now.wall_ms])
-            .collect();
-        clocks.sort_unstable_by(|a, b| b.cmp(a));
-        // At least one honest clock is not before the q-th largest, and a quorum's clocks are not
-        // far before it. A quorum votes for any time between these bounds, however wrong this
-        // node's clock is.
-        let of_quorum =
-            clocks.get(self.quorum().q - 1).or(clocks.last()).copied().unwrap_or(now.wall_ms);
-        let latest = of_quorum.saturating_add(MAX_AHEAD_MS / 2);
-        let earliest = of_quorum.saturating_sub(MAX_BEHIND_MS / 2);
-        let time = self.chain.state.time_ms.max(now.wall_ms.clamp(earliest, latest));
-        self.time_or_another(now, time)
     }
 
     /// When this node will propose, if it leads and nothing is proposed yet.
@@ -133,7 +107,7 @@ impl Engine {
         }
         let ready = match self.chosen() {
             Some(chosen) => self.holds_all(&chosen.cut) && self.time_has_come(now, chosen),
-            None => self.some_lane_advances(now),
+            None => self.some_lane_advances(now) && self.can_date_proposal(now),
         };
         ready.then(|| self.next_proposal(now))
     }
@@ -147,6 +121,18 @@ impl Engine {
         (0..).zip(&self.epoch.lanes).any(|(position, lane)| {
             !banned.contains(&position)
                 && self.proposable_tip(now, position, lane) != lane.decided()
+        })
+    }
+
+    /// Whether a vertex that a quorum holds is undecided. Every member sees such work, whichever
+    /// one the client chose, and a Byzantine author cannot feign it.
+    #[must_use]
+    pub fn awaits_decision(&self) -> bool {
+        let (banned, q) = (self.banned_lanes(), self.quorum().q);
+        self.epoch.lanes.iter().enumerate().any(|(position, lane)| {
+            lane.undecided() > 0
+                && !banned.contains(&position)
+                && self.acknowledged_by(position, lane, q).height > lane.decided().height
         })
     }
 
@@ -307,7 +293,7 @@ impl Engine {
                 digest: ballot.digest,
                 proposal,
                 vote,
-                arrived_ms: now.wall_ms,
+                arrived: now,
             });
         }
     }
@@ -403,26 +389,17 @@ impl Engine {
             advances = true;
             holds_all &= rule!(DataNotHeld | TipNotDescending, lane.holds(*tip));
         }
-        // The time is compared with the clock at arrival, because a proposal that had to wait for
-        // its data is not late. The chain's time may not stand still either, or no payload would be
-        // valid any more.
-        let earliest = proposed.arrived_ms.saturating_sub(MAX_BEHIND_MS);
-        let is_in_time = !is_fresh || rule!(TimeStandsStill, proposal.time_ms >= earliest);
-        if !advances || !is_in_time {
+        if !advances {
             return Verdict::Refuse;
         }
-        if holds_all && self.time_has_come(now, proposal) { Verdict::Vote } else { Verdict::Wait }
-    }
-
-    /// Whether a proposal's time is not too far ahead to vote for it.
-    fn time_has_come(&self, now: Now, proposal: &Proposal) -> bool {
-        // The clocks of a quorum vouch for the time of a prepared certificate, but perhaps only one
-        // correct clock for that of a candidate.
-        let is_certified = self.view.new_view.as_ref().is_some_and(|it| it.prepared.is_some());
-        // A clock that was set back does not stop the chain: the previous time is always allowed.
-        (self.chosen().is_some() && rule!(CandidateTimeTrusted, is_certified))
-            || proposal.time_ms <= now.wall_ms + MAX_AHEAD_MS
-            || proposal.time_ms == self.chain.state.time_ms
+        // Chain time may not stand still, or no payload would be valid any more. A late time is not
+        // refused, because the local clock may yet be corrected.
+        let is_timely = !is_fresh || rule!(TimeStandsStill, proposed.was_timely(now));
+        if holds_all && is_timely && self.time_has_come(now, proposal) {
+            Verdict::Vote
+        } else {
+            Verdict::Wait
+        }
     }
 
     pub(in crate::engine) fn receive_vote(&mut self, now: Now, from: NodeId, vote: &Vote) {
@@ -652,7 +629,7 @@ impl Engine {
             self.view.round.add(&vote);
             self.view.round.proposed = Some(Proposed {
                 digest: vote.ballot.digest,
-                arrived_ms: proposal.time_ms,
+                arrived: Now { at: Duration::ZERO, wall_ms: proposal.time_ms },
                 proposal,
                 vote,
             });

@@ -1,6 +1,7 @@
 //! The votes of one sequence in one view, as one node sees them: at most one for each member and
 //! phase.
 
+use crate::engine::Now;
 use cretoai_types::{
     Certificate, Epoch, Hash, NodeId, Phase, Proposal, Sequence, Signature, View, Vote,
     mutants::mutant,
@@ -16,8 +17,8 @@ pub(in crate::engine) struct Proposed {
     pub(in crate::engine) proposal: Proposal,
     pub(in crate::engine) digest: Hash,
     pub(in crate::engine) vote: Vote,
-    /// This node's clock when the proposal arrived, Unix milliseconds.
-    pub(in crate::engine) arrived_ms: u64,
+    /// This node's clocks when the proposal arrived.
+    pub(in crate::engine) arrived: Now,
 }
 
 #[derive(Debug, Default)]

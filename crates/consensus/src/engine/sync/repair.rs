@@ -126,6 +126,7 @@ impl Engine {
             self.view.election.look_again();
         }
         let behind = status.executed > self.chain.state.sequence;
+        peer.clock.observe(now.at, status.clock_ms);
         peer.status = Some((status, now.at));
         if behind {
             self.fetch_records(now);
