@@ -1,57 +1,110 @@
-//! Builds the index rows of records that arrive as segment blocks.
+//! Builds the rows of the indexes by payload id and by topic, however a record reaches the store.
 
-use crate::{Location, Storage, StorageError};
+use crate::{Location, PAYLOADS, Storage, StorageError};
 use cretoai_archive::{Block, SegmentError};
-use cretoai_types::{Hash, Outcome};
+use cretoai_types::{Hash, Outcome, Payload, Sequence, encode};
 use rocksdb::WriteBatch;
 use std::collections::HashMap;
 
-/// The rows of the indexes by id and by topic for consecutive blocks.
-pub(super) struct BlockIndexer {
-    pub(super) batch: WriteBatch,
-    /// The outcomes in the batch. `None` indexes only executed payloads, because whether another
-    /// gets a location depends on earlier records.
-    decided: Option<HashMap<Hash, Outcome>>,
+/// Indexes the consecutive vertices of one write batch. Call [`Self::flush`] before the commit.
+#[derive(Default)]
+pub(crate) struct Indexer {
+    /// Whether to leave out payloads that did not execute, whose rows depend on earlier records.
+    executed_only: bool,
+    /// The outcomes in the batch, which the database does not have yet.
+    decided: HashMap<Hash, Outcome>,
+    locations: Vec<(Hash, Location)>,
     /// The position of the next payload in its record.
     index: u32,
 }
 
-impl BlockIndexer {
-    /// For blocks that follow the records in the store.
-    pub(super) fn ascending() -> Self {
-        Self { decided: Some(HashMap::new()), ..Self::executed_only() }
+impl Indexer {
+    /// For records that precede those in the store. The default is for records that follow them.
+    pub(crate) fn executed_only() -> Self {
+        Self { executed_only: true, ..Self::default() }
     }
 
-    /// For blocks that precede the records in the store.
-    pub(super) fn executed_only() -> Self {
-        Self { batch: WriteBatch::default(), decided: None, index: 0 }
-    }
-
-    pub(super) fn add(&mut self, storage: &Storage, block: &Block) -> Result<(), SegmentError> {
-        let decoded = block.decode()?;
-        let mut put = || -> Result<(), StorageError> {
-            let mut locations = Vec::new();
-            for stored in &decoded.vertices {
-                let (sequence, vertex) = (stored.sequence, stored.position);
-                if vertex == 0 {
-                    self.index = 0;
-                }
-                let payloads = &stored.vertex.payloads;
-                storage.put_topics(&mut self.batch, sequence, payloads)?;
-                let ids = stored.vertex.payload_ids(&decoded.info.domain);
-                let payloads = (0..).zip(ids.into_iter().zip(payloads)).zip(&stored.outcomes);
-                for ((position, payload), &outcome) in payloads {
-                    let location =
-                        Location { sequence, index: self.index, vertex, position, outcome };
-                    self.index = self.index.saturating_add(1);
-                    locations.extend(match &mut self.decided {
-                        Some(decided) => storage.new_location(decided, payload, location)?,
-                        None => (outcome == Outcome::Executed).then_some((payload.0, location)),
-                    });
-                }
+    /// Adds the payloads of the vertex at a position of a record.
+    pub(crate) fn add<'p>(
+        &mut self,
+        storage: &Storage,
+        (sequence, vertex): (Sequence, u32),
+        payloads: impl Iterator<Item = (Hash, &'p Payload)>,
+        outcomes: &[Outcome],
+    ) -> Result<(), StorageError> {
+        if vertex == 0 {
+            self.index = 0;
+        }
+        for ((position, (id, payload)), &outcome) in (0..).zip(payloads).zip(outcomes) {
+            if self.gets_row(storage, id, payload, outcome)? {
+                let location = Location { sequence, index: self.index, vertex, position, outcome };
+                self.locations.push((id, location));
+                self.decided.insert(id, outcome);
             }
-            storage.put_locations(&mut self.batch, locations)
+            self.index = self.index.saturating_add(1);
+        }
+        Ok(())
+    }
+
+    /// Writes both indexes for a block.
+    pub(crate) fn add_block(
+        &mut self,
+        storage: &Storage,
+        batch: &mut WriteBatch,
+        block: &Block,
+    ) -> Result<(), SegmentError> {
+        let decoded = block.decode()?;
+        let added = decoded.vertices.iter().try_for_each(|it| {
+            let (payloads, ids) =
+                (&it.vertex.payloads, it.vertex.payload_ids(&decoded.info.domain));
+            storage.put_topics(batch, it.sequence, payloads)?;
+            self.add(
+                storage,
+                (it.sequence, it.position),
+                ids.into_iter().zip(payloads),
+                &it.outcomes,
+            )
+        });
+        added
+            .and_then(|()| self.flush(storage, batch))
+            .map_err(|it| std::io::Error::other(it).into())
+    }
+
+    /// Writes the added rows in the order of their ids, so that each insertion into the memtable
+    /// starts at the previous one. Of two rows with one id, the later one stays.
+    pub(crate) fn flush(
+        &mut self,
+        storage: &Storage,
+        batch: &mut WriteBatch,
+    ) -> Result<(), StorageError> {
+        self.locations.sort_by_key(|(id, _)| id.0.first_chunk().copied().map(u64::from_be_bytes));
+        let family = storage.family(PAYLOADS)?;
+        self.locations.drain(..).for_each(|(id, it)| batch.put_cf(&family, id.0, encode(&it)));
+        Ok(())
+    }
+
+    /// Only an execution may replace a final outcome.
+    fn gets_row(
+        &self,
+        storage: &Storage,
+        id: Hash,
+        payload: &Payload,
+        outcome: Outcome,
+    ) -> Result<bool, StorageError> {
+        if self.executed_only || matches!(outcome, Outcome::Executed | Outcome::Duplicate { .. }) {
+            return Ok(outcome == Outcome::Executed);
+        }
+        let known = match self.decided.get(&id) {
+            Some(known) => Some(*known),
+            None => storage.location(&id)?.map(|known| known.outcome),
         };
-        put().map_err(|error| std::io::Error::other(error).into())
+        Ok(match known {
+            Some(known) => !known.is_final(),
+            // An earlier copy may have executed in a record that is not here.
+            None if outcome == Outcome::Expired => {
+                !storage.base()?.is_some_and(|base| base.may_have_executed(payload))
+            }
+            None => true,
+        })
     }
 }

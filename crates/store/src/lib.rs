@@ -21,10 +21,12 @@ mod clock;
 mod consensus;
 mod db;
 mod error;
+mod index;
 mod metrics;
 mod read;
 mod recovery;
 mod retention;
+mod retention_clock;
 mod sealed;
 mod sync;
 mod tail;
@@ -43,7 +45,7 @@ use consensus::votes::{
 use cretoai_archive::ChainProof;
 use cretoai_consensus::engine::{Execution, Turn, Write};
 use cretoai_types::{
-    CheckedVertex, DecodeError, Epoch, Hash, Height, NodeId, Outcome, OutcomeLeaf, Payload, Record,
+    CheckedVertex, DecodeError, Epoch, Hash, Height, NodeId, Outcome, OutcomeLeaf, Record,
     Sequence, Tip, decode, encode, outcome_leaves,
 };
 pub use db::background::run_nicer;
@@ -54,6 +56,7 @@ use db::reclaim::Unfreed;
 pub use db::sizes::Sizes;
 pub use error::StorageError;
 use error::is_locked;
+use index::Indexer;
 pub use metrics::StoreMetrics;
 pub use read::fetch::{MAX_BLOCK_BYTES, fits_frame};
 pub use read::history::{Decided, OrderedVertex};
@@ -64,11 +67,11 @@ pub use recovery::power_loss::TornTail;
 use recovery::power_loss::{self, Recovery};
 use recovery::wal::SyncMarker;
 pub use retention::Retention;
+pub use retention_clock::RetentionClock;
 use rocksdb::{DB, FlushOptions, WriteBatch, WriteOptions};
 use sealed::catalog::Segments;
 pub use sealed::{catalog::OpenSegment, settings::Sealing};
 use std::{
-    collections::HashMap,
     path::{Path, PathBuf},
     sync::{
         Arc, Mutex, MutexGuard, OnceLock,
@@ -85,9 +88,11 @@ pub use transfer::archive::RetentionHold;
 pub use transfer::backfill::Backfill;
 pub use transfer::blocks::Signatures;
 pub use transfer::heal::Healing;
+pub use transfer::importer::ImportError;
 pub use transfer::range::{CertificateGap, PeerLacksRecords};
-pub use transfer::restore::{Import, Progress};
-pub use transfer::segment_import::{ImportError, SegmentImport};
+pub use transfer::restore::Progress;
+pub use transfer::rows::Import;
+pub use transfer::segment_import::SegmentImport;
 
 const VERTICES: &str = "vertices";
 const EDGES: &str = "edges";
@@ -471,7 +476,7 @@ impl Storage {
         turn: &Turn,
         writes: impl Iterator<Item = &'t Write>,
     ) -> Result<(), StorageError> {
-        let mut decided = HashMap::new();
+        let mut indexer = Indexer::default();
         // A turn of a node that catches up has many decisions. Only the last one's state lasts.
         let last = turn.writes.iter().rev().find_map(|write| match write {
             Write::Execution(execution) => Some(&execution.record.proposal),
@@ -499,7 +504,7 @@ impl Storage {
                 Write::Proof(sequence, proof) => self.put_late_proof(batch, *sequence, proof)?,
                 Write::RangeProof(proof) => self.put_kept(batch, proof)?,
                 Write::Execution(execution) => {
-                    self.put_execution(batch, &mut decided, turn, execution)?;
+                    self.put_execution(batch, &mut indexer, turn, execution)?;
                     if last.is_some_and(|last| last.sequence == execution.record.proposal.sequence)
                     {
                         self.put_signed(batch, STATE, &execution.state)?;
@@ -570,13 +575,12 @@ impl Storage {
         self.db.flush_cfs_opt(&families, &FlushOptions::default()).map_err(|e| self.failed(e))
     }
 
-    /// Writes a decision. `decided` has the outcomes that payloads got in this batch already. The
-    /// database does not have them yet, and outcomes must not depend on the number of decisions in
-    /// one turn.
+    /// Writes a decision. All decisions of a batch share `indexer`, because outcomes must not
+    /// depend on the number of decisions in one turn.
     fn put_execution(
         &self,
         batch: &mut WriteBatch,
-        decided: &mut HashMap<Hash, Outcome>,
+        indexer: &mut Indexer,
         turn: &Turn,
         execution: &Execution,
     ) -> Result<(), StorageError> {
@@ -588,7 +592,7 @@ impl Storage {
             outcomes: execution.vertices.iter().map(|(_, outcomes)| outcomes.clone()).collect(),
         };
         let vertices = execution.vertices.iter().map(|(vertex, _)| vertex.as_ref());
-        self.put_finalized(batch, decided, &finalized, vertices)?;
+        self.put_finalized(batch, indexer, &finalized, vertices)?;
         if let Some(successor) = &execution.successor {
             self.put_signed(batch, SUCCESSOR, successor.as_ref())?;
         }
@@ -601,7 +605,7 @@ impl Storage {
     fn put_finalized<'v>(
         &self,
         batch: &mut WriteBatch,
-        decided: &mut HashMap<Hash, Outcome>,
+        indexer: &mut Indexer,
         finalized: &Finalized,
         vertices: impl Iterator<Item = &'v CheckedVertex> + Clone,
     ) -> Result<(), StorageError> {
@@ -609,67 +613,11 @@ impl Storage {
         let sequence = finalized.record.proposal.sequence;
         let payloads = vertices.clone().flat_map(|vertex| &vertex.vertex().payloads);
         self.put_topics(batch, sequence, payloads)?;
-        decided.reserve(finalized.outcomes.iter().map(Vec::len).sum());
-        let mut locations = Vec::new();
-        let mut index = 0;
-        for (nth, (vertex, outcomes)) in (0..).zip(vertices.zip(&finalized.outcomes)) {
-            let metadata = VertexMetadata { finalized: sequence, index: nth };
-            self.put_decided(batch, vertex, metadata)?;
-            for ((position, payload), outcome) in (0..).zip(vertex.payloads()).zip(outcomes) {
-                let location =
-                    Location { sequence, index, vertex: nth, position, outcome: *outcome };
-                locations.extend(self.new_location(decided, payload, location)?);
-                index += 1;
-            }
+        for (index, (vertex, outcomes)) in (0..).zip(vertices.zip(&finalized.outcomes)) {
+            self.put_decided(batch, vertex, VertexMetadata { finalized: sequence, index })?;
+            indexer.add(self, (sequence, index), vertex.payloads(), outcomes)?;
         }
-        self.put_locations(batch, locations)?;
+        indexer.flush(self, batch)?;
         self.put(batch, FINALIZED, &sequence.0.to_be_bytes(), &encode(finalized))
-    }
-
-    /// Writes the places of payloads in the order of their ids. The search for each row in the
-    /// memory table then begins at the row before. Of two places with one id the later one stays.
-    fn put_locations(
-        &self,
-        batch: &mut WriteBatch,
-        mut locations: Vec<(Hash, Location)>,
-    ) -> Result<(), StorageError> {
-        locations.sort_by_key(|(id, _)| id.0.first_chunk().copied().map(u64::from_be_bytes));
-        let family = self.family(PAYLOADS)?;
-        for (id, location) in locations {
-            batch.put_cf(&family, id.0, encode(&location));
-        }
-        Ok(())
-    }
-
-    /// The row for the place of a payload, if it gets one. Only an execution may replace a place
-    /// that is known already.
-    fn new_location(
-        &self,
-        decided: &mut HashMap<Hash, Outcome>,
-        (id, payload): (Hash, &Payload),
-        location: Location,
-    ) -> Result<Option<(Hash, Location)>, StorageError> {
-        let takes_place = match location.outcome {
-            Outcome::Executed => true,
-            Outcome::Duplicate { .. } => false,
-            outcome => {
-                let known = match decided.get(&id) {
-                    Some(known) => Some(*known),
-                    None => self.location(&id)?.map(|known| known.outcome),
-                };
-                match known {
-                    Some(known) => !known.is_final(),
-                    // An earlier copy may have executed in a record that is not here.
-                    None if outcome == Outcome::Expired => {
-                        !self.base()?.is_some_and(|base| base.may_have_executed(payload))
-                    }
-                    None => true,
-                }
-            }
-        };
-        if takes_place {
-            decided.insert(id, location.outcome);
-        }
-        Ok(takes_place.then_some((id, location)))
     }
 }

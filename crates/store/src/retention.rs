@@ -55,7 +55,15 @@ impl Storage {
     /// # Errors
     /// When the store cannot be read or written.
     pub fn prune(&self, retention: Retention) -> Result<bool, StorageError> {
-        let more = self.delete_due(retention)?;
+        self.prune_at(retention, u64::MAX)
+    }
+
+    /// As [`Self::prune`], but a record must also have reached its age at the local time `wall_ms`.
+    ///
+    /// # Errors
+    /// When the store cannot be read or written.
+    pub fn prune_at(&self, retention: Retention, wall_ms: u64) -> Result<bool, StorageError> {
+        let more = self.delete_due(retention, wall_ms)?;
         self.free_segments(&lock(&self.pruning))?;
         if let Some(limit) = retention.bytes {
             self.free_tables(limit)?;
@@ -64,7 +72,7 @@ impl Storage {
         Ok(more)
     }
 
-    fn delete_due(&self, retention: Retention) -> Result<bool, StorageError> {
+    fn delete_due(&self, retention: Retention, wall_ms: u64) -> Result<bool, StorageError> {
         // A node that begins at a snapshot waits for this, and not for tables to be written anew.
         let _pruning = lock(&self.pruning);
         if self.is_retention_held() {
@@ -88,9 +96,10 @@ impl Storage {
             }
             last = self.skip_damage(last);
         };
-        let is_old = |age_ms: u64| {
-            newest_to_go.record.proposal.time_ms.saturating_add(age_ms) < newest.time_ms
-        };
+        // Either clock alone may be ahead.
+        let now_ms = newest.time_ms.min(wall_ms);
+        let is_old =
+            |age_ms: u64| newest_to_go.record.proposal.time_ms.saturating_add(age_ms) < now_ms;
         let is_large = |bytes: u64| {
             let deleted = self.untrimmed_bytes() + lock(&self.unfreed).bytes;
             self.sizes().tables.saturating_sub(deleted) > bytes

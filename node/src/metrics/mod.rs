@@ -67,6 +67,10 @@ pub struct Metrics {
     pub first_sequence: IntGauge,
     /// This node's clock less the median of the members', in seconds.
     pub clock_offset: Gauge,
+    /// How far chain time is ahead of the local clock, in seconds.
+    pub chain_time_ahead: Gauge,
+    /// The time until pruning by age resumes, in seconds.
+    pub retention_pause: Gauge,
     /// The sizes of the engine's collections.
     pub sizes: SizeMetrics,
     /// Sealed history.
@@ -260,6 +264,16 @@ impl Metrics {
                 r,
                 "cretoai_clock_offset_seconds",
                 "This clock minus the median of the members' clocks",
+            )?,
+            chain_time_ahead: float(
+                r,
+                "cretoai_chain_time_ahead_seconds",
+                "How far the newest record's time is ahead of this node's clock",
+            )?,
+            retention_pause: float(
+                r,
+                "cretoai_retention_pause_seconds",
+                "Time until pruning by age resumes after a clock leap or downtime",
             )?,
             sizes: SizeMetrics::new(r)?,
             segments: SegmentMetrics::new(r)?,

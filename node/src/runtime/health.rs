@@ -8,9 +8,10 @@ use super::safety::or_stop;
 use crate::{
     config::Config,
     metrics::Metrics,
-    storage::{Released, Storage},
+    storage::{Released, RetentionClock, Storage},
     sync::lock,
 };
+use cretoai_http_api::unix_ms;
 use std::{
     io,
     sync::{
@@ -18,7 +19,7 @@ use std::{
         atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering::Relaxed},
     },
     thread::JoinHandle,
-    time::Duration,
+    time::{Duration, Instant},
 };
 use tokio::sync::watch;
 
@@ -259,10 +260,22 @@ impl Watch {
             }
         })?;
         let pruned = Arc::clone(&storage);
+        let mut clock = RetentionClock::load(&storage, unix_ms()).map_err(io::Error::other)?;
+        let (mut ticked, paused) = (Instant::now(), metrics.retention_pause.clone());
         watch.spawn("creto-prune", move || {
-            let retention = running.borrow().storage.retention;
+            let mut retention = running.borrow().storage.retention;
+            let (wall_ms, mut pause) = (unix_ms(), Duration::ZERO);
+            if retention.age_ms.is_some() {
+                let elapsed = std::mem::replace(&mut ticked, Instant::now()).elapsed();
+                pause = clock.tick(&pruned, wall_ms, elapsed).unwrap_or_else(|error| {
+                    tracing::error!(%error, "failed to store the retention clock");
+                    PRUNE_EVERY
+                });
+            }
+            paused.set(pause.as_secs_f64());
+            retention.age_ms.take_if(|_| !pause.is_zero());
             let more = retention.is_on()
-                && pruned.prune(retention).unwrap_or_else(|error| {
+                && pruned.prune_at(retention, wall_ms).unwrap_or_else(|error| {
                     tracing::error!(%error, "failed to prune old records");
                     false
                 });

@@ -181,9 +181,9 @@ impl Fetcher {
                 *backoff = MAX_BACKOFF.min(*backoff * 2);
                 *due = Instant::now() + *backoff;
                 match healed {
-                    Ok(peer) => {
+                    Ok(()) => {
                         self.metrics.scrub.healed.inc();
-                        tracing::info!(first, last, %peer, "replaced a damaged segment");
+                        tracing::info!(first, last, "replaced a damaged segment");
                     }
                     Err(error) => {
                         self.metrics.scrub.heal_failures.inc();
@@ -197,40 +197,76 @@ impl Fetcher {
         }
     }
 
-    /// Returns the peer that supplied the records, or the error of the last one.
-    async fn heal(&self, segment: &SegmentInfo) -> anyhow::Result<SocketAddr> {
-        let mut result = Err(anyhow!("no other validator is connected"));
-        // Peers that lack certificates are asked again after all others.
-        let mut attempts: VecDeque<_> = self.peers().into_iter().map(|it| (it, false)).collect();
-        while let Some((peer, allow_gaps)) = attempts.pop_front() {
-            result = self.heal_from(peer, segment, allow_gaps).await.map(|()| peer);
+    /// Returns the error of the last attempt. A Byzantine peer or a foreign local block spoils an
+    /// attempt, so the order of the peers rotates, and in the end each is asked for everything.
+    async fn heal(&self, segment: &SegmentInfo) -> anyhow::Result<()> {
+        let mut peers = self.peers();
+        let mut attempts = VecDeque::new();
+        for _ in 0..peers.len().max(1) {
+            attempts.push_back(Attempt {
+                peers: peers.clone(),
+                salvages: true,
+                allows_gaps: false,
+            });
+            let shift = peers.len().min(1);
+            peers.rotate_left(shift);
+        }
+        attempts.extend(peers.iter().map(|peer| Attempt {
+            peers: vec![*peer],
+            salvages: false,
+            allows_gaps: false,
+        }));
+        let mut result = Ok(());
+        while let Some(attempt) = attempts.pop_front() {
+            result = self.heal_from(segment, &attempt).await;
             match &result {
-                Ok(_) => break,
-                Err(error) if error.is::<CertificateGap>() => attempts.push_back((peer, true)),
+                Ok(()) => break,
+                // Sources that lack certificates are tried again after all others.
+                Err(error) if error.is::<CertificateGap>() => {
+                    attempts.push_back(Attempt { allows_gaps: true, ..attempt })
+                }
                 Err(_) => {}
             }
         }
         result
     }
 
-    async fn heal_from(
-        &self,
-        peer: SocketAddr,
-        segment: &SegmentInfo,
-        allow_gaps: bool,
-    ) -> anyhow::Result<()> {
+    async fn heal_from(&self, segment: &SegmentInfo, attempt: &Attempt) -> anyhow::Result<()> {
         let (began, mut healing) = (Instant::now(), Healing::new(&self.storage, segment)?);
-        if allow_gaps {
+        if attempt.allows_gaps {
             healing.allow_gaps(&self.storage);
         }
         // The new file replaces the old one, so it may briefly use a part of the reserve.
-        let free = self.reserve.min(self.storage.free_bytes()?) / 2;
-        loop {
-            let request = Some(healing.request());
-            if self.exchange(peer, request, free, |it| healing.step(&self.storage, it)).await? {
+        let available = self.storage.free_bytes()?;
+        let free = self.reserve.min(available) / 2;
+        if attempt.salvages {
+            ensure!(available - free >= segment.bytes, "the disk has no room for a copy");
+            if healing.salvage(&self.storage)? {
                 return Ok(());
             }
-            ensure!(began.elapsed() < PEER_TIME, "the peer is too slow");
         }
+        'page: while began.elapsed() < PEER_TIME {
+            let mut failure = anyhow!("no other validator is connected");
+            for peer in &attempt.peers {
+                let request = Some(healing.request());
+                let step = |response: &[u8]| Ok(healing.step(&self.storage, response));
+                match self.exchange(*peer, request, free, step).await {
+                    Ok(Ok(true)) => return Ok(()),
+                    Ok(Ok(false)) => continue 'page,
+                    Ok(Err(error)) if !Healing::can_continue(&error) => return Err(error),
+                    Ok(Err(error)) | Err(error) => failure = error,
+                }
+            }
+            return Err(failure);
+        }
+        Err(anyhow!("the peers are too slow"))
     }
+}
+
+/// The sources of one attempt to heal a segment.
+struct Attempt {
+    /// For each missing part, the first of these that has it supplies it.
+    peers: Vec<SocketAddr>,
+    salvages: bool,
+    allows_gaps: bool,
 }

@@ -29,6 +29,7 @@ mod node;
 pub(crate) mod outbox;
 mod pending;
 mod processors;
+mod progress;
 mod reconfig;
 pub(crate) mod safety;
 mod scrub;
@@ -224,7 +225,7 @@ impl Runtime for NodeRuntime {
         )?;
 
         let verifier = Arc::new(Believing::new(MlDsa87));
-        let engine = Engine::new(
+        let mut engine = Engine::new(
             engine::Config {
                 chain_id: genesis.chain_id(),
                 signers: vec![Arc::new(SecretKey::from_seed(key.seed())?)],
@@ -242,6 +243,7 @@ impl Runtime for NodeRuntime {
             },
             recovered,
         );
+        engine.catch_up_before_signing(storage.lost_records()?.unwrap_or_default());
         let recent = storage.recent_chain_hashes(engine.executed(), status::RECENT)?;
         let watch =
             Watch::start(&vitals, Arc::clone(&storage), &metrics, running.clone(), |reason| {

@@ -1,5 +1,6 @@
 //! The status that a node reports.
 
+use super::progress::Progress;
 use crate::process::version::VERSION;
 use cretoai_consensus::{
     Status,
@@ -99,6 +100,7 @@ pub(super) struct Snapshot {
     /// The first record that w members keep, if this node lacks older ones and may not delete its
     /// own for a snapshot.
     join_blocked: Option<Sequence>,
+    pub(super) progress: Progress,
 }
 
 /// The conduct of every member after the newest decision.
@@ -138,6 +140,7 @@ impl Snapshot {
             finality_ms: VecDeque::new(),
             left_behind: engine.left_behind(),
             join_blocked: None,
+            progress: Progress::default(),
             validators,
         }
     }
@@ -163,6 +166,7 @@ impl Snapshot {
                 "the view is active"
             );
         }
+        self.progress.observe(engine);
         self.role = engine.role();
         self.view = engine.view();
         self.active = engine.is_active();
@@ -304,6 +308,11 @@ impl Snapshot {
         if self.join_blocked.is_some() && self.role != engine::Role::Stale {
             return self.blocked_join();
         }
+        if self.role == engine::Role::Checking
+            && let Some(lost) = self.progress.lost_records()
+        {
+            return Some(lost);
+        }
         match self.role {
             engine::Role::Learner => {
                 let (epoch, key) = (self.epoch(), node.key.fingerprint());
@@ -343,6 +352,9 @@ impl Snapshot {
                  {CLOCK_UNUSABLE_MS} ms are usable: payloads would count as early or expired; set \
                  it by NTP"
             ));
+        }
+        if let Some(leap) = self.progress.clock_leap() {
+            return Some(leap);
         }
         let voters = self.voters();
         if voters < q && n > 1 {
@@ -491,8 +503,9 @@ impl Snapshot {
             storage_low: false,
             ready: hindrance.is_none(),
             waiting_for: hindrance
+                .or_else(|| self.progress.warning())
                 .unwrap_or_else(|| "nothing: it is a caught-up validator with a quorum".to_owned()),
-            waiting_ms: 0,
+            waiting_ms: self.progress.stalled_ms(),
         }
     }
 }
@@ -550,6 +563,7 @@ mod tests {
             finality_ms: VecDeque::new(),
             left_behind: None,
             join_blocked: None,
+            progress: Progress::default(),
             validators: Arc::new(validators),
         };
         for id in 1..4 {

@@ -337,3 +337,16 @@ async fn node_without_retention_keeps_its_records_until_a_snapshot_is_allowed() 
     allowed.ready().await;
     soon("the snapshot", async || (status(3).await["first"] == 385).then_some(())).await;
 }
+
+#[test]
+fn retention_needs_the_local_clock_but_no_checkpoint_on_the_interval() {
+    let mut cluster = Cluster::new(4);
+    cluster.drops = |it| matches!(it, Message::Checkpoint(it) if it.state.sequence.0 % 64 == 0);
+    // The pause after 200 records moves the voting window.
+    let cluster = grown(cluster, 200, 70);
+    let (storage, age_ms) = (&cluster.validators[0].storage, 60_000);
+    let retention = Retention { age_ms: Some(age_ms), ..Retention::default() };
+    assert!(!storage.prune_at(retention, crate::store::WALL + age_ms).unwrap());
+    assert!(storage.prune_at(retention, crate::store::WALL + 2 * age_ms).unwrap());
+    assert_eq!(storage.pruned(), Some(Sequence(257)));
+}

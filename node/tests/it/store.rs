@@ -43,6 +43,8 @@ pub(crate) struct Cluster {
     liar: Option<NodeId>,
     options: StorageOptions,
     pub(crate) observer: Option<Observer>,
+    /// Selects the messages that the network loses.
+    pub(crate) drops: fn(&Message) -> bool,
 }
 
 /// Sees each turn of each node after its write and before its messages.
@@ -136,6 +138,7 @@ impl Cluster {
             liar: None,
             options,
             observer: None,
+            drops: |_| false,
         }
     }
 
@@ -182,7 +185,7 @@ impl Cluster {
         for (from, to, message) in std::mem::take(&mut self.flying) {
             let now = self.now();
             let validator = &mut self.validators[to.0 as usize];
-            if validator.down {
+            if validator.down || (self.drops)(&message) {
                 continue;
             }
             let answers = match &message {

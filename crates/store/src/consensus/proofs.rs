@@ -274,6 +274,7 @@ impl Storage {
         if let Some(covered) = covered {
             batch.delete_range_cf(&family, recent(covered.start), recent(covered.end));
         }
+        self.put_snapshot(batch, certificate)?;
         // A checkpoint that a pause made is kept only as the stable one, because later checkpoints
         // prove its records too.
         let interval = self.parameters(state.epoch)?.checkpoint_interval.max(1);
@@ -281,7 +282,6 @@ impl Storage {
         if is_regular || self.lacks_checkpoint_below(state.epoch, state.sequence)? {
             batch.delete_cf(&family, kept(state.sequence));
             self.put(batch, CONSENSUS, &checkpoint(state.sequence), &encode(certificate))?;
-            self.put_snapshot(batch, certificate)?;
             let mut range = lock(&self.range);
             if let Some(range) = range.as_mut().filter(|range| range.kept < state.sequence) {
                 (range.kept, range.bytes) = (state.sequence, 0);
@@ -367,7 +367,6 @@ impl Storage {
         match proof {
             Proof::Checkpoint(certificate) => {
                 self.put(batch, CONSENSUS, &checkpoint(sequence), &encode(certificate))?;
-                self.put_snapshot(batch, certificate)?;
                 (range.kept, range.bytes) = (sequence, 0);
             }
             Proof::Commit(certificate) => {

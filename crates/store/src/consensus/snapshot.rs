@@ -36,7 +36,7 @@ pub(crate) const BASE: &[u8] = b"base";
 /// The least time of the chain between two snapshots that are kept.
 const INTERVAL_MS: u64 = 30_000;
 /// States that wait for the certificate of their checkpoint.
-const MAX_STATES: usize = 4;
+const MAX_STATES: usize = 1_024;
 /// The most bytes of epochs' ends in one answer.
 const MAX_WAY: usize = 4 << 20;
 /// The bytes that an answer with outcomes has beside them.
@@ -134,8 +134,10 @@ impl Storage {
             return Ok(());
         }
         let interval = self.parameters(execution.epoch)?.checkpoint_interval.max(1);
-        if state.sequence.0.is_multiple_of(interval) {
-            let mut states = lock(&self.states);
+        let mut states = lock(&self.states);
+        // A Byzantine validator can withhold the checkpoints on the interval while a correct one
+        // lags. So once one of those is awaited, any later checkpoint will do.
+        if state.sequence.0.is_multiple_of(interval) || !states.newest.is_empty() {
             if states.newest.len() >= MAX_STATES {
                 states.newest.pop_front();
             }

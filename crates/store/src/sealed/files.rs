@@ -39,6 +39,12 @@ pub(crate) struct Staged {
     path: TempPath,
 }
 
+impl Staged {
+    pub(crate) fn open(&self) -> Result<Segment<File>, SegmentError> {
+        Segment::open(File::open(&self.path)?)
+    }
+}
+
 fn key(last: Sequence) -> Vec<u8> {
     [[CATALOG].as_slice(), &last.0.to_be_bytes()].concat()
 }
@@ -59,7 +65,7 @@ impl Storage {
         self.path.join(files::SEGMENTS).join(name)
     }
 
-    fn segment_names(&self) -> Result<Vec<String>, StorageError> {
+    pub(super) fn segment_names(&self) -> Result<Vec<String>, StorageError> {
         match files::names(&self.path.join(files::SEGMENTS)) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
             names => names.map_err(|e| self.in_folder(e)),
@@ -96,7 +102,7 @@ impl Storage {
         Ok(())
     }
 
-    /// Deletes the files that a crash left, and reports missing ones as damaged.
+    /// Deletes the redundant files that a crash left, and reports missing ones as damaged.
     ///
     /// A file with records of a missing segment may be their only copy, so it is never deleted. It
     /// is there if the batch that registered a merge was lost after its sources were deleted.
@@ -106,18 +112,20 @@ impl Storage {
         let mut orphans: BTreeSet<String> = self.segment_names()?.into_iter().collect();
         let mut missing = self.segments();
         missing.retain(|info| !orphans.remove(&name(info)));
-        for orphan in orphans.iter().filter(|it| it.ends_with(EXTENSION) || it.ends_with(TEMPORARY))
-        {
+        for orphan in &orphans {
             let path = self.segment_path(orphan);
             let is_needed = |segment: &Segment<File>| {
                 let info = segment.info();
                 let overlaps = |it: &SegmentInfo| it.first <= info.last && info.first <= it.last;
                 name(info) == *orphan && missing.iter().any(overlaps)
             };
-            let file = (!missing.is_empty()).then(|| File::open(&path)).transpose();
+            let file = (!missing.is_empty() && orphan.ends_with(EXTENSION))
+                .then(|| File::open(&path))
+                .transpose();
             match file.map_err(|e| self.in_folder(e))?.map(Segment::open) {
                 Some(Ok(segment)) if is_needed(&segment) => self.adopt(&segment, path, &pruning)?,
-                _ => remove(&path).map_err(|e| self.in_folder(e))?,
+                _ if orphan.ends_with(TEMPORARY) => remove(&path).map_err(|e| self.in_folder(e))?,
+                _ => self.dispose_of_orphan(orphan)?,
             }
         }
         for info in missing.iter().filter(|info| self.is_registered(info)) {

@@ -367,6 +367,12 @@ impl Storage {
                 self.delete_heights(&mut batch, lane.author, lane.first..lane.last.next())?;
             }
         }
+        // A segment beyond the durable state would look like a lost WAL. Signing a checkpoint has
+        // usually synced these records already.
+        let is_unlogged = *lock(&self.unlogged);
+        if !is_unlogged && self.own_checkpoint()?.is_none_or(|own| own.state.sequence < last) {
+            self.commit(WriteBatch::default(), true)?;
+        }
         self.register(staged, batch, false, &pruning)?;
         {
             let mut unfreed = lock(&self.unfreed);

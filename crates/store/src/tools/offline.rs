@@ -84,7 +84,8 @@ impl Stopped {
             return Err(lost(corruption));
         }
         let opened = DB::open_cf_for_read_only(&self.strict, &self.opened, [CONSENSUS], false);
-        opened.map(drop).map_err(|source| lost(source.as_ref()))
+        opened.map_err(|source| lost(source.as_ref()))?;
+        self.check_lost_wal()
     }
 }
 

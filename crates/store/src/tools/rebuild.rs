@@ -7,7 +7,14 @@
 //! because the key must never sign again.
 
 use crate::{
-    CONSENSUS, Finalized, Sealing, Storage, StorageError, places_of, tools::offline::Stopped,
+    CONSENSUS, Finalized, Sealing, Storage, StorageError,
+    index::Indexer,
+    places_of,
+    tools::offline::Stopped,
+    transfer::{
+        rescue::Rescue,
+        rows::{FullRecord, Import},
+    },
 };
 use cretoai_consensus::{
     MAX_RECORDS, Message,
@@ -21,7 +28,7 @@ use cretoai_types::{
 };
 use rocksdb::{IteratorMode, WriteBatch};
 use std::{
-    collections::{BTreeMap, HashMap, HashSet},
+    collections::{BTreeMap, HashSet},
     sync::Arc,
 };
 
@@ -32,6 +39,12 @@ pub trait Others {
 
     /// The answer of one of them to a fetch: nothing if it cannot be reached.
     fn ask(&mut self, which: usize, request: Message) -> Vec<Message>;
+
+    /// The response of one of them to a request for [`Storage::serve_history`]. It is empty if that
+    /// peer cannot be reached, or runs release 0.1.
+    fn fetch_history(&mut self, _which: usize, _request: &[u8]) -> Vec<u8> {
+        Vec::new()
+    }
 
     /// As [`Self::ask`], but skips the frames that `is_response` rejects: those of an earlier
     /// response may still arrive.
@@ -105,9 +118,31 @@ impl Stopped {
         let chain_id = genesis.chain_id();
         let mut rebuilt = Rebuilt::default();
         let (before, mut previous, mut cut) = self.beginning(genesis)?;
+        let mut rescue = Rescue::default();
+        // A record from this store, or else through the importer.
+        let mut read = |sequence, previous, others: &mut _, rebuilt: &mut Rebuilt| {
+            rescue
+                .take(sequence)
+                .map_or_else(|| self.full_record(chain_id, sequence, previous), Ok)
+                .or_else(|error| {
+                    // Rows of this chain usually lack single vertices, which are cheaper to request.
+                    let is_importable = sequence <= before || self.is_sealed(sequence);
+                    if is_importable && !rescue.has_tried(sequence) {
+                        let next_known = || self.next_known(sequence, &state);
+                        rescue.fetch([self, into], sequence, next_known, others, rebuilt);
+                    }
+                    rescue.take(sequence).ok_or(error)
+                })
+        };
         for sequence in (self.first()?.0..=before.0).map(Sequence) {
-            self.copy_past(chain_id, sequence, into)?;
-            self.copy_checkpoint(sequence, into)?;
+            let record = read(sequence, None, others, &mut rebuilt).map_err(|error| {
+                let error = error.brief();
+                self.damaged(format!("no validator has the restored record {sequence}: {error}"))
+            })?;
+            let mut import = Import::default();
+            import.add(into, &record)?;
+            into.commit(import.batch, false)?;
+            self.seal_if_due(sequence, into)?;
             rebuilt.decisions += 1;
             told(sequence.0, state.sequence.0);
         }
@@ -117,44 +152,64 @@ impl Stopped {
         for sequence in (before.next().0..=state.sequence.0).map(Sequence) {
             epoch = self.epoch_of(epoch, sequence)?;
             let domain = Domain { chain_id, epoch };
-            let held = self.finalized(sequence).ok().flatten();
-            let held = held.filter(|held| follows(held, sequence, previous, &domain));
-            if held.is_none() && !fetched.contains_key(&sequence) {
-                let to = self.next_known(sequence, &state);
-                fetched = self.fetch_records(others, &domain, (sequence, previous), to)?;
-            }
-            let (record, places, outcomes) = match held {
-                Some(held) => (held.record, held.places, held.outcomes),
+            let validators = self.validators_of(genesis, epoch)?;
+            let whole = read(sequence, Some(previous), others, &mut rebuilt).ok();
+            let lacks_checkpoint = whole.is_none() && self.sealed_checkpoint_at(sequence).is_err();
+            let FullRecord { finalized, vertices, certificate } = match whole {
+                Some(whole) => whole,
+                // Completes the readable parts with consensus messages, which any release serves.
                 None => {
-                    rebuilt.records += 1;
-                    let record = fetched.remove(&sequence);
-                    (record.ok_or_else(|| self.nobody_has("record", sequence))?, vec![], vec![])
+                    let held = self.finalized(sequence).ok().flatten();
+                    let held = held.filter(|held| follows(held, sequence, previous, &domain));
+                    if held.is_none() && !fetched.contains_key(&sequence) {
+                        let to = self.next_known(sequence, &state);
+                        fetched = self.fetch_records(others, &domain, (sequence, previous), to)?;
+                    }
+                    let (record, places, outcomes) = match held {
+                        Some(held) => (held.record, held.places, held.outcomes),
+                        None => {
+                            rebuilt.records += 1;
+                            let record = fetched.remove(&sequence);
+                            (
+                                record.ok_or_else(|| self.nobody_has("record", sequence))?,
+                                vec![],
+                                vec![],
+                            )
+                        }
+                    };
+
+                    let missing = Missing {
+                        record: &record,
+                        places,
+                        validators: Arc::clone(&validators),
+                        before: cut,
+                        domain,
+                    };
+                    let vertices =
+                        self.vertices_of(&missing, others, &mut fetching, &mut rebuilt)?;
+                    let outcomes = into.outcomes_of(&record, &vertices, outcomes)?;
+                    let chain_hash = record.chain_hash(&domain);
+                    let places = places_of(&vertices);
+                    let finalized = Finalized { epoch, record, chain_hash, places, outcomes };
+                    let certificate = self.sealed_checkpoint_at(sequence).ok().flatten();
+                    FullRecord { finalized, vertices, certificate }
                 }
             };
-            let validators = self.validators_of(genesis, epoch)?;
-            let missing = Missing {
-                record: &record,
-                places,
-                validators: Arc::clone(&validators),
-                before: cut,
-                domain,
-            };
-            let vertices = self.vertices_of(&missing, others, &mut fetching, &mut rebuilt)?;
-            let outcomes = into.outcomes_of(&record, &vertices, outcomes)?;
-            let chain_hash = record.chain_hash(&domain);
-            let places = places_of(&vertices);
-            let finalized = Finalized { epoch, record, chain_hash, places, outcomes };
             let mut batch = WriteBatch::default();
             for vertex in &vertices {
                 into.put_vertex(&mut batch, vertex)?;
             }
-            into.put_finalized(&mut batch, &mut HashMap::new(), &finalized, vertices.iter())?;
+            into.put_finalized(&mut batch, &mut Indexer::default(), &finalized, vertices.iter())?;
             into.put_filed(&mut batch, finalized.record.proposal.sequence)?;
+            if let Some(certificate) = certificate {
+                into.put_kept(&mut batch, &Proof::Checkpoint(certificate))?;
+            }
             into.commit(batch, false)?;
-            if !self.copy_checkpoint(sequence, into)? {
+            self.seal_if_due(sequence, into)?;
+            if lacks_checkpoint {
                 self.fetch_checkpoint(others, (chain_id, &validators), sequence, into)?;
             }
-            (previous, cut) = (chain_hash, finalized.record.proposal.cut);
+            (previous, cut) = (finalized.chain_hash, finalized.record.proposal.cut);
             rebuilt.decisions += 1;
             told(sequence.0, state.sequence.0);
         }
@@ -172,22 +227,21 @@ impl Stopped {
         Ok(rebuilt)
     }
 
-    /// Copies the checkpoint certificate of a sealed record, if it has one, and seals the new store
-    /// now and then. Returns false if the segment is damaged there.
-    fn copy_checkpoint(&self, sequence: Sequence, into: &Storage) -> Result<bool, StorageError> {
+    fn full_record(
+        &self,
+        chain_id: Hash,
+        sequence: Sequence,
+        previous: Option<Hash>,
+    ) -> Result<FullRecord, StorageError> {
+        let (finalized, vertices) = self.sound_decision(chain_id, sequence, previous)?;
+        Ok(FullRecord { finalized, vertices, certificate: self.sealed_checkpoint_at(sequence)? })
+    }
+
+    fn seal_if_due(&self, sequence: Sequence, into: &Storage) -> Result<(), StorageError> {
         if sequence.0.is_multiple_of(SEAL_EVERY) && self.sealed() > Sequence(0) {
             while into.seal(&Sealing::default())? {}
         }
-        match self.sealed_checkpoint_at(sequence) {
-            Ok(Some(certificate)) => {
-                let mut batch = WriteBatch::default();
-                into.put_kept(&mut batch, &Proof::Checkpoint(certificate))?;
-                into.commit(batch, false).map(|()| true)
-            }
-            Ok(None) => Ok(true),
-            Err(error) if error.is_damage() => Ok(false),
-            Err(error) => Err(error),
-        }
+        Ok(())
     }
 
     /// Replaces the lost certificate of a checkpoint interval. If no peer has it, the next
@@ -258,12 +312,17 @@ impl Stopped {
 
     /// The first sequence after `from` with a known chain hash, and that hash.
     fn next_known(&self, from: Sequence, state: &ChainState) -> (Sequence, Hash) {
-        for sequence in (from.0 + 1..=state.sequence.0).map(Sequence) {
+        // The first record of a restored chain does not name the hash before it.
+        let past = self.past_of(from).ok().flatten().and_then(|(_, it)| it.checkpoint.as_ref());
+        let end = past.map_or((state.sequence, state.chain_hash), |it| {
+            (it.state.sequence, it.state.chain_hash)
+        });
+        for sequence in (from.0 + 1..=end.0.0).map(Sequence) {
             if let Ok(Some(next)) = self.finalized(sequence) {
                 return (Sequence(sequence.0 - 1), next.record.proposal.prev);
             }
         }
-        (state.sequence, state.chain_hash)
+        end
     }
 
     /// Fetches the records between two known chain hashes. Each of the other validators is asked

@@ -9,29 +9,22 @@
 //! the backfill: what was deleted on purpose does not come back.
 
 use super::{
-    index::BlockIndexer,
     range::{MAX_UNCERTIFIED, PAGE, RangeFetch, Request, era_ends, page},
     restore::{LINEAGE, PROGRESS, chain_hash_before},
+    rows::{Import, decode_into},
 };
 use crate::{
-    Base, CONSENSUS, FINALIZED, Finalized, Location, Progress, Storage, StorageError,
-    VertexMetadata,
-    consensus::{proofs::checkpoint, snapshot::BASE},
-    sealed::files::NewSegment,
-    sync::lock,
+    Base, CONSENSUS, Progress, Storage, StorageError, consensus::snapshot::BASE, index::Indexer,
+    sealed::files::NewSegment, sync::lock,
 };
-use anyhow::{Context, ensure};
-use cretoai_archive::{Block, Decoded, Era, Lineage, SegmentInfo};
+use anyhow::ensure;
+use cretoai_archive::{Era, Lineage, SegmentInfo};
 use cretoai_control::keys::MlDsa87;
 use cretoai_types::{
-    CheckedVertex, CheckpointCertificate, Genesis, Hash, Origin, Outcome, Payload, Sequence,
-    decode, encode,
+    CheckpointCertificate, Genesis, Hash, Origin, Outcome, Sequence, decode, encode,
 };
 use rocksdb::WriteBatch;
-use std::{
-    collections::{BTreeMap, HashMap},
-    sync::atomic::Ordering,
-};
+use std::{collections::BTreeMap, sync::atomic::Ordering};
 
 const BACKFILL: &[u8] = b"restored/backfill";
 
@@ -65,40 +58,6 @@ impl Storage {
         self.put(batch, CONSENSUS, BASE, &encode(&base))?;
         self.put(batch, CONSENSUS, BACKFILL, &encode(&sequence))
     }
-
-    /// Writes a verified record, and the locations of the payloads that it executed.
-    fn put_backfilled(
-        &self,
-        batch: &mut WriteBatch,
-        finalized: &Finalized,
-        vertices: &[CheckedVertex],
-    ) -> Result<(), StorageError> {
-        let sequence = finalized.record.proposal.sequence;
-        for (index, vertex) in (0..).zip(vertices) {
-            self.put_past(batch, vertex, VertexMetadata { finalized: sequence, index })?;
-            self.put_topics(batch, sequence, &vertex.vertex().payloads)?;
-        }
-        let executed = locations(finalized, vertices)
-            .filter(|(_, location)| location.outcome == Outcome::Executed)
-            .map(|((id, _), location)| (id, location));
-        self.put_locations(batch, executed.collect())?;
-        self.put(batch, FINALIZED, &sequence.0.to_be_bytes(), &encode(finalized))
-    }
-}
-
-/// The payloads of a record with their locations.
-fn locations<'a>(
-    finalized: &'a Finalized,
-    vertices: &'a [CheckedVertex],
-) -> impl Iterator<Item = ((Hash, &'a Payload), Location)> {
-    let sequence = finalized.record.proposal.sequence;
-    let vertices = (0..).zip(vertices.iter().zip(&finalized.outcomes));
-    let payloads = vertices.flat_map(|(nth, (vertex, outcomes))| {
-        (0..).zip(vertex.payloads().zip(outcomes)).map(move |payload| (nth, payload))
-    });
-    (0..).zip(payloads).map(move |(index, (vertex, (position, (payload, outcome))))| {
-        (payload, Location { sequence, index, vertex, position, outcome: *outcome })
-    })
 }
 
 /// A backfill in progress. It does no I/O but that of the store.
@@ -258,7 +217,7 @@ fn index(
     let Some(base) = storage.backfill_base()? else { return Ok(Stage::Done) };
     let end = origin.checkpoint.state.sequence;
     let last = end.min(Sequence(indexed.0.saturating_add(INDEX_STEP)));
-    let (mut batch, mut decided) = (WriteBatch::default(), HashMap::new());
+    let (mut batch, mut indexer) = (WriteBatch::default(), Indexer::default());
     for sequence in (indexed.next().0..=last.0).map(Sequence) {
         let finalized = storage.record(sequence)?;
         let outcomes = finalized.outcomes.iter().flatten();
@@ -267,12 +226,11 @@ fn index(
             continue;
         }
         let (_, vertices) = storage.sound_decision(origin.chain_id, sequence, None)?;
-        let mut new = Vec::new();
-        for (payload, location) in locations(&finalized, &vertices) {
-            new.extend(storage.new_location(&mut decided, payload, location)?);
+        for ((position, vertex), outcomes) in (0..).zip(&vertices).zip(&finalized.outcomes) {
+            indexer.add(storage, (sequence, position), vertex.payloads(), outcomes)?;
         }
-        storage.put_locations(&mut batch, new)?;
     }
+    indexer.flush(storage, &mut batch)?;
     if last == end {
         storage.put(&mut batch, CONSENSUS, PROGRESS, &encode(&progress(origin, payloads)))?;
         batch.delete_cf(&storage.family(CONSENSUS)?, BACKFILL);
@@ -314,20 +272,19 @@ impl Descent {
         // Until the chain is raised, the store stays readable by releases of protocol 1.
         let is_compact = storage.is_compact()?;
         ensure!(
-            is_compact || !self.fetch.needs_protocol_2,
+            is_compact || !self.fetch.importer.needs_protocol_2,
             "the peer has these records without signatures or with newer evidence, which needs \
              protocol 2"
         );
-        let (mut indexer, mut blocks) = (BlockIndexer::executed_only(), Vec::new());
+        let (mut import, mut rows) = (Import::descending(), BTreeMap::new());
         let staged = storage.stage_segment(segment, |block| {
             if is_compact {
-                return indexer.add(storage, block);
+                return import.indexer.add_block(storage, &mut import.batch, block);
             }
-            blocks.push(block.clone());
-            Ok(())
+            decode_into(&mut rows, block)
         })?;
-        let (info, mut batch) = (staged.info.clone(), indexer.batch);
-        put_rows(storage, &mut batch, &blocks)?;
+        rows.values().try_for_each(|record| import.add(storage, record))?;
+        let (info, mut batch) = (staged.info.clone(), import.batch);
         let missing = Sequence(first.0 - 1);
         let chain_hash = chain_hash_before(&self.ends, first, info.previous);
         // No earlier record is younger.
@@ -361,33 +318,4 @@ fn next_span(stored: &SegmentInfo, bytes: u64) -> u64 {
     let by_bytes = records.saturating_mul(bytes) / stored.bytes.max(1);
     let by_payloads = records.saturating_mul(RANGE_PAYLOADS) / stored.payloads.max(1);
     by_bytes.min(by_payloads).min(records.saturating_mul(8)).max(ALIGNMENT)
-}
-
-/// Adds the rows of verified blocks whose vertices are all signed.
-fn put_rows(storage: &Storage, batch: &mut WriteBatch, blocks: &[Block]) -> anyhow::Result<()> {
-    let mut records = BTreeMap::new();
-    for block in blocks {
-        let Decoded { info, records: started, vertices } = block.decode()?;
-        for (record, chain_hash) in started {
-            let (sequence, epoch) = (record.proposal.sequence, info.domain.epoch);
-            let (places, outcomes) = (Vec::new(), Vec::new());
-            let finalized: Finalized = Finalized { epoch, record, chain_hash, places, outcomes };
-            records.insert(sequence, (finalized, Vec::new()));
-        }
-        for stored in vertices {
-            let (finalized, vertices) =
-                records.get_mut(&stored.sequence).context("a vertex has no record")?;
-            let vertex = stored.vertex.into_signed().context("a vertex has no signature")?;
-            finalized.places.push((vertex.header.author, vertex.header.height));
-            finalized.outcomes.push(stored.outcomes);
-            vertices.push(CheckedVertex::trusted(vertex, &info.domain));
-        }
-        if let Some(certificate) = block.certificate()? {
-            storage.put(batch, CONSENSUS, &checkpoint(info.last), &encode(&certificate))?;
-        }
-    }
-    for (finalized, vertices) in records.values() {
-        storage.put_backfilled(batch, finalized, vertices)?;
-    }
-    Ok(())
 }

@@ -1,13 +1,16 @@
-//! Replaces a damaged segment with records from a peer.
+//! Replaces a damaged segment with its own intact blocks and records from peers.
 
-use super::range::{PeerLacksRecords, RangeFetch, era_ends};
+use super::{
+    range::{PeerLacksRecords, RangeFetch, is_unavailable},
+    salvage::Salvage,
+};
 use crate::{Storage, sync::lock};
 use cretoai_archive::SegmentInfo;
-use cretoai_control::keys::MlDsa87;
 use cretoai_types::Sequence;
 use rocksdb::WriteBatch;
 
-/// The healing of one segment from one peer. After an error it must be dropped.
+/// The healing of one segment. After an error it must be dropped, except as
+/// [`Self::can_continue`] says.
 pub struct Healing {
     damaged: SegmentInfo,
     /// The first record of the segment that retention keeps.
@@ -21,19 +24,26 @@ impl Healing {
     /// # Errors
     /// When the store's certificates cannot be read.
     pub fn new(storage: &Storage, damaged: &SegmentInfo) -> anyhow::Result<Self> {
-        let (lineage, mut eras) = (storage.lineage()?, Vec::new());
-        // Chain by chain, because a node that joined later may lack the older ones.
-        for chain in &lineage.0 {
-            eras.extend(chain.eras(&MlDsa87)?);
-        }
-        let mut certificates = era_ends(&lineage);
-        // Peers may have no certificate at exactly this record.
-        let segment = storage.segment(damaged.last).ok().flatten();
-        certificates.extend(segment.and_then(|it| it.certificate_from(damaged.last).ok()?));
         let first = damaged.first.max(storage.first()?);
-        let fetch =
-            RangeFetch::new(&eras, &certificates, first, (damaged.last, damaged.chain_hash));
+        let fetch = RangeFetch::of_store(storage, first, (damaged.last, damaged.chain_hash))?;
         Ok(Self { damaged: damaged.clone(), first, fetch })
+    }
+
+    /// Takes what is intact in the damaged file, and lets each later response come from another
+    /// peer. Returns true if that already replaced the segment.
+    ///
+    /// # Errors
+    /// When the file holds another history, or the store fails.
+    pub fn salvage(&mut self, storage: &Storage) -> anyhow::Result<bool> {
+        self.fetch.combine(Salvage::scan(storage, &self.damaged));
+        self.advance(storage)
+    }
+
+    /// Whether another peer may be asked after this error of [`Self::step`], provided that
+    /// [`Self::salvage`] was called.
+    #[must_use]
+    pub fn can_continue(error: &anyhow::Error) -> bool {
+        is_unavailable(error)
     }
 
     /// Accepts records with long gaps between their certificates, and keeps the certificates that
@@ -42,7 +52,10 @@ impl Healing {
         self.fetch.allows_gaps = true;
         let Ok(Some(segment)) = storage.segment(self.damaged.last) else { return };
         let blocks = (0..segment.info().blocks).filter_map(|number| segment.block(number).ok());
-        self.fetch.certificates.extend(blocks.filter_map(|block| block.certificate().ok()?));
+        self.fetch
+            .importer
+            .certificates
+            .extend(blocks.filter_map(|block| block.certificate().ok()?));
     }
 
     /// The next request for the peer's [`Storage::serve_history`].
@@ -57,11 +70,16 @@ impl Healing {
     /// # Errors
     /// When the peer lacks the records, its response is invalid, or the store fails.
     pub fn step(&mut self, storage: &Storage, response: &[u8]) -> anyhow::Result<bool> {
-        let segment = self.fetch.step(storage, response)?;
+        self.fetch.take_response(storage, response)?;
         if self.fetch.first > self.first {
             return Err(PeerLacksRecords.into());
         }
-        let Some(segment) = segment else { return Ok(false) };
+        self.advance(storage)
+    }
+
+    fn advance(&mut self, storage: &Storage) -> anyhow::Result<bool> {
+        self.fetch.take_local(storage)?;
+        let Some(segment) = self.fetch.finish() else { return Ok(false) };
         let staged = storage.stage_segment(segment, |_| Ok(()))?;
         let pruning = lock(&storage.pruning);
         if storage.is_registered(&self.damaged) {

@@ -1,15 +1,19 @@
-//! Fetches a range of records from a peer as segment blocks, for backfill and healing.
+//! Fetches a range of records as segment blocks, for backfill, healing and repair.
 //!
 //! Invariant: the requester knows the chain hash after the range. Blocks go to a temporary file,
 //! and are used only once they have led to that hash, so any peer may be asked.
 
-use super::blocks::Signatures;
-use crate::{Storage, StorageError, sealed::files::NewSegment};
+use super::{
+    blocks::Signatures,
+    importer::Importer,
+    salvage::{Position, Salvage, end_of, start_of},
+};
+use crate::{Storage, StorageError, sealed::files::NewSegment, sync::lock};
 use anyhow::{Context, bail, ensure};
 use borsh::{BorshDeserialize, BorshSerialize};
-use cretoai_archive::{Block, Blocks, Era, Lineage, Replay};
+use cretoai_archive::{Block, Blocks, Era, Frame, Lineage, Replay};
 use cretoai_control::keys::MlDsa87;
-use cretoai_types::{CheckpointCertificate, Hash, Item, MAX_FOLLOWING, Sequence, decode, encode};
+use cretoai_types::{CheckpointCertificate, Hash, MAX_FOLLOWING, Sequence, decode, encode};
 use std::sync::Arc;
 
 /// The size at which a response ends. Its last block may exceed it.
@@ -35,6 +39,15 @@ pub(super) enum Request {
 #[error("the peer does not have these records")]
 pub struct PeerLacksRecords;
 
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+#[error("the peer cannot read these records")]
+struct PeerCannotRead;
+
+/// Whether a peer only failed to supply the next records, so that another one can continue.
+pub(super) fn is_unavailable(error: &anyhow::Error) -> bool {
+    error.is::<PeerLacksRecords>() || error.is::<PeerCannotRead>()
+}
+
 /// The peer sent too many records without a certificate, from this one on.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error("no certificate covers record {0}")]
@@ -42,7 +55,7 @@ pub struct CertificateGap(Sequence);
 
 /// The page in a response, which is an encoded `Option`. A peer that fails to read sends nothing.
 pub(super) fn page(response: &[u8]) -> anyhow::Result<Vec<u8>> {
-    ensure!(!response.is_empty(), "the peer cannot read these records");
+    ensure!(!response.is_empty(), PeerCannotRead);
     Ok(decode::<Option<Vec<u8>>>(response)?.ok_or(PeerLacksRecords)?)
 }
 
@@ -79,15 +92,29 @@ impl Storage {
             return Ok(None);
         }
         let signatures = if self.is_compact()? { Signatures::Last } else { Signatures::All };
-        let (mut page, mut blocks) = (Vec::new(), 0);
-        self.blocks(first, last, signatures, |block| {
-            if block.info().first > first || block.info().skipped >= vertex {
+        let (mut page, mut blocks, mut next) = (Vec::new(), 0, (first, vertex));
+        let mut push = |page: &mut Vec<u8>, block: &Block| {
+            if end_of(block.info()) > (first, vertex) {
                 page.extend_from_slice(block.as_bytes());
                 blocks += 1;
             }
             page.len() < PAGE && blocks < PAGE_BLOCKS
-        })?;
-        Ok(Some(page))
+        };
+        let error = match self.blocks(first, last, signatures, |block| push(&mut page, &block)) {
+            Err(error) if page.is_empty() => error,
+            // The blocks before any damage are still of use.
+            _ => return Ok(Some(page)),
+        };
+        let segment = lock(&self.segments.catalog).containing(first).cloned();
+        let salvage = segment.and_then(|segment| Salvage::scan(self, &segment));
+        while let Some(block) = salvage.as_ref().and_then(|it| it.block_at(next))
+            && let Ok(block) = block.clip(first, last)
+            && end_of(block.info()) > next
+            && push(&mut page, &block)
+        {
+            next = end_of(block.info());
+        }
+        if page.is_empty() { Err(error) } else { Ok(Some(page)) }
     }
 }
 
@@ -99,31 +126,21 @@ pub(super) fn era_ends(lineage: &Lineage) -> Vec<CheckpointCertificate> {
     ends.cloned().collect()
 }
 
-/// The blocks that have arrived.
-struct Received {
-    replay: Replay,
-    segment: NewSegment,
-    /// The vertices of the incomplete record.
-    vertices: u32,
-    /// The newest record with a certificate, or the one before the range.
-    certified: Sequence,
-}
-
-/// A fetch from one peer. It does no I/O but that of the store. After an error it must be dropped.
+/// The import of one range. It does no I/O but that of the store. After an error it must be
+/// dropped, unless it [combines](Self::combine) sources and the error [`is_unavailable`].
 pub(super) struct RangeFetch {
-    /// The lowest record that is wanted. The peer may start later.
+    /// The lowest record that is wanted. A single peer may start later.
     pub(super) first: Sequence,
     last: Sequence,
     eras: Vec<Era>,
-    /// Verified certificates, for blocks that come without theirs.
-    pub(super) certificates: Vec<CheckpointCertificate>,
-    received: Option<Received>,
+    replay: Option<Replay>,
+    pub(super) importer: Importer,
     /// The oldest record that came with a certificate.
     pub(super) first_certified: Option<Sequence>,
-    /// Whether a vertex lacks its signature, or has an item that protocol 1 cannot decode.
-    pub(super) needs_protocol_2: bool,
     /// Whether more than [`MAX_UNCERTIFIED`] records may lack a certificate.
     pub(super) allows_gaps: bool,
+    combines: bool,
+    local: Option<Salvage>,
 }
 
 impl RangeFetch {
@@ -144,18 +161,66 @@ impl RangeFetch {
             first,
             last,
             eras,
-            certificates: within.cloned().collect(),
-            received: None,
+            replay: None,
+            importer: Importer { certificates: within.cloned().collect(), ..Importer::default() },
             first_certified: None,
-            needs_protocol_2: false,
             allows_gaps: false,
+            combines: false,
+            local: None,
         }
     }
 
+    /// Fetches records that a store has executed but cannot read.
+    pub(super) fn of_store(
+        storage: &Storage,
+        first: Sequence,
+        end: (Sequence, Hash),
+    ) -> anyhow::Result<Self> {
+        let (lineage, mut eras) = (storage.lineage()?, Vec::new());
+        // Chain by chain, because a node that joined later may lack the older ones.
+        for chain in &lineage.0 {
+            eras.extend(chain.eras(&MlDsa87)?);
+        }
+        let mut certificates = era_ends(&lineage);
+        // Peers may have no certificate at exactly this record.
+        let segment = storage.segment(end.0).ok().flatten();
+        certificates.extend(segment.and_then(|it| it.certificate_from(end.0).ok()?));
+        Ok(Self::new(&eras, &certificates, first, end))
+    }
+
+    /// Lets each response come from another peer, and requests only what `local` lacks.
+    pub(super) fn combine(&mut self, local: Option<Salvage>) {
+        (self.combines, self.local) = (true, local);
+    }
+
+    /// The next vertex that is needed.
+    pub(super) fn position(&self) -> Position {
+        let record = self.replay.as_ref().map_or(self.first, |it| it.sequence().next());
+        (record, self.importer.open_vertices)
+    }
+
     pub(super) fn request(&self) -> Vec<u8> {
-        let next = self.received.as_ref().map(|it| (it.replay.sequence().next(), it.vertices));
-        let (first, vertex) = next.unwrap_or((self.first, 0));
-        encode(&Request::Blocks { first, vertex, last: self.last })
+        let (first, vertex) = self.position();
+        let hole_end = self.local.as_ref().and_then(|it| it.hole_end((first, vertex)));
+        encode(&Request::Blocks { first, vertex, last: hole_end.unwrap_or(self.last) })
+    }
+
+    /// Takes local blocks up to the next hole. Returns whether the range is complete.
+    pub(super) fn take_local(&mut self, storage: &Storage) -> anyhow::Result<bool> {
+        while let Some(block) = self.local.as_ref().and_then(|it| it.block_at(self.position())) {
+            self.take(storage, block)?;
+        }
+        Ok(self.is_complete())
+    }
+
+    pub(super) fn take_response(
+        &mut self,
+        storage: &Storage,
+        response: &[u8],
+    ) -> anyhow::Result<()> {
+        let page = page(response)?;
+        ensure!(!page.is_empty(), PeerCannotRead);
+        Blocks::new(page.as_slice()).try_for_each(|block| self.take(storage, block?))
     }
 
     /// Verifies a response. Returns the segment once it has led to the known chain hash.
@@ -164,42 +229,60 @@ impl RangeFetch {
         storage: &Storage,
         response: &[u8],
     ) -> anyhow::Result<Option<NewSegment>> {
-        let page = page(response)?;
-        ensure!(!page.is_empty(), "the response has no blocks");
-        for block in Blocks::new(page.as_slice()) {
-            let block = block?.certified_by(&self.certificates)?;
-            let mut received = match self.received.take() {
-                Some(received) => received,
-                None => self.start(storage, &block)?,
-            };
-            let taken = received.replay.take_block(&block)?;
-            let signed = taken.iter().filter_map(|taken| taken.vertex.as_ref());
-            self.needs_protocol_2 |= taken.iter().any(|taken| taken.unsigned.is_some())
-                || signed.flat_map(|it| &it.vertex.vertex().items).any(Item::needs_protocol_2);
-            let info = block.info();
-            if !self.allows_gaps && info.last.0 - received.certified.0 > MAX_UNCERTIFIED {
-                bail!(CertificateGap(received.certified.next()));
-            }
-            if info.certified {
-                received.certified = info.last;
-                self.first_certified.get_or_insert(info.last);
-            }
-            received.vertices = if info.ends_record() { 0 } else { info.skipped + info.vertices };
-            received.segment.writer.append(&block)?;
-            self.received = Some(received);
-        }
-        let complete = self.received.take_if(|it| it.replay.certified() == Some(self.last));
-        Ok(complete.map(|received| received.segment))
+        self.take_response(storage, response).map(|()| self.finish())
     }
 
-    fn start(&mut self, storage: &Storage, block: &Block) -> anyhow::Result<Received> {
+    fn is_complete(&self) -> bool {
+        self.replay.as_ref().is_some_and(|it| it.certified() == Some(self.last))
+    }
+
+    /// The segment, once it has led to the known chain hash.
+    pub(super) fn finish(&mut self) -> Option<NewSegment> {
+        self.is_complete().then(|| self.importer.segment.take())?
+    }
+
+    fn take(&mut self, storage: &Storage, mut block: Block) -> anyhow::Result<()> {
+        let next = self.position();
+        if self.combines {
+            ensure!(
+                (start_of(block.info())..end_of(block.info())).contains(&next),
+                PeerLacksRecords
+            );
+            block = block.clip(next.0, self.last)?;
+        }
+        let info = block.info().clone();
+        let mut replay = self.replay.take().map_or_else(|| self.start(&block), Ok)?;
+        let uncertified = self.importer.certified.map_or(self.first, Sequence::next);
+        // Nodes split a large record into different blocks, so its parts are encoded again.
+        if self.combines && (next.1 > 0 || !info.ends_record()) {
+            let known = if next.1 > 0 {
+                next.1 - info.skipped + u32::from(info.starts_record())
+            } else {
+                0
+            };
+            let frames: Vec<Frame> = block.frames()?;
+            for frame in frames.into_iter().skip(known as usize) {
+                self.importer.add_frame(storage, &mut replay, frame)?;
+            }
+        } else {
+            self.importer.add_block(storage, &mut replay, block)?;
+        }
+        if !self.allows_gaps && info.last.0.saturating_sub(uncertified.0) >= MAX_UNCERTIFIED {
+            bail!(CertificateGap(uncertified));
+        }
+        self.first_certified = self.first_certified.or(self.importer.certified);
+        self.replay = Some(replay);
+        ensure!(self.position() == end_of(&info), "a block's header contradicts its records");
+        Ok(())
+    }
+
+    fn start(&mut self, block: &Block) -> anyhow::Result<Replay> {
         let info = block.info();
         ensure!(info.first >= self.first, "the response starts before record {}", self.first);
         let before = info.first.0.checked_sub(1).map(Sequence).context("there is no record 0")?;
+        self.first = info.first;
         // The chain hash at the end of the range confirms this start.
         let replay = Replay::of_eras(std::mem::take(&mut self.eras), Arc::new(MlDsa87));
-        let replay = replay.after(before, info.previous, 0);
-        self.first = info.first;
-        Ok(Received { replay, segment: storage.create_segment()?, vertices: 0, certified: before })
+        Ok(replay.after(before, info.previous, 0))
     }
 }

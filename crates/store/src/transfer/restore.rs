@@ -8,19 +8,15 @@
 //! The rule: all written records were replayed, and the progress is written with them, so that an
 //! interrupted restore continues where it stopped.
 
-use super::range::era_ends;
-use crate::{
-    Base, CONSENSUS, FINALIZED, Finalized, Location, Storage, StorageError, VertexMetadata,
-    consensus::proofs::checkpoint, consensus::snapshot::BASE,
-};
+use super::{range::era_ends, rows::Import};
+use crate::{Base, CONSENSUS, Storage, StorageError, consensus::snapshot::BASE};
 use borsh::{BorshDeserialize, BorshSerialize};
-use cretoai_archive::{ChainProof, Finished, Lineage, Placed, Taken};
+use cretoai_archive::{ChainProof, Lineage, Taken};
 use cretoai_types::{
-    CheckpointCertificate, Domain, Epoch, Genesis, Hash, Height, NodeId, Origin, Outcome, Sequence,
-    encode,
+    CheckpointCertificate, Domain, Epoch, Genesis, Hash, Origin, Sequence, encode,
 };
 use rocksdb::WriteBatch;
-use std::{collections::HashMap, sync::atomic::Ordering};
+use std::sync::atomic::Ordering;
 
 pub(crate) const LINEAGE: &[u8] = b"restored/lineage";
 pub(crate) const PROGRESS: &[u8] = b"restored/progress";
@@ -36,16 +32,6 @@ pub struct Progress {
     pub payloads: u64,
     /// The time of that record, Unix milliseconds.
     pub time_ms: u64,
-}
-
-/// Records that will be written in one batch.
-#[derive(Default)]
-pub struct Import {
-    batch: WriteBatch,
-    decided: HashMap<Hash, Outcome>,
-    places: Vec<(NodeId, Height)>,
-    outcomes: Vec<Vec<Outcome>>,
-    newest: Option<(Sequence, Hash, u64)>,
 }
 
 /// The chain hash before the record `first`, which names `previous`. The first record of a restored
@@ -186,73 +172,7 @@ impl Storage {
     /// # Errors
     /// When the store cannot be read.
     pub fn import(&self, import: &mut Import, taken: Taken) -> Result<(), StorageError> {
-        if let Some(vertex) = taken.vertex {
-            self.import_vertex(import, vertex)?;
-        }
-        if let Some(Finished { domain, record, chain_hash }) = taken.finished {
-            let proposal = &record.proposal;
-            let sequence = proposal.sequence;
-            import.newest = Some((sequence, chain_hash, proposal.time_ms));
-            let finalized = Finalized {
-                epoch: domain.epoch,
-                record,
-                chain_hash,
-                places: std::mem::take(&mut import.places),
-                outcomes: std::mem::take(&mut import.outcomes),
-            };
-            self.put_filed(&mut import.batch, sequence)?;
-            self.put(&mut import.batch, FINALIZED, &sequence.0.to_be_bytes(), &encode(&finalized))?;
-        }
-        if let Some(certificate) = taken.checkpoint {
-            let key = checkpoint(certificate.state.sequence);
-            self.put(&mut import.batch, CONSENSUS, &key, &encode(&certificate))?;
-        }
-        Ok(())
-    }
-
-    fn import_vertex(&self, import: &mut Import, placed: Placed) -> Result<(), StorageError> {
-        let Placed { sequence, first, vertex, outcomes } = placed;
-        let nth = u32::try_from(import.places.len()).unwrap_or(u32::MAX);
-        let batch = &mut import.batch;
-        self.put_past(batch, &vertex, VertexMetadata { finalized: sequence, index: nth })?;
-        self.put_topics(batch, sequence, &vertex.vertex().payloads)?;
-        let mut locations = Vec::new();
-        let payloads = (first..).zip((0..).zip(vertex.payloads())).zip(&outcomes);
-        for ((index, (position, payload)), outcome) in payloads {
-            let location = Location { sequence, index, vertex: nth, position, outcome: *outcome };
-            locations.extend(self.new_location(&mut import.decided, payload, location)?);
-        }
-        self.put_locations(batch, locations)?;
-        import.places.push((vertex.header().author, vertex.header().height));
-        import.outcomes.push(outcomes);
-        Ok(())
-    }
-
-    /// Copies a record of an older chain, which this chain continues, into another store. The
-    /// record must be undamaged, because validators do not send records of older chains.
-    pub(crate) fn copy_past(
-        &self,
-        chain_id: Hash,
-        sequence: Sequence,
-        into: &Self,
-    ) -> Result<(), StorageError> {
-        let decision = self.sound_decision(chain_id, sequence, None);
-        let (finalized, vertices) = decision.map_err(|error| match error {
-            // A running node heals it.
-            StorageError::Segment { .. } => error,
-            error => {
-                let error = error.brief();
-                self.damaged(format!("sequence {sequence} came from a backup and is lost: {error}"))
-            }
-        })?;
-        let (mut import, mut first) = (Import::default(), 0_u32);
-        for (vertex, outcomes) in vertices.into_iter().zip(&finalized.outcomes) {
-            let placed = Placed { sequence, first, vertex, outcomes: outcomes.clone() };
-            into.import_vertex(&mut import, placed)?;
-            first = first.saturating_add(u32::try_from(outcomes.len()).unwrap_or(u32::MAX));
-        }
-        into.put(&mut import.batch, FINALIZED, &sequence.0.to_be_bytes(), &encode(&finalized))?;
-        into.commit(import.batch, false)
+        import.add_frame(self, taken)
     }
 
     /// Writes the added records durably, with the progress. The last record must be whole.

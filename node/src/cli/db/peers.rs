@@ -18,6 +18,7 @@ use std::{
     sync::{Arc, mpsc},
     time::{Duration, Instant},
 };
+use tokio::runtime::{Builder, Runtime};
 
 /// How long the first connection may take.
 const REACH_LIMIT: Duration = Duration::from_secs(30);
@@ -38,6 +39,8 @@ pub(super) struct Peers {
     members: Vec<NodeId>,
     answers: mpsc::Receiver<Part>,
     decoder: Arc<FrameDecoder>,
+    /// Drives the history requests.
+    runtime: Runtime,
 }
 
 impl Peers {
@@ -83,7 +86,10 @@ impl Peers {
             ends: Box::new(|_, _| Vec::new()),
         };
         transport.follow_epochs(key, known)?;
-        let peers = Self { transport, members, answers, decoder };
+        // This enables history requests; a damaged store serves none.
+        transport.serve_history(key, Box::new(|_| Vec::new()))?;
+        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
+        let peers = Self { transport, members, answers, decoder, runtime };
         let began = Instant::now();
         while !peers.members.is_empty() && peers.connected() == 0 {
             if began.elapsed() > REACH_LIMIT {
@@ -109,6 +115,13 @@ impl Peers {
 impl Others for Peers {
     fn count(&self) -> usize {
         self.members.len()
+    }
+
+    fn fetch_history(&mut self, which: usize, request: &[u8]) -> Vec<u8> {
+        let Some(peer) = self.transport.member_addresses().get(which).copied() else {
+            return Vec::new();
+        };
+        self.runtime.block_on(self.transport.fetch_history(peer, request)).unwrap_or_default()
     }
 
     fn ask(&mut self, which: usize, request: Message) -> Vec<Message> {

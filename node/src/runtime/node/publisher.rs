@@ -64,6 +64,7 @@ impl Node {
         if let Some(offset) = snapshot.watch_clock() {
             self.metrics.clock_offset.set(offset as f64 / 1000.0);
         }
+        self.metrics.chain_time_ahead.set(snapshot.progress.ahead_ms as f64 / 1000.0);
         if judged {
             self.metrics.show_reputation(
                 snapshot.member_records.iter().map(|record| (record.id, record.reputation)),

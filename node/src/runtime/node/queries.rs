@@ -287,7 +287,7 @@ impl NodeHandle for Node {
         let guests = self.transport.guests();
         status.guests = guests.iter().map(|(_, key)| key.to_string()).collect();
         status.nat = self.transport.nat();
-        status.waiting_ms = lock(&self.pending).waiting_ms();
+        status.waiting_ms = status.waiting_ms.max(lock(&self.pending).waiting_ms());
         if let Some(ailment) = self.vitals.ailment() {
             status.storage_low = status.ready && self.vitals.only_lacks_space();
             (status.ready, status.waiting_for) = (false, ailment);

@@ -4,6 +4,7 @@ mod catch_up;
 mod damage;
 mod nodes;
 mod retention;
+mod salvage;
 
 use crate::{
     pruned::{decide, until},

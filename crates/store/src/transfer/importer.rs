@@ -1,0 +1,113 @@
+//! The one way in which history enters a store: a source, then [`Replay`], then a sink.
+//!
+//! | caller | source | sink |
+//! |---|---|---|
+//! | restore | a backup | segments, or rows under protocol 1 |
+//! | backfill | a peer | segments, or rows under protocol 1 |
+//! | healing | the damaged file and all peers | a segment |
+//! | repair | the damaged store and all peers | rows of a new store |
+//!
+//! A replayed record is only consistent with the one before it. [`Importer`] therefore collects
+//! records in a temporary segment, which callers use once a known chain hash or a certificate
+//! covers its end. `rows` is the other sink.
+
+use crate::{Storage, StorageError, sealed::files::NewSegment};
+use cretoai_archive::{Block, Frame, Replay, SegmentError, Taken};
+use cretoai_types::{CheckpointCertificate, CompactVertex, Item, Sequence};
+
+/// An error in importing records.
+#[derive(Debug, thiserror::Error)]
+pub enum ImportError {
+    /// The records are damaged or do not verify.
+    #[error("the archive is refused: {0}")]
+    Refused(SegmentError),
+    /// The store cannot be read or written.
+    #[error(transparent)]
+    Storage(#[from] StorageError),
+}
+
+/// Replays blocks or frames into a temporary segment. After an error it must be dropped.
+#[derive(Default)]
+pub(super) struct Importer {
+    /// Verified certificates, for records that come without theirs.
+    pub(super) certificates: Vec<CheckpointCertificate>,
+    /// Whether the vertex frames lose their signatures.
+    pub(super) strips_signatures: bool,
+    pub(super) segment: Option<NewSegment>,
+    /// The newest record whose certificate was written.
+    pub(super) certified: Option<Sequence>,
+    /// The vertices taken of the incomplete record, and of all records.
+    pub(super) open_vertices: u32,
+    pub(super) vertices: u64,
+    /// Whether a vertex lacks its signature, or has an item that protocol 1 cannot decode.
+    pub(super) needs_protocol_2: bool,
+}
+
+impl Importer {
+    /// Verifies the next block and copies it.
+    pub(super) fn add_block(
+        &mut self,
+        storage: &Storage,
+        replay: &mut Replay,
+        block: Block,
+    ) -> Result<(), ImportError> {
+        let block = block.certified_by(&self.certificates).map_err(ImportError::Refused)?;
+        replay
+            .take_block(&block)
+            .map_err(ImportError::Refused)?
+            .iter()
+            .for_each(|it| self.note(it));
+        self.write(storage, |segment| segment.writer.append(&block))
+    }
+
+    /// Verifies the next frame and writes it.
+    pub(super) fn add_frame(
+        &mut self,
+        storage: &Storage,
+        replay: &mut Replay,
+        frame: Frame,
+    ) -> Result<(), ImportError> {
+        let taken = replay.take(frame.clone()).map_err(|it| ImportError::Refused(it.into()))?;
+        // A known certificate was written with its record, and may also come as a frame.
+        let is_written = taken.checkpoint.is_some()
+            && (self.segment.is_none() || self.certified == Some(replay.sequence()));
+        let Some(domain) = replay.domain().filter(|_| !is_written) else { return Ok(()) };
+        self.note(&taken);
+        let frame = match frame {
+            Frame::Vertex(signed) if self.strips_signatures => {
+                Frame::of_vertex(CompactVertex::from(signed.vertex).unsigned(), signed.outcomes)
+            }
+            other => other,
+        };
+        self.write(storage, |segment| segment.writer.push(domain, frame))?;
+        let known = taken.finished.and_then(|finished| {
+            self.certificates.iter().find(|it| it.state.chain_hash == finished.chain_hash).cloned()
+        });
+        known.map_or(Ok(()), |it| self.add_frame(storage, replay, Frame::Checkpoint(Box::new(it))))
+    }
+
+    fn note(&mut self, taken: &Taken) {
+        let is_vertex = taken.vertex.is_some() || taken.unsigned.is_some();
+        self.vertices += u64::from(is_vertex);
+        self.open_vertices =
+            if taken.finished.is_some() { 0 } else { self.open_vertices + u32::from(is_vertex) };
+        self.certified = taken.checkpoint.as_ref().map(|it| it.state.sequence).or(self.certified);
+        let mut items = taken.vertex.iter().flat_map(|it| &it.vertex.vertex().items);
+        self.needs_protocol_2 |= taken.unsigned.is_some() || items.any(Item::needs_protocol_2);
+    }
+
+    fn write(
+        &mut self,
+        storage: &Storage,
+        write: impl FnOnce(&mut NewSegment) -> Result<(), SegmentError>,
+    ) -> Result<(), ImportError> {
+        let segment = match &mut self.segment {
+            Some(segment) => segment,
+            empty => empty.insert(storage.create_segment()?),
+        };
+        write(segment).map_err(|error| match error {
+            SegmentError::Io(_) => storage.segment_write_failed(error).into(),
+            error => ImportError::Refused(error),
+        })
+    }
+}

@@ -1,0 +1,83 @@
+//! Finds the intact blocks of a damaged segment file, without its index or trailer.
+
+use crate::{Storage, sealed::files::name};
+use cretoai_archive::{Block, BlockInfo, Blocks, SegmentInfo};
+use cretoai_types::Sequence;
+use std::{
+    fs::File,
+    io::{Seek, SeekFrom},
+    os::unix::fs::FileExt,
+};
+
+/// The search for the next block reads aligned pages, so that a bad sector hides only its own.
+const PAGE: u64 = 4_096;
+const MAGIC: usize = 4;
+
+/// A record, and the position of a vertex in it.
+pub(super) type Position = (Sequence, u32);
+
+pub(super) const fn start_of(block: &BlockInfo) -> Position {
+    (block.first, block.skipped)
+}
+
+/// The position after a block.
+pub(super) fn end_of(block: &BlockInfo) -> Position {
+    if block.ends_record() {
+        return (block.last.next(), 0);
+    }
+    (block.last, block.skipped.saturating_add(block.vertices))
+}
+
+/// The blocks of a file whose checksums match. Their content is not verified.
+pub(super) struct Salvage {
+    file: File,
+    /// Their headers and offsets.
+    blocks: Vec<(BlockInfo, u64)>,
+}
+
+impl Salvage {
+    /// Scans the file of a segment, if it exists.
+    pub(super) fn scan(storage: &Storage, segment: &SegmentInfo) -> Option<Self> {
+        let file = File::open(storage.segment_path(&name(segment))).ok()?;
+        let (size, mut offset) = (file.metadata().ok()?.len(), 0);
+        let mut salvage = Self { file, blocks: Vec::new() };
+        while offset < size {
+            let Some(block) = salvage.read(offset) else {
+                offset = salvage.next_magic(offset + 1);
+                continue;
+            };
+            if segment.first <= block.info().first && block.info().last <= segment.last {
+                salvage.blocks.push((block.info().clone(), offset));
+            }
+            offset += block.as_bytes().len() as u64;
+        }
+        Some(salvage)
+    }
+
+    fn read(&self, offset: u64) -> Option<Block> {
+        (&self.file).seek(SeekFrom::Start(offset)).ok()?;
+        Blocks::new(&self.file).next()?.ok()
+    }
+
+    /// The first offset in the page of `from` at which a block may start, or the next page.
+    fn next_magic(&self, from: u64) -> u64 {
+        let rest = PAGE - from % PAGE;
+        let mut bytes = vec![0; rest as usize + MAGIC - 1];
+        let read = self.file.read_at(&mut bytes, from).unwrap_or(0);
+        bytes.truncate(read);
+        from + bytes.windows(MAGIC).position(Block::has_magic).map_or(rest, |at| at as u64)
+    }
+
+    /// The block that contains a position.
+    pub(super) fn block_at(&self, position: Position) -> Option<Block> {
+        let contains = |info: &BlockInfo| (start_of(info)..end_of(info)).contains(&position);
+        self.read(self.blocks.iter().find(|(info, _)| contains(info))?.1)
+    }
+
+    /// The last record of the hole that starts at a position, unless no intact block follows it.
+    pub(super) fn hole_end(&self, position: Position) -> Option<Sequence> {
+        let starts = self.blocks.iter().map(|(info, _)| start_of(info));
+        let (record, vertex) = starts.filter(|start| *start > position).min()?;
+        Some(Sequence(record.0 - u64::from(vertex == 0)))
+    }
+}
