@@ -218,6 +218,10 @@ fn about_reason(seen: &Seen, account: &Account, reason: &str) -> Option<Step> {
             "saves the logs; then restart one pod after the other, and wait each time until it is \
              ready",
         ),
+        "ChainTimeAhead" => Step::new(
+            format!("kubectl creto report {name}{flags}"),
+            "saves the logs; then check the clocks, and follow docs/runbooks/ChainTimeAhead.md",
+        ),
         "ChainDivided" => Step::new(
             format!("kubectl creto report {name}{flags}"),
             "stop the clients first: validators report conflicting chain hashes",

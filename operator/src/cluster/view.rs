@@ -390,6 +390,17 @@ impl View {
         believed(waits, self.needed(&epoch.validators)).unwrap_or_default()
     }
 
+    /// How far chain time is ahead of the clocks of `w` validators, in milliseconds.
+    #[must_use]
+    pub fn time_ahead_ms(&self) -> u64 {
+        let Some(epoch) = &self.epoch else { return 0 };
+        let leads = self.reports.values().filter_map(|report| match report {
+            Report::Status(status) => Some(status.time_ms.saturating_sub(status.clock_ms?)),
+            _ => None,
+        });
+        believed(leads, self.needed(&epoch.validators)).unwrap_or_default()
+    }
+
     /// The fault of the operator's clock, if `w` validators say a time that it never was while
     /// they answered.
     #[must_use]

@@ -205,6 +205,17 @@ groups:
           description: The stable checkpoint is {{ $value }} sequences behind; at 256 voting stops.
           runbook_url: docs/runbooks/CheckpointsStalled.md
 
+      # The median, because one slow clock is a matter for ClockOff.
+      - alert: ChainTimeAhead
+        expr: quantile by (namespace, creto) (0.5, cretoai_chain_time_ahead_seconds) > 15
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: Chain time of {{ $labels.namespace }}/{{ $labels.creto }} is in the future
+          description: New records are dated {{ $value | humanizeDuration }} too late.
+          runbook_url: docs/runbooks/ChainTimeAhead.md
+
       - alert: ClockOff
         expr: max by (namespace, creto, pod) (abs(cretoai_clock_offset_seconds)) > 0.5
         for: 2m

@@ -777,6 +777,27 @@ tests:
       - eval_time: 30m
         alertname: MemberBehind
         exp_alerts: []
+  - name: chain time is ahead of one clock, and then of most
+    interval: 1m
+    input_series:
+      - series: 'cretoai_chain_time_ahead_seconds{namespace="n", creto="prod", pod="prod-0"}'
+        values: '3600x30'
+      - series: 'cretoai_chain_time_ahead_seconds{namespace="n", creto="prod", pod="prod-1"}'
+        values: '0x10 3600x20'
+      - series: 'cretoai_chain_time_ahead_seconds{namespace="n", creto="prod", pod="prod-2"}'
+        values: '0x30'
+    alert_rule_test:
+      - eval_time: 9m
+        alertname: ChainTimeAhead
+        exp_alerts: []
+      - eval_time: 15m
+        alertname: ChainTimeAhead
+        exp_alerts:
+          - exp_labels: { namespace: 'n', creto: 'prod', severity: 'critical' }
+            exp_annotations:
+              description: 'New records are dated 1h 0m 0s too late.'
+              runbook_url: 'docs/runbooks/ChainTimeAhead.md'
+              summary: 'Chain time of n/prod is in the future'
   - name: a clock that runs behind by more than half a second
     interval: 1m
     input_series:

@@ -88,6 +88,8 @@ pub struct Plan {
     pub lacks_epochs: bool,
     /// For how many milliseconds payloads have waited without a decision.
     pub waiting_ms: u64,
+    /// How far chain time is ahead of the validators' clocks, in milliseconds.
+    pub time_ahead_ms: u64,
     /// The fault of the operator's clock, if it has one.
     pub clock_fault: Option<String>,
     /// Why no control key can be made. Without it no node can be asked, and no pod made.
@@ -186,6 +188,7 @@ pub fn plan(view: &View, settings: &Settings, now_ms: u64) -> Plan {
         roll,
         lacks_epochs: view.lacks_epochs(),
         waiting_ms: view.waiting_ms(),
+        time_ahead_ms: view.time_ahead_ms(),
         clock_fault: view.clock_fault(),
         control_key_waits: None,
         outdated: Vec::new(),

@@ -38,6 +38,9 @@ const QUORUM_STAYS: SignedDuration = SignedDuration::from_secs(15);
 /// A payload has its outcome within a second. After 45 s it expires, which is one, too.
 const STALLED_MS: u64 = 60_000;
 
+/// The lead of chain time from which payloads begin to expire early.
+const TIME_AHEAD_MS: u64 = 15_000;
+
 /// A change that waits for nothing but larger volumes stalls after this time: some providers never
 /// let them grow.
 const VOLUMES_GROW: SignedDuration = SignedDuration::from_hours(1);
@@ -482,6 +485,14 @@ fn degraded(
     }
     if let Some(why) = stalled(plan) {
         return finding("True", Reason::ConsensusStalled, why);
+    }
+    if plan.time_ahead_ms > TIME_AHEAD_MS {
+        let message = format!(
+            "chain time is up to {} min ahead of the validators' clocks, so new records are \
+             misdated; see docs/runbooks/ChainTimeAhead.md",
+            plan.time_ahead_ms.div_ceil(60_000)
+        );
+        return finding("True", Reason::ChainTimeAhead, message);
     }
     if let Some(lost) = plan.identity.as_ref().and_then(|identity| identity.admin_key_lost.as_ref())
     {

@@ -72,6 +72,8 @@ pub enum Reason {
     NotConnected,
     /// A quorum takes part and decides nothing, although payloads wait.
     ConsensusStalled,
+    /// The newest record is dated after the validators' clocks.
+    ChainTimeAhead,
     /// Too few answer us, but Kubernetes says that they are well.
     NodesUnreachable,
     /// There is no genesis yet.
@@ -185,6 +187,7 @@ impl Reason {
             Self::QuorumLost => "QuorumLost",
             Self::NotConnected => "NotConnected",
             Self::ConsensusStalled => "ConsensusStalled",
+            Self::ChainTimeAhead => "ChainTimeAhead",
             Self::NodesUnreachable => "NodesUnreachable",
             Self::NotBorn => "NotBorn",
             Self::Attesting => "Attesting",

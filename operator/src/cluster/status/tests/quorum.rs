@@ -204,3 +204,17 @@ fn a_host_whose_loss_takes_the_quorum_is_named() {
     assert_eq!((truth, reason), ("False", "HostsShared"));
     assert!(message.contains("prod-0, prod-1 on host host-0"), "{message}");
 }
+
+#[test]
+fn chain_time_ahead_of_w_clocks_degrades_the_cluster() {
+    let world = World::alive(4);
+    for (nodes, is_ahead) in [(1, false), (2, true)] {
+        let mut view = world.view();
+        for report in view.reports.values_mut().take(nodes) {
+            let Report::Status(status) = report else { panic!("{report:?}") };
+            (status.clock_ms, status.time_ms) = (Some(world.now_ms), world.now_ms + 3_600_000);
+        }
+        let status = status_of(&view, &[], at(0));
+        assert_eq!(is(&status, condition::DEGRADED).1 == "ChainTimeAhead", is_ahead);
+    }
+}
