@@ -39,14 +39,10 @@ pub use consensus::evidence::Counted;
 use consensus::evidence::Listed;
 use consensus::proofs::{Range, Sweep};
 pub use consensus::snapshot::Base;
-use consensus::votes::{
-    CHECKPOINT, MARK, NEW_VIEW, PREPARED, STALE, STATE, SUCCESSOR, VIEW_CHANGE,
-};
 use cretoai_archive::ChainProof;
-use cretoai_consensus::engine::{Execution, Turn, Write};
 use cretoai_types::{
-    CheckedVertex, DecodeError, Epoch, Hash, Height, NodeId, Outcome, OutcomeLeaf, Record,
-    Sequence, Tip, decode, encode, outcome_leaves,
+    CheckedVertex, Epoch, Hash, Height, NodeId, Outcome, OutcomeLeaf, Record, Sequence, Tip,
+    encode, outcome_leaves,
 };
 pub use db::background::run_nicer;
 pub use db::options::{StorageOptions, own_write_buffer};
@@ -197,22 +193,44 @@ const WITHOUT_VERTEX_FILES: u32 = 4;
 /// How long a start waits for another process to release the database.
 const LOCK_PATIENCE: Duration = Duration::from_secs(10);
 
-/// The first capacity of a turn's batch. A batch is copied each time that it outgrows its capacity.
-const BATCH_CAPACITY: usize = 128 << 10;
-
-/// The store of one node.
-pub struct Storage {
+/// The read-only side of a store: records, payloads, certificates and receipts, from the tail or
+/// from segments. Code that takes a `&History` cannot change the store.
+pub struct History {
     db: DB,
     path: PathBuf,
     metrics: StoreMetrics,
     vertex_files: VertexFiles,
     segments: Segments,
-    /// A lower bound of the format row. It is held while the format is raised.
-    format: Mutex<u32>,
     /// The id of the chain, once its genesis was read.
     chain_id: OnceLock<Hash>,
     /// No record after this sequence has a payload with a topic.
     last_with_topic: AtomicU64,
+    /// The sequence of that place, or 0 if no record is missing.
+    pruned: AtomicU64,
+    /// The first damage that anything which reads or writes here came upon.
+    damage: Mutex<Option<String>>,
+    /// The chains whose records a restore brought, the oldest first, with their ids; nothing until
+    /// they are read.
+    past: OnceLock<Vec<(Hash, ChainProof)>>,
+    /// Replaces an empty `past` when a backfill begins.
+    adopted_past: OnceLock<Vec<(Hash, ChainProof)>>,
+    /// The evidence that counted, as far as a reader has asked.
+    evidence: Mutex<Vec<Listed>>,
+}
+
+/// The engine's side of a store: it makes turns durable, and recovers their state after a restart.
+#[derive(Clone, Copy)]
+pub struct ConsensusLog<'s> {
+    store: &'s Storage,
+}
+
+/// The store of one node. It opens, seals and prunes the database, and dereferences to its
+/// [`History`]. The engine writes through [`Self::log`]. Older records come in through
+/// [`SegmentImport`], [`Backfill`] and [`Healing`].
+pub struct Storage {
+    history: History,
+    /// A lower bound of the format row. It is held while the format is raised.
+    format: Mutex<u32>,
     has_dropped_indexes: AtomicBool,
     /// Whether rows may be in memory alone, and not in the log. It is held during each write.
     unlogged: Mutex<bool>,
@@ -227,18 +245,15 @@ pub struct Storage {
     pruning: Mutex<()>,
     /// Each [`RetentionHold`] has a clone.
     retention_holds: Arc<()>,
-    /// The sequence of that place, or 0 if no record is missing.
-    pruned: AtomicU64,
     unfreed: Mutex<Unfreed>,
-    /// The first damage that anything which reads or writes here came upon.
-    damage: Mutex<Option<String>>,
-    /// The chains whose records a restore brought, the oldest first, with their ids; nothing until
-    /// they are read.
-    past: OnceLock<Vec<(Hash, ChainProof)>>,
-    /// Replaces an empty `past` when a backfill begins.
-    adopted_past: OnceLock<Vec<(Hash, ChainProof)>>,
-    /// The evidence that counted, as far as a reader has asked.
-    evidence: Mutex<Vec<Listed>>,
+}
+
+impl std::ops::Deref for Storage {
+    type Target = History;
+
+    fn deref(&self) -> &History {
+        &self.history
+    }
 }
 
 impl Storage {
@@ -287,7 +302,7 @@ impl Storage {
             }
         };
         let mut storage = Self::of(db, path, metrics);
-        storage.vertex_files.full = options.write_buffer_bytes as u64 / 4;
+        storage.history.vertex_files.full = options.write_buffer_bytes as u64 / 4;
         storage.check_files()?;
         storage.upgrade(&cache)?;
         let storage = storage.of_this_format()?;
@@ -304,14 +319,21 @@ impl Storage {
 
     fn of(db: DB, path: &Path, metrics: Arc<impl AsRef<StoreMetrics>>) -> Self {
         Self {
-            db,
-            path: path.to_owned(),
-            metrics: (*metrics).as_ref().clone(),
-            vertex_files: VertexFiles::of(path),
-            segments: Segments::default(),
+            history: History {
+                db,
+                path: path.to_owned(),
+                metrics: (*metrics).as_ref().clone(),
+                vertex_files: VertexFiles::of(path),
+                segments: Segments::default(),
+                chain_id: OnceLock::new(),
+                last_with_topic: AtomicU64::new(u64::MAX),
+                pruned: AtomicU64::default(),
+                damage: Mutex::default(),
+                past: OnceLock::new(),
+                adopted_past: OnceLock::new(),
+                evidence: Mutex::default(),
+            },
             format: Mutex::default(),
-            chain_id: OnceLock::new(),
-            last_with_topic: AtomicU64::new(u64::MAX),
             has_dropped_indexes: AtomicBool::default(),
             unlogged: Mutex::default(),
             sync_marker: SyncMarker::of(path),
@@ -321,60 +343,8 @@ impl Storage {
             forgotten: AtomicU64::default(),
             pruning: Mutex::default(),
             retention_holds: Arc::default(),
-            pruned: AtomicU64::default(),
             unfreed: Mutex::default(),
-            damage: Mutex::default(),
-            past: OnceLock::new(),
-            adopted_past: OnceLock::new(),
-            evidence: Mutex::default(),
         }
-    }
-
-    /// The folder of the database.
-    #[must_use]
-    pub fn path(&self) -> &Path {
-        &self.path
-    }
-
-    fn family(
-        &self,
-        name: &'static str,
-    ) -> Result<Arc<rocksdb::BoundColumnFamily<'_>>, StorageError> {
-        self.db
-            .cf_handle(name)
-            .ok_or_else(|| self.damaged(format!("column family {name} is missing")))
-    }
-
-    fn damaged(&self, what: impl Into<String>) -> StorageError {
-        self.noted(StorageError::Damaged { path: self.path.clone(), what: what.into() })
-    }
-
-    /// The error for a missing part of a record. It is damage, unless retention deleted the whole
-    /// record after the reader had found it.
-    fn missing(&self, sequence: Sequence, what: String) -> StorageError {
-        if self.pruned().is_some_and(|first| sequence < first) {
-            return StorageError::Deleted(sequence);
-        }
-        match self.base() {
-            Ok(Some(base)) if sequence <= base.sequence => StorageError::Deleted(sequence),
-            Ok(_) => self.damaged(format!("{what} is missing")),
-            Err(error) => error,
-        }
-    }
-
-    fn failed(&self, source: rocksdb::Error) -> StorageError {
-        self.noted(StorageError::of(&self.path, source))
-    }
-
-    fn in_folder(&self, source: std::io::Error) -> StorageError {
-        StorageError::Folder { path: self.path.clone(), source }
-    }
-
-    fn noted(&self, error: StorageError) -> StorageError {
-        if error.is_damage() {
-            lock(&self.damage).get_or_insert_with(|| error.to_string());
-        }
-        error
     }
 
     /// The first damage that any reader or compaction found since the start.
@@ -397,20 +367,6 @@ impl Storage {
         }
     }
 
-    fn unreadable(&self, error: &DecodeError) -> StorageError {
-        self.damaged(error.to_string())
-    }
-
-    fn get<T: BorshDeserialize>(
-        &self,
-        family: &'static str,
-        key: &[u8],
-    ) -> Result<Option<T>, StorageError> {
-        let bytes =
-            self.db.get_pinned_cf(&self.family(family)?, key).map_err(|e| self.failed(e))?;
-        bytes.map(|bytes| decode(&bytes).map_err(|e| self.unreadable(&e))).transpose()
-    }
-
     fn put(
         &self,
         batch: &mut WriteBatch,
@@ -419,105 +375,6 @@ impl Storage {
         value: &[u8],
     ) -> Result<(), StorageError> {
         batch.put_cf(&self.family(family)?, key, value);
-        Ok(())
-    }
-
-    /// Writes a turn of the engine in one batch, durably if the turn asks for it.
-    ///
-    /// # Errors
-    /// When the write fails. The node must then stop, because it would vote on a state that it may
-    /// forget.
-    pub fn write(&self, turn: &Turn) -> Result<(), StorageError> {
-        let joins = turn.writes.iter().any(|write| matches!(write, Write::Snapshot(_)));
-        if !joins {
-            return self.write_turn(turn);
-        }
-        let pruning = lock(&self.pruning);
-        // A snapshot deletes vertices, so all rows before and after it keep their order.
-        self.write_waiting()?;
-        self.commit(self.batch(turn)?, turn.sync)?;
-        self.free_segments(&pruning)?;
-        self.free_vertex_files(&pruning)
-    }
-
-    /// Writes a turn of a node that copies old records and signs nothing. Without the log, each byte
-    /// goes to the disk once. A crash takes back the newest of these turns, which others have.
-    ///
-    /// # Errors
-    /// As [`Self::write`].
-    pub fn copy(&self, turn: &Turn) -> Result<(), StorageError> {
-        if turn.sync {
-            return self.write(turn);
-        }
-        self.write_waiting()?;
-        let batch = self.batch(turn)?;
-        *lock(&self.unlogged) = true;
-        self.commit_alike(batch)
-    }
-
-    /// An empty batch for a turn. Its leading sync marker outlives the loss of the batch's end.
-    fn turn_batch(&self) -> WriteBatch {
-        let mut batch = WriteBatch::with_capacity_bytes(BATCH_CAPACITY);
-        self.sync_marker.append_to(&mut batch);
-        batch
-    }
-
-    /// The rows of a turn, with its vertices in them.
-    fn batch(&self, turn: &Turn) -> Result<WriteBatch, StorageError> {
-        let mut batch = self.turn_batch();
-        self.put_writes(&mut batch, turn, turn.writes.iter())?;
-        Ok(batch)
-    }
-
-    /// Adds the rows of some writes of a turn to a batch.
-    fn put_writes<'t>(
-        &self,
-        batch: &mut WriteBatch,
-        turn: &Turn,
-        writes: impl Iterator<Item = &'t Write>,
-    ) -> Result<(), StorageError> {
-        let mut indexer = Indexer::default();
-        // A turn of a node that catches up has many decisions. Only the last one's state lasts.
-        let last = turn.writes.iter().rev().find_map(|write| match write {
-            Write::Execution(execution) => Some(&execution.record.proposal),
-            _ => None,
-        });
-        if let Some(last) = last {
-            self.forget_expired(batch, last.time_ms)?;
-        }
-        for write in writes {
-            match write {
-                Write::Vertex(vertex) => self.put_vertex(batch, vertex)?,
-                Write::Vote { vote, proposed } => self.put_vote(batch, vote, proposed.as_ref())?,
-                Write::Prepared(prepared) => self.put_signed(batch, PREPARED, prepared)?,
-                Write::ViewChange(change) => {
-                    self.put_signed(batch, VIEW_CHANGE, change.as_ref())?
-                }
-                Write::NewView(new_view) => self.put_signed(batch, NEW_VIEW, new_view.as_ref())?,
-                Write::Checkpoint(checkpoint) => self.put_signed(batch, CHECKPOINT, checkpoint)?,
-                Write::Mark(mark) => self.put_signed(batch, MARK, mark)?,
-                Write::Stale => self.put_signed(batch, STALE, &())?,
-                Write::Stable(certificate) => {
-                    self.put_stable(batch, certificate)?;
-                    self.erase_votes(batch, turn, certificate.state.sequence)?;
-                }
-                Write::Proof(sequence, proof) => self.put_late_proof(batch, *sequence, proof)?,
-                Write::RangeProof(proof) => self.put_kept(batch, proof)?,
-                Write::Execution(execution) => {
-                    self.put_execution(batch, &mut indexer, turn, execution)?;
-                    if last.is_some_and(|last| last.sequence == execution.record.proposal.sequence)
-                    {
-                        self.put_signed(batch, STATE, &execution.state)?;
-                        self.put_filed(batch, execution.record.proposal.sequence)?;
-                    }
-                }
-                Write::Epoch { certificate, validators, state } => {
-                    self.put_epoch(batch, certificate, validators, state)?
-                }
-                Write::EpochEnd(step) => self.put_epoch_end(batch, step)?,
-                Write::Snapshot(snapshot) => self.put_joined(batch, turn, snapshot)?,
-            }
-        }
         Ok(())
     }
 
@@ -573,32 +430,6 @@ impl Storage {
         let families = families.collect::<Result<Vec<_>, _>>()?;
         let families: Vec<_> = families.iter().collect();
         self.db.flush_cfs_opt(&families, &FlushOptions::default()).map_err(|e| self.failed(e))
-    }
-
-    /// Writes a decision. All decisions of a batch share `indexer`, because outcomes must not
-    /// depend on the number of decisions in one turn.
-    fn put_execution(
-        &self,
-        batch: &mut WriteBatch,
-        indexer: &mut Indexer,
-        turn: &Turn,
-        execution: &Execution,
-    ) -> Result<(), StorageError> {
-        let finalized = Finalized {
-            epoch: execution.epoch,
-            record: execution.record.clone(),
-            chain_hash: execution.chain_hash,
-            places: places_of(execution.vertices.iter().map(|(vertex, _)| vertex.as_ref())),
-            outcomes: execution.vertices.iter().map(|(_, outcomes)| outcomes.clone()).collect(),
-        };
-        let vertices = execution.vertices.iter().map(|(vertex, _)| vertex.as_ref());
-        self.put_finalized(batch, indexer, &finalized, vertices)?;
-        if let Some(successor) = &execution.successor {
-            self.put_signed(batch, SUCCESSOR, successor.as_ref())?;
-        }
-        self.put_evidence(batch, execution)?;
-        self.note_state(execution)?;
-        self.put_proof(batch, turn, execution)
     }
 
     /// Writes the record of a decision, and the new places of its vertices and payloads.

@@ -212,8 +212,8 @@ impl EngineThread {
             self.readers.settle(&turn.writes);
             self.vitals.writes(true);
             tracing::trace!(target: POINTS, "not written");
-            let storage = &self.storage;
-            written(if copies { storage.copy(turn) } else { storage.write(turn) });
+            let log = self.storage.log();
+            written(if copies { log.copy(turn) } else { log.write(turn) });
             self.vitals.writes(false);
             tracing::trace!(target: POINTS, "durable");
         }

@@ -8,7 +8,7 @@
 use super::{fair_queue::Fair, outbox::Outbox, reconfig::Orders, safety::or_stop};
 use crate::{
     guest::is_guest,
-    storage::{Storage, StorageError},
+    storage::{History, Storage, StorageError},
     sync::lock,
 };
 use cretoai_archive::Block;
@@ -192,7 +192,7 @@ pub(super) fn spawn(
 /// Says the answers to a request. A vertex of a lane leaves before the next one is read, because a
 /// busy machine may need longer for all of them than the peer waits for the first.
 fn answer(
-    storage: &Storage,
+    storage: &History,
     request: &Message,
     mut say: impl FnMut(Message),
     send_block: impl FnMut(Block),

@@ -69,7 +69,7 @@ pub trait NodeHandle: Send + Sync + 'static {
         Ok(None)
     }
 
-    /// As [`crate::storage::Storage::extract_page`].
+    /// As [`crate::storage::History::extract_page`].
     ///
     /// # Errors
     /// [`Unreadable`].
@@ -77,7 +77,7 @@ pub trait NodeHandle: Send + Sync + 'static {
         Ok(None)
     }
 
-    /// As [`crate::storage::Storage::older_genesis`].
+    /// As [`crate::storage::History::older_genesis`].
     ///
     /// # Errors
     /// [`Unreadable`].
@@ -96,7 +96,7 @@ pub trait NodeHandle: Send + Sync + 'static {
         topic: Option<&Topic>,
     ) -> Result<Option<Decided>, Unreadable>;
 
-    /// As [`crate::storage::Storage::entries`].
+    /// As [`crate::storage::History::entries`].
     ///
     /// # Errors
     /// [`Unreadable`].

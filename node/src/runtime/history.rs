@@ -5,7 +5,9 @@ use super::safety::{or_stop, stop_for_safety};
 use crate::{
     config::trusted_checkpoint::{OtherHistory, TrustedCheckpoint},
     metrics::Metrics,
-    storage::{Backfill, CertificateGap, Healing, PeerLacksRecords, Storage, StorageError},
+    storage::{
+        Backfill, CertificateGap, Healing, History, PeerLacksRecords, Storage, StorageError,
+    },
     transport::Transport,
 };
 use anyhow::{anyhow, ensure};
@@ -68,7 +70,7 @@ impl HistoryThread {
 /// Compares the stored history with a trusted checkpoint. Returns the checkpoint if its record is
 /// in a damaged segment, which only a running node can heal.
 pub(super) fn check_trusted(
-    storage: &Storage,
+    storage: &History,
     trusted: Option<TrustedCheckpoint>,
 ) -> anyhow::Result<Option<TrustedCheckpoint>> {
     let Some(trusted) = trusted else { return Ok(None) };

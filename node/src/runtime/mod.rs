@@ -116,7 +116,7 @@ impl Runtime for NodeRuntime {
                 let goes_on = || starting.strong_count() > 0;
                 storage.file_older(&genesis, goes_on)?;
                 anyhow::ensure!(goes_on(), "the node was stopped during startup");
-                Ok(storage.recover(&genesis, &key)?)
+                Ok(storage.log().recover(&genesis, &key)?)
             }
         })
         .await??;

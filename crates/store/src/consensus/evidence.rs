@@ -9,7 +9,7 @@
 //! the number of keys.
 
 use crate::sync::lock;
-use crate::{CONSENSUS, Storage, StorageError, consensus::votes::STATE};
+use crate::{CONSENSUS, ConsensusLog, History, StorageError, consensus::votes::STATE};
 use borsh::{BorshDeserialize, BorshSerialize};
 use cretoai_consensus::engine::Execution;
 use cretoai_types::{ChainState, Evidence, Hash, Offence, Sequence, decode, encode};
@@ -42,20 +42,7 @@ fn key(sequence: Sequence, index: u32) -> Vec<u8> {
     [PREFIX, &sequence.0.to_be_bytes(), &index.to_be_bytes()].concat()
 }
 
-impl Storage {
-    pub(crate) fn put_evidence(
-        &self,
-        batch: &mut WriteBatch,
-        execution: &Execution,
-    ) -> Result<(), StorageError> {
-        let sequence = execution.record.proposal.sequence;
-        for (index, (offence, evidence)) in (0..).zip(&execution.evidence) {
-            let counted = Counted { sequence, offence: *offence, evidence: evidence.clone() };
-            self.put(batch, CONSENSUS, &key(sequence, index), &encode(&counted))?;
-        }
-        Ok(())
-    }
-
+impl History {
     /// Evidence in the order of the chain, at most `count` pieces from number `first` on, and the
     /// total number.
     ///
@@ -117,12 +104,27 @@ impl Storage {
     }
 }
 
+impl ConsensusLog<'_> {
+    pub(crate) fn put_evidence(
+        &self,
+        batch: &mut WriteBatch,
+        execution: &Execution,
+    ) -> Result<(), StorageError> {
+        let sequence = execution.record.proposal.sequence;
+        for (index, (offence, evidence)) in (0..).zip(&execution.evidence) {
+            let counted = Counted { sequence, offence: *offence, evidence: evidence.clone() };
+            self.store.put(batch, CONSENSUS, &key(sequence, index), &encode(&counted))?;
+        }
+        Ok(())
+    }
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
-    use crate::{StorageOptions, metrics::StoreMetrics};
+    use crate::{Storage, StorageOptions, metrics::StoreMetrics};
     use cretoai_types::{Ballot, Epoch, NodeId, OffenceKind, Phase, Signature, View, Vote};
     use std::sync::Arc;
 

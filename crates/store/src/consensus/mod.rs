@@ -1,6 +1,7 @@
 //! The `consensus` column family: votes, certificates, evidence, snapshots and the restart state.
 
 pub(super) mod evidence;
+mod log;
 pub(super) mod proofs;
 pub(super) mod recover;
 pub(super) mod snapshot;

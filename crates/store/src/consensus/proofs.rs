@@ -15,7 +15,7 @@
 //! so that every range can be served as long as its records are here.
 
 use crate::sync::lock;
-use crate::{CONSENSUS, Storage, StorageError, consensus::votes::STABLE};
+use crate::{CONSENSUS, ConsensusLog, History, Storage, StorageError, consensus::votes::STABLE};
 use borsh::BorshDeserialize;
 use cretoai_consensus::{
     MAX_RECORDS,
@@ -93,7 +93,7 @@ fn is_fast(mut row: &[u8]) -> bool {
     matches!(decode_first::<(Epoch, Phase)>(&mut row), Ok((_, Phase::Prepare)))
 }
 
-impl Storage {
+impl History {
     /// The proof of a sequence, if it is kept.
     ///
     /// # Errors
@@ -160,17 +160,6 @@ impl Storage {
         let found: Option<CheckpointCertificate> =
             self.first_proof(checkpoint, first, last, |_| true)?;
         Ok(found.map(|certificate| certificate.state.sequence))
-    }
-
-    /// Deletes the rows of the checkpoint certificates in `first..=last`.
-    pub(crate) fn delete_checkpoints(
-        &self,
-        batch: &mut WriteBatch,
-        first: Sequence,
-        last: Sequence,
-    ) -> Result<(), StorageError> {
-        batch.delete_range_cf(&self.family(CONSENSUS)?, checkpoint(first), checkpoint(last.next()));
-        Ok(())
     }
 
     fn stable_at(&self, sequence: Sequence) -> Result<Option<CheckpointCertificate>, StorageError> {
@@ -251,13 +240,15 @@ impl Storage {
     ) -> Result<Option<CheckpointCertificate>, StorageError> {
         self.get(CONSENSUS, &end_of(epoch))
     }
+}
 
+impl ConsensusLog<'_> {
     pub(crate) fn put_epoch_certificate(
         &self,
         batch: &mut WriteBatch,
         certificate: &CheckpointCertificate,
     ) -> Result<(), StorageError> {
-        self.put(batch, CONSENSUS, &end_of(certificate.state.epoch), &encode(certificate))
+        self.store.put(batch, CONSENSUS, &end_of(certificate.state.epoch), &encode(certificate))
     }
 
     /// A checkpoint takes the place of the commit certificates up to it.
@@ -268,9 +259,9 @@ impl Storage {
     ) -> Result<(), StorageError> {
         let state = &certificate.state;
         self.delete_leftovers(batch)?;
-        self.put(batch, CONSENSUS, STABLE, &encode(certificate))?;
-        let family = self.family(CONSENSUS)?;
-        let covered = lock(&self.sweep).next(state.sequence);
+        self.store.put(batch, CONSENSUS, STABLE, &encode(certificate))?;
+        let family = self.store.family(CONSENSUS)?;
+        let covered = lock(&self.store.sweep).next(state.sequence);
         if let Some(covered) = covered {
             batch.delete_range_cf(&family, recent(covered.start), recent(covered.end));
         }
@@ -281,8 +272,8 @@ impl Storage {
         let is_regular = state.sequence.0.is_multiple_of(interval) || state.successor.is_some();
         if is_regular || self.lacks_checkpoint_below(state.epoch, state.sequence)? {
             batch.delete_cf(&family, kept(state.sequence));
-            self.put(batch, CONSENSUS, &checkpoint(state.sequence), &encode(certificate))?;
-            let mut range = lock(&self.range);
+            self.store.put(batch, CONSENSUS, &checkpoint(state.sequence), &encode(certificate))?;
+            let mut range = lock(&self.store.range);
             if let Some(range) = range.as_mut().filter(|range| range.kept < state.sequence) {
                 (range.kept, range.bytes) = (state.sequence, 0);
             }
@@ -298,20 +289,21 @@ impl Storage {
         sequence: Sequence,
     ) -> Result<bool, StorageError> {
         let first = Sequence(sequence.0.saturating_sub(MAX_CHECKPOINT_GAP));
-        if first <= self.before_first()?
-            || self.next_checkpoint_row(first, sequence)?.is_some()
-            || self.sealed() >= first
+        if first <= self.store.before_first()?
+            || self.store.next_checkpoint_row(first, sequence)?.is_some()
+            || self.store.sealed() >= first
         {
             return Ok(false);
         }
-        let Some(genesis) = self.genesis()? else { return Ok(false) };
-        Ok(self.validators(&genesis.genesis, epoch)?.is_some_and(|it| it.has_fast_path()))
+        let Some(genesis) = self.store.genesis()? else { return Ok(false) };
+        Ok(self.store.validators(&genesis.genesis, epoch)?.is_some_and(|it| it.has_fast_path()))
     }
 
     /// Intervals of an epoch; the usual ones in a store without a genesis.
     pub(crate) fn parameters(&self, epoch: Epoch) -> Result<Parameters, StorageError> {
-        let Some(genesis) = self.genesis()? else { return Ok(Parameters::default()) };
+        let Some(genesis) = self.store.genesis()? else { return Ok(Parameters::default()) };
         Ok(self
+            .store
             .validators(&genesis.genesis, epoch)?
             .map_or(genesis.genesis.parameters, |validators| validators.parameters))
     }
@@ -338,7 +330,7 @@ impl Storage {
             Some(proof) => self.place_proof(batch, &mut range, sequence, proof)?,
         }
         range.last = sequence;
-        *lock(&self.range) = Some(range);
+        *lock(&self.store.range) = Some(range);
         Ok(())
     }
 
@@ -351,7 +343,7 @@ impl Storage {
     ) -> Result<(), StorageError> {
         let mut range = self.range_up_to(sequence)?;
         self.place_proof(batch, &mut range, sequence, proof)?;
-        *lock(&self.range) = Some(range);
+        *lock(&self.store.range) = Some(range);
         Ok(())
     }
 
@@ -366,18 +358,18 @@ impl Storage {
     ) -> Result<(), StorageError> {
         match proof {
             Proof::Checkpoint(certificate) => {
-                self.put(batch, CONSENSUS, &checkpoint(sequence), &encode(certificate))?;
+                self.store.put(batch, CONSENSUS, &checkpoint(sequence), &encode(certificate))?;
                 (range.kept, range.bytes) = (sequence, 0);
             }
             Proof::Commit(certificate) => {
                 let many = sequence.0.saturating_sub(range.kept.0) >= MAX_RECORDS as u64
                     || range.bytes >= MAX_RANGE;
                 if many || !range.proven {
-                    self.put(batch, CONSENSUS, &kept(sequence), &encode(certificate))?;
+                    self.store.put(batch, CONSENSUS, &kept(sequence), &encode(certificate))?;
                     (range.kept, range.bytes) = (sequence, 0);
                 } else {
-                    self.put(batch, CONSENSUS, &recent(sequence), &encode(certificate))?;
-                    lock(&self.sweep).written(sequence);
+                    self.store.put(batch, CONSENSUS, &recent(sequence), &encode(certificate))?;
+                    lock(&self.store.sweep).written(sequence);
                 }
             }
         }
@@ -399,10 +391,59 @@ impl Storage {
             }
             _ => None,
         });
-        let proof = if written.is_some() { written } else { self.proof(sequence)? };
+        let proof = if written.is_some() { written } else { self.store.proof(sequence)? };
         let Some(proof) = proof else { return Ok(false) };
-        self.put_kept(batch, &proof)?;
+        self.store.put_kept(batch, &proof)?;
         Ok(true)
+    }
+
+    /// The records up to `last` since the newest kept proof. The store counts them as they come,
+    /// and reads them once after a start.
+    fn range_up_to(&self, last: Sequence) -> Result<Range, StorageError> {
+        let known = *lock(&self.store.range);
+        if let Some(range) = known.filter(|range| range.last == last) {
+            return Ok(range);
+        }
+        let family = self.store.family(CONSENSUS)?;
+        let held = |key: Vec<u8>| {
+            self.store
+                .db
+                .get_pinned_cf(&family, key)
+                .map(|found| found.is_some())
+                .map_err(|e| self.store.failed(e))
+        };
+        let opening = self.store.before_first()?;
+        let proven =
+            last == opening || self.store.is_sealed(last) || self.store.proof(last)?.is_some();
+        let mut range = Range { kept: opening, last, proven, bytes: 0 };
+        let oldest = last.0.saturating_sub(MAX_RECORDS as u64).max(opening.0);
+        for sequence in (oldest + 1..=last.0).rev().map(Sequence) {
+            // The newest segment ends with a certificate.
+            if held(kept(sequence))?
+                || held(checkpoint(sequence))?
+                || self.store.is_sealed(sequence)
+            {
+                range.kept = sequence;
+                return Ok(range);
+            }
+            let Some(row) = self.store.tail_decision(sequence)? else { break };
+            range.bytes += encode(&row.record).len();
+        }
+        range.kept = Sequence(oldest);
+        Ok(range)
+    }
+}
+
+impl Storage {
+    /// Deletes the rows of the checkpoint certificates in `first..=last`.
+    pub(crate) fn delete_checkpoints(
+        &self,
+        batch: &mut WriteBatch,
+        first: Sequence,
+        last: Sequence,
+    ) -> Result<(), StorageError> {
+        batch.delete_range_cf(&self.family(CONSENSUS)?, checkpoint(first), checkpoint(last.next()));
+        Ok(())
     }
 
     /// Writes a proof that stays with its record, even before the record.
@@ -445,37 +486,6 @@ impl Storage {
     /// The newest record, as far as one was written since the start.
     pub(crate) fn last_written(&self) -> Sequence {
         lock(&self.range).map_or(Sequence(0), |range| range.last)
-    }
-
-    /// The records up to `last` since the newest kept proof. The store counts them as they come,
-    /// and reads them once after a start.
-    fn range_up_to(&self, last: Sequence) -> Result<Range, StorageError> {
-        let known = *lock(&self.range);
-        if let Some(range) = known.filter(|range| range.last == last) {
-            return Ok(range);
-        }
-        let family = self.family(CONSENSUS)?;
-        let held = |key: Vec<u8>| {
-            self.db
-                .get_pinned_cf(&family, key)
-                .map(|found| found.is_some())
-                .map_err(|e| self.failed(e))
-        };
-        let opening = self.before_first()?;
-        let proven = last == opening || self.is_sealed(last) || self.proof(last)?.is_some();
-        let mut range = Range { kept: opening, last, proven, bytes: 0 };
-        let oldest = last.0.saturating_sub(MAX_RECORDS as u64).max(opening.0);
-        for sequence in (oldest + 1..=last.0).rev().map(Sequence) {
-            // The newest segment ends with a certificate.
-            if held(kept(sequence))? || held(checkpoint(sequence))? || self.is_sealed(sequence) {
-                range.kept = sequence;
-                return Ok(range);
-            }
-            let Some(row) = self.tail_decision(sequence)? else { break };
-            range.bytes += encode(&row.record).len();
-        }
-        range.kept = Sequence(oldest);
-        Ok(range)
     }
 }
 

@@ -1,7 +1,7 @@
 //! The state that the engine gets back when a node starts.
 
 use crate::{
-    CONSENSUS, METADATA, Storage, StorageError, VertexMetadata,
+    CONSENSUS, ConsensusLog, History, METADATA, Storage, StorageError, VertexMetadata,
     consensus::votes::{
         COMMIT, NEW_VIEW, PREPARE, PREPARED, PROPOSED, STALE, STATE, SUCCESSOR, VIEW_CHANGE,
     },
@@ -22,7 +22,21 @@ fn unless_segment<T>(read: Result<Option<T>, StorageError>) -> Result<Option<T>,
     }
 }
 
-impl Storage {
+impl History {
+    /// The validators of an epoch that must be here.
+    pub(crate) fn validators_of(
+        &self,
+        genesis: &Genesis,
+        epoch: Epoch,
+    ) -> Result<Arc<Validators>, StorageError> {
+        let validators = self.validators(genesis, epoch)?;
+        validators
+            .map(Arc::new)
+            .ok_or_else(|| self.damaged(format!("the validators of epoch {epoch} are missing")))
+    }
+}
+
+impl ConsensusLog<'_> {
     /// Reads the state after the newest decision, and the newest signatures of the node with this
     /// key.
     ///
@@ -31,21 +45,22 @@ impl Storage {
     pub fn recover(&self, genesis: &Genesis, key: &PublicKey) -> Result<Recovered, StorageError> {
         let mut recovered = Recovered::at_genesis(genesis);
         let chain_id = genesis.chain_id();
-        if let Some(state) = self.get::<ChainState>(CONSENSUS, STATE)? {
-            recovered.validators = self.validators_of(genesis, state.epoch)?;
+        if let Some(state) = self.store.get::<ChainState>(CONSENSUS, STATE)? {
+            recovered.validators = self.store.validators_of(genesis, state.epoch)?;
             if let Some(before) = state.epoch.0.checked_sub(1).map(Epoch) {
-                recovered.previous = Some(self.validators_of(genesis, before)?);
-                let certificate = self.epoch_certificate(before)?;
-                let certificate = certificate
-                    .ok_or_else(|| self.damaged(format!("the end of epoch {before} is missing")))?;
+                recovered.previous = Some(self.store.validators_of(genesis, before)?);
+                let certificate = self.store.epoch_certificate(before)?;
+                let certificate = certificate.ok_or_else(|| {
+                    self.store.damaged(format!("the end of epoch {before} is missing"))
+                })?;
                 let end = &certificate.state;
                 recovered.opening = Opening { sequence: end.sequence, chain_hash: end.chain_hash };
                 recovered.opened_by = Some(Arc::new(certificate));
             }
             if state.successor.is_some() {
-                recovered.successor = self.get(CONSENSUS, SUCCESSOR)?.map(Arc::new);
+                recovered.successor = self.store.get(CONSENSUS, SUCCESSOR)?.map(Arc::new);
             }
-            let first = recovered.opening.sequence.max(self.before_first()?);
+            let first = recovered.opening.sequence.max(self.store.before_first()?);
             recovered.certified = self.certified(first, state.sequence)?;
             recovered.state = state;
         }
@@ -60,32 +75,20 @@ impl Storage {
                 recovered.left_behind = self.left_behind(&domain, author, tip)?;
             }
         }
-        recovered.view_change = self.get(CONSENSUS, VIEW_CHANGE)?.map(Arc::new);
-        recovered.new_view = self.get(CONSENSUS, NEW_VIEW)?.map(Arc::new);
-        recovered.prepared = self.get(CONSENSUS, PREPARED)?;
-        recovered.proposal = self.get(CONSENSUS, PROPOSED)?;
+        recovered.view_change = self.store.get(CONSENSUS, VIEW_CHANGE)?.map(Arc::new);
+        recovered.new_view = self.store.get(CONSENSUS, NEW_VIEW)?.map(Arc::new);
+        recovered.prepared = self.store.get(CONSENSUS, PREPARED)?;
+        recovered.proposal = self.store.get(CONSENSUS, PROPOSED)?;
         let votes: [Option<Vote>; 2] =
-            [self.get(CONSENSUS, PREPARE)?, self.get(CONSENSUS, COMMIT)?];
+            [self.store.get(CONSENSUS, PREPARE)?, self.store.get(CONSENSUS, COMMIT)?];
         recovered.votes = votes.into_iter().flatten().collect();
-        recovered.joined_ms = self.base()?.and_then(|base| base.joined_ms);
-        recovered.has_records = self.first()? <= recovered.state.sequence;
-        recovered.mark = self.mark()?.unwrap_or_default();
-        recovered.stale = self.get::<()>(CONSENSUS, STALE)?.is_some();
-        recovered.checkpoint = self.own_checkpoint()?;
-        recovered.stable = self.stable()?.map(Arc::new);
+        recovered.joined_ms = self.store.base()?.and_then(|base| base.joined_ms);
+        recovered.has_records = self.store.first()? <= recovered.state.sequence;
+        recovered.mark = self.store.mark()?.unwrap_or_default();
+        recovered.stale = self.store.get::<()>(CONSENSUS, STALE)?.is_some();
+        recovered.checkpoint = self.store.own_checkpoint()?;
+        recovered.stable = self.store.stable()?.map(Arc::new);
         Ok(recovered)
-    }
-
-    /// The validators of an epoch that must be here.
-    pub(crate) fn validators_of(
-        &self,
-        genesis: &Genesis,
-        epoch: Epoch,
-    ) -> Result<Arc<Validators>, StorageError> {
-        let validators = self.validators(genesis, epoch)?;
-        validators
-            .map(Arc::new)
-            .ok_or_else(|| self.damaged(format!("the validators of epoch {epoch} are missing")))
     }
 
     /// The newest sequence of the epoch whose proof is kept.
@@ -95,11 +98,12 @@ impl Storage {
         executed: Sequence,
     ) -> Result<Option<Certified>, StorageError> {
         for sequence in (opening.next().0..=executed.0).rev().map(Sequence) {
-            if let Some(proof) = self.proof(sequence)? {
-                let chain_hash = match self.stable()?.filter(|it| it.state.sequence == sequence) {
-                    Some(stable) if self.is_sealed(sequence) => stable.state.chain_hash,
-                    _ => self.required_record(sequence)?.chain_hash,
-                };
+            if let Some(proof) = self.store.proof(sequence)? {
+                let chain_hash =
+                    match self.store.stable()?.filter(|it| it.state.sequence == sequence) {
+                        Some(stable) if self.store.is_sealed(sequence) => stable.state.chain_hash,
+                        _ => self.store.required_record(sequence)?.chain_hash,
+                    };
                 return Ok(Some(Certified { sequence, chain_hash, proof }));
             }
         }
@@ -121,20 +125,21 @@ impl Storage {
                 into.push(Arc::new(CheckedVertex::trusted(vertex, domain)));
             }
         };
-        if let Some(tip) = unless_segment(self.vertex(author, decided))? {
+        if let Some(tip) = unless_segment(self.store.vertex(author, decided))? {
             recall(tip);
         }
         let mut height = decided.height.next();
         loop {
-            let slot = self.tail_slots(author, height, height)?;
+            let slot = self.store.tail_slots(author, height, height)?;
             if slot.is_empty() {
                 return Ok(());
             }
             for tip in slot {
-                let missing = || self.damaged(format!("vertex {} is indexed but missing", tip.id));
+                let missing =
+                    || self.store.damaged(format!("vertex {} is indexed but missing", tip.id));
                 // An unsigned vertex counts only together with the record that orders it.
                 if let Some(vertex) =
-                    self.tail_vertex(author, tip)?.ok_or_else(missing)?.into_signed()
+                    self.store.tail_vertex(author, tip)?.ok_or_else(missing)?.into_signed()
                 {
                     recall(vertex);
                 }
@@ -155,16 +160,16 @@ impl Storage {
         let mut height =
             Height(decided.height.0.saturating_sub(Limits::default().lane as u64)).next();
         loop {
-            let slot = self.tail_slots(author, height, height)?;
+            let slot = self.store.tail_slots(author, height, height)?;
             if slot.is_empty() && height > decided.height {
                 return Ok(left);
             }
             for tip in slot {
                 // Most of them are decided, and their payloads need not be read.
-                if self.get::<VertexMetadata>(METADATA, &place(author, tip))?.is_some() {
+                if self.store.get::<VertexMetadata>(METADATA, &place(author, tip))?.is_some() {
                     continue;
                 }
-                let vertex = self.vertex(author, tip)?;
+                let vertex = self.store.vertex(author, tip)?;
                 if let Some(vertex) = vertex.filter(|vertex| vertex.header.epoch < domain.epoch) {
                     let domain = Domain { epoch: vertex.header.epoch, ..*domain };
                     left.push(Arc::new(CheckedVertex::trusted(vertex, &domain)));
@@ -173,7 +178,9 @@ impl Storage {
             height = height.next();
         }
     }
+}
 
+impl Storage {
     /// Chain hashes of the newest `count` decisions, oldest first. They begin after a damaged
     /// segment.
     ///

@@ -11,7 +11,7 @@
 
 use crate::sync::lock;
 use crate::{
-    CONSENSUS, FINALIZED, PAYLOADS, Storage, StorageError,
+    CONSENSUS, ConsensusLog, FINALIZED, History, PAYLOADS, Storage, StorageError,
     consensus::votes::{STATE, validators},
 };
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -88,7 +88,7 @@ fn key(sequence: Sequence) -> Vec<u8> {
     [PREFIX, &sequence.0.to_be_bytes()].concat()
 }
 
-impl Storage {
+impl History {
     /// The place at which the records here begin, if older ones are missing.
     ///
     /// # Errors
@@ -108,69 +108,6 @@ impl Storage {
     pub(crate) fn before_first(&self) -> Result<Sequence, StorageError> {
         let opening = self.opening()?;
         Ok(self.base()?.map_or(opening, |base| base.sequence.max(opening)))
-    }
-
-    /// The place before the first record of this chain that is here: sequence, chain hash, and the
-    /// tips of the lanes.
-    pub(crate) fn beginning(
-        &self,
-        genesis: &Genesis,
-    ) -> Result<(Sequence, Hash, Vec<Tip>), StorageError> {
-        if let Some(base) = self.base()?.filter(|base| !base.tips.is_empty()) {
-            let tips = base.tips.into_iter().map(|(_, tip)| tip).collect();
-            return Ok((base.sequence, base.chain_hash, tips));
-        }
-        let opening = ChainState::at_genesis(genesis);
-        Ok((opening.sequence, opening.chain_hash, Vec::new()))
-    }
-
-    /// Notes the state after an execution, if it may become the next snapshot.
-    pub(crate) fn note_state(&self, execution: &Execution) -> Result<(), StorageError> {
-        let state = &execution.state;
-        let is_due = |states: &States| {
-            states.kept_ms.is_none_or(|kept| state.time_ms >= kept.saturating_add(INTERVAL_MS))
-        };
-        if !is_due(&lock(&self.states)) || state.successor.is_some() {
-            return Ok(());
-        }
-        let interval = self.parameters(execution.epoch)?.checkpoint_interval.max(1);
-        let mut states = lock(&self.states);
-        // A Byzantine validator can withhold the checkpoints on the interval while a correct one
-        // lags. So once one of those is awaited, any later checkpoint will do.
-        if state.sequence.0.is_multiple_of(interval) || !states.newest.is_empty() {
-            if states.newest.len() >= MAX_STATES {
-                states.newest.pop_front();
-            }
-            states.newest.push_back(state.clone());
-        }
-        Ok(())
-    }
-
-    /// Keeps a snapshot if its state waits for this certificate. Older ones go that nobody needs.
-    pub(crate) fn put_snapshot(
-        &self,
-        batch: &mut WriteBatch,
-        certificate: &CheckpointCertificate,
-    ) -> Result<(), StorageError> {
-        let state = {
-            let mut states = lock(&self.states);
-            let certified = |state: &&ChainState| state.sequence == certificate.state.sequence;
-            let Some(state) = states.newest.iter().find(certified).cloned() else {
-                return Ok(());
-            };
-            states.newest.clear();
-            states.kept_ms = Some(state.time_ms);
-            state
-        };
-        let held = self.snapshots()?;
-        let served = held.iter().rev().find(|held| is_served(held, state.time_ms));
-        let served = served.map(|served| served.state.sequence);
-        let family = self.family(CONSENSUS)?;
-        for old in held.iter().filter(|old| Some(old.state.sequence) < served) {
-            batch.delete_cf(&family, key(old.state.sequence));
-        }
-        let snapshot = Snapshot { certificate: certificate.clone(), state };
-        self.put(batch, CONSENSUS, &key(snapshot.state.sequence), &encode(&snapshot))
     }
 
     /// All snapshots, the oldest first.
@@ -248,6 +185,57 @@ impl Storage {
         }
         Ok((!records.is_empty()).then_some(Message::Outcomes { from, records }))
     }
+}
+
+impl ConsensusLog<'_> {
+    /// Notes the state after an execution, if it may become the next snapshot.
+    pub(crate) fn note_state(&self, execution: &Execution) -> Result<(), StorageError> {
+        let state = &execution.state;
+        let is_due = |states: &States| {
+            states.kept_ms.is_none_or(|kept| state.time_ms >= kept.saturating_add(INTERVAL_MS))
+        };
+        if !is_due(&lock(&self.store.states)) || state.successor.is_some() {
+            return Ok(());
+        }
+        let interval = self.parameters(execution.epoch)?.checkpoint_interval.max(1);
+        let mut states = lock(&self.store.states);
+        // A Byzantine validator can withhold the checkpoints on the interval while a correct one
+        // lags. So once one of those is awaited, any later checkpoint will do.
+        if state.sequence.0.is_multiple_of(interval) || !states.newest.is_empty() {
+            if states.newest.len() >= MAX_STATES {
+                states.newest.pop_front();
+            }
+            states.newest.push_back(state.clone());
+        }
+        Ok(())
+    }
+
+    /// Keeps a snapshot if its state waits for this certificate. Older ones go that nobody needs.
+    pub(crate) fn put_snapshot(
+        &self,
+        batch: &mut WriteBatch,
+        certificate: &CheckpointCertificate,
+    ) -> Result<(), StorageError> {
+        let state = {
+            let mut states = lock(&self.store.states);
+            let certified = |state: &&ChainState| state.sequence == certificate.state.sequence;
+            let Some(state) = states.newest.iter().find(certified).cloned() else {
+                return Ok(());
+            };
+            states.newest.clear();
+            states.kept_ms = Some(state.time_ms);
+            state
+        };
+        let held = self.store.snapshots()?;
+        let served = held.iter().rev().find(|held| is_served(held, state.time_ms));
+        let served = served.map(|served| served.state.sequence);
+        let family = self.store.family(CONSENSUS)?;
+        for old in held.iter().filter(|old| Some(old.state.sequence) < served) {
+            batch.delete_cf(&family, key(old.state.sequence));
+        }
+        let snapshot = Snapshot { certificate: certificate.clone(), state };
+        self.store.put(batch, CONSENSUS, &key(snapshot.state.sequence), &encode(&snapshot))
+    }
 
     /// The validators of an epoch that this node did not reach by itself yet.
     pub(crate) fn put_epoch_end(
@@ -256,7 +244,12 @@ impl Storage {
         step: &EpochStep,
     ) -> Result<(), StorageError> {
         self.put_epoch_certificate(batch, &step.certificate)?;
-        self.put(batch, CONSENSUS, &validators(step.validators.epoch), &encode(&step.validators))
+        self.store.put(
+            batch,
+            CONSENSUS,
+            &validators(step.validators.epoch),
+            &encode(&step.validators),
+        )
     }
 
     /// Goes on from a snapshot: all in one batch, so that a crash leaves the old state or the new
@@ -268,19 +261,19 @@ impl Storage {
         snapshot: &Snapshot,
     ) -> Result<(), StorageError> {
         let Snapshot { certificate, state } = snapshot;
-        let before = self.get::<ChainState>(CONSENSUS, STATE)?;
+        let before = self.store.get::<ChainState>(CONSENSUS, STATE)?;
         let epoch = before.map_or(Epoch(0), |before| before.epoch);
         if state.epoch > epoch {
             self.erase_epoch(batch)?;
         }
-        self.put(batch, CONSENSUS, STATE, &encode(state))?;
+        self.store.put(batch, CONSENSUS, STATE, &encode(state))?;
         self.put_stable(batch, certificate)?;
         self.erase_votes(batch, turn, state.sequence)?;
-        self.put(batch, CONSENSUS, &key(state.sequence), &encode(snapshot))?;
+        self.store.put(batch, CONSENSUS, &key(state.sequence), &encode(snapshot))?;
         self.forget_recent(batch)?;
         self.forget_topics(batch)?;
-        batch.delete_range_cf(&self.family(PAYLOADS)?, &[0; 32][..], &[u8::MAX; 33][..]);
-        *lock(&self.range) = None;
+        batch.delete_range_cf(&self.store.family(PAYLOADS)?, &[0; 32][..], &[u8::MAX; 33][..]);
+        *lock(&self.store.range) = None;
         let members = state.conduct.iter().map(|conduct| conduct.id);
         let base = Base {
             sequence: state.sequence,
@@ -291,12 +284,28 @@ impl Storage {
         };
         // There is no vertex here of a validator that joined in a later epoch than this node's. A
         // few of these lanes may be deleted already: a node seldom begins at a snapshot.
-        let genesis = self.genesis()?;
+        let genesis = self.store.genesis()?;
         let validators =
-            genesis.map(|signed| self.validators(&signed.genesis, epoch)).transpose()?;
+            genesis.map(|signed| self.store.validators(&signed.genesis, epoch)).transpose()?;
         let next_id = validators.flatten().map_or(0, |validators| validators.next_id.0);
-        self.delete_below(batch, &base, (0..next_id).map(NodeId))?;
+        self.store.delete_below(batch, &base, (0..next_id).map(NodeId))?;
         self.delete_past(batch, turn, &base.tips, NodeId(next_id))
+    }
+}
+
+impl Storage {
+    /// The place before the first record of this chain that is here: sequence, chain hash, and the
+    /// tips of the lanes.
+    pub(crate) fn beginning(
+        &self,
+        genesis: &Genesis,
+    ) -> Result<(Sequence, Hash, Vec<Tip>), StorageError> {
+        if let Some(base) = self.base()?.filter(|base| !base.tips.is_empty()) {
+            let tips = base.tips.into_iter().map(|(_, tip)| tip).collect();
+            return Ok((base.sequence, base.chain_hash, tips));
+        }
+        let opening = ChainState::at_genesis(genesis);
+        Ok((opening.sequence, opening.chain_hash, Vec::new()))
     }
 
     /// Deletes all records up to a place in the chain, and the vertices that they made final. What

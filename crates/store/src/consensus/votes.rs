@@ -23,7 +23,9 @@
 //! next epoch erases them.
 
 use crate::sync::lock;
-use crate::{CONSENSUS, FORMAT, Storage, StorageError, WITHOUT_VERTEX_FILES};
+use crate::{
+    CONSENSUS, ConsensusLog, FORMAT, History, Storage, StorageError, WITHOUT_VERTEX_FILES,
+};
 use cretoai_consensus::engine::{Mark, Turn, Write};
 use cretoai_types::{
     ChainState, Checkpoint, CheckpointCertificate, Epoch, Genesis, Hash, Phase, Prepared, Proposal,
@@ -56,7 +58,7 @@ fn slot_of(vote: &Vote) -> &'static [u8] {
     if vote.ballot.phase == Phase::Commit { COMMIT } else { PREPARE }
 }
 
-impl Storage {
+impl History {
     /// The genesis, once it was accepted.
     ///
     /// # Errors
@@ -74,6 +76,115 @@ impl Storage {
         Ok(genesis.map(|signed| *self.chain_id.get_or_init(|| signed.genesis.chain_id())))
     }
 
+    /// The sequence before the chain's first decision.
+    pub(crate) fn opening(&self) -> Result<Sequence, StorageError> {
+        Ok(self.genesis()?.map_or(Sequence(0), |signed| signed.genesis.opening()))
+    }
+
+    /// The validators of an epoch that was opened here.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn validators(
+        &self,
+        genesis: &Genesis,
+        epoch: Epoch,
+    ) -> Result<Option<Validators>, StorageError> {
+        if epoch == Epoch(0) {
+            return Ok(Some(genesis.validators()));
+        }
+        self.get(CONSENSUS, &validators(epoch))
+    }
+
+    /// The state after the newest decision, or the state with which the epoch began.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn state(&self, genesis: &Genesis) -> Result<ChainState, StorageError> {
+        Ok(self.get(CONSENSUS, STATE)?.unwrap_or_else(|| ChainState::at_genesis(genesis)))
+    }
+}
+
+impl ConsensusLog<'_> {
+    pub(crate) fn put_vote(
+        &self,
+        batch: &mut WriteBatch,
+        vote: &Vote,
+        proposed: Option<&(Proposal, Vote)>,
+    ) -> Result<(), StorageError> {
+        if let Some(proposed) = proposed {
+            self.store.put(batch, CONSENSUS, PROPOSED, &encode(proposed))?;
+        }
+        self.store.put(batch, CONSENSUS, slot_of(vote), &encode(vote))
+    }
+
+    pub(crate) fn put_epoch(
+        &self,
+        batch: &mut WriteBatch,
+        certificate: &CheckpointCertificate,
+        opened: &Validators,
+        state: &ChainState,
+    ) -> Result<(), StorageError> {
+        self.put_epoch_certificate(batch, certificate)?;
+        self.store.put(batch, CONSENSUS, &validators(opened.epoch), &encode(opened))?;
+        self.store.put(batch, CONSENSUS, STATE, &encode(state))?;
+        self.erase_epoch(batch)
+    }
+
+    /// Erases the votes and views of an epoch that ended.
+    pub(crate) fn erase_epoch(&self, batch: &mut WriteBatch) -> Result<(), StorageError> {
+        let family = self.store.family(CONSENSUS)?;
+        for key in [SUCCESSOR, VIEW_CHANGE, NEW_VIEW, PREPARED, PROPOSED, PREPARE, COMMIT] {
+            batch.delete_cf(&family, key);
+        }
+        Ok(())
+    }
+
+    /// Erases votes and prepared certificates up to a stable checkpoint. Those that this very turn
+    /// wrote stay: they replace the ones in the store, and the next checkpoint erases them.
+    pub(crate) fn erase_votes(
+        &self,
+        batch: &mut WriteBatch,
+        turn: &Turn,
+        stable: Sequence,
+    ) -> Result<(), StorageError> {
+        let of_vote = |vote: Vote| vote.ballot.sequence;
+        let held = [
+            (PREPARE, self.store.get(CONSENSUS, PREPARE)?.map(of_vote)),
+            (COMMIT, self.store.get(CONSENSUS, COMMIT)?.map(of_vote)),
+            (
+                PROPOSED,
+                self.store
+                    .get::<(Proposal, Vote)>(CONSENSUS, PROPOSED)?
+                    .map(|(proposal, _)| proposal.sequence),
+            ),
+            (
+                PREPARED,
+                self.store
+                    .get::<Prepared>(CONSENSUS, PREPARED)?
+                    .map(|prepared| prepared.certificate.sequence),
+            ),
+        ];
+        let written = |key: &[u8]| {
+            turn.writes.iter().any(|write| match write {
+                Write::Vote { vote, proposed } => {
+                    slot_of(vote) == key || (key == PROPOSED && proposed.is_some())
+                }
+                Write::Prepared(_) => key == PREPARED,
+                _ => false,
+            })
+        };
+        let family = self.store.family(CONSENSUS)?;
+        for (key, sequence) in held {
+            if sequence.is_some_and(|sequence| sequence <= stable) && !written(key) {
+                batch.delete_cf(&family, key);
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Storage {
     /// Raises the format row to at least `format`. Call it before committing the batch that needs
     /// the format: a crash keeps a prefix of the batches.
     pub(crate) fn raise_format(&self, format: u32) -> Result<(), StorageError> {
@@ -85,11 +196,6 @@ impl Storage {
         }
         *known = format.max(*known);
         Ok(())
-    }
-
-    /// The sequence before the chain's first decision.
-    pub(crate) fn opening(&self) -> Result<Sequence, StorageError> {
-        Ok(self.genesis()?.map_or(Sequence(0), |signed| signed.genesis.opening()))
     }
 
     /// Checks that the votes in this store, if there are any, belong to the key with this
@@ -164,104 +270,6 @@ impl Storage {
         self.put(&mut batch, CONSENSUS, OWNER, &encode(&owner))?;
         self.put(&mut batch, CONSENSUS, GENESIS, &genesis.encode())?;
         self.commit(batch, true)
-    }
-
-    /// The validators of an epoch that was opened here.
-    ///
-    /// # Errors
-    /// When the store cannot be read.
-    pub fn validators(
-        &self,
-        genesis: &Genesis,
-        epoch: Epoch,
-    ) -> Result<Option<Validators>, StorageError> {
-        if epoch == Epoch(0) {
-            return Ok(Some(genesis.validators()));
-        }
-        self.get(CONSENSUS, &validators(epoch))
-    }
-
-    /// The state after the newest decision, or the state with which the epoch began.
-    ///
-    /// # Errors
-    /// When the store cannot be read.
-    pub fn state(&self, genesis: &Genesis) -> Result<ChainState, StorageError> {
-        Ok(self.get(CONSENSUS, STATE)?.unwrap_or_else(|| ChainState::at_genesis(genesis)))
-    }
-
-    pub(crate) fn put_vote(
-        &self,
-        batch: &mut WriteBatch,
-        vote: &Vote,
-        proposed: Option<&(Proposal, Vote)>,
-    ) -> Result<(), StorageError> {
-        if let Some(proposed) = proposed {
-            self.put(batch, CONSENSUS, PROPOSED, &encode(proposed))?;
-        }
-        self.put(batch, CONSENSUS, slot_of(vote), &encode(vote))
-    }
-
-    pub(crate) fn put_epoch(
-        &self,
-        batch: &mut WriteBatch,
-        certificate: &CheckpointCertificate,
-        opened: &Validators,
-        state: &ChainState,
-    ) -> Result<(), StorageError> {
-        self.put_epoch_certificate(batch, certificate)?;
-        self.put(batch, CONSENSUS, &validators(opened.epoch), &encode(opened))?;
-        self.put(batch, CONSENSUS, STATE, &encode(state))?;
-        self.erase_epoch(batch)
-    }
-
-    /// Erases the votes and views of an epoch that ended.
-    pub(crate) fn erase_epoch(&self, batch: &mut WriteBatch) -> Result<(), StorageError> {
-        let family = self.family(CONSENSUS)?;
-        for key in [SUCCESSOR, VIEW_CHANGE, NEW_VIEW, PREPARED, PROPOSED, PREPARE, COMMIT] {
-            batch.delete_cf(&family, key);
-        }
-        Ok(())
-    }
-
-    /// Erases votes and prepared certificates up to a stable checkpoint. Those that this very turn
-    /// wrote stay: they replace the ones in the store, and the next checkpoint erases them.
-    pub(crate) fn erase_votes(
-        &self,
-        batch: &mut WriteBatch,
-        turn: &Turn,
-        stable: Sequence,
-    ) -> Result<(), StorageError> {
-        let of_vote = |vote: Vote| vote.ballot.sequence;
-        let held = [
-            (PREPARE, self.get(CONSENSUS, PREPARE)?.map(of_vote)),
-            (COMMIT, self.get(CONSENSUS, COMMIT)?.map(of_vote)),
-            (
-                PROPOSED,
-                self.get::<(Proposal, Vote)>(CONSENSUS, PROPOSED)?
-                    .map(|(proposal, _)| proposal.sequence),
-            ),
-            (
-                PREPARED,
-                self.get::<Prepared>(CONSENSUS, PREPARED)?
-                    .map(|prepared| prepared.certificate.sequence),
-            ),
-        ];
-        let written = |key: &[u8]| {
-            turn.writes.iter().any(|write| match write {
-                Write::Vote { vote, proposed } => {
-                    slot_of(vote) == key || (key == PROPOSED && proposed.is_some())
-                }
-                Write::Prepared(_) => key == PREPARED,
-                _ => false,
-            })
-        };
-        let family = self.family(CONSENSUS)?;
-        for (key, sequence) in held {
-            if sequence.is_some_and(|sequence| sequence <= stable) && !written(key) {
-                batch.delete_cf(&family, key);
-            }
-        }
-        Ok(())
     }
 
     pub(crate) fn put_signed(

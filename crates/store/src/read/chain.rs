@@ -4,7 +4,7 @@
 //! segment before it deletes the rows, so this order finds the data in one of them.
 
 use crate::{
-    FINALIZED, Finalized, Location, METADATA, PAYLOADS, Storage, StorageError, StoredRecord,
+    FINALIZED, Finalized, History, Location, METADATA, PAYLOADS, StorageError, StoredRecord,
     VertexMetadata,
     tail::lanes::{Encoded, place},
 };
@@ -15,7 +15,7 @@ use cretoai_types::{
 };
 use rocksdb::IteratorMode;
 
-impl Storage {
+impl History {
     /// The newest decision, if there is one.
     ///
     /// # Errors

@@ -1,11 +1,11 @@
 //! The executed payloads of a record that have a topic, with their data.
 
-use crate::{Storage, StorageError};
+use crate::{History, StorageError};
 use cretoai_entry::{Cursor, EntryView};
 use cretoai_types::{EncodedVertex, Hash, Outcome, Sequence};
 use std::sync::atomic::Ordering;
 
-impl Storage {
+impl History {
     /// Calls `each` with the entries of a record, in order. With `wanted`, which is
     /// sorted, only with those at these positions, and other vertices are not read. Returns the
     /// record's chain hash, or nothing if this node does not have the record.

@@ -1,6 +1,6 @@
 //! The pages of an extract. A page depends only on its records, so all nodes cut it alike.
 
-use crate::{Storage, StorageError};
+use crate::{History, StorageError};
 use cretoai_types::{EncodedVertex, Hash, OutcomeLeaf, SignedGenesis, merkle_root};
 use cretoai_verify::extract::{Content, Cursor, Page, RecordHead, Scope, frame};
 
@@ -11,7 +11,7 @@ const PAGE_BYTES: usize = 2 << 20;
 const PAGE_RECORDS: u64 = 1_024;
 const READ_BYTES: usize = 16 << 20;
 
-impl Storage {
+impl History {
     /// The frames of an extract from a cursor on, or nothing if a record is not here.
     ///
     /// # Errors

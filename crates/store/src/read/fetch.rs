@@ -1,6 +1,6 @@
 //! Answers to peers' fetches, straight from the store.
 
-use crate::{Storage, StorageError};
+use crate::{History, StorageError};
 use cretoai_archive::Block;
 use cretoai_consensus::{
     MAX_FETCHED_BYTES, MAX_FETCHED_VERTICES, MAX_RECORDS, Message, VERTEX_BYTES, response,
@@ -23,7 +23,7 @@ pub fn fits_frame(block: &Block) -> bool {
     block.as_bytes().len().max(block.decompressed_len()) <= MAX_FRAME
 }
 
-impl Storage {
+impl History {
     /// Records of an epoch from `from` on, up to one whose proof is kept. The answer has as many
     /// records as fit one frame, and none of another epoch. If the epoch ended before `from`, the
     /// answer is its end. Without either there is no answer.

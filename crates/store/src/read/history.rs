@@ -1,6 +1,6 @@
 //! The chain as it was decided, read in order.
 
-use crate::{Finalized, METADATA, Storage, StorageError, VertexMetadata, tail::lanes::Place};
+use crate::{Finalized, History, METADATA, StorageError, VertexMetadata, tail::lanes::Place};
 use cretoai_types::{
     EncodedVertex, Epoch, Hash, Height, NodeId, OutcomeLeaf, Sequence, SignedGenesis, Topic,
     VertexHeader, decode,
@@ -42,7 +42,7 @@ pub struct OrderedVertex {
     pub outcomes: Vec<OutcomeLeaf>,
 }
 
-impl Storage {
+impl History {
     /// The vertex that a decision ordered at a height of a lane.
     ///
     /// # Errors

@@ -6,4 +6,5 @@ pub(super) mod extract;
 pub(super) mod fetch;
 pub(super) mod history;
 pub(super) mod receipt;
+mod rows;
 pub(super) mod topics;

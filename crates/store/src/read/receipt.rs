@@ -1,6 +1,6 @@
 //! Receipts, made from the records and proofs in the store.
 
-use crate::{Storage, StorageError};
+use crate::{History, StorageError};
 use cretoai_types::{
     Domain, Epoch, EpochStep, Genesis, Hash, MAX_FOLLOWING, MerklePath, OutcomeLeaf, Proof,
     Receipt, ReceiptProof, RecordLink, Sequence, encode,
@@ -18,7 +18,7 @@ pub enum Receipted {
     Ready(Box<Receipt>),
 }
 
-impl Storage {
+impl History {
     /// The long receipt for the newest outcome of a payload. Reads all earlier epochs.
     ///
     /// # Errors

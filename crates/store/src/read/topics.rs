@@ -11,7 +11,7 @@
 //! The rows have no column family of their own, because a release before them could not open the
 //! store then. Such a release passes them over. The next start of this one files what it decided.
 
-use crate::{FINALIZED, INDEX_HEIGHT, Storage, StorageError};
+use crate::{ConsensusLog, FINALIZED, History, INDEX_HEIGHT, Storage, StorageError};
 use cretoai_types::{CheckedVertex, Genesis, Payload, Sequence, Topic, encode};
 use rocksdb::{Direction, IteratorMode, ReadOptions, WriteBatch};
 use std::{
@@ -42,7 +42,7 @@ fn keys<'p>(
     topics.into_iter().map(move |topic| key(topic, sequence))
 }
 
-impl Storage {
+impl History {
     /// The first sequence from `from` on whose record has a payload of this topic.
     ///
     /// # Errors
@@ -62,7 +62,17 @@ impl Storage {
         let (key, _) = row.map_err(|e| self.failed(e))?;
         Ok(key.last_chunk().copied().map(u64::from_be_bytes).map(Sequence))
     }
+}
 
+impl ConsensusLog<'_> {
+    /// Deletes the rows of all records, because a node that begins at a snapshot keeps none.
+    pub(crate) fn forget_topics(&self, batch: &mut WriteBatch) -> Result<(), StorageError> {
+        batch.delete_range_cf(&self.store.family(INDEX_HEIGHT)?, [u8::MAX, 1], [u8::MAX, u8::MAX]);
+        Ok(())
+    }
+}
+
+impl Storage {
     /// Files a record under the topics of these payloads.
     pub(crate) fn put_topics<'p>(
         &self,
@@ -97,12 +107,6 @@ impl Storage {
     ) -> Result<(), StorageError> {
         let family = self.family(INDEX_HEIGHT)?;
         keys(sequence, payloads).for_each(|key| batch.delete_cf(&family, key));
-        Ok(())
-    }
-
-    /// Deletes the rows of all records, because a node that begins at a snapshot keeps none.
-    pub(crate) fn forget_topics(&self, batch: &mut WriteBatch) -> Result<(), StorageError> {
-        batch.delete_range_cf(&self.family(INDEX_HEIGHT)?, [u8::MAX, 1], [u8::MAX, u8::MAX]);
         Ok(())
     }
 

@@ -4,7 +4,8 @@
 use super::catalog::records_in;
 use crate::sync::lock;
 use crate::{
-    FORMAT, METADATA, Storage, StorageError, db::background, recovery::files, retention::undamaged,
+    FORMAT, History, METADATA, Storage, StorageError, db::background, recovery::files,
+    retention::undamaged,
 };
 use cretoai_archive::{Block, Segment, SegmentError, SegmentInfo, Writer};
 use cretoai_types::{Sequence, decode, encode};
@@ -60,11 +61,13 @@ fn remove(path: &Path) -> io::Result<()> {
     }
 }
 
-impl Storage {
+impl History {
     pub(crate) fn segment_path(&self, name: &str) -> PathBuf {
         self.path.join(files::SEGMENTS).join(name)
     }
+}
 
+impl Storage {
     pub(super) fn segment_names(&self) -> Result<Vec<String>, StorageError> {
         match files::names(&self.path.join(files::SEGMENTS)) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),

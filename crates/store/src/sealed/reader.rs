@@ -5,7 +5,7 @@ use super::{
     files::name,
 };
 use crate::sync::lock;
-use crate::{Finalized, Storage, StorageError, StoredRecord, recovery::files::is_lost};
+use crate::{Finalized, History, StorageError, StoredRecord, recovery::files::is_lost};
 use cretoai_archive::{Block, Decoded, Segment, SegmentError, SegmentInfo, StoredVertex};
 use cretoai_types::{CheckpointCertificate, Height, NodeId, Sequence, Tip};
 use std::{
@@ -27,7 +27,7 @@ pub(crate) fn has_same_records(one: &SegmentInfo, other: &SegmentInfo) -> bool {
     (one.first, one.last, one.chain_hash) == (other.first, other.last, other.chain_hash)
 }
 
-impl Storage {
+impl History {
     /// All segments, in order. The first may begin with pruned records.
     #[must_use]
     pub fn segments(&self) -> Vec<SegmentInfo> {

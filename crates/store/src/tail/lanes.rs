@@ -15,7 +15,10 @@
 //! checkpoint before the newest one counts, because everything that it covers is in the database
 //! already, and not in the batch that is being written.
 
-use crate::{CONSENSUS, Extent, FORMAT, INDEX_HEIGHT, METADATA, Storage, StorageError, VERTICES};
+use crate::{
+    CONSENSUS, ConsensusLog, Extent, FORMAT, History, INDEX_HEIGHT, METADATA, Storage,
+    StorageError, VERTICES,
+};
 use borsh::{BorshDeserialize, BorshSerialize};
 use cretoai_consensus::engine::{Turn, Write};
 use cretoai_types::{
@@ -107,6 +110,164 @@ fn read_place(author: NodeId, key: &[u8]) -> Option<Tip> {
     Some(Tip { height: Height(u64::from_be_bytes(*height)), id: Hash(id.try_into().ok()?) })
 }
 
+impl History {
+    /// A vertex that is in the tail.
+    pub(crate) fn tail_vertex(
+        &self,
+        author: NodeId,
+        tip: Tip,
+    ) -> Result<Option<CompactVertex>, StorageError> {
+        if let Some(waiting) = self.vertex_files.waiting(author, tip) {
+            return Ok(Some(waiting.to_compact()));
+        }
+        let bytes = self.encoded(&place(author, tip))?;
+        bytes.map(|bytes| bytes.decode().map_err(|e| self.unreadable(&e))).transpose()
+    }
+
+    /// The encoding of a vertex that has its rows.
+    pub(crate) fn encoded(&self, place: &[u8]) -> Result<Option<Encoded<'_>>, StorageError> {
+        self.metrics.vertices_read.inc();
+        let family = self.family(VERTICES)?;
+        let row = || self.db.get_pinned_cf(&family, place).map_err(|e| self.failed(e));
+        let Some(found) = row()? else { return Ok(None) };
+        let Some(extent) = Extent::of(&found) else { return Ok(Some(Encoded::Row(found))) };
+        match self.read_extent(extent)? {
+            Some(bytes) => Ok(Some(Encoded::Owned(bytes))),
+            None if row()?.as_deref() == Some(&found) => Err(self.lacks_file(extent)),
+            // The vertex was sealed, pruned or moved out of its file meanwhile.
+            None => self.encoded(place),
+        }
+    }
+
+    /// The rows of a family for some heights of a lane. The bound keeps an iterator out of the
+    /// deleted rows of the next lane.
+    pub(crate) fn lane_rows(
+        &self,
+        family: &'static str,
+        author: NodeId,
+        first: Height,
+        last: Height,
+    ) -> Result<DBIteratorWithThreadMode<'_, DB>, StorageError> {
+        let mut options = ReadOptions::default();
+        let end = [slot_of(author, last.max(first)).as_slice(), &[u8::MAX; 33]].concat();
+        options.set_iterate_range(slot_of(author, first).to_vec()..end);
+        Ok(self.db.iterator_cf_opt(&self.family(family)?, options, IteratorMode::Start))
+    }
+
+    /// The tail's vertices of a lane from one height up to another, by height.
+    pub(crate) fn tail_slots(
+        &self,
+        author: NodeId,
+        first: Height,
+        last: Height,
+    ) -> Result<Vec<Tip>, StorageError> {
+        let mut tips = self.vertex_files.waiting_at(author, first..=last);
+        for entry in self.lane_rows(INDEX_HEIGHT, author, first, last)? {
+            let (key, _) = entry.map_err(|e| self.failed(e))?;
+            match read_place(author, &key) {
+                Some(tip) if tip.height <= last => tips.push(tip),
+                _ => break,
+            }
+        }
+        tips.sort_unstable_by_key(|tip| (tip.height, tip.id));
+        tips.dedup();
+        Ok(tips)
+    }
+}
+
+impl ConsensusLog<'_> {
+    /// Deletes the vertices that no decision will ever name. This is called when a checkpoint
+    /// becomes stable, before it replaces the previous one.
+    pub(crate) fn delete_leftovers(&self, batch: &mut WriteBatch) -> Result<(), StorageError> {
+        let Some((stable, genesis)) = self.store.stable()?.zip(self.store.genesis()?) else {
+            return Ok(());
+        };
+        let Some(validators) = self.store.validators(&genesis.genesis, stable.state.epoch)? else {
+            return Ok(());
+        };
+        let tips = stable.state.tips.iter().map(|tip| tip.height);
+        let tips: BTreeMap<NodeId, Height> = validators.ids().zip(tips).collect();
+        let swept: BTreeMap<NodeId, Height> = self.store.get(CONSENSUS, SWEPT)?.unwrap_or_default();
+        if tips == swept {
+            return Ok(());
+        }
+        for author in swept.keys().chain(tips.keys().filter(|author| !swept.contains_key(author))) {
+            let from = swept.get(author).copied().unwrap_or_default();
+            // Nothing more is decided in the lane of a validator that left.
+            let up_to = tips.get(author).copied().unwrap_or(Height(u64::MAX));
+            for tip in self.undecided(*author, from, up_to)? {
+                self.store.delete_rows(batch, &place(*author, tip))?;
+            }
+        }
+        self.store.put(batch, CONSENSUS, SWEPT, &encode(&tips))
+    }
+
+    /// The vertices of a lane above a height and up to another that no sequence decided.
+    fn undecided(
+        &self,
+        author: NodeId,
+        above: Height,
+        up_to: Height,
+    ) -> Result<Vec<Tip>, StorageError> {
+        let rows = |family| self.store.lane_rows(family, author, above.next(), up_to);
+        let (stored, mut decided) = (rows(INDEX_HEIGHT)?, rows(METADATA)?);
+        let mut next = decided.next().transpose().map_err(|e| self.store.failed(e))?;
+        let mut found = Vec::new();
+        // Both families have the same order.
+        for entry in stored {
+            let (key, _) = entry.map_err(|e| self.store.failed(e))?;
+            let Some(tip) = read_place(author, &key).filter(|tip| tip.height <= up_to) else {
+                break;
+            };
+            while next.as_ref().is_some_and(|(decided, _)| *decided < key) {
+                next = decided.next().transpose().map_err(|e| self.store.failed(e))?;
+            }
+            if next.as_ref().is_none_or(|(decided, _)| *decided != key) {
+                found.push(tip);
+            }
+        }
+        Ok(found)
+    }
+
+    /// Deletes what stands above these tips of the chains that this one continues, whose lanes began
+    /// anew. The undecided vertices of this chain stay, also those that this turn writes. This chain
+    /// has no vertex here of a validator with the id `next_id` or a higher one.
+    pub(crate) fn delete_past(
+        &self,
+        batch: &mut WriteBatch,
+        turn: &Turn,
+        tips: &[(NodeId, Tip)],
+        next_id: NodeId,
+    ) -> Result<(), StorageError> {
+        if self.store.past()?.is_empty() {
+            return Ok(());
+        }
+        let mut delete = |from: &[u8], to: &[u8]| -> Result<(), StorageError> {
+            for family in [VERTICES, METADATA] {
+                batch.delete_range_cf(&self.store.family(family)?, from, to);
+            }
+            Ok(())
+        };
+        delete(&slot_of(next_id, Height(0)), &[u8::MAX])?;
+        for (author, decided) in tips.iter().filter(|(author, _)| *author < next_id) {
+            let written = turn.writes.iter().filter_map(|write| match write {
+                Write::Vertex(vertex) if vertex.header().author == *author => Some(vertex.tip()),
+                _ => None,
+            });
+            let stored = self.undecided(*author, decided.height, Height(u64::MAX))?;
+            let kept = stored.into_iter().chain(written).filter(|tip| tip.height > decided.height);
+            let kept: BTreeSet<_> = kept.map(|tip| place(*author, tip)).collect();
+            let mut from = slot_of(*author, decided.height.next()).to_vec();
+            for place in &kept {
+                delete(&from, place)?;
+                from = [place.as_slice(), &[0]].concat();
+            }
+            delete(&from, &slot_of(NodeId(author.0 + 1), Height(0)))?;
+        }
+        Ok(())
+    }
+}
+
 impl Storage {
     pub(crate) fn put_vertex(
         &self,
@@ -165,163 +326,11 @@ impl Storage {
         self.put(batch, METADATA, &own, &encode(&metadata))
     }
 
-    /// A vertex that is in the tail.
-    pub(crate) fn tail_vertex(
-        &self,
-        author: NodeId,
-        tip: Tip,
-    ) -> Result<Option<CompactVertex>, StorageError> {
-        if let Some(waiting) = self.vertex_files.waiting(author, tip) {
-            return Ok(Some(waiting.to_compact()));
-        }
-        let bytes = self.encoded(&place(author, tip))?;
-        bytes.map(|bytes| bytes.decode().map_err(|e| self.unreadable(&e))).transpose()
-    }
-
     /// The bytes that a vertex takes in the tail.
     pub(crate) fn stored_size(&self, place: &Place) -> Result<u64, StorageError> {
         let row = self.db.get_pinned_cf(&self.family(VERTICES)?, place);
         let row = row.map_err(|e| self.failed(e))?;
         Ok(row.map_or(0, |row| Extent::of(&row).map_or(row.len() as u64, |it| it.length().into())))
-    }
-
-    /// The encoding of a vertex that has its rows.
-    pub(crate) fn encoded(&self, place: &[u8]) -> Result<Option<Encoded<'_>>, StorageError> {
-        self.metrics.vertices_read.inc();
-        let family = self.family(VERTICES)?;
-        let row = || self.db.get_pinned_cf(&family, place).map_err(|e| self.failed(e));
-        let Some(found) = row()? else { return Ok(None) };
-        let Some(extent) = Extent::of(&found) else { return Ok(Some(Encoded::Row(found))) };
-        match self.read_extent(extent)? {
-            Some(bytes) => Ok(Some(Encoded::Owned(bytes))),
-            None if row()?.as_deref() == Some(&found) => Err(self.lacks_file(extent)),
-            // The vertex was sealed, pruned or moved out of its file meanwhile.
-            None => self.encoded(place),
-        }
-    }
-
-    /// The rows of a family for some heights of a lane. The bound keeps an iterator out of the
-    /// deleted rows of the next lane.
-    pub(crate) fn lane_rows(
-        &self,
-        family: &'static str,
-        author: NodeId,
-        first: Height,
-        last: Height,
-    ) -> Result<DBIteratorWithThreadMode<'_, DB>, StorageError> {
-        let mut options = ReadOptions::default();
-        let end = [slot_of(author, last.max(first)).as_slice(), &[u8::MAX; 33]].concat();
-        options.set_iterate_range(slot_of(author, first).to_vec()..end);
-        Ok(self.db.iterator_cf_opt(&self.family(family)?, options, IteratorMode::Start))
-    }
-
-    /// The tail's vertices of a lane from one height up to another, by height.
-    pub(crate) fn tail_slots(
-        &self,
-        author: NodeId,
-        first: Height,
-        last: Height,
-    ) -> Result<Vec<Tip>, StorageError> {
-        let mut tips = self.vertex_files.waiting_at(author, first..=last);
-        for entry in self.lane_rows(INDEX_HEIGHT, author, first, last)? {
-            let (key, _) = entry.map_err(|e| self.failed(e))?;
-            match read_place(author, &key) {
-                Some(tip) if tip.height <= last => tips.push(tip),
-                _ => break,
-            }
-        }
-        tips.sort_unstable_by_key(|tip| (tip.height, tip.id));
-        tips.dedup();
-        Ok(tips)
-    }
-
-    /// Deletes the vertices that no decision will ever name. This is called when a checkpoint
-    /// becomes stable, before it replaces the previous one.
-    pub(crate) fn delete_leftovers(&self, batch: &mut WriteBatch) -> Result<(), StorageError> {
-        let Some((stable, genesis)) = self.stable()?.zip(self.genesis()?) else { return Ok(()) };
-        let Some(validators) = self.validators(&genesis.genesis, stable.state.epoch)? else {
-            return Ok(());
-        };
-        let tips = stable.state.tips.iter().map(|tip| tip.height);
-        let tips: BTreeMap<NodeId, Height> = validators.ids().zip(tips).collect();
-        let swept: BTreeMap<NodeId, Height> = self.get(CONSENSUS, SWEPT)?.unwrap_or_default();
-        if tips == swept {
-            return Ok(());
-        }
-        for author in swept.keys().chain(tips.keys().filter(|author| !swept.contains_key(author))) {
-            let from = swept.get(author).copied().unwrap_or_default();
-            // Nothing more is decided in the lane of a validator that left.
-            let up_to = tips.get(author).copied().unwrap_or(Height(u64::MAX));
-            for tip in self.undecided(*author, from, up_to)? {
-                self.delete_rows(batch, &place(*author, tip))?;
-            }
-        }
-        self.put(batch, CONSENSUS, SWEPT, &encode(&tips))
-    }
-
-    /// The vertices of a lane above a height and up to another that no sequence decided.
-    fn undecided(
-        &self,
-        author: NodeId,
-        above: Height,
-        up_to: Height,
-    ) -> Result<Vec<Tip>, StorageError> {
-        let rows = |family| self.lane_rows(family, author, above.next(), up_to);
-        let (stored, mut decided) = (rows(INDEX_HEIGHT)?, rows(METADATA)?);
-        let mut next = decided.next().transpose().map_err(|e| self.failed(e))?;
-        let mut found = Vec::new();
-        // Both families have the same order.
-        for entry in stored {
-            let (key, _) = entry.map_err(|e| self.failed(e))?;
-            let Some(tip) = read_place(author, &key).filter(|tip| tip.height <= up_to) else {
-                break;
-            };
-            while next.as_ref().is_some_and(|(decided, _)| *decided < key) {
-                next = decided.next().transpose().map_err(|e| self.failed(e))?;
-            }
-            if next.as_ref().is_none_or(|(decided, _)| *decided != key) {
-                found.push(tip);
-            }
-        }
-        Ok(found)
-    }
-
-    /// Deletes what stands above these tips of the chains that this one continues, whose lanes began
-    /// anew. The undecided vertices of this chain stay, also those that this turn writes. This chain
-    /// has no vertex here of a validator with the id `next_id` or a higher one.
-    pub(crate) fn delete_past(
-        &self,
-        batch: &mut WriteBatch,
-        turn: &Turn,
-        tips: &[(NodeId, Tip)],
-        next_id: NodeId,
-    ) -> Result<(), StorageError> {
-        if self.past()?.is_empty() {
-            return Ok(());
-        }
-        let mut delete = |from: &[u8], to: &[u8]| -> Result<(), StorageError> {
-            for family in [VERTICES, METADATA] {
-                batch.delete_range_cf(&self.family(family)?, from, to);
-            }
-            Ok(())
-        };
-        delete(&slot_of(next_id, Height(0)), &[u8::MAX])?;
-        for (author, decided) in tips.iter().filter(|(author, _)| *author < next_id) {
-            let written = turn.writes.iter().filter_map(|write| match write {
-                Write::Vertex(vertex) if vertex.header().author == *author => Some(vertex.tip()),
-                _ => None,
-            });
-            let stored = self.undecided(*author, decided.height, Height(u64::MAX))?;
-            let kept = stored.into_iter().chain(written).filter(|tip| tip.height > decided.height);
-            let kept: BTreeSet<_> = kept.map(|tip| place(*author, tip)).collect();
-            let mut from = slot_of(*author, decided.height.next()).to_vec();
-            for place in &kept {
-                delete(&from, place)?;
-                from = [place.as_slice(), &[0]].concat();
-            }
-            delete(&from, &slot_of(NodeId(author.0 + 1), Height(0)))?;
-        }
-        Ok(())
     }
 
     /// Deletes all rows of one vertex.

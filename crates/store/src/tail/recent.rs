@@ -8,8 +8,8 @@
 //! what the engine remembers.
 
 use crate::{
-    CONSENSUS, Finalized, RECENT, Storage, StorageError, WITHOUT_VERTEX_FILES,
-    consensus::votes::FORMAT_KEY, family_options,
+    CONSENSUS, ConsensusLog, Finalized, History, RECENT, Storage, StorageError,
+    WITHOUT_VERTEX_FILES, consensus::votes::FORMAT_KEY, family_options,
 };
 use cretoai_consensus::engine::Remembered;
 use cretoai_types::{
@@ -23,6 +23,52 @@ const WITHOUT_RECENT: u32 = 3;
 
 /// Author, id and `valid_until` in Unix milliseconds.
 type Executed = (NodeId, Hash, u64);
+
+impl History {
+    /// The vertices of a record, in order.
+    fn vertices_of(
+        &self,
+        domain: &Domain,
+        finalized: &Finalized,
+    ) -> Result<Vec<CheckedVertex>, StorageError> {
+        let mut vertices = Vec::with_capacity(finalized.record.vertices.len());
+        for (author, tip) in finalized.places() {
+            let vertex = self.vertex_of(finalized.record.proposal.sequence, author, tip)?;
+            vertices.push(CheckedVertex::trusted(vertex, domain));
+        }
+        Ok(vertices)
+    }
+}
+
+impl ConsensusLog<'_> {
+    /// Forgets all of them: a node that begins at a snapshot learns what executed since.
+    pub(crate) fn forget_recent(&self, batch: &mut WriteBatch) -> Result<(), StorageError> {
+        let all = (0_u64.to_be_bytes(), u64::MAX.to_be_bytes());
+        batch.delete_range_cf(&self.store.family(RECENT)?, all.0, all.1);
+        Ok(())
+    }
+
+    /// The executed payloads that are valid at `time_ms` or later.
+    pub(crate) fn recent(&self, time_ms: u64) -> Result<Vec<Remembered>, StorageError> {
+        let mut recent = Vec::new();
+        let first = (time_ms / 1_000).to_be_bytes();
+        let from = IteratorMode::From(&first, Direction::Forward);
+        for row in self.store.db.iterator_cf(&self.store.family(RECENT)?, from) {
+            let (key, value) = row.map_err(|e| self.store.failed(e))?;
+            let sequence = key.last_chunk().copied().map(u64::from_be_bytes).map(Sequence);
+            let sequence =
+                sequence.ok_or_else(|| self.store.damaged("a key in recent is too short"))?;
+            let executed: Vec<Executed> = decode(&value).map_err(|e| self.store.unreadable(&e))?;
+            recent.extend(executed.into_iter().map(|(author, id, valid_until_ms)| Remembered {
+                author,
+                id,
+                valid_until_ms,
+                sequence,
+            }));
+        }
+        Ok(recent)
+    }
+}
 
 impl Storage {
     /// Notes the payloads that a decision executed, and forgets those that its time makes invalid.
@@ -65,47 +111,6 @@ impl Storage {
             batch.delete_range_cf(&family, before.to_be_bytes(), now.to_be_bytes());
         }
         Ok(now.max(before))
-    }
-
-    /// Forgets all of them: a node that begins at a snapshot learns what executed since.
-    pub(crate) fn forget_recent(&self, batch: &mut WriteBatch) -> Result<(), StorageError> {
-        let all = (0_u64.to_be_bytes(), u64::MAX.to_be_bytes());
-        batch.delete_range_cf(&self.family(RECENT)?, all.0, all.1);
-        Ok(())
-    }
-
-    /// The executed payloads that are valid at `time_ms` or later.
-    pub(crate) fn recent(&self, time_ms: u64) -> Result<Vec<Remembered>, StorageError> {
-        let mut recent = Vec::new();
-        let first = (time_ms / 1_000).to_be_bytes();
-        let from = IteratorMode::From(&first, Direction::Forward);
-        for row in self.db.iterator_cf(&self.family(RECENT)?, from) {
-            let (key, value) = row.map_err(|e| self.failed(e))?;
-            let sequence = key.last_chunk().copied().map(u64::from_be_bytes).map(Sequence);
-            let sequence = sequence.ok_or_else(|| self.damaged("a key in recent is too short"))?;
-            let executed: Vec<Executed> = decode(&value).map_err(|e| self.unreadable(&e))?;
-            recent.extend(executed.into_iter().map(|(author, id, valid_until_ms)| Remembered {
-                author,
-                id,
-                valid_until_ms,
-                sequence,
-            }));
-        }
-        Ok(recent)
-    }
-
-    /// The vertices of a record, in order.
-    fn vertices_of(
-        &self,
-        domain: &Domain,
-        finalized: &Finalized,
-    ) -> Result<Vec<CheckedVertex>, StorageError> {
-        let mut vertices = Vec::with_capacity(finalized.record.vertices.len());
-        for (author, tip) in finalized.places() {
-            let vertex = self.vertex_of(finalized.record.proposal.sequence, author, tip)?;
-            vertices.push(CheckedVertex::trusted(vertex, domain));
-        }
-        Ok(vertices)
     }
 
     /// Brings a store without `recent` to the next format: the rows are made from the last minute of

@@ -15,7 +15,7 @@
 
 use crate::sync::lock;
 use crate::{
-    METADATA, Storage, StorageError, VERTICES, WITH_VERTEX_FILES,
+    ConsensusLog, History, METADATA, Storage, StorageError, VERTICES, WITH_VERTEX_FILES,
     recovery::files::{VERTEX_FILE, is_lost, length_of, link, numbered},
     retention::undamaged,
     tail::lanes::{Place, place, slot_of},
@@ -212,21 +212,50 @@ fn compressed(vertex: &[u8]) -> Option<Vec<u8>> {
         .filter(|compressed| compressed.len() < vertex.len())
 }
 
-impl Storage {
+impl History {
+    /// The encoding of the vertex in an extent. Nothing if its file is gone.
+    pub(crate) fn read_extent(&self, extent: Extent) -> Result<Option<Vec<u8>>, StorageError> {
+        let Extent { number, offset, .. } = extent;
+        let damaged = |what| self.damaged(format!("{} at byte {offset}: {what}", name(number)));
+        let mut bytes = vec![0; extent.length as usize];
+        let read = File::open(self.path.join(name(number)))
+            .and_then(|file| file.read_exact_at(&mut bytes, offset));
+        match read {
+            Ok(()) if crc32fast::hash(&bytes) != extent.checksum => {
+                Err(damaged("the checksum of a vertex does not match".to_owned()))
+            }
+            Ok(()) if extent.is_compressed => lz4_flex::decompress_size_prepended(&bytes)
+                .map(Some)
+                .map_err(|error| damaged(error.to_string())),
+            Ok(()) => Ok(Some(bytes)),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            Err(error) if is_lost(&error) => Err(damaged(error.to_string())),
+            Err(error) => Err(self.in_folder(error)),
+        }
+    }
+
+    /// The error for an extent without its file.
+    pub(crate) fn lacks_file(&self, extent: Extent) -> StorageError {
+        self.damaged(format!("{} is missing", name(extent.number)))
+    }
+}
+
+impl ConsensusLog<'_> {
     /// Writes a turn. Its vertices go to the newest file if one of them is large, or if an fsync of
     /// that file is due anyway.
     pub(crate) fn write_turn(&self, turn: &Turn) -> Result<(), StorageError> {
-        let mut newest = lock(&self.vertex_files.newest);
+        let mut newest = lock(&self.store.vertex_files.newest);
         let in_rows = lane_in_rows(turn);
         let is_for_file = |vertex: &CheckedVertex| Some(vertex.header().author) != in_rows;
         let vertices = vertices(turn).filter(|vertex| is_for_file(vertex));
         if newest.waiting == 0 && vertices.clone().all(|vertex| vertex.body_bytes() < LARGE) {
-            return self.commit(self.batch(turn)?, turn.sync);
+            return self.store.commit(self.batch(turn)?, turn.sync);
         }
-        let mut waiting = lock(&self.vertex_files.waiting).clone();
+        let mut waiting = lock(&self.store.vertex_files.waiting).clone();
         for vertex in vertices {
-            let row = self.row_of(vertex)?;
-            let extent = self.append(&mut newest, vertex, row).map_err(|e| self.in_folder(e))?;
+            let row = self.store.row_of(vertex)?;
+            let extent =
+                self.store.append(&mut newest, vertex, row).map_err(|e| self.store.in_folder(e))?;
             let place = place(vertex.header().author, vertex.tip());
             waiting.insert(place, (Arc::clone(vertex), extent));
         }
@@ -241,23 +270,56 @@ impl Storage {
                     self.put_waiting(&mut batch, &mut newest, &std::mem::take(&mut waiting))?;
             }
             self.put_writes(&mut batch, turn, others)?;
-            self.commit_after(synced, batch, turn.sync)?;
+            self.store.commit_after(synced, batch, turn.sync)?;
         }
-        *lock(&self.vertex_files.waiting) = waiting;
-        if newest.waiting == 0 && newest.contents.bytes >= self.vertex_files.full {
-            self.vertex_files.close(&mut newest);
+        *lock(&self.store.vertex_files.waiting) = waiting;
+        if newest.waiting == 0 && newest.contents.bytes >= self.store.vertex_files.full {
+            self.store.vertex_files.close(&mut newest);
         }
         Ok(())
     }
 
     /// Writes the rows that wait, if any do.
     pub(crate) fn write_waiting(&self) -> Result<(), StorageError> {
-        if lock(&self.vertex_files.waiting).is_empty() {
+        if lock(&self.store.vertex_files.waiting).is_empty() {
             return Ok(());
         }
         self.write_turn(&Turn { sync: true, ..Turn::default() })
     }
 
+    /// Syncs the newest file, and writes the rows that waited for it. Returns the time of the fsync.
+    fn put_waiting(
+        &self,
+        batch: &mut WriteBatch,
+        newest: &mut Newest,
+        waiting: &Waiting,
+    ) -> Result<Duration, StorageError> {
+        let began = Instant::now();
+        newest
+            .file
+            .as_ref()
+            .map_or(Ok(()), File::sync_data)
+            .map_err(|e| self.store.in_folder(e))?;
+        let synced = began.elapsed();
+        for (vertex, extent) in waiting.values() {
+            self.store.put_rows(batch, vertex, &encode(extent))?;
+        }
+        self.store.put(
+            batch,
+            METADATA,
+            &key(self.store.vertex_files.number()),
+            &encode(&newest.contents),
+        )?;
+        if !newest.is_named {
+            // Releases without these files would take an extent for a damaged vertex.
+            self.store.raise_format(WITH_VERTEX_FILES)?;
+        }
+        (newest.waiting, newest.is_named) = (0, true);
+        Ok(synced)
+    }
+}
+
+impl Storage {
     /// Appends a vertex to the newest file, without an fsync.
     fn append(
         &self,
@@ -293,54 +355,6 @@ impl Storage {
         newest.waiting += encoded.len();
         self.vertex_files.bytes.fetch_add(extent.length.into(), Ordering::Relaxed);
         Ok(extent)
-    }
-
-    /// Syncs the newest file, and writes the rows that waited for it. Returns the time of the fsync.
-    fn put_waiting(
-        &self,
-        batch: &mut WriteBatch,
-        newest: &mut Newest,
-        waiting: &Waiting,
-    ) -> Result<Duration, StorageError> {
-        let began = Instant::now();
-        newest.file.as_ref().map_or(Ok(()), File::sync_data).map_err(|e| self.in_folder(e))?;
-        let synced = began.elapsed();
-        for (vertex, extent) in waiting.values() {
-            self.put_rows(batch, vertex, &encode(extent))?;
-        }
-        self.put(batch, METADATA, &key(self.vertex_files.number()), &encode(&newest.contents))?;
-        if !newest.is_named {
-            // Releases without these files would take an extent for a damaged vertex.
-            self.raise_format(WITH_VERTEX_FILES)?;
-        }
-        (newest.waiting, newest.is_named) = (0, true);
-        Ok(synced)
-    }
-
-    /// The encoding of the vertex in an extent. Nothing if its file is gone.
-    pub(crate) fn read_extent(&self, extent: Extent) -> Result<Option<Vec<u8>>, StorageError> {
-        let Extent { number, offset, .. } = extent;
-        let damaged = |what| self.damaged(format!("{} at byte {offset}: {what}", name(number)));
-        let mut bytes = vec![0; extent.length as usize];
-        let read = File::open(self.path.join(name(number)))
-            .and_then(|file| file.read_exact_at(&mut bytes, offset));
-        match read {
-            Ok(()) if crc32fast::hash(&bytes) != extent.checksum => {
-                Err(damaged("the checksum of a vertex does not match".to_owned()))
-            }
-            Ok(()) if extent.is_compressed => lz4_flex::decompress_size_prepended(&bytes)
-                .map(Some)
-                .map_err(|error| damaged(error.to_string())),
-            Ok(()) => Ok(Some(bytes)),
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-            Err(error) if is_lost(&error) => Err(damaged(error.to_string())),
-            Err(error) => Err(self.in_folder(error)),
-        }
-    }
-
-    /// The error for an extent without its file.
-    pub(crate) fn lacks_file(&self, extent: Extent) -> StorageError {
-        self.damaged(format!("{} is missing", name(extent.number)))
     }
 
     /// The files that rows may name, the oldest first.

@@ -8,6 +8,7 @@
 
 use crate::{
     CONSENSUS, Finalized, Sealing, Storage, StorageError,
+    consensus::votes::STATE,
     index::Indexer,
     places_of,
     tools::offline::Stopped,
@@ -40,8 +41,8 @@ pub trait Others {
     /// The answer of one of them to a fetch: nothing if it cannot be reached.
     fn ask(&mut self, which: usize, request: Message) -> Vec<Message>;
 
-    /// The response of one of them to a request for [`Storage::serve_history`]. It is empty if that
-    /// peer cannot be reached, or runs release 0.1.
+    /// The response of one of them to a request for [`crate::History::serve_history`]. It is
+    /// empty if that peer cannot be reached, or runs release 0.1.
     fn fetch_history(&mut self, _which: usize, _request: &[u8]) -> Vec<u8> {
         Vec::new()
     }
@@ -219,7 +220,7 @@ impl Stopped {
         self.copy_undecided(genesis, &state, into)?;
         // One sync for everything before it.
         let mut last = WriteBatch::default();
-        into.put_signed(&mut last, crate::STATE, &state)?;
+        into.put_signed(&mut last, STATE, &state)?;
         into.commit(last, true)?;
         if self.sealed() > Sequence(0) {
             into.compact(&Sealing::default(), |_, _| {})?;

@@ -3,7 +3,7 @@
 //! The rule: only chain data leaves the node. Its identity, votes, marks and views stay here,
 //! because a backup must not hold anything that a node could go on signing with.
 
-use crate::{CONSENSUS, Storage, StorageError, consensus::votes::FORMAT_KEY, families};
+use crate::{CONSENSUS, History, Storage, StorageError, consensus::votes::FORMAT_KEY, families};
 use crate::{metrics::StoreMetrics, sync::lock};
 use cretoai_archive::{ChainProof, Frame, Lineage};
 use cretoai_types::{PROTOCOL_2, Sequence, SignedGenesis, Snapshot};
@@ -22,19 +22,7 @@ pub struct RetentionHold {
     _holds: Arc<()>,
 }
 
-impl Storage {
-    /// Keeps all records from [`Self::first`] on, for a reader of the live store.
-    #[must_use]
-    pub fn hold_retention(&self) -> RetentionHold {
-        // Waits for a deletion in progress.
-        let _pruning = lock(&self.pruning);
-        RetentionHold { _holds: Arc::clone(&self.retention_holds) }
-    }
-
-    pub(crate) fn is_retention_held(&self) -> bool {
-        Arc::strong_count(&self.retention_holds) > 1
-    }
-
+impl History {
     /// Whether the store may lack vertex signatures: it has the format for that, or its chain runs
     /// protocol 2.
     ///
@@ -54,6 +42,51 @@ impl Storage {
     /// When the store cannot be read.
     pub fn newest_snapshot(&self) -> Result<Option<Snapshot>, StorageError> {
         self.served_snapshot(u64::MAX)
+    }
+
+    /// The certificates that lead from the first genesis to the stable checkpoint.
+    ///
+    /// # Errors
+    /// When the store cannot be read, or has no genesis yet.
+    pub fn lineage(&self) -> Result<Lineage, StorageError> {
+        let genesis = self.genesis()?.ok_or_else(|| self.damaged("there is no genesis"))?;
+        let checkpoint = self.stable()?;
+        let epochs = match &checkpoint {
+            Some(checkpoint) => self.epochs_before(&genesis.genesis, checkpoint.state.epoch)?,
+            None => Vec::new(),
+        };
+        let mut chains: Vec<_> = self.past()?.iter().map(|(_, chain)| chain.clone()).collect();
+        chains.push(ChainProof { genesis, epochs, checkpoint });
+        Ok(Lineage(chains))
+    }
+
+    /// Gives the frames of one record to `take`, until `take` returns false. Returns whether there
+    /// is such a record.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn frames(
+        &self,
+        sequence: Sequence,
+        mut take: impl FnMut(Frame) -> bool,
+    ) -> Result<bool, StorageError> {
+        let Some(finalized) = self.finalized(sequence)? else { return Ok(false) };
+        self.visit_frames(finalized, |_| true, |frame| Ok(take(frame)))?;
+        Ok(true)
+    }
+}
+
+impl Storage {
+    /// Keeps all records from [`History::first`] on, for a reader of the live store.
+    #[must_use]
+    pub fn hold_retention(&self) -> RetentionHold {
+        // Waits for a deletion in progress.
+        let _pruning = lock(&self.pruning);
+        RetentionHold { _holds: Arc::clone(&self.retention_holds) }
+    }
+
+    pub(crate) fn is_retention_held(&self) -> bool {
+        Arc::strong_count(&self.retention_holds) > 1
     }
 
     /// Makes a frozen copy of the database in a new folder. The copy has hard links, so it takes no
@@ -90,36 +123,5 @@ impl Storage {
         let storage = Self::of(db, folder, metrics).of_this_format()?;
         storage.load_catalog()?;
         Ok(storage)
-    }
-
-    /// The certificates that lead from the first genesis to the stable checkpoint.
-    ///
-    /// # Errors
-    /// When the store cannot be read, or has no genesis yet.
-    pub fn lineage(&self) -> Result<Lineage, StorageError> {
-        let genesis = self.genesis()?.ok_or_else(|| self.damaged("there is no genesis"))?;
-        let checkpoint = self.stable()?;
-        let epochs = match &checkpoint {
-            Some(checkpoint) => self.epochs_before(&genesis.genesis, checkpoint.state.epoch)?,
-            None => Vec::new(),
-        };
-        let mut chains: Vec<_> = self.past()?.iter().map(|(_, chain)| chain.clone()).collect();
-        chains.push(ChainProof { genesis, epochs, checkpoint });
-        Ok(Lineage(chains))
-    }
-
-    /// Gives the frames of one record to `take`, until `take` returns false. Returns whether there
-    /// is such a record.
-    ///
-    /// # Errors
-    /// When the store cannot be read.
-    pub fn frames(
-        &self,
-        sequence: Sequence,
-        mut take: impl FnMut(Frame) -> bool,
-    ) -> Result<bool, StorageError> {
-        let Some(finalized) = self.finalized(sequence)? else { return Ok(false) };
-        self.visit_frames(finalized, |_| true, |frame| Ok(take(frame)))?;
-        Ok(true)
     }
 }

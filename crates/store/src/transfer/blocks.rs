@@ -1,6 +1,6 @@
 //! Reads records as segment blocks: copied from sealed segments, or encoded from the tail.
 
-use crate::{Finalized, Storage, StorageError};
+use crate::{Finalized, History, StorageError};
 use cretoai_archive::{Block, BlockEncoder, Frame, SegmentError};
 use cretoai_types::{Sequence, Tip};
 
@@ -15,7 +15,7 @@ pub enum Signatures {
     None,
 }
 
-impl Storage {
+impl History {
     /// Passes blocks with exactly the records `first..=last` to `take`, until it returns false.
     ///
     /// # Errors

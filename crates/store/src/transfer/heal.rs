@@ -58,7 +58,7 @@ impl Healing {
             .extend(blocks.filter_map(|block| block.certificate().ok()?));
     }
 
-    /// The next request for the peer's [`Storage::serve_history`].
+    /// The next request for the peer's [`crate::History::serve_history`].
     #[must_use]
     pub fn request(&self) -> Vec<u8> {
         self.fetch.request()

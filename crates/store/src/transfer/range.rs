@@ -8,7 +8,7 @@ use super::{
     importer::Importer,
     salvage::{Position, Salvage, end_of, start_of},
 };
-use crate::{Storage, StorageError, sealed::files::NewSegment, sync::lock};
+use crate::{History, Storage, StorageError, sealed::files::NewSegment, sync::lock};
 use anyhow::{Context, bail, ensure};
 use borsh::{BorshDeserialize, BorshSerialize};
 use cretoai_archive::{Block, Blocks, Era, Frame, Lineage, Replay};
@@ -59,7 +59,7 @@ pub(super) fn page(response: &[u8]) -> anyhow::Result<Vec<u8>> {
     Ok(decode::<Option<Vec<u8>>>(response)?.ok_or(PeerLacksRecords)?)
 }
 
-impl Storage {
+impl History {
     /// Responds to the request of a peer's backfill or healing.
     ///
     /// # Errors

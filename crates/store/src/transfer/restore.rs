@@ -9,7 +9,7 @@
 //! interrupted restore continues where it stopped.
 
 use super::{range::era_ends, rows::Import};
-use crate::{Base, CONSENSUS, Storage, StorageError, consensus::snapshot::BASE};
+use crate::{Base, CONSENSUS, History, Storage, StorageError, consensus::snapshot::BASE};
 use borsh::{BorshDeserialize, BorshSerialize};
 use cretoai_archive::{ChainProof, Lineage, Taken};
 use cretoai_types::{
@@ -49,7 +49,7 @@ fn with_id(chain: ChainProof) -> (Hash, ChainProof) {
     (chain.genesis.genesis.chain_id(), chain)
 }
 
-impl Storage {
+impl History {
     /// The certificates and the progress of a restore, if there was one.
     ///
     /// # Errors
@@ -57,50 +57,6 @@ impl Storage {
     pub fn restored(&self) -> Result<Option<(Lineage, Progress)>, StorageError> {
         let lineage = self.get(CONSENSUS, LINEAGE)?;
         Ok(lineage.zip(self.get(CONSENSUS, PROGRESS)?))
-    }
-
-    /// Begins a restore, or continues one for which there are newer certificates. Progress without
-    /// a record also undoes a late start.
-    ///
-    /// # Errors
-    /// When the store cannot be written.
-    pub fn begin_restore(
-        &self,
-        lineage: &Lineage,
-        progress: &Progress,
-    ) -> Result<(), StorageError> {
-        let mut batch = WriteBatch::default();
-        self.put(&mut batch, CONSENSUS, LINEAGE, &encode(lineage))?;
-        self.put(&mut batch, CONSENSUS, PROGRESS, &encode(progress))?;
-        if progress.sequence == Sequence(0) {
-            batch.delete_cf(&self.family(CONSENSUS)?, BASE);
-            self.pruned.store(0, Ordering::Relaxed);
-        }
-        self.commit(batch, true)
-    }
-
-    /// Lets an empty restore start at the record `first`, which names `previous` and has this
-    /// time. Earlier records count as pruned. Returns the progress before that record.
-    ///
-    /// # Errors
-    /// When the store cannot be written.
-    pub fn start_restore_at(
-        &self,
-        lineage: &Lineage,
-        first: Sequence,
-        previous: Hash,
-        time_ms: u64,
-    ) -> Result<Progress, StorageError> {
-        let sequence = Sequence(first.0.saturating_sub(1));
-        let chain_hash = chain_hash_before(&era_ends(lineage), first, previous);
-        let progress = Progress { sequence, chain_hash, payloads: 0, time_ms };
-        let base = Base { sequence, chain_hash, time_ms, tips: Vec::new(), joined_ms: None };
-        let mut batch = WriteBatch::default();
-        self.put(&mut batch, CONSENSUS, BASE, &encode(&base))?;
-        self.put(&mut batch, CONSENSUS, PROGRESS, &encode(&progress))?;
-        self.commit(batch, true)?;
-        self.pruned.store(sequence.0, Ordering::Relaxed);
-        Ok(progress)
     }
 
     /// The chains that this one continues and whose records are here, the oldest first, with their
@@ -111,11 +67,6 @@ impl Storage {
         }
         let past = self.restored()?.map(|(lineage, _)| lineage.0).unwrap_or_default();
         Ok(self.past.get_or_init(|| past.into_iter().map(with_id).collect()))
-    }
-
-    /// Makes the chains of a lineage that was just stored known to readers.
-    pub(crate) fn adopt_past(&self, lineage: &Lineage) {
-        self.adopted_past.get_or_init(|| lineage.0.iter().cloned().map(with_id).collect());
     }
 
     /// Whether the store is known to have the lineage of older chains. Never waits for the disk.
@@ -165,6 +116,57 @@ impl Storage {
             return Ok(base.sequence.next());
         }
         if self.past()?.is_empty() { Ok(self.opening()?.next()) } else { Ok(Sequence(1)) }
+    }
+}
+
+impl Storage {
+    /// Begins a restore, or continues one for which there are newer certificates. Progress without
+    /// a record also undoes a late start.
+    ///
+    /// # Errors
+    /// When the store cannot be written.
+    pub fn begin_restore(
+        &self,
+        lineage: &Lineage,
+        progress: &Progress,
+    ) -> Result<(), StorageError> {
+        let mut batch = WriteBatch::default();
+        self.put(&mut batch, CONSENSUS, LINEAGE, &encode(lineage))?;
+        self.put(&mut batch, CONSENSUS, PROGRESS, &encode(progress))?;
+        if progress.sequence == Sequence(0) {
+            batch.delete_cf(&self.family(CONSENSUS)?, BASE);
+            self.pruned.store(0, Ordering::Relaxed);
+        }
+        self.commit(batch, true)
+    }
+
+    /// Lets an empty restore start at the record `first`, which names `previous` and has this
+    /// time. Earlier records count as pruned. Returns the progress before that record.
+    ///
+    /// # Errors
+    /// When the store cannot be written.
+    pub fn start_restore_at(
+        &self,
+        lineage: &Lineage,
+        first: Sequence,
+        previous: Hash,
+        time_ms: u64,
+    ) -> Result<Progress, StorageError> {
+        let sequence = Sequence(first.0.saturating_sub(1));
+        let chain_hash = chain_hash_before(&era_ends(lineage), first, previous);
+        let progress = Progress { sequence, chain_hash, payloads: 0, time_ms };
+        let base = Base { sequence, chain_hash, time_ms, tips: Vec::new(), joined_ms: None };
+        let mut batch = WriteBatch::default();
+        self.put(&mut batch, CONSENSUS, BASE, &encode(&base))?;
+        self.put(&mut batch, CONSENSUS, PROGRESS, &encode(&progress))?;
+        self.commit(batch, true)?;
+        self.pruned.store(sequence.0, Ordering::Relaxed);
+        Ok(progress)
+    }
+
+    /// Makes the chains of a lineage that was just stored known to readers.
+    pub(crate) fn adopt_past(&self, lineage: &Lineage) {
+        self.adopted_past.get_or_init(|| lineage.0.iter().cloned().map(with_id).collect());
     }
 
     /// Adds the content of a replayed frame.

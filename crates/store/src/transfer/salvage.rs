@@ -1,6 +1,6 @@
 //! Finds the intact blocks of a damaged segment file, without its index or trailer.
 
-use crate::{Storage, sealed::files::name};
+use crate::{History, sealed::files::name};
 use cretoai_archive::{Block, BlockInfo, Blocks, SegmentInfo};
 use cretoai_types::Sequence;
 use std::{
@@ -37,8 +37,8 @@ pub(super) struct Salvage {
 
 impl Salvage {
     /// Scans the file of a segment, if it exists.
-    pub(super) fn scan(storage: &Storage, segment: &SegmentInfo) -> Option<Self> {
-        let file = File::open(storage.segment_path(&name(segment))).ok()?;
+    pub(super) fn scan(history: &History, segment: &SegmentInfo) -> Option<Self> {
+        let file = File::open(history.segment_path(&name(segment))).ok()?;
         let (size, mut offset) = (file.metadata().ok()?.len(), 0);
         let mut salvage = Self { file, blocks: Vec::new() };
         while offset < size {
