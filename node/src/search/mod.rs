@@ -21,10 +21,10 @@ use std::{
     io,
     path::{Path, PathBuf},
     sync::{
-        Arc, PoisonError, RwLock,
+        Arc, Mutex, PoisonError, RwLock,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
-    time::Duration,
+    time::{Duration, Instant},
 };
 use tokio::{
     sync::{Notify, watch},
@@ -107,6 +107,8 @@ pub struct SearchIndex {
     index: RwLock<Option<Index>>,
     coverage: watch::Sender<Coverage>,
     wanted: Notify,
+    /// When an older record was last unreadable.
+    backfill_failed: Mutex<Option<Instant>>,
     is_damaged: AtomicBool,
     is_closed: AtomicBool,
 }
@@ -120,6 +122,7 @@ impl SearchIndex {
             index: RwLock::default(),
             coverage: watch::Sender::default(),
             wanted: Notify::new(),
+            backfill_failed: Mutex::default(),
             is_damaged: AtomicBool::new(false),
             is_closed: AtomicBool::new(false),
         })
@@ -245,6 +248,8 @@ impl SearchIndex {
         // Older records need much space. They must not use up the reserve of the ledger.
         let may_backfill =
             coverage.start.saturating_sub(first) <= STEP_RECORDS || source.has_space();
+        let mut failed = self.backfill_failed.lock().unwrap_or_else(PoisonError::into_inner);
+        let may_backfill = may_backfill && failed.is_none_or(|at| at.elapsed() >= RETRY);
         let may_grow = coverage.end >= first;
         let mut bytes = 0;
         for _ in 0..STEP_RECORDS {
@@ -258,8 +263,11 @@ impl SearchIndex {
                 bytes += entry.data.as_ref().map_or(0, String::len) as u64 + 256;
                 post(&mut batch, &entry);
             });
-            // An unreadable old record must not discard the new ones of this step.
-            if read.is_err() && sequence < coverage.start && coverage.end > before.end {
+            if let Err(error) = &read
+                && sequence < coverage.start
+            {
+                tracing::warn!(%error, sequence, "older records cannot be indexed; retrying");
+                *failed = Some(Instant::now());
                 break;
             }
             let chain_hash = read?.ok_or(IndexError::Missing(sequence))?;

@@ -11,11 +11,12 @@ struct Records {
     newest: u64,
     has_space: bool,
     is_full: bool,
+    damaged: Option<u64>,
 }
 
 impl Records {
     const fn new(seed: u64, first: u64, newest: u64) -> Self {
-        Self { seed, first, newest, has_space: true, is_full: false }
+        Self { seed, first, newest, has_space: true, is_full: false, damaged: None }
     }
 
     fn record(&self, sequence: u64) -> Vec<EntryView> {
@@ -76,6 +77,9 @@ impl Source for Records {
     ) -> Result<Option<Hash>, Unreadable> {
         if !(self.first..=self.newest).contains(&sequence) {
             return Ok(None);
+        }
+        if self.damaged == Some(sequence) {
+            return Err(Unreadable::NoSequence);
         }
         let is_wanted = |it: &EntryView| wanted.is_none_or(|all| all.contains(&it.index));
         self.record(sequence).into_iter().filter(is_wanted).for_each(each);
@@ -206,5 +210,17 @@ fn notarized_file_is_found_by_its_own_digest() {
     for sha256 in [Some(digest), entry.sha256] {
         let search = Search { sha256, from: 1, to: 1, limit: 2, ..Search::default() };
         assert_eq!(index.find(&search).unwrap().0, [at]);
+    }
+}
+
+#[test]
+fn unreadable_old_record_does_not_delay_new_ones() {
+    let directory = tempfile::tempdir().unwrap();
+    let index = SearchIndex::new(directory.path());
+    for newest in [50, 60] {
+        let records = Records { damaged: Some(20), ..Records::new(1, 1, newest) };
+        settle(&index, &records);
+        let search = Search { from: 21, ..records.everything() };
+        assert_eq!(all_pages(&index, &records, search.clone()), records.scan(&search));
     }
 }
