@@ -2,9 +2,9 @@
 
 use crate::print;
 use anyhow::{Context, Result, ensure};
-use cretoai_client::{Client, decode_text, encoded};
-use cretoai_entry::IntakeResult;
-use serde::de::IgnoredAny;
+use cretoai_client::{Client, encoded};
+use cretoai_entry::{IntakeResult, json};
+use cretoai_intake::{Encoding, WideEncoding};
 use std::{
     fs::File,
     io::{self, BufRead, BufReader, Read},
@@ -27,8 +27,7 @@ struct Batch {
 }
 
 fn content_type(line: &[u8]) -> &'static str {
-    let is_object = line.trim_ascii_start().starts_with(b"{")
-        && str::from_utf8(line).is_ok_and(|text| serde_json::from_str::<IgnoredAny>(text).is_ok());
+    let is_object = line.trim_ascii_start().starts_with(b"{") && json::is_valid(line);
     if is_object { JSON_LINES } else { "text/plain" }
 }
 
@@ -38,28 +37,66 @@ fn doubt(line: &[u8]) -> Option<&'static str> {
     if line.contains(&b'\r') {
         return Some("contains a carriage return; only LF and CRLF end a line");
     }
-    (line.starts_with(b"{") || line == b"[").then_some("is not a JSON object on one line")
+    if str::from_utf8(line).is_err() {
+        return Some("is not UTF-8");
+    }
+    (line.starts_with(b"{") || line.starts_with(b"[{") || line == b"[")
+        .then_some("is not a JSON object on one line")
+}
+
+/// Turns CR into LF.
+struct CarriageReturns<R>(R);
+
+impl<R: Read> Read for CarriageReturns<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let size = self.0.read(buffer)?;
+        buffer[..size].iter_mut().filter(|byte| **byte == b'\r').for_each(|byte| *byte = b'\n');
+        Ok(size)
+    }
+}
+
+/// The input in an ASCII-compatible encoding, with LF or CRLF after each line.
+fn normalized(input: Box<dyn Read>) -> Result<BufReader<Box<dyn Read>>> {
+    let buffered = |input: Box<dyn Read>| BufReader::with_capacity(BATCH_BYTES, input);
+    let mut input = buffered(input);
+    let start = input.fill_buf()?;
+    let is_archive = [&b"PK\x03\x04"[..], b"\xfd7zXZ\0", b"BZh91AY&SY"]
+        .iter()
+        .any(|magic| start.starts_with(magic));
+    ensure!(
+        !is_archive && Encoding::detect(start).is_none(),
+        "the input is compressed or a spreadsheet; decompress it, or export it as text"
+    );
+    if let Some(wide) = WideEncoding::detect(start) {
+        let mut bytes = Vec::new();
+        input.read_to_end(&mut bytes)?;
+        input = buffered(Box::new(io::Cursor::new(wide.to_utf8(&bytes))));
+    }
+    if input.fill_buf()?.starts_with(b"\xef\xbb\xbf") {
+        input.consume(3);
+    }
+    if !input.buffer().contains(&b'\n') && input.buffer().trim_ascii().contains(&b'\r') {
+        input = buffered(Box::new(CarriageReturns(input)));
+    }
+    Ok(input)
 }
 
 /// Cuts the input into batches, until `send` returns false. A batch also ends where the input
 /// pauses, so that a line from a pipe does not wait for the next one.
 fn batches(input: Box<dyn Read>, mut send: impl FnMut(Batch) -> bool) -> Result<()> {
-    let mut input = BufReader::with_capacity(BATCH_BYTES, input);
-    if matches!(input.fill_buf()?, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) {
-        let mut bytes = Vec::new();
-        input.read_to_end(&mut bytes)?;
-        let text = decode_text(&bytes).context("the input is invalid UTF-16")?.into_owned();
-        input = BufReader::with_capacity(BATCH_BYTES, Box::new(io::Cursor::new(text)));
-    } else if input.buffer().starts_with(b"\xef\xbb\xbf") {
-        input.consume(3);
-    }
+    let mut input = normalized(input)?;
     let (mut batch, mut count, mut has_warned) = (Batch::default(), 0, false);
-    for number in 1.. {
+    let mut number = 1;
+    loop {
         let mut line = Vec::new();
         if input.by_ref().take(MAX_LINE_BYTES as u64 + 1).read_until(b'\n', &mut line)? == 0 {
             break;
         }
-        ensure!(line.len() <= MAX_LINE_BYTES, "line {number} exceeds {MAX_LINE_BYTES} bytes");
+        let is_cut = line.len() > MAX_LINE_BYTES && !line.ends_with(b"\n");
+        if is_cut {
+            eprintln!("cretoai: line {number} exceeds 16 MiB; it continues in the next entry");
+        }
+        let last = number - usize::from(is_cut);
         if !matches!(line.as_slice(), b"\n" | b"\r\n") {
             let content_type = content_type(&line);
             if let Some(why) = doubt(&line).filter(|_| content_type != JSON_LINES && !has_warned) {
@@ -73,9 +110,10 @@ fn batches(input: Box<dyn Read>, mut send: impl FnMut(Batch) -> bool) -> Result<
                 }
             }
             batch.body.extend(line);
-            (batch.content_type, batch.last, count) = (content_type, number, count + 1);
+            (batch.content_type, batch.last, count) = (content_type, last, count + 1);
         }
-        if count == BATCH_LINES || (count > 0 && !input.buffer().contains(&b'\n')) {
+        number = last + 1;
+        if is_cut || count == BATCH_LINES || (count > 0 && !input.buffer().contains(&b'\n')) {
             count = 0;
             if !send(std::mem::take(&mut batch)) {
                 break;
@@ -111,6 +149,8 @@ pub(crate) async fn run(
     while let Some(batch) = receiver.recv().await {
         let stored = async {
             let Batch { content_type, body, last } = batch?;
+            // Between line feeds, no line is taken for a byte order mark or a file's signature.
+            let body = [b"\n", &body[..], b"\n"].concat();
             let result: IntakeResult =
                 client.post(&path, content_type, body.into()).await?.json()?;
             anyhow::Ok((entries + result.entries, last))
@@ -122,7 +162,7 @@ pub(crate) async fn run(
         })?;
     }
     let text = match entries {
-        _ if json => serde_json::to_string(&IntakeResult { entries })?,
+        _ if json => serde_json::to_string(&IntakeResult { entries, ..IntakeResult::default() })?,
         1 => "1 entry is final".to_owned(),
         _ => format!("{entries} entries are final"),
     };
@@ -163,6 +203,26 @@ mod tests {
             assert!(doubt(line.as_bytes()).is_some(), "{line}");
         }
         assert_eq!(doubt(b"[info] started\r\n"), None);
+    }
+
+    #[test]
+    fn odd_line_costs_no_other_line() {
+        let long = vec![b'x'; MAX_LINE_BYTES + 9];
+        for odd in [&b"\xff\xfeodd"[..], b"\x1f\x8bodd", b"{\"a\":\"\xe4\"}", &long] {
+            let (input, mut sent, mut last) = ([odd, b"\n{}\nend\n"].concat(), Vec::new(), 0);
+            let keep = |batch: Batch| {
+                sent.extend(batch.body);
+                last = batch.last;
+                true
+            };
+            batches(Box::new(io::Cursor::new(input.clone())), keep).unwrap();
+            assert!(sent == input && last == 3);
+        }
+    }
+
+    #[test]
+    fn carriage_returns_end_the_lines_of_a_file_without_line_feeds() {
+        assert_eq!(cut("a\rb\r".into()), [("text/plain", "a\nb\n".to_owned(), 2)]);
     }
 
     #[test]

@@ -186,7 +186,7 @@ fn json_line(entry: &EntryView) -> Result<String> {
         event: Option<Box<RawValue>>,
     }
     let event = text(entry).map(|(text, is_json)| {
-        let is_json = is_json && serde_json::from_str::<&RawValue>(&text).is_ok();
+        let is_json = is_json && cretoai_entry::json::is_valid(text.as_bytes());
         // In valid JSON, line breaks occur only between tokens.
         if is_json {
             return RawValue::from_string(text.replace(['\r', '\n'], " "));

@@ -4,6 +4,7 @@
 //! are fixed words.
 
 use axum::http::StatusCode;
+use cretoai_http_api::IntakeMetrics;
 use cretoai_serve::logging;
 use cretoai_types::NodeId;
 use prometheus::{
@@ -29,6 +30,7 @@ pub struct Metrics {
     not_before: IntGauge,
     not_after: IntGauge,
     log_lines_dropped: IntCounter,
+    pub(crate) intake: IntakeMetrics,
     /// Whether clients are served.
     pub(crate) ready: IntGauge,
     /// Warnings about the tokens file.
@@ -137,6 +139,7 @@ impl Metrics {
             followed: gauge("cretoai_api_followed_nodes", "Nodes whose records are followed")?,
             epoch: gauge("cretoai_api_epoch", "Newest epoch that this gateway has proved")?,
             sequence: gauge("cretoai_api_sequence", "Newest sequence that enough nodes agree on")?,
+            intake: IntakeMetrics::register(&registry)?,
             registry,
         })
     }

@@ -152,10 +152,10 @@ export interface paths {
         put?: never;
         /**
          * Stores each event of the request as an entry.
-         * @description 200 says that all events are final. After a 503, send the request again; some events may then be
-         *     stored twice. A request has at most 20 MiB, 32 MiB after decompression (gzip or zstd), 250,000
-         *     events, and JSON nested 100 levels deep. With `ce-*` headers, the body is the data of one
-         *     CloudEvent.
+         * @description 200 says that all events are final. An event that cannot be parsed is stored as it came. After a
+         *     503, send the request again; without `Idempotency-Key` and `Valid-Until`, some events may then
+         *     be stored twice. A request has at most 20 MiB, 32 MiB after decompression (gzip, deflate or
+         *     zstd), and 250,000 events. With `ce-*` headers, the body is the data of one CloudEvent.
          */
         post: operations["intake"];
         delete?: never;
@@ -509,6 +509,11 @@ export interface components {
              */
             sealedRecords: number;
         };
+        /**
+         * @description What a retry of an intake request does.
+         * @enum {string}
+         */
+        Delivery: "at-least-once" | "exactly-once";
         /** @description A page of search results. */
         EntryPage: {
             /** @description False if the search reaches back to records that this server does not hold. */
@@ -641,11 +646,19 @@ export interface components {
         Finality: "final" | "pending";
         /** @description The result of an intake request. All its events are final. */
         IntakeResult: {
+            delivery?: components["schemas"]["Delivery"] | null;
             /**
              * Format: int64
-             * @description The number of entries that the request added.
+             * @description The number of the request's entries.
              */
             entries: number;
+            /** @description The ids of the entries, in order, if the request has `ids=true`. */
+            ids?: string[] | null;
+            /**
+             * Format: int64
+             * @description How many events were not valid in their format, if any. They are stored as they came.
+             */
+            opaque?: number | null;
         };
         /** @description A member as the chain knows it. It is equal on all honest nodes at the same sequence. */
         MemberStatus: {
@@ -1564,8 +1577,15 @@ export interface operations {
             query?: {
                 /** @description The subject of the events that name none. */
                 subject?: string;
+                /** @description Whether the response lists the ids of the entries. OTLP has no place for them. */
+                ids?: boolean;
             };
-            header?: never;
+            header?: {
+                /** @description With Valid-Until, a retry of the same request adds no entry */
+                "Idempotency-Key"?: string | null;
+                /** @description Unix milliseconds, 1 to 45 s ahead, the same in every retry */
+                "Valid-Until"?: number | null;
+            };
             path: {
                 /**
                  * @description The topic of the entries
@@ -1614,6 +1634,16 @@ export interface operations {
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
+            /** @description The payload was ordered too late and will never execute */
+            410: {
+                headers: {
+                    "X-Creto-Outcome"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
             /** @description The body is too large */
             413: {
                 headers: {
@@ -1649,6 +1679,8 @@ export interface operations {
             query?: {
                 /** @description The subject of the events that name none. */
                 subject?: string;
+                /** @description Whether the response lists the ids of the entries. OTLP has no place for them. */
+                ids?: boolean;
             };
             header?: never;
             path: {
@@ -1678,50 +1710,80 @@ export interface operations {
                     "application/json": Record<string, never>;
                 };
             };
-            /** @description A header, a parameter or the body is wrong */
+            /** @description A google.rpc.Status in the encoding of the request */
             400: {
                 headers: {
                     [name: string]: unknown;
                 };
                 content: {
+                    "application/x-protobuf": string;
+                    "application/json": Record<string, never>;
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description The server does not have it, or not yet */
-            404: {
+            /** @description A google.rpc.Status in the encoding of the request */
+            401: {
                 headers: {
-                    "Retry-After"?: number;
                     [name: string]: unknown;
                 };
                 content: {
+                    "application/x-protobuf": string;
+                    "application/json": Record<string, never>;
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description The body is too large */
+            /** @description A google.rpc.Status in the encoding of the request */
+            403: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/x-protobuf": string;
+                    "application/json": Record<string, never>;
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description A google.rpc.Status in the encoding of the request */
+            404: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/x-protobuf": string;
+                    "application/json": Record<string, never>;
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description A google.rpc.Status in the encoding of the request */
             413: {
                 headers: {
                     [name: string]: unknown;
                 };
                 content: {
+                    "application/x-protobuf": string;
+                    "application/json": Record<string, never>;
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description The body has another content type */
+            /** @description A google.rpc.Status in the encoding of the request */
             415: {
                 headers: {
                     [name: string]: unknown;
                 };
                 content: {
+                    "application/x-protobuf": string;
+                    "application/json": Record<string, never>;
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };
-            /** @description The server is not ready, overloaded, or about to stop */
+            /** @description A google.rpc.Status in the encoding of the request */
             503: {
                 headers: {
-                    "Retry-After"?: number;
                     [name: string]: unknown;
                 };
                 content: {
+                    "application/x-protobuf": string;
+                    "application/json": Record<string, never>;
                     "application/problem+json": components["schemas"]["Problem"];
                 };
             };

@@ -3,10 +3,10 @@
 //! An envelope starts with fixed bytes, and `data` is its last member. A JSON event is embedded
 //! verbatim, so it is the `size` bytes before the closing brace, whitespace included.
 
-use crate::{MAX_EVENT_BYTES, is_json, salted, sha256};
+use crate::{MAX_EVENT_BYTES, is_json, json, salted, sha256};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use cretoai_types::{Hash, MAX_PAYLOAD_DATA};
-use serde::{Deserialize, Serialize, de::IgnoredAny};
+use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use std::collections::BTreeMap;
 
@@ -25,7 +25,7 @@ const USUAL_OVERHEAD: usize = 320;
 /// What the intake records about an event.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Metadata {
-    /// The envelope's id: a random request id, a dash, and the event's position in the request.
+    /// The envelope's id: a request id, a dash, and the event's position in the request.
     pub id: String,
     /// The authenticated caller, as the server that accepted the event names it.
     pub sender: String,
@@ -159,9 +159,7 @@ impl Metadata {
         let (wire, is_json) = (self.wire_of(event), is_json(&self.content_type));
         let bytes = match std::str::from_utf8(event) {
             Ok(text) if !is_json => wire.encode(Some(&serde_json::to_vec(text).ok()?)),
-            Ok(text) if serde_json::from_str::<IgnoredAny>(text).is_ok() => {
-                wire.encode(Some(event))
-            }
+            Ok(_) if json::is_valid(event) => wire.encode(Some(event)),
             _ => Wire { data_base64: Some(STANDARD.encode(event)), ..wire }.encode(None),
         };
         (bytes.len() <= MAX_PAYLOAD_DATA).then_some(bytes)

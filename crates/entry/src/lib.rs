@@ -8,11 +8,12 @@
 
 mod assemble;
 mod envelope;
+pub mod json;
 mod view;
 
 pub use assemble::{Assembler, MissingPart};
 pub use envelope::{Content, Entry, Metadata, Part, Stored, is_reserved, read};
-pub use view::{Cursor, EntryPage, EntryView, IntakeResult};
+pub use view::{Cursor, Delivery, EntryPage, EntryView, IntakeResult};
 
 use aws_lc_rs::{digest, hmac};
 

@@ -32,12 +32,33 @@ impl FromStr for Cursor {
     }
 }
 
+/// What a retry of an intake request does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Delivery {
+    /// It may add copies.
+    AtLeastOnce,
+    /// It adds nothing, if it has the same body, `Idempotency-Key` and `Valid-Until`.
+    ExactlyOnce,
+}
+
 /// The result of an intake request. All its events are final.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct IntakeResult {
-    /// The number of entries that the request added.
+    /// The number of the request's entries.
     pub entries: u64,
+    /// How many events were not valid in their format, if any. They are stored as they came.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub opaque: Option<u64>,
+    /// The ids of the entries, in order, if the request has `ids=true`.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub ids: Option<Vec<String>>,
+    /// What a retry does, if the request has an `Idempotency-Key`.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub delivery: Option<Delivery>,
 }
 
 /// An entry, or a raw payload with a topic. A raw payload has no `sender`.

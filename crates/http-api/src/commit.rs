@@ -1,15 +1,19 @@
 //! Turns events into entries, and waits until they are final.
 //!
-//! Every payload gets a random key, so equal events are separate entries. Payloads go to the ledger
-//! one window at a time, which bounds memory and keeps their order. The timeout applies to each
-//! window: a timeout for the whole request would fail a large one forever, and store its first
-//! events once for every retry.
+//! An envelope names its request and its position, so equal events are separate entries. The id of
+//! a request is random, unless its caller names it to make retries idempotent.
+//!
+//! Payloads go to the ledger one window at a time, which bounds memory and keeps their order. The
+//! timeout applies to each window: a timeout for the whole request would fail a large one forever,
+//! and store its first events once for every retry.
 
-use crate::{ApiBackend, ApiError, Progress, Submitted};
+use crate::{ApiBackend, ApiError, Lookup, Progress, Submitted};
 use axum::http::StatusCode;
+use cretoai_client::Naming;
 use cretoai_entry::Metadata;
 use cretoai_intake::Event;
-use cretoai_types::{Hash, Outcome, Payload, Topic};
+use cretoai_types::{Hash, Outcome, Payload, Topic, encode};
+use futures::future::try_join_all;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -64,10 +68,38 @@ pub(crate) async fn resubmit_until_final<B: ApiBackend + ?Sized>(
     }
 }
 
+/// The ids of payloads whose validity is over, if an earlier attempt stored all of them.
+async fn executed_earlier(
+    ledger: &dyn ApiBackend,
+    payloads: &[Payload],
+) -> Result<Vec<Hash>, ApiError> {
+    let chain_id: Option<Hash> = ledger.status().chain_id.and_then(|id| id.parse().ok());
+    let chain_id = chain_id.ok_or_else(|| ApiError::internal("the chain id is missing"))?;
+    let ids: Vec<Hash> = payloads.iter().map(|payload| payload.id(chain_id)).collect();
+    for group in ids.chunks(4) {
+        for found in try_join_all(group.iter().map(|id| ledger.lookup(*id))).await? {
+            match found {
+                Some(Lookup::Final { place, .. }) if place.outcome == Outcome::Executed => {}
+                Some(Lookup::Pending) => return Err(not_final()),
+                _ => {
+                    let detail = "Valid-Until has passed, and not all events are known to be final";
+                    return Err(ApiError::new(StatusCode::GONE, "expired", detail)
+                        .field("Valid-Until")
+                        .fix("send a later Valid-Until; some events may then be stored twice"));
+                }
+            }
+        }
+    }
+    Ok(ids)
+}
+
 /// Payloads that wait to be submitted together.
 struct Window<'a> {
     ledger: &'a dyn ApiBackend,
     topic: &'a Topic,
+    key: [u8; 16],
+    /// The end of the validity, if the caller chose it.
+    valid_until_ms: Option<u64>,
     data: Vec<Vec<u8>>,
     bytes: usize,
 }
@@ -87,30 +119,40 @@ impl Window<'_> {
         if self.data.is_empty() {
             return Ok(Vec::new());
         }
-        let valid_until_ms = self.ledger.time_ms()? + VALIDITY_MS;
+        let now_ms = self.ledger.time_ms()?;
+        let valid_until_ms = self.valid_until_ms.unwrap_or(now_ms + VALIDITY_MS);
         let topic = Some(self.topic.clone());
-        let payload =
-            |data| Payload { key: rand::random(), valid_until_ms, topic: topic.clone(), data };
+        let payload = |data| Payload { key: self.key, valid_until_ms, topic: topic.clone(), data };
         let payloads: Vec<Payload> = self.data.drain(..).map(payload).collect();
         self.bytes = 0;
+        if valid_until_ms <= now_ms {
+            return executed_earlier(self.ledger, &payloads).await;
+        }
         self.ledger.commit(&payloads, TIMEOUT).await
     }
 }
 
 /// Stores each event as an entry. `shared` has what they have in common, and the default subject.
+/// Returns the ids of the entries.
 pub(crate) async fn store(
     ledger: &dyn ApiBackend,
     topic: &Topic,
     shared: Metadata,
     salt: Option<&[u8]>,
     events: Vec<Event>,
-) -> Result<(), ApiError> {
-    let request = hex::encode(rand::random::<[u8; 12]>());
-    let mut window = Window { ledger, topic, data: Vec::new(), bytes: 0 };
-    let mut metadata = shared.clone();
-    for (position, Event { data, subject }) in events.into_iter().enumerate() {
+    naming: Option<Naming>,
+) -> Result<Vec<Hash>, ApiError> {
+    let key = naming.map_or_else(rand::random, |naming| naming.key);
+    let valid_until_ms = naming.map(|naming| naming.valid_until_ms);
+    // Retries depend on this derivation, also across an upgrade.
+    let request = Hash::of_bytes(&encode(&(&shared.sender, topic.as_str(), key, valid_until_ms)));
+    let request = hex::encode(&request.0[..12]);
+    let mut window = Window { ledger, topic, key, valid_until_ms, data: Vec::new(), bytes: 0 };
+    let (mut metadata, mut entries) = (shared.clone(), Vec::with_capacity(events.len()));
+    for (position, event) in events.into_iter().enumerate() {
+        let data = event.data();
         metadata.id = format!("{request}-{position}");
-        metadata.subject = subject.map(String::from).or_else(|| shared.subject.clone());
+        metadata.subject = event.subject.map(String::from).or_else(|| shared.subject.clone());
         let entry = match salt {
             Some(salt) => Some(metadata.withheld(&data, salt)),
             None => metadata.inline(&data),
@@ -118,7 +160,7 @@ pub(crate) async fn store(
         let entry = match entry {
             Some(entry) => entry,
             None => {
-                window.flush().await?;
+                entries.extend(window.flush().await?);
                 let (mut ids, parts) = (Vec::new(), metadata.parts(&data));
                 for part in parts {
                     ids.extend(window.push(part).await?);
@@ -127,7 +169,8 @@ pub(crate) async fn store(
                 metadata.in_parts(&data, &ids)
             }
         };
-        window.push(entry).await?;
+        entries.extend(window.push(entry).await?);
     }
-    window.flush().await.map(drop)
+    entries.extend(window.flush().await?);
+    Ok(entries)
 }

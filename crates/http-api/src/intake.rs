@@ -1,46 +1,42 @@
 //! The routes for log shippers.
 //!
-//! 200 means that every event of the request is final. A 4xx means that nothing was stored and that
-//! a retry is pointless. Everything else is 503 with `Retry-After`, the only failure that all
-//! shippers retry.
+//! 200 means that every event of the request is final. A 4xx concerns the request as a whole, never
+//! one event. Everything else is 503 with `Retry-After`, the only failure that all shippers retry.
+
+mod headers;
 
 use crate::{
-    ApiError, Tally, Topics,
+    ApiError, IntakeMetrics, Tally, Topics,
     capacity::Capacity,
     commit::{WINDOW_BYTES, store},
     json::abridged,
-    openapi::{Binary, Refusal},
-    parameters::{bad_path, bad_query, permitted_topic},
+    naming::intake_naming,
+    openapi::{Binary, OtlpFailure, Refusal},
+    parameters::{bad_query, permitted_topic},
     payloads::{INTAKE, read_body},
     request::{Api, of},
+    shipper::{HEC, Protocol, Shipper},
 };
 use axum::{
     Extension, Json,
     body::Bytes,
-    extract::{Path, Query, Request, State, rejection::PathRejection},
-    http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header},
+    extract::{Query, Request, State},
+    http::{StatusCode, header},
     response::{IntoResponse, Response},
+    routing::{get, head, post},
 };
-use cretoai_entry::{ANONYMOUS, IntakeResult, Metadata, clip_subject};
-use cretoai_intake::{Encoding, Events, Format, Rejection, split};
+use cretoai_entry::{IntakeResult, Metadata, clip_subject};
+use cretoai_intake::{Events, Rejection, charset, split};
 use cretoai_serve::{Caller, Charge};
-use percent_encoding::percent_decode;
 use serde::Deserialize;
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 use tokio::time::timeout;
 use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
 const DECODER_WAIT: Duration = Duration::from_secs(3);
-/// Bounds that keep the envelope of the largest event within one payload.
-const MAX_ATTRIBUTE_BYTES: usize = 8 << 10;
-const MAX_CONTENT_TYPE_BYTES: usize = 256;
 /// The approximate size of an envelope without its event.
 const ENVELOPE_BYTES: usize = 512;
-
-/// The name of the authenticated caller. A layer before the router adds it to a request.
-#[derive(Clone, Debug)]
-pub struct Sender(pub Arc<str>);
 
 impl Capacity {
     /// Decompresses and splits a body, and charges its events in place of `received`.
@@ -66,7 +62,19 @@ impl Capacity {
 }
 
 pub(crate) fn documented() -> OpenApiRouter<Arc<Api>> {
-    OpenApiRouter::new().routes(routes!(intake)).routes(routes!(intake_otlp_logs))
+    let mut router = OpenApiRouter::new().routes(routes!(intake)).routes(routes!(intake_otlp_logs));
+    for path in ["/v1/intake/{topic}", "/v1/intake/{topic}/v1/logs"] {
+        let probes = head(probe).options(probe);
+        router = router.route(path, probes.clone()).route(&format!("{path}/"), probes.post(intake));
+    }
+    for suffix in ["", "/", "/1.0"] {
+        for path in ["", "/event", "/raw"] {
+            router = router
+                .route(&format!("{HEC}{path}{suffix}"), post(intake).head(probe).options(probe));
+        }
+        router = router.route(&format!("{HEC}/health{suffix}"), get(hec_health));
+    }
+    router
 }
 
 /// Other parameters are ignored: kube-apiserver adds `timeout`.
@@ -75,6 +83,8 @@ pub(crate) fn documented() -> OpenApiRouter<Arc<Api>> {
 struct IntakeQuery {
     /// The subject of the events that name none.
     subject: Option<String>,
+    /// Whether the response lists the ids of the entries. OTLP has no place for them.
+    ids: Option<bool>,
 }
 
 fn rejected(rejection: Rejection) -> ApiError {
@@ -83,11 +93,8 @@ fn rejected(rejection: Rejection) -> ApiError {
         Rejection::Malformed(_) => (
             StatusCode::BAD_REQUEST,
             "bad_events",
-            "correct the body, or send it as text/plain to store each line as it is",
+            "make Content-Type and Content-Encoding match the body",
         ),
-        Rejection::TooDeep => {
-            (StatusCode::BAD_REQUEST, "too_deep", "flatten the event, or send it as text/plain")
-        }
         Rejection::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, "too_large", smaller),
         Rejection::TooMany => (StatusCode::PAYLOAD_TOO_LARGE, "too_many_events", smaller),
     };
@@ -95,94 +102,50 @@ fn rejected(rejection: Rejection) -> ApiError {
     ApiError::new(status, code, detail).field("body").fix(fix)
 }
 
-fn text(headers: &HeaderMap, name: HeaderName) -> String {
-    let value = headers.get(name).map(HeaderValue::as_bytes).unwrap_or_default();
-    String::from_utf8_lossy(value).into_owned()
-}
+/// Reports an upload whose handler is cancelled, as it is when the client resets the stream.
+struct Upload<'a>(Option<&'a IntakeMetrics>, &'a Shipper);
 
-fn unsupported(field: &'static str, value: &str, fix: &str) -> ApiError {
-    let detail = format!("{field} {:?} is not accepted", abridged(value));
-    ApiError::new(StatusCode::UNSUPPORTED_MEDIA_TYPE, "content_type", detail).field(field).fix(fix)
-}
-
-fn encoding(headers: &HeaderMap) -> Result<Encoding, ApiError> {
-    let value = text(headers, header::CONTENT_ENCODING);
-    Encoding::parse(&value).ok_or_else(|| {
-        unsupported("Content-Encoding", &value, "use gzip, zstd or no compression")
-            .header(header::ACCEPT_ENCODING, HeaderValue::from_static("gzip, zstd"))
-    })
-}
-
-/// The format of a request, and the attributes of a CloudEvent in binary mode.
-fn format(
-    headers: &HeaderMap,
-    is_otlp: bool,
-) -> Result<(Format, BTreeMap<String, String>), ApiError> {
-    let content_type = text(headers, header::CONTENT_TYPE);
-    let format = Format::of(&content_type, is_otlp);
-    let attributes: BTreeMap<String, String> = (headers.iter())
-        .filter_map(|(name, value)| {
-            let value = percent_decode(value.as_bytes()).decode_utf8_lossy().into_owned();
-            Some((name.as_str().strip_prefix("ce-")?.to_owned(), value))
-        })
-        .collect();
-    if is_otlp || attributes.is_empty() || format == Some(Format::CloudEvents) {
-        let fix = if is_otlp {
-            "send OTLP logs as application/x-protobuf or application/json"
-        } else {
-            "send application/json, application/x-ndjson, text/plain, \
-             application/cloudevents+json, or application/octet-stream for one event"
-        };
-        let format = format.ok_or_else(|| unsupported("Content-Type", &content_type, fix))?;
-        return Ok((format, BTreeMap::new()));
+impl Upload<'_> {
+    fn end(mut self) {
+        self.0 = None;
     }
-    let bad = |detail: String, fix: &str| {
-        Err(ApiError::new(StatusCode::BAD_REQUEST, "bad_header", detail).field("ce-*").fix(fix))
-    };
-    let required = ["specversion", "id", "source", "type"];
-    if let Some(name) = required.iter().find(|name| !attributes.contains_key(**name)) {
-        return bad(format!("the CloudEvent lacks ce-{name}"), "send all required attributes");
-    }
-    let bytes: usize = attributes.iter().map(|(name, value)| name.len() + value.len()).sum();
-    if bytes > MAX_ATTRIBUTE_BYTES || content_type.len() > MAX_CONTENT_TYPE_BYTES {
-        let detail = format!(
-            "the ce-* headers may have {MAX_ATTRIBUTE_BYTES} bytes, and Content-Type \
-             {MAX_CONTENT_TYPE_BYTES}"
-        );
-        return bad(detail, "send the CloudEvent in structured mode");
-    }
-    let content_type = Some(content_type).filter(|content_type| !content_type.is_empty());
-    Ok((Format::Whole(content_type.unwrap_or_else(|| cretoai_client::OCTETS.into())), attributes))
 }
 
-async fn ingest(
-    api: &Api,
-    topic: Result<Path<String>, PathRejection>,
-    request: Request,
-    is_otlp: bool,
-) -> Result<Response, ApiError> {
+impl Drop for Upload<'_> {
+    fn drop(&mut self) {
+        if let Some(metrics) = self.0 {
+            let detail = "the client aborted the upload; nothing was stored";
+            metrics.refused(self.1, &ApiError::new(StatusCode::BAD_REQUEST, "truncated", detail));
+        }
+    }
+}
+
+async fn ingest(api: &Api, shipper: &Shipper, request: Request) -> Result<Response, ApiError> {
     let (parts, body) = request.into_parts();
-    let Path(topic) = topic.map_err(bad_path)?;
-    let topic = permitted_topic(Some(&topic), parts.extensions.get::<Topics>())?;
+    let topic = permitted_topic(Some(&shipper.topic), parts.extensions.get::<Topics>())?;
     let topic = topic.ok_or_else(|| ApiError::internal("the path has no topic"))?;
     let Query(query) = Query::<IntakeQuery>::try_from_uri(&parts.uri).map_err(bad_query)?;
-    let encoding = encoding(&parts.headers)?;
-    let (format, attributes) = format(&parts.headers, is_otlp)?;
+    let encoding = headers::encoding(&parts.headers)?;
+    let (format, attributes) = headers::format(&parts.headers, shipper.protocol)?;
+    let charset = charset(&headers::text(&parts.headers, header::CONTENT_TYPE));
     // A server that is not ready says so before it reads the body.
-    api.ledger.time_ms()?;
+    let (naming, delivery) = intake_naming(&parts.headers, api.ledger.time_ms()?)?;
     let rule = api.ledger.intake_rules().and_then(|rules| rules.get(&topic).cloned());
     let rule = rule.unwrap_or_default();
 
     let caller = of(parts.extensions.get::<Caller>().copied().map(Extension));
     let mut received = api.intake.budget.charge(caller);
-    let body = match read_body(&INTAKE, &parts.headers, body, &mut received).await {
+    let upload = Upload(api.ledger.intake_metrics(), shipper);
+    let body = read_body(&INTAKE, &parts.headers, body, &mut received).await;
+    upload.end();
+    let body = match body {
         // A CloudEvent need not have data, and an empty batch has no events.
         Err(error) if error.code() == "empty" => Bytes::new(),
         body => body?,
     };
-    let is_protobuf = format == Format::OtlpProtobuf;
-    let decode = move || split(&format, encoding.decode(body)?, rule.subject.as_deref());
-    let (Events { content_type, mut events, .. }, _charge) =
+    let salt = rule.salt.clone();
+    let decode = move || split(&format, encoding.decode(body)?, charset.as_deref(), &rule);
+    let (Events { content_type, mut events, opaque, .. }, charge) =
         api.intake.decode(caller, received, decode).await?;
     if let Some(Tally(count)) = parts.extensions.get::<Tally>() {
         count(events.len().saturating_sub(1));
@@ -193,29 +156,46 @@ async fn ingest(
     }
     let subject = attributes.get("subject").or(query.subject.as_ref());
     let subject = subject.filter(|text| !text.is_empty()).map(|text| clip_subject(text).to_owned());
-    let sender = parts.extensions.get::<Sender>().map_or(ANONYMOUS, |sender| &sender.0).to_owned();
+    let sender = shipper.sender.to_string();
     let shared = Metadata { id: String::new(), sender, content_type, subject, attributes };
-    let entries = events.len() as u64;
-    store(&*api.ledger, &topic, shared, rule.salt.as_deref(), events).await?;
-    // An empty ExportLogsServiceResponse means full success.
-    Ok(match (is_protobuf, is_otlp) {
-        (true, _) => ([(header::CONTENT_TYPE, "application/x-protobuf")], "").into_response(),
-        (false, true) => ([(header::CONTENT_TYPE, "application/json")], "{}").into_response(),
-        (false, false) => Json(IntakeResult { entries }).into_response(),
-    })
+    let ids = store(&*api.ledger, &topic, shared, salt.as_deref(), events, naming).await?;
+    drop(charge);
+    let (entries, opaque) = (ids.len() as u64, opaque as u64);
+    if let Some(metrics) = api.ledger.intake_metrics() {
+        metrics.stored(shipper, entries, opaque);
+    }
+    let mut result =
+        IntakeResult { entries, opaque: (opaque > 0).then_some(opaque), ids: None, delivery };
+    if query.ids == Some(true) && shipper.protocol == Protocol::Plain {
+        result.ids = Some(ids.iter().map(ToString::to_string).collect());
+        return api.json(Some(Extension(caller)), &result);
+    }
+    Ok(shipper.protocol.success(&result))
 }
 
-fn failed(api: &Api, error: ApiError) -> ApiError {
-    api.ledger.count_refusal();
-    error.retryable()
+/// Tells a shipper's health check whether a request would be admitted.
+async fn probe(State(api): State<Arc<Api>>, request: Request) -> Response {
+    let Shipper { protocol, topic, .. } = Shipper::of(&request);
+    match permitted_topic(Some(&topic), request.extensions().get()).and(api.ledger.time_ms()) {
+        Ok(_) => [(header::ALLOW, "POST, HEAD, OPTIONS")].into_response(),
+        Err(error) => protocol.failure(error),
+    }
+}
+
+async fn hec_health(State(api): State<Arc<Api>>) -> Response {
+    match api.ledger.time_ms() {
+        Ok(_) => Json(serde_json::json!({ "text": "HEC is healthy", "code": 17 })).into_response(),
+        // The caller may have no token, so the reason is left out.
+        Err(_) => Protocol::HecEvents.failure(ApiError::not_ready("this server is not ready")),
+    }
 }
 
 /// Stores each event of the request as an entry.
 ///
-/// 200 says that all events are final. After a 503, send the request again; some events may then be
-/// stored twice. A request has at most 20 MiB, 32 MiB after decompression (gzip or zstd), 250,000
-/// events, and JSON nested 100 levels deep. With `ce-*` headers, the body is the data of one
-/// CloudEvent.
+/// 200 says that all events are final. An event that cannot be parsed is stored as it came. After a
+/// 503, send the request again; without `Idempotency-Key` and `Valid-Until`, some events may then
+/// be stored twice. A request has at most 20 MiB, 32 MiB after decompression (gzip, deflate or
+/// zstd), and 250,000 events. With `ce-*` headers, the body is the data of one CloudEvent.
 #[utoipa::path(
     post,
     path = "/v1/intake/{topic}",
@@ -224,6 +204,10 @@ fn failed(api: &Api, error: ApiError) -> ApiError {
         ("topic" = String, Path, min_length = 1, max_length = 64, example = "audit",
             description = "The topic of the entries"),
         IntakeQuery,
+        ("Idempotency-Key" = Option<String>, Header, min_length = 1, max_length = 255,
+            description = "With Valid-Until, a retry of the same request adds no entry"),
+        ("Valid-Until" = Option<u64>, Header,
+            description = "Unix milliseconds, 1 to 45 s ahead, the same in every retry"),
     ),
     request_body(
         content(
@@ -238,15 +222,18 @@ fn failed(api: &Api, error: ApiError) -> ApiError {
     ),
     responses(
         (status = 200, description = "All events are final", body = IntakeResult),
-        Refusal<400>, Refusal<404>, Refusal<413>, Refusal<415>, Refusal<503>,
+        Refusal<400>, Refusal<404>, Refusal<410>, Refusal<413>, Refusal<415>, Refusal<503>,
     )
 )]
-async fn intake(
-    State(api): State<Arc<Api>>,
-    topic: Result<Path<String>, PathRejection>,
-    request: Request,
-) -> Result<Response, ApiError> {
-    ingest(&api, topic, request, false).await.map_err(|error| failed(&api, error))
+async fn intake(State(api): State<Arc<Api>>, request: Request) -> Response {
+    let shipper = Shipper::of(&request);
+    ingest(&api, &shipper, request).await.unwrap_or_else(|error| {
+        api.ledger.count_refusal();
+        if let Some(metrics) = api.ledger.intake_metrics() {
+            metrics.refused(&shipper, &error);
+        }
+        shipper.protocol.failure(error)
+    })
 }
 
 /// Stores each record of an OTLP/HTTP logs export as an entry.
@@ -268,13 +255,9 @@ async fn intake(
     responses(
         (status = 200, description = "All records are final: an empty ExportLogsServiceResponse",
             content((inline(Binary) = "application/x-protobuf"), (Object = "application/json"))),
-        Refusal<400>, Refusal<404>, Refusal<413>, Refusal<415>, Refusal<503>,
+        OtlpFailure,
     )
 )]
-async fn intake_otlp_logs(
-    State(api): State<Arc<Api>>,
-    topic: Result<Path<String>, PathRejection>,
-    request: Request,
-) -> Result<Response, ApiError> {
-    ingest(&api, topic, request, true).await.map_err(|error| failed(&api, error))
+async fn intake_otlp_logs(api: State<Arc<Api>>, request: Request) -> Response {
+    intake(api, request).await
 }

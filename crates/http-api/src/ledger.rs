@@ -1,6 +1,6 @@
 //! The interface of port 8080 to the ledger behind it.
 
-use crate::{ApiError, Found, Search, commit::resubmit_until_final};
+use crate::{ApiError, Found, IntakeMetrics, Search, commit::resubmit_until_final};
 use cretoai_client::api::{EvidenceList, NodeStatus, Place, RecordPage, VertexView};
 use cretoai_control::report::NodeReport;
 use cretoai_intake::Rules;
@@ -52,6 +52,11 @@ pub trait ApiBackend: Send + Sync + 'static {
 
     /// The topics that are reserved for the intake.
     fn intake_rules(&self) -> Option<Rules> {
+        None
+    }
+
+    /// Where the intake counts events and refusals.
+    fn intake_metrics(&self) -> Option<&IntakeMetrics> {
         None
     }
 

@@ -22,6 +22,7 @@ mod json;
 mod layer;
 mod ledger;
 mod lookup;
+mod metrics;
 mod naming;
 mod openapi;
 mod outcomes;
@@ -34,6 +35,7 @@ mod records;
 mod request;
 mod router;
 mod search;
+mod shipper;
 mod spelling;
 mod streams;
 mod submit;
@@ -42,7 +44,6 @@ mod writer;
 pub use commit::not_final;
 pub use error::ApiError;
 pub use hosts::Hosts;
-pub use intake::Sender;
 pub use layer::Layered;
 /// The former name of [`ApiBackend`].
 pub use ledger::ApiBackend as Ledger;
@@ -50,8 +51,10 @@ pub use ledger::{
     Answer, ApiBackend, EPOCHS_BYTES, Lookup, PAGE_PAYLOADS, Progress, Rights, Submitted, Tally,
     Topics,
 };
+pub use metrics::IntakeMetrics;
 pub use openapi::Description;
 pub use request::unix_ms;
 pub use router::router;
 pub use search::{Found, Search};
+pub use shipper::{Sender, is_hec_probe, is_intake_path};
 pub use writer::{AuthenticatedGateway, RELAYED};

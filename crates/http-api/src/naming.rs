@@ -8,6 +8,7 @@
 use crate::{ApiError, parameters::timestamp};
 use axum::http::{HeaderMap, StatusCode};
 use cretoai_client::{Naming, api::BatchedPayload, idempotency_key};
+use cretoai_entry::Delivery;
 use cretoai_types::Hash;
 use std::{borrow::Cow, collections::HashMap};
 
@@ -46,6 +47,17 @@ fn header<'a>(
 /// Reads the two headers; `now_ms` is the time by which the payload will be judged.
 pub(crate) fn naming(headers: &HeaderMap, now_ms: u64) -> Result<Naming, ApiError> {
     named(header(headers, KEY)?.as_deref(), header(headers, VALID_UNTIL)?.as_deref(), now_ms)
+}
+
+/// The two headers of an intake request, and what its retry does. Webhooks send a key without a
+/// time, and would drop their events if that were refused.
+pub(crate) fn intake_naming(
+    headers: &HeaderMap,
+    now_ms: u64,
+) -> Result<(Option<Naming>, Option<Delivery>), ApiError> {
+    let naming = headers.contains_key(VALID_UNTIL).then(|| naming(headers, now_ms)).transpose()?;
+    let delivery = if naming.is_some() { Delivery::ExactlyOnce } else { Delivery::AtLeastOnce };
+    Ok((naming, headers.contains_key(KEY).then_some(delivery)))
 }
 
 /// One of the two headers, if the request has it.

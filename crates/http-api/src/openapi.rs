@@ -91,6 +91,23 @@ impl<const STATUS: u16> IntoResponses for Refusal<STATUS> {
     }
 }
 
+/// The failures of an OTLP request. One that never reaches the intake gets a problem document.
+pub(crate) struct OtlpFailure;
+
+impl IntoResponses for OtlpFailure {
+    fn responses() -> BTreeMap<String, RefOr<Documented>> {
+        let response = ResponseBuilder::new()
+            .description("A google.rpc.Status in the encoding of the request")
+            .content("application/x-protobuf", Content::new(Some(Binary::schema())))
+            .content("application/json", Content::new(Some(ObjectBuilder::new())))
+            .content(Problem::CONTENT_TYPE, Content::new(Some(Ref::from_schema_name("Problem"))))
+            .build();
+        [400, 401, 403, 404, 413, 415, 503]
+            .map(|status| (status.to_string(), response.clone().into()))
+            .into()
+    }
+}
+
 /// The server's description in its document.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Description {
@@ -106,7 +123,9 @@ pub struct Description {
 fn refuse(document: &mut Written, responses: &BTreeMap<String, RefOr<Documented>>) {
     for path in document.paths.paths.values_mut() {
         for operation in [&mut path.get, &mut path.post].into_iter().flatten() {
-            operation.responses.responses.extend(responses.clone());
+            for (status, response) in responses.clone() {
+                operation.responses.responses.entry(status).or_insert(response);
+            }
         }
     }
 }

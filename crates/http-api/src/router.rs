@@ -2,10 +2,14 @@
 
 use crate::{
     ApiBackend, ApiError, Description, Layered, batch, caching::marked, entry_stream, epochs,
-    event, evidence, extracts, intake, lookup, openapi, page, proposals, receipts, records,
-    request::Api, search, submit,
+    event, evidence, extracts, intake, is_intake_path, lookup, openapi, page, proposals, receipts,
+    records, request::Api, search, submit,
 };
-use axum::{Json, extract::State};
+use axum::{
+    Json,
+    extract::{Request, State},
+    response::{IntoResponse, Response},
+};
 use cretoai_client::api::NodeStatus;
 use cretoai_control::report::NodeReport;
 use std::sync::Arc;
@@ -15,7 +19,7 @@ const PATHS: &str = "POST /v1/payloads, POST /v1/payloads:batch, GET /v1/payload
     /v1/receipts/{id}, GET /v1/records, GET /v1/records/{sequence}, GET /v1/stream, GET \
     /v1/vertices/{author}/{height}, GET /v1/evidence, GET /v1/evidence/{number}, GET /v1/genesis, \
     POST /v1/intake/{topic}, GET /v1/entries, GET /v1/entries/{id}, GET /v1/stream/entries, \
-    GET /v1/extracts/{topic}, GET /v1/records/{sequence}/proposal, \
+    GET /v1/extracts/{topic}, GET /v1/records/{sequence}/proposal, POST /services/collector, \
     GET /v1/epochs, GET /v1/validators, GET /v1/status, GET /openapi.json, GET /docs and GET /";
 
 /// The router of port 8080. `default_wait_ms` is how long a submission waits for its outcome unless
@@ -43,12 +47,22 @@ pub fn router(
         .routes(routes!(status));
     let paths = openapi::with_documents(paths, description)
         .merge(page::router())
-        .fallback(async || ApiError::no_such_path(PATHS))
-        .method_not_allowed_fallback(async || ApiError::wrong_method(PATHS))
+        .fallback(async |api, request| unrouted(api, request, ApiError::no_such_path(PATHS)))
+        .method_not_allowed_fallback(async |api, request| {
+            unrouted(api, request, ApiError::wrong_method(PATHS))
+        })
         .with_state(Arc::clone(&api));
     // Single submissions are most requests, and need nothing of axum's routing and extractors.
     let submit = move |request| submit::submit(State(Arc::clone(&api)), request);
     Layered::from(paths).within(marked).with_shortcut(submit::is_submission, submit)
+}
+
+/// A shipper with a wrong URL or method loses its events too.
+fn unrouted(State(api): State<Arc<Api>>, request: Request, error: ApiError) -> Response {
+    match api.ledger.intake_metrics().filter(|_| is_intake_path(request.uri().path())) {
+        Some(metrics) => metrics.refuse(&request, error),
+        None => error.into_response(),
+    }
 }
 
 /// Returns the status that this server reports. No other server confirms it.

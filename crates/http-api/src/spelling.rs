@@ -56,9 +56,31 @@ const UNTIL: Guarded = Guarded {
     synonyms: &["to", "end", "before"],
     fix: "use ?until= for the end of the period",
 };
+const SUBJECT: Guarded = Guarded {
+    name: None,
+    stem: "subject",
+    synonyms: &[],
+    fix: "a raw payload has no subject; send the event to POST /v1/intake/{topic}",
+};
+const FILTER: Guarded = Guarded {
+    name: None,
+    stem: "subject",
+    synonyms: &[
+        "sender",
+        "sha256",
+        "actor",
+        "action",
+        "outcome",
+        "subjectprefix",
+        "contains",
+        "field",
+        "object",
+    ],
+    fix: "an extract proves a whole topic and period; GET /v1/entries has filters",
+};
 
-pub(crate) const EXTRACT: &[Guarded] = &[SINCE, UNTIL];
-pub(crate) const SUBMIT: &[Guarded] = &[TOPIC, KEY, VALID_UNTIL];
+pub(crate) const EXTRACT: &[Guarded] = &[SINCE, UNTIL, FILTER];
+pub(crate) const SUBMIT: &[Guarded] = &[TOPIC, KEY, VALID_UNTIL, SUBJECT];
 pub(crate) const RECORDS: &[Guarded] = &[FROM, TOPIC, TIME, VERTEX];
 pub(crate) const STREAM: &[Guarded] = &[FROM, TOPIC, STREAM_START];
 pub(crate) const PAGED: &[Guarded] = &[FROM];

@@ -2,7 +2,7 @@
 
 use crate::{MAX_DECODED_BYTES, Rejection};
 use bytes::Bytes;
-use flate2::read::MultiGzDecoder;
+use flate2::{Decompress, FlushDecompress, Status, read::MultiGzDecoder};
 use std::io::Read;
 use zstd_safe::{DCtx, DParameter, InBuffer, OutBuffer};
 
@@ -13,6 +13,8 @@ pub enum Encoding {
     Identity,
     /// One or more gzip members.
     Gzip,
+    /// A zlib stream, or raw DEFLATE as some clients send it.
+    Deflate,
     /// One or more Zstandard frames.
     Zstd,
 }
@@ -24,7 +26,18 @@ impl Encoding {
         match value.trim().to_ascii_lowercase().as_str() {
             "" | "identity" => Some(Self::Identity),
             "gzip" | "x-gzip" => Some(Self::Gzip),
+            "deflate" => Some(Self::Deflate),
             "zstd" => Some(Self::Zstd),
+            _ => None,
+        }
+    }
+
+    /// The compression whose magic number is at the start of `bytes`.
+    #[must_use]
+    pub const fn detect(bytes: &[u8]) -> Option<Self> {
+        match bytes {
+            [0x1f, 0x8b, 8, 0..32, ..] => Some(Self::Gzip),
+            [0x28, 0xb5, 0x2f, 0xfd, ..] => Some(Self::Zstd),
             _ => None,
         }
     }
@@ -38,6 +51,10 @@ impl Encoding {
             Self::Identity => return Ok(body),
             _ if body.is_empty() => return Ok(body),
             Self::Gzip => gunzip(&body)?,
+            Self::Deflate => match inflate(&body, true) {
+                Err(Rejection::Malformed(_)) => inflate(&body, false)?,
+                zlib => zlib?,
+            },
             Self::Zstd => unzstd(&body)?,
         };
         decoded.shrink_to_fit();
@@ -52,6 +69,24 @@ fn gunzip(body: &[u8]) -> Result<Vec<u8>, Rejection> {
         .read_to_end(&mut decoded)
         .map_err(|e| Rejection::Malformed(format!("the body is not valid gzip: {e}")))?;
     if decoded.len() > MAX_DECODED_BYTES { Err(Rejection::TooLarge) } else { Ok(decoded) }
+}
+
+fn inflate(body: &[u8], has_header: bool) -> Result<Vec<u8>, Rejection> {
+    let (mut stream, mut decoded) = (Decompress::new(has_header), Vec::new());
+    loop {
+        decoded.reserve_exact(decoded.len().clamp(4 << 10, 1 << 20));
+        let rest = &body[stream.total_in() as usize..];
+        match stream.decompress_vec(rest, &mut decoded, FlushDecompress::None) {
+            _ if decoded.len() > MAX_DECODED_BYTES => return Err(Rejection::TooLarge),
+            Ok(Status::Ok) => {}
+            Ok(Status::StreamEnd) if stream.total_in() == body.len() as u64 => return Ok(decoded),
+            _ => {
+                return Err(Rejection::Malformed(
+                    "the body is not one complete deflate stream".into(),
+                ));
+            }
+        }
+    }
 }
 
 fn unzstd(body: &[u8]) -> Result<Vec<u8>, Rejection> {
@@ -95,6 +130,20 @@ mod tests {
         let size = zstd_safe::compress(frame.as_mut_slice(), data, 1).unwrap();
         frame.truncate(size);
         frame
+    }
+
+    #[test]
+    fn deflate_decodes_with_or_without_its_header_but_only_if_complete() {
+        let mut encoder = flate2::write::ZlibEncoder::new(Vec::new(), Compression::fast());
+        encoder.write_all(&[b'x'; 20_000]).unwrap();
+        let zlib = Bytes::from(encoder.finish().unwrap());
+        for body in [zlib.slice(2..zlib.len() - 4), zlib] {
+            assert_eq!(Encoding::Deflate.decode(body.clone()).unwrap(), [b'x'; 20_000][..]);
+            assert!(
+                (1..body.len()).all(|end| Encoding::Deflate.decode(body.slice(..end)).is_err())
+            );
+            assert!(Encoding::Deflate.decode(body.repeat(2).into()).is_err());
+        }
     }
 
     #[test]

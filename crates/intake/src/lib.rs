@@ -1,26 +1,31 @@
 //! Splits the request of a log shipper into events. No I/O.
 //!
-//! An event is a slice of the request, never a re-serialization. A request is accepted or rejected
-//! as a whole, before anything is stored. No parser builds a tree of its input, so memory is
-//! bounded by the limits below.
+//! An event is a slice of the request, never a re-serialization. Its content never fails the
+//! request: what cannot be parsed is kept as opaque bytes. No parser builds a tree of its input, so
+//! memory is bounded by the limits below.
 
 mod encoding;
-mod json;
+mod events;
+pub mod otlp;
 mod rules;
 mod split;
+mod subject;
+mod text;
 
 pub use encoding::Encoding;
+pub use events::{Event, Events};
+pub use otlp::to_json as otlp_to_json;
 pub use rules::{IntakeArguments, Rules, TopicRule};
-pub use split::{Event, Events, Format, otlp::to_json as otlp_to_json, split};
+pub use split::{Format, split};
+pub use subject::hec_event;
+pub use text::{WideEncoding, charset, decoded};
 
 /// The size of the largest request body as it is sent, in bytes.
 pub const MAX_BODY_BYTES: usize = 20 << 20;
-/// The size of the largest body after decompression, and of all its events together, in bytes.
+/// The size of the largest body after decompression, in bytes.
 pub const MAX_DECODED_BYTES: usize = cretoai_entry::MAX_EVENT_BYTES;
 /// The most events in one request.
 pub const MAX_EVENTS: usize = 250_000;
-/// The deepest nesting of JSON arrays and objects.
-pub const MAX_DEPTH: usize = 100;
 
 /// Why a request is rejected. The same request would be rejected again.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -34,7 +39,4 @@ pub enum Rejection {
     /// The body exceeds [`MAX_EVENTS`].
     #[error("the request has more than {MAX_EVENTS} events")]
     TooMany,
-    /// The body exceeds [`MAX_DEPTH`].
-    #[error("the JSON is nested more than {MAX_DEPTH} levels deep")]
-    TooDeep,
 }

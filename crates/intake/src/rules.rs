@@ -18,6 +18,10 @@ pub struct IntakeArguments {
     /// attribute, such as orders=/order/id.
     #[arg(long, env = "CRETO_INTAKE_SUBJECTS", value_name = "TOPIC=/PATH", value_delimiter = '\n')]
     pub intake_subject: Vec<String>,
+    /// Reserve a topic, and store each element of the array at this JSON Pointer as an event, such
+    /// as cloudtrail=/Records.
+    #[arg(long, env = "CRETO_INTAKE_EVENTS", value_name = "TOPIC=/PATH", value_delimiter = '\n')]
+    pub intake_events: Vec<String>,
     /// Reserve a topic, and store only salted digests of its events and subjects.
     #[arg(long, env = "CRETO_INTAKE_DIGEST_TOPICS", value_name = "TOPIC", value_delimiter = '\n')]
     pub intake_digest_topic: Vec<Topic>,
@@ -38,6 +42,8 @@ impl fmt::Debug for IntakeArguments {
 pub struct TopicRule {
     /// Where an event has its subject.
     pub subject: Option<String>,
+    /// Where a JSON document has its array of events.
+    pub events: Option<String>,
     /// The salt, if the topic stores digests only.
     pub salt: Option<Arc<[u8]>>,
 }
@@ -54,6 +60,15 @@ impl Rules {
     }
 }
 
+fn topic_and_pointer(flag: &str, value: &str) -> Result<(Topic, String), String> {
+    value
+        .split_once("=/")
+        .and_then(|(topic, path)| Some((Topic::new(topic).ok()?, format!("/{path}"))))
+        .ok_or_else(|| {
+            format!("--intake-{flag} {value:?} is not TOPIC=/PATH, such as orders=/order/id")
+        })
+}
+
 impl IntakeArguments {
     /// The rules that the flags describe.
     ///
@@ -63,13 +78,12 @@ impl IntakeArguments {
         let mut rules = BTreeMap::<Topic, TopicRule>::new();
         rules.extend(self.intake_topic.iter().map(|topic| (topic.clone(), TopicRule::default())));
         for value in &self.intake_subject {
-            let parsed = value
-                .split_once("=/")
-                .and_then(|(topic, path)| Some((Topic::new(topic).ok()?, format!("/{path}"))));
-            let (topic, pointer) = parsed.ok_or_else(|| {
-                format!("--intake-subject {value:?} is not TOPIC=/PATH, such as orders=/order/id")
-            })?;
+            let (topic, pointer) = topic_and_pointer("subject", value)?;
             rules.entry(topic).or_default().subject = Some(pointer);
+        }
+        for value in &self.intake_events {
+            let (topic, pointer) = topic_and_pointer("events", value)?;
+            rules.entry(topic).or_default().events = Some(pointer);
         }
         // A salt from a file or a Secret often ends in a newline.
         let salt = self.intake_salt.as_deref().map(str::trim_end);

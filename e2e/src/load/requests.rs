@@ -106,7 +106,7 @@ impl Target {
         let mut tally = self.tally.lock().unwrap_or_else(PoisonError::into_inner);
         let noted = answer.and_then(|answer| {
             if self.route == Route::Intake {
-                let IntakeResult { entries } = answer.json()?;
+                let IntakeResult { entries, .. } = answer.json()?;
                 ensure!(entries == at.len() as u64, "{entries} of {} lines are stored", at.len());
                 at.iter().for_each(|at| tally.finalize(self.window, *at, now));
                 return Ok(());

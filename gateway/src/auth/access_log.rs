@@ -4,7 +4,7 @@ use axum::{
     extract::Request,
     http::{Method, StatusCode, Uri},
 };
-use cretoai_http_api::Sender;
+use cretoai_http_api::{Sender, is_intake_path};
 use std::{net::IpAddr, sync::Arc};
 
 /// A request to the API that is logged once its status is known.
@@ -20,7 +20,8 @@ impl Access {
     pub(crate) fn of(request: &Request, client: IpAddr) -> Option<Self> {
         let (method, uri) = (request.method().clone(), request.uri().clone());
         let caller = request.extensions().get::<Sender>().map(|sender| Arc::clone(&sender.0));
-        uri.path().starts_with("/v1/").then_some(Self { caller, client, method, uri })
+        let is_api = uri.path().starts_with("/v1/") || is_intake_path(uri.path());
+        is_api.then_some(Self { caller, client, method, uri })
     }
 
     pub(crate) fn log(self, status: StatusCode) {

@@ -16,7 +16,8 @@ use axum::{
     http::{HeaderValue, Method, StatusCode, header},
     response::{IntoResponse, Response},
 };
-use cretoai_http_api::{ApiError, Layered, Rights, Sender, Tally};
+use cretoai_control::api::decode_base64;
+use cretoai_http_api::{ApiError, Layered, Rights, Sender, Tally, is_hec_probe, is_intake_path};
 use cretoai_serve::{Caller, PeerCertificate};
 use std::{
     net::{IpAddr, Ipv4Addr},
@@ -60,8 +61,8 @@ enum Shown {
 
 impl Shown {
     fn of(request: &Request) -> Option<Self> {
-        if let Some(token) = bearer(request) {
-            return Some(Self::Token(token.to_owned()));
+        if let Some(token) = token(request) {
+            return Some(Self::Token(token));
         }
         request.extensions().get::<PeerCertificate>().cloned().map(Self::Certificate)
     }
@@ -73,10 +74,21 @@ fn address(request: &Request) -> Caller {
     address.unwrap_or(Caller::from(IpAddr::V4(Ipv4Addr::UNSPECIFIED)))
 }
 
-fn bearer(request: &Request) -> Option<&str> {
+/// The token in any scheme that shippers offer. No challenge names Basic, so browsers never attach
+/// it to the requests of other sites.
+fn token(request: &Request) -> Option<String> {
     let value = request.headers().get(header::AUTHORIZATION)?.to_str().ok()?;
     let (scheme, token) = value.split_once(' ')?;
-    scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
+    match scheme.to_ascii_lowercase().as_str() {
+        "bearer" | "splunk" => Some(token.trim().to_owned()),
+        // A client with a certificate may send Basic credentials that are meant for a proxy.
+        "basic" if request.extensions().get::<PeerCertificate>().is_none() => {
+            let pair = String::from_utf8(decode_base64(token.trim())?).ok()?;
+            let (user, password) = pair.trim_end().split_once(':')?;
+            Some(if password.is_empty() { user } else { password }.to_owned())
+        }
+        _ => None,
+    }
 }
 
 fn no_token() -> Rejection {
@@ -159,7 +171,8 @@ impl Guard {
             let tally = Tally(Arc::new(move |more| rates.count(&who, more)));
             request.extensions_mut().insert(tally);
         }
-        if self.tokens.is_none() || is_open(request.uri().path()) {
+        let path = request.uri().path();
+        if self.tokens.is_none() || is_open(path) || is_hec_probe(request.method(), path) {
             return Ok(());
         }
         let Some((holder, shown)) = holder.zip(shown) else {
@@ -193,11 +206,12 @@ async fn admit_and_serve(guard: &Arc<Guard>, api: Layered, mut request: Request)
     let response = match admitted {
         Ok(()) => client::serve(address(&request), api, request).await,
         Err(error) => {
-            let is_intake = request.uri().path().starts_with("/v1/intake/");
-            let error = if is_intake { error.retryable() } else { error };
-            error
-                .header(header::CACHE_CONTROL, HeaderValue::from_static("no-store"))
-                .into_response()
+            let error = error.header(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+            if is_intake_path(request.uri().path()) {
+                guard.metrics.intake.refuse(&request, error)
+            } else {
+                error.into_response()
+            }
         }
     };
     if let Some(access) = access {

@@ -39,6 +39,7 @@ pub(crate) struct Provider {
     /// Its address, which its tokens name.
     pub(crate) issuer: String,
     pub(crate) audience: String,
+    pub(crate) audience_claim: Option<String>,
     pub(crate) claims: Rules,
     /// PEM certificates of the authorities that prove the provider's address. The default are the
     /// system's.
@@ -65,9 +66,11 @@ impl Provider {
         let subject = claims.get("sub").and_then(Value::as_str);
         let subject =
             subject.ok_or_else(|| Check::Subject.failed("the token has no subject (sub)"))?;
-        let audiences = claims.get("aud").map(elements).unwrap_or_default();
+        let claim = self.audience_claim.as_deref().unwrap_or("aud");
+        let audiences = claims.get(claim).map(elements).unwrap_or_default();
         if !audiences.iter().any(|audience| *audience == *self.audience) {
-            return Err(Check::Audience.failed("the token's audience (aud) is not this ledger's"));
+            let detail = format!("the token's audience ({claim}) is not this ledger's");
+            return Err(Check::Audience.failed(detail));
         }
         if let Some(violation) = self.claims.violation(claims) {
             return Err(Check::Claim.failed(violation));

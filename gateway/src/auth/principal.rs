@@ -2,7 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use axum::http::Method;
-use cretoai_http_api::Topics;
+use cretoai_http_api::{Topics, is_intake_path};
 use cretoai_serve::Caller;
 use cretoai_types::{Hash, Topic};
 use serde::Deserialize;
@@ -28,6 +28,7 @@ impl Role {
     /// The roles that permit a request. A refusal names the first.
     pub(crate) fn permitting(method: &Method, path: &str) -> &'static [Self] {
         match path {
+            _ if is_intake_path(path) => &[Self::Submit],
             _ if !matches!(*method, Method::GET | Method::HEAD | Method::OPTIONS) => {
                 &[Self::Submit]
             }

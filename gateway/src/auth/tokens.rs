@@ -50,6 +50,8 @@ struct File {
 struct TokenEntry {
     name: String,
     sha256: String,
+    /// The token that is being replaced, and stays valid under the same name.
+    previous_sha256: Option<String>,
     roles: BTreeSet<Role>,
     topics: Option<BTreeSet<String>>,
 }
@@ -59,6 +61,8 @@ struct TokenEntry {
 struct ProviderEntry {
     issuer: String,
     audience: String,
+    /// The claim that names the audience, if it is not `aud`.
+    audience_claim: Option<String>,
     #[serde(default)]
     claims: toml::Table,
     /// Confirms that every customer of a shared issuer is meant to be admitted.
@@ -123,23 +127,27 @@ impl Tokens {
             );
             Ok(())
         };
-        for TokenEntry { name, sha256, roles, topics } in file.token {
+        for TokenEntry { name, sha256, previous_sha256, roles, topics } in file.token {
             is_new(&name)?;
-            let hash = hex::decode(&sha256).ok().filter(|hash| hash.len() == 32);
-            let hash = hash.with_context(|| {
-                format!(
-                    "sha256 of token {name:?} is not 64 hexadecimal digits; make them with: printf \
-                     %s \"$TOKEN\" | sha256sum"
-                )
-            })?;
-            let other = hashes.insert(hash, Holder::new(&name, roles, topics)?);
-            ensure!(other.is_none(), "token {name:?} has the sha256 of another one");
+            let holder = Holder::new(&name, roles, topics)?;
+            for sha256 in [sha256].into_iter().chain(previous_sha256) {
+                let hash = hex::decode(&sha256).ok().filter(|hash| hash.len() == 32);
+                let hash = hash.with_context(|| {
+                    format!(
+                        "sha256 of token {name:?} is not 64 hexadecimal digits; make them with: \
+                         printf %s \"$TOKEN\" | sha256sum"
+                    )
+                })?;
+                let other = hashes.insert(hash, holder.clone());
+                ensure!(other.is_none(), "token {name:?} has the sha256 of another one");
+            }
         }
         let mut warnings = Vec::new();
         let providers = file.oidc.into_iter().map(|entry| {
             let ProviderEntry {
                 issuer,
                 audience,
+                audience_claim,
                 claims,
                 allow_any_subject,
                 authorities,
@@ -154,7 +162,7 @@ impl Tokens {
             let claims = Rules::parse(&claims).with_context(|| format!("issuer {issuer:?}"))?;
             warnings.extend(claims.shared_issuer_warning(&issuer).filter(|_| !allow_any_subject));
             let rights = Holder::new(&issuer, roles, topics)?;
-            Ok(Provider { issuer, audience, claims, authorities, rights })
+            Ok(Provider { issuer, audience, audience_claim, claims, authorities, rights })
         });
         let providers = providers.collect::<Result<_>>()?;
         let certificates = file.certificate.into_iter().map(|entry| {
@@ -203,6 +211,16 @@ mod tests {
             assert!(tokens.holder(other).is_none(), "{other:?}");
         }
         assert!(parse("").unwrap().holder("").is_none());
+    }
+
+    #[test]
+    fn previous_token_keeps_its_name_during_a_rotation() {
+        let new = cretoai_entry::sha256(b"new");
+        let text = format!(
+            "[[token]]\nname='a'\nsha256='{new}'\nprevious_sha256='{HASH}'\nroles=['submit']"
+        );
+        let tokens = parse(&text).unwrap();
+        assert_eq!(["new", "secret"].map(|it| &*tokens.holder(it).unwrap().name), ["a"; 2]);
     }
 
     #[test]

@@ -20,8 +20,8 @@ use cretoai_client::{
 };
 use cretoai_control::api::{PeerStatus, QuorumStatus, Role};
 use cretoai_http_api::{
-    Answer, ApiError, EPOCHS_BYTES, Found, Ledger, Lookup, PAGE_PAYLOADS, Progress, Search,
-    Submitted,
+    Answer, ApiError, EPOCHS_BYTES, Found, IntakeMetrics, Ledger, Lookup, PAGE_PAYLOADS, Progress,
+    Search, Submitted,
 };
 use cretoai_intake::Rules;
 use cretoai_types::{
@@ -133,6 +133,10 @@ impl Ledger for QuorumBackend {
 
     fn commit<'a>(&'a self, payloads: &'a [Payload], timeout: Duration) -> Answer<'a, Vec<Hash>> {
         self.commit_entries(payloads, timeout).boxed()
+    }
+
+    fn intake_metrics(&self) -> Option<&IntakeMetrics> {
+        Some(&self.metrics.intake)
     }
 
     fn intake_rules(&self) -> Option<Rules> {

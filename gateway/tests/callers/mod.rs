@@ -387,3 +387,19 @@ async fn cors_is_off_by_default_and_admits_only_listed_origins() {
     assert_eq!(call(&on, "GET", other, (bearer, "Bearer app")).await.header(ALLOW_ORIGIN), None);
     assert_eq!(call(&on, "GET", APP, asks).await.status, 401, "only OPTIONS is a preflight");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn audience_may_be_in_another_claim() {
+    let (world, provider) = (World::new([Manner::Honest; 4]).await, Provider::new().await);
+    let entry = format!(
+        "[[oidc]]\nissuer = '{}'\naudience = 'ledger'\naudience_claim = 'client_id'\n\
+         roles = ['read']\nauthorities = '''{}'''\n",
+        provider.issuer,
+        pem("authority.pem")
+    );
+    let (gateway, _directory) = gateway_with_tokens(&world, &entry, &[]).await;
+    for (claims, status) in [(json!({ "aud": null, "client_id": "ledger" }), 200), (json!({}), 401)]
+    {
+        assert_eq!(read(&gateway, provider.token(&provider.key, &claims)).await, status);
+    }
+}

@@ -16,8 +16,8 @@ use cretoai_client::api::{
 };
 use cretoai_control::report::NodeReport;
 use cretoai_http_api::{
-    Answer, Description, EPOCHS_BYTES, Found, Layered, Ledger, Lookup, PAGE_PAYLOADS, Progress,
-    Search, Submitted, router as serve,
+    Answer, Description, EPOCHS_BYTES, Found, IntakeMetrics, Layered, Ledger, Lookup,
+    PAGE_PAYLOADS, Progress, Search, Submitted, router as serve,
 };
 use cretoai_intake::Rules;
 use cretoai_serve::timeout_at;
@@ -216,6 +216,10 @@ impl Ledger for LocalBackend {
             results
         }
         .boxed()
+    }
+
+    fn intake_metrics(&self) -> Option<&IntakeMetrics> {
+        Some(&self.server.metrics.intake)
     }
 
     fn intake_rules(&self) -> Option<Rules> {

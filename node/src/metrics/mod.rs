@@ -10,6 +10,7 @@ mod segments;
 mod sizes;
 
 use crate::{guest::is_guest, process::version::VERSION};
+use cretoai_http_api::IntakeMetrics;
 use cretoai_store::StoreMetrics;
 use cretoai_types::{Member, NodeId};
 use exemplars::Exemplars;
@@ -27,6 +28,7 @@ use std::time::Duration;
 pub struct Metrics {
     registry: Registry,
     store: StoreMetrics,
+    pub(crate) intake: IntakeMetrics,
     /// Vertices that a decision ordered.
     pub vertices_finalized: IntCounter,
     /// Vertices written to the database.
@@ -398,6 +400,7 @@ impl Metrics {
                 "cretoai_log_lines_dropped_total",
                 "Log lines dropped because they could not be written",
             )?,
+            intake: IntakeMetrics::register(r)?,
             registry,
         })
     }

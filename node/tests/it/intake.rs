@@ -26,6 +26,7 @@ const RELAYED: (&str, &str) = ("x-creto-relayed-entries", "1");
 
 struct Cluster {
     gateway: SocketAddr,
+    metrics: SocketAddr,
     all: Vec<Addresses>,
     running: Vec<Running>,
     admin: SecretKey,
@@ -122,12 +123,12 @@ async fn cluster() -> Cluster {
     let (bound, listening) = oneshot::channel();
     tokio::spawn(cretoai_gateway::run_until(
         cretoai_gateway::Arguments::parse_from(flags),
-        move |at| bound.send(at.clients).unwrap(),
+        move |at| bound.send((at.clients, at.metrics)).unwrap(),
         std::future::pending(),
     ));
-    let gateway = listening.await.unwrap();
+    let (gateway, metrics) = listening.await.unwrap();
     Caller::new(gateway, "root").search("").await;
-    let cluster = Cluster { gateway, all, running, admin, keys, volume };
+    let cluster = Cluster { gateway, metrics, all, running, admin, keys, volume };
     cluster.admit_gateway(true).await;
     cluster
 }
@@ -263,7 +264,7 @@ async fn raw_write_cannot_imitate_an_entry_and_a_bad_request_stores_nothing() {
 
     let many = "x\n".repeat(250_001);
     for (headers, body, expected) in [
-        (&[JSON][..], &b"{}\n{"[..], (400, "bad_events")),
+        (&[JSON, ("content-encoding", "gzip")][..], &b"{}"[..], (400, "bad_events")),
         (&[TEXT], many.as_bytes(), (413, "too_many_events")),
         (&[TEXT, ("content-encoding", "br")], b"x", (415, "content_type")),
         (&[("content-type", "application/msgpack")], b"x", (415, "content_type")),
@@ -310,4 +311,87 @@ async fn without_a_quorum_the_intake_responds_503_and_a_deleted_index_is_rebuilt
     let restarted = Caller::new(cluster.all[3].clients, "none");
     until("the restarted node", async || restarted.texts("topic=later").await.pop()).await;
     assert_eq!(restarted.texts("topic=log").await, ["before"]);
+}
+
+/// Sends the bytes of a request, and returns the response.
+async fn raw(at: SocketAddr, line: &str, headers: &str, body: &str) -> String {
+    let mut stream = TcpStream::connect(at).await.unwrap();
+    let head = format!("Host: localhost\r\nConnection: close\r\nContent-Length: {}", body.len());
+    stream
+        .write_all(format!("{line} HTTP/1.1\r\n{head}\r\n{headers}\r\n{body}").as_bytes())
+        .await
+        .unwrap();
+    let mut response = Vec::new();
+    stream.read_to_end(&mut response).await.unwrap();
+    String::from_utf8_lossy(&response).into()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn shippers_are_answered_in_their_protocols_and_refusals_are_counted() {
+    let cluster = cluster().await;
+    let splunk = "Authorization: Splunk shop\r\n";
+    let basic = &format!("Authorization: Basic {}\r\n", encode_base64(b"falco:shop"));
+    let protobuf = "Content-Type: application/x-protobuf\r\n";
+    let events = [r#"{"event":{"order":7}}"#, r#"{"event":nan}"#, "raw", "basic"];
+    for (line, headers, body, status, part) in [
+        ("POST /services/collector/event/1.0", splunk, &*events[..2].concat(), 200, "Success"),
+        ("POST /services/collector/raw?index=main", splunk, "raw", 200, r#""code":0"#),
+        ("POST /v1/intake/orders/", basic, "basic", 200, r#"{"entries":1}"#),
+        ("HEAD /v1/intake/orders", basic, "", 200, ""),
+        ("HEAD /v1/intake/other", basic, "", 403, ""),
+        ("GET /services/collector/health", "", "", 200, r#""code":17"#),
+        ("OPTIONS /services/collector/event/1.0", "", "", 200, ""),
+        ("POST /services/collector", "", "{}", 401, r#""code":3"#),
+        ("POST /services/collector?topic=other", splunk, "{}", 403, r#""code":7"#),
+        ("POST /v1/intake/orders/v1/logs", protobuf, "", 401, "\r\n\r\n\x08\x10\x12"),
+        ("POST /v1/intake/orders/v1/logs", splunk, "x", 415, r#""message":"#),
+        ("POST /v1/intake/orders/logs", splunk, "x", 404, "no_such_path"),
+    ] {
+        let response = raw(cluster.gateway, line, headers, body).await;
+        assert!(
+            response.starts_with(&format!("HTTP/1.1 {status}")) && response.contains(part),
+            "{line}: {response}"
+        );
+    }
+    for framing in ["Content-Length: 30\r\n\r\n", "Transfer-Encoding: chunked\r\n\r\n4\r\n"] {
+        let mut stream = TcpStream::connect(cluster.gateway).await.unwrap();
+        let head = "POST /v1/intake/orders HTTP/1.1\r\nHost: localhost\r\nExpect: 100-continue";
+        stream.write_all(format!("{head}\r\n{splunk}{framing}").as_bytes()).await.unwrap();
+        stream.write_all(b"torn\r\n").await.unwrap();
+        assert_ne!(stream.read(&mut [0; 64]).await.unwrap(), 0);
+    }
+    for series in [
+        r#"refused_requests_total{reason="incomplete"} 2"#,
+        r#"refused_requests_total{reason="unauthorized"} 2"#,
+        r#"refused_requests_total{reason="forbidden"} 1"#,
+        r#"refused_requests_total{reason="invalid"} 1"#,
+        r#"intake_events_total{sender="shop",topic="orders"} 4"#,
+        r#"opaque_events_total{sender="shop",topic="orders"} 1"#,
+    ] {
+        until(series, async || raw(cluster.metrics, "GET /metrics", "", "").await.find(series))
+            .await;
+    }
+    let shop = Caller::new(cluster.gateway, "shop");
+    assert_eq!(shop.texts("").await, events);
+    assert_eq!(shop.texts("subject=7").await, events[..1]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn retry_with_key_and_time_adds_nothing() {
+    let cluster = cluster().await;
+    let [root, shop] = ["root", "shop"].map(|name| Caller::new(cluster.gateway, name));
+    let (path, key) = ("/v1/intake/orders?ids=true", ("idempotency-key", "batch-1"));
+    let post = async |caller: &Caller, headers: &[(&str, &str)]| -> Value {
+        caller.try_post(path, headers, b"same\nsame").await.json().unwrap()
+    };
+    let time = (cretoai_http_api::unix_ms() + 40_000).to_string();
+    let named = [key, ("valid-until", &time)];
+    let first = post(&shop, &named).await;
+    assert_eq!(post(&shop, &named).await, first);
+    let ids: Vec<String> = shop.search("").await.into_iter().map(|entry| entry.id).collect();
+    assert_eq!(first, json!({ "entries": 2, "ids": ids, "delivery": "exactly-once" }));
+    assert_ne!(post(&root, &named).await["ids"], first["ids"]);
+    assert_eq!(post(&shop, &[key]).await["delivery"], "at-least-once");
+    let late = shop.try_post(path, &[key, ("valid-until", "1700000000000")], b"late").await;
+    assert_eq!(code(&late), (410, "expired".into()));
 }

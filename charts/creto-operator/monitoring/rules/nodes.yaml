@@ -343,6 +343,20 @@ groups:
           description: None has been ready for 2 minutes.
           runbook_url: docs/runbooks/GatewayNotReady.md
 
+      # Shippers retry a 503, and drop the batch after any other refusal.
+      - alert: IntakeRefusesRequests
+        expr: >-
+          sum by (namespace, creto, reason) (
+            increase(cretoai_intake_refused_requests_total{reason!="unavailable"}[1h])
+          ) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The intake of {{ $labels.namespace }}/{{ $labels.creto }} refused a request:
+            {{ $labels.reason }}'
+          description: Its events are not in the ledger, and the shipper may have dropped them.
+          runbook_url: docs/runbooks/IntakeRefusesRequests.md
+
       # A bad change is counted once, and told for an hour.
       - alert: GatewayReloadFails
         expr: sum by (namespace, creto, file) (increase(cretoai_api_reload_failures_total[1h])) > 0

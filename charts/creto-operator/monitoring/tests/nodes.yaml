@@ -1058,6 +1058,25 @@ tests:
       - eval_time: 95m
         alertname: GatewayReloadFails
         exp_alerts: []
+  - name: one oversized batch among requests that shippers retry
+    interval: 1m
+    input_series:
+      - series: 'cretoai_intake_refused_requests_total{namespace="n", creto="prod", reason="too_large"}'
+        values: '0x20 1x20'
+      - series: 'cretoai_intake_refused_requests_total{namespace="n", creto="prod", reason="unavailable"}'
+        values: '0+1x40'
+    alert_rule_test:
+      - eval_time: 18m
+        alertname: IntakeRefusesRequests
+        exp_alerts: []
+      - eval_time: 30m
+        alertname: IntakeRefusesRequests
+        exp_alerts:
+          - exp_labels: { namespace: 'n', creto: 'prod', severity: 'warning', reason: 'too_large' }
+            exp_annotations:
+              description: 'Its events are not in the ledger, and the shipper may have dropped them.'
+              runbook_url: 'docs/runbooks/IntakeRefusesRequests.md'
+              summary: 'The intake of n/prod refused a request: too_large'
   - name: certificates of 90 days and of one day that are renewed in time, and a gateway without TLS
     interval: 1m
     input_series:

@@ -63,6 +63,12 @@ class Conversion(TypedDict):
     """
 
 
+Delivery: TypeAlias = Literal["at-least-once", "exactly-once"]
+"""
+What a retry of an intake request does.
+"""
+
+
 class EntryView(TypedDict):
     """
     An entry, or a raw payload with a topic. A raw payload has no `sender`.
@@ -207,9 +213,18 @@ class IntakeResult(TypedDict):
     The result of an intake request. All its events are final.
     """
 
+    delivery: NotRequired[Delivery | None]
     entries: int
     """
-    The number of entries that the request added.
+    The number of the request's entries.
+    """
+    ids: NotRequired[list[str] | None]
+    """
+    The ids of the entries, in order, if the request has `ids=true`.
+    """
+    opaque: NotRequired[int | None]
+    """
+    How many events were not valid in their format, if any. They are stored as they came.
     """
 
 

@@ -1,0 +1,153 @@
+//! Navigation in JSON text that may be malformed.
+//!
+//! Only quotes, brackets and commas are interpreted. A Latin-1 byte, a `nan` or deep nesting in one
+//! value therefore hides neither its end nor its siblings. Nothing here recurses or builds a tree.
+
+use serde::de::IgnoredAny;
+use std::borrow::Cow;
+
+/// The deepest nesting that all common parsers accept.
+pub const MAX_DEPTH: usize = 100;
+
+/// The offset after the string that opens at `start`.
+fn string_end(json: &[u8], start: usize) -> Option<usize> {
+    let mut at = start + 1;
+    loop {
+        at += memchr::memchr2(b'"', b'\\', json.get(at..)?)?;
+        if json[at] == b'"' {
+            return Some(at + 1);
+        }
+        at += 2;
+    }
+}
+
+/// The brackets and commas outside strings, with their offsets.
+fn punctuation(json: &[u8]) -> impl Iterator<Item = (usize, u8)> {
+    let mut at = 0;
+    std::iter::from_fn(move || {
+        while at < json.len() {
+            let byte = json[at];
+            at = if byte == b'"' { string_end(json, at)? } else { at + 1 };
+            if matches!(byte, b'[' | b']' | b'{' | b'}' | b',') {
+                return Some((at - 1, byte));
+            }
+        }
+        None
+    })
+}
+
+/// Whether `json` is one valid value in UTF-8, nested at most [`MAX_DEPTH`] deep.
+#[must_use]
+pub fn is_valid(json: &[u8]) -> bool {
+    let mut depth = 0;
+    let is_shallow = |(_, byte)| {
+        depth += usize::from(matches!(byte, b'[' | b'{'));
+        depth -= usize::from(matches!(byte, b']' | b'}'));
+        depth <= MAX_DEPTH
+    };
+    str::from_utf8(json).is_ok_and(|text| serde_json::from_str::<IgnoredAny>(text).is_ok())
+        && (memchr::memchr2_iter(b'[', b'{', json).nth(MAX_DEPTH).is_none()
+            || punctuation(json).all(is_shallow))
+}
+
+/// The offset of the comma or bracket after the first item of a container's content.
+fn item_end(content: &[u8]) -> Option<usize> {
+    let mut depth = 0_usize;
+    for (at, byte) in punctuation(content) {
+        match byte {
+            b'[' | b'{' => depth += 1,
+            _ if depth == 0 => return Some(at),
+            b']' | b'}' => depth -= 1,
+            _ => {}
+        }
+    }
+    None
+}
+
+/// The size of the array or object at the start of `json`, if it is closed.
+#[must_use]
+pub fn container_len(json: &[u8]) -> Option<usize> {
+    let mut at = matches!(json.first()?, b'[' | b'{').then_some(0)?;
+    loop {
+        at += 1 + item_end(&json[at + 1..])?;
+        if json[at] != b',' {
+            return Some(at + 1);
+        }
+    }
+}
+
+/// The items after `opening`. Where the structure breaks, the remainder is the last item.
+fn items(json: &[u8], opening: u8) -> impl Iterator<Item = &[u8]> {
+    let mut rest = json.trim_ascii().strip_prefix(&[opening]);
+    std::iter::from_fn(move || {
+        let content = rest.take()?;
+        let end = item_end(content).filter(|end| content[*end] == b',' || end + 1 == content.len());
+        rest = end.map(|end| &content[end + 1..]);
+        Some(content[..end.unwrap_or(content.len())].trim_ascii())
+    })
+    .filter(|item| !item.is_empty())
+}
+
+/// The elements of an array. Any other value has none.
+pub fn elements(json: &[u8]) -> impl Iterator<Item = &[u8]> {
+    items(json, b'[')
+}
+
+/// The names and values of an object. An item without a name gets the empty one.
+pub fn members(json: &[u8]) -> impl Iterator<Item = (Cow<'_, str>, &[u8])> {
+    items(json, b'{').map(|item| {
+        let named = || {
+            let (name, rest) = item.split_at(string_end(item, 0)?);
+            Some((scalar(name)?, rest.trim_ascii_start().strip_prefix(b":")?.trim_ascii_start()))
+        };
+        named().unwrap_or((Cow::Borrowed(""), item))
+    })
+}
+
+/// The values of some members. Null counts as absent, and the last of equal names counts.
+#[must_use]
+pub fn select<'a, const N: usize>(json: &'a [u8], names: [&str; N]) -> [Option<&'a [u8]>; N] {
+    let mut found = [None; N];
+    for (name, value) in members(json) {
+        if let Some(at) = names.iter().position(|wanted| *wanted == name) {
+            found[at] = Some(value).filter(|value| *value != b"null");
+        }
+    }
+    found
+}
+
+/// The value of one member, as in [`select`].
+#[must_use]
+pub fn member<'a>(json: &'a [u8], name: &str) -> Option<&'a [u8]> {
+    // Without escapes, a member's name is in the text as it is.
+    memchr::memmem::find(json, name.as_bytes()).or_else(|| memchr::memchr(b'\\', json))?;
+    select(json, [name])[0]
+}
+
+/// The text of a string or a number. Invalid UTF-8 is replaced, and invalid escapes are kept.
+#[must_use]
+pub fn scalar(json: &[u8]) -> Option<Cow<'_, str>> {
+    match json {
+        [b'"', text @ .., b'"'] if text.contains(&b'\\') => Some(
+            serde_json::from_str(&String::from_utf8_lossy(json))
+                .map_or_else(|_| String::from_utf8_lossy(text), Cow::Owned),
+        ),
+        [b'"', text @ .., b'"'] => Some(String::from_utf8_lossy(text)),
+        [b'-' | b'0'..=b'9', ..] => Some(String::from_utf8_lossy(json)),
+        _ => None,
+    }
+}
+
+/// The reference tokens of a JSON Pointer (RFC 6901).
+pub fn tokens(pointer: &str) -> impl Iterator<Item = String> {
+    pointer.split('/').skip(1).map(|token| token.replace("~1", "/").replace("~0", "~"))
+}
+
+/// The value at a JSON Pointer.
+#[must_use]
+pub fn pointer<'a>(json: &'a [u8], pointer: &str) -> Option<&'a [u8]> {
+    tokens(pointer).try_fold(json.trim_ascii(), |value, token| match value.first()? {
+        b'[' => elements(value).nth(token.parse().ok()?),
+        _ => member(value, &token),
+    })
+}
