@@ -94,7 +94,7 @@ power-loss: ## nodes start from STATES=1000 torn-write states of real stores (10
 	@scripts/build/tools cargo-nextest
 	@CRETO_POWER_LOSS_STATES=$(or $(STATES),1000) scripts/cargo nextest run --profile kills -p cretoai-node power_loss::
 
-shippers: ## kube-apiserver, the OTel SDK and syslog-ng write to the intake while the quorum is lost
+shippers: ## kube-apiserver, OTel, MinIO and syslog-ng write to the intake while the quorum is lost
 	@$(TEST_BINARIES) && scripts/long/shippers
 
 soak: ## load with random pod kills and partitions, MINUTES=30; then KILLS=1000 of one node (80 min)

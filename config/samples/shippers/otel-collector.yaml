@@ -1,4 +1,4 @@
-# OpenTelemetry Collector. Not tested; scripts/long/shippers tests OTLP with the Python SDK.
+# OpenTelemetry Collector. scripts/long/shippers runs this file.
 receivers:
   otlp:
     protocols:

@@ -17,7 +17,14 @@ sinks:
     inputs: [audit]
     uri: https://ledger.example.com/v1/intake/app
     encoding:
-      codec: json
+      # The JSON codec would wrap each line, which hides its fields and changes its SHA-256.
+      codec: raw_message
+    framing:
+      method: newline_delimited
+    # By default a batch is dropped after 401 or 403, as during a token's rotation.
+    retry_strategy:
+      type: custom
+      status_codes: [401, 403, 404, 408, 429, 500, 502, 503, 504]
     compression: zstd
     auth:
       strategy: bearer
