@@ -72,6 +72,10 @@ mutants: ## the simulator must catch every known bug (1 min)
 model: ## model-check the protocol (8 min)
 	@scripts/long/model
 
+last-copy: ## pruning under outages, restarts and key changes in seeded orders; COUNT=200
+	@scripts/build/tools weed
+	@LAST_COPY_SEEDS=$(or $(COUNT),200) scripts/cargo test -p cretoai-node --features external-tools --test it last_copy
+
 histories: ## the operator's disruption rules in random histories; COUNT=100000 MINUTES=20
 	@scripts/long/histories $(or $(COUNT),100000) $(or $(MINUTES),20)
 

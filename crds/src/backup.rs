@@ -329,6 +329,12 @@ pub struct CretoBackupStatus {
     /// Id of the chain, 64 hexadecimal digits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub chain_id: Option<String>,
+    /// First sequence in the backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_sequence: Option<i64>,
+    /// ID of the key that encrypts the backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key_id: Option<String>,
     /// Last sequence in the backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sequence: Option<i64>,

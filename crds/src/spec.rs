@@ -491,11 +491,15 @@ pub struct KeptRecords {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 876_000))]
     pub max_age_hours: Option<i32>,
-    /// Size of the database, in MiB, above which the oldest records are deleted, even if no backup
-    /// has them. The default is no limit.
+    /// Size of the database, in MiB, above which the oldest records are deleted. The default is
+    /// no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1_073_741_824))]
     pub max_size_mb: Option<i32>,
+    /// Delete only records that a verified backup holds. With `spec.backup`, the default is true
+    /// for a chain that was bootstrapped with 0.3 or later. Older nodes then delete nothing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub require_archived: Option<bool>,
 }
 
 fn default_size() -> String {

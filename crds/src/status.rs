@@ -19,6 +19,9 @@ pub struct CretoClusterStatus {
     /// Whether the chain is bootstrapped. It never becomes false again.
     #[serde(default)]
     pub bootstrapped: bool,
+    /// Version of the nodes that bootstrapped the chain, from 0.3 on. It selects defaults.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bootstrap_version: Option<String>,
     /// Hash of the genesis, which identifies the chain: 64 hexadecimal digits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub chain_id: Option<String>,
@@ -106,9 +109,10 @@ pub struct CretoClusterStatus {
     pub summary: Option<Summary>,
     /// Conditions: Ready, QuorumAvailable, Progressing, Degraded, KeysValid, ByzantineSuspected,
     /// FailureDomains, BackupHealthy, Monitored, Routed, PreflightPassed, Paused, Hibernated,
-    /// ConfigWarning, ContinuousArchiving, and for kstatus Reconciling and Stalled.
+    /// ConfigWarning, ContinuousArchiving, PruningBlocked,
+    /// and for kstatus Reconciling and Stalled.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 24))]
+    #[schemars(length(max = 32))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
     pub conditions: Vec<Condition>,
 }

@@ -2123,13 +2123,19 @@ spec:
                         type: integer
                       maxSizeMb:
                         description: |-
-                          Size of the database, in MiB, above which the oldest records are deleted, even if no backup
-                          has them. The default is no limit.
+                          Size of the database, in MiB, above which the oldest records are deleted. The default is
+                          no limit.
                         format: int32
                         maximum: 1073741824.0
                         minimum: 1.0
                         nullable: true
                         type: integer
+                      requireArchived:
+                        description: |-
+                          Delete only records that a verified backup holds. With `spec.backup`, the default is true
+                          for a chain that was bootstrapped with 0.3 or later. Older nodes then delete nothing.
+                        nullable: true
+                        type: boolean
                     type: object
                   retentionPolicy:
                     default: Retain
@@ -2320,6 +2326,12 @@ spec:
                 required:
                 - place
                 type: object
+              bootstrapVersion:
+                description: >-
+                  Version of the nodes that bootstrapped the chain, from 0.3 on. It selects
+                  defaults.
+                nullable: true
+                type: string
               bootstrapped:
                 default: false
                 description: Whether the chain is bootstrapped. It never becomes false again.
@@ -2332,7 +2344,8 @@ spec:
                 description: |-
                   Conditions: Ready, QuorumAvailable, Progressing, Degraded, KeysValid, ByzantineSuspected,
                   FailureDomains, BackupHealthy, Monitored, Routed, PreflightPassed, Paused, Hibernated,
-                  ConfigWarning, ContinuousArchiving, and for kstatus Reconciling and Stalled.
+                  ConfigWarning, ContinuousArchiving, PruningBlocked,
+                  and for kstatus Reconciling and Stalled.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -2378,7 +2391,7 @@ spec:
                   - status
                   - type
                   type: object
-                maxItems: 24
+                maxItems: 32
                 type: array
                 x-kubernetes-list-map-keys:
                 - type

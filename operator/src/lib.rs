@@ -26,7 +26,9 @@ pub mod quantity;
 pub mod resources;
 pub mod run;
 pub mod schedule;
+mod secrets;
 pub mod server;
+mod version;
 
 #[cfg(test)]
 mod golden;

@@ -35,6 +35,8 @@ pub const IMAGE: &str = "cretoai.io/image";
 /// Annotation on the genesis of a new chain: the protocol version that the operator raises it to
 /// without a request. It is created with the genesis, so no existing chain ever gets it.
 pub const BOOTSTRAP_PROTOCOL: &str = "cretoai.io/bootstrap-protocol-version";
+/// Annotation on the genesis: the version of the nodes that bootstrapped the chain, from 0.3 on.
+pub const BOOTSTRAP_VERSION: &str = "cretoai.io/bootstrap-version";
 /// Annotation on the genesis of a restored chain: the backup and the point that were requested.
 pub const RESTORED_FROM: &str = "cretoai.io/restored-from";
 /// The well-known label with the zone of a Kubernetes node.
@@ -231,6 +233,12 @@ impl Names {
         let mut labels = self.selector();
         labels.insert("app.kubernetes.io/managed-by".into(), MANAGER.into());
         labels
+    }
+
+    /// The Secret with every backup key that the operator has seen.
+    #[must_use]
+    pub fn key_ring(&self) -> String {
+        format!("{}-backup-keyring", self.cluster)
     }
 
     /// Labels of objects that go with the CretoCluster.

@@ -359,10 +359,19 @@ spec:
                   type: object
                 maxItems: 8
                 type: array
+              firstSequence:
+                description: First sequence in the backup.
+                format: int64
+                nullable: true
+                type: integer
               id:
                 description: >-
                   Id of the backup in the bucket. With the chain id it is all that a restore
                   needs.
+                nullable: true
+                type: string
+              keyId:
+                description: ID of the key that encrypts the backup.
                 nullable: true
                 type: string
               message:

@@ -1,7 +1,7 @@
 //! The errors of a backup. Each error names the object and the fix.
 
 use crate::{
-    key::{KeyId, VARIABLE},
+    key::{KeyId, OLD_KEYS, VARIABLE},
     point::Point,
 };
 use cretoai_archive::ArchiveError;
@@ -27,7 +27,7 @@ pub enum BackupError {
     /// An object is not there.
     #[error(
         "{0} is not in the bucket: a lifecycle rule or a user deleted it, or the bucket, prefix or \
-         chain ID is wrong"
+         chain ID is wrong; in a versioned bucket, try `cretoai-backup undelete`"
     )]
     Missing(String),
     /// An object is in a storage class that cannot be read directly.
@@ -59,6 +59,23 @@ pub enum BackupError {
         /// The first increment beyond it.
         next: String,
     },
+    /// `latest` would leave out records that cannot be read.
+    #[error(
+        "`latest` is readable only up to sequence {sequence}: {why}; to accept the loss, name a \
+         backup ID or restore to that sequence"
+    )]
+    Unreadable {
+        /// The last sequence that can be read.
+        sequence: u64,
+        /// What lies beyond it, and the fix.
+        why: String,
+    },
+    /// The nodes no longer have the history that was archived.
+    #[error(
+        "rollback: {0}. The bucket may have the only copy of final records. Restore `latest`, or \
+         keep this prefix as evidence and continue under a new one"
+    )]
+    Diverged(String),
     /// A restore would discard a later chain of the same cluster.
     #[error(
         "this restore would roll the cluster back, so its manifest is probably stale: a later \
@@ -93,9 +110,10 @@ pub enum BackupError {
     /// The backup is encrypted with another key than the given one.
     #[error(
         "the backup is encrypted with key {needed}, and {}; set {} to the key that it was made \
-         with, in Kubernetes in the Secret that encryptionSecret names",
+         with, in Kubernetes in the Secret that encryptionSecret names, or add that key to {}",
         .given.map_or_else(|| "no key is given".to_owned(), |id| format!("key {id} is given")),
-        VARIABLE
+        VARIABLE,
+        OLD_KEYS
     )]
     Key {
         /// The key that encrypted it.

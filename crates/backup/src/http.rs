@@ -5,7 +5,10 @@
 //! an object's name determines its content.
 
 use crate::{BackupError, environment::Environment};
-use ::http::{HeaderValue, Method, Response, StatusCode, Uri, header::PROXY_AUTHORIZATION};
+use ::http::{
+    HeaderValue, Method, Response, StatusCode, Uri,
+    header::{AUTHORIZATION, PROXY_AUTHORIZATION},
+};
 use async_trait::async_trait;
 use base64::{Engine, prelude::BASE64_STANDARD};
 use bytes::Bytes;
@@ -17,6 +20,7 @@ use hyper_util::{client::legacy::Client, rt::TokioExecutor};
 use md5::{Digest, Md5};
 use object_store::{
     ClientOptions,
+    aws::{AwsAuthorizer, AwsCredentialProvider},
     client::{
         HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody,
         HttpResponse, HttpResponseBody, HttpService,
@@ -27,7 +31,7 @@ use std::{
     io,
     net::IpAddr,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -63,6 +67,8 @@ pub(crate) struct Connector {
     host: Option<String>,
     /// Whether the server has asked for a checksum.
     needs_md5: Arc<AtomicBool>,
+    /// The credentials and region of an S3 store. AWS refuses a checksum that is not signed.
+    signer: Arc<OnceLock<(AwsCredentialProvider, String)>>,
     /// The time that the server may take to respond, in addition to the transfer.
     patience: Duration,
 }
@@ -112,8 +118,25 @@ impl Connector {
             proxies,
             host: endpoint.and_then(|uri| uri.host().map(str::to_lowercase)),
             needs_md5: Arc::default(),
+            signer: Arc::default(),
             patience,
         })
+    }
+
+    pub(crate) fn sign_with(&self, credentials: AwsCredentialProvider, region: &str) {
+        self.signer.get_or_init(|| (credentials, region.to_owned()));
+    }
+
+    /// Renews the signature of an S3 request after its headers have changed.
+    async fn sign_again(&self, request: &mut HttpRequest) -> object_store::Result<()> {
+        // Requests for the credentials themselves are not signed.
+        if let Some((credentials, region)) = self.signer.get()
+            && request.headers_mut().remove(AUTHORIZATION).is_some()
+        {
+            let credential = credentials.get_credential().await?;
+            AwsAuthorizer::new(&credential, "s3", region).try_authorize(request, None)?;
+        }
+        Ok(())
     }
 
     /// Selects the client for a request, and adds the proxy's credentials if it needs them.
@@ -190,6 +213,7 @@ impl HttpService for Connector {
         let checksum = HeaderValue::from_str(&content_md5(&body));
         let checksum = checksum.map_err(|error| HttpError::new(HttpErrorKind::Unknown, error))?;
         request.headers_mut().insert("content-md5", checksum);
+        self.sign_again(&mut request).await.map_err(|error| HttpError::new(REPEATED, error))?;
         Ok(self.exchange(request).await?.map(HttpResponseBody::from))
     }
 }

@@ -10,7 +10,7 @@ use crate::{
     repository::{INCREMENTS, Repository},
 };
 use bytes::Bytes;
-use cretoai_archive::Increment;
+use cretoai_archive::{Increment, Lineage};
 use cretoai_types::{decode, encode};
 use jiff::Timestamp;
 use std::fmt;
@@ -34,11 +34,13 @@ impl fmt::Display for IncrementName {
 }
 
 impl IncrementName {
-    fn parse(text: &str, stored: u64, key: Option<KeyId>) -> Option<Self> {
+    fn parse(text: &str, stored: u64) -> Option<Self> {
         let mut parts = text.split(['-', '.']);
         let mut number = || parts.next()?.parse::<u64>().ok();
         let (first, last, bytes) = (number()?, number()?, number()?);
-        let object = Object { hash: parts.next()?.parse().ok()?, bytes, stored, key };
+        let hash = parts.next()?.parse().ok()?;
+        let key = parts.next().map(|id| KeyId::try_from(id.to_owned())).transpose().ok()?;
+        let object = Object { hash, bytes, stored, key };
         let name = Self { first, last, object };
         (bytes <= MAX_OBJECT && name.to_string() == text).then_some(name)
     }
@@ -48,11 +50,20 @@ impl IncrementName {
 /// their names.
 #[must_use]
 pub fn continued_to(backup: &Summary, increments: &[IncrementName]) -> Option<u64> {
-    let own = increments.iter().filter(|name| name.object.key == backup.key);
-    let end = own.fold(backup.sequence, |end, name| {
+    let end = increments.iter().fold(backup.sequence, |end, name| {
         if name.first <= end.saturating_add(1) { end.max(name.last) } else { end }
     });
     Some(end).filter(|end| *end > backup.sequence)
+}
+
+/// `lineage` up to the checkpoint of an increment, if that has one. It is not verified yet.
+pub(crate) fn extend_lineage(lineage: &Lineage, increment: &Increment) -> Option<Lineage> {
+    let mut lineage = lineage.clone().up_to(increment.checkpoint.clone()?);
+    if let Some((chain, first)) = lineage.0.last_mut().zip(increment.epochs.first()) {
+        chain.epochs.retain(|end| end.certificate.state.epoch < first.certificate.state.epoch);
+        chain.epochs.extend_from_slice(&increment.epochs);
+    }
+    Some(lineage)
 }
 
 impl Repository {
@@ -61,10 +72,30 @@ impl Repository {
     /// # Errors
     /// [`BackupError::Bucket`].
     pub async fn increments(&self, key: Option<KeyId>) -> Result<Vec<IncrementName>, BackupError> {
-        let listed = self.list(INCREMENTS).await?.into_iter();
-        let mut names: Vec<_> = listed
-            .filter_map(|(name, found)| IncrementName::parse(&name, found.size, key))
-            .collect();
+        let mut names = self.increments_from(0).await?;
+        names.retain(|name| name.object.key == key);
+        Ok(names)
+    }
+
+    /// The increments that the key ring decrypts, ordered by their first sequence.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn readable_increments(&self) -> Result<Vec<IncrementName>, BackupError> {
+        let mut names = self.increments_from(0).await?;
+        names.retain(|name| self.decrypts(name.object.key));
+        Ok(names)
+    }
+
+    /// At least the increments that start at or after `first`, whatever their keys.
+    pub(crate) async fn increments_from(
+        &self,
+        first: u64,
+    ) -> Result<Vec<IncrementName>, BackupError> {
+        let offset = (first > 0).then(|| format!("{first:020}"));
+        let listed = self.list_after(INCREMENTS, offset).await?.into_iter();
+        let mut names: Vec<_> =
+            listed.filter_map(|(name, found)| IncrementName::parse(&name, found.size)).collect();
         names.sort_by_key(|name| (name.first, name.last));
         Ok(names)
     }

@@ -6,12 +6,15 @@
 
 use crate::BackupError;
 use aws_lc_rs::aead::{AES_256_GCM, Aad, NONCE_LEN, Nonce, RandomizedNonceKey};
+use cretoai_control::archiver::backup_key_id;
 use cretoai_types::Hash;
 use serde::{Deserialize, Serialize};
 use std::{fmt, sync::Arc};
 
 /// The environment variable, and in Kubernetes the key of the Secret, that holds the key.
 pub const VARIABLE: &str = "CRETO_BACKUP_KEY";
+/// The variable with earlier keys, which only decrypt. Commas or white space separate them.
+pub const OLD_KEYS: &str = "CRETO_BACKUP_OLD_KEYS";
 /// The bytes that encryption adds: the tag and the nonce.
 pub(crate) const ADDED: u64 = 16 + NONCE_LEN as u64;
 
@@ -60,13 +63,22 @@ impl BackupKey {
                 prints them";
             BackupError::Settings(format!("{VARIABLE} {why}"))
         };
-        let Hash(key) = text.trim().parse().map_err(|_| wrong())?;
-        let derived = |purpose| blake3::derive_key(purpose, &key);
-        let [a, b, c, d, e, f, g, h, ..] = derived("cretoai.io 2026 the id of a backup key");
-        let sealing = derived("cretoai.io 2026 the objects of a backup");
+        let Hash(key) = text.trim_start_matches('\u{feff}').trim().parse().map_err(|_| wrong())?;
+        let sealing = blake3::derive_key("cretoai.io 2026 the objects of a backup", &key);
         let sealing = RandomizedNonceKey::new(&AES_256_GCM, &sealing).map_err(|_| wrong())?;
-        let id = KeyId(u64::from_be_bytes([a, b, c, d, e, f, g, h]));
+        let id = KeyId(backup_key_id(&key));
         Ok(Self { id, sealing: Arc::new(sealing) })
+    }
+
+    /// Reads the value of [`OLD_KEYS`].
+    pub(crate) fn read_old(text: &str) -> Result<Vec<Self>, BackupError> {
+        let keys = text.split(',').flat_map(str::split_whitespace).zip(1..);
+        let invalid = |position: usize| {
+            BackupError::Settings(format!(
+                "key {position} of {OLD_KEYS} is not 64 hexadecimal digits"
+            ))
+        };
+        keys.map(|(key, position)| Self::read(key).map_err(|_| invalid(position))).collect()
     }
 
     /// The id of the key.

@@ -9,6 +9,7 @@ mod commands {
 use anyhow::{Context, Result, bail};
 use clap::{Args, Parser, Subcommand};
 use cretoai_backup::{
+    archiver::{Addresses, watermark},
     bucket::Bucket,
     create::{self, Subject},
     environment::Environment,
@@ -20,7 +21,7 @@ use cretoai_backup::{
     request::{SERVICE_ACCOUNT, request},
     verify::{Reread, verify_with},
 };
-use cretoai_control::{archive::ArchiveClient, keys::SecretKey};
+use cretoai_control::{archive::ArchiveClient, archiver::WatermarkSource, keys::SecretKey};
 use cretoai_serve::logging;
 use cretoai_types::{EpochPin, Hash};
 use jiff::{SignedDuration, Timestamp};
@@ -40,7 +41,7 @@ use std::{
 /// AZURE_STORAGE_SAS_TOKEN or workload identity. Google: GOOGLE_SERVICE_ACCOUNT_KEY or
 /// GOOGLE_APPLICATION_CREDENTIALS. The instance metadata service is used only with
 /// CRETO_BACKUP_INSTANCE_METADATA=true. With CRETO_BACKUP_KEY, 64 hexadecimal digits, backups are
-/// encrypted before the upload.
+/// encrypted before the upload. CRETO_BACKUP_OLD_KEYS lists earlier keys, which only decrypt.
 #[derive(Parser)]
 #[command(version)]
 struct Arguments {
@@ -78,6 +79,15 @@ enum Command {
     Release(Named),
     /// Remove one backup, such as a fork. The next prune removes its unused objects.
     Delete(Named),
+    /// Recover deleted backups in a versioned S3 bucket, by removing their delete markers.
+    Undelete {
+        #[command(flatten)]
+        place: Place,
+        /// Only what was deleted at or after this time, such as 2026-12-17T16:45:00Z. Without it,
+        /// pruned backups return too.
+        #[arg(long, value_name = "TIME")]
+        since: Option<Timestamp>,
+    },
     /// List the backups.
     List {
         #[command(flatten)]
@@ -222,6 +232,13 @@ struct VerifyArguments {
     /// bucket calls verified.
     #[arg(long, env = "CRETO_BACKUP_BASE", value_name = "ID", requires = "reread_within")]
     base: Option<String>,
+    /// Then allow these nodes to prune the backup's records, under storage.require_archived.
+    #[arg(long = "node", value_name = "HOST:PORT", value_delimiter = ',', requires = "reader",
+        value_parser = commands::archive::host)]
+    nodes: Vec<String>,
+    /// The file with the control key of those nodes.
+    #[arg(long, value_name = "FILE", requires = "nodes")]
+    reader: Option<PathBuf>,
     /// Then remove the backups of the same cluster that --keep and --max-age do not keep.
     #[arg(long)]
     prune: bool,
@@ -284,6 +301,7 @@ async fn run(command: Command) -> Result<Value> {
             let mut result = json!(created?);
             // Tells the operator which variables this image understands.
             result["version"] = json!(env!("CARGO_PKG_VERSION"));
+            result["key"] = json!(repository.key_id());
             result["bytesRead"] = json!(repository.bytes_read());
             result
         }
@@ -295,6 +313,8 @@ async fn run(command: Command) -> Result<Value> {
                 reread_within,
                 reread_limit,
                 base,
+                nodes,
+                reader,
                 prune: prunes,
                 listed,
                 held,
@@ -305,6 +325,16 @@ async fn run(command: Command) -> Result<Value> {
             let reread = Reread { period: reread_within.unwrap_or_default(), limit };
             let verified = verify_with(&repository, &id, chain_hash, reread, base.as_deref());
             let mut result = json!(verified.await?);
+            if let Some(reader) = reader {
+                let nodes = Addresses { hosts: nodes, key: key(&reader)? };
+                let backup = repository.manifest(&id).await?.summary();
+                for (node, response) in
+                    watermark::publish(&nodes, WatermarkSource::Backup, Some(&backup)).await
+                {
+                    result["nodes"][node] =
+                        response.map_or_else(|error| json!({ "error": error }), |it| json!(it));
+                }
+            }
             if prunes {
                 // The backup is verified, even if the bucket lets nobody remove the old ones.
                 let tracked = Tracked { listed: &listed, held: &held };
@@ -349,6 +379,10 @@ async fn run(command: Command) -> Result<Value> {
             repository.withdraw(&id).await?;
             json!({ "id": id, "deleted": true })
         }
+        Command::Undelete { place, since } => {
+            let removed = place.open()?.undelete(since.unwrap_or(Timestamp::MIN)).await?;
+            json!({ "deleteMarkersRemoved": removed })
+        }
         Command::List { bucket, chain_id } => list(&bucket, chain_id).await?,
         Command::Export { place, id, file } => {
             let (repository, id) = place.find(&id).await?;
@@ -380,7 +414,7 @@ async fn list(bucket: &Bucket, chain: Option<Hash>) -> Result<Value> {
     for chain in chains {
         let repository = repository(bucket, chain)?;
         let held = repository.held().await?;
-        let increments = repository.increments(repository.key_id()).await?;
+        let increments = repository.readable_increments().await?;
         for (backup, missing) in repository.inventory().await? {
             all.push(match backup.manifest {
                 Ok(manifest) => json!({
@@ -389,7 +423,8 @@ async fn list(bucket: &Bucket, chain: Option<Hash>) -> Result<Value> {
                     "cluster": manifest.cluster,
                     "first": manifest.first,
                     "sequence": manifest.sequence,
-                    "archivedTo": continued_to(&manifest, &increments),
+                    "archivedTo": continued_to(&manifest, &increments)
+                        .filter(|_| repository.decrypts(manifest.key)),
                     "payloads": manifest.payloads,
                     "size": manifest.stored,
                     "key": manifest.key,

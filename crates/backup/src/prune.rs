@@ -5,7 +5,7 @@
 //! which only verified backups take part. The newest verified one, all newer ones, the longest one
 //! and held ones always stay, as does a backup whose manifest cannot be read. An object is removed
 //! once no manifest and no unfinished backup names it, and an increment once a verified backup has
-//! its records.
+//! its records. Containment is decided by chain hashes.
 
 use crate::{
     BackupError,
@@ -139,12 +139,9 @@ async fn contained<'a>(
     let anchor = repository.manifest(plan.anchor).await?;
     let trust = repository.trust();
     match history::check(repository, plan.anchor, &anchor, backups).await {
-        // Pruning works without the encryption key. `verify`, which needs it, compared the
-        // histories.
+        // The chain hashes in the manifests are still compared.
         Err(BackupError::Key { .. }) if trust.pin.is_none() => {
             pruned.warn("histories were not compared: the backups' encryption key is not set");
-            let is_verified = |id: &&str| backups.iter().any(|it| it.id == *id && it.verified);
-            return Ok(plan.outdated.iter().copied().filter(is_verified).collect());
         }
         checked => checked?,
     }
@@ -154,12 +151,19 @@ async fn contained<'a>(
     if repository.key_of(&witness.1.lineage).is_err() {
         witness = (plan.anchor, anchor);
     }
+    repository.check_present(&witness.1).await?;
     let (witness, mut records) = (witness.0, Records::new(repository, &witness.1));
     records.check(witness, plan.anchor).await?;
     let mut contained = Vec::new();
     for id in &plan.outdated {
         match records.check(witness, id).await {
             Ok(true) => contained.push(*id),
+            Err(BackupError::Key { .. }) if was_compared(backups, id, witness) => {
+                contained.push(*id)
+            }
+            Err(BackupError::Key { needed, .. }) => {
+                pruned.warn(&format!("kept backup {id}: comparing it needs key {needed}"));
+            }
             Err(error) if !is_trusted || !matches!(error, BackupError::Conflict { .. }) => {
                 return Err(error);
             }
@@ -170,6 +174,16 @@ async fn contained<'a>(
         }
     }
     Ok(contained)
+}
+
+/// Whether `new` spans the records of `old`, and its verification has compared their chain hashes.
+fn was_compared(backups: &[Listed], old: &str, new: &str) -> bool {
+    let verified =
+        |id: &str| backups.iter().find(|it| it.id == id && it.verified)?.manifest.as_ref().ok();
+    old < new
+        && verified(old).zip(verified(new)).is_some_and(|(old, new)| {
+            old.key == new.key && new.first <= old.first && old.sequence <= new.sequence
+        })
 }
 
 /// The backups that the caller tracks.
@@ -291,14 +305,35 @@ async fn remove_increments(
     backups: &[Listed],
     pruned: &mut Pruned,
 ) -> Result<(), BackupError> {
-    let key = repository.key_id();
-    let stay = backups.iter().filter(|it| it.verified && !pruned.backups.contains(&it.id));
-    let stay = stay.filter_map(|backup| backup.manifest.as_ref().ok());
-    let stay: Vec<_> = stay.filter(|summary| summary.key == key).collect();
-    for name in repository.increments(key).await? {
-        if stay.iter().any(|it| it.first <= name.first && name.last <= it.sequence) {
-            repository.remove_increment(&name).await?;
-            pruned.objects += 1;
+    let mut names = repository.readable_increments().await?;
+    for backup in backups.iter().rev().filter(|backup| backup.verified) {
+        let Ok(summary) = &backup.manifest else { continue };
+        if pruned.backups.contains(&backup.id) || summary.key != repository.key_id() {
+            continue;
+        }
+        let within =
+            names.extract_if(.., |it| summary.first <= it.first && it.last <= summary.sequence);
+        let within: Vec<_> = within.collect();
+        if within.is_empty() {
+            continue;
+        }
+        let manifest = repository.manifest(&backup.id).await?;
+        repository.check_present(&manifest).await?;
+        let mut records = Records::new(repository, &manifest);
+        for name in within {
+            let agrees = match repository.increment(&name).await {
+                Err(BackupError::Missing(_)) => continue,
+                Err(error) if error.is_lost() => None,
+                read => records.agrees(&read?.1, name.last).await?,
+            };
+            if agrees == Some(true) {
+                repository.remove_increment(&name).await?;
+                pruned.objects += 1;
+                continue;
+            }
+            let relation = if agrees.is_some() { "conflicts" } else { "cannot be compared" };
+            let (first, last, id) = (name.first, name.last, &backup.id);
+            pruned.warn(&format!("kept increment {first}-{last}: it {relation} with backup {id}"));
         }
     }
     Ok(())

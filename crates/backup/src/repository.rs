@@ -16,9 +16,9 @@ use crate::{
     advice::{failed, reason},
     http::Most,
     key::{ADDED, BackupKey, KeyId},
-    lock::Locks,
     manifest::{Manifest, Object, Summary},
     pack::{most_packed, pack, unpack},
+    s3::S3Api,
     trust::Trust,
 };
 use bytes::Bytes;
@@ -47,6 +47,8 @@ const READS: usize = 3;
 /// The most that a manifest may have.
 const MAX_MANIFEST: u64 = 256 << 20;
 
+/// Starts the warning about a refused extension.
+pub(crate) const LOCK_WARNING: &str = "Object Lock was not extended";
 /// The directory of increments.
 pub(crate) const INCREMENTS: &str = "continuous";
 
@@ -69,7 +71,8 @@ pub struct Repository {
     bucket: String,
     key: Option<BackupKey>,
     trust: Trust,
-    locks: Option<Arc<Locks>>,
+    old_keys: Vec<BackupKey>,
+    s3: Option<Arc<S3Api>>,
     bytes_read: Arc<AtomicU64>,
 }
 
@@ -86,7 +89,16 @@ impl Repository {
     ) -> Self {
         let root = Path::from(format!("{prefix}/{chain}"));
         let (trust, bytes_read) = (Trust::default(), Arc::default());
-        Self { store, root, bucket: bucket.to_owned(), key, trust, locks: None, bytes_read }
+        Self {
+            store,
+            root,
+            bucket: bucket.to_owned(),
+            key,
+            trust,
+            old_keys: Vec::new(),
+            s3: None,
+            bytes_read,
+        }
     }
 
     /// The bytes of objects and manifests that this value and its clones have downloaded.
@@ -101,8 +113,24 @@ impl Repository {
         Self { trust, ..self }
     }
 
-    pub(crate) fn with_locks(self, locks: Option<Locks>) -> Self {
-        Self { locks: locks.map(Arc::new), ..self }
+    /// Adds keys that only decrypt. With the current key they form the key ring.
+    #[must_use]
+    pub fn with_old_keys(self, old_keys: Vec<BackupKey>) -> Self {
+        Self { old_keys, ..self }
+    }
+
+    pub(crate) fn with_s3(self, s3: Option<S3Api>) -> Self {
+        Self { s3: s3.map(Arc::new), ..self }
+    }
+
+    /// Whether the key ring reads objects that were written with `key`.
+    #[must_use]
+    pub fn decrypts(&self, key: Option<KeyId>) -> bool {
+        key.is_none_or(|id| self.find_key(id).is_some())
+    }
+
+    fn find_key(&self, id: KeyId) -> Option<&BackupKey> {
+        self.key.iter().chain(&self.old_keys).find(|key| key.id() == id)
     }
 
     pub(crate) const fn trust(&self) -> Trust {
@@ -148,7 +176,7 @@ impl Repository {
     /// [`BackupError::Key`], if there is none or another one.
     pub(crate) fn key_of(&self, object: &Object) -> Result<Option<&BackupKey>, BackupError> {
         let Some(needed) = object.key else { return Ok(None) };
-        let key = self.key.as_ref().filter(|key| key.id() == needed);
+        let key = self.find_key(needed);
         let wrong = || BackupError::Key { needed, given: self.key_id() };
         key.ok_or_else(wrong).map(Some)
     }
@@ -315,8 +343,21 @@ impl Repository {
         &self,
         folder: &str,
     ) -> Result<Vec<(String, ObjectMeta)>, BackupError> {
+        self.list_after(folder, None).await
+    }
+
+    /// Lists at least the names that sort after `offset`.
+    pub(crate) async fn list_after(
+        &self,
+        folder: &str,
+        offset: Option<String>,
+    ) -> Result<Vec<(String, ObjectMeta)>, BackupError> {
         let path = self.root.clone().join(folder);
-        let listed = self.store.list(Some(&path)).try_collect::<Vec<_>>().await;
+        let listed = match offset {
+            Some(offset) => self.store.list_with_offset(Some(&path), &path.clone().join(offset)),
+            None => self.store.list(Some(&path)),
+        };
+        let listed = listed.try_collect::<Vec<_>>().await;
         let listed = listed.map_err(|error| self.failed("listing", &path, &error))?;
         let named = |meta: ObjectMeta| Some((meta.location.filename()?.to_owned(), meta));
         Ok(listed.into_iter().filter_map(named).collect())
@@ -547,9 +588,36 @@ impl Repository {
 
     /// Under S3 Object Lock, locks the objects of a backup for as long as its manifest.
     pub(crate) async fn extend_locks(&self, id: &str, manifest: &Manifest) -> Result<(), String> {
-        let Some(locks) = &self.locks else { return Ok(()) };
+        let Some(s3) = &self.s3 else { return Ok(()) };
         let objects = manifest.objects().map(|object| self.object(&object.name())).collect();
-        locks.extend(&self.manifest_path(id), objects).await
+        s3.extend(&self.manifest_path(id), objects).await.map_err(|why| {
+            format!(
+                "{LOCK_WARNING} on reused objects; allow s3:GetObjectRetention and \
+                 s3:PutObjectRetention ({why})"
+            )
+        })
+    }
+
+    /// Recovers what was deleted from a versioned S3 bucket at or after `since`. Returns the number
+    /// of delete markers that it removed.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`], and [`BackupError::Settings`] for other stores.
+    pub async fn undelete(&self, since: Timestamp) -> Result<usize, BackupError> {
+        let why = "undelete supports only S3; on Azure and Google, restore soft-deleted objects";
+        let s3 = self.s3.as_ref().ok_or_else(|| BackupError::Settings(why.to_owned()))?;
+        s3.undelete(&self.root, since).await.map_err(|why| BackupError::Bucket {
+            action: "undeleting",
+            object: self.location(),
+            why: format!("{why}; this needs s3:ListBucketVersions and s3:DeleteObjectVersion"),
+        })
+    }
+
+    /// Fails unless the bucket still lists every object of a backup.
+    pub(crate) async fn check_present(&self, manifest: &Manifest) -> Result<(), BackupError> {
+        let listed = self.objects().await?;
+        let absent = manifest.objects().find(|object| !listed.contains_key(&object.name()));
+        absent.map_or(Ok(()), |object| Err(self.missing(object)))
     }
 
     /// Removes a backup: its manifest first, so that it never looks whole. Its objects stay.
@@ -573,7 +641,14 @@ impl Repository {
     pub(crate) async fn remove(&self, path: &Path) -> Result<(), BackupError> {
         match self.store.delete(path).await {
             Ok(()) | Err(Error::NotFound { .. }) => Ok(()),
-            Err(error) => Err(self.failed("removing", path, &error)),
+            Err(error) => match self.failed("removing", path, &error) {
+                error if is_immutable(&error) => Err(BackupError::Bucket {
+                    action: "removing",
+                    object: self.shown(path),
+                    why: "the bucket's retention policy refuses deletes".to_owned(),
+                }),
+                error => Err(error),
+            },
         }
     }
 }

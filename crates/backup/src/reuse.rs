@@ -36,7 +36,7 @@ pub(crate) struct Writer {
 
 /// The content of the bucket before a new backup.
 pub(crate) struct Known {
-    /// The segments of the backup on which the new one builds. It has the key of new backups.
+    /// The segments of the backup on which the new one builds. The key ring decrypts them.
     pub(crate) segments: Vec<Segment>,
     /// The position before them, if that backup lacks the start of the chain.
     pub(crate) start: Option<Position>,
@@ -77,7 +77,7 @@ async fn bases(
         let (mut newest, mut verified) = (None, None::<Manifest>);
         let look = |manifest: Manifest, is_verified: bool| {
             // The owners of a chain may share a bucket, and each may have a key of its own.
-            if manifest.lineage.key != repository.key_id() || forks.contains(&manifest.lineage) {
+            if !repository.decrypts(manifest.lineage.key) || forks.contains(&manifest.lineage) {
                 return;
             }
             if manifest.version != VERSION && !writer.blocks {
@@ -138,13 +138,16 @@ pub(crate) async fn known(
                 || (!is_checked && age.ok().is_none_or(|age| age > VERIFYING))
         })
     });
+    // Objects under an old key are copied, so damage in them has to be known beforehand.
+    let is_rekeyed = newest.iter().chain(&verified).any(|it| it.lineage.key != key);
+    let rereads = doubt || is_rekeyed;
     // A verification that was interrupted or never ran casts no doubt on what an earlier one read.
-    let is_intact = doubt && !repository.has_damaged(&backups).await?;
+    let is_intact = doubt && !is_rekeyed && !repository.has_damaged(&backups).await?;
     let intact = verified.as_ref().filter(|_| is_intact).map(|it| it.segments.clone());
     let intact = intact.unwrap_or_default();
     let objects = repository.objects().await?;
     let is_there = |segment: &Segment| {
-        segment.object.key == key && objects.contains_key(&segment.object.name())
+        repository.decrypts(segment.object.key) && objects.contains_key(&segment.object.name())
     };
     let reach = |segments: &[Segment]| segments.last().map_or(0, |last| last.last);
     let lineages = [&newest, &verified].into_iter().flatten().map(|it| it.lineage).collect();
@@ -157,9 +160,9 @@ pub(crate) async fn known(
     for manifest in [newest, verified].into_iter().flatten().chain(unfinished) {
         let mut segments = manifest.segments;
         let mut usable = segments.iter().take_while(|segment| is_there(segment)).count();
-        let absent = segments.get(usable).filter(|segment| segment.object.key == key);
+        let absent = segments.get(usable).filter(|segment| repository.decrypts(segment.object.key));
         let mut error = absent.map(|segment| repository.missing(&segment.object));
-        if doubt {
+        if rereads {
             let present = segments.get(..usable).unwrap_or_default();
             let skipped = common_prefix(present, &known).max(common_prefix(present, &intact));
             let (sound, damage) = sound(repository, present, skipped).await?;
@@ -177,7 +180,7 @@ pub(crate) async fn known(
     if let Some(manifest) = &mut remainder {
         manifest
             .skip(manifest.segments.iter().rposition(|it| !is_there(it)).map_or(0, |at| at + 1));
-        while doubt && let (sound, Some(_)) = sound(repository, &manifest.segments, 0).await? {
+        while rereads && let (sound, Some(_)) = sound(repository, &manifest.segments, 0).await? {
             manifest.skip(sound + 1);
         }
     }

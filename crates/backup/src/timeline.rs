@@ -6,10 +6,10 @@
 use crate::{
     BackupError,
     content::{Content, Fault},
-    history::{self, LATEST, resolve},
-    increment::IncrementName,
+    history::{self, LATEST},
+    increment::{IncrementName, extend_lineage},
     manifest::{Manifest, Position, Segment},
-    repository::Repository,
+    repository::{Listed, Repository},
     verify::{AHEAD, lineage},
 };
 use bytes::Bytes;
@@ -46,6 +46,8 @@ pub struct Timeline {
     buffered: Vec<(IncrementName, Bytes)>,
     /// An increment with later records that is damaged, or follows a missing one.
     pub unreachable: Option<IncrementName>,
+    /// Describes later records that cannot be read.
+    unreadable: Option<String>,
 }
 
 impl Timeline {
@@ -65,7 +67,10 @@ impl Timeline {
         capacity: usize,
     ) -> Result<Self, BackupError> {
         let is_latest = id == LATEST && repository.trust().confirmed.is_none();
-        let id = resolve(repository, id).await?;
+        let id = match id {
+            LATEST => history::select(repository, &repository.backups().await?).await?.0,
+            id => id.to_owned(),
+        };
         let manifest = repository.manifest(&id).await?;
         let backups = match repository.backups().await {
             // Credentials for a restore may allow reading alone.
@@ -84,9 +89,10 @@ impl Timeline {
             increments: Vec::new(),
             buffered: Vec::new(),
             unreachable: None,
+            unreadable: None,
         };
         if is_latest {
-            timeline.roll_forward(repository, capacity).await?;
+            timeline.roll_forward(repository, &backups, capacity).await?;
         }
         Ok(timeline)
     }
@@ -94,10 +100,16 @@ impl Timeline {
     async fn roll_forward(
         &mut self,
         repository: &Repository,
+        backups: &[Listed],
         mut capacity: usize,
     ) -> Result<(), BackupError> {
-        let mut names = repository.increments(self.manifest.lineage.key).await?;
-        names.retain(|name| name.last > self.manifest.sequence);
+        let later = repository
+            .increments_from(0)
+            .await?
+            .into_iter()
+            .filter(|name| name.last > self.manifest.sequence);
+        let (names, encrypted): (Vec<_>, Vec<_>) =
+            later.partition(|name| repository.decrypts(name.object.key));
         for name in &names {
             let (time, increment) = match repository.increment(name).await {
                 Err(error) if error.is_lost() => {
@@ -119,6 +131,8 @@ impl Timeline {
                 Err(error) => return Err(error),
             }
         }
+        let end = (self.id.as_str(), &self.manifest.summary());
+        self.unreadable = history::unreadable_after(repository, end, backups, &encrypted);
         self.unreachable = names.into_iter().find(|name| name.last > self.manifest.sequence);
         Ok(())
     }
@@ -134,12 +148,7 @@ impl Timeline {
         increment: &Increment,
     ) -> Result<Option<(Lineage, Position)>, BackupError> {
         let invalid = |why: Fault| BackupError::Archive(why.to_string());
-        let Some(checkpoint) = increment.checkpoint.clone() else { return Ok(None) };
-        let mut lineage = self.lineage.clone().up_to(checkpoint);
-        if let Some((chain, first)) = lineage.0.last_mut().zip(increment.epochs.first()) {
-            chain.epochs.retain(|end| end.certificate.state.epoch < first.certificate.state.epoch);
-            chain.epochs.extend_from_slice(&increment.epochs);
-        }
+        let Some(lineage) = extend_lineage(&self.lineage, increment) else { return Ok(None) };
         let replay = Replay::begin(&lineage, self.manifest.chain_id, Arc::new(MlDsa87));
         let mut replay = replay.map_err(|why| invalid(why.into()))?;
         let pinned = repository.trust().check_pin(source, &lineage);
@@ -164,6 +173,11 @@ impl Timeline {
         Ok(Some((lineage, end)))
     }
 
+    /// The last sequence of the chains that this one continues.
+    pub(crate) fn opening(&self) -> u64 {
+        self.lineage.0.last().map_or(0, |chain| chain.genesis.genesis.opening().0)
+    }
+
     /// Appends an increment with the result of [`Self::verify`].
     pub(crate) fn push(
         &mut self,
@@ -182,9 +196,12 @@ impl Timeline {
     /// Fails if the bucket lists records that the timeline does not reach.
     ///
     /// # Errors
-    /// [`BackupError::Gap`].
+    /// [`BackupError::Gap`] or [`BackupError::Unreadable`].
     pub fn check_complete(&self) -> Result<(), BackupError> {
         let sequence = self.manifest.sequence;
+        if let Some(why) = self.unreadable.clone() {
+            return Err(BackupError::Unreadable { sequence, why });
+        }
         self.unreachable
             .map_or(Ok(()), |it| Err(BackupError::Gap { sequence, next: it.to_string() }))
     }

@@ -15,6 +15,7 @@
 //! | `GET /v1/archiver/lineage` | control, archiver | | the encoded lineage |
 //! | `GET /v1/archiver/snapshot` | control, archiver | | the encoded snapshot; empty if there is none |
 //! | `GET /v1/archiver/increment?after=N&epoch=E` | control, archiver | | the encoded increment; 404 `pruned` |
+//! | `PUT /v1/archiver/watermark` | control, archiver | [`SetWatermark`] | [`PruningStatus`] |
 //! | `PUT /v1/restore` | control | [`OpenRestore`] | 204: the node takes an archive of this chain from this writer |
 //! | `GET /v1/restore` | control | | [`Restored`]; 404 before there is one |
 //! | `PUT /v1/restore/lineage` | writer | the encoded lineage | [`Restored`]: up to where the node has it already |
@@ -27,6 +28,7 @@
 
 use crate::{
     api::{CONTROL_ALPN, MAX_BODY, Problem},
+    archiver::{PruningStatus, SetWatermark},
     client::{ControlError, connect},
     keys::SecretKey,
     tls::{self, Expect},
@@ -59,6 +61,8 @@ pub const ARCHIVER_LINEAGE_PATH: &str = "/v1/archiver/lineage";
 pub const ARCHIVER_SNAPSHOT_PATH: &str = "/v1/archiver/snapshot";
 /// The path of newly certified records.
 pub const INCREMENT_PATH: &str = "/v1/archiver/increment";
+/// The path that takes the archive watermark.
+pub const WATERMARK_PATH: &str = "/v1/archiver/watermark";
 /// The path that takes the plan of a restore.
 pub const RESTORE_PLAN_PATH: &str = "/v1/restore/plan";
 /// The path that takes segment blocks.
@@ -284,6 +288,18 @@ impl ArchiveClient {
         let request = OpenArchive { reader: reader.to_string() };
         self.call(Method::PUT, ARCHIVER_PATH, self.json(&request)?, MAX_BODY).await?;
         Ok(())
+    }
+
+    /// Tells the node which records the bucket holds. Returns `None` for a node before 0.3.
+    ///
+    /// # Errors
+    /// [`ControlError`].
+    pub async fn set_watermark(
+        &self,
+        request: &SetWatermark,
+    ) -> Result<Option<PruningStatus>, ControlError> {
+        let response = self.call(Method::PUT, WATERMARK_PATH, self.json(request)?, MAX_BODY).await;
+        if_supported(response)?.map(|body| self.read_json(&body)).transpose()
     }
 
     /// Revokes the archiver's access. Requires the control key.

@@ -1,4 +1,4 @@
-//! The status that `cretoai-backup archive` serves over plain HTTP, and the operator reads.
+//! What `cretoai-backup` reports to the operator and to the nodes.
 
 use serde::{Deserialize, Serialize};
 
@@ -17,4 +17,57 @@ pub struct ArchiverStatus {
     pub lag_seconds: Option<u32>,
     /// The reason why the last attempt failed.
     pub error: Option<String>,
+    /// The ID of the key that encrypts new objects.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key: Option<String>,
+}
+
+/// The public ID of a backup key.
+#[must_use]
+pub fn backup_key_id(key: &[u8; 32]) -> u64 {
+    let [a, b, c, d, e, f, g, h, ..] =
+        blake3::derive_key("cretoai.io 2026 the id of a backup key", key);
+    u64::from_be_bytes([a, b, c, d, e, f, g, h])
+}
+
+/// The records of a verified backup that the key ring decrypts.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Watermark {
+    /// The first sequence.
+    pub first: u64,
+    /// The last sequence.
+    pub sequence: u64,
+    /// The chain hash after it, 64 hexadecimal digits.
+    pub chain_hash: String,
+}
+
+/// A node keeps one watermark from each source.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum WatermarkSource {
+    /// The continuous archiver.
+    Archiver,
+    /// Scheduled and manual backups.
+    Backup,
+}
+
+/// Replaces the watermark of one source.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetWatermark {
+    /// The sender.
+    pub source: WatermarkSource,
+    /// `None` withdraws it.
+    pub watermark: Option<Watermark>,
+}
+
+/// A node's response to [`SetWatermark`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PruningStatus {
+    /// Whether `storage.require_archived` is in force.
+    pub required: bool,
+    /// The sequence up to which the watermarks cover the node's oldest records.
+    pub archived: Option<u64>,
+    /// Whether a retention limit is exceeded, and the oldest records are not covered.
+    pub blocked: bool,
 }

@@ -13,6 +13,7 @@ pub mod archive;
 pub mod archiver;
 pub mod client;
 pub mod forecast;
+pub mod gateway;
 pub mod keys;
 pub mod peer_address;
 pub mod report;

@@ -47,6 +47,10 @@ pub struct StorageStatus {
     /// The progress, while older records are converted to segments.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub conversion: Option<Conversion>,
+    /// Whether the search index lacks records for want of space. Only the control port reports it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[cfg_attr(feature = "openapi", schema(ignore))]
+    pub search_paused: bool,
 }
 
 /// The progress of the conversion to segments.

@@ -32,6 +32,7 @@ mod sync;
 mod tail;
 mod tools;
 mod transfer;
+mod watermark;
 
 use crate::sync::lock;
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -89,6 +90,7 @@ pub use transfer::range::{CertificateGap, PeerLacksRecords};
 pub use transfer::restore::Progress;
 pub use transfer::rows::Import;
 pub use transfer::segment_import::SegmentImport;
+pub use watermark::Watermark;
 
 const VERTICES: &str = "vertices";
 const EDGES: &str = "edges";
@@ -243,6 +245,7 @@ pub struct Storage {
     forgotten: AtomicU64,
     /// Held by whoever moves the place at which the records begin.
     pruning: Mutex<()>,
+    watermarks: Mutex<watermark::Watermarks>,
     /// Each [`RetentionHold`] has a clone.
     retention_holds: Arc<()>,
     unfreed: Mutex<Unfreed>,
@@ -342,6 +345,7 @@ impl Storage {
             states: Mutex::default(),
             forgotten: AtomicU64::default(),
             pruning: Mutex::default(),
+            watermarks: Mutex::default(),
             retention_holds: Arc::default(),
             unfreed: Mutex::default(),
         }

@@ -107,6 +107,9 @@ impl Storage {
         if !retention.age_ms.is_some_and(is_old) && !retention.bytes.is_some_and(is_large) {
             return Ok(false);
         }
+        if !self.may_prune(last)? {
+            return Ok(false);
+        }
         self.delete_oldest(&genesis.genesis, first, last)?;
         Ok(true)
     }

@@ -3,8 +3,12 @@
 
 use crate::access::{Scope, limited};
 use cretoai_backup::{
-    BackupError, bucket::Bucket, environment::Environment, increment::continued_to,
-    key::VARIABLE as KEY, repository::Repository,
+    BackupError,
+    bucket::Bucket,
+    environment::Environment,
+    increment::continued_to,
+    key::{OLD_KEYS, VARIABLE as KEY},
+    repository::Repository,
 };
 use cretoai_crds::Destination;
 use cretoai_types::Hash;
@@ -16,7 +20,7 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The destination's credentials and encryption key in this process's environment.
 pub fn local_credentials(destination: &Destination) -> BTreeMap<String, String> {
-    let names = destination.credential_keys().iter().map(|(name, _)| *name).chain([KEY]);
+    let names = destination.credential_keys().iter().map(|(name, _)| *name).chain([KEY, OLD_KEYS]);
     let set = names.filter_map(|name| Some((name.to_owned(), std::env::var(name).ok()?)));
     set.filter(|(_, value)| !value.trim().is_empty()).collect()
 }
@@ -37,6 +41,11 @@ impl Reader {
         for (name, is_key) in secrets.into_iter().zip([false, true]) {
             let (Some(name), api) = (name, scope.api::<Secret>()) else { continue };
             let Ok(secret) = limited("reading a Secret", api.get(name)).await else { continue };
+            let old_keys =
+                secret.data.as_ref().and_then(|data| data.get(OLD_KEYS)).filter(|_| is_key);
+            variables.extend(
+                old_keys.map(|it| (OLD_KEYS.into(), String::from_utf8_lossy(&it.0).into())),
+            );
             let keys = destination.credential_keys().iter().map(|(key, _)| *key).chain([KEY]);
             for key in keys.filter(|key| (*key == KEY) == is_key) {
                 match secret.data.as_ref().and_then(|data| data.get(key)) {

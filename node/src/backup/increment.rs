@@ -7,6 +7,8 @@ use crate::{
     sync::lock,
 };
 use cretoai_archive::{Increment, Lineage};
+use cretoai_control::archiver::{PruningStatus, WatermarkSource};
+use cretoai_store::Watermark;
 use cretoai_types::{Epoch, Genesis, Hash, Sequence, Snapshot};
 use std::sync::{Arc, Mutex};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -44,6 +46,26 @@ impl Archiver {
     /// Replaces the key that may read.
     pub fn set_reader(&self, reader: Option<Hash>) {
         *lock(&self.reader) = reader;
+        if reader.is_none() {
+            self.storage.set_watermark(WatermarkSource::Archiver as u8, None);
+        }
+    }
+
+    /// Replaces or withdraws a watermark. Blocks.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn set_watermark(
+        &self,
+        source: WatermarkSource,
+        watermark: Option<Watermark>,
+    ) -> Result<PruningStatus, StorageError> {
+        self.storage.set_watermark(source as u8, watermark);
+        Ok(PruningStatus {
+            required: self.storage.requires_archived(),
+            archived: self.storage.archived()?.map(|sequence| sequence.0),
+            blocked: self.storage.is_pruning_blocked(),
+        })
     }
 
     /// Whether the holder of this key may read.

@@ -22,6 +22,7 @@ fn taken_up(running: &Config, newest: &Config) -> Config {
     config.consensus.max_pending_vertices = newest.consensus.max_pending_vertices;
     config.network.bootstrap_peers.clone_from(&newest.network.bootstrap_peers);
     config.storage.retention = newest.storage.retention;
+    config.storage.require_archived = newest.storage.require_archived;
     config.traces.clone_from(&newest.traces);
     config
 }

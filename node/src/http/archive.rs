@@ -16,8 +16,10 @@ use axum::{
 use cretoai_control::archive::{
     ARCHIVE_PATH, ARCHIVER_LINEAGE_PATH, ARCHIVER_PATH, ARCHIVER_SNAPSHOT_PATH, ArchiveInfo,
     BLOCKS_PATH, INCREMENT_PATH, INFO_PATH, LINEAGE_PATH, OpenArchive, RECORDS_PATH, Read,
-    SNAPSHOT_PATH,
+    SNAPSHOT_PATH, WATERMARK_PATH,
 };
+use cretoai_control::archiver::{PruningStatus, SetWatermark};
+use cretoai_store::Watermark;
 use cretoai_types::{Epoch, Genesis, Hash, Sequence, encode};
 use futures::stream;
 use std::{collections::HashMap, sync::Arc, time::Duration};
@@ -42,6 +44,7 @@ pub(super) fn routes() -> Router<Arc<ServerState>> {
         .route(ARCHIVER_LINEAGE_PATH, get(live_lineage))
         .route(ARCHIVER_SNAPSHOT_PATH, get(live_snapshot))
         .route(INCREMENT_PATH, get(increment))
+        .route(WATERMARK_PATH, put(set_watermark))
 }
 
 type Parameters = HashMap<String, String>;
@@ -210,6 +213,24 @@ async fn dismiss_archiver(State(server): State<Arc<ServerState>>) -> StatusCode 
         archive.archiver().set_reader(None);
     }
     StatusCode::NO_CONTENT
+}
+
+async fn set_watermark(
+    State(server): State<Arc<ServerState>>,
+    bytes: Result<Bytes, BytesRejection>,
+) -> Result<Json<PruningStatus>, ApiError> {
+    let bad = |message: String| ApiError::new(StatusCode::BAD_REQUEST, "bad_watermark", message);
+    let SetWatermark { source, watermark } =
+        serde_json::from_slice(&body(bytes)?).map_err(|error| bad(error.to_string()))?;
+    let watermark = watermark.map(|it| {
+        let (first, last) = (Sequence(it.first), Sequence(it.sequence));
+        it.chain_hash.parse::<Hash>().map(|chain_hash| Watermark { first, last, chain_hash })
+    });
+    let watermark = watermark.transpose().map_err(|error| bad(format!("chainHash: {error}")))?;
+    let archiver = Arc::clone(server.archive().ok_or_else(no_chain)?.archiver());
+    let set = tokio::task::spawn_blocking(move || archiver.set_watermark(source, watermark)).await;
+    let failed = |error: String| ApiError::internal(format!("reading the store failed: {error}"));
+    set.map_err(|error| failed(error.to_string()))?.map(Json).map_err(|it| failed(it.to_string()))
 }
 
 async fn live_lineage(State(server): State<Arc<ServerState>>) -> Result<Vec<u8>, ApiError> {

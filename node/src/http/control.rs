@@ -25,7 +25,7 @@ use cretoai_control::{
     archive::{
         ARCHIVE_PATH, ARCHIVER_LINEAGE_PATH, ARCHIVER_SNAPSHOT_PATH, BLOCKS_PATH, INCREMENT_PATH,
         INFO_PATH, LINEAGE_PATH, RECORDS_PATH, RESTORE_BLOCKS_PATH, RESTORE_LINEAGE_PATH,
-        RESTORE_PLAN_PATH, RESTORE_RECORDS_PATH, SNAPSHOT_PATH,
+        RESTORE_PLAN_PATH, RESTORE_RECORDS_PATH, SNAPSHOT_PATH, WATERMARK_PATH,
     },
     keys::SecretKey,
     report::NodeReport,
@@ -43,7 +43,8 @@ const PATHS: &str = "POST /v1/attest, POST /v1/datagrams, GET and PUT /v1/genesi
     GET /v1/epochs, GET /v1/status, GET, PUT and DELETE /v1/archive, GET /v1/archive/lineage, \
     GET /v1/archive/records, GET /v1/archive/blocks, GET /v1/archive/info, \
     GET /v1/archive/snapshot, PUT and DELETE /v1/archiver, GET /v1/archiver/lineage, \
-    GET /v1/archiver/snapshot, GET /v1/archiver/increment, GET and PUT /v1/restore, \
+    GET /v1/archiver/snapshot, GET /v1/archiver/increment, PUT /v1/archiver/watermark, \
+    GET and PUT /v1/restore, \
     PUT /v1/restore/lineage, PUT /v1/restore/plan, PUT /v1/restore/records and \
     PUT /v1/restore/blocks";
 /// A projected token has about 1 KiB.
@@ -66,7 +67,7 @@ enum Role {
     Control,
     /// The reader of the archive. It may do nothing else.
     Reader,
-    /// The continuous archiver. It may only read certified records.
+    /// The continuous archiver. It may only read certified records and set watermarks.
     Archiver,
     /// The writer of a restore. It may do nothing else.
     Writer,
@@ -95,7 +96,13 @@ impl Role {
                 ) || (path == ARCHIVE_PATH && method == Method::DELETE)
             }
             Self::Archiver => {
-                matches!(path, ARCHIVER_LINEAGE_PATH | ARCHIVER_SNAPSHOT_PATH | INCREMENT_PATH)
+                matches!(
+                    path,
+                    ARCHIVER_LINEAGE_PATH
+                        | ARCHIVER_SNAPSHOT_PATH
+                        | INCREMENT_PATH
+                        | WATERMARK_PATH
+                )
             }
             Self::Writer => matches!(
                 path,

@@ -67,6 +67,10 @@ pub struct Metrics {
     pub stable_sequence: IntGauge,
     /// `cretoai_first_sequence`.
     pub first_sequence: IntGauge,
+    /// `cretoai_pruning_blocked`.
+    pub pruning_blocked: IntGauge,
+    /// `cretoai_storage_days_until_full`.
+    pub days_until_full: IntGauge,
     /// This node's clock less the median of the members', in seconds.
     pub clock_offset: Gauge,
     /// How far chain time is ahead of the local clock, in seconds.
@@ -252,6 +256,17 @@ impl Metrics {
                 "cretoai_decision_interval_seconds",
                 "The interval that the decision budget imposes on a leader, or 0",
             )?,
+            pruning_blocked: gauge(
+                r,
+                "cretoai_pruning_blocked",
+                "1 while retention waits for a verified backup",
+            )?,
+            days_until_full: gauge(
+                r,
+                "cretoai_storage_days_until_full",
+                "Whole days until the node rejects payloads; -1 without a forecast",
+            )
+            .inspect(|days| days.set(-1))?,
             first_sequence: gauge(
                 r,
                 "cretoai_first_sequence",

@@ -263,7 +263,8 @@ impl Watch {
         let mut clock = RetentionClock::load(&storage, unix_ms()).map_err(io::Error::other)?;
         let (mut ticked, paused) = (Instant::now(), metrics.retention_pause.clone());
         watch.spawn("creto-prune", move || {
-            let mut retention = running.borrow().storage.retention;
+            let config = running.borrow().storage.clone();
+            let mut retention = config.retention;
             let (wall_ms, mut pause) = (unix_ms(), Duration::ZERO);
             if retention.age_ms.is_some() {
                 let elapsed = std::mem::replace(&mut ticked, Instant::now()).elapsed();
@@ -274,8 +275,9 @@ impl Watch {
             }
             paused.set(pause.as_secs_f64());
             retention.age_ms.take_if(|_| !pause.is_zero());
-            let more = retention.is_on()
-                && pruned.prune_at(retention, wall_ms).unwrap_or_else(|error| {
+            let more = pruned
+                .prune_guarded(retention, wall_ms, config.require_archived)
+                .unwrap_or_else(|error| {
                     tracing::error!(%error, "failed to prune old records");
                     false
                 });
@@ -292,6 +294,7 @@ impl Watch {
                 }
                 Err(error) => tracing::debug!(%error, "cannot read the free disk space"),
             }
+            metrics.pruning_blocked.set(storage.is_pruning_blocked().into());
             vitals.read_only(storage.is_read_only());
             if let Some(what) = storage.damage() {
                 vitals.damaged(&what);

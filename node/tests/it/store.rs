@@ -262,10 +262,16 @@ impl Cluster {
     }
 
     pub(crate) fn restart(&mut self, i: usize) {
+        self.restart_after(i, |_| {});
+    }
+
+    /// Restarts a validator, and calls `closed` with its directory in between.
+    pub(crate) fn restart_after(&mut self, i: usize, closed: impl FnOnce(&Path)) {
         let old = self.validators.remove(i);
         let known = (old.engine.executed(), old.engine.chain_hash(), old.engine.time_ms());
         let seed = old.seed;
         drop(old);
+        closed(&self.folder.path().join(i.to_string()));
         let storage = open_with(&self.folder.path().join(i.to_string()), self.options);
         let engine = start(&self.genesis, &seed, &storage);
         assert_eq!((engine.executed(), engine.chain_hash(), engine.time_ms()), known);

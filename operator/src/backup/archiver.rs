@@ -6,8 +6,9 @@
 
 use super::{
     access::{control_key, made_key},
+    environment::variables,
     jobs::{Frame, PLACE},
-    labels,
+    keyring, labels,
     lag::{Lag, Observed},
     objects::{image, keep, read},
     runs::trouble,
@@ -25,12 +26,14 @@ use crate::{
         Key, Kind,
         parts::{all_pods, container_port, metadata, owner, policy, probe, selecting, way_in},
     },
+    secrets::{Secrets, text},
 };
 use anyhow::{Context as _, Result};
 use cretoai_client::{Credentials, Server};
 use cretoai_control::{
     archive::ArchiveClient,
     archiver::{ARCHIVER_STATUS_PATH, ArchiverStatus},
+    client::ControlError,
     keys::SecretKey,
 };
 use cretoai_crds::{Continuous, CretoClusterStatus};
@@ -48,7 +51,7 @@ use kube::{
     api::{DynamicObject, ListParams},
 };
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
     time::{Duration, Instant},
 };
@@ -61,6 +64,8 @@ const INTERVAL: Duration = Duration::from_secs(5);
 const TIMEOUT: Duration = Duration::from_secs(2);
 /// Annotation on the archiver's pods: the fingerprint of their key.
 const READER: &str = "cretoai.io/reader";
+/// Annotation on the archiver's pods: a digest of the Secrets and the CA that they read at startup.
+const INPUTS: &str = "cretoai.io/inputs";
 
 fn name(cluster: &Cluster) -> String {
     format!("{}-archiver", cluster.names.cluster)
@@ -73,7 +78,11 @@ fn selector(cluster: &Cluster) -> BTreeMap<String, String> {
 }
 
 /// The Deployment and the NetworkPolicy of an archiver whose key has the fingerprint `reader`.
-pub(super) fn objects(frame: &Frame<'_>, spec: &Continuous, reader: Hash) -> [Wanted; 2] {
+pub(super) fn objects(
+    frame: &Frame<'_>,
+    spec: &Continuous,
+    (reader, inputs): (Hash, Hash),
+) -> [Wanted; 2] {
     let (cluster, names) = (frame.cluster, &frame.cluster.names);
     let (name, selector) = (name(cluster), selector(cluster));
     let arguments = vec![
@@ -88,6 +97,7 @@ pub(super) fn objects(frame: &Frame<'_>, spec: &Continuous, reader: Hash) -> [Wa
     let annotations = template.metadata.get_or_insert_default().annotations.get_or_insert_default();
     annotations.insert(PLACE.into(), frame.destination.place());
     annotations.insert(READER.into(), reader.to_string());
+    annotations.insert(INPUTS.into(), inputs.to_string());
     if let Some(pod) = &mut template.spec {
         pod.restart_policy = Some("Always".into());
         pod.priority_class_name.clone_from(&cluster.spec.pod_template.priority_class_name);
@@ -137,7 +147,8 @@ pub(super) async fn reconcile(
         return;
     };
     let is_current = |(lag, checked, generation): &(Lag, Instant, i64)| {
-        let interval = if lag.is_healthy() { HEALTHY_INTERVAL } else { INTERVAL };
+        let interval =
+            if lag.is_healthy() && !cluster.spec.hibernate { HEALTHY_INTERVAL } else { INTERVAL };
         checked.elapsed() < interval && *generation == cluster.generation
     };
     // The metrics keep their last values while the check runs.
@@ -186,11 +197,15 @@ async fn check(
         Ok(pods) => pods,
         Err(error) => return Observed { reports: Vec::new(), cause: Some(error.to_string()) },
     };
+    let mut current = None;
     let applied = async {
-        let reader = reader(context, frame).await?;
+        let seed = seed(context, frame).await?;
+        let reader = SecretKey::from_seed(&seed)?.public_key().fingerprint();
+        let inputs = inputs(context, frame, &seed).await?;
+        current = Some(inputs.to_string());
         let authorized = authorize(context, cluster, &pods, Some(reader)).await;
         let mut refusal = None;
-        for wanted in objects(frame, spec, reader) {
+        for wanted in objects(frame, spec, (reader, inputs)) {
             let live = read(&context.client, cluster, &wanted.key).await?;
             let live = keep(&context.client, cluster, &wanted, live, notices).await?;
             refusal = refusal.or(live.as_ref().and_then(why_no_pod));
@@ -201,6 +216,10 @@ async fn check(
     let (place, selector) = (frame.destination.place(), selector(cluster));
     let own = || {
         let own = pods.iter().filter(|pod| has_labels(pod, &selector));
+        // A pod with outdated Secrets must not hide that its successor fails.
+        let is_stale =
+            |pod: &Pod| current.is_some() && pod.annotations().get(INPUTS) != current.as_ref();
+        let own = own.filter(move |pod| cluster.spec.paused || !is_stale(pod));
         own.filter(|pod| pod.annotations().get(PLACE) == Some(&place))
     };
     let reports = join_all(own().filter_map(ip).map(report)).await;
@@ -234,7 +253,7 @@ async fn remove(context: &Context, cluster: &Cluster, notices: &mut Vec<Notice>)
     Ok(())
 }
 
-async fn pods(context: &Context, cluster: &Cluster) -> Result<Vec<Pod>> {
+pub(super) async fn pods(context: &Context, cluster: &Cluster) -> Result<Vec<Pod>> {
     let api: Api<Pod> = Api::namespaced(context.client.clone(), &cluster.names.namespace);
     let labels = [(CLUSTER.to_owned(), cluster.names.cluster.clone())].into();
     let listed = api.list(&ListParams::default().labels(&label_selector(&labels))).await;
@@ -250,8 +269,29 @@ fn ip(pod: &Pod) -> Option<IpAddr> {
     status.pod_ip.as_ref()?.parse().ok()
 }
 
-/// The fingerprint of the archiver's key, which is created on first use.
-async fn reader(context: &Context, frame: &Frame<'_>) -> Result<Hash> {
+/// The value of [`INPUTS`]. The `salt` keeps it from confirming a guessed password.
+async fn inputs(context: &Context, frame: &Frame<'_>, salt: &[u8]) -> Result<Hash> {
+    let (cluster, destination) = (frame.cluster, frame.destination);
+    keyring::update(&context.client, cluster).await?;
+    let extra = cluster.spec.backup.as_ref().map_or(&[][..], |backup| &backup.env);
+    let variables = variables(&cluster.names, destination, frame.chain_id, extra).into_iter();
+    let sources: Vec<_> = variables.filter_map(|it| it.value_from?.secret_key_ref).collect();
+    let mut values = Vec::new();
+    for name in sources.iter().map(|source| &source.name).collect::<BTreeSet<_>>() {
+        let secret = Secrets::new(&context.client, cluster).get(name).await?;
+        let keys = sources.iter().filter(|source| source.name == *name);
+        values.extend(keys.map(|source| text(secret.as_ref(), &source.key)));
+    }
+    if let Some(name) = destination.store().ca_config_map {
+        let ca = read(&context.client, cluster, &Key { kind: Kind::ConfigMap, name: name.into() })
+            .await?;
+        values.extend(ca.map(|ca| ca.data["data"]["ca.crt"].to_string()));
+    }
+    Ok(Hash::of_bytes(&serde_json::to_vec(&(salt, values))?))
+}
+
+/// The seed of the archiver's key, which is created on first use.
+async fn seed(context: &Context, frame: &Frame<'_>) -> Result<[u8; 32]> {
     let name = name(frame.cluster);
     let api: Api<Secret> = Api::namespaced(context.client.clone(), &frame.cluster.names.namespace);
     let secret = api.get_opt(&name).await.map_err(api_error(format!("reading Secret {name}")))?;
@@ -259,8 +299,7 @@ async fn reader(context: &Context, frame: &Frame<'_>) -> Result<Hash> {
         Some(secret) => super::access::seed(&secret, frame),
         None => made_key(&context.client, frame, &name).await?,
     };
-    let seed = seed.with_context(|| format!("Secret {name} has another owner; delete it"))?;
-    Ok(SecretKey::from_seed(&seed)?.public_key().fingerprint())
+    seed.with_context(|| format!("Secret {name} has another owner; delete it"))
 }
 
 /// Tells every node which key may read its records; a node forgets that when it restarts. Fails
@@ -271,23 +310,34 @@ async fn authorize(
     pods: &[Pod],
     reader: Option<Hash>,
 ) -> Result<()> {
-    let control = control_key(&context.client, cluster).await??;
-    let selector = cluster.names.selector();
-    let nodes = pods.iter().filter(|pod| has_labels(pod, &selector)).filter_map(ip);
-    let requests = nodes.map(|ip| {
-        let client = ArchiveClient::unpinned(control.clone(), control_address(ip));
-        async move {
+    let requests =
+        node_clients(context, cluster, pods).await?.into_iter().map(|(_, client)| async move {
             match reader {
                 Some(reader) => timeout(TIMEOUT, client.admit_archiver(reader)).await??,
                 None => timeout(TIMEOUT, client.dismiss_archiver()).await??,
             }
             anyhow::Ok(())
-        }
-    });
+        });
     let result = join_all(requests).await.into_iter().reduce(Result::or).unwrap_or(Ok(()));
-    result.map_err(|error| {
-        anyhow::anyhow!("no node admits the archiver, which needs 0.2.0 or later: {error}")
+    result.map_err(|error| match error.downcast_ref() {
+        Some(ControlError::Refused { status, .. }) if status.as_u16() == 404 => {
+            anyhow::anyhow!("no node admits the archiver, which needs 0.2.0 or later: {error}")
+        }
+        _ => anyhow::anyhow!("no node responded to the admission of the archiver: {error}"),
     })
+}
+
+/// A client with the control key for each running node, by pod name.
+pub(super) async fn node_clients(
+    context: &Context,
+    cluster: &Cluster,
+    pods: &[Pod],
+) -> Result<Vec<(String, ArchiveClient)>> {
+    let control = control_key(&context.client, cluster).await??;
+    let selector = cluster.names.selector();
+    let client = |ip| ArchiveClient::unpinned(control.clone(), control_address(ip));
+    let nodes = pods.iter().filter(|pod| has_labels(pod, &selector));
+    Ok(nodes.filter_map(|pod| Some((pod.name_any(), client(ip(pod)?)))).collect())
 }
 
 async fn report(ip: IpAddr) -> Result<ArchiverStatus> {

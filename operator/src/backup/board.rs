@@ -11,6 +11,9 @@ use std::{
 /// A cluster that nobody asked about for so long is gone.
 const FORGET: Duration = Duration::from_secs(600);
 
+/// Status, reason and message of a condition.
+pub(super) type Finding = (&'static str, &'static str, String);
+
 /// The last look at the backups of each cluster. An operator that forgot it looks again.
 #[derive(Debug, Default)]
 pub struct Board(Mutex<HashMap<String, Seen>>);
@@ -26,6 +29,8 @@ pub(super) struct Seen {
     pub(super) failed: bool,
     asked: Instant,
     pub(super) health: Option<Health>,
+    /// The condition PruningBlocked.
+    pub(super) pruning: Option<Finding>,
     /// Continuous archiving, with the time and the generation of its last check.
     pub(super) lag: Option<(Lag, Instant, i64)>,
 }
@@ -41,6 +46,7 @@ impl Board {
             failed: false,
             asked: now,
             health: None,
+            pruning: None,
             lag: None,
         });
         seen.asked = now;

@@ -3,7 +3,8 @@
 //! New settings are variables and not flags: a Job may run an older image, which ignores unknown
 //! variables and rejects unknown flags.
 
-use crate::resources::parts::variable;
+use super::keyring::{KEY, OLD_KEYS};
+use crate::{names::Names, resources::parts::variable};
 use cretoai_crds::{BackupVariable, Destination};
 use k8s_openapi::api::core::v1::{EnvVar, EnvVarSource, SecretKeySelector};
 
@@ -18,6 +19,7 @@ fn from_secret(name: &str, secret: &str, key: &str, optional: bool) -> EnvVar {
 
 /// The variables for `destination`, and those of `extra` that do not collide with them.
 pub(super) fn variables(
+    names: &Names,
     destination: &Destination,
     chain_id: &str,
     extra: &[BackupVariable],
@@ -30,7 +32,8 @@ pub(super) fn variables(
             .extend(keys.iter().map(|(key, optional)| from_secret(key, secret, key, *optional)));
     }
     if let Some(secret) = &destination.encryption_secret {
-        variables.push(from_secret("CRETO_BACKUP_KEY", secret, "CRETO_BACKUP_KEY", false));
+        variables.push(from_secret(KEY, secret, KEY, false));
+        variables.push(from_secret(OLD_KEYS, &names.key_ring(), OLD_KEYS, true));
     }
     let ca = format!("{CA_DIRECTORY}/ca.crt");
     let flag = |is_set: bool| is_set.then_some("true");

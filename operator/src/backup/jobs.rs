@@ -427,7 +427,7 @@ impl Frame<'_> {
                 image_pull_policy: Some(self.cluster.spec.image_pull_policy.as_str().into()),
                 command: Some(vec![PROGRAM.into()]),
                 args: Some(arguments),
-                env: Some(variables(destination, self.chain_id, extra)),
+                env: Some(variables(&self.cluster.names, destination, self.chain_id, extra)),
                 resources: Some(resources(self.cluster, "100m", "128Mi")),
                 security_context: Some(container_security()),
                 volume_mounts: Some(mounts),

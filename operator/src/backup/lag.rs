@@ -161,7 +161,7 @@ mod tests {
 
     fn report(sequence: u64, lag: u32) -> ArchiverStatus {
         let (sequence, lag_seconds) = (Some(sequence), Some(lag));
-        ArchiverStatus { chain_id: "c1".into(), sequence, lag_seconds, error: None }
+        ArchiverStatus { chain_id: "c1".into(), sequence, lag_seconds, error: None, key: None }
     }
 
     #[test]

@@ -7,6 +7,8 @@
 //! | `environment` | the variables of a Job |
 //! | `archiver` | the Deployment that archives continuously, and its reports |
 //! | `lag` | the condition ContinuousArchiving: pure |
+//! | `keyring` | the Secret with earlier backup keys |
+//! | `watermark` | tells the nodes what they may prune; the condition PruningBlocked |
 //! | `objects` | applies and removes the objects of the schedule and the archiver |
 //! | `witness` | the live validators' evidence that a backup is of the real chain |
 //! | `missed` | why a schedule created no CretoBackup |
@@ -30,6 +32,7 @@ pub mod board;
 mod environment;
 pub mod health;
 pub mod jobs;
+mod keyring;
 mod lag;
 mod missed;
 mod objects;
@@ -40,6 +43,7 @@ pub mod restore;
 mod runs;
 pub mod schedule;
 pub mod watch;
+mod watermark;
 mod witness;
 
 use crate::names::{MANAGER, Names};

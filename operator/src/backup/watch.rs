@@ -9,14 +9,14 @@ pub(super) use super::objects::image;
 use super::{
     archiver,
     health::{Due, Health, judge, newest_verified},
-    missed,
+    keyring, missed,
     objects::{keep, read},
-    schedule,
+    schedule, watermark,
 };
 use crate::{
     cluster::{
         apply::{Notice, StepError, api_error},
-        status::condition,
+        status::{condition, set},
         validate::{Cluster, never_comes},
     },
     context::Context,
@@ -51,7 +51,8 @@ pub async fn look(
         // Without backups and a restore there is nothing that could change by itself.
         let (spec, health) = (&cluster.spec, seen.health.as_ref());
         let has_backups = spec.backup.is_some() || health.is_some_and(|it| it.last.is_some());
-        let is_watched = has_backups || spec.bootstrap.is_some() || seen.failed;
+        let is_watched =
+            has_backups || spec.bootstrap.is_some() || seen.failed || cluster.requires_archived();
         let pace = if is_watched { PACE } else { Duration::MAX };
         let due = seen.looked.is_none_or(|looked| looked.elapsed() >= pace)
             || seen.generation != cluster.generation;
@@ -81,6 +82,8 @@ pub async fn look(
     status.conditions.retain(|condition| condition.type_ != condition::BACKUP);
     status.conditions.extend(condition);
     status.last_backup = health.last;
+    let pruning = board.of(&cluster.uid, |seen| seen.pruning.clone());
+    set(status, condition::PRUNING, pruning);
     notices
 }
 
@@ -120,6 +123,12 @@ async fn refresh(
         }
     }
     let backups = backups.map_err(api_error("listing CretoBackups"))?;
+    let keys = keyring::update(client, cluster).await.unwrap_or_else(|error| {
+        refusals.push(format!("{error:#}"));
+        Vec::new()
+    });
+    let pruning = watermark::publish(context, cluster, &backups, &keys).await;
+    context.backups.of(&cluster.uid, |seen| seen.pruning = pruning);
     let spec = cluster.spec.backup.as_ref();
     let asked = spec.filter(|spec| !spec.suspend).and_then(|spec| spec.schedule.as_deref());
     // The API server takes such a schedule.

@@ -4,7 +4,7 @@
 //! a CRD may be older or newer than this operator, and it must never act on a number that it does
 //! not understand.
 
-use crate::names::Names;
+use crate::{names::Names, version};
 use cretoai_control::{api::decode_base64, keys::MlDsa87, peer_address::PeerAddress};
 use cretoai_crds::{
     AdminSigner, CretoCluster, CretoClusterSpec, CretoClusterStatus, ExternalMember, Members,
@@ -210,10 +210,54 @@ impl Cluster {
         })
     }
 
-    /// Whether all pods are to be stopped. A new cluster is bootstrapped first.
+    /// Whether hibernation keeps clients out. A new cluster is bootstrapped first.
     #[must_use]
-    pub const fn hibernates(&self) -> bool {
+    pub const fn refuses_clients(&self) -> bool {
         self.spec.hibernate && self.status.bootstrapped
+    }
+
+    /// Whether hibernation waits for the archive. A chain with other members goes on without this
+    /// cluster, so it has no last record to wait for.
+    #[must_use]
+    pub fn drains(&self) -> bool {
+        let archives = self.spec.backup.as_ref().is_some_and(|backup| backup.continuous.is_some());
+        let is_drained = matches!(self.hibernation_reason(), Some("Hibernating" | "Hibernated"));
+        self.refuses_clients() && archives && self.spec.members.is_none() && !is_drained
+    }
+
+    /// The reason of the condition Hibernated, which records how far hibernation has come.
+    #[must_use]
+    pub fn hibernation_reason(&self) -> Option<&str> {
+        let condition = self.status.conditions.iter().find(|it| it.type_ == "Hibernated");
+        condition.map(|condition| condition.reason.as_str())
+    }
+
+    /// Whether all pods are to be stopped.
+    #[must_use]
+    pub fn hibernates(&self) -> bool {
+        self.refuses_clients() && !self.drains()
+    }
+
+    /// Whether the nodes have a retention limit.
+    #[must_use]
+    pub fn limits_records(&self) -> bool {
+        self.spec.storage.records.iter().any(|it| it.max_age_hours.or(it.max_size_mb).is_some())
+    }
+
+    /// `spec.storage.records.requireArchived`, or its default.
+    #[must_use]
+    pub fn requires_archived(&self) -> bool {
+        let is_new = self.status.bootstrap_version.is_some() || !self.status.bootstrapped;
+        let explicit = self.spec.storage.records.as_ref().and_then(|it| it.require_archived);
+        explicit.unwrap_or(is_new && self.spec.backup.is_some())
+    }
+
+    /// Whether every node accepts `storage.require_archived`. An image that is being rolled out may
+    /// be an older one.
+    #[must_use]
+    pub fn nodes_support_watermarks(&self) -> bool {
+        let is_settled = self.spec.image.is_none() || self.spec.image == self.status.image;
+        is_settled && self.status.version.as_ref().is_some_and(|it| version::at_least(it, (0, 3)))
     }
 
     /// Name of the Secret with the admin key, unless a signer holds the key.

@@ -46,6 +46,10 @@ pub struct View {
     pub restored_from: Option<String>,
     /// The protocol version that the genesis asks for at bootstrap.
     pub bootstrap_protocol: Option<u32>,
+    /// The version of the nodes at bootstrap, if the genesis records it.
+    pub bootstrap_version: Option<String>,
+    /// Whether a pod of the gateway is left, even a terminating one, while the cluster drains.
+    pub gateway_remains: bool,
     /// The status of the CretoBackup that `spec.bootstrap` names, until the chain exists.
     pub recovery_backup: Option<CretoBackupStatus>,
     /// The files of the chain's owners, if there are several.

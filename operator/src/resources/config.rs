@@ -66,7 +66,13 @@ fn text(blueprint: &Blueprint<'_>, spec: &CretoClusterSpec) -> String {
         && spec.backup.is_some()
         && status.last_backup.is_none();
     let mut records = String::new();
-    if let Some(kept) = spec.storage.records.as_ref().filter(|_| !unsaved) {
+    let is_guarded = blueprint.cluster.requires_archived();
+    let is_paused =
+        if is_guarded { !blueprint.cluster.nodes_support_watermarks() } else { unsaved };
+    if let Some(kept) = spec.storage.records.as_ref().filter(|_| !is_paused) {
+        if is_guarded {
+            records.push_str("require_archived = true\n");
+        }
         let limits = [("retention_hours", kept.max_age_hours), ("retention_mb", kept.max_size_mb)];
         for (key, limit) in limits {
             if let Some(limit) = limit {

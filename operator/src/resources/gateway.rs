@@ -170,7 +170,7 @@ pub fn serves(cluster: &Cluster, live: &BTreeMap<Key, Value>) -> bool {
 pub fn status(cluster: &Cluster, live: &BTreeMap<Key, Value>) -> Option<GatewayStatus> {
     let ready = number(live, cluster, "/status/readyReplicas");
     let replicas = cluster.spec.api.as_ref()?.replicas;
-    let replicas = if cluster.hibernates() { 0 } else { replicas };
+    let replicas = if cluster.refuses_clients() { 0 } else { replicas };
     Some(GatewayStatus { replicas, ready: i32::try_from(ready).unwrap_or(i32::MAX) })
 }
 
@@ -257,7 +257,7 @@ fn deployment(blueprint: &Blueprint<'_>, gateway: &Gateway, key: Hash) -> Deploy
     Deployment {
         metadata: metadata(blueprint, &names.api()),
         spec: Some(DeploymentSpec {
-            replicas: Some(if blueprint.cluster.hibernates() { 0 } else { gateway.replicas }),
+            replicas: Some(if blueprint.cluster.refuses_clients() { 0 } else { gateway.replicas }),
             selector: selecting(selector(names)),
             strategy: Some(DeploymentStrategy {
                 type_: Some("RollingUpdate".into()),

@@ -359,6 +359,8 @@ fn a_restored_chain_keeps_its_old_records_until_its_first_backup() {
         data["node.toml"].as_str().unwrap().contains("retention_hours = 720")
     };
     assert!(!deletes(&restored));
+    restored.status.bootstrapped = true;
+    assert!(!deletes(&restored));
     restored.status.last_backup = Some(LastBackup {
         name: "first".into(),
         id: "id".into(),

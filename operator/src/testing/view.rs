@@ -166,6 +166,8 @@ impl World {
             foreign_pods: Vec::new(),
             restored_from: None,
             bootstrap_protocol: None,
+            bootstrap_version: None,
+            gateway_remains: false,
             storage: BTreeMap::new(),
             recovery_backup: None,
             pods_refused: None,

@@ -275,6 +275,16 @@ groups:
             of the last 6 hours.
           runbook_url: docs/runbooks/DiskFilling.md
 
+      - alert: PruningBlocked
+        expr: max by (namespace, creto, pod) (cretoai_pruning_blocked) == 1
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: Pruning on {{ $labels.namespace }}/{{ $labels.pod }} waits for a backup
+          description: The node exceeds its retention limit, and its volume keeps growing.
+          runbook_url: docs/runbooks/PruningBlocked.md
+
       - alert: StorageReserveReached
         expr: >-
           min by (namespace, creto, pod) (cretoai_storage_free_bytes - cretoai_storage_reserve_bytes) < 0

@@ -943,6 +943,23 @@ tests:
                 rate of the last 6 hours.'
               runbook_url: 'docs/runbooks/DiskFilling.md'
               summary: 'The volume of n/prod-0 is filling up'
+  - name: pruning waits briefly for a merge, and then for a bucket that is down
+    interval: 1m
+    input_series:
+      - series: 'cretoai_pruning_blocked{namespace="n", creto="prod", pod="prod-0"}'
+        values: '1x10 0x10 1x60'
+    alert_rule_test:
+      - eval_time: 40m
+        alertname: PruningBlocked
+        exp_alerts: []
+      - eval_time: 60m
+        alertname: PruningBlocked
+        exp_alerts:
+          - exp_labels: { namespace: 'n', creto: 'prod', severity: 'warning', pod: 'prod-0' }
+            exp_annotations:
+              description: 'The node exceeds its retention limit, and its volume keeps growing.'
+              runbook_url: 'docs/runbooks/PruningBlocked.md'
+              summary: 'Pruning on n/prod-0 waits for a backup'
   - name: volumes that stay as they are
     interval: 1m
     input_series:

@@ -6,10 +6,11 @@ use bytes::Bytes;
 use cretoai_archive::{Blocks, Increment, Lineage};
 use cretoai_control::{
     archive::{ArchiveClient, ArchiveInfo},
+    archiver::{PruningStatus, SetWatermark},
     client::ControlError,
     keys::SecretKey,
 };
-use cretoai_types::{decode, encode};
+use cretoai_types::{Hash, decode, encode};
 use http::StatusCode;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::{
@@ -35,6 +36,10 @@ pub trait LiveSource: Send + Sync {
     }
     /// The encoded [`Increment`] after a sequence, with the ends of the epochs from `epoch` on.
     async fn increment(&self, after: u64, epoch: u64) -> Result<Bytes, ControlError>;
+    /// Sets a watermark. Returns `None` if the node does not support them.
+    async fn set_watermark(&self, _: &SetWatermark) -> Result<Option<PruningStatus>, ControlError> {
+        Ok(None)
+    }
 }
 
 #[async_trait]
@@ -49,6 +54,13 @@ impl LiveSource for ArchiveClient {
 
     async fn increment(&self, after: u64, epoch: u64) -> Result<Bytes, ControlError> {
         Self::increment(self, after, epoch).await
+    }
+
+    async fn set_watermark(
+        &self,
+        request: &SetWatermark,
+    ) -> Result<Option<PruningStatus>, ControlError> {
+        Self::set_watermark(self, request).await
     }
 }
 
@@ -121,15 +133,17 @@ async fn fetch(
     decode(&response.map_err(|why| invalid(name, why))??).map_err(|why| invalid(name, why))
 }
 
-/// The sequence of a node's newest checkpoint, as it claims.
+/// The sequence and chain hash of a node's newest checkpoint, as it claims.
 pub(super) async fn head(
     name: &str,
     node: &dyn LiveSource,
     epoch: u64,
     limit: Duration,
-) -> Result<u64, BackupError> {
+) -> Result<(u64, Option<Hash>), BackupError> {
     let increment = fetch(name, node, NO_RECORDS, epoch, limit).await?;
-    Ok(increment.checkpoint.map_or(0, |checkpoint| checkpoint.state.sequence.0))
+    Ok(increment
+        .checkpoint
+        .map_or((0, None), |it| (it.state.sequence.0, Some(it.state.chain_hash))))
 }
 
 /// Like [`fetch`], but joins responses until they end at a certificate, because a node cuts a large

@@ -7,18 +7,23 @@
 
 mod live;
 pub mod serve;
+pub mod watermark;
 
 use crate::{
     BackupError,
-    create::{Subject, create},
-    history::LATEST,
-    manifest::MERGED,
+    create::{Created, Subject, create},
+    history::{LATEST, claimed_hash},
+    key::OLD_KEYS,
+    manifest::{MERGED, Summary, owner},
     prune::{Retention, prune},
-    repository::Repository,
+    repository::{LOCK_WARNING, Repository},
     timeline::Timeline,
     verify::{Reread, verify_with},
 };
-use cretoai_control::{archiver::ArchiverStatus, client::ControlError};
+use cretoai_control::{
+    archiver::{ArchiverStatus, WatermarkSource},
+    client::ControlError,
+};
 use cretoai_types::Hash;
 use futures::future::join_all;
 use jiff::{SignedDuration, Timestamp};
@@ -38,6 +43,10 @@ use tracing::{info, warn};
 /// Increments are merged once there are this many, or they have this many bytes.
 const MERGE_COUNT: usize = 180;
 const MERGE_BYTES: u64 = 128 << 20;
+/// The age at which a backup is renewed even on an idle chain, which extends its Object Locks.
+const MERGE_AGE: SignedDuration = SignedDuration::from_hours(24);
+/// The least interval between merges that the size of the increments does not call for.
+const MERGE_INTERVAL: Duration = Duration::from_secs(60);
 /// Rounds within the permitted lag. One may fail without exceeding it.
 const ROUNDS: u32 = 3;
 /// The bounds of the timeout for a node's response.
@@ -61,6 +70,17 @@ struct State {
     /// The records that are missing between an older backup and the timeline.
     gap: Option<String>,
     needs_merge: bool,
+    /// Whether increments cannot continue the timeline.
+    is_stuck: bool,
+    merged_at: Option<Instant>,
+    /// The verified backup that the timeline starts with.
+    base: Option<Summary>,
+    /// Consecutive rounds in which most nodes lacked the end of the archive.
+    rounds_behind: u32,
+    /// The evidence of a rollback. It stands until a round succeeds.
+    rollback: Option<String>,
+    lock_warning: Option<String>,
+    prune_warning: Option<String>,
     /// The timeline as of the last round.
     timeline: Option<Timeline>,
     /// The nodes that failed since they last delivered records. They are tried last.
@@ -80,7 +100,7 @@ pub struct Archiver {
 }
 
 /// A node that responded, and its newest checkpoint as it claims.
-type Head = (String, Arc<dyn LiveSource>, u64);
+type Head = (String, Arc<dyn LiveSource>, u64, Option<Hash>);
 
 impl Archiver {
     /// An archiver that keeps `repository` at most `max_lag` behind `nodes`.
@@ -112,13 +132,24 @@ impl Archiver {
     pub fn status(&self) -> ArchiverStatus {
         let state = self.state();
         let seconds = |at: Instant| u32::try_from(at.elapsed().as_secs()).unwrap_or(u32::MAX);
-        let errors = [&state.error, &state.merge_error, &state.gap];
-        let errors: Vec<&str> = errors.into_iter().flatten().map(String::as_str).collect();
-        let is_degraded = state.gap.is_some() || state.merge_failures >= MERGE_FAILURES;
+        let errors = [
+            &state.rollback,
+            &state.error,
+            &state.merge_error,
+            &state.gap,
+            &state.lock_warning,
+            &state.prune_warning,
+        ];
+        let mut errors: Vec<&str> = errors.into_iter().flatten().map(String::as_str).collect();
+        errors.dedup();
+        let is_degraded = state.rollback.is_some()
+            || state.gap.is_some()
+            || state.merge_failures >= MERGE_FAILURES;
         let prefix = if is_degraded { DEGRADED } else { "" };
         ArchiverStatus {
             chain_id: self.chain_id.to_string(),
             sequence: state.sequence,
+            key: self.repository.key_id().map(String::from),
             lag_seconds: state.complete_at.map(seconds),
             error: (!errors.is_empty()).then(|| format!("{prefix}{}", errors.join("; "))),
         }
@@ -179,10 +210,27 @@ impl Archiver {
     /// The bucket failed, or too few nodes responded.
     pub async fn round(&self) -> Result<bool, BackupError> {
         let result = self.try_round().await;
+        // Whatever keeps a round from reading the bucket may also have destroyed the backup.
+        let base = self.state().base.clone().filter(|_| result.is_ok());
+        let nodes =
+            watermark::publish(&*self.nodes, WatermarkSource::Archiver, base.as_ref()).await;
+        let is_blocked = 3 * nodes.values().flatten().filter(|it| it.blocked).count() > nodes.len();
         let mut state = self.state();
         state.error = result.as_ref().err().map(ToString::to_string);
-        state.needs_merge =
-            matches!(result, Ok(false)) || state.timeline.as_ref().is_some_and(needs_merge);
+        match &result {
+            Err(error @ BackupError::Diverged(_)) => state.rollback = Some(error.to_string()),
+            Ok(true) => state.rollback = None,
+            _ => {}
+        }
+        let is_due = base.is_some_and(|base| {
+            base.key != self.repository.key_id()
+                || Timestamp::now().duration_since(base.made_at) >= MERGE_AGE
+                || (is_blocked && state.sequence > Some(base.sequence))
+        });
+        let is_due = is_due && state.merged_at.is_none_or(|at| at.elapsed() >= MERGE_INTERVAL);
+        state.is_stuck = matches!(result, Ok(false));
+        state.needs_merge = state.rollback.is_none()
+            && (state.is_stuck || is_due || state.timeline.as_ref().is_some_and(needs_merge));
         if state.needs_merge {
             self.needs_merge.notify_one();
         } else {
@@ -207,29 +255,38 @@ impl Archiver {
     /// The timeline in the bucket. The cached one counts only while all its parts are there.
     async fn timeline(&self) -> Result<Option<Timeline>, BackupError> {
         let (repository, cached) = (&self.repository, self.state().timeline.clone());
-        let key = repository.key_id();
         if let Some(cached) = cached {
-            let listed = repository.increments(key).await?;
+            // Under a retention policy merged increments stay, so the listing skips them.
+            let listed = match cached.increments.iter().map(|name| name.first).min() {
+                Some(first) => repository.increments_from(first).await?,
+                None => Vec::new(),
+            };
             if cached.increments.iter().all(|name| listed.contains(name))
                 && repository.reread_cursor(&cached.id).await?.is_some()
             {
                 return Ok(Some(cached));
             }
         }
-        match Timeline::open_buffered(repository, LATEST, 0).await {
-            Ok(timeline) if timeline.manifest.lineage.key == key => {
-                let gap = self.gap_before(timeline.manifest.first()).await?;
-                self.state().gap = gap;
-                return Ok(Some(timeline));
-            }
-            // No verified backup is there, or none with this key.
-            Ok(_) | Err(BackupError::Settings(_) | BackupError::Key { .. }) => {}
+        match self.open().await {
+            Ok(timeline) => return Ok(Some(timeline)),
+            // No verified backup is there, or none that the key ring decrypts.
+            Err(BackupError::Settings(_) | BackupError::Key { .. }) => {}
             Err(error) if error.is_lost() => warn!(%error, "the newest backup is broken"),
             Err(error) => return Err(error),
         }
         let mut state = self.state();
-        (state.sequence, state.complete_at) = (None, None);
+        (state.sequence, state.complete_at, state.base) = (None, None, None);
         Ok(None)
+    }
+
+    async fn open(&self) -> Result<Timeline, BackupError> {
+        let timeline = Timeline::open_buffered(&self.repository, LATEST, 0).await?;
+        let base = self.repository.manifest(&timeline.id).await?;
+        self.repository.check_present(&base).await?;
+        let gap = self.gap_before(base.first()).await?;
+        let mut state = self.state();
+        (state.gap, state.base) = (gap, Some(base.summary()));
+        Ok(timeline)
     }
 
     /// Describes the records that are missing between the older backups and the sequence `first`.
@@ -239,7 +296,19 @@ impl Archiver {
         }
         let backups = self.repository.backups().await?;
         let verified = backups.iter().filter(|it| it.verified).flat_map(|it| &it.manifest);
-        let end = verified.filter(|it| it.first < first).map(|it| it.sequence).max();
+        let (readable, encrypted): (Vec<_>, Vec<_>) =
+            verified.filter(|it| it.first < first).partition(|it| self.repository.decrypts(it.key));
+        let is_stranded = |old: &&&Summary| {
+            let last = old.sequence.min(first - 1);
+            owner(&old.cluster) == owner(&self.cluster)
+                && !readable.iter().any(|it| it.first <= old.first && last <= it.sequence)
+        };
+        if let Some(key) = encrypted.iter().find(is_stranded).and_then(|it| it.key) {
+            return Ok(Some(format!(
+                "records before {first} are encrypted with key {key}; add it to {OLD_KEYS}"
+            )));
+        }
+        let end = readable.iter().map(|it| it.sequence).max();
         Ok(end.filter(|end| *end < first - 1).map(|end| {
             format!(
                 "no backup has the records between sequences {end} and {first}, so `latest` \
@@ -253,7 +322,7 @@ impl Archiver {
         let state = self.state();
         state.timeline.as_ref().map_or(0, |timeline| {
             // Increments cannot continue the timeline, so the backup has to end after it.
-            let is_stuck = state.needs_merge && !needs_merge(timeline);
+            let is_stuck = state.is_stuck && state.base.is_some() && !needs_merge(timeline);
             timeline.manifest.sequence.saturating_add(u64::from(is_stuck))
         })
     }
@@ -267,15 +336,17 @@ impl Archiver {
         let nodes = self.nodes.resolve().await;
         let count = nodes.len();
         let heads = nodes.into_iter().map(|(name, node)| async move {
-            let sequence = head(&name, &*node, epoch, self.timeout()).await?;
-            Ok((name, node, sequence))
+            let (sequence, hash) = head(&name, &*node, epoch, self.timeout()).await?;
+            Ok((name, node, sequence, hash))
         });
         let (heads, errors): (Vec<_>, Vec<_>) =
             join_all(heads).await.into_iter().partition(Result::is_ok);
         let mut heads: Vec<Head> = heads.into_iter().flatten().collect();
         let mut state = self.state();
         state.failed.retain(|name| heads.iter().any(|head| head.0 == *name));
-        heads.sort_by_key(|(name, _, sequence)| (state.failed.contains(name), u64::MAX - sequence));
+        heads.sort_by_key(|(name, _, sequence, _)| {
+            (state.failed.contains(name), u64::MAX - sequence)
+        });
         (heads, count, errors.into_iter().find_map(Result::err))
     }
 
@@ -289,8 +360,14 @@ impl Archiver {
         let mut claims: Vec<u64> = heads.iter().map(|head| head.2).collect();
         claims.sort_unstable();
         let target = claims.get(count / 2).or(claims.last()).copied().unwrap_or_default();
+        let (end, end_hash) = (timeline.manifest.sequence, timeline.manifest.chain_hash);
+        // A restored chain starts without a checkpoint of its own.
+        let behind = heads.iter().filter(|head| head.2.max(timeline.opening()) < end).count();
+        let forks =
+            heads.iter().filter(|head| head.2 == end && head.3.is_some_and(|it| it != end_hash));
+        let mut forks = forks.count();
         let mut needs_backup = false;
-        for (name, node, sequence) in &heads {
+        for (name, node, sequence, _) in &heads {
             if *sequence <= timeline.manifest.sequence {
                 continue;
             }
@@ -309,8 +386,13 @@ impl Archiver {
                 Err(
                     failure @ (BackupError::Node(_)
                     | BackupError::Archive(_)
-                    | BackupError::Conflict { .. }),
+                    | BackupError::Conflict { .. }
+                    | BackupError::Diverged(_)),
                 ) => {
+                    forks += usize::from(matches!(
+                        failure,
+                        BackupError::Conflict { .. } | BackupError::Diverged(_)
+                    ));
                     warn!(node = name, error = %failure, "trying another node");
                     needs_backup |= matches!(
                         &failure,
@@ -322,11 +404,34 @@ impl Archiver {
                 Err(failure) => return Err(failure),
             }
         }
+        self.check_rollback(end, behind, forks, count)?;
         match claims.partition_point(|claim| *claim <= timeline.manifest.sequence) {
             reached if 2 * reached > count => Ok(true),
             _ if needs_backup => Ok(false),
             reached => Err(too_few(reached, count, error)),
         }
+    }
+
+    /// Fails if most of `count` nodes lack the archive's `end`. Nodes that are only `behind` it get
+    /// a few rounds to catch up before that is called a rollback.
+    fn check_rollback(
+        &self,
+        end: u64,
+        behind: usize,
+        forks: usize,
+        count: usize,
+    ) -> Result<(), BackupError> {
+        let mut state = self.state();
+        if 2 * (behind + forks) <= count {
+            state.rounds_behind = 0;
+            return Ok(());
+        }
+        state.rounds_behind = state.rounds_behind.saturating_add(1);
+        let why = format!("{} of {count} nodes lack the archived record {end}", behind + forks);
+        if 2 * forks > count || state.rounds_behind >= ROUNDS {
+            return Err(BackupError::Diverged(why));
+        }
+        Err(BackupError::Settings(why))
     }
 
     /// Copies one node's new records, up to at least `sequence`. Returns false if the records up
@@ -344,6 +449,11 @@ impl Archiver {
             else {
                 return Ok(false);
             };
+            if claimed_hash(&increment, after).is_some_and(|it| it != timeline.manifest.chain_hash)
+                && after > timeline.opening()
+            {
+                return Err(BackupError::Diverged(format!("{name} has another record {after}")));
+            }
             let Some(extension) = timeline.verify(&self.repository, name, &increment)? else {
                 return Err(BackupError::Archive(format!("{name} sent no record after {after}")));
             };
@@ -369,7 +479,7 @@ impl Archiver {
         let target = self.merge_target();
         let (heads, count, mut error) = self.heads(epoch).await;
         let mut sources = Vec::new();
-        for (name, node, _) in &heads {
+        for (name, node, ..) in &heads {
             match Frozen::open(name, &**node, self.timeout()).await {
                 // Its backup would leave the increments in place, and the merge would repeat.
                 Ok(source) if source.end() < target => {
@@ -385,12 +495,12 @@ impl Archiver {
         for (name, source) in sources {
             let (chain_id, cluster) = (self.chain_id, self.cluster.clone());
             let subject = Subject { chain_id, cluster, node: name.clone(), opened_at };
-            let id = match create(&source, repository, subject).await {
+            let Created { id, warnings, .. } = match create(&source, repository, subject).await {
                 Err(failure @ (BackupError::Node(_) | BackupError::Archive(_))) => {
                     error = Some(failure);
                     continue;
                 }
-                created => created?.id,
+                created => created?,
             };
             // Scheduled backups re-read old objects. A limit of zero leaves their cursor in place.
             let reread = Reread { period: SignedDuration::from_hours(1), limit: Some(0) };
@@ -398,7 +508,7 @@ impl Archiver {
                 // The first backup that conflicts stays as evidence; retries add no more.
                 let is_retry = self.state().merge_failures > 0;
                 if is_retry
-                    && matches!(failure, BackupError::Conflict { .. })
+                    && matches!(failure, BackupError::Conflict { .. } | BackupError::Diverged(_))
                     && let Err(error) = repository.withdraw(&id).await
                 {
                     warn!(%error, "the unverified backup was not removed");
@@ -406,11 +516,20 @@ impl Archiver {
                 return Err(failure);
             }
             let retention = Retention { count: Some(1), max_age: None };
-            if let Some(error) = prune(repository, retention, Some(&id), &[]).await.failure {
+            let pruned = prune(repository, retention, Some(&id), &[]).await;
+            if let Some(error) = &pruned.failure {
                 warn!(error, "merged increments were not removed");
             }
+            let mut lock_warning = warnings.into_iter().find(|it| it.starts_with(LOCK_WARNING));
+            // Only the first merge of a day extends the locks by itself.
+            if lock_warning.is_none() && self.state().lock_warning.is_some() {
+                lock_warning =
+                    repository.extend_locks(&id, &repository.manifest(&id).await?).await.err();
+            }
             let mut state = self.state();
-            (state.timeline, state.needs_merge) = (None, false);
+            (state.timeline, state.needs_merge, state.is_stuck) = (None, false, false);
+            (state.lock_warning, state.prune_warning) = (lock_warning, pruned.failure);
+            state.merged_at = Some(Instant::now());
             return Ok(());
         }
         Err(too_few(0, count, error))

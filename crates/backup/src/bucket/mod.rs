@@ -6,7 +6,7 @@ use crate::{
     BackupError,
     environment::Environment,
     http::Connector,
-    key::{BackupKey, VARIABLE},
+    key::{BackupKey, OLD_KEYS, VARIABLE},
     repository::Repository,
 };
 use clap::Args;
@@ -96,8 +96,14 @@ impl Bucket {
         environment: &Environment,
     ) -> Result<Repository, BackupError> {
         let key = self.encryption_key.as_deref().map(BackupKey::read).transpose()?;
-        let (store, locks) = self.connect(environment)?;
-        Ok(Repository::new(store, &self.bucket, &self.prefix, chain, key).with_locks(locks))
+        let old_keys = BackupKey::read_old(environment.get(OLD_KEYS).unwrap_or_default())?;
+        if key.is_none() && !old_keys.is_empty() {
+            // The next backup would store the decrypted history.
+            return Err(BackupError::Settings(format!("{OLD_KEYS} is set; set {VARIABLE} too")));
+        }
+        let (store, s3) = self.connect(environment)?;
+        let repository = Repository::new(store, &self.bucket, &self.prefix, chain, key);
+        Ok(repository.with_old_keys(old_keys).with_s3(s3))
     }
 
     /// The client, with the static credentials of this value.

@@ -5,7 +5,7 @@ use crate::{
     bucket::Bucket,
     environment::{Environment, credential},
     http::Connector,
-    lock::Locks,
+    s3::S3Api,
 };
 use object_store::{
     BackoffConfig, ClientOptions, ObjectStore, RetryConfig,
@@ -15,8 +15,8 @@ use object_store::{
 };
 use std::{sync::Arc, time::Duration};
 
-/// A client, and for S3 its Object Lock API.
-pub(crate) type Opened = (Arc<dyn ObjectStore>, Option<Locks>);
+/// A client, and for S3 the API of locks and versions.
+pub(crate) type Opened = (Arc<dyn ObjectStore>, Option<S3Api>);
 
 /// Retries end by time alone: the jittered backoff tends to shrink, so a count would end them
 /// early.
@@ -65,7 +65,8 @@ pub(crate) fn s3(
         (None, false) => format!("https://s3.{region}.amazonaws.com/{name}"),
     };
     let credentials = Arc::clone(store.credentials());
-    Ok((Arc::new(store), Some(Locks { url, region: region.clone(), credentials, connector })))
+    connector.sign_with(Arc::clone(&credentials), region);
+    Ok((Arc::new(store), Some(S3Api { url, region: region.clone(), credentials, connector })))
 }
 
 /// The endpoint, with the bucket in its host name if requests are virtual-hosted.

@@ -35,7 +35,7 @@ pub struct Arguments {
     listen: Option<SocketAddr>,
 }
 
-fn host(text: &str) -> Result<String, &'static str> {
+pub fn host(text: &str) -> Result<String, &'static str> {
     let parts = text.rsplit_once(':').filter(|(host, _)| !host.is_empty() && !host.contains('/'));
     let port = parts.and_then(|(_, port)| port.parse::<u16>().ok());
     port.map(|_| text.to_owned()).ok_or("a node is HOST:PORT, such as 10.0.0.1:9000")

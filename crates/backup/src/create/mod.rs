@@ -163,6 +163,7 @@ pub async fn create(
     };
     let upload = Upload { node, blocks, first, repository, lineage: &lineage, empty };
     let Made { mut manifest, mut new_data } = upload.run(&mut known).await?;
+    new_data += awake(node, AWAKE, reencrypt(repository, &mut manifest, known.doubt)).await?;
     let signed_by = lineage.0.last().and_then(|chain| {
         let epoch = chain.checkpoint.as_ref()?.state.epoch;
         Some(EpochPin { epoch, validators: chain.signing_validators(epoch)? }.to_string())
@@ -190,10 +191,7 @@ pub async fn create(
     let day = |time: Timestamp| time.as_second() / 86_400;
     let is_locked = writer.is_archiver && known.merged_at.map(day) == Some(day(manifest.made_at));
     if !is_locked && let Err(why) = repository.extend_locks(&id, &manifest).await {
-        warnings.push(format!(
-            "Object Lock was not extended on reused objects; allow s3:GetObjectRetention and \
-             s3:PutObjectRetention ({why})"
-        ));
+        warnings.push(why);
     }
     warnings.iter().for_each(|warning| warn!("{warning}"));
     if let Err(error) = repository.remove_note(&note_of(&manifest.cluster)).await {
@@ -211,6 +209,25 @@ pub async fn create(
         signed_by,
         warnings,
     })
+}
+
+/// Copies reused segments to the current key, so that a backup needs only one key even if the nodes
+/// have pruned its oldest records. Returns the bytes that were written.
+async fn reencrypt(
+    repository: &Repository,
+    manifest: &mut Manifest,
+    doubt: bool,
+) -> Result<u64, BackupError> {
+    let mut written = 0;
+    for segment in &mut manifest.segments {
+        if segment.object.key != repository.key_id() {
+            let (object, new) =
+                repository.put(repository.get(&segment.object).await?, doubt).await?;
+            segment.object = object;
+            written += if new { object.stored } else { 0 };
+        }
+    }
+    Ok(written)
 }
 
 /// Completes the certificates of a validator that joined a restored chain: it has nothing of the

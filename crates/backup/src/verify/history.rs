@@ -8,11 +8,13 @@ pub use crate::trust::Trust;
 use crate::{
     BackupError,
     content::Content,
-    manifest::{Manifest, Summary},
+    increment::{IncrementName, extend_lineage},
+    key::OLD_KEYS,
+    manifest::{Manifest, Summary, owner},
     repository::{Listed, Repository},
     verify::lineage,
 };
-use cretoai_archive::{Lineage, Replay};
+use cretoai_archive::{Increment, Lineage, Replay};
 use cretoai_control::keys::MlDsa87;
 use cretoai_types::{Hash, Sequence, decode};
 use std::sync::Arc;
@@ -24,20 +26,62 @@ pub const LATEST: &str = "latest";
 /// Resolves [`LATEST`] to a backup ID. Any other ID is returned unchanged.
 ///
 /// # Errors
-/// [`BackupError::Settings`] if no backup qualifies, and the bucket's errors.
+/// [`BackupError::Settings`] if no backup qualifies, [`BackupError::Unreadable`] if a later one
+/// cannot be read, and the bucket's errors.
 pub async fn resolve(repository: &Repository, id: &str) -> Result<String, BackupError> {
     if id != LATEST {
         return Ok(id.to_owned());
     }
     let backups = repository.backups().await?;
-    let mut verified: Vec<_> = readable(&backups).filter(|(backup, _)| backup.verified).collect();
+    let (id, summary) = select(repository, &backups).await?;
+    let is_confirmed = repository.trust().confirmed == Some(summary.chain_hash);
+    match unreadable_after(repository, (&id, &summary), &backups, &[]) {
+        Some(why) if !is_confirmed => {
+            Err(BackupError::Unreadable { sequence: summary.sequence, why })
+        }
+        _ => Ok(id),
+    }
+}
+
+/// Describes what a cluster stored after `end` that cannot be read. `encrypted` are the increments
+/// whose keys the ring lacks. Other owners who share the bucket have keys of their own.
+pub(crate) fn unreadable_after(
+    repository: &Repository,
+    (id, end): (&str, &Summary),
+    backups: &[Listed],
+    encrypted: &[IncrementName],
+) -> Option<String> {
+    let verified = readable(backups).filter(|(backup, _)| backup.verified).map(|(_, it)| it);
+    let (own, foreign): (Vec<_>, Vec<_>) =
+        verified.partition(|it| owner(&it.cluster) == owner(&end.cluster));
+    let is_own = |key| own.iter().any(|it| it.key == key) || foreign.iter().all(|it| it.key != key);
+    let increments = encrypted.iter().map(|name| (name.last, name.object.key));
+    let later =
+        own.iter().map(|it| (it.sequence, it.key)).chain(increments).filter(|(last, key)| {
+            *last > end.sequence && !repository.decrypts(*key) && is_own(*key)
+        });
+    if let Some((last, Some(key))) = later.max_by_key(|(last, _)| *last) {
+        return Some(format!(
+            "records up to {last} are encrypted with key {key}; add it to {OLD_KEYS}"
+        ));
+    }
+    let mut newer = backups.iter().filter(|backup| backup.verified && backup.id.as_str() > id);
+    newer.find_map(|backup| backup.manifest.clone().err())
+}
+
+/// The verified backup with the most records, preferring those that the key ring decrypts.
+pub(crate) async fn select(
+    repository: &Repository,
+    backups: &[Listed],
+) -> Result<(String, Summary), BackupError> {
+    let mut verified: Vec<_> = readable(backups).filter(|(backup, _)| backup.verified).collect();
     // In a shared bucket each owner may have its own key. If none matches, the read reports it.
-    let decrypts = |summary: &Summary| summary.key.is_none() || summary.key == repository.key_id();
+    let decrypts = |summary: &Summary| repository.decrypts(summary.key);
     let trust = repository.trust();
     verified.sort_by_key(|(_, summary)| {
         (trust.confirmed == Some(summary.chain_hash), decrypts(summary), summary.sequence)
     });
-    for (backup, _) in verified.into_iter().rev() {
+    for (backup, summary) in verified.into_iter().rev() {
         if trust.pin.is_some() {
             let lineage = certified(repository, &backup.id).await?;
             if !lineage.is_some_and(|lineage| trust.is_pinned(&lineage)) {
@@ -48,11 +92,15 @@ pub async fn resolve(repository: &Repository, id: &str) -> Result<String, Backup
             warn!(id = newer.id, "skipping a newer backup that is not verified");
         }
         info!(id = backup.id, "resolved the latest verified backup");
-        return Ok(backup.id.clone());
+        if summary.first > 1 {
+            warn!(first = summary.first, "the latest backup lacks the start of the chain");
+        }
+        return Ok((backup.id.clone(), summary.clone()));
     }
     Err(BackupError::Settings(format!(
         "{LATEST}: {} has no verified backup{} among {}; check the bucket, prefix and chain ID, or \
-         name an ID from `cretoai-backup list`",
+         name an ID from `cretoai-backup list`; `cretoai-backup undelete` recovers deleted \
+         backups in a versioned bucket",
         repository.location(),
         if trust.pin.is_some() { " that satisfies the pin" } else { "" },
         backups.len()
@@ -107,6 +155,55 @@ pub(crate) async fn check(
         records.check(id, other).await?;
     }
     Ok(())
+}
+
+/// Checks a backup against the increments that no earlier verification has compared.
+///
+/// Validators that were rolled back confirm their new history, so a confirmed chain hash overrules
+/// only increments that were signed in an earlier epoch.
+pub(crate) async fn check_increments(
+    repository: &Repository,
+    id: &str,
+    manifest: &Manifest,
+    backups: &[Listed],
+) -> Result<(), BackupError> {
+    let verified = readable(backups)
+        .filter(|(backup, it)| backup.verified && backup.id != id && repository.decrypts(it.key));
+    let compared = verified.map(|(_, summary)| summary.sequence).max().unwrap_or_default();
+    let (trust, mut records) = (repository.trust(), Records::new(repository, manifest));
+    let names = repository.readable_increments().await?;
+    for name in names.iter().filter(|it| it.last > compared && it.first <= manifest.sequence) {
+        let increment = match repository.increment(name).await {
+            Err(error) if error.is_lost() => continue,
+            read => read?.1,
+        };
+        let sequence = name.last.min(manifest.sequence);
+        if records.agrees(&increment, sequence).await? != Some(false) {
+            continue;
+        }
+        let ours = lineage(repository, id, manifest).await?;
+        let Some(theirs) = extend_lineage(&ours, &increment) else { continue };
+        let is_overruled = trust.check_pin(id, &theirs).is_err()
+            || (trust.confirmed == Some(manifest.chain_hash)
+                && theirs.next_epoch() < ours.next_epoch());
+        if !is_overruled && Replay::begin(&theirs, manifest.chain_id, Arc::new(MlDsa87)).is_ok() {
+            return Err(BackupError::Diverged(format!(
+                "backup {id} conflicts with the continuous archive at sequence {sequence}"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// The chain hash that an increment claims after `sequence`.
+pub(crate) fn claimed_hash(increment: &Increment, sequence: u64) -> Option<Hash> {
+    let end = &increment.checkpoint.as_ref()?.state;
+    if end.sequence.0 == sequence {
+        return Some(end.chain_hash);
+    }
+    let content = Content::of_blocks(increment.blocks.clone().into());
+    let next = content.proposals().find(|it| it.sequence.0.checked_sub(1) == Some(sequence));
+    next.map(|next| next.prev)
 }
 
 fn conflict(one: &str, other: &str, why: String) -> BackupError {
@@ -173,6 +270,16 @@ impl<'a> Records<'a> {
             self.cached = hashes.collect();
         }
         Ok(find(&self.cached))
+    }
+
+    /// Whether this backup and an increment have the same chain hash at `sequence`, if both reach it.
+    pub(crate) async fn agrees(
+        &mut self,
+        increment: &Increment,
+        sequence: u64,
+    ) -> Result<Option<bool>, BackupError> {
+        let ours = self.chain_hash(sequence).await?;
+        Ok(ours.zip(claimed_hash(increment, sequence)).map(|(ours, theirs)| ours == theirs))
     }
 
     /// Whether this backup, `id`, contains all records of the backup `other`.

@@ -291,6 +291,7 @@ pub async fn verify_with(
     let (backups, now) = (repository.backups().await?, Timestamp::now());
     let verified = async {
         history::check(repository, id, &manifest, &backups).await?;
+        history::check_increments(repository, id, &manifest, &backups).await?;
         match base(id, &manifest, &backups, trusted).filter(|_| reread.period.as_secs() > 0) {
             Some(base) => incremental(repository, id, &manifest, base, reread).await,
             None => Ok((replay(repository, id, &manifest, 0).await?, now)),

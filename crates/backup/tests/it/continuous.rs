@@ -51,7 +51,7 @@ impl Cluster {
         cluster
     }
 
-    fn serve(&self, chain: &Chain) {
+    pub fn serve(&self, chain: &Chain) {
         (0..4).for_each(|node| self.set(node, chain.clone()));
     }
 
@@ -71,7 +71,7 @@ pub async fn restored(repository: &Repository) -> (u64, u64) {
 }
 
 /// An archiver whose first backup has two records.
-async fn started(repository: &Repository) -> (Chain, Cluster, Archiver) {
+pub async fn started(repository: &Repository) -> (Chain, Cluster, Archiver) {
     let mut chain = Chain::raised();
     let nodes = Cluster::of(chain.grow(2, 0));
     let archiver = nodes.archiver(repository);

@@ -6,6 +6,7 @@ mod continuous;
 mod extracts;
 mod forks;
 mod identity;
+mod last_copy;
 mod lifecycle;
 mod mock;
 mod network;

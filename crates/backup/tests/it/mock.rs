@@ -39,6 +39,8 @@ pub struct State {
     /// The status and code with which overwrites are refused.
     pub immutable: Option<(u16, &'static str)>,
     pub object_reads: usize,
+    pub refuses_deletes: bool,
+    pub requests: usize,
 }
 
 #[derive(Clone)]
@@ -152,6 +154,7 @@ fn token(head: &Parts, body: &[u8]) -> Option<Response<Bytes>> {
 
 impl State {
     fn store(&mut self, head: &Parts, body: Bytes) -> Response<Bytes> {
+        self.requests += 1;
         let query = head.uri.query().unwrap_or_default();
         if !header(head, "authorization").contains(self.credential)
             && !query.contains(self.credential)
@@ -173,6 +176,12 @@ impl State {
             ("PUT", _) if self.requires_md5 && header(head, "content-md5") != md5 => {
                 error(400, "MissingContentMD5")
             }
+            ("PUT", _)
+                if self.requires_md5 && !header(head, "authorization").contains("content-md5") =>
+            {
+                error(403, "AccessDenied")
+            }
+            ("DELETE", Some(_)) if self.refuses_deletes => error(403, "RetentionPolicyNotMet"),
             ("PUT", Some(_)) if exclusive => error(412, "PreconditionFailed"),
             ("PUT", _) => {
                 if let Some((status, code)) =
@@ -207,7 +216,8 @@ impl State {
 
     fn list(&self, parameters: &BTreeMap<&str, String>) -> Response<Bytes> {
         let parameter = |name| parameters.get(name).map_or("", String::as_str);
-        let (prefix, after) = (parameter("prefix"), parameter("continuation-token"));
+        let (prefix, after) =
+            (parameter("prefix"), parameter("continuation-token").max(parameter("start-after")));
         if parameter("delimiter") == "/" {
             let below = self.objects.keys().filter_map(|key| key.strip_prefix(prefix));
             let names: BTreeSet<_> = below.filter_map(|key| Some(key.split_once('/')?.0)).collect();

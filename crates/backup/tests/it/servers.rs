@@ -1,13 +1,15 @@
 //! The backup cycle on real servers, each started on loopback: SeaweedFS, MinIO and Azurite.
 
-use crate::{bucket, chain::Chain, exercise};
+use crate::{bucket, chain::Chain, continuous::restored, exercise, run};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use cretoai_backup::{bucket::Bucket, environment::Environment, repository::Repository};
+use futures::TryStreamExt;
 use http::{Request, response::Parts};
 use hyper_util::{client::legacy::Client, rt::TokioExecutor};
 use jiff::Timestamp;
 use md5::{Digest, Md5};
 use object_store::{
+    ObjectStoreExt,
     aws::{AwsAuthorizer, AwsCredential},
     azure::{AzureAccessKey, AzureAuthorizer, AzureCredential},
     client::{HttpRequest, HttpRequestBody},
@@ -83,7 +85,7 @@ async fn seaweedfs_passes_the_backup_cycle() {
 }
 
 #[tokio::test]
-async fn minio_with_object_lock_locks_reused_objects_for_the_full_period() {
+async fn minio_with_object_lock_locks_reused_objects_and_recovers_deleted_ones() {
     let ([port], _sockets) = reserve_ports::<1>();
     let _server = start(
         Command::new("minio")
@@ -113,6 +115,27 @@ async fn minio_with_object_lock_locks_reused_objects_for_the_full_period() {
     for object in repository.manifest(&newest).await.unwrap().objects() {
         assert!(locked_until(format!("objects/{}", object.name())).await >= end);
     }
+
+    let store = bucket("chains", &endpoint).open().unwrap();
+    let (before, since) = (repository.backups().await.unwrap(), Timestamp::now().to_string());
+    // The server rounds times down.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    for object in store.list(None).try_collect::<Vec<_>>().await.unwrap() {
+        store.delete(&object.location).await.unwrap();
+        store.delete(&object.location).await.unwrap();
+    }
+    let variables = [
+        ("AWS_ACCESS_KEY_ID", "access-key"),
+        ("AWS_SECRET_ACCESS_KEY", "secret-key"),
+        ("CRETO_BACKUP_BUCKET", "chains"),
+        ("CRETO_BACKUP_PREFIX", "some/team a"),
+        ("CRETO_BACKUP_ENDPOINT", &endpoint),
+        ("CRETO_CHAIN_ID", &chain_id.to_string()),
+    ];
+    assert!(run(&["verify", "latest"], &variables).await.unwrap_err().contains("undelete"));
+    run(&["undelete", "--since", &since], &variables).await.unwrap();
+    assert_eq!(repository.backups().await.unwrap(), before);
+    assert_eq!(restored(&repository).await, (13, 13));
 }
 
 #[tokio::test]

@@ -79,6 +79,7 @@ impl Meter {
             growth_bytes_per_day,
             days_until_full,
             conversion: *conversion,
+            search_paused: false,
         })
     }
 }

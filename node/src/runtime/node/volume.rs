@@ -29,6 +29,8 @@ impl Node {
                     tracing::debug!(%error, "failed to measure the volume");
                 });
                 let node = measured.upgrade()?;
+                let days = status.as_ref().ok().and_then(|it| it.days_until_full?.try_into().ok());
+                node.metrics.days_until_full.set(days.unwrap_or(-1));
                 *lock(&node.volume) = status.ok();
                 Some(meter)
             });
@@ -41,7 +43,11 @@ impl Node {
     fn reading(&self) -> io::Result<Reading> {
         let (storage, status) = (self.store.storage(), self.status());
         let protocol = lock(&self.snapshot).validators.protocol;
-        let config = self.running.borrow().clone();
+        let mut config = self.running.borrow().clone();
+        if storage.is_pruning_blocked() {
+            // The limits do not end the growth then.
+            config.storage.retention = Default::default();
+        }
         let will_prune = config.storage.retention.age_ms.is_some() && self.pruned().is_none();
         let oldest = will_prune.then(|| storage.decision(self.first).ok().flatten()).flatten();
         // In steady operation the backlog stays near one batch.

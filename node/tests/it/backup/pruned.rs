@@ -7,7 +7,11 @@ use crate::{
     pruned::inherited,
     restored::joined_later,
 };
-use cretoai_control::{archive::ArchiveClient, keys::SecretKey};
+use cretoai_control::{
+    archive::ArchiveClient,
+    archiver::{SetWatermark, Watermark, WatermarkSource},
+    keys::SecretKey,
+};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn backups_go_on_after_the_nodes_deleted_the_records_of_the_last_one() {
@@ -38,10 +42,28 @@ async fn backups_go_on_after_the_nodes_deleted_the_records_of_the_last_one() {
     let running = start("").await;
     let first = backup(1).await;
     drop(running);
-    let _running = start("retention_mb = 1").await;
+    let _running = start("retention_mb = 1\nrequire_archived = true").await;
     // With a record of today a snapshot is old enough for the records before it to go.
     let posted = http(all[0].clients, "POST /v1/payloads?wait=20000", b"today").await;
     assert_eq!(posted.0, 200);
+    let confirm = async |watermark| {
+        let request = SetWatermark { source: WatermarkSource::Backup, watermark };
+        ArchiveClient::unpinned(admin(), all[0].control)
+            .set_watermark(&request)
+            .await
+            .unwrap()
+            .unwrap()
+    };
+    until("blocked pruning", async || confirm(None).await.blocked.then_some(())).await;
+    let real = Watermark { first: 1, sequence: first.sequence, chain_hash: first.chain_hash };
+    let fork = Watermark { chain_hash: chain_id.to_string(), ..real.clone() };
+    let late = Watermark { first: 2, ..real.clone() };
+    let ahead = Watermark { sequence: u64::MAX, ..real.clone() };
+    for wrong in [fork, late, ahead] {
+        let status = confirm(Some(wrong)).await;
+        assert_eq!((status.archived, status.blocked), (None, true));
+    }
+    confirm(Some(real)).await;
     until("a shorter chain", async || {
         let status = http(all[0].clients, "GET /v1/status", b"").await.1;
         let status: serde_json::Value = serde_json::from_slice(&status).unwrap();

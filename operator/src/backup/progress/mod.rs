@@ -60,6 +60,12 @@ pub struct Created {
     /// The epoch that signed its end, as a pin. Images before 0.2.0 report none of these fields.
     #[serde(default)]
     pub signed_by: Option<String>,
+    /// Its first sequence.
+    #[serde(default)]
+    pub first: Option<i64>,
+    /// The ID of its key, from 0.3.0 on.
+    #[serde(default)]
+    pub key: Option<String>,
     /// The minimum size of a volume that restores it.
     #[serde(default)]
     pub restore_size: Option<i64>,

@@ -191,7 +191,8 @@ async fn archiver_whose_pod_is_refused_is_unavailable_and_its_metric_is_overdue(
     let secret = |name: &str| {
         let owner = crate::resources::parts::owner(&cluster);
         let seed = k8s_openapi::ByteString(vec![7; 32]);
-        let metadata = json!({ "name": name, "ownerReferences": [owner] });
+        let labels = cluster.names.retained_labels();
+        let metadata = json!({ "name": name, "labels": labels, "ownerReferences": [owner] });
         json!({ "metadata": metadata, "data": { (crate::names::SEED_KEY): seed } })
     };
     let (context, mut server) = api_server();

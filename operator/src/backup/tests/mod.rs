@@ -226,6 +226,7 @@ fn no_job_gets_a_key_of_the_cluster() {
             ("AWS_SESSION_TOKEN", "bucket", true),
             // Without its key no pod begins, so that no backup goes out unencrypted.
             ("CRETO_BACKUP_KEY", "backup-key", false),
+            ("CRETO_BACKUP_OLD_KEYS", "prod-backup-keyring", true),
         ];
         assert_eq!(read.collect::<Vec<_>>(), secrets);
         assert_eq!(pod["automountServiceAccountToken"], false);

@@ -7,13 +7,14 @@ use crate::{
         observe::Observation,
         plan::Part,
         validate::Cluster,
-        view::{AdminKey, GenesisFound, View},
+        view::{AdminKey, GenesisFound, Report, View},
     },
     names::{
-        BOOTSTRAP_PROTOCOL, CLUSTER_UID, GENESIS_KEY, IMAGE, RESTORED_FROM, SEED_KEY,
-        retained_annotations,
+        BOOTSTRAP_PROTOCOL, BOOTSTRAP_VERSION, CLUSTER_UID, GENESIS_KEY, IMAGE, RESTORED_FROM,
+        SEED_KEY, retained_annotations,
     },
     resources::parts::{self, owner},
+    version,
 };
 use cretoai_control::keys::{MlDsa87, SecretKey};
 use cretoai_types::{Genesis, Hash, PROTOCOL, SignedGenesis};
@@ -193,6 +194,13 @@ async fn store_genesis(
     // Several owners raise the version together, and one who joins stores an existing genesis.
     if view.genesis == GenesisFound::Missing && view.cluster.spec.owners().is_none() {
         annotations.insert(BOOTSTRAP_PROTOCOL.to_string(), PROTOCOL.to_string());
+    }
+    let attested = view.reports.values().find_map(|report| match report {
+        Report::Attested(node) if version::at_least(&node.version, (0, 3)) => Some(&node.version),
+        _ => None,
+    });
+    if let Some(version) = view.cluster.status.bootstrap_version.as_ref().or(attested) {
+        annotations.insert(BOOTSTRAP_VERSION.to_string(), version.chars().take(64).collect());
     }
     let config_map = ConfigMap {
         metadata,

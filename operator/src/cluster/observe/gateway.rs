@@ -4,7 +4,11 @@
 //! failed scrape is not an error. Like all traffic to pods, the scrape bypasses proxies.
 
 use super::labelled;
-use crate::{cluster::view::View, names::METRICS_PORT, resources};
+use crate::{
+    cluster::{validate::Cluster, view::View},
+    names::METRICS_PORT,
+    resources,
+};
 use k8s_openapi::api::core::v1::Pod;
 use kube::{Api, Client};
 use std::{net::SocketAddr, time::Duration};
@@ -36,6 +40,16 @@ pub(super) async fn warnings(client: &Client, view: &View) -> Result<Option<u32>
     });
     let Some(address) = address else { return Ok(None) };
     Ok(tokio::time::timeout(TIMEOUT, scrape(address)).await.ok().flatten())
+}
+
+/// Whether a draining cluster still has a gateway pod. A terminating one serves for a while.
+pub(super) async fn remains(client: &Client, cluster: &Cluster) -> Result<bool, kube::Error> {
+    if !cluster.drains() {
+        return Ok(false);
+    }
+    let pods: Api<Pod> = Api::namespaced(client.clone(), &cluster.names.namespace);
+    let pods = pods.list(&labelled(&resources::gateway_managed_selector(&cluster.names))).await?;
+    Ok(pods.iter().flat_map(|pod| &pod.status).any(|it| it.phase.as_deref() == Some("Running")))
 }
 
 async fn scrape(address: SocketAddr) -> Option<u32> {

@@ -17,7 +17,9 @@ use crate::{
         validate::Cluster,
         view::{AdminKey, Ceremony, GenesisFound, View, Volume},
     },
-    names::{BOOTSTRAP_PROTOCOL, CLUSTER_UID, RESTORED_FROM, ZONE, label_selector},
+    names::{
+        BOOTSTRAP_PROTOCOL, BOOTSTRAP_VERSION, CLUSTER_UID, RESTORED_FROM, ZONE, label_selector,
+    },
     nodes::{Connector, NodeClient},
     resources::{self, Key},
 };
@@ -111,6 +113,8 @@ pub async fn observe(
         genesis.as_ref().and_then(|it| it.annotations().get(RESTORED_FROM).cloned());
     let bootstrap_protocol =
         genesis.as_ref().and_then(|it| it.annotations().get(BOOTSTRAP_PROTOCOL)?.parse().ok());
+    let bootstrap_version =
+        genesis.as_ref().and_then(|it| it.annotations().get(BOOTSTRAP_VERSION).cloned());
     let genesis = read_genesis(genesis.as_ref(), &cluster.uid);
     let mut view = View {
         admin_key,
@@ -127,6 +131,8 @@ pub async fn observe(
         genesis,
         restored_from,
         bootstrap_protocol,
+        bootstrap_version,
+        gateway_remains: gateway::remains(client, &cluster).await?,
         recovery_backup: recovery_backup(client, &cluster).await?,
         ceremony: Ceremony::default(),
         epoch: None,

@@ -12,6 +12,10 @@ use crate::{
     resources::{self, Key, Kind, Owner},
 };
 use cretoai_roster::epoch::ProvenEpoch;
+use cretoai_types::Hash;
+
+/// The fingerprint of no key. A node that serves only this one refuses every client.
+const NOBODY: Hash = Hash::ZERO;
 
 /// The validators that answer, each with the only key that it serves.
 fn served<'a>(view: &'a View, epoch: &ProvenEpoch) -> Vec<(Contact, Option<&'a str>)> {
@@ -68,6 +72,11 @@ pub(super) fn steps(view: &View, epoch: &ProvenEpoch) -> Vec<Step> {
     let wants_gateway = view.cluster.spec.api.is_some();
     if wants_gateway && view.gateway_key.is_none() {
         return vec![Step::CreateGatewayKey];
+    }
+    if view.cluster.drains() {
+        let open = served(view, epoch).into_iter().filter(|(_, only)| only.is_none());
+        let key = Some(view.gateway_key.unwrap_or(NOBODY));
+        return open.map(|(to, _)| Step::AdmitGateway { to, key }).collect();
     }
     let is_led = wants_gateway && resources::leads_to_gateway(&view.cluster, &view.live);
     let key = view.gateway_key.filter(|_| is_led);

@@ -10,6 +10,7 @@ mod byzantine;
 mod ceremony;
 mod door;
 pub(super) mod downgrade;
+mod drain;
 mod external;
 mod membership;
 mod orders;
@@ -145,6 +146,10 @@ pub struct Plan {
     pub rollback: Option<String>,
     /// How many pods are still there, if the cluster hibernates.
     pub hibernation: Option<usize>,
+    /// Whether the archive of a draining cluster has all records.
+    pub is_drained: bool,
+    /// The version of the nodes at bootstrap, if the genesis records it.
+    pub bootstrap_version: Option<String>,
     /// The maintenance window that all outdated pods wait for.
     pub window_waits: Option<String>,
     /// Changes among the validators.
@@ -218,6 +223,8 @@ pub fn plan(view: &View, settings: &Settings, now_ms: u64) -> Plan {
         restore: None,
         rollback: None,
         hibernation: None,
+        is_drained: drain::is_done(view),
+        bootstrap_version: view.bootstrap_version.clone(),
         window_waits: None,
         membership: Membership::default(),
         gateway: resources::gateway_status(&view.cluster, &view.live),

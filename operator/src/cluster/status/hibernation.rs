@@ -16,6 +16,16 @@ pub(super) fn finding(cluster: &Cluster, plan: &Plan) -> Finding {
         Some(pods) => {
             (Reason::Hibernating, format!("hibernating: waiting for {pods} pods to stop"))
         }
+        // This reason makes the next pass stop the nodes.
+        None if plan.is_drained => {
+            (Reason::Hibernating, "hibernating: the archive has all records".to_owned())
+        }
+        None if cluster.drains() => (
+            Reason::WaitingForArchive,
+            "clients are refused, and the nodes stop once the archive has all records; see \
+             ContinuousArchiving, or remove spec.backup.continuous to stop them now"
+                .to_owned(),
+        ),
         None if cluster.spec.hibernate => (
             Reason::Running,
             "spec.hibernate takes effect once the chain exists and the operator can act".to_owned(),
@@ -34,6 +44,15 @@ pub(super) fn adjust(
     errors: &[Arc<StepError>],
     found: Finding,
 ) -> Option<Finding> {
+    if cluster.drains() && !cluster.spec.paused && errors.is_empty() {
+        let status = match found.kind {
+            condition::READY | condition::STALLED => "False",
+            condition::DEGRADED if found.reason == Reason::GatewayNotReady => "False",
+            condition::PROGRESSING | condition::RECONCILING => "True",
+            _ => return Some(found),
+        };
+        return Some(Finding { kind: found.kind, status, ..finding(cluster, plan) });
+    }
     let Some(pods) = plan.hibernation else { return Some(found) };
     let status = match found.kind {
         condition::BYZANTINE | condition::FAILURE_DOMAINS => return None,

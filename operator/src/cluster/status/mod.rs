@@ -61,6 +61,7 @@ pub fn derive(
     status.observed_generation = Some(cluster.generation);
     if let Some(genesis) = born {
         status.bootstrapped = true;
+        status.bootstrap_version = plan.bootstrap_version.clone().or(status.bootstrap_version);
         status.chain_id = Some(genesis.genesis.chain_id().to_string());
         status.restored = genesis.genesis.origin.as_ref().and_then(restored);
     }
@@ -217,6 +218,20 @@ pub fn without_look(
     summary.status = sentence(&status.conditions);
     status.summary = Some(summary);
     status
+}
+
+/// Sets the condition `kind` to a status, a reason and a message, or removes it.
+pub fn set(status: &mut CretoClusterStatus, kind: &str, finding: Option<(&str, &str, String)>) {
+    let new = finding.map(|(value, reason, message)| Condition {
+        type_: kind.into(),
+        status: value.into(),
+        reason: reason.into(),
+        message: cut(&message, 2000),
+        observed_generation: status.observed_generation,
+        last_transition_time: since(&status.conditions, kind, value, Timestamp::now()),
+    });
+    status.conditions.retain(|condition| condition.type_ != kind);
+    status.conditions.extend(new);
 }
 
 /// The column QUORUM: the condition QuorumAvailable, and the size of a quorum.

@@ -34,13 +34,15 @@ pub mod condition {
     pub const BACKUP: &str = "BackupHealthy";
     /// Certified records reach the bucket within `spec.backup.continuous.maxLagSeconds`.
     pub const ARCHIVING: &str = "ContinuousArchiving";
+    /// Nodes keep more than `spec.storage.records` allows, because no backup has those records.
+    pub const PRUNING: &str = "PruningBlocked";
     /// `spec.hibernate` has stopped all pods.
     pub const HIBERNATED: &str = "Hibernated";
     /// The spec works, but has a risk that a person should know of.
     pub const CONFIG_WARNING: &str = "ConfigWarning";
 
     /// All of them. An operator of another version may have written more.
-    pub const ALL: [&str; 17] = [
+    pub const ALL: &[&str] = &[
         READY,
         QUORUM,
         PROGRESSING,
@@ -56,6 +58,7 @@ pub mod condition {
         PAUSED,
         BACKUP,
         ARCHIVING,
+        PRUNING,
         HIBERNATED,
         CONFIG_WARNING,
     ];
@@ -160,6 +163,10 @@ pub enum Reason {
     ForeignPods,
     /// The restore's Job failed, or the spec names no usable backup.
     RestoreFailed,
+    /// `spec.hibernate` is true, and the archive lacks the last records.
+    WaitingForArchive,
+    /// Nodes may delete records that no backup has.
+    PruningUnguarded,
     /// `spec.hibernate` is true, and pods are still stopping.
     Hibernating,
     /// `spec.hibernate` is true, and all pods have stopped.
@@ -231,6 +238,8 @@ impl Reason {
             Self::ZonesShared => "ZonesShared",
             Self::ForeignPods => "ForeignPods",
             Self::RestoreFailed => "RestoreFailed",
+            Self::WaitingForArchive => "WaitingForArchive",
+            Self::PruningUnguarded => "PruningUnguarded",
             Self::Hibernating => "Hibernating",
             Self::Hibernated => "Hibernated",
             Self::WaitingForWindow => "WaitingForWindow",

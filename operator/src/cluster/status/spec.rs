@@ -55,6 +55,16 @@ pub(super) fn warning(cluster: &Cluster, plan: &Plan, status: &CretoClusterStatu
         );
         warnings.push((Reason::BootstrapLeft, message));
     }
+    let is_unset = cluster.spec.storage.records.iter().all(|it| it.require_archived.is_none());
+    if cluster.limits_records()
+        && cluster.spec.backup.is_some()
+        && is_unset
+        && !cluster.requires_archived()
+    {
+        let message = "nodes delete old records even if no backup has them; set \
+                       spec.storage.records.requireArchived to true, or to false to accept that";
+        warnings.push((Reason::PruningUnguarded, message.to_owned()));
+    }
     let kind = condition::CONFIG_WARNING;
     let Some(reason) = warnings.first().map(|(reason, _)| *reason) else {
         let message = "no warnings".to_owned();

@@ -93,3 +93,49 @@ fn scheduled_rotation_waits_for_the_window_and_a_requested_one_does_not() {
     world.now_ms += 23 * 3_600_000;
     assert_eq!(world.plan().steps.len(), 1);
 }
+
+#[test]
+fn hibernation_refuses_clients_and_waits_for_the_archive() {
+    let mut world = World::alive(4);
+    let backup = json!({ "destination": { "s3": { "bucket": "chains" } }, "continuous": {} });
+    world.resource.spec.backup = serde_json::from_value(backup).unwrap();
+    run(&mut world, 2);
+    world.disks.values_mut().for_each(|disk| disk.sequence += 10);
+    world.resource.spec.hibernate = true;
+    run(&mut world, 5);
+    assert_eq!(is(&status_now(&world), condition::READY).1, "WaitingForArchive");
+    assert!(world.pods.len() == 4 && world.disks.values().all(|disk| disk.gateway.is_some()));
+    let archive = json!({ "place": "s3://chains", "sequence": 1_000_000 });
+    world.resource.status.as_mut().unwrap().archive = serde_json::from_value(archive).unwrap();
+    run(&mut world, 5);
+    assert_eq!(is(&status_now(&world), condition::HIBERNATED).0, "True");
+    world.resource.spec.hibernate = false;
+    run(&mut world, 30);
+    assert!(world.pods.len() == 4 && world.disks.values().all(|disk| disk.gateway.is_none()));
+}
+
+#[test]
+fn pruning_is_guarded_on_new_chains_and_waits_for_capable_nodes() {
+    let mut world = World::alive(4);
+    let backup = json!({ "destination": { "s3": { "bucket": "chains" } } });
+    world.resource.spec.backup = serde_json::from_value(backup).unwrap();
+    world.resource.spec.storage.records =
+        serde_json::from_value(json!({ "maxSizeMb": 9 })).unwrap();
+    run(&mut world, 2);
+    assert_eq!(is(&status_now(&world), condition::CONFIG_WARNING).1, "PruningUnguarded");
+    for (bootstrap, nodes, image, expected) in [
+        (None, "0.3.0", None, [true, false]),
+        (Some("0.3.0"), "0.3.0", None, [true, true]),
+        (Some("0.3.0"), "0.2.0, 0.3.0", None, [false, false]),
+        (Some("0.3.0"), "0.3.0", Some("another"), [false, false]),
+    ] {
+        let status = world.resource.status.as_mut().unwrap();
+        (status.bootstrap_version, status.version) =
+            (bootstrap.map(Into::into), Some(nodes.into()));
+        world.resource.spec.image = image.map(Into::into);
+        world.plan().steps.iter().for_each(|step| world.take(step));
+        let name = world.view().cluster.names.config();
+        let config = world.live[&Key { kind: Kind::ConfigMap, name }].to_string();
+        assert_eq!(["retention_mb", "require_archived"].map(|key| config.contains(key)), expected);
+    }
+}

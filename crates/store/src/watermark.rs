@@ -1,0 +1,98 @@
+//! The archive watermark keeps retention from deleting records that no backup has.
+//!
+//! Watermarks are kept in memory only. After a restart or a return to an older copy of the volume,
+//! the node waits for a new one.
+
+use crate::{Retention, Storage, StorageError, sync::lock};
+use cretoai_types::{Hash, Sequence};
+use std::collections::BTreeMap;
+
+/// The records of a verified backup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Watermark {
+    /// The first sequence.
+    pub first: Sequence,
+    /// The last sequence.
+    pub last: Sequence,
+    /// The chain hash after it.
+    pub chain_hash: Hash,
+}
+
+#[derive(Default)]
+pub(crate) struct Watermarks {
+    required: bool,
+    by_source: BTreeMap<u8, Watermark>,
+    /// The end of the batch that the running call of `prune` was refused.
+    refused: Option<Sequence>,
+    /// The same for the last call that finished.
+    awaited: Option<Sequence>,
+}
+
+impl Storage {
+    /// Replaces or withdraws the watermark of one source.
+    pub fn set_watermark(&self, source: u8, watermark: Option<Watermark>) {
+        let by_source = &mut lock(&self.watermarks).by_source;
+        match watermark {
+            Some(watermark) => by_source.insert(source, watermark),
+            None => by_source.remove(&source),
+        };
+    }
+
+    /// The sequence up to which a backup of this history has all records of this store.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn archived(&self) -> Result<Option<Sequence>, StorageError> {
+        let watermarks = lock(&self.watermarks).by_source.clone();
+        let (first, mut archived) = (self.first()?, None);
+        for watermark in watermarks.values().filter(|it| (it.first..=it.last).contains(&first)) {
+            let own = match self.decision(watermark.last) {
+                Err(error) if error.is_damage() => None,
+                own => own?,
+            };
+            if own.is_some_and(|own| own.chain_hash == watermark.chain_hash) {
+                archived = archived.max(Some(watermark.last));
+            }
+        }
+        Ok(archived)
+    }
+
+    /// Like [`Self::prune_at`]. With `require_archived` it stops at [`Self::archived`].
+    ///
+    /// # Errors
+    /// When the store cannot be read or written.
+    pub fn prune_guarded(
+        &self,
+        retention: Retention,
+        wall_ms: u64,
+        require_archived: bool,
+    ) -> Result<bool, StorageError> {
+        lock(&self.watermarks).required = require_archived;
+        // A held retention does not find out what is due.
+        let is_held = self.is_retention_held();
+        let more = retention.is_on() && self.prune_at(retention, wall_ms)?;
+        let mut watermarks = lock(&self.watermarks);
+        watermarks.awaited = watermarks.refused.take().or(watermarks.awaited.filter(|_| is_held));
+        Ok(more)
+    }
+
+    /// Whether pruning stops at the watermark.
+    #[must_use]
+    pub fn requires_archived(&self) -> bool {
+        lock(&self.watermarks).required
+    }
+
+    /// Whether records are due for deletion, and wait for a backup.
+    #[must_use]
+    pub fn is_pruning_blocked(&self) -> bool {
+        let awaited = lock(&self.watermarks).awaited;
+        awaited.is_some() && awaited > self.archived().unwrap_or_default()
+    }
+
+    /// Whether the records up to `last`, which are due, may be deleted.
+    pub(crate) fn may_prune(&self, last: Sequence) -> Result<bool, StorageError> {
+        let is_allowed = !self.requires_archived() || self.archived()? >= Some(last);
+        lock(&self.watermarks).refused = (!is_allowed).then_some(last);
+        Ok(is_allowed)
+    }
+}
