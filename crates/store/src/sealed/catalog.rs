@@ -124,6 +124,8 @@ pub(crate) struct Segments {
     pub(super) reserve: AtomicU64,
     /// Whether old history was sealed since its space was last reclaimed.
     pub(super) is_converting: AtomicBool,
+    /// Whether the start kept an unregistered file.
+    pub(super) has_orphans: AtomicBool,
 }
 
 impl Default for Segments {
@@ -137,6 +139,7 @@ impl Default for Segments {
             backlog: AtomicU64::default(),
             reserve: AtomicU64::default(),
             is_converting: AtomicBool::default(),
+            has_orphans: AtomicBool::default(),
         }
     }
 }

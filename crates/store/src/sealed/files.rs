@@ -62,19 +62,19 @@ fn remove(path: &Path) -> io::Result<()> {
 }
 
 impl History {
-    pub(crate) fn segment_path(&self, name: &str) -> PathBuf {
-        self.path.join(files::SEGMENTS).join(name)
-    }
-}
-
-impl Storage {
-    pub(super) fn segment_names(&self) -> Result<Vec<String>, StorageError> {
+    pub(crate) fn segment_names(&self) -> Result<Vec<String>, StorageError> {
         match files::names(&self.path.join(files::SEGMENTS)) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
             names => names.map_err(|e| self.in_folder(e)),
         }
     }
 
+    pub(crate) fn segment_path(&self, name: &str) -> PathBuf {
+        self.path.join(files::SEGMENTS).join(name)
+    }
+}
+
+impl Storage {
     /// Reads the catalog and the base. Opens no segment.
     pub(crate) fn load_catalog(&self) -> Result<(), StorageError> {
         if let Some(base) = self.base()? {

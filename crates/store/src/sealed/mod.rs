@@ -17,7 +17,7 @@ mod cache;
 pub(super) mod catalog;
 pub(super) mod files;
 mod merge;
-mod orphans;
+pub(super) mod orphans;
 pub(super) mod reader;
 pub(super) mod sealer;
 pub(super) mod settings;

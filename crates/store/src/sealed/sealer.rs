@@ -53,6 +53,7 @@ impl Storage {
         let _sealing = lock(&self.segments.sealing);
         self.segments.reserve.store(sealing.reserve, Ordering::Relaxed);
         self.drop_unused_indexes()?;
+        self.release_orphans()?;
         let Some((genesis, stable)) = self.sealable()? else { return Ok(false) };
         let sealed = self.seal_next(&genesis, &stable, sealing, false);
         let is_converted = matches!(sealed, Ok(false))

@@ -8,10 +8,15 @@ use super::{
 use crate::{Others, Rebuilt, Storage, sealed::files::Staged, sync::lock};
 use anyhow::{Context, ensure};
 use cretoai_types::{Hash, Sequence};
-use std::collections::BTreeMap;
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
 
 /// The records that are decoded at a time.
 const CHUNK: u64 = 32;
+/// Bounds what a Byzantine peer can waste in one attempt.
+const TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The range that was imported last.
 #[derive(Default)]
@@ -44,8 +49,9 @@ impl Rescue {
         let mut attempt = |start: usize| -> anyhow::Result<Staged> {
             let mut fetch = RangeFetch::of_store(damaged, first, end)?;
             fetch.combine(segment.as_ref().and_then(|it| Salvage::scan(damaged, it)));
-            let mut counts = *rebuilt;
+            let (mut counts, began) = (*rebuilt, Instant::now());
             while !fetch.take_local(new)? {
+                ensure!(began.elapsed() < TIMEOUT, "the peers are too slow");
                 let before = (fetch.position().0.0, fetch.importer.vertices);
                 let mut steps = (start..count).chain(0..start).map(|which| {
                     let response = others.fetch_history(which, &fetch.request());

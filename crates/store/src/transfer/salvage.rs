@@ -1,12 +1,16 @@
 //! Finds the intact blocks of a damaged segment file, without its index or trailer.
 
-use crate::{History, sealed::files::name};
+use crate::{
+    History,
+    sealed::{files::name, orphans::range_of},
+};
 use cretoai_archive::{Block, BlockInfo, Blocks, SegmentInfo};
 use cretoai_types::Sequence;
 use std::{
     fs::File,
     io::{Seek, SeekFrom},
     os::unix::fs::FileExt,
+    sync::Arc,
 };
 
 /// The search for the next block reads aligned pages, so that a bad sector hides only its own.
@@ -28,50 +32,55 @@ pub(super) fn end_of(block: &BlockInfo) -> Position {
     (block.last, block.skipped.saturating_add(block.vertices))
 }
 
-/// The blocks of a file whose checksums match. Their content is not verified.
+fn read(mut file: &File, offset: u64) -> Option<Block> {
+    file.seek(SeekFrom::Start(offset)).ok()?;
+    Blocks::new(file).next()?.ok()
+}
+
+/// The first offset in the page of `from` at which a block may start, or the next page.
+fn next_magic(file: &File, from: u64) -> u64 {
+    let rest = PAGE - from % PAGE;
+    let mut bytes = vec![0; rest as usize + MAGIC - 1];
+    let read = file.read_at(&mut bytes, from).unwrap_or(0);
+    bytes.truncate(read);
+    from + bytes.windows(MAGIC).position(Block::has_magic).map_or(rest, |at| at as u64)
+}
+
+/// The blocks whose checksums match. Their content is not verified.
 pub(super) struct Salvage {
-    file: File,
-    /// Their headers and offsets.
-    blocks: Vec<(BlockInfo, u64)>,
+    /// Their headers, with file and offset.
+    blocks: Vec<(BlockInfo, (Arc<File>, u64))>,
 }
 
 impl Salvage {
-    /// Scans the file of a segment, if it exists.
+    /// Scans the file of a segment, and any orphan that a merge of its records left.
     pub(super) fn scan(history: &History, segment: &SegmentInfo) -> Option<Self> {
-        let file = File::open(history.segment_path(&name(segment))).ok()?;
-        let (size, mut offset) = (file.metadata().ok()?.len(), 0);
-        let mut salvage = Self { file, blocks: Vec::new() };
-        while offset < size {
-            let Some(block) = salvage.read(offset) else {
-                offset = salvage.next_magic(offset + 1);
-                continue;
-            };
-            if segment.first <= block.info().first && block.info().last <= segment.last {
-                salvage.blocks.push((block.info().clone(), offset));
+        let overlaps = |(first, last)| first <= segment.last && segment.first <= last;
+        let mut names = history.segment_names().ok()?;
+        names.retain(|it| range_of(it).is_some_and(overlaps));
+        names.sort_by_key(|it| *it != name(segment));
+        let mut blocks = Vec::new();
+        for file in names.iter().flat_map(|it| File::open(history.segment_path(it))).map(Arc::new) {
+            let (size, mut offset) = (file.metadata().ok()?.len(), 0);
+            while offset < size {
+                let Some(block) = read(&file, offset) else {
+                    offset = next_magic(&file, offset + 1);
+                    continue;
+                };
+                if segment.first <= block.info().first && block.info().last <= segment.last {
+                    blocks.push((block.info().clone(), (Arc::clone(&file), offset)));
+                }
+                offset += block.as_bytes().len() as u64;
             }
-            offset += block.as_bytes().len() as u64;
         }
-        Some(salvage)
-    }
-
-    fn read(&self, offset: u64) -> Option<Block> {
-        (&self.file).seek(SeekFrom::Start(offset)).ok()?;
-        Blocks::new(&self.file).next()?.ok()
-    }
-
-    /// The first offset in the page of `from` at which a block may start, or the next page.
-    fn next_magic(&self, from: u64) -> u64 {
-        let rest = PAGE - from % PAGE;
-        let mut bytes = vec![0; rest as usize + MAGIC - 1];
-        let read = self.file.read_at(&mut bytes, from).unwrap_or(0);
-        bytes.truncate(read);
-        from + bytes.windows(MAGIC).position(Block::has_magic).map_or(rest, |at| at as u64)
+        Some(Self { blocks })
     }
 
     /// The block that contains a position.
     pub(super) fn block_at(&self, position: Position) -> Option<Block> {
         let contains = |info: &BlockInfo| (start_of(info)..end_of(info)).contains(&position);
-        self.read(self.blocks.iter().find(|(info, _)| contains(info))?.1)
+        let (_, (file, offset)) = self.blocks.iter().find(|(info, _)| contains(info))?;
+        read(file, *offset)
     }
 
     /// The last record of the hole that starts at a position, unless no intact block follows it.

@@ -109,3 +109,19 @@ fn segments_beyond_a_lost_wal_are_reported_and_kept_until_their_records_are_back
     grow(&mut cluster, 12..14);
     assert_eq!(cluster.validators[3].engine.role(), Role::Validator);
 }
+
+#[test]
+fn damaged_orphan_is_kept_and_heals_the_segment_that_it_replaced() {
+    let cluster = raised_chain();
+    let (storage, old) = (&cluster.validators[3].storage, cluster.folder.path().join("old"));
+    storage.compact(&EACH_INTERVAL, |_, _| {}).unwrap();
+    storage.freeze(&old).unwrap();
+    fs::remove_file(&files(&old.join("segments"), "segment")[0]).unwrap();
+    let merged = only_segment(storage);
+    let mut bytes = fs::read(&merged).unwrap();
+    bytes.pop();
+    fs::write(old.join("segments").join(merged.file_name().unwrap()), bytes).unwrap();
+    let storage = open(&old);
+    heal(&storage, &[]);
+    assert_eq!(faults(&storage, &cluster.genesis), Vec::<String>::new());
+}
