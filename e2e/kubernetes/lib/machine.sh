@@ -61,8 +61,13 @@ stop_machine() {
 }
 
 make_cgroups() {
-    local controller
+    local controller process
     if [ "$(stat -fc %T /sys/fs/cgroup)" = cgroup2fs ]; then
+        # In a container the top is an ordinary cgroup, which delegates controllers only while it has no processes.
+        if [ -e /sys/fs/cgroup/cgroup.type ] && ! grep -qw memory /sys/fs/cgroup/cgroup.subtree_control; then
+            mkdir -p /sys/fs/cgroup/init
+            for process in $(</sys/fs/cgroup/cgroup.procs); do echo "$process" 2>/dev/null >/sys/fs/cgroup/init/cgroup.procs || true; done
+        fi
         for controller in cpu cpuset memory pids; do echo "+$controller" >/sys/fs/cgroup/cgroup.subtree_control 2>/dev/null || true; done
         mkdir -p "/sys/fs/cgroup/$cgroup"
         return

@@ -84,6 +84,18 @@ impl Lab {
         Ok(Self { settings, client, installation, cluster, known: Vec::new(), prometheus: None })
     }
 
+    /// The same run, for a scenario with its own chain.
+    pub fn fork(&self) -> Self {
+        Self {
+            settings: self.settings.clone(),
+            client: self.client.clone(),
+            installation: self.installation.clone(),
+            cluster: self.cluster.clone(),
+            known: Vec::new(),
+            prometheus: None,
+        }
+    }
+
     /// Gives the cluster time, after a failure, to be whole again, so that the next scenario shows
     /// only its own result.
     pub async fn mend(&self) {

@@ -44,9 +44,15 @@ use crate::{
     settings::{Reach, Settings},
 };
 use anyhow::{Result, bail};
-use futures::{FutureExt, future::LocalBoxFuture};
+use futures::{
+    FutureExt,
+    future::{LocalBoxFuture, join_all},
+};
 use lab::Lab;
-use std::time::{Duration, Instant};
+use std::{
+    cell::Cell,
+    time::{Duration, Instant},
+};
 
 /// The choice of scenarios.
 #[derive(clap::Args, Clone, Debug)]
@@ -81,6 +87,10 @@ struct Scenario {
 
 /// The scenario that makes the cluster which all others use.
 const FIRST: &str = "install";
+
+/// Two sequences of scenarios that run side by side, in the place of the first of them. Each
+/// scenario has its own chain, leaves the shared operator running, and measures no latency.
+const CONCURRENT: [&[&str]; 2] = [&["backup", "archiving"], &["machine", "owners"]];
 
 /// The scenarios in the order in which they run. Each leaves the shared cluster whole.
 const ALL: &[Scenario] = &[
@@ -308,46 +318,21 @@ pub async fn run(arguments: &Arguments) -> Result<bool> {
             || arguments.only.is_empty()
             || arguments.only.iter().any(|name| name == scenario.name)
     };
-    let (mut passed, mut failed, mut skipped) = (0, 0, 0);
-    for scenario in ALL.iter().filter(chosen) {
-        let began = Instant::now();
-        let result = tokio::select! {
-            result = tokio::time::timeout(scenario.limit, (scenario.play)(&mut lab)) => {
-                result.unwrap_or_else(|_| Err(anyhow::anyhow!("did not end within {} \
-                    s", scenario.limit.as_secs())))
-            }
-            error = process::interrupted() => {
-                if !arguments.keep {
-                    if let Err(left) = owners::clean_up(&lab).await {
-                        println!("not all owners could be removed: {left:#}");
-                    }
-                    lab.clean_up().await;
+    let (chosen, totals) = (ALL.iter().filter(chosen).collect::<Vec<_>>(), Totals::default());
+    tokio::select! {
+        () = play_all(&chosen, &mut lab, &totals) => {}
+        error = process::interrupted() => {
+            if !arguments.keep {
+                if let Err(left) = owners::clean_up(&lab).await {
+                    println!("not all owners could be removed: {left:#}");
                 }
-                return Err(error);
+                lab.clean_up().await;
             }
-        };
-        let took = seconds(began.elapsed());
-        match result {
-            Ok(figures) => {
-                passed += 1;
-                println!("ok    {:<10} {took:>8}  {figures}", scenario.name);
-            }
-            Err(error) if error.is::<Skipped>() => {
-                skipped += 1;
-                println!("skip  {:<10} {took:>8}  {error}", scenario.name);
-            }
-            Err(error) => {
-                failed += 1;
-                println!("FAIL  {:<10} {took:>8}  {} - {error:#}", scenario.name, scenario.about);
-                diagnose::print(&lab).await;
-                if scenario.name == FIRST {
-                    println!("the others need this cluster and are not played");
-                    break;
-                }
-                lab.mend().await;
-            }
+            return Err(error);
         }
     }
+    let [passed, failed, skipped] =
+        [totals.passed, totals.failed, totals.skipped].map(Cell::into_inner);
     if arguments.keep {
         println!(
             "left for looking at: namespaces {} and {}",
@@ -361,6 +346,60 @@ pub async fn run(arguments: &Arguments) -> Result<bool> {
     }
     println!("{passed} passed, {failed} failed");
     Ok(failed == 0)
+}
+
+#[derive(Default)]
+struct Totals {
+    passed: Cell<u32>,
+    failed: Cell<u32>,
+    skipped: Cell<u32>,
+}
+
+async fn play_all(chosen: &[&Scenario], lab: &mut Lab, totals: &Totals) {
+    let mut concurrent = Some(CONCURRENT);
+    for scenario in chosen {
+        if !CONCURRENT.concat().contains(&scenario.name) {
+            if !play(scenario, lab, totals).await && scenario.name == FIRST {
+                return println!("the others need this cluster and are not played");
+            }
+        } else if let Some(sequences) = concurrent.take() {
+            let lab = &*lab;
+            join_all(sequences.map(|names| async move {
+                for scenario in chosen.iter().filter(|it| names.contains(&it.name)) {
+                    play(scenario, &mut lab.fork(), totals).await;
+                }
+            }))
+            .await;
+        }
+    }
+}
+
+/// Plays a scenario and prints its line. Returns false if it failed.
+async fn play(scenario: &Scenario, lab: &mut Lab, totals: &Totals) -> bool {
+    let Scenario { name, about, limit, play } = scenario;
+    let began = Instant::now();
+    let result = tokio::time::timeout(*limit, play(lab)).await;
+    let took = seconds(began.elapsed());
+    match result.unwrap_or_else(|_| bail!("did not end within {} s", limit.as_secs())) {
+        Ok(figures) => {
+            totals.passed.update(|it| it + 1);
+            println!("ok    {name:<10} {took:>8}  {figures}");
+        }
+        Err(error) if error.is::<Skipped>() => {
+            totals.skipped.update(|it| it + 1);
+            println!("skip  {name:<10} {took:>8}  {error}");
+        }
+        Err(error) => {
+            totals.failed.update(|it| it + 1);
+            println!("FAIL  {name:<10} {took:>8}  {about} - {error:#}");
+            diagnose::print(lab).await;
+            if *name != FIRST {
+                lab.mend().await;
+            }
+            return false;
+        }
+    }
+    true
 }
 
 #[cfg(test)]
