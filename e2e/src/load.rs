@@ -107,7 +107,9 @@ pub struct Arguments {
 /// minute at the peak.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ids {
+    /// They stay in memory.
     Kept,
+    /// They are discarded.
     Dropped,
 }
 

@@ -14,6 +14,12 @@ pub struct Progress {
     told: Instant,
 }
 
+impl Default for Progress {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl Progress {
     /// Begins.
     pub fn new() -> Self {

@@ -3,10 +3,10 @@
 
 mod maintenance;
 
-use crate::api::{API_PORT, Client};
 use anyhow::{Context, Result, bail};
 use cretoai_client::api::NodeStatus;
 use cretoai_control::{archive::ArchiveClient, client::ControlClient, keys::SecretKey};
+use cretoai_e2e::api::{API_PORT, Client};
 use cretoai_types::{AdminPolicy, Genesis, GenesisMember, Hash, Origin, SignedGenesis};
 use std::{
     fmt::Write as _,

@@ -35,10 +35,8 @@ fn peak(lines: &[Line]) -> Option<u32> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        bench::report::{Run, line},
-        load::Outcome,
-    };
+    use crate::report::{Run, line};
+    use cretoai_e2e::load::Outcome;
 
     #[test]
     fn the_peak_is_the_highest_rate_that_is_final_in_time_without_failures_and_fast() {

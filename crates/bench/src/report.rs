@@ -1,11 +1,11 @@
 //! The table, and the JSON.
 
 use super::{Arguments, PAYLOAD, nodes};
-use crate::{
+use anyhow::{Context, Result};
+use cretoai_e2e::{
     figures::{bytes, median, milliseconds, table},
     load::Outcome,
 };
-use anyhow::{Context, Result};
 use serde_json::{Value, json};
 
 /// The figures of one run.

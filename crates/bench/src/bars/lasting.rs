@@ -9,16 +9,16 @@ use super::{
     table::{self, Bar},
 };
 use crate::{
-    api::{Client, metric},
-    bench::{
-        Arguments, backup, client, compare, measure,
-        nodes::{COUNT, Nodes, Programs, patiently, status},
-        observe,
-    },
-    load::{Route, Shape},
+    Arguments, backup, client, compare, measure,
+    nodes::{COUNT, Nodes, Programs, patiently, status},
+    observe,
 };
 use anyhow::{Context, Result, ensure};
 use cretoai_backup::repository::Repository;
+use cretoai_e2e::{
+    api::{Client, metric},
+    load::{Route, Shape},
+};
 use object_store::memory::InMemory;
 use std::{fs, path::Path, sync::Arc};
 

@@ -8,11 +8,11 @@ use super::{
     Arguments,
     nodes::{COUNT, Nodes, Programs},
 };
-use crate::{
+use anyhow::{Context, Result, bail};
+use cretoai_e2e::{
     figures::{bytes, median, milliseconds},
     load, process,
 };
-use anyhow::{Context, Result, bail};
 use std::{fs, path::Path};
 
 /// The payloads that fill it: 25 MiB a second, in steps of 5 s.

@@ -6,14 +6,14 @@ use super::{
     Arguments, PAYLOAD, history,
     nodes::{COUNT, Nodes, Programs},
 };
-use crate::{
+use anyhow::{Context, Result, ensure};
+use cretoai_client::{Client, Credentials, api::RecordView};
+use cretoai_e2e::{
     api::submit_to_any,
     figures::{bytes, seconds},
     load::{self, random_payload},
     process,
 };
-use anyhow::{Context, Result, ensure};
-use cretoai_client::{Client, Credentials, api::RecordView};
 use std::{
     net::SocketAddr,
     path::Path,

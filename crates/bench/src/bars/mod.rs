@@ -18,9 +18,9 @@ use super::{
     nodes::{Nodes, Programs},
     report::Run,
 };
-use crate::figures::{median, percentile, seconds};
 use anyhow::{Context, Result, ensure};
 use cretoai_client::{Credentials, Server};
+use cretoai_e2e::figures::{median, percentile, seconds};
 use std::{
     net::SocketAddr,
     path::{Path, PathBuf},
@@ -30,9 +30,31 @@ use std::{
 /// The timeout of one request.
 const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A group of bars that share their nodes or data.
+/// The table of all benchmarks.
 #[derive(clap::ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
+    /// Latency and cost at each of --rates.
+    Rates,
+    /// The specification's figures, with three nodes and with four.
+    Specification,
+    /// The highest of --rates that the nodes carry.
+    HighestRate,
+    /// Creto, etcd and CometBFT in turn, from --others.
+    Compare,
+    /// The cost to clients of a member that floods forged votes.
+    Flood,
+    /// What a client notices when strangers attack its node.
+    Strangers,
+    /// Many readers, half of them slow, while a node is killed.
+    Streams,
+    /// The latency that a gateway adds.
+    Gateway,
+    /// The time until a killed node has caught up.
+    Restart,
+    /// Lists and lookups in a large store, and the time to open it.
+    Lists,
+    /// Backups of a ledger, and a restore.
+    Backup,
     /// p50, p99 and CPU at --low-rate, against the old binaries.
     Latency,
     /// CPU per plain request at --high-rate, against the old binaries.
@@ -74,8 +96,8 @@ pub enum Part {
 /// The settings of the bars.
 #[derive(clap::Args, Clone, Debug)]
 pub struct Options {
-    /// Measures instead these bars, in this order.
-    #[arg(long = "bars", value_enum, value_delimiter = ',')]
+    /// The benchmarks to run, in this order.
+    #[arg(long = "bars", value_enum, value_delimiter = ',', default_value = "rates")]
     pub parts: Vec<Part>,
     /// The directory with the binaries of an earlier release.
     #[arg(long, env = "CRETO_OLD_BINARIES", value_name = "DIRECTORY")]
@@ -107,6 +129,9 @@ pub struct Options {
     /// Records that a new node replays.
     #[arg(long, default_value_t = 20_000)]
     replay_records: u64,
+    /// The directory with etcd and, optionally, CometBFT.
+    #[arg(long, value_name = "DIRECTORY", default_value = "target/compare")]
+    others: PathBuf,
     /// The binary of etcd.
     #[arg(long, value_name = "FILE")]
     etcd: Option<PathBuf>,
@@ -125,7 +150,23 @@ pub async fn run(arguments: &Arguments, directory: &Path) -> Result<()> {
         let bench = Bench { arguments, directory: directory.join(format!("{part:?}")) };
         std::fs::remove_dir_all(&bench.directory).unwrap_or_default();
         let began = Instant::now();
+        let (scratch, options) = (&bench.directory, &arguments.bars);
         let result = match part {
+            Part::Rates => crate::run_rates(arguments, scratch, |_| false).await.map(drop),
+            Part::Specification => crate::specification::run(arguments, scratch).await,
+            Part::HighestRate => crate::peak::run(arguments, scratch).await,
+            Part::Compare => crate::compare::run(arguments, &options.others, scratch).await,
+            Part::Flood => {
+                crate::flood::run(arguments, &bench.binary("cretoai-byzantine"), scratch).await
+            }
+            Part::Strangers => crate::strangers::run(arguments, scratch).await,
+            Part::Streams => crate::streams::run(arguments, scratch).await,
+            Part::Gateway => {
+                crate::gateway::run(arguments, &bench.binary("cretoai-api"), scratch).await
+            }
+            Part::Restart => crate::restart::run(arguments, scratch).await,
+            Part::Lists => crate::lists::run(arguments, scratch).await,
+            Part::Backup => crate::backup::run(arguments, &options.s3_server, scratch).await,
             Part::Latency => before::latency(&bench).await,
             Part::Cpu => before::cpu(&bench).await,
             Part::Peak => before::peak(&bench).await,

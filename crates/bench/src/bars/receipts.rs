@@ -4,13 +4,10 @@ use super::{
     Bench, Release, TIMEOUT, elapsed_ms, middle,
     table::{self, Bar},
 };
-use crate::{
-    api::Client,
-    bench::nodes::{COUNT, Nodes, Programs},
-    load::lines,
-};
+use crate::nodes::{COUNT, Nodes, Programs};
 use anyhow::{Result, ensure};
 use bytes::Bytes;
+use cretoai_e2e::{api::Client, load::lines};
 use hyper::StatusCode;
 use std::time::{Duration, Instant};
 

@@ -7,8 +7,8 @@ use super::{
     Arguments, describe, measure,
     nodes::{COUNT, Nodes, Programs},
 };
-use crate::figures::{median, milliseconds};
 use anyhow::{Result, bail};
+use cretoai_e2e::figures::{median, milliseconds};
 use std::path::Path;
 
 /// The flood may move the p99 by less than this factor.

@@ -5,16 +5,16 @@ use super::{
     table::{self, Bar},
 };
 use crate::{
+    Arguments, describe, measure,
+    nodes::{self, COUNT, Nodes, Programs, patiently, status},
+};
+use anyhow::{Context, Result, ensure};
+use cretoai_e2e::{
     api::Client,
-    bench::{
-        Arguments, describe, measure,
-        nodes::{self, COUNT, Nodes, Programs, patiently, status},
-    },
     load::Shape,
     progress::Progress,
     s3::{ACCESS_KEY, BUCKET, S3, SECRET_KEY},
 };
-use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use std::{
     net::{Ipv4Addr, SocketAddr},

@@ -6,14 +6,14 @@ use super::{
     elapsed_ms, middle, p99, server,
     table::{self, Bar},
 };
-use crate::{
-    bench::nodes::{COUNT, GENESIS, Nodes, Programs},
+use crate::nodes::{COUNT, GENESIS, Nodes, Programs};
+use anyhow::{Context, Result, ensure};
+use cretoai_client::{Client, Credentials, Server};
+use cretoai_e2e::{
     load::{Route, Shape, lines},
     process,
     progress::Progress,
 };
-use anyhow::{Context, Result, ensure};
-use cretoai_client::{Client, Credentials, Server};
 use cretoai_entry::{EntryPage, IntakeResult, sha256};
 use futures::{StreamExt, stream};
 use rand::{Rng, SeedableRng, rngs::SmallRng};

@@ -6,7 +6,6 @@
 //! own segments and indexes.
 
 use super::nodes::{COUNT, Nodes};
-use crate::{load::lines, progress::Progress};
 use anyhow::{Context, Result};
 use bytes::Bytes;
 use cretoai_archive::{Block, BlockEncoder, ChainProof, Frame, Lineage};
@@ -14,6 +13,7 @@ use cretoai_control::{
     archive::{RestorePlan, SEGMENT},
     keys::SecretKey,
 };
+use cretoai_e2e::{load::lines, progress::Progress};
 use cretoai_types::{
     AdminPolicy, CheckedVertex, CheckpointCertificate, CheckpointState, CompactVertex, Domain,
     Epoch, Genesis, GenesisMember, Hash, NodeId, Origin, Outcome, PROTOCOL, Payload, Proposal,

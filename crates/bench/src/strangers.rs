@@ -9,12 +9,12 @@ use super::{
     nodes::{COUNT, Nodes, PEER_PORT, Programs},
     report::Run,
 };
-use crate::{
+use anyhow::{Context, Result, ensure};
+use cretoai_e2e::{
     api::{Client, OCTETS},
     figures::{bytes, median, milliseconds, table},
     process, stranger,
 };
-use anyhow::{Context, Result, ensure};
 use quinn::Endpoint;
 use std::{
     convert::Infallible,

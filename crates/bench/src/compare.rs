@@ -12,12 +12,12 @@ use super::{
     observe,
     report::{HEAD, Line, Run, line, save},
 };
-use crate::{
+use anyhow::{Context, Result, bail, ensure};
+use cretoai_e2e::{
     api::Client,
     figures::table,
     load::{Route, Shape},
 };
-use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 use std::{
     fs::File,

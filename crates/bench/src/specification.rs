@@ -8,13 +8,13 @@ use super::{
     nodes::{COUNT, Nodes, Programs, patiently},
     observe,
 };
-use crate::{
+use anyhow::{Context, Result, bail};
+use bytes::Bytes;
+use cretoai_e2e::{
     api::{API_PORT, Client, METRICS_PORT, series},
     figures::{histogram_percentile, median, milliseconds, percentile, seconds, table},
     load,
 };
-use anyhow::{Context, Result, bail};
-use bytes::Bytes;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use std::{

@@ -20,23 +20,27 @@ mod specification;
 mod strangers;
 mod streams;
 
-use crate::{
+use anyhow::{Context, Result, bail};
+use clap::Parser;
+use cretoai_e2e::{
+    exit_with,
     figures::{bytes, milliseconds},
     load::{self, Outcome},
     process::{self, Usage},
 };
-use anyhow::{Context, Result, bail};
+use futures::TryFutureExt;
 use nodes::{COUNT, Nodes, Programs};
 use report::{Line, Run, line};
 use std::{
     net::SocketAddr,
     path::{Path, PathBuf},
-    process::Stdio,
+    process::{ExitCode, Stdio},
     time::{Duration, Instant},
 };
 use tokio::{
     io::{AsyncBufReadExt, BufReader},
     process::Command,
+    runtime::Builder,
 };
 
 /// Bytes of a payload.
@@ -93,32 +97,6 @@ pub struct Arguments {
     /// The node's binary.
     #[arg(long, env = "CRETO_NODE_BINARY", default_value = "target/release/cretoai-node")]
     node: PathBuf,
-    /// Measures instead the cost for clients when a member floods the others with forged votes.
-    /// This is the program of that member: a node that is built with the feature `byzantine`.
-    #[arg(long, hide = true, value_name = "FILE")]
-    flood: Option<PathBuf>,
-    /// Measures instead the highest rate that the nodes carry.
-    #[arg(long, hide = true)]
-    peak: bool,
-    /// Measures instead how long a killed node takes until it has caught up.
-    #[arg(long, hide = true)]
-    restart: bool,
-    /// Measures instead the specification's own figures, with three nodes and with four.
-    #[arg(long, hide = true)]
-    specification: bool,
-    /// Measures instead Creto, etcd and CometBFT in turn. This is the directory with their
-    /// binaries. CometBFT is skipped if it is not there.
-    #[arg(long, hide = true, value_name = "FOLDER")]
-    compare: Option<PathBuf>,
-    /// Measures instead the difference that a gateway makes. This is its program.
-    #[arg(long, hide = true, value_name = "FILE")]
-    gateway: Option<PathBuf>,
-    /// Measures instead what a client notices when strangers attack its node.
-    #[arg(long, hide = true)]
-    strangers: bool,
-    /// Has many readers follow the chain instead, half of them slow, while a node is killed.
-    #[arg(long, hide = true)]
-    streams: bool,
     /// Readers of `scripts/bench/run streams`.
     #[arg(
         long,
@@ -136,9 +114,6 @@ pub struct Arguments {
         value_parser = clap::value_parser!(u64).range(1..=65_536)
     )]
     store_mb: u64,
-    /// Measures instead lists and lookups in a large store, and how long a node takes to open it.
-    #[arg(long, hide = true)]
-    lists: bool,
     /// Payloads in the store of `scripts/bench/run lists` and `entries`; records of `years`.
     #[arg(
         long,
@@ -149,9 +124,6 @@ pub struct Arguments {
     /// The most seconds in which they are stored. The measurements then go on with fewer.
     #[arg(long, default_value_t = 300)]
     fill_seconds: u64,
-    /// Measures instead backups of a ledger, and a restore. This is the program of the S3 server.
-    #[arg(long, hide = true, value_name = "FILE")]
-    backup: Option<PathBuf>,
     /// MiB of payloads in the ledger of `scripts/bench/run backup`.
     #[arg(
         long,
@@ -168,6 +140,28 @@ pub struct Arguments {
     taken: Option<String>,
 }
 
+/// The benchmarks of Creto, on real processes.
+#[derive(Parser)]
+#[command(version)]
+enum Program {
+    /// Runs benchmarks.
+    Run(Box<Arguments>),
+    /// The open-loop client, in a separate process.
+    #[command(hide = true)]
+    Load(load::ProcessArguments),
+}
+
+fn main() -> ExitCode {
+    match Program::parse() {
+        Program::Run(it) => exit_with(Builder::new_multi_thread(), run(&it).map_ok(|()| true)),
+        // The load shares the CPUs with the nodes. Several threads would use more of them, because they
+        // wake each other for every response.
+        Program::Load(it) => {
+            exit_with(Builder::new_current_thread(), load::run(&it).map_ok(|()| true))
+        }
+    }
+}
+
 /// Runs it all.
 ///
 /// # Errors
@@ -181,50 +175,13 @@ pub async fn run(arguments: &Arguments) -> Result<()> {
     std::fs::create_dir_all(&folder).with_context(|| format!("making {}", folder.display()))?;
     let folder = folder.join("nodes");
     tokio::select! {
-        result = run_chosen(arguments, &folder) => result,
+        result = bars::run(arguments, &folder) => result,
         // What runs is dropped then, and its processes with it. Their data may have gigabytes.
         error = process::interrupted() => {
             std::fs::remove_dir_all(&folder).unwrap_or_default();
             Err(error)
         }
     }
-}
-
-async fn run_chosen(arguments: &Arguments, folder: &Path) -> Result<()> {
-    if !arguments.bars.parts.is_empty() {
-        return bars::run(arguments, folder).await;
-    }
-    if let Some(attacker) = &arguments.flood {
-        return flood::run(arguments, attacker, folder).await;
-    }
-    if arguments.restart {
-        return restart::run(arguments, folder).await;
-    }
-    if let Some(programs) = &arguments.compare {
-        return compare::run(arguments, programs, folder).await;
-    }
-    if arguments.specification {
-        return specification::run(arguments, folder).await;
-    }
-    if let Some(gateway) = &arguments.gateway {
-        return gateway::run(arguments, gateway, folder).await;
-    }
-    if arguments.strangers {
-        return strangers::run(arguments, folder).await;
-    }
-    if arguments.streams {
-        return streams::run(arguments, folder).await;
-    }
-    if arguments.lists {
-        return lists::run(arguments, folder).await;
-    }
-    if let Some(server) = &arguments.backup {
-        return backup::run(arguments, server, folder).await;
-    }
-    if arguments.peak {
-        return peak::run(arguments, folder).await;
-    }
-    run_rates(arguments, folder, |_| false).await.map(drop)
 }
 
 /// Measures the rates in turn, up to the first one for which `ends` holds, and reports them.

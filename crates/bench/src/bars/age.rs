@@ -9,17 +9,17 @@ use super::{
     timed,
 };
 use crate::{
+    history, lists,
+    nodes::{self, Joined, Nodes, Programs, status},
+};
+use anyhow::{Context, Result, ensure};
+use cretoai_e2e::{
     api::{API_PORT, Client, METRICS_PORT},
-    bench::{
-        history, lists,
-        nodes::{self, Joined, Nodes, Programs, status},
-    },
     figures::seconds,
     load::lines,
     process,
     progress::Progress,
 };
-use anyhow::{Context, Result, ensure};
 use rand::{SeedableRng, rngs::SmallRng, seq::SliceRandom};
 use std::net::SocketAddr;
 

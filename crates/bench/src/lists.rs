@@ -7,18 +7,18 @@ use super::{
     Arguments,
     nodes::{Nodes, Programs},
 };
-use crate::{
-    api::{API_PORT, Client, METRICS_PORT, metric},
-    figures::{bytes, milliseconds, percentile, seconds, table},
-    process,
-    progress::Progress,
-};
 use anyhow::{Context, Result, bail};
 use cretoai_client::{
     Credentials, Server,
     api::{Batch, BatchAnswers, BatchedPayload, PayloadStatus, Problem},
 };
 use cretoai_control::api::encode_base64;
+use cretoai_e2e::{
+    api::{API_PORT, Client, METRICS_PORT, metric},
+    figures::{bytes, milliseconds, percentile, seconds, table},
+    process,
+    progress::Progress,
+};
 use hyper::Method;
 use rand::{Rng, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
 use std::{

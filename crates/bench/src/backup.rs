@@ -7,14 +7,6 @@ use super::{
     Arguments,
     nodes::{Nodes, Programs},
 };
-use crate::{
-    api::{Client, submit_to_any},
-    figures::{bytes, milliseconds, seconds, table},
-    k8s::until,
-    load::random_payload,
-    progress::Progress,
-    s3::{ACCESS_KEY, BUCKET, S3, SECRET_KEY},
-};
 use anyhow::{Context, Result};
 use cretoai_backup::{
     bucket::{Bucket, PATIENCE, RETRY},
@@ -24,6 +16,14 @@ use cretoai_backup::{
     verify::verify,
 };
 use cretoai_control::{api::decode_base64, archive::SEGMENT};
+use cretoai_e2e::{
+    api::{Client, submit_to_any},
+    figures::{bytes, milliseconds, seconds, table},
+    k8s::until,
+    load::random_payload,
+    progress::Progress,
+    s3::{ACCESS_KEY, BUCKET, S3, SECRET_KEY},
+};
 use cretoai_types::{Hash, Origin, decode};
 use futures::{StreamExt, TryStreamExt, stream};
 use object_store::{ObjectStore, ObjectStoreExt, PutPayload, path::Path as Place};

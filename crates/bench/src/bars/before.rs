@@ -5,15 +5,13 @@ use super::{
     table::{self, Bar},
 };
 use crate::{
-    bench::{
-        Arguments, client, describe, measure,
-        nodes::{COUNT, Nodes, Programs, Setup},
-        observe,
-        relay::Relay,
-    },
-    load::{Route, Shape},
+    Arguments, client, describe, measure,
+    nodes::{COUNT, Nodes, Programs, Setup},
+    observe,
+    relay::Relay,
 };
 use anyhow::{Result, ensure};
+use cretoai_e2e::load::{Route, Shape};
 use std::time::Duration;
 
 /// The p99 in milliseconds below which a rate counts as sustained.

@@ -5,15 +5,15 @@ use super::{
     table::{self, Bar},
 };
 use crate::{
-    api::{Client, METRICS_PORT, metric},
-    bench::{
-        Arguments, Sample, describe, measure,
-        nodes::{COUNT, Nodes, Programs, Setup, status},
-        relay::Relay,
-    },
-    load::Shape,
+    Arguments, Sample, describe, measure,
+    nodes::{COUNT, Nodes, Programs, Setup, status},
+    relay::Relay,
 };
 use anyhow::{Result, ensure};
+use cretoai_e2e::{
+    api::{Client, METRICS_PORT, metric},
+    load::Shape,
+};
 use std::time::Duration;
 
 /// Payloads per second at which each has a decision of its own.

@@ -1,7 +1,7 @@
 //! Table rows that show a figure beside its bar. Each is printed as soon as it is known, so a later
 //! failure loses nothing. A figure that could not be taken is not finite, and misses its bar.
 
-use crate::figures::{self, milliseconds};
+use cretoai_e2e::figures::{self, milliseconds};
 
 /// The limit for a figure or a ratio.
 #[derive(Clone, Copy, Debug)]

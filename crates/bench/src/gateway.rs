@@ -7,11 +7,11 @@ use super::{
     Arguments, describe, measure,
     nodes::{COUNT, GENESIS, Nodes, Programs},
 };
-use crate::{
+use anyhow::{Context, Result, bail};
+use cretoai_e2e::{
     api::{API_PORT, Client, METRICS_PORT},
     figures::{median, milliseconds},
 };
-use anyhow::{Context, Result, bail};
 use std::{
     fs::{self, File},
     net::{Ipv4Addr, SocketAddr},
