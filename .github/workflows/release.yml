@@ -8,7 +8,26 @@ permissions: { contents: read }
 defaults: { run: { shell: bash } }
 
 jobs:
+  # The CLI for auditors' laptops. The job below signs it with the other files.
+  cli:
+    strategy:
+      matrix:
+        include:
+          - { os: macos-15, platform: darwin-arm64, binary: cretoai }
+          - { os: windows-2025, platform: windows-amd64, binary: cretoai.exe }
+    runs-on: ${{ matrix.os }}
+    env: { AWS_LC_SYS_PREBUILT_NASM: "1" }
+    steps:
+      - uses: actions/checkout@v4
+      - run: rustup toolchain install 1.95 --profile minimal
+      - run: cargo +1.95 build --locked --release -p cretoai-cli
+      - run: target/release/${{ matrix.binary }} --version
+      - run: tar -czf "cretoai-${GITHUB_REF_NAME#v}-${{ matrix.platform }}.tar.gz" LICENSE -C target/release ${{ matrix.binary }}
+      - uses: actions/upload-artifact@v4
+        with: { name: "cli-${{ matrix.platform }}", path: "cretoai-*.tar.gz" }
+
   release:
+    needs: cli
     runs-on: ubuntu-24.04
     timeout-minutes: 360
     permissions: { contents: read, packages: write }
@@ -16,6 +35,8 @@ jobs:
     steps:
       - uses: actions/checkout@v4
       - uses: ./.github/actions/setup
+      - uses: actions/download-artifact@v4
+        with: { pattern: "cli-*", merge-multiple: true, path: target/cli }
       - name: The tag names the version
         run: grep -qx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - name: Log in to the registry
@@ -28,6 +49,7 @@ jobs:
           COSIGN_KEY: env://COSIGN_PRIVATE_KEY
           COSIGN_PRIVATE_KEY: ${{ secrets.COSIGN_PRIVATE_KEY }}
           COSIGN_PASSWORD: ${{ secrets.COSIGN_PASSWORD }}
+          CRETO_EXTRA_FILES: target/cli
           CRETO_ARCHITECTURES: amd64 arm64
           CRETO_RELEASES: https://github.com/${{ github.repository }}/releases/download/${{ github.ref_name }}
       - uses: actions/upload-artifact@v4

@@ -65,7 +65,8 @@ struct Arguments {
 impl Arguments {
     /// The program's folder. A user without a home has none.
     fn home(&self) -> Option<PathBuf> {
-        let own = || Some(PathBuf::from(std::env::var_os("HOME")?).join(".config/cretoai"));
+        let variable = if cfg!(windows) { "USERPROFILE" } else { "HOME" };
+        let own = || Some(PathBuf::from(std::env::var_os(variable)?).join(".config/cretoai"));
         self.home.clone().or_else(own)
     }
 }

@@ -6,7 +6,7 @@
 use anyhow::{Context, Result, ensure};
 use cretoai_client::decode_text;
 use serde::Deserialize;
-use std::{fs, io::ErrorKind, os::unix::fs::PermissionsExt, path::Path};
+use std::{fs, io::ErrorKind, path::Path};
 
 /// The default server.
 const SERVER: &str = "http://127.0.0.1:8080";
@@ -32,7 +32,7 @@ impl Settings {
         let text = decode_text(&bytes).context("save it as UTF-8").with_context(reading)?;
         let settings: Self =
             toml::from_str(&text).map_err(|error| located(&text, &error)).with_context(reading)?;
-        let mode = fs::metadata(file).with_context(reading)?.permissions().mode();
+        let mode = cretoai_control::files::mode(&fs::metadata(file).with_context(reading)?);
         ensure!(
             settings.token.is_none() || mode & OTHERS_READ == 0,
             "{0} has a token, and other users can read the file; change the token if they should \
@@ -86,6 +86,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
+    use std::os::unix::fs::PermissionsExt;
 
     #[test]
     fn a_token_that_others_can_read_is_refused() {

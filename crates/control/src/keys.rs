@@ -4,6 +4,7 @@
 //! refuses an existing file. A damaged file is an error, because reading it could silently give
 //! another identity.
 
+use crate::files;
 use aws_lc_rs::{
     encoding::{AsRawBytes, PqdsaPrivateKeyRaw},
     rand,
@@ -15,7 +16,6 @@ use std::{
     fmt,
     fs::{File, OpenOptions},
     io::{self, Read, Write},
-    os::unix::fs::{OpenOptionsExt, PermissionsExt},
     path::{Path, PathBuf},
     sync::{Arc, Mutex, OnceLock, PoisonError},
 };
@@ -158,8 +158,7 @@ impl SecretKey {
             |action| move |source| KeyError::File { path: path.to_owned(), action, source };
         let damaged = |reason: String| KeyError::Damaged { path: path.to_owned(), reason };
         let file = File::open(path).map_err(failed("opening"))?;
-        let mode =
-            file.metadata().map_err(failed("reading its mode"))?.permissions().mode() & 0o777;
+        let mode = files::mode(&file.metadata().map_err(failed("reading its mode"))?);
         // A group may be allowed to read: Kubernetes sets that with fsGroup when it mounts the
         // volume.
         if mode & 0o007 != 0 {
@@ -211,8 +210,10 @@ impl SecretKey {
         temporary.push(format!(".{}", hex::encode(suffix)));
         let temporary = PathBuf::from(temporary);
         let written = (|| {
-            let mut file =
-                OpenOptions::new().write(true).create_new(true).mode(0o600).open(&temporary)?;
+            let mut options = OpenOptions::new();
+            #[cfg(unix)]
+            std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+            let mut file = options.write(true).create_new(true).open(&temporary)?;
             file.write_all(FILE_TAG)?;
             file.write_all(key.seed())?;
             file.write_all(&key.public_key().fingerprint().0)?;
@@ -226,7 +227,7 @@ impl SecretKey {
             _ => failed("writing")(source),
         })?;
         removed.map_err(failed("removing its temporary copy"))?;
-        File::open(folder).and_then(|f| f.sync_all()).map_err(failed("syncing its directory"))?;
+        files::sync_directory(folder).map_err(failed("syncing its directory"))?;
         Ok(key)
     }
 
@@ -298,7 +299,7 @@ pub fn make_folder(path: &Path) -> io::Result<()> {
         .collect();
     std::fs::create_dir_all(path)?;
     for folder in missing {
-        File::open(folder_of(folder))?.sync_all()?;
+        files::sync_directory(folder_of(folder))?;
     }
     Ok(())
 }

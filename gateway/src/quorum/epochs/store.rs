@@ -7,8 +7,8 @@ use super::Steps;
 use anyhow::{Context, Error, Result, anyhow};
 use cretoai_types::{EpochStep, Hash, decode, encode};
 use std::{
-    fs::{self, File},
-    io::{self, ErrorKind, Write},
+    fs,
+    io::{self, ErrorKind},
     path::{Path, PathBuf},
 };
 
@@ -45,11 +45,6 @@ impl Store {
 
     fn replace(&self, bytes: &[u8]) -> io::Result<()> {
         fs::create_dir_all(&self.directory)?;
-        let temporary = self.file.with_extension("tmp");
-        let mut file = File::create(&temporary)?;
-        file.write_all(bytes)?;
-        file.sync_all()?;
-        fs::rename(&temporary, &self.file)?;
-        File::open(&self.directory)?.sync_all()
+        cretoai_control::files::replace(&self.file, bytes)
     }
 }
