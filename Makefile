@@ -88,7 +88,7 @@ fuzz-api: ## random requests to the HTTP API; MINUTES=5, SEED
 install-test: ## cargo install from git with and without --locked, and a project that depends on the client (40 min)
 	@scripts/build/binaries && scripts/check/install --cargo
 
-rollback: ## build ccc1d406; it and this commit take turns on one chain (25 min)
+rollback: ## build 0.1 and 0.2; each takes turns with this commit on one chain (50 min)
 	@scripts/long/released rollback
 
 keycloak: ## the gateway's OIDC rules against a real Keycloak; needs Java 17 and Maven (3 min)

@@ -85,6 +85,13 @@ def metrics(source: Path) -> Iterator[str]:
             yield from (f"metric {name}" for name in re.findall(r'"(creto\w*_\w+)"', code))
 
 
+def is_exhaustive(page: str) -> bool:
+    """Whether other crates can match on all variants of a type, or construct it from its fields."""
+    declaration = page.partition('class="rust item-decl"')[2].partition("</pre>")[0]
+    is_type = re.search(r"pub (struct|enum) ", declaration)
+    return bool(is_type) and not re.search("non_exhaustive|private fields", declaration)
+
+
 def rust(rustdoc: Path, crate: str) -> Iterator[str]:
     index = (rustdoc / crate / "all.html").read_text()
     members = "method|tymethod|structfield|variant|associatedconstant|associatedtype"
@@ -93,6 +100,9 @@ def rust(rustdoc: Path, crate: str) -> Iterator[str]:
         html = (rustdoc / crate / page).read_text()
         own, _, traits = html.partition('id="trait-implementations"')
         own = own.partition('id="synthetic-implementations"')[0].partition('id="deref-methods')[0]
+        if is_exhaustive(own) and not name.startswith("mutants::"):
+            parts = sorted(re.findall(r'id="(?:structfield|variant)\.([\w.]+)"', own))
+            yield f"rust {crate}::{name} consists of exactly [{' '.join(parts)}]"
         for member in re.findall(rf'id="(?:{members})\.([\w.]+)"', own):
             yield f"rust {crate}::{name}::{member}"
         traits = traits.partition('id="blanket-implementations"')[0]
@@ -143,6 +153,7 @@ def interfaces(source: Path, binaries: Path, rustdoc: Path) -> set[str]:
         *metrics(source),
         *rust(rustdoc, "cretoai_client"),
         *rust(rustdoc, "cretoai_types"),
+        *rust(rustdoc, "cretoai_verify"),
         *python(source),
         *javascript(source / "clients/typescript"),
     }

@@ -14,7 +14,8 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
-from harness import API, HOST, Programs, request
+import audit_trail
+from harness import API, HOST, Programs, request, wait_for
 
 OCTETS = {"Content-Type": "application/octet-stream"}
 JSON = {"Content-Type": "application/json"}
@@ -37,7 +38,7 @@ def exchange(path: str, headers: dict[str, str], body: str | None, stable: bool)
     }
 
 
-def record_requests(programs: Programs, saved: Path) -> None:
+def record_requests(programs: Programs, saved: Path, scratch: Path) -> None:
     batch = json.dumps({"payloads": [{"data": "YQ=="}, {"data": "Yg==", "topic": "invoices"}]})
     exchanges = [
         exchange("/v1/payloads", OCTETS, "raw", stable=False),
@@ -54,10 +55,18 @@ def record_requests(programs: Programs, saved: Path) -> None:
         payload = request("POST", f"{API}/v1/payloads?topic={topic}", OCTETS, data).json()["id"]
         programs.run("cretoai", "receipt", payload, "--file", saved / f"{payload}.receipt")
         reads.append(f"/v1/payloads/{payload}")
+    # This writes records, too, so it precedes the stable reads.
+    record_backup(programs, saved, scratch)
     exchanges += [exchange(path, {}, None, stable=True) for path in reads]
     (saved / "requests.json").write_text(json.dumps(exchanges, indent=1))
     scrape = request("GET", f"http://{HOST}:9090/metrics", {}).body.decode()
     (saved / "metrics.txt").write_text("\n".join(re.findall(r"^# TYPE .*", scrape, re.MULTILINE)))
+
+
+def chain_protocol() -> int | None:
+    """None under release 0.1, which has only protocol 1."""
+    protocol: int | None = request("GET", f"{API}/v1/status", {}).json().get("chainProtocol")
+    return protocol
 
 
 def record_backup(programs: Programs, saved: Path, scratch: Path) -> None:
@@ -69,7 +78,17 @@ def record_backup(programs: Programs, saved: Path, scratch: Path) -> None:
         place = [*bucket, "--chain-id", chain_id]
         created = json.loads(programs.run("cretoai-backup", "create", *place, *node, *reader))
         programs.run("cretoai-backup", "export", *place, created["id"], saved / "backup.tar.zst")
+        if chain_protocol():
+            audit_trail.record(programs, saved, place)
     (saved / "backup.json").write_text(json.dumps({**created, "chainId": chain_id}, indent=1))
+
+
+def seal(programs: Programs, config: Path) -> None:
+    """Moves one node's records into segments. The others keep theirs as rows."""
+    original = config.read_text()
+    config.write_text(original.replace('"/data"', json.dumps(str(config.parent))))
+    programs.run("cretoai-node", "db", "compact", "--config", config)
+    config.write_text(original)
 
 
 def anonymous(member: tarfile.TarInfo) -> tarfile.TarInfo | None:
@@ -83,8 +102,11 @@ def main(binaries: Path, archive: Path) -> None:
         saved, programs = scratch / "saved", Programs(binaries.resolve(), scratch / "home")
         programs.run("cretoai-node", "init", "--host", HOST, "--data-dir", "/data", saved / "chain")
         with programs.chain(saved / "chain"):
-            record_requests(programs, saved)
-            record_backup(programs, saved, scratch)
+            wait_for("the raise", lambda: chain_protocol() != 1)
+            is_raised = chain_protocol() is not None
+            record_requests(programs, saved, scratch)
+        if is_raised:
+            seal(programs, saved / "chain/node-0/node.toml")
         with tarfile.open(archive, "w:xz") as output:
             output.add(saved, ".", filter=anonymous)
 

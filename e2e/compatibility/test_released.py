@@ -1,4 +1,4 @@
-"""This build against what ccc1d406 stored and offered."""
+"""This build against what each release stored and offered."""
 
 import base64
 import json
@@ -7,6 +7,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import audit_trail
+import pytest
 from harness import API, HOST, RELEASED, ROOT, request
 
 
@@ -36,11 +38,11 @@ def test_differences_finds_a_missing_field_a_new_type_and_a_new_value():
     assert list(differences(old, {**old, "a": [{"b": 2}]}, stable=True))
 
 
-def test_no_interface_disappeared(programs):
+def test_no_interface_disappeared_and_no_exhaustive_type_grew(programs):
     script = Path(__file__).with_name("interfaces.py")
     command = [sys.executable, script, ROOT, programs.directory, os.environ["CRETO_RUSTDOC"]]
     current = set(subprocess.check_output(command, text=True).splitlines())
-    released = set((RELEASED / "ccc1d406.txt").read_text().splitlines())
+    released = {line for file in RELEASED.glob("*.txt") for line in file.read_text().splitlines()}
     assert sorted(released - current) == []
 
 
@@ -87,3 +89,20 @@ def test_stored_backup_imports_and_replays(programs, saved, tmp_path):
         programs.run("cretoai-backup", "import", *bucket, saved / "backup.tar.zst")
         verified = json.loads(programs.run("cretoai-backup", "verify", *bucket, *expected))
     assert verified["sequence"] == backup["sequence"]
+
+
+@pytest.mark.parametrize("release", ["23c1703a"])
+def test_stored_proofs_extracts_and_archive_give_the_same_results(programs, saved, tmp_path):
+    reports = json.loads((saved / "reports.json").read_text())
+    assert len(reports) == 7
+    for name, old in reports.items():
+        new = audit_trail.report(programs, saved / name)
+        assert list(differences(old, new, stable=True)) == [], name
+
+    genesis, rows = saved / "chain/genesis", json.loads((saved / "entries.json").read_text())
+    chain_id = json.loads((saved / "backup.json").read_text())["chainId"]
+    with programs.bucket(tmp_path / "s3") as bucket:
+        audit_trail.upload(bucket, saved / "bucket")
+        archived = audit_trail.archived(programs, [*bucket, "--chain-id", chain_id], genesis)
+    for new in (archived, audit_trail.entries(programs, saved / "long.extract", genesis)):
+        assert list(differences(rows, new, stable=True)) == []

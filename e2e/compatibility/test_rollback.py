@@ -1,4 +1,4 @@
-"""ccc1d406 and this build on one chain. It needs the binaries of ccc1d406, and the Git history."""
+"""A release and this build on one chain. Select the release of CRETO_OLD_BINARIES with -k."""
 
 import json
 import os
@@ -8,6 +8,7 @@ import threading
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
+import audit_trail
 import pytest
 from harness import API, HOST, ROOT, Programs, background, request, wait_for
 
@@ -30,9 +31,9 @@ def released(tmp_path):
 
 
 @pytest.fixture
-def verify_as_released(released, tmp_path):
-    """Checks a receipt with the Rust, Python and JavaScript verifiers of ccc1d406."""
-    source = subprocess.check_output(["git", "archive", "ccc1d406", "clients"], cwd=ROOT)
+def verify_as_released(release, released, tmp_path):
+    """Checks a receipt with the Rust, Python and JavaScript verifiers of the release."""
+    source = subprocess.check_output(["git", "archive", release, "clients"], cwd=ROOT)
     subprocess.run(["tar", "-x", "-C", tmp_path], input=source, check=True)
     python, javascript = tmp_path / "clients/python/src", tmp_path / "clients/typescript"
     (javascript / "node_modules").symlink_to(ROOT / "clients/typescript/node_modules")
@@ -168,6 +169,7 @@ def test_upgrade_rollback_and_upgrade_lose_nothing(programs, released, saved, tm
                 released.run("cretoai", "verify", receipt, "--genesis", saved / "chain/genesis")
 
 
+@pytest.mark.parametrize("release", ["ccc1d406"])
 def test_rolling_upgrade_rollback_raise_and_conversion_lose_nothing(
     programs, released, verify_as_released, saved, tmp_path
 ):
@@ -218,7 +220,7 @@ def test_released_verifiers_accept_receipts_of_a_new_chain(programs, verify_as_r
     verify_as_released(payload, receipt, chain / "genesis")
 
 
-def test_released_backup_tool_reads_backups_made_before_the_raise(
+def test_released_backup_tool_reads_backups_in_its_own_protocol(
     programs, released, saved, tmp_path
 ):
     chain = saved / "chain"
@@ -233,3 +235,55 @@ def test_released_backup_tool_reads_backups_made_before_the_raise(
             assert backup in reader.run("cretoai-backup", "list", *place)
             reader.run("cretoai-backup", "verify", *place, backup)
             writer.run("cretoai-backup", "verify", *place, backup)
+
+
+@contextmanager
+def gateway(build, chain):
+    """Yields the URL of a gateway, whose state each build takes over from the other."""
+    command = [build.directory / "cretoai-api", "--genesis", chain / "genesis"]
+    command += ["--state-dir", chain / "gateway", "--stop-grace-ms", "0"]
+    command += ["--listen", f"{HOST}:8580", "--metrics-listen", f"{HOST}:9590"]
+    command += [f"--node={status(node)['name']}={api(node)}" for node in NODES]
+    with background(command):
+        wait_for("the gateway", lambda: is_ready(5))
+        yield api(5)
+
+
+@pytest.mark.parametrize("release", ["23c1703a"])
+def test_mixed_nodes_gateways_and_archivers_lose_nothing(programs, released, saved, tmp_path):
+    chain, genesis = saved / "chain", saved / "chain/genesis"
+    count = len(json.loads((saved / "entries.json").read_text()))
+
+    def check(front, back):
+        with gateway(front, chain) as server, audit_trail.archiver(back, place, chain):
+            audit_trail.log([json.dumps({"user": "u", "number": count})], server)
+            extract = tmp_path / f"{count}.extract"
+            back.run("cretoai", "-s", server, "extract", "--topic", "audit", "--file", extract)
+            rows = audit_trail.entries(released, extract, genesis)
+            assert len(rows) == count
+
+            def is_searchable():
+                page = request("GET", f"{server}/v1/entries?topic=audit", {}).json()
+                return {it["id"] for it in page.get("entries", [])} == {it["id"] for it in rows}
+
+            wait_for("the search", is_searchable)
+            wait_for("the archive", lambda: audit_trail.archived(released, place, genesis) == rows)
+
+    with Nodes(chain) as nodes, programs.bucket(tmp_path / "s3") as bucket:
+        audit_trail.upload(bucket, saved / "bucket")
+        nodes.start_all(released)
+        place = [*bucket, "--chain-id", status(0)["chainId"]]
+        with load() as final:
+            for build in (programs, released):
+                for node in NODES:
+                    nodes.start(node, build)
+                    wait_for("four ready nodes", lambda: all(map(is_ready, NODES)))
+                    wait_for_progress(final)
+                    count += 1
+                    check(*((programs, released) if node % 2 else (released, programs)))
+        head = max(status(node)["sequence"] for node in NODES)
+        wait_for("all nodes", lambda: all(status(node)["sequence"] >= head for node in NODES))
+        for node in NODES:
+            assert [id for id, data in final.items() if read(node, id) != data] == []
+    for node in NODES:
+        released.run("cretoai-node", "db", "verify", "--config", nodes.config(node))
