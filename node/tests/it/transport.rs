@@ -691,7 +691,7 @@ async fn addresses_that_come_slowly_close_no_connection() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn more_handshakes_than_the_node_bears_are_turned_away_and_members_still_get_in() {
+async fn members_get_in_after_a_flood_of_abandoned_handshakes() {
     let addresses = ports::<2>();
     let mut node = start(0, &addresses).await;
     // Each stranger opens a handshake and never continues it: it sends an Initial packet of a

@@ -7,6 +7,7 @@ mod encrypted;
 mod last_copy;
 mod pruned;
 mod restore;
+mod time_ahead;
 
 use crate::cluster::{Addresses, CLUSTER, Running, addresses, birth, http, start, until};
 use cretoai_backup::{
