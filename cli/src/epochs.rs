@@ -1,21 +1,26 @@
 //! `cretoai epochs`: saves and updates the trust file that short receipts are verified with.
 
-use crate::{files, known_epochs, print};
+use crate::{files, known_epochs, print, remembered};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use cretoai_client::Client;
 use cretoai_types::{
     Epoch, EpochEnd, EpochError, EpochPin, EpochStep, FileKind, Genesis, Hash, encode,
 };
-use cretoai_verify::{Error, MAX_TRUST_FILE, TrustFile, read_genesis, verify_genesis};
+use cretoai_verify::{
+    Error, MAX_TRUST_FILE, TrustFile, anchor::RecordProof, read_genesis, read_trust_file,
+    verify_genesis,
+};
 use serde_json::json;
 use std::{
+    fmt::Display,
     fs,
     path::{Path, PathBuf},
 };
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
-    /// The trust file. An existing one is verified and extended.
+    /// The trust file. An existing one is verified and extended. FILE.timed also gets the times at
+    /// which epochs ended.
     #[arg(long, default_value = "chain.epochs")]
     file: PathBuf,
     /// The chain's genesis, or the YAML or JSON of its ConfigMap. The default is the server's.
@@ -64,6 +69,22 @@ pub(crate) async fn run(
     pin.map_or(Ok(()), |pin| trust.chain().check_pin(pin))?;
     known_epochs::check_served(home, trust.chain(), *pin)?;
     save(file, &trust)?;
+    let timed = TrustFile::timed_path(file);
+    if timed.is_file() {
+        let old =
+            read_trust_file(&timed, &genesis, *pin).context("move the old timed file away")?;
+        trust.add_times(old.times().unwrap_or_default().to_vec());
+    }
+    trust.add_times(remembered::epoch_times(home, chain_id).unwrap_or_default());
+    if let Err(error) = fetch_times(client, &mut trust).await {
+        eprintln!("cretoai: warning: the dates of some epochs stay unchecked: {error:#}");
+    }
+    if file.is_file() && file != Path::new("/dev/stdout") {
+        files::write(&timed, &trust.encode_timed())?;
+    }
+    if let Some(home) = home.filter(|_| trust.chain().oldest() == Epoch(0)) {
+        remembered::note_epoch_times(home, chain_id, trust.times().unwrap_or_default());
+    }
     let (name, oldest, newest) = (file.display(), trust.chain().oldest(), trust.chain().newest());
     let text = if json {
         let (file, chain, pin) = (name.to_string(), chain_id.to_string(), newest.to_string());
@@ -154,4 +175,32 @@ pub(crate) async fn update(client: &Client, trust: &mut TrustFile) -> Result<()>
         ensure!(bytes <= MAX_TRUST_FILE, "the server has too many epochs; use --from-pin");
         trust.extend(page.into_iter().skip(known.iter().len())).context("the server's epochs")?;
     }
+}
+
+/// The unverified proof of a record or of `latest`, unless it is pruned or the chain has none.
+pub(crate) async fn fetch_record(
+    client: &Client,
+    which: impl Display,
+) -> Result<Option<RecordProof>> {
+    let response = client.get_when_known(&format!("/v1/anchors/{which}"), false).await?;
+    match response.problem().map(|problem| problem.code).as_deref() {
+        Some("pruned" | "period_not_reached") => Ok(None),
+        Some("no_such_path") => bail!("{} serves no anchors; upgrade it", response.server),
+        _ => Ok(Some(RecordProof::decode(&response.octets()?)?)),
+    }
+}
+
+/// Adds the last record of each closed epoch that lacks it, newest first.
+async fn fetch_times(client: &Client, trust: &mut TrustFile) -> Result<()> {
+    let chain = trust.chain().clone();
+    for epoch in (chain.oldest().0..chain.newest().epoch.0).rev().map(Epoch) {
+        let is_timed = trust.times().unwrap_or_default().iter().any(|it| it.epoch == epoch);
+        let Some(end) = chain.end(epoch).filter(|_| !is_timed) else { continue };
+        let record = fetch_record(client, end.sequence).await?;
+        let record = record.with_context(|| format!("the end of epoch {epoch} is pruned"))?.header;
+        let is_last = record.anchor(chain.chain_id()).chain_hash == end.chain_hash;
+        ensure!(is_last, "the server sent another end of epoch {epoch}");
+        trust.add_times(vec![record]);
+    }
+    Ok(())
 }

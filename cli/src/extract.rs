@@ -2,28 +2,34 @@
 //!
 //! No response is trusted. The file gets its name only after it has passed the offline verifier.
 
+mod anchors;
 mod rows;
 mod spool;
 pub(crate) mod verify;
 
 use crate::{
     epochs::{Form, lineage},
-    print,
+    evidence::{self, now_ms, parse_duration},
+    files, print,
     prover::Prover,
+    remembered,
 };
-use anyhow::{Context, Result, ensure};
-use cretoai_client::{Client, encoded};
+use anyhow::{Context, Result, bail, ensure};
+use cretoai_client::{Answer, Client, encoded};
 use cretoai_types::{EpochPin, Topic};
 use cretoai_verify::{
     Restored,
+    anchor::MONITOR_HEADER,
     extract::{Cursor, Header, Page, parse_time},
     follow_restores,
 };
 use jiff::Timestamp;
 use spool::Spool;
 use std::{
-    io::Write,
+    fs,
+    io::{self, Write},
     path::{Path, PathBuf},
+    time::Duration,
 };
 
 #[derive(clap::Args)]
@@ -39,6 +45,10 @@ pub(crate) struct Options {
     /// open-ended, and stops at the newest payload.
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     until: Option<u64>,
+    /// How far the records reach past --until, without their data. An anchor must fall into this
+    /// time, so it should exceed the monitor's interval.
+    #[arg(long, default_value = "6m", value_name = "DURATION", value_parser = parse_duration)]
+    margin: Duration,
     /// The file to write; - is standard output. The default is TOPIC.extract.
     #[arg(long)]
     file: Option<PathBuf>,
@@ -47,9 +57,11 @@ pub(crate) struct Options {
     pin: Option<EpochPin>,
     #[command(flatten)]
     form: Form,
+    #[command(flatten)]
+    witnessed: anchors::Source,
 }
 
-fn date(time_ms: u64) -> String {
+pub(crate) fn date(time_ms: u64) -> String {
     let time = i64::try_from(time_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
     time.map_or_else(|| time_ms.to_string(), |time| format!("{time:.3}"))
 }
@@ -71,7 +83,9 @@ pub(crate) async fn run(
     let file = options.file.clone().unwrap_or_else(|| default_file(&options.topic));
     let mut spool = Spool::new(&file)?;
     let prover = Prover::new(client, home, options.pin, &options.form).await?;
-    let mut page = fetch_page(client, options, None).await?;
+    let mut page = first_page(client, options).await?;
+    let anchors =
+        if spool.is_stream { None } else { fetch_anchors(client, options, &mut page).await? };
     let Header { scope, receipt } = Header::read("the server's extract".as_ref(), &page.bytes[..])?;
     let restored = prover.genesis.origin.as_ref().map_or(0, |it| it.time_ms.saturating_add(1));
     ensure!(
@@ -94,13 +108,36 @@ pub(crate) async fn run(
     loop {
         spool.write_all(&page.bytes)?;
         let Some(cursor) = page.next else { break };
-        page = fetch_page(client, options, Some(cursor)).await?;
+        page = into_page(request(client, options, scope.until_ms, 0, Some(cursor)).await?)?;
         let position = |cursor: Cursor| (cursor.sequence, cursor.frames);
         let advances = |next: Cursor| position(next) > position(cursor) && next.last == cursor.last;
         ensure!(page.next.is_none_or(advances), "the server's pages do not advance");
     }
-    let summary = checks.verify_extract(&file, spool.read()?, &genesis, |_| Ok(()))?;
+    let evidence = evidence::of_home(home);
+    let mut scan = evidence.scan(&checks, (&file, spool.read()?), &genesis, |_| Ok(()))?;
+    if let Some(times) = remembered::epoch_times(home, receipt.chain_id) {
+        scan.summary.report.verified = scan.summary.report.verified.with_epoch_times(&times)?;
+    }
+    let audit = match evidence.audit(&checks, &file, scan) {
+        // Both files are evidence, and the earlier one may have this name.
+        Err(error) if !spool.is_stream => {
+            let kept = file.with_added_extension("conflict");
+            io::copy(&mut spool.read()?, &mut fs::File::create(&kept)?)?;
+            bail!("{error}; the server's extract is in {}", kept.display());
+        }
+        audit => audit?,
+    };
+    let summary = &audit.scan.summary;
     spool.commit()?;
+    if let Some(text) = anchors {
+        let path = file.with_added_extension("anchors");
+        let is_monitored =
+            fs::read(&path).is_ok_and(|it| it.starts_with(MONITOR_HEADER.as_bytes()));
+        ensure!(!is_monitored, "not replacing {}, which is a monitor's file", path.display());
+        files::write(&path, text.as_bytes())?;
+        eprintln!("cretoai: also saved {}, which `cretoai verify --policy` needs", path.display());
+    }
+    remembered::note(home, &file, summary.report.verified.pin(), &audit.scan.points());
 
     if !chains.is_empty() {
         eprintln!(
@@ -111,13 +148,13 @@ pub(crate) async fn run(
     }
     if let (Some(until), None) = (options.until, scope.until_ms) {
         eprintln!(
-            "cretoai: warning: the chain has no payload at or after {}, so the extract is \
-             open-ended; to close the period, submit any payload after that time and repeat",
+            "cretoai: warning: the server has not closed the period at {}, so the extract is \
+             open-ended; repeat after that time",
             date(until)
         );
     }
     let text = if json {
-        let mut statement = verify::statement(&summary);
+        let mut statement = verify::statement(&audit);
         statement["file"] = file.display().to_string().into();
         format!("{statement}\n")
     } else {
@@ -127,7 +164,7 @@ pub(crate) async fn run(
 }
 
 /// Prints a result, on standard error if the command's file went to standard output.
-fn report(text: &str, file: Option<&Path>) -> Result<()> {
+pub(crate) fn report(text: &str, file: Option<&Path>) -> Result<()> {
     if file.is_some_and(spool::is_stdout) {
         eprint!("{text}");
         return Ok(());
@@ -135,17 +172,73 @@ fn report(text: &str, file: Option<&Path>) -> Result<()> {
     print(text.as_bytes())
 }
 
+/// Gets the first page. If the chain was quiet since the period ended, the server closes it first.
+async fn first_page(client: &Client, options: &Options) -> Result<Page> {
+    let mut response = request(client, options, options.until, 0, None).await?;
+    let header = Header::read("".as_ref(), &response.body[..]);
+    let is_open = header.is_ok_and(|header| header.scope.until_ms.is_none())
+        || response.problem().is_some_and(|problem| problem.code == "period_not_reached");
+    if let Some(until) = options.until.filter(|until| is_open && *until <= now_ms()) {
+        let path = format!("/v1/periods:close?until={until}");
+        let closed = client.post(&path, "application/json", "".into()).await;
+        match closed.and_then(Answer::success) {
+            Ok(_) => response = request(client, options, options.until, 0, None).await?,
+            Err(error) => {
+                eprintln!("cretoai: warning: to close the period, submit any payload: {error}")
+            }
+        }
+    }
+    into_page(response)
+}
+
+/// Gets the witnessed anchors, and renews the first page so that the extract reaches the closing one.
+async fn fetch_anchors(
+    client: &Client,
+    options: &Options,
+    page: &mut Page,
+) -> Result<Option<String>> {
+    let scope = Header::read("the server's extract".as_ref(), &page.bytes[..])?.scope;
+    let text = match options.witnessed.fetch(client, scope.since_ms, scope.until_ms).await {
+        Err(error) if options.witnessed.anchor_log.is_none() => {
+            eprintln!("cretoai: warning: no witnessed anchors were saved: {error:#}");
+            None
+        }
+        result => result?,
+    };
+    if let (Some(text), Some(until)) = (&text, scope.until_ms) {
+        let margin = anchors::closing_time(text, until).map_or(0, |time| time - until + 1);
+        *page = into_page(
+            request(client, options, Some(until), margin.min(anchors::RECENT_MS), None).await?,
+        )?;
+    }
+    Ok(text)
+}
+
 /// Gets a page, and waits for a server that lags behind the others.
-async fn fetch_page(client: &Client, options: &Options, cursor: Option<Cursor>) -> Result<Page> {
+async fn request(
+    client: &Client,
+    options: &Options,
+    until: Option<u64>,
+    least_margin_ms: u64,
+    cursor: Option<Cursor>,
+) -> Result<Answer> {
     let query = [
         options.since.map(|since| format!("since={since}")),
-        options.until.map(|until| format!("until={until}")),
+        until.map(|until| {
+            format!(
+                "until={until}&margin={}",
+                options.margin.as_millis().max(least_margin_ms.into())
+            )
+        }),
         options.form.short.then(|| "form=short".to_owned()),
         cursor.map(|cursor| format!("cursor={cursor}")),
     ];
     let query = query.into_iter().flatten().collect::<Vec<_>>().join("&");
     let path = format!("/v1/extracts/{}?{query}", encoded(options.topic.as_str()));
-    let response = client.get_when_known(&path, false).await?;
+    Ok(client.get_when_known(&path, false).await?)
+}
+
+fn into_page(response: Answer) -> Result<Page> {
     let is_old = response.problem().is_some_and(|problem| problem.code == "no_such_path");
     ensure!(!is_old, "{} makes no extracts; upgrade it", response.server);
     let next = response.header(Cursor::HEADER).map(str::parse).transpose();

@@ -4,13 +4,16 @@
 mod bench;
 mod connection;
 mod epochs;
+mod evidence;
 mod extract;
 mod files;
 mod known_epochs;
 mod lines;
+mod monitor;
 mod notarize;
 mod prover;
 mod receipt;
+mod remembered;
 mod search;
 mod settings;
 mod signed_points;
@@ -137,6 +140,8 @@ enum Verb {
     Extract(extract::Options),
     /// Verifies a receipt, a proof file or an extract offline, and prints what it proves.
     Verify(verify::Options),
+    /// Keeps anchors of the chain, with which `verify` detects a rewritten history.
+    Monitor(monitor::Options),
     /// Prints the status of one node, its quorum and its disk.
     Status,
     /// Submits payloads at a constant rate, and prints how soon they are final.
@@ -169,7 +174,7 @@ async fn main() -> ExitCode {
         Err(error) if is_broken_pipe(&error) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("cretoai: {error:#}{}", error.downcast_ref().map_or("", advice));
-            ExitCode::FAILURE
+            ExitCode::from(if error.is::<evidence::Incomplete>() { 3 } else { 1 })
         }
     }
 }
@@ -201,6 +206,11 @@ async fn run(arguments: &Arguments) -> Result<()> {
     let json = arguments.output == Output::Json;
     match &arguments.verb {
         Verb::Verify(options) => return verify::run(options, arguments.home().as_deref(), json),
+        // Unlike other commands, it must reach a server that has rolled back.
+        Verb::Monitor(options) => {
+            let client = arguments.connection.client(arguments.home().as_deref())?;
+            return monitor::run(&client, options, json).await;
+        }
         Verb::Completion { shell } => {
             let mut script: Vec<u8> = Vec::new();
             generate(*shell, &mut Arguments::command(), "cretoai", &mut script);
@@ -292,7 +302,7 @@ async fn run(arguments: &Arguments) -> Result<()> {
         }
         Verb::Status => status::run(&client, json).await?,
         Verb::Bench(load) => bench::run(&client, load, VALID, json).await?,
-        Verb::Verify(_) | Verb::Completion { .. } => {}
+        Verb::Verify(_) | Verb::Monitor(_) | Verb::Completion { .. } => {}
     }
     Ok(())
 }

@@ -103,7 +103,7 @@ async fn notarize(
         ensure!(status.is_final(), "it is not final yet");
         let receipt = fetch_receipt(client, id, options.form.short).await?;
         prover.verify(&receipt).await.context("the server's receipt proves nothing")?;
-        let bytes = build_proof(client, receipt).await?.encode();
+        let bytes = build_proof(client, receipt).await?.0.encode();
         let verified = check(&bytes).await?;
         files::write(&target, &bytes).map(|()| verified)
     };

@@ -84,20 +84,15 @@ impl<'a> Prover<'a> {
 }
 
 /// Builds the proof file of an executed payload. If the server is too old to prove the record's
-/// time, it warns and leaves the time out.
-pub(crate) async fn build_proof(client: &Client, receipt: Receipt) -> Result<Proof> {
+/// time, it warns and leaves the time out. The payload's data comes with it.
+pub(crate) async fn build_proof(client: &Client, receipt: Receipt) -> Result<(Proof, Vec<u8>)> {
     let id = receipt.leaf.payload;
     let status: PayloadStatus = fetch_payload(client, &id.to_string(), true).await?.json()?;
     let payload = status.payload().filter(|payload| payload.id(receipt.chain_id) == id);
     let payload = payload.with_context(|| format!("the server did not send payload {id}"))?;
     let proposal = fetch_proposal(client, &receipt).await?;
-    if cretoai_entry::read(&payload.data).is_some() {
-        eprintln!(
-            "cretoai: the proof of an entry covers its envelope, so --data must be the output of \
-             `cretoai get {id}`, not the event"
-        );
-    }
-    Ok(Proof::new(receipt, payload.key, payload.valid_until_ms, proposal))
+    let proof = Proof::new(receipt, payload.key, payload.valid_until_ms, proposal);
+    Ok((proof, payload.data))
 }
 
 async fn fetch_proposal(client: &Client, receipt: &Receipt) -> Result<Option<Proposal>> {

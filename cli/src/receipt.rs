@@ -112,7 +112,7 @@ fn check_older(receipt: &Receipt, genesis: &Genesis, pin: Option<EpochPin>) -> R
 async fn save_proof(client: &Client, receipt: Receipt, path: &Path) -> Result<()> {
     let not_saved = || format!("saved the receipt, but not {}", path.display());
     ensure!(receipt.is_final(), "{}: this copy of the payload did not execute", not_saved());
-    let proof = build_proof(client, receipt).await.with_context(not_saved)?;
+    let (proof, data) = build_proof(client, receipt).await.with_context(not_saved)?;
     if path.metadata().is_ok_and(|old| old.is_file() && old.len() > 0) {
         let old = Proof::decode(&read_file(path)?);
         let old = old.with_context(|| format!("{}, which already exists", not_saved()))?;
@@ -121,5 +121,11 @@ async fn save_proof(client: &Client, receipt: Receipt, path: &Path) -> Result<()
             return Ok(());
         }
     }
-    files::write(path, &proof.encode())
+    files::write(path, &proof.encode())?;
+    let envelope = path.with_extension("envelope");
+    if cretoai_entry::read(&data).is_some() && path.is_file() && envelope != path {
+        files::write(&envelope, &data)?;
+        eprintln!("cretoai: also saved {}, which ties the proof to the event", envelope.display());
+    }
+    Ok(())
 }

@@ -9,7 +9,7 @@ use cretoai_verify::Verified;
 use std::{fs, io::ErrorKind, path::Path};
 
 /// The name of the file in the CLI's directory.
-const FILE: &str = "checkpoints";
+pub(crate) const FILE: &str = "checkpoints";
 
 type Line = (SignedPoint, Option<EpochPin>);
 

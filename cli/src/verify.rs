@@ -1,20 +1,26 @@
 //! `cretoai verify`: checks a receipt, a proof file or an extract offline.
 
 use crate::{
+    evidence::{self, Incomplete},
     extract,
-    known_epochs::{self, Source},
-    print, signed_points,
+    monitor::describe,
+    print, remembered, signed_points,
 };
 use anyhow::{Context, Result, ensure};
 use cretoai_client::api::{OutcomeWord, executed_at};
-use cretoai_types::Topic;
-use cretoai_verify::{Match, Report, Restored, read_genesis};
+use cretoai_types::{Genesis, Topic};
+use cretoai_verify::{
+    Error, FileError, Match, Report, Restored, TrustFile,
+    anchor::{RECORD_MAGIC, RecordProof},
+    audit::History,
+    read_file, read_genesis,
+};
 use serde_json::json;
 use std::path::{Path, PathBuf};
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
-    /// The receipt, proof file or extract.
+    /// The receipt, proof file or extract, or a monitor's record proof.
     receipt: PathBuf,
     /// The chain's genesis, or the YAML or JSON of its ConfigMap.
     #[arg(long, value_name = "FILE")]
@@ -22,23 +28,76 @@ pub(crate) struct Options {
     #[command(flatten)]
     checks: cretoai_verify::Options,
     #[command(flatten)]
+    evidence: evidence::Flags,
+    #[command(flatten)]
     export: extract::verify::Export,
 }
 
 pub(crate) fn run(options: &Options, home: Option<&Path>, json: bool) -> Result<()> {
-    let Options { receipt, genesis, checks, export } = options;
-    if let Some(reader) = extract::verify::open(receipt) {
-        return export.run((receipt.as_path(), reader), genesis, checks, home, json);
+    let result = verify(options, home, json);
+    if let Err(error) = &result
+        && let Some(FileError::Invalid { error: Error::Conflict(why), .. }) = error.downcast_ref()
+        && json
+    {
+        let text = format!("{}\n", json!({"verdict": "conflict", "error": why}));
+        // The failure counts even if nobody reads the output.
+        drop(extract::report(&text, options.export.entries.as_deref()));
     }
-    let mut report = checks.verify(receipt, &read_genesis(genesis)?)?;
+    result
+}
+
+fn verify(options: &Options, home: Option<&Path>, json: bool) -> Result<()> {
+    let Options { receipt, genesis, checks, evidence: flags, export } = options;
+    if let Some(reader) = extract::verify::open(receipt) {
+        return export.run((receipt.as_path(), reader), genesis, checks, flags, home, json);
+    }
+    let genesis = read_genesis(genesis)?;
+    let has_anchors = !flags.anchors.is_empty() || flags.policy.is_some();
+    if receipt.is_file() && read_file(receipt)?.starts_with(RECORD_MAGIC) {
+        let has_flags = has_anchors
+            || flags.strict
+            || !flags.with.is_empty()
+            || export.entries.is_some()
+            || checks.data.is_some()
+            || checks.epochs.is_some()
+            || !checks.restored.is_empty();
+        ensure!(!has_flags, "a record proof is verified with --genesis and --pin alone");
+        return verify_record(options, &genesis, json);
+    }
+    let mut report = checks.verify(receipt, &genesis)?;
     ensure!(export.entries.is_none(), "--entries needs an extract, not a receipt or proof file");
-    report.verified = known_epochs::check(home, report.verified, checks.pin, Source::File)
+    ensure!(!has_anchors, "anchors need an extract; verify one, and add this file with --with");
+    report.verified = remembered::check_epochs(home, report.verified, checks.pin)
         .with_context(|| format!("{} proves nothing", receipt.display()))?;
+    let (verified, evidence) = (&report.verified, flags.load(receipt, home)?);
+    let history = History::of_receipt(verified, &genesis);
+    let mut remarks = evidence.compare(checks, receipt, &history)?;
+    if let Some(time_ms) = verified.time_ms() {
+        remarks.warnings.extend(evidence.time_warnings(verified, time_ms));
+    }
+    remembered::note(home, receipt, verified.pin(), history.points().next().as_slice());
     // Without a pin the file may be forged, and its point would lock out every correct server.
     if checks.pin.is_some() {
-        signed_points::note(home, &report.verified);
+        signed_points::note(home, verified);
     }
-    let text = if json { format!("{}\n", statement(&report)) } else { report.to_string() };
+    let mut statement = statement(&report);
+    if !remarks.warnings.is_empty() {
+        statement["warnings"] = remarks.warnings.clone().into();
+    }
+    let text = if json { format!("{statement}\n") } else { format!("{report}{remarks}") };
+    let printed = print(text.as_bytes());
+    ensure!(!flags.strict || remarks.warnings.is_empty(), Incomplete("--strict allows no gap"));
+    printed
+}
+
+fn verify_record(options: &Options, genesis: &Genesis, json: bool) -> Result<()> {
+    let (path, pin) = (&options.receipt, options.checks.pin);
+    let anchor = RecordProof::decode(&read_file(path)?).and_then(|proof| {
+        let trust = TrustFile::from_steps(proof.epochs.clone(), genesis, pin)?;
+        pin.map_or(Ok(()), |pin| trust.chain().check_pin(pin))?;
+        proof.verify(&trust)
+    });
+    let text = describe(anchor.map_err(|error| error.of(path))?, "a quorum signed", json);
     print(text.as_bytes())
 }
 

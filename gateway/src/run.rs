@@ -27,6 +27,7 @@ use crate::{
 use anyhow::{Context, Result, bail};
 use axum::body::Body;
 use clap::Parser;
+use cretoai_client::{Credentials, Server};
 use cretoai_control::keys::{MlDsa87, SecretKey};
 use cretoai_http_api::{Description, Hosts, Layered, router};
 use cretoai_intake::IntakeArguments;
@@ -139,6 +140,9 @@ pub struct Arguments {
     /// during that time.
     #[arg(long, env = "CRETO_STOP_GRACE_MS", default_value_t = 5_000)]
     pub stop_grace_ms: u64,
+    /// The URL of the archiver's --listen address. The gateway relays its witnessed anchors.
+    #[arg(long, env = "CRETO_ANCHOR_LOG", value_name = "URL")]
+    pub anchor_log: Option<String>,
     /// The name of this gateway in its responses.
     #[arg(long, env = "POD_NAME", default_value = "gateway")]
     pub name: String,
@@ -300,8 +304,10 @@ pub async fn run_until(
     let probes_port = Listener::bind(arguments.metrics_listen, "--metrics-listen", limits).await?;
     let bound = Listening { clients: clients.local_addr()?, metrics: probes_port.local_addr()? };
 
-    let backend =
+    let mut backend =
         QuorumBackend::new(Arc::clone(&chain), Arc::clone(&metrics), arguments.name, bytes, rules);
+    let archiver = arguments.anchor_log.map(|url| Server::new(&url, &Credentials::default()));
+    backend.anchor_log = archiver.transpose().context("--anchor-log")?;
     let rates = (arguments.requests_per_second > 0)
         .then(|| Arc::new(Rates::new(arguments.requests_per_second)));
     let description =

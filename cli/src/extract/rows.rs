@@ -38,7 +38,10 @@ const COLUMNS: [&str; 14] = [
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Format {
     Jsonl,
+    /// For spreadsheets: formulas are escaped, and long cells are cut.
     Csv,
+    /// For programs: every value is unchanged.
+    CsvExact,
 }
 
 #[derive(Default, Serialize)]
@@ -94,9 +97,23 @@ impl Row {
 /// The characters with which a spreadsheet formula can start.
 const FORMULA: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
 
-/// A quoted CSV cell. An apostrophe precedes text that a spreadsheet would evaluate or convert,
+/// Excel spills what exceeds 32,767 UTF-16 code units into new rows. The rest is room for the mark.
+const MAX_CELL: usize = 32_000;
+const CUT_MARK: &str = " [cut]";
+
+/// Cuts a cell that is too long, and returns whether it was.
+fn cut(text: &mut String) -> bool {
+    let mut units = 0;
+    let excess = text.char_indices().find(|(_, c)| {
+        units += c.len_utf16();
+        units > MAX_CELL
+    });
+    excess.map(|(at, _)| text.replace_range(at.., CUT_MARK)).is_some()
+}
+
+/// Escapes a CSV cell. An apostrophe precedes text that a spreadsheet would evaluate or convert,
 /// and text that starts with one, so that removing it restores every value.
-fn cell(text: &str) -> String {
+fn escape(text: &str) -> String {
     let start = text.trim_start();
     let is_formula = start.starts_with(FORMULA) || text.starts_with(['\t', '\r', '\n', '\'']);
     let is_value = (start.contains(|c: char| c.is_ascii_digit())
@@ -113,7 +130,7 @@ fn cell(text: &str) -> String {
         }
         body.push_str(piece);
     }
-    format!("\"{guard}{}\"", body.replace('"', "\"\""))
+    format!("{guard}{body}")
 }
 
 pub(super) struct Rows<W> {
@@ -124,15 +141,19 @@ pub(super) struct Rows<W> {
     bytes: usize,
     /// The number of rows that hold less than their whole event.
     fragments: u64,
+    /// The numbers of CSV cells that differ from their values.
+    pub(super) escaped: u64,
+    pub(super) cut: u64,
 }
 
 impl<W: Write> Rows<W> {
     pub(super) fn new(mut out: W, format: Format) -> io::Result<Self> {
-        if format == Format::Csv {
+        if format != Format::Jsonl {
             // Excel reads UTF-8 only after a byte order mark.
-            write!(out, "\u{feff}{}\r\n", COLUMNS.join(","))?;
+            let mark = if format == Format::Csv { "\u{feff}" } else { "" };
+            write!(out, "{mark}{}\r\n", COLUMNS.join(","))?;
         }
-        Ok(Self { out, format, parts: VecDeque::new(), bytes: 0, fragments: 0 })
+        Ok(Self { out, format, parts: VecDeque::new(), bytes: 0, fragments: 0, escaped: 0, cut: 0 })
     }
 
     pub(super) fn add(&mut self, mut payload: Extracted) -> io::Result<()> {
@@ -152,7 +173,7 @@ impl<W: Write> Rows<W> {
     }
 
     /// Writes the unclaimed parts, and returns the number of rows that are fragments of events.
-    pub(super) fn finish(mut self) -> io::Result<u64> {
+    pub(super) fn finish(&mut self) -> io::Result<u64> {
         while !self.parts.is_empty() {
             self.write_oldest_part()?;
         }
@@ -204,6 +225,14 @@ impl<W: Write> Rows<W> {
         self.write(&Row { envelope, ..Row::new(&payload, "part", Some(part.data)) })
     }
 
+    fn cell(&mut self, value: &str) -> String {
+        let is_exact = self.format == Format::CsvExact;
+        let mut text = if is_exact { value.to_owned() } else { escape(value) };
+        self.escaped += u64::from(text.len() != value.len());
+        self.cut += u64::from(!is_exact && cut(&mut text));
+        format!("\"{}\"", text.replace('"', "\"\""))
+    }
+
     fn write(&mut self, row: &Row) -> io::Result<()> {
         if self.format == Format::Jsonl {
             serde_json::to_writer(&mut self.out, row)?;
@@ -213,8 +242,8 @@ impl<W: Write> Rows<W> {
         let cells = COLUMNS.map(|column| match &fields[column] {
             Value::Null => String::new(),
             Value::Number(number) => number.to_string(),
-            Value::String(text) => cell(text),
-            other => cell(&other.to_string()),
+            Value::String(text) => self.cell(text),
+            other => self.cell(&other.to_string()),
         });
         write!(self.out, "{}\r\n", cells.join(","))
     }
@@ -286,6 +315,7 @@ mod tests {
 
     #[test]
     fn cells_that_a_spreadsheet_would_interpret_get_an_apostrophe() {
+        let cell = |text| Rows::new(io::sink(), Format::Csv).unwrap().cell(text);
         for text in ["=1+1", " @x", "-a", "\tx", "'x", "007", "1e5", "2026-03-01", "TRUE"] {
             assert_eq!(cell(text), format!("\"'{text}\""));
         }

@@ -11,7 +11,7 @@ use tempfile::NamedTempFile;
 pub(super) struct Spool {
     path: PathBuf,
     /// Whether the destination is written through, as a pipe or a device must be, or replaced.
-    is_stream: bool,
+    pub(super) is_stream: bool,
     file: BufWriter<NamedTempFile>,
 }
 

@@ -5,10 +5,14 @@ use super::{
     rows::{Format, Rows},
     spool::Spool,
 };
-use crate::known_epochs::{self, Source};
+use crate::{
+    evidence::{Flags, Incomplete},
+    remembered,
+};
 use anyhow::{Context, Result, ensure};
 use cretoai_verify::{
     Restored,
+    audit::Audit,
     extract::{EXTRACT_MAGIC, Summary},
     read_genesis,
 };
@@ -50,6 +54,7 @@ impl Export {
         (path, reader): (&Path, impl Read),
         genesis: &Path,
         checks: &cretoai_verify::Options,
+        flags: &Flags,
         home: Option<&Path>,
         json: bool,
     ) -> Result<()> {
@@ -57,38 +62,68 @@ impl Export {
         let entries = self.entries.as_deref();
         if let Some(target) = entries.and_then(|entries| fs::canonicalize(entries).ok()) {
             let is_target = |input: &Path| fs::canonicalize(input).is_ok_and(|it| it == target);
-            ensure!(!is_target(path) && !is_target(genesis), "--entries would overwrite an input");
+            let beside = path.with_added_extension("anchors");
+            let others = flags.with.iter().chain(&flags.anchors).chain(&flags.policy);
+            let others = others.chain(&checks.epochs).chain(&checks.restored);
+            let mut inputs = others.map(PathBuf::as_path).chain([path, genesis, &beside]);
+            ensure!(!inputs.any(is_target), "--entries would overwrite an input");
         }
-        let is_csv =
-            entries.and_then(Path::extension).is_some_and(|it| it.eq_ignore_ascii_case("csv"));
+        let extension = entries.and_then(Path::extension).unwrap_or_default();
+        let is_workbook =
+            ["xlsx", "xls", "ods"].iter().any(|it| extension.eq_ignore_ascii_case(it));
+        ensure!(!is_workbook || self.format.is_some(), "for a spreadsheet, name a .csv file");
+        let is_csv = extension.eq_ignore_ascii_case("csv");
         let format = self.format.unwrap_or(if is_csv { Format::Csv } else { Format::Jsonl });
         let genesis = read_genesis(genesis)?;
         let mut spool = entries.map(Spool::new).transpose()?;
         let mut rows = spool.as_mut().map(|spool| Rows::new(spool, format)).transpose()?;
-        let mut summary = checks.verify_extract(path, reader, &genesis, |payload| {
+        let evidence = flags.load(path, home)?;
+        let mut scan = evidence.scan(checks, (path, reader), &genesis, |payload| {
             rows.as_mut().map_or(Ok(()), |rows| rows.add(payload))
         })?;
-        let fragments = rows.map(Rows::finish).transpose()?.unwrap_or(0);
-        summary.report.verified =
-            known_epochs::check(home, summary.report.verified, checks.pin, Source::File)
+        let (escaped, cut, fragments) = match rows.as_mut() {
+            Some(rows) => rows.finish().map(|fragments| (rows.escaped, rows.cut, fragments))?,
+            None => (0, 0, 0),
+        };
+        scan.summary.report.verified =
+            remembered::check_epochs(home, scan.summary.report.verified, checks.pin)
                 .with_context(|| format!("{} proves nothing", path.display()))?;
-        spool.map(Spool::commit).transpose()?;
+        let audit = evidence.audit(checks, path, scan)?;
+        remembered::note(
+            home,
+            path,
+            audit.scan.summary.report.verified.pin(),
+            &audit.scan.points(),
+        );
+        let committed = spool.map(Spool::commit).transpose();
+        if escaped + cut > 0 {
+            eprintln!(
+                "cretoai: warning: for spreadsheets, {escaped} cells were escaped and {cut} were \
+                 cut; --format csv-exact and jsonl change nothing"
+            );
+        }
         if fragments > 0 {
             eprintln!(
                 "cretoai: warning: {fragments} rows are of kind `incomplete` or `part`: their \
                  event crosses an end of the period, or its request failed"
             );
         }
-        let text = if json { format!("{}\n", statement(&summary)) } else { summary.to_string() };
-        report(&text, entries)
+        let text = if json { format!("{}\n", statement(&audit)) } else { audit.to_string() };
+        let printed = committed.and_then(|_| report(&text, entries));
+        // A gap counts even if nobody reads the output.
+        if printed.as_ref().err().is_none_or(crate::is_broken_pipe) {
+            ensure!(audit.gaps.is_empty(), Incomplete("the anchors do not cover the period"));
+            ensure!(audit.is_complete || !flags.strict, Incomplete("--strict allows no gap"));
+        }
+        printed
     }
 }
 
 /// The summary as JSON, with the field names of the JavaScript client.
-pub(super) fn statement(summary: &Summary) -> serde_json::Value {
-    let Summary { scope, payloads, first, last_time_ms, report } = summary;
+pub(super) fn statement(audit: &Audit) -> serde_json::Value {
+    let Summary { scope, payloads, first, last_time_ms, report } = &audit.scan.summary;
     let (verified, receipt) = (&report.verified, report.verified.receipt());
-    json!({
+    let mut statement = json!({
         "chainId": receipt.chain_id.to_string(),
         "topic": scope.topic.as_str(),
         "sinceMs": scope.since_ms,
@@ -106,5 +141,9 @@ pub(super) fn statement(summary: &Summary) -> serde_json::Value {
             Some(Restored::Kept { chain }) => Some(chain.to_string()),
             _ => None,
         },
-    })
+    });
+    for (name, value) in audit.to_json().as_object().into_iter().flatten() {
+        statement[name] = value.clone();
+    }
+    statement
 }

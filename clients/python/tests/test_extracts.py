@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 from cretoai import Entry, Extract, Extracted, InvalidReceipt, verify_extract
-from write_extracts import row
+from cretoai.rows import row
 
 EXTRACTS = Path(__file__).parents[2] / "vectors" / "extracts"
 INDEX = json.loads((EXTRACTS / "index.json").read_text())

@@ -3,7 +3,6 @@
 Signatures are randomised, so a run replaces every file.
 """
 
-import base64
 import hashlib
 import json
 from collections.abc import Callable, Sequence
@@ -13,7 +12,7 @@ from pathlib import Path
 
 from builder import KEY, TIME_MS, VALID_UNTIL, Chain, End, blob, digest, number, option, vector
 from cretoai import Entry, verify_extract
-from cretoai.receipt import date
+from cretoai.rows import row
 
 EXTRACTS = Path(__file__).parents[2] / "vectors" / "extracts"
 Payload = tuple[str | None, bytes, int]
@@ -239,20 +238,6 @@ def envelopes(id_of: Callable[[Payload], bytes]) -> list[tuple[str | None, bytes
         ("raw", part("a.b", "YQ==")),
         ("part", part("b.+01", "YQ==")),
     ]
-
-
-def row(entry: Entry) -> dict[str, object]:
-    """An entry as `cretoai verify --entries` writes it."""
-    content = {}
-    if entry.data is not None:
-        try:
-            content = {"data": entry.data.decode()}
-        except UnicodeDecodeError:
-            content = {"dataBase64": base64.b64encode(entry.data).decode()}
-    names = ("sequence", "index", "id", "kind", "digest", "envelope", "sender", "subject")
-    fields = {name: getattr(entry, name) for name in names} | {"time": date(entry.time_ms)}
-    fields |= {"contentType": entry.content_type, "attributes": entry.attributes or None}
-    return {name: value for name, value in fields.items() if value is not None} | content
 
 
 def accept(name: str, file: str, data: list[bytes], **more: str) -> None:

@@ -40,6 +40,17 @@ export function refuse(why) {
   throw new InvalidReceipt(why);
 }
 
+/**
+ * Throws an error again. A refusal gets the name of what was refused.
+ *
+ * @param {string} name
+ * @param {unknown} error
+ * @returns {never}
+ */
+export function rethrowAs(name, error) {
+  throw error instanceof InvalidReceipt ? new InvalidReceipt(`${name}: ${error.message}`) : error;
+}
+
 /** Reads canonical borsh. Every read is checked against the end of the bytes. */
 export class Reader {
   /** @param {Uint8Array} data */
@@ -146,6 +157,13 @@ export class Reader {
 }
 
 /**
+ * The initial state for each tag. Deriving it costs more than hashing a leaf.
+ *
+ * @type {Map<string, ReturnType<typeof blake3.create>>}
+ */
+const hashers = new Map();
+
+/**
  * The BLAKE3 hash of the parts, within the domain of a tag.
  *
  * @param {string} tag
@@ -153,7 +171,9 @@ export class Reader {
  * @returns {Uint8Array}
  */
 export function tagged(tag, ...parts) {
-  return blake3(concatBytes(...parts), { context: utf8ToBytes(tag) });
+  const hasher = hashers.get(tag) ?? blake3.create({ context: utf8ToBytes(tag) });
+  hashers.set(tag, hasher);
+  return hasher.clone().update(concatBytes(...parts)).digest();
 }
 
 /**

@@ -72,7 +72,7 @@ function unsigned(text) {
 }
 
 /** @param {string | undefined} text */
-function fromBase64(text) {
+export function fromBase64(text) {
   const binary = atob(string(text));
   if (btoa(binary) !== text) malformed();
   return Uint8Array.from(binary, (char) => char.charCodeAt(0));

@@ -8,12 +8,13 @@
  */
 
 import { bytesToHex } from "@noble/hashes/utils.js";
-import { MAX_MEMBERS, readCheckpoint, readValidators } from "./certificates.js";
+import { MAX_MEMBERS, readCheckpoint, readProposal, readValidators } from "./certificates.js";
 import { equal, refuse } from "./encoding.js";
+import { chainHashOf } from "./record.js";
 
 /** @import { Reader } from "./encoding.js" */
 /** @import { Validators } from "./certificates.js" */
-/** @import { Genesis } from "./genesis.js" */
+/** @import { Chain } from "./genesis.js" */
 /** @typedef {ReturnType<typeof readCheckpoint>} Checkpoint */
 
 /**
@@ -57,7 +58,7 @@ export function isSameEnd(a, b) {
 /** The verified epochs of a chain, from the genesis or, if the steps start later, from a pin. */
 export class EpochChain {
   /**
-   * @param {Genesis} genesis
+   * @param {Chain} genesis
    * @param {ReturnType<typeof readSteps>} steps
    * @param {ReturnType<typeof parsePin>} [pin]
    */
@@ -81,6 +82,12 @@ export class EpochChain {
     this.openings = new Map([[this.oldest, opening]]);
     /** @type {Map<number, Checkpoint>} */
     this.ends = new Map();
+    /**
+     * From a timed trust file: the time of each epoch's last record, by its sequence.
+     *
+     * @type {Map<bigint, bigint> | undefined}
+     */
+    this.times = undefined;
     if (pin && rest !== steps) this.checkPin(pin);
     for (const { end, successors } of rest) {
       const epoch = Number(validators.epoch);
@@ -121,6 +128,46 @@ export class EpochChain {
     }
     this.ends = new Map([...other.ends, ...this.ends]);
     this.validators = new Map([...other.validators, ...this.validators]);
+    this.times = other.times;
+  }
+
+  /**
+   * Reads the end of a timed trust file. Records that end no epoch are ignored.
+   *
+   * @param {Reader} reader
+   * @param {Uint8Array} chainId
+   */
+  readTimes(reader, chainId) {
+    this.times = new Map();
+    for (let left = reader.u32(); left > 0; left -= 1) {
+      const [epoch, proposal] = [reader.u64(), readProposal(reader)];
+      const hash = chainHashOf(chainId, epoch, proposal, reader.take(64));
+      const isLast = equal(this.ends.get(Number(epoch))?.chainHash, hash);
+      if (isLast) this.times.set(proposal.sequence, proposal.timeMs);
+    }
+    if (reader.at < reader.data.length) refuse("extra bytes follow its end");
+    return this;
+  }
+
+  /** @param {{ sequence: bigint, timeMs: bigint | number }} record */
+  checkDate({ sequence, timeMs }) {
+    for (const [end, endMs] of this.times ?? []) {
+      if (sequence <= end ? timeMs > endMs : timeMs < endMs) {
+        refuse(`record ${sequence} is dated outside its epoch`);
+      }
+    }
+  }
+
+  /**
+   * Whether the start of an epoch is dated and, if it is closed, its end.
+   *
+   * @param {{ epoch: number, isEpochClosed: boolean }} receipt
+   */
+  hasTimes({ epoch, isEpochClosed }) {
+    const { times, ends } = this;
+    if (!times) return false;
+    const isTimed = (/** @type {number} */ nth) => times.has(ends.get(nth)?.sequence ?? -1n);
+    return (epoch === 0 || isTimed(epoch - 1)) && (!isEpochClosed || isTimed(epoch));
   }
 
   /**

@@ -6,15 +6,19 @@
  */
 
 import { bytesToHex, utf8ToBytes } from "@noble/hashes/utils.js";
-import { proposalDigest, readProposal } from "./certificates.js";
+import { readProposal } from "./certificates.js";
 import { Reader, asBytes, equal, quoted, refuse, tagged, u64 } from "./encoding.js";
 import { Entries } from "./envelope.js";
+import { conflict } from "./epochs.js";
 import { decodeReceipt } from "./files.js";
 import { hashPayload, readLeaf, readTopic } from "./formats.js";
 import { readUnsignedGenesis } from "./genesis.js";
-import { date, toJSON, verifiedGenesis, verify } from "./receipt.js";
+import { date, toJSON, verifiedGenesis, verifyAgainst } from "./receipt.js";
+import { anchorOf, chainHashOf } from "./record.js";
 
 /** @import { Entry } from "./envelope.js" */
+/** @import { Chain } from "./genesis.js" */
+/** @import { Anchor, Restore } from "./record.js" */
 /** @import { Receipt, VerifyOptions } from "./receipt.js" */
 
 /**
@@ -48,7 +52,8 @@ import { date, toJSON, verifiedGenesis, verify } from "./receipt.js";
  * @property {number} lastTimeMs The time of the last record.
  * @property {Receipt} receipt The receipt from the last record: its chain, epoch, pin and signers
  *   are the extract's.
- * @property {string} report All lines that `cretoai verify` prints.
+ * @property {Restore[]} restores The restores that may have discarded entries of the period.
+ * @property {string} report What the file proves by itself. `auditExtract` has the full report.
  */
 
 const EXTRACT_MAGIC = utf8ToBytes("creto extract");
@@ -173,7 +178,21 @@ class Lineage {
     if (!chain) return false;
     // The records that a restored chain inherits are not later than its origin's time.
     const isAfterOrigin = chain.origin === undefined || chain.origin.timeMs < since;
-    return first.timeMs < since || (equal(first.previous, chain.chainId) && isAfterOrigin);
+    const isFirst = equal(first.previous, chain.chainId) && first.sequence === chain.opening + 1n;
+    return first.timeMs < since || (isFirst && isAfterOrigin);
+  }
+
+  /**
+   * The restores just before a record, oldest first.
+   *
+   * @param {number} fromMs
+   * @param {Anchor} record
+   */
+  restores(fromMs, { sequence, timeMs: toMs }) {
+    return this.chains.toReversed().flatMap(({ origin, opening }) => {
+      if (!origin || opening + 1n !== sequence) return [];
+      return { chainId: bytesToHex(origin.chainId), lastKept: Number(opening), fromMs, toMs };
+    });
   }
 
   /**
@@ -255,8 +274,7 @@ async function readRecord(frames, { topic, since, until }, chainId, head, sink) 
     }
     await sink({ sequence, index: leaf.index, timeMs: Number(timeMs), id, data: content.data });
   }
-  const link = [proposalDigest(chainId, head.epoch, head.bytes), head.vertices, tree.root()];
-  return tagged("creto record v2", head.previous, u64(sequence), ...link);
+  return chainHashOf(chainId, head.epoch, head, head.vertices, tree.root());
 }
 
 /**
@@ -271,6 +289,49 @@ async function readRecord(frames, { topic, since, until }, chainId, head, sink) 
  * @returns {Promise<Extract>} Rejects with `InvalidReceipt` for the first thing that is wrong.
  */
 export async function verifyExtract(extract, genesis, options) {
+  return (await walkExtract(extract, verifiedGenesis(genesis), { ...options })).extract;
+}
+
+/**
+ * The bytes of an extract's receipt, unless the file is something else.
+ *
+ * @param {Uint8Array | Blob} file
+ */
+export async function receiptOfExtract(file) {
+  const frames = new Frames(file);
+  if (!equal(await frames.take(EXTRACT_MAGIC.length), EXTRACT_MAGIC)) return undefined;
+  new Reader(await frames.take(1)).version();
+  await frames.value(readScope);
+  return frames.bytes(MAX_RECEIPT);
+}
+
+/**
+ * Says so if the extract claims to continue the chain of the given genesis.
+ *
+ * @param {Frames} frames
+ * @param {Uint8Array} found
+ * @param {Uint8Array} given
+ */
+async function checkChain(frames, found, given) {
+  if (equal(found, given)) return;
+  const older = await frames.value((it) => it.list(() => readUnsignedGenesis(it)), MAX_RECEIPT);
+  if (!older.some(({ chainId }) => equal(chainId, given))) return;
+  refuse(
+    `it is from chain ${bytesToHex(found)}, but the genesis is that of chain ` +
+      `${bytesToHex(given)}, from which it claims to be restored; ask for the new genesis`,
+  );
+}
+
+/**
+ * Verifies an extract against a trusted genesis, and also returns what an audit needs.
+ *
+ * @param {Source} extract
+ * @param {Chain} genesis
+ * @param {Parameters<typeof verifyExtract>[2] & { onRecord?: (record: Anchor) => unknown }} options
+ * @returns {Promise<{ extract: Extract, chains: Chain[], first: Anchor, last: Anchor,
+ *   areDatesChecked: boolean }>}
+ */
+export async function walkExtract(extract, genesis, options) {
   const frames = new Frames(extract);
   try {
     return await verifyFrames(frames, genesis, options);
@@ -281,9 +342,8 @@ export async function verifyExtract(extract, genesis, options) {
 
 /**
  * @param {Frames} frames
- * @param {Parameters<typeof verifyExtract>[1]} genesis
- * @param {Parameters<typeof verifyExtract>[2]} options
- * @returns {Promise<Extract>}
+ * @param {Chain} genesis
+ * @param {Parameters<typeof walkExtract>[2]} options
  */
 async function verifyFrames(frames, genesis, options) {
   const magic = await frames.take(EXTRACT_MAGIC.length);
@@ -294,17 +354,18 @@ async function verifyFrames(frames, genesis, options) {
   const bytes = await frames.bytes(MAX_RECEIPT);
   const file = decodeReceipt(bytes);
   if ("key" in file) refuse("its receipt is a proof file");
-  const receipt = verify(bytes, genesis, options);
+  await checkChain(frames, file.receipt.chainId, genesis.chainId);
+  const { receipt, known, areDatesChecked } = verifyAgainst(bytes, genesis, options);
+  const closed = [...known.ends.values()].filter((end) => end.epoch < receipt.epoch);
+  const ends = new Map(closed.map((end) => [end.sequence, end]));
   const { sequence: last, previous, record } = file.receipt;
   const signed = tagged("creto record v2", previous, u64(last), record);
-  const anchor = verifiedGenesis(genesis);
-  const lineage = await frames.value((reader) => new Lineage(anchor, reader), MAX_RECEIPT);
+  const lineage = await frames.value((reader) => new Lineage(genesis, reader), MAX_RECEIPT);
 
   let head = await frames.value(readHead);
   if (!lineage.coversStart(since, head)) {
     refuse("its records do not reach back to the start of its period");
   }
-  const first = head.sequence;
   let payloads = 0;
   const [entries, onEntry] = [new Entries(), options?.onEntry];
   const sink = async (/** @type {Extracted} */ payload) => {
@@ -312,38 +373,60 @@ async function verifyFrames(frames, genesis, options) {
     await options?.onPayload?.(payload);
     if (onEntry) for (const entry of entries.add(payload)) await onEntry(entry);
   };
-  for (let isLast = false; !isLast; ) {
-    const { sequence } = head;
+  const restores = [];
+  let first, newest;
+  for (let previousMs = since; ; ) {
+    const { sequence, timeMs } = head;
     const broken = `record ${sequence} was changed, or the next one is missing`;
-    const { chainId } = lineage.chainOf(sequence) ?? refuse(broken);
-    const chainHash = await readRecord(frames, scope, chainId, head, sink);
-    isLast = sequence >= last;
-    if (!isLast) head = await frames.value(readHead);
-    const isLinked = isLast
-      ? equal(chainHash, signed)
-      : equal(lineage.nextPrevious(sequence, chainHash), head.previous);
-    if (!isLinked) refuse(broken);
+    const chain = lineage.chainOf(sequence) ?? refuse(broken);
+    const chainHash = await readRecord(frames, scope, chain.chainId, head, sink);
+    // Otherwise the keys of one epoch could rewrite all earlier ones.
+    const closing = chain === genesis ? ends.get(sequence) : undefined;
+    if (closing && !equal(closing.chainHash, chainHash)) conflict(Number(closing.epoch));
+    newest = anchorOf(chain.chainId, head, chainHash);
+    first ??= newest;
+    options.onRecord?.(newest);
+    if (since <= timeMs && (until === undefined || previousMs < until)) {
+      restores.push(...lineage.restores(Number(previousMs), newest));
+    }
+    if (sequence >= last) {
+      if (!equal(chainHash, signed)) refuse(broken);
+      break;
+    }
+    [previousMs, head] = [timeMs, await frames.value(readHead)];
+    const isLinked = equal(lineage.nextPrevious(sequence, chainHash), head.previous);
+    if (!isLinked || head.sequence !== sequence + 1n) refuse(broken);
+    if (head.timeMs < timeMs) refuse(`time goes back after record ${sequence}`);
   }
   if (await frames.hasMore()) refuse("extra bytes follow its end");
   if (head.timeMs < (until ?? since)) refuse("its records do not reach the end of its period");
+  for (const edge of [first, newest]) known.checkDate(edge);
   for (const entry of entries.release()) await onEntry?.(entry);
 
   const end = until === undefined ? `through sequence ${last}` : `until before ${date(until)}`;
   const statement =
     `all payloads of topic ${quoted(topic)} from ${date(since)} ${end}: ${payloads}, ` +
-    `in records ${first} to ${last} of chain ${receipt.chainId}`;
+    `in records ${first.sequence} to ${last} of chain ${receipt.chainId}`;
   const open = `nothing is proved after sequence ${last}, recorded at ${date(head.timeMs)}`;
   const warnings = until === undefined ? [`warning: open-ended; ${open}`] : [];
+  for (const { chainId, lastKept, fromMs, toMs } of restores) {
+    warnings.push(
+      `warning: a restore kept chain ${chainId} through record ${lastKept}; entries from ` +
+        `${date(BigInt(fromMs))} to ${date(BigInt(toMs))} may have been discarded`,
+    );
+  }
   const result = {
     topic,
     sinceMs: Number(since),
     untilMs: until === undefined ? undefined : Number(until),
     payloads,
-    firstSequence: first,
+    firstSequence: first.sequence,
     lastSequence: last,
     lastTimeMs: Number(head.timeMs),
     receipt,
+    restores,
     report: [statement, ...warnings, ...receipt.report.split("\n").slice(1)].join("\n"),
   };
-  return Object.defineProperty(result, "toJSON", { value: toJSON });
+  Object.defineProperty(result, "toJSON", { value: toJSON });
+  return { extract: result, chains: lineage.chains, first, last: newest, areDatesChecked };
 }

@@ -17,6 +17,7 @@ import { quoted, refuse, tagged, u32, u64 } from "./encoding.js";
 
 /** @import { Reader } from "./encoding.js" */
 /** @typedef {ReturnType<typeof readGenesis>} Genesis */
+/** @typedef {ReturnType<typeof readUnsignedGenesis>} Chain */
 
 const MAX_ADMINS = 10;
 const MAX_NAME = 253;

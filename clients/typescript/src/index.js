@@ -7,8 +7,10 @@
  * @module
  */
 
+export { auditExtract, auditReceipt } from "./audit.js";
 export { Client, OtherHistory, Refused, UnexpectedResponse, Unreachable } from "./client.js";
 export { verifyExtract } from "./extract.js";
+export { Conflict } from "./history.js";
 export { fetchProof, notarize, verifyProof } from "./proof.js";
 export { InvalidReceipt, payloadId, verify } from "./receipt.js";
 export { fetchEpochs } from "./trust.js";

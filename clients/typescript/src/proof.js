@@ -9,6 +9,7 @@ import { bytesToHex, concatBytes, hexToBytes, utf8ToBytes } from "@noble/hashes/
 import { proposalDigest } from "./certificates.js";
 import { Refused } from "./client.js";
 import { VERSION, asBytes, equal, refuse, u64 } from "./encoding.js";
+import { decodeEnvelope } from "./envelope.js";
 import { decodeReceipt } from "./files.js";
 import { PROOF_MAGIC, hashPayload } from "./formats.js";
 import { payloadId, verify } from "./receipt.js";
@@ -57,12 +58,13 @@ async function readDocument(data) {
 }
 
 /**
- * Verifies a proof file as `verify` does, and that its payload is `data` or its digest.
+ * Verifies a proof file as `verify` does, and that its payload is `data` or its digest. With
+ * `envelope`, the payload of an entry, `data` may be the event as it was sent.
  *
  * @param {Uint8Array | ArrayBuffer} proof
  * @param {Uint8Array | ArrayBuffer | string} genesis
  * @param {Data} data
- * @param {VerifyOptions} [options]
+ * @param {VerifyOptions & { envelope?: Uint8Array }} [options]
  * @returns {Promise<Receipt>} Rejects with `InvalidReceipt` for the first thing that is wrong.
  */
 export async function verifyProof(proof, genesis, data, options) {
@@ -79,13 +81,17 @@ export async function verifyProof(proof, genesis, data, options) {
   const isPayload = (/** @type {Uint8Array} */ bytes) =>
     equal(hashPayload(chainId, file, leaf.topic, bytes), leaf.payload);
   const isWhole = whole !== undefined && isPayload(whole);
-  if (!isWhole && !isPayload(utf8ToBytes(digest))) {
+  const envelope = options?.envelope && asBytes(options.envelope, "envelope");
+  const entry = envelope && isPayload(envelope) ? decodeEnvelope(envelope) : undefined;
+  const isEvent = entry !== undefined && "sha256" in entry && digest === `sha256:${entry.sha256}`;
+  if (!isWhole && !isEvent && !isPayload(utf8ToBytes(digest))) {
     refuse(
       `the data is not that of payload ${verified.payload}; the data or the proof file was changed`,
     );
   }
-  const line = `the payload is ${isWhole ? "" : "the digest of "}the given data, ${digest}`;
-  verified.dataMatch = isWhole ? "bytes" : "digest";
+  const what = isWhole ? "the given data" : "the digest of the given data";
+  const line = `the payload is ${isEvent ? "the envelope of the given event" : what}, ${digest}`;
+  verified.dataMatch = isWhole || isEvent ? "bytes" : "digest";
   verified.report = verified.report.split("\n").with(-1, line).join("\n");
   return verified;
 }

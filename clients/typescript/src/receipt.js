@@ -11,8 +11,8 @@
 
 import { bytesToHex, hexToBytes, utf8ToBytes } from "@noble/hashes/utils.js";
 import { proposalDigest } from "./certificates.js";
-import { InvalidReceipt, asBytes, equal, quoted, refuse, tagged, u64 } from "./encoding.js";
-import { EpochChain, parsePin } from "./epochs.js";
+import { InvalidReceipt, Reader, asBytes, equal, quoted, refuse, tagged, u64 } from "./encoding.js";
+import { EpochChain, parsePin, readSteps } from "./epochs.js";
 import { decodeGenesis, decodeReceipt, decodeSteps, decodes } from "./files.js";
 import { PROOF_MAGIC, hashPayload, merkleRoot, readReceipt } from "./formats.js";
 import { verifyGenesis } from "./genesis.js";
@@ -20,8 +20,9 @@ import { verifyGenesis } from "./genesis.js";
 export { InvalidReceipt, quoted };
 
 /** @import { RawProof, RawReceipt } from "./formats.js" */
-/** @import { Genesis } from "./genesis.js" */
+/** @import { Chain, Genesis } from "./genesis.js" */
 
+const TIMED_MAGIC = utf8ToBytes("creto epochs\x01");
 // The records of two checkpoint intervals.
 const MAX_FOLLOWING = 2048;
 // The start of the year 9999. Later times are not printed as dates.
@@ -154,7 +155,7 @@ export function verifiedGenesis(source) {
  *
  * @param {RawReceipt} receipt
  */
-function chainHashes({ sequence: first, previous, record, following }) {
+export function chainHashes({ sequence: first, previous, record, following }) {
   if (first + BigInt(following.length) >= 1n << 64n) refuse("the sequence is too high");
   let chainHash = previous;
   return [record, ...following].map((link, nth) => {
@@ -186,7 +187,7 @@ function trustedEpochs(epoch, trust) {
  * Verifies a file, and returns its epochs. Those of a short one are `trust`.
  *
  * @param {{ receipt: RawReceipt, proposal?: RawProof["proposal"], key?: Uint8Array }} file
- * @param {Genesis} genesis
+ * @param {Chain} genesis
  * @param {EpochChain} [trust]
  */
 function verifySignatures({ receipt, proposal, key }, genesis, trust) {
@@ -230,7 +231,7 @@ let cachedTrust;
  * The epochs in a trust file, or in a long receipt or proof file.
  *
  * @param {Uint8Array} data
- * @param {Genesis} genesis
+ * @param {Chain} genesis
  * @param {ReturnType<typeof parsePin>} [pin]
  */
 export function verifyEpochs(data, genesis, pin) {
@@ -240,8 +241,10 @@ export function verifyEpochs(data, genesis, pin) {
   const file = new Uint8Array(data);
   try {
     const isProof = equal(file.subarray(0, PROOF_MAGIC.length), PROOF_MAGIC);
-    const epochs =
-      isProof || decodes(file, readReceipt)
+    const timed = new Reader(file.subarray(TIMED_MAGIC.length));
+    const epochs = equal(file.subarray(0, TIMED_MAGIC.length), TIMED_MAGIC)
+      ? new EpochChain(genesis, readSteps(timed), pin).readTimes(timed, genesis.chainId)
+      : isProof || decodes(file, readReceipt)
         ? verifySignatures(decodeReceipt(file), genesis).epochs
         : new EpochChain(genesis, decodeSteps(file), pin);
     cachedTrust = { file, key, epochs };
@@ -262,8 +265,19 @@ export function verifyEpochs(data, genesis, pin) {
  * @throws {InvalidReceipt} The first thing that is wrong.
  */
 export function verify(receipt, genesis, options) {
+  return verifyAgainst(receipt, verifiedGenesis(genesis), options).receipt;
+}
+
+/**
+ * As `verify`, with a trusted genesis. Also returns all known epochs.
+ *
+ * @param {Uint8Array | ArrayBuffer} receipt
+ * @param {Chain} anchor
+ * @param {VerifyOptions} [options]
+ * @returns {{ receipt: Receipt, known: EpochChain, areDatesChecked: boolean }}
+ */
+export function verifyAgainst(receipt, anchor, options) {
   const pin = options?.pin == null ? undefined : parsePin(options.pin);
-  const anchor = verifiedGenesis(genesis);
   const file = decodeReceipt(asBytes(receipt, "receipt"));
   const { chainId, epoch, isShort, sequence, leaf, certificate } = file.receipt;
   const given = options?.epochs;
@@ -277,6 +291,7 @@ export function verify(receipt, genesis, options) {
   const end = known.ends.get(epoch);
   const isLast = "successor" in certificate && certificate.successor !== undefined;
   const timeMs = "key" in file ? file.proposal?.timeMs : undefined;
+  if (timeMs !== undefined) known.checkDate({ sequence, timeMs });
   const statement = {
     chainId: bytesToHex(chainId),
     sequence,
@@ -305,5 +320,6 @@ export function verify(receipt, genesis, options) {
   }
   if ("key" in file) lines.push(describeTime(timeMs), "no data was compared with the payload");
   const result = { ...statement, text, report: lines.join("\n") };
-  return Object.defineProperty(result, "toJSON", { value: toJSON });
+  Object.defineProperty(result, "toJSON", { value: toJSON });
+  return { receipt: result, known, areDatesChecked: known.hasTimes(result) };
 }

@@ -4,6 +4,14 @@
  */
 export function refuse(why: string): never;
 /**
+ * Throws an error again. A refusal gets the name of what was refused.
+ *
+ * @param {string} name
+ * @param {unknown} error
+ * @returns {never}
+ */
+export function rethrowAs(name: string, error: unknown): never;
+/**
  * The BLAKE3 hash of the parts, within the domain of a tag.
  *
  * @param {string} tag

@@ -1,3 +1,5 @@
+/** @param {string | undefined} text */
+export function fromBase64(text: string | undefined): Uint8Array<ArrayBuffer>;
 /**
  * The envelope of an entry or of a part. Any other payload has none, which includes an envelope
  * that is malformed or whose event does not match its digest.

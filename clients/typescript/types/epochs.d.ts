@@ -1,6 +1,6 @@
 /** @import { Reader } from "./encoding.js" */
 /** @import { Validators } from "./certificates.js" */
-/** @import { Genesis } from "./genesis.js" */
+/** @import { Chain } from "./genesis.js" */
 /** @typedef {ReturnType<typeof readCheckpoint>} Checkpoint */
 /**
  * For each closed epoch, the checkpoint that ended it and the validators of the next one.
@@ -42,11 +42,11 @@ export function isSameEnd(a: Checkpoint, b: Checkpoint): boolean;
 /** The verified epochs of a chain, from the genesis or, if the steps start later, from a pin. */
 export class EpochChain {
     /**
-     * @param {Genesis} genesis
+     * @param {Chain} genesis
      * @param {ReturnType<typeof readSteps>} steps
      * @param {ReturnType<typeof parsePin>} [pin]
      */
-    constructor(genesis: Genesis, steps: ReturnType<typeof readSteps>, pin?: ReturnType<typeof parsePin>);
+    constructor(genesis: Chain, steps: ReturnType<typeof readSteps>, pin?: ReturnType<typeof parsePin>);
     oldest: number;
     newest: number;
     validators: Map<number, Validators>;
@@ -54,11 +54,38 @@ export class EpochChain {
     /** @type {Map<number, Checkpoint>} */
     ends: Map<number, Checkpoint>;
     /**
+     * From a timed trust file: the time of each epoch's last record, by its sequence.
+     *
+     * @type {Map<bigint, bigint> | undefined}
+     */
+    times: Map<bigint, bigint> | undefined;
+    /**
      * Adds the later epochs of a chain that agrees with this one, which starts at the genesis.
      *
      * @param {EpochChain} other
      */
     merge(other: EpochChain): void;
+    /**
+     * Reads the end of a timed trust file. Records that end no epoch are ignored.
+     *
+     * @param {Reader} reader
+     * @param {Uint8Array} chainId
+     */
+    readTimes(reader: Reader, chainId: Uint8Array): this;
+    /** @param {{ sequence: bigint, timeMs: bigint | number }} record */
+    checkDate({ sequence, timeMs }: {
+        sequence: bigint;
+        timeMs: bigint | number;
+    }): void;
+    /**
+     * Whether the start of an epoch is dated and, if it is closed, its end.
+     *
+     * @param {{ epoch: number, isEpochClosed: boolean }} receipt
+     */
+    hasTimes({ epoch, isEpochClosed }: {
+        epoch: number;
+        isEpochClosed: boolean;
+    }): boolean;
     /**
      * Refuses other validators in the pinned epoch. A chain that ends before it passes.
      *
@@ -80,5 +107,5 @@ export class EpochChain {
 export type Checkpoint = ReturnType<typeof readCheckpoint>;
 import type { Reader } from "./encoding.js";
 import type { Validators } from "./certificates.js";
-import type { Genesis } from "./genesis.js";
+import type { Chain } from "./genesis.js";
 import { readCheckpoint } from "./certificates.js";

@@ -14,6 +14,30 @@ export function verifyExtract(extract: Source, genesis: Uint8Array | ArrayBuffer
     onEntry?: (entry: Entry) => unknown;
 }): Promise<Extract>;
 /**
+ * The bytes of an extract's receipt, unless the file is something else.
+ *
+ * @param {Uint8Array | Blob} file
+ */
+export function receiptOfExtract(file: Uint8Array | Blob): Promise<Uint8Array<ArrayBuffer> | undefined>;
+/**
+ * Verifies an extract against a trusted genesis, and also returns what an audit needs.
+ *
+ * @param {Source} extract
+ * @param {Chain} genesis
+ * @param {Parameters<typeof verifyExtract>[2] & { onRecord?: (record: Anchor) => unknown }} options
+ * @returns {Promise<{ extract: Extract, chains: Chain[], first: Anchor, last: Anchor,
+ *   areDatesChecked: boolean }>}
+ */
+export function walkExtract(extract: Source, genesis: Chain, options: Parameters<typeof verifyExtract>[2] & {
+    onRecord?: (record: Anchor) => unknown;
+}): Promise<{
+    extract: Extract;
+    chains: Chain[];
+    first: Anchor;
+    last: Anchor;
+    areDatesChecked: boolean;
+}>;
+/**
  * An extract: its bytes, a `Blob` or `File`, or a stream of bytes such as `fs.createReadStream`.
  */
 export type Source = Uint8Array | ArrayBuffer | Blob | AsyncIterable<Uint8Array>;
@@ -81,10 +105,17 @@ export type Extract = {
      */
     receipt: Receipt;
     /**
-     * All lines that `cretoai verify` prints.
+     * The restores that may have discarded entries of the period.
+     */
+    restores: Restore[];
+    /**
+     * What the file proves by itself. `auditExtract` has the full report.
      */
     report: string;
 };
 import type { VerifyOptions } from "./receipt.js";
 import type { Entry } from "./envelope.js";
+import type { Chain } from "./genesis.js";
+import type { Anchor } from "./record.js";
 import type { Receipt } from "./receipt.js";
+import type { Restore } from "./record.js";

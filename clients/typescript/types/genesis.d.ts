@@ -97,4 +97,5 @@ export function readUnsignedGenesis(reader: Reader): {
  */
 export function verifyGenesis(genesis: Genesis): void;
 export type Genesis = ReturnType<typeof readGenesis>;
+export type Chain = ReturnType<typeof readUnsignedGenesis>;
 import type { Reader } from "./encoding.js";

@@ -1,13 +1,16 @@
 /**
- * Verifies a proof file as `verify` does, and that its payload is `data` or its digest.
+ * Verifies a proof file as `verify` does, and that its payload is `data` or its digest. With
+ * `envelope`, the payload of an entry, `data` may be the event as it was sent.
  *
  * @param {Uint8Array | ArrayBuffer} proof
  * @param {Uint8Array | ArrayBuffer | string} genesis
  * @param {Data} data
- * @param {VerifyOptions} [options]
+ * @param {VerifyOptions & { envelope?: Uint8Array }} [options]
  * @returns {Promise<Receipt>} Rejects with `InvalidReceipt` for the first thing that is wrong.
  */
-export function verifyProof(proof: Uint8Array | ArrayBuffer, genesis: Uint8Array | ArrayBuffer | string, data: Data, options?: VerifyOptions): Promise<Receipt>;
+export function verifyProof(proof: Uint8Array | ArrayBuffer, genesis: Uint8Array | ArrayBuffer | string, data: Data, options?: VerifyOptions & {
+    envelope?: Uint8Array;
+}): Promise<Receipt>;
 /**
  * Builds the proof file of an executed payload. Check it with `verifyProof`. If the server is too
  * old to prove the record's time, the file leaves it out, and its `timeMs` is undefined. A `short`

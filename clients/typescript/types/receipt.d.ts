@@ -68,13 +68,22 @@ export function verifiedGenesis(source: Uint8Array | ArrayBuffer | string): {
     };
 };
 /**
+ * The sequence of each record in a receipt, and the chain hash after it.
+ *
+ * @param {RawReceipt} receipt
+ */
+export function chainHashes({ sequence: first, previous, record, following }: RawReceipt): {
+    sequence: bigint;
+    chainHash: Uint8Array<ArrayBufferLike>;
+}[];
+/**
  * The epochs in a trust file, or in a long receipt or proof file.
  *
  * @param {Uint8Array} data
- * @param {Genesis} genesis
+ * @param {Chain} genesis
  * @param {ReturnType<typeof parsePin>} [pin]
  */
-export function verifyEpochs(data: Uint8Array, genesis: Genesis, pin?: ReturnType<typeof parsePin>): EpochChain;
+export function verifyEpochs(data: Uint8Array, genesis: Chain, pin?: ReturnType<typeof parsePin>): EpochChain;
 /**
  * Verifies a receipt or a proof file, and returns its statement.
  *
@@ -85,6 +94,19 @@ export function verifyEpochs(data: Uint8Array, genesis: Genesis, pin?: ReturnTyp
  * @throws {InvalidReceipt} The first thing that is wrong.
  */
 export function verify(receipt: Uint8Array | ArrayBuffer, genesis: Uint8Array | ArrayBuffer | string, options?: VerifyOptions): Receipt;
+/**
+ * As `verify`, with a trusted genesis. Also returns all known epochs.
+ *
+ * @param {Uint8Array | ArrayBuffer} receipt
+ * @param {Chain} anchor
+ * @param {VerifyOptions} [options]
+ * @returns {{ receipt: Receipt, known: EpochChain, areDatesChecked: boolean }}
+ */
+export function verifyAgainst(receipt: Uint8Array | ArrayBuffer, anchor: Chain, options?: VerifyOptions): {
+    receipt: Receipt;
+    known: EpochChain;
+    areDatesChecked: boolean;
+};
 /**
  * The statement of a verified receipt. `JSON.stringify` writes its sequences as numbers.
  */
@@ -170,7 +192,8 @@ export type VerifyOptions = {
     pin?: string;
     epochs?: Uint8Array;
 };
-import type { Genesis } from "./genesis.js";
+import type { RawReceipt } from "./formats.js";
+import type { Chain } from "./genesis.js";
 import { parsePin } from "./epochs.js";
 import { EpochChain } from "./epochs.js";
 import { InvalidReceipt } from "./encoding.js";

@@ -5,8 +5,8 @@
  * @module
  */
 
+import { auditExtract, auditReceipt } from "./audit.js";
 import { readSteps } from "./epochs.js";
-import { verifyExtract } from "./extract.js";
 import { decodeGenesis, decodes } from "./files.js";
 import { verifyProof } from "./proof.js";
 import { InvalidReceipt, verify } from "./receipt.js";
@@ -27,7 +27,7 @@ async function roleOf(file) {
   if ((await startsWith(file, "creto proof")) || (await startsWith(file, "creto extract"))) {
     return "evidence";
   }
-  if (file.name.endsWith(".epochs")) return "epochs";
+  if (file.name.endsWith(".epochs") || (await startsWith(file, "creto epochs"))) return "epochs";
   const isSmall = file.size <= LARGEST_GENESIS;
   if (isSmall && decodes(await bytesOf(file), readSteps)) return "epochs";
   try {
@@ -51,16 +51,19 @@ async function check({ evidence, data, epochs }, genesis) {
   const pin = at("offline-pin").value.trim() || undefined;
   const options = { pin, epochs: epochs && (await bytesOf(epochs)) };
   if (await startsWith(evidence, "creto extract")) {
-    const { report, untilMs, receipt } = await verifyExtract(evidence, genesis, options);
+    const { report, warnings, restores, extract } = await auditExtract(evidence, genesis, options);
     const unused = data ? `\n${data.name} was not compared with the extract` : "";
-    return [report + unused, untilMs === undefined || receipt.isEpochClosed || Boolean(data)];
+    const isOpen = extract.untilMs === undefined || extract.receipt.isEpochClosed;
+    return [report + unused, isOpen || warnings.length + restores.length > 0 || Boolean(data)];
   }
   if (evidence.size > LARGEST_RECEIPT) throw new InvalidReceipt("it is larger than any receipt");
   const bytes = await bytesOf(evidence);
   const result = data
     ? await verifyProof(bytes, genesis, data, options)
     : verify(bytes, genesis, options);
-  return [result.report, !data || result.isEpochClosed];
+  const { warnings } = await auditReceipt(bytes, genesis, options);
+  const lines = [result.report, ...warnings.map((warning) => `warning: ${warning}`)];
+  return [lines.join("\n"), !data || result.isEpochClosed];
 }
 
 async function update(fetchGenesis) {

@@ -5,9 +5,9 @@ use crate::{
     ApiError, Topics,
     epochs::own_genesis,
     openapi::{Binary, Refusal},
-    parameters::{bad, bad_path, bad_query, readable_topic, timestamp},
+    parameters::{bad, bad_path, bad_query, number, readable_topic, timestamp},
     receipts::Form,
-    request::Api,
+    request::{Api, unix_ms},
     spelling::{EXTRACT, check_spelling},
 };
 use axum::{
@@ -21,15 +21,19 @@ use axum::{
 };
 use cretoai_client::api::{OutcomeWord, RecordView};
 use cretoai_serve::Caller;
-use cretoai_types::{Genesis, Hash, Sequence, Topic};
+use cretoai_types::{Genesis, Hash, Receipt, Sequence, Topic};
 use cretoai_verify::extract::{Cursor, Page, Scope, write_header};
 use serde::Deserialize;
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
 /// The most records on each side of the period's end that are searched for a payload.
 const SEARCHED: usize = 4_096;
+/// A week.
+const MAX_MARGIN_MS: u64 = 604_800_000;
+/// How far a correct chain's time can be ahead of this server's clock.
+const CLOCK_SKEW_MS: u64 = 1_000;
 
 /// The paths with their documents.
 pub(crate) fn documented() -> OpenApiRouter<Arc<Api>> {
@@ -46,6 +50,9 @@ struct ExtractQuery {
     /// Its end, exclusive. Without one, the extract ends with the newest payload.
     #[param(value_type = Option<u64>, minimum = 0)]
     until: Option<String>,
+    /// Milliseconds by which the records reach past `until`, so that they include an anchor.
+    #[param(value_type = Option<u64>, minimum = 0, maximum = 604_800_000)]
+    margin: Option<String>,
     /// `short` leaves out the epoch chain. The default is `long`.
     #[param(pattern = "^(long|short)$")]
     form: Option<String>,
@@ -90,22 +97,29 @@ async fn extract(
     let since = time("since", query.since.as_deref())?;
     let until_ms = time("until", query.until.as_deref())?;
     let form = Form::parse(query.form.as_deref())?;
+    let margin =
+        query.margin.as_deref().map_or(Ok(0), |it| number("margin", it, 0..=MAX_MARGIN_MS))?;
     let page = match &query.cursor {
         Some(text) => {
             let cursor = text.parse().map_err(|_| bad("cursor", text, "an X-Creto-Cursor"))?;
-            let scope = Scope { topic, since_ms: since.unwrap_or(0), until_ms };
+            let scope = Scope { topic, since_ms: since.unwrap_or(0), until_ms: passed(until_ms) };
             api.ledger.extract_page(scope, cursor).await?
         }
-        None => first_page(&api, topic, since, until_ms, form).await?,
+        None => first_page(&api, topic, since, until_ms, margin, form).await?,
     };
     let cursor = AppendHeaders(page.next.map(|next| (Cursor::HEADER, next.to_string())));
     let kind = [(header::CONTENT_TYPE, "application/octet-stream")];
     Ok((kind, cursor, api.held(caller, page.bytes)?).into_response())
 }
 
-fn time(field: &'static str, text: Option<&str>) -> Result<Option<u64>, ApiError> {
+pub(crate) fn time(field: &'static str, text: Option<&str>) -> Result<Option<u64>, ApiError> {
     let wanted = "Unix milliseconds or an RFC 3339 time with a zone";
     text.map(|text| timestamp(text).map_err(|_| bad(field, text, wanted))).transpose()
+}
+
+/// An end in the future closes nothing: if chain time is ahead, that period's entries are yet to come.
+fn passed(until: Option<u64>) -> Option<u64> {
+    until.filter(|until| *until <= unix_ms() + CLOCK_SKEW_MS)
 }
 
 /// The server's chain and those that it continues, newest first, as far as it has them.
@@ -123,6 +137,7 @@ async fn first_page(
     topic: Topic,
     since: Option<u64>,
     until: Option<u64>,
+    margin_ms: u64,
     form: Form,
 ) -> Result<Page, ApiError> {
     let (chains, kept) = (lineage(api).await?, api.ledger.first()?);
@@ -133,6 +148,7 @@ async fn first_page(
     if let Some(until) = until.filter(|until| *until <= since_ms) {
         return Err(bad("until", &until.to_string(), &format!("a time after {since_ms}")));
     }
+    let until = passed(until);
     let start = if since_ms == 0 { kept } else { api.ledger.first_since(kept, since_ms).await? };
     if start <= kept && earliest.is_none_or(|earliest| since_ms < earliest) {
         return Err(ApiError::pruned("since", kept).fix(
@@ -148,11 +164,16 @@ async fn first_page(
         None => newest.next(),
     };
     let (record, id) = last_record(api, start, end).await?;
-    let receipt = form.apply(api, *api.ledger.receipt(id).await?).await?;
+    let mut receipt = await_receipt(api, id).await?;
     if receipt.sequence.0 != record.sequence || chains.iter().all(|it| it.opening() >= first) {
         return Err(ApiError::not_ready("this server cannot prove all records of the period yet"));
     }
     let until_ms = until.filter(|until| *until <= record.time_ms);
+    if let Some(until) = until_ms.filter(|_| margin_ms > 0) {
+        let later = receipt_before(api, &chains, receipt.sequence, until + margin_ms).await;
+        receipt = later.unwrap_or(receipt);
+    }
+    let receipt = form.apply(api, receipt).await?;
     let older = chains.iter().skip_while(|it| it.chain_id() != receipt.chain_id).skip(1);
     let (scope, mut bytes) = (Scope { topic, since_ms, until_ms }, Vec::new());
     write_header(&mut bytes, &scope, &receipt, &older.collect::<Vec<_>>())
@@ -160,9 +181,44 @@ async fn first_page(
     Ok(Page { bytes, next: Some(Cursor { sequence: first, frames: 0, last: receipt.sequence }) })
 }
 
+/// A receipt from the last record after `last` and before a time, within the chain of `last`.
+async fn receipt_before(
+    api: &Api,
+    chains: &[Genesis],
+    last: Sequence,
+    time_ms: u64,
+) -> Option<Receipt> {
+    let end = api.ledger.first_since(last, time_ms).await.ok()?;
+    let restores = chains.iter().map(|it| it.opening().next()).filter(|first| *first > last);
+    for sequence in (last.next().0..restores.fold(end, Sequence::min).0).rev().take(SEARCHED) {
+        let record = api.ledger.records(Sequence(sequence), 1, None).await.ok()?.records.pop()?;
+        if let Some(id) = executed_in(&record) {
+            return await_receipt(api, id).await.ok().filter(|it| it.sequence.0 == sequence);
+        }
+    }
+    None
+}
+
+/// Waits for a certificate. A client's retry would only find a newer record without one.
+pub(crate) async fn await_receipt(api: &Api, id: Hash) -> Result<Receipt, ApiError> {
+    for backoff_ms in [20, 80, 200, 300, 400, 500] {
+        match api.ledger.receipt(id).await {
+            Err(error) if error.code() == "receipt_not_ready" => {}
+            result => return Ok(*result?),
+        }
+        tokio::time::sleep(Duration::from_millis(backoff_ms)).await;
+    }
+    Ok(*api.ledger.receipt(id).await?)
+}
+
+/// The first payload that a record executed.
+pub(crate) fn executed_in(record: &RecordView) -> Option<Hash> {
+    record.payloads.iter().find(|it| it.outcome == OutcomeWord::Executed)?.id.parse().ok()
+}
+
 /// The record that ends the extract, and a payload whose receipt is from it: the first such record
 /// from `end` on or, on a quiet chain, the newest one from `start` on.
-async fn last_record(
+pub(crate) async fn last_record(
     api: &Api,
     start: Sequence,
     end: Sequence,
@@ -172,8 +228,7 @@ async fn last_record(
         for sequence in sequences {
             let mut page = api.ledger.records(Sequence(sequence), 1, None).await?;
             let Some(record) = page.records.pop() else { break };
-            let executed = record.payloads.iter().find(|it| it.outcome == OutcomeWord::Executed);
-            if let Some(id) = executed.and_then(|payload| payload.id.parse().ok()) {
+            if let Some(id) = executed_in(&record) {
                 return Ok((record, id));
             }
         }
@@ -181,5 +236,5 @@ async fn last_record(
     let detail = "the chain has no payload in or after the period, so nothing proves it yet";
     Err(ApiError::new(StatusCode::NOT_FOUND, "period_not_reached", detail)
         .field("since")
-        .fix("submit any payload, and repeat the request"))
+        .fix("send POST /v1/periods:close?until=TIME once the period is over, and repeat"))
 }

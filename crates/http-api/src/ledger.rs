@@ -94,6 +94,11 @@ pub trait ApiBackend: Send + Sync + 'static {
         ready(Err(ApiError::not_ready("this server makes no extracts"))).boxed()
     }
 
+    /// The archiver that serves the witnessed anchors.
+    fn anchor_log(&self) -> Option<&cretoai_client::Server> {
+        None
+    }
+
     /// The genesis of a chain that this one continues, if the server has it.
     fn older_genesis(&self, _chain_id: Hash) -> Answer<'_, Option<SignedGenesis>> {
         ready(Ok(None)).boxed()

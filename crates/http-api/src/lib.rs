@@ -6,6 +6,8 @@
 //! will. Every other answer is a problem document. The answer to an executed payload never changes.
 //! Everything that a caller can make a server hold is bounded, by caller and in all.
 
+mod anchor_log;
+mod anchors;
 mod batch;
 mod caching;
 mod capacity;

@@ -37,6 +37,8 @@ pub(crate) struct Api {
     pub(crate) intake: Capacity,
     /// From this epoch on, the epochs alone are known to exceed the size limit of a receipt.
     pub(crate) oversized_epoch: AtomicU64,
+    /// When the next marker may close a period.
+    pub(crate) next_marker: tokio::sync::Mutex<tokio::time::Instant>,
 }
 
 impl Api {
@@ -50,6 +52,7 @@ impl Api {
             streams: Arc::default(),
             intake: Capacity::default(),
             oversized_epoch: AtomicU64::new(u64::MAX),
+            next_marker: tokio::time::Instant::now().into(),
         }
     }
 

@@ -1,9 +1,9 @@
 //! The router of port 8080: all paths together, with their document.
 
 use crate::{
-    ApiBackend, ApiError, Description, Layered, batch, caching::marked, entry_stream, epochs,
-    event, evidence, extracts, intake, is_intake_path, lookup, openapi, page, proposals, receipts,
-    records, request::Api, search, submit,
+    ApiBackend, ApiError, Description, Layered, anchor_log, anchors, batch, caching::marked,
+    entry_stream, epochs, event, evidence, extracts, intake, is_intake_path, lookup, openapi, page,
+    proposals, receipts, records, request::Api, search, submit,
 };
 use axum::{
     Json,
@@ -20,6 +20,7 @@ const PATHS: &str = "POST /v1/payloads, POST /v1/payloads:batch, GET /v1/payload
     /v1/vertices/{author}/{height}, GET /v1/evidence, GET /v1/evidence/{number}, GET /v1/genesis, \
     POST /v1/intake/{topic}, GET /v1/entries, GET /v1/entries/{id}, GET /v1/stream/entries, \
     GET /v1/extracts/{topic}, GET /v1/records/{sequence}/proposal, POST /services/collector, \
+    GET /v1/anchors, GET /v1/anchors/{sequence}, POST /v1/periods:close, \
     GET /v1/epochs, GET /v1/validators, GET /v1/status, GET /openapi.json, GET /docs and GET /";
 
 /// The router of port 8080. `default_wait_ms` is how long a submission waits for its outcome unless
@@ -37,6 +38,8 @@ pub fn router(
         .merge(receipts::documented())
         .merge(proposals::documented())
         .merge(extracts::documented())
+        .merge(anchors::documented())
+        .merge(anchor_log::documented())
         .merge(records::documented())
         .merge(intake::documented())
         .merge(search::documented())

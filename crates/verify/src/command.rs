@@ -21,7 +21,8 @@ const LARGEST: u64 = MAX_RECEIPT as u64 + 4096;
 #[group(id = "receipt-checks")]
 #[non_exhaustive]
 pub struct Options {
-    /// The file that was submitted or notarized; - is standard input. Needs a proof file.
+    /// The file that was submitted or notarized; - is standard input. Needs a proof file. For
+    /// an event, its .envelope file must be beside the proof.
     #[arg(long, visible_alias = "payload", value_name = "FILE")]
     pub data: Option<PathBuf>,
     /// A trusted epoch and the hash of its validators. Any history with other validators in that
@@ -83,14 +84,29 @@ impl Options {
         let invalid = |error: Error| error.of(file);
         let trust = match (&self.trust, &self.epochs) {
             (Some(trust), _) => Arc::clone(trust),
-            (None, Some(path)) => Arc::new(read_trust_file(path, genesis, self.pin)?),
+            (None, Some(path)) => {
+                let mut trust = read_trust_file(path, genesis, self.pin)?;
+                let timed = TrustFile::timed_path(path);
+                if timed.is_file() {
+                    let timed = read_trust_file(&timed, genesis, self.pin)?;
+                    trust.add_times(timed.times().unwrap_or_default().to_vec());
+                }
+                Arc::new(trust)
+            }
             (None, None) => Arc::new(TrustFile::new(genesis)),
         };
         let verified = Verified::with_trust(bytes, genesis, &trust);
         let mut verified = verified.and_then(|it| it.with_pin(self.pin)).map_err(invalid)?;
         if let Some(path) = &self.data {
             let document = open(path).and_then(Document::read).map_err(unreadable(path))?;
-            verified = verified.with_data(&document).map_err(invalid)?;
+            let envelope = file.with_extension("envelope");
+            verified = match verified.clone().with_data(&document) {
+                Err(Error::OtherData(_)) if envelope.is_file() => {
+                    verified.with_event(&read_file(&envelope)?, &document)
+                }
+                result => result,
+            }
+            .map_err(invalid)?;
         }
         let restored: Result<Vec<_>, _> = self.restored.iter().map(|p| read_genesis(p)).collect();
         match follow_restores(verified.receipt(), &restored?) {
@@ -113,7 +129,7 @@ impl Proof {
 }
 
 /// The proof file beside a plain receipt, if it wraps exactly that receipt.
-fn proof_beside(path: &Path, receipt: &[u8]) -> Option<Vec<u8>> {
+pub(crate) fn proof_beside(path: &Path, receipt: &[u8]) -> Option<Vec<u8>> {
     if receipt.starts_with(PROOF_MAGIC) {
         return None;
     }
@@ -167,7 +183,7 @@ fn open(path: &Path) -> io::Result<Box<dyn Read>> {
     Ok(if path == Path::new("-") { Box::new(io::stdin()) } else { Box::new(File::open(path)?) })
 }
 
-fn unreadable(path: &Path) -> impl FnOnce(io::Error) -> FileError {
+pub(crate) fn unreadable(path: &Path) -> impl FnOnce(io::Error) -> FileError {
     move |error| FileError::Read { path: path.to_owned(), error }
 }
 

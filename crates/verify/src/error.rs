@@ -1,6 +1,6 @@
 //! Why a file proves nothing. Each message includes its cause, so no error has a source.
 
-use cretoai_types::{Epoch, EpochError, GenesisError, Hash, PinError, ReceiptError};
+use cretoai_types::{Epoch, EpochError, GenesisError, Hash, PinError, ReceiptError, Sequence};
 use std::{io, path::PathBuf};
 
 /// Why verification failed.
@@ -65,6 +65,15 @@ pub enum Error {
     /// An extract is malformed, incomplete or changed.
     #[error("{0}")]
     Extract(String),
+    /// A file of anchors, a policy or a record proof is malformed or changed.
+    #[error("{0}")]
+    Anchors(String),
+    /// The file contradicts an earlier file or an anchor.
+    #[error("{0}")]
+    Conflict(String),
+    /// A record is dated before the start or after the end of its epoch.
+    #[error("record {0} is dated outside its epoch")]
+    OutsideEpoch(Sequence),
 }
 
 /// A failure of a `verify` command, with the file that caused it.

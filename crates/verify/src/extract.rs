@@ -10,6 +10,7 @@ mod page;
 mod verifier;
 mod writer;
 
+pub use crate::restore::Restore;
 pub use format::{
     Content, EXTRACT_MAGIC, Header, RecordHead, Scope, frame, parse_time, write_header,
 };

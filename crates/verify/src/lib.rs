@@ -5,12 +5,15 @@
 //! formats and the rules, and `clients/vectors` holds the cases on which the verifiers of all
 //! languages agree.
 
+pub mod anchor;
+pub mod audit;
 mod command;
 mod document;
 mod error;
 pub mod extract;
 mod genesis;
 mod proof;
+mod record;
 mod restore;
 mod trust;
 mod verified;

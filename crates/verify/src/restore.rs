@@ -3,6 +3,20 @@
 use cretoai_types::{Genesis, Hash, Receipt, Sequence};
 use std::fmt;
 
+/// A restore that may have discarded entries of an extract's period.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Restore {
+    /// The chain that was backed up.
+    pub chain_id: Hash,
+    /// Its last record that was kept.
+    pub last_kept: Sequence,
+    /// The time of that record or, if the extract lacks it, the start of the period.
+    pub from_ms: u64,
+    /// The time of the next record, in Unix milliseconds.
+    pub to_ms: u64,
+}
+
 /// The relation of a verified receipt to the newest restored chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]

@@ -1,14 +1,19 @@
 //! Trust files: the epoch chain that short receipts leave out.
 //!
 //! A trust file has the encoding of `GET /v1/epochs`. Its steps follow from the genesis or, if the
-//! first ones are missing, from validators that match the user's pin.
+//! first ones are missing, from validators that match the user's pin. The timed form adds the
+//! last record of each epoch, which bounds the epoch in time.
 
-use crate::{Error, Verified};
+use crate::{Error, Verified, record::RecordHeader};
 use cretoai_control::keys::MlDsa87;
 use cretoai_types::{
     Epoch, EpochChain, EpochPin, EpochStep, FileKind, Genesis, PROOF_MAGIC, Receipt, Validators,
-    encode,
+    decode, encode,
 };
+use std::path::{Path, PathBuf};
+
+/// The first bytes of the timed form, with its version.
+const TIMED_MAGIC: &[u8] = b"creto epochs\x01";
 
 /// The size limit of a trust file: 39,000 epochs of 4 validators, or 5,800 of 31.
 pub const MAX_TRUST_FILE: usize = 1 << 30;
@@ -21,6 +26,8 @@ pub struct TrustFile {
     /// Consecutive steps. If the chain starts at a pin, the first has the pinned validators.
     steps: Vec<EpochStep>,
     chain: EpochChain,
+    /// In the timed form, the last records of epochs. Those that servers have pruned are missing.
+    closing: Option<Vec<RecordHeader>>,
 }
 
 impl TrustFile {
@@ -28,7 +35,7 @@ impl TrustFile {
     #[must_use]
     pub fn new(genesis: &Genesis) -> Self {
         let chain = EpochChain::from_verified(genesis, &[]);
-        Self { genesis: genesis.validators(), steps: Vec::new(), chain }
+        Self { genesis: genesis.validators(), steps: Vec::new(), chain, closing: None }
     }
 
     /// Verifies a trust file, or takes the epochs of a long receipt or proof file. `pin` is needed
@@ -37,12 +44,18 @@ impl TrustFile {
     /// # Errors
     /// When the bytes are none of these, or their epochs follow from neither genesis nor pin.
     pub fn decode(bytes: &[u8], genesis: &Genesis, pin: Option<EpochPin>) -> Result<Self, Error> {
+        if let Some(rest) = bytes.strip_prefix(TIMED_MAGIC) {
+            let (steps, closing) = decode(rest).map_err(|error| Error::NotEpochs(error.reason))?;
+            let mut trust = Self::from_steps(steps, genesis, pin)?;
+            trust.add_times(closing);
+            return Ok(trust);
+        }
         match FileKind::Epochs.decode(bytes) {
             Ok(steps) => Self::from_steps(steps, genesis, pin),
             Err(_) if bytes.starts_with(PROOF_MAGIC) || Receipt::decode(bytes).is_ok() => {
                 let verified = Verified::new(bytes, genesis)?;
                 let (steps, chain) = (verified.receipt().epochs.clone(), verified.epochs().clone());
-                Ok(Self { genesis: genesis.validators(), steps, chain })
+                Ok(Self { genesis: genesis.validators(), steps, chain, closing: None })
             }
             Err(error) => Err(Error::NotEpochs(error.reason)),
         }
@@ -107,6 +120,35 @@ impl TrustFile {
     #[must_use]
     pub const fn chain(&self) -> &EpochChain {
         &self.chain
+    }
+
+    /// Makes this a timed trust file, and adds those of the records that end one of its epochs.
+    pub fn add_times(&mut self, records: Vec<RecordHeader>) {
+        let closing = self.closing.get_or_insert_default();
+        closing.extend(records.into_iter().filter(|record| {
+            let hash = record.anchor(self.chain.chain_id()).chain_hash;
+            self.chain.end(record.epoch).is_some_and(|end| end.chain_hash == hash)
+        }));
+        closing.sort_by_key(|record| record.epoch);
+        closing.dedup();
+    }
+
+    /// The last records of epochs, if this is a timed trust file.
+    #[must_use]
+    pub fn times(&self) -> Option<&[RecordHeader]> {
+        self.closing.as_deref()
+    }
+
+    /// The name of the timed form beside a trust file.
+    #[must_use]
+    pub fn timed_path(path: &Path) -> PathBuf {
+        path.with_added_extension("timed")
+    }
+
+    /// The bytes of the timed form, which releases before 0.3 do not read.
+    #[must_use]
+    pub fn encode_timed(&self) -> Vec<u8> {
+        [TIMED_MAGIC, &encode(&(&self.steps, self.times().unwrap_or_default()))].concat()
     }
 
     /// The bytes of the file.

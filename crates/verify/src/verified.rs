@@ -1,9 +1,11 @@
 //! A verified receipt or proof file, and the further checks that narrow what it leaves open.
 
-use crate::{Document, Error, Match, Proof, TrustFile};
+use crate::{Document, Error, Match, Proof, TrustFile, record::RecordHeader, restore::Restore};
 use cretoai_control::keys::MlDsa87;
+use cretoai_entry::{Content, Stored};
 use cretoai_types::{
-    Domain, EpochChain, EpochPin, Genesis, PROOF_MAGIC, PinError, Receipt, ReceiptProof,
+    Domain, Epoch, EpochChain, EpochPin, Genesis, PROOF_MAGIC, PinError, Receipt, ReceiptProof,
+    Sequence,
 };
 use jiff::Timestamp;
 use std::fmt;
@@ -46,6 +48,14 @@ pub struct Verified {
     trusted: Option<EpochPin>,
     /// How the payload holds the compared document, and that document's digest.
     data: Option<(Match, String)>,
+    /// Whether the document is the event in the payload's envelope.
+    is_event: bool,
+    /// The sequences and times that the file claims: a proof's record, or the ends of an extract.
+    pub(crate) dates: Vec<(Sequence, u64)>,
+    /// The last sequence and time of epochs, if a timed trust file was given.
+    epoch_times: Option<Vec<(Sequence, u64)>>,
+    /// For an extract, the restores in its period.
+    pub(crate) restores: Vec<Restore>,
 }
 
 impl Verified {
@@ -86,7 +96,78 @@ impl Verified {
             }
         }
         let (epoch, validators) = (EpochPin::of(&validators), validators.members.len());
-        Self { file, epoch, validators, epochs, trusted: None, data: None }.with_epochs(known)
+        let mut verified = Self {
+            file,
+            epoch,
+            validators,
+            epochs,
+            trusted: None,
+            data: None,
+            is_event: false,
+            dates: Vec::new(),
+            epoch_times: None,
+            restores: Vec::new(),
+        }
+        .with_epochs(known)?;
+        verified.dates.extend(verified.time_ms().map(|time| (verified.receipt().sequence, time)));
+        match trust.times() {
+            Some(times) => verified.with_epoch_times(times),
+            None => Ok(verified),
+        }
+    }
+
+    /// Checks the file's times against the last records of epochs. Other records are ignored.
+    ///
+    /// # Errors
+    /// [`Error::OutsideEpoch`].
+    pub fn with_epoch_times(mut self, records: &[RecordHeader]) -> Result<Self, Error> {
+        let times = self.epoch_times.get_or_insert_default();
+        for record in records {
+            let last = record.anchor(self.epochs.chain_id());
+            if self.epochs.end(record.epoch).is_some_and(|end| end.chain_hash == last.chain_hash) {
+                times.push((last.sequence, last.time_ms));
+            }
+        }
+        self.check_dates().map(|()| self)
+    }
+
+    pub(crate) fn check_dates(&self) -> Result<(), Error> {
+        for &(sequence, time_ms) in &self.dates {
+            let excludes = |&(end, end_ms): &(Sequence, u64)| {
+                if sequence <= end { time_ms > end_ms } else { time_ms < end_ms }
+            };
+            if self.epoch_times.iter().flatten().any(excludes) {
+                return Err(Error::OutsideEpoch(sequence));
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a timed trust file has the start of the receipt's epoch and, if it is closed, its end.
+    #[must_use]
+    pub fn are_dates_checked(&self) -> bool {
+        let Some(times) = &self.epoch_times else { return false };
+        let is_timed = |epoch| {
+            let end = self.epochs.end(Epoch(epoch));
+            end.is_some_and(|end| times.iter().any(|(last, _)| *last == end.sequence))
+        };
+        let Epoch(epoch) = self.epoch.epoch;
+        epoch.checked_sub(1).is_none_or(is_timed) && (!self.is_epoch_closed() || is_timed(epoch))
+    }
+
+    /// Checks that the payload is `envelope`, and that the envelope is that of `event`.
+    ///
+    /// # Errors
+    /// As [`Self::with_data`].
+    pub fn with_event(self, envelope: &[u8], event: &Document) -> Result<Self, Error> {
+        let other = Error::OtherData(self.receipt().leaf.payload);
+        let verified = self.with_data(&Document::read(envelope).map_err(|_| other.clone())?)?;
+        let Some(Stored::Entry(entry)) = cretoai_entry::read(envelope) else { return Err(other) };
+        let holds = verified.data() == Some(Match::Bytes)
+            && !matches!(entry.content, Content::Withheld)
+            && event.digest() == format!("sha256:{}", entry.digest);
+        let data = Some((Match::Bytes, event.digest().to_owned()));
+        holds.then_some(Self { data, is_event: true, ..verified }).ok_or(other)
     }
 
     /// Checks the receipt against epochs that are known from elsewhere.
@@ -215,6 +296,9 @@ impl fmt::Display for Verified {
             None => write!(f, "\nthe proof file does not include the record's time")?,
         }
         match &self.data {
+            Some((_, digest)) if self.is_event => {
+                write!(f, "\nthe payload is the envelope of the given event, {digest}")
+            }
             Some((Match::Bytes, digest)) => write!(f, "\nthe payload is the given data, {digest}"),
             Some((Match::Digest, digest)) => {
                 write!(f, "\nthe payload is the digest of the given data, {digest}")

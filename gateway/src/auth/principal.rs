@@ -22,6 +22,8 @@ pub(crate) enum Role {
     Read,
     /// Make extracts, which show the ids and topic names of all payloads in their records.
     Extract,
+    /// Read anchors, which show no payload, id or topic.
+    Monitor,
 }
 
 impl Role {
@@ -29,12 +31,16 @@ impl Role {
     pub(crate) fn permitting(method: &Method, path: &str) -> &'static [Self] {
         match path {
             _ if is_intake_path(path) => &[Self::Submit],
+            "/v1/periods:close" => &[Self::Extract],
             _ if !matches!(*method, Method::GET | Method::HEAD | Method::OPTIONS) => {
                 &[Self::Submit]
             }
             _ if path.starts_with("/v1/extracts/") => &[Self::Extract],
             // An extract is verified against these.
-            "/v1/genesis" | "/v1/epochs" | "/v1/status" => &[Self::Read, Self::Extract],
+            "/v1/genesis" | "/v1/epochs" | "/v1/status" => {
+                &[Self::Read, Self::Extract, Self::Monitor]
+            }
+            _ if path.starts_with("/v1/anchors") => &[Self::Monitor, Self::Read, Self::Extract],
             _ => &[Self::Read],
         }
     }
@@ -44,6 +50,7 @@ impl Role {
             Self::Submit => "submit",
             Self::Read => "read",
             Self::Extract => "extract",
+            Self::Monitor => "monitor",
         }
     }
 }
@@ -62,7 +69,7 @@ impl Holder {
         roles: BTreeSet<Role>,
         topics: Option<BTreeSet<String>>,
     ) -> Result<Self> {
-        ensure!(!roles.is_empty(), "{name:?} has no roles; name submit, read or extract");
+        ensure!(!roles.is_empty(), "{name:?} has no roles; name monitor, submit, read or extract");
         for topic in topics.iter().flatten() {
             Topic::new(topic.as_str()).with_context(|| format!("topic {topic:?} of {name:?}"))?;
         }

@@ -58,6 +58,7 @@ pub(crate) struct QuorumBackend {
     genesis: Vec<u8>,
     rules: Rules,
     turn: AtomicUsize,
+    pub(crate) anchor_log: Option<cretoai_client::Server>,
     /// The first sequence that the latest unsuccessful lookup covered at `w` nodes.
     pub(super) searched_since: AtomicU64,
 }
@@ -72,7 +73,16 @@ impl QuorumBackend {
         rules: Rules,
     ) -> Self {
         let turn = AtomicUsize::new(0);
-        Self { chain, metrics, name, genesis, rules, turn, searched_since: AtomicU64::new(1) }
+        Self {
+            chain,
+            metrics,
+            name,
+            genesis,
+            rules,
+            turn,
+            anchor_log: None,
+            searched_since: AtomicU64::new(1),
+        }
     }
 
     /// The nodes in the order in which this request asks them. The next one begins elsewhere.
@@ -176,6 +186,10 @@ impl Ledger for QuorumBackend {
 
     fn extract_page(&self, scope: Scope, cursor: Cursor) -> Answer<'_, Page> {
         self.agreed_page(scope, cursor).boxed()
+    }
+
+    fn anchor_log(&self) -> Option<&cretoai_client::Server> {
+        self.anchor_log.as_ref()
     }
 
     fn older_genesis(&self, chain_id: Hash) -> Answer<'_, Option<SignedGenesis>> {

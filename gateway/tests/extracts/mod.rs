@@ -19,6 +19,7 @@ async fn extract_needs_its_own_role_and_the_agreement_of_nodes() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("tokens.toml");
     let auditor = token("auditor", "roles = ['extract']\ntopics = ['audit']");
+    let auditor = auditor + &token("monitor", "roles = ['monitor']");
     std::fs::write(&file, auditor + &token("reader", "roles = ['read']")).unwrap();
     let (_, gateway) = gateway(&world, &["--tokens", file.to_str().unwrap()]).await;
     let get = async |token: &str, path: &str| {
@@ -28,6 +29,10 @@ async fn extract_needs_its_own_role_and_the_agreement_of_nodes() {
     };
     for (token, path, code) in [
         ("reader", "extracts/audit", "forbidden_role"),
+        ("monitor", "extracts/audit", "forbidden_role"),
+        ("monitor", "records", "forbidden_role"),
+        ("monitor", "entries", "forbidden_role"),
+        ("monitor", "anchors/9", "unknown_record"),
         ("auditor", "records", "forbidden_role"),
         ("auditor", "extracts/bills", "forbidden_topic"),
         ("auditor", "extracts/bills?cursor=1.0.3", "forbidden_topic"),

@@ -4,16 +4,20 @@
 """
 
 from .async_client import AsyncClient
+from .audit import Audit, audit_extract, audit_receipt
 from .client import Client, OtherHistory, Refused, UnexpectedResponse, Unreachable
 from .entries import Entry, Extracted
 from .extract import Extract, verify_extract
+from .history import Conflict
 from .proof import fetch_proof, notarize, verify_proof
 from .receipt import InvalidReceipt, Receipt, payload_id, verify
 from .trust import fetch_epochs
 
 __all__ = [
     "AsyncClient",
+    "Audit",
     "Client",
+    "Conflict",
     "Entry",
     "Extract",
     "Extracted",
@@ -23,6 +27,8 @@ __all__ = [
     "Refused",
     "UnexpectedResponse",
     "Unreachable",
+    "audit_extract",
+    "audit_receipt",
     "fetch_epochs",
     "fetch_proof",
     "notarize",

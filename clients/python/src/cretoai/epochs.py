@@ -7,11 +7,20 @@ epoch signed two histories. Length proves nothing then, so a conflict is an erro
 import re
 from copy import copy
 
-from .certificates import MAX_MEMBERS, Checkpoint, Validators, read_checkpoint, read_validators
+from .certificates import (
+    MAX_MEMBERS,
+    Checkpoint,
+    Validators,
+    read_checkpoint,
+    read_proposal,
+    read_validators,
+)
 from .encoding import Reader, refuse
 from .genesis import Genesis
+from .records import anchor_of
 
 NOT_EPOCHS = "it is not a valid trust file"
+TIMED_MAGIC = b"creto epochs\1"
 
 Step = tuple[Checkpoint, Validators]
 """The checkpoint that ended an epoch, and the validators of the next one."""
@@ -50,6 +59,8 @@ class EpochChain:
         self.validators = {0: genesis.validators}
         self.openings = {0: genesis.opening}
         self.ends: dict[int, Checkpoint] = {}
+        self.times: dict[int, int] | None = None
+        """From a timed trust file: the time of each epoch's last record, by its sequence."""
         self.oldest = self.newest = 0
         if steps and steps[0][0].epoch > 0:
             epochs = [successors.epoch for _, successors in steps]
@@ -96,7 +107,28 @@ class EpochChain:
                 refuse(conflict(epoch))
         merged = copy(self)
         merged.validators, merged.ends = other.validators | self.validators, other.ends | self.ends
+        merged.times = other.times
         return merged
+
+    def read_times(self, reader: Reader) -> None:
+        """Reads the end of a timed trust file. Records that end no epoch are ignored."""
+        self.times = {}
+        for _ in range(reader.number(4)):
+            epoch = reader.number(8)
+            last = anchor_of(self.chain_id, epoch, read_proposal(reader), reader.take(64))
+            if epoch in self.ends and self.ends[epoch].chain_hash == last.chain_hash:
+                self.times[last.sequence] = last.time_ms
+        reader.end()
+
+    def check_date(self, sequence: int, time_ms: int) -> None:
+        for end, end_ms in (self.times or {}).items():
+            if time_ms > end_ms if sequence <= end else time_ms < end_ms:
+                refuse(f"record {sequence} is dated outside its epoch")
+
+    def has_times(self, epoch: int, is_closed: bool) -> bool:
+        """Whether the start of an epoch is dated and, if it is closed, its end."""
+        ends = map(self.ends.get, range(max(epoch - 1, 0), epoch + is_closed))
+        return self.times is not None and all(it and it.sequence in self.times for it in ends)
 
     def check_pin(self, epoch: int, pinned: bytes) -> None:
         """Refuses other validators in the pinned epoch. A chain that ends before it passes."""

@@ -10,18 +10,22 @@ from dataclasses import dataclass
 from itertools import pairwise
 from typing import BinaryIO
 
-from .certificates import Proposal, proposal_digest, read_proposal
+from .certificates import Proposal, read_proposal
 from .encoding import Reader, quoted, read_version, refuse, tagged, u64
 from .entries import Entries, Entry, Extracted
+from .epochs import conflict
 from .files import as_bytes
 from .genesis import Genesis, read_unsigned_genesis
-from .receipt import Receipt, chain_hashes, date, decode, verified_genesis, verify
+from .receipt import Receipt, chain_hashes, date, decode, genesis_of, verify_against
 from .receipt_format import OUTCOMES, PROOF_MAGIC, hash_payload, read_topic
+from .records import Anchor, Restore, anchor_of
 
 EXTRACT_MAGIC = b"creto extract"
 MAX_RECEIPT = 64 << 20
 MAX_FRAME = 256 << 10
 MAX_LEAVES = 1 << 21
+
+Source = bytes | bytearray | memoryview | BinaryIO | os.PathLike[str]
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,10 +44,12 @@ class Extract:
     last_time_ms: int
     receipt: Receipt
     """The receipt from the last record: its chain, epoch, pin and signers are the extract's."""
+    restores: tuple[Restore, ...] = ()
+    """The restores that may have discarded entries of the period, oldest first."""
 
     @property
     def report(self) -> str:
-        """All lines that `cretoai verify` prints."""
+        """What the file proves by itself. `audit_extract` has the full report."""
         last, until = self.last_sequence, self.until_ms
         end = f"through sequence {last}" if until is None else f"until before {date(until)}"
         statement = (
@@ -57,6 +63,11 @@ class Extract:
                 f"warning: open-ended; nothing is proved after sequence {last}, "
                 f"recorded at {date(self.last_time_ms)}"
             )
+        lines += (
+            f"warning: a restore kept chain {it.chain_id} through record {it.last_kept}; entries "
+            f"from {date(it.from_ms)} to {date(it.to_ms)} may have been discarded"
+            for it in self.restores
+        )
         return "\n".join(lines + self.receipt.report.split("\n")[1:])
 
 
@@ -161,7 +172,16 @@ class Lineage:
             return False
         # The records that a restored chain inherits are not later than its origin's time.
         is_after_origin = chain.origin is None or chain.origin[1] < since
-        return first.time_ms < since or (first.previous == chain.chain_id and is_after_origin)
+        is_first = (first.previous, first.sequence) == (chain.chain_id, chain.opening + 1)
+        return first.time_ms < since or (is_first and is_after_origin)
+
+    def restores(self, from_ms: int, record: Anchor) -> list[Restore]:
+        """The restores just before a record, oldest first."""
+        return [
+            Restore(chain.origin_id.hex(), chain.opening, from_ms, record.time_ms)
+            for chain in reversed(self.chains)
+            if chain.origin_id and chain.opening + 1 == record.sequence
+        ]
 
     def next_previous(self, sequence: int, chain_hash: bytes) -> bytes | None:
         """The next record's previous chain hash. Where a chain was restored, that is its id."""
@@ -188,11 +208,33 @@ def verify_extract(
     and `on_entry` the entries that `cretoai verify --entries` writes. Both are called before the
     file is known to be valid: discard everything if this raises `InvalidReceipt`.
     """
+    return walk_extract(extract, genesis_of(genesis), (pin, epochs), on_payload, on_entry)[0]
+
+
+def check_chain(frames: Frames, chain_id: bytes, genesis: Genesis) -> None:
+    """Says so if the extract claims to continue the chain of the given genesis."""
+    if chain_id != genesis.chain_id:
+        frame = frames.next(MAX_RECEIPT)
+        if genesis.chain_id in frame.list(lambda: read_unsigned_genesis(frame).chain_id):
+            refuse(
+                f"it is from chain {chain_id.hex()}, but the genesis is that of chain "
+                f"{genesis.chain_id.hex()}, from which it claims to be restored; ask for the new "
+                "genesis"
+            )
+
+
+def walk_extract(
+    extract: Source,
+    anchor: Genesis,
+    trust: tuple[str | None, bytes | None],
+    on_payload: Callable[[Extracted], object] | None,
+    on_entry: Callable[[Entry], object] | None,
+    on_record: Callable[[Anchor], object] = lambda _: None,
+) -> tuple[Extract, list[Genesis], Anchor, Anchor]:
+    """Verifies an extract. Also returns its chains, and its first and last record."""
     if isinstance(extract, os.PathLike):
         with open(extract, "rb") as file:
-            return verify_extract(
-                file, genesis, pin=pin, epochs=epochs, on_payload=on_payload, on_entry=on_entry
-            )
+            return walk_extract(file, anchor, trust, on_payload, on_entry, on_record)
     if isinstance(extract, bytes | bytearray | memoryview):
         extract = io.BytesIO(extract)
     if not hasattr(extract, "read"):
@@ -202,16 +244,18 @@ def verify_extract(
     data = frames.next(MAX_RECEIPT).data
     if data.startswith(PROOF_MAGIC):
         refuse("its receipt is a proof file")
-    receipt = verify(data, genesis, pin=pin, epochs=epochs)
-    last, signed = chain_hashes(decode(data)[0])[0]
-    anchor = verified_genesis(genesis.encode() if isinstance(genesis, str) else bytes(genesis))
+    raw, _ = decode(data)
+    check_chain(frames, raw.chain_id, anchor)
+    receipt, known = verify_against(data, anchor, *trust)
+    last, signed = chain_hashes(raw)[0]
+    ends = {end.sequence: end for end in known.ends.values() if end.epoch < receipt.epoch}
     lineage, since, until = Lineage(anchor, frames.next(MAX_RECEIPT)), frames.since, frames.until
     entries = Entries(on_entry) if on_entry else None
 
     epoch, proposal, vertices, leaves = frames.head()
     if not lineage.covers_start(since, proposal):
         refuse("its records do not reach back to the start of its period")
-    first, payloads = proposal.sequence, 0
+    first, payloads, previous_ms, restores = None, 0, since, list[Restore]()
     while True:
         tree, sequence = Tree(), proposal.sequence
         broken = f"record {sequence} was changed, or the next one is missing"
@@ -225,19 +269,33 @@ def verify_extract(
                     on_payload(payload)
                 if entries:
                     entries.add(payload)
-        link = proposal_digest(chain_id, epoch, proposal.data) + vertices + tree.root()
-        chain_hash = tagged("creto record v2", proposal.previous, u64(sequence), link)
+        record = anchor_of(chain_id, epoch, proposal, vertices + tree.root())
+        first, chain_hash, end = first or record, record.chain_hash, ends.get(sequence)
+        # Otherwise the keys of one epoch could rewrite all earlier ones.
+        if end and chain_id == anchor.chain_id and end.chain_hash != chain_hash:
+            refuse(conflict(end.epoch))
+        on_record(record)
+        if since <= record.time_ms and (until is None or previous_ms < until):
+            restores += lineage.restores(previous_ms, record)
+        previous_ms = record.time_ms
         if sequence >= last:
             if chain_hash != signed:
                 refuse(broken)
             break
         epoch, proposal, vertices, leaves = frames.head()
-        if proposal.previous != lineage.next_previous(sequence, chain_hash):
+        previous = lineage.next_previous(sequence, chain_hash)
+        if (proposal.previous, proposal.sequence) != (previous, sequence + 1):
             refuse(broken)
+        if proposal.time_ms < previous_ms:
+            refuse(f"time goes back after record {sequence}")
     if extract.read(1):
         refuse("extra bytes follow its end")
     if proposal.time_ms < (since if until is None else until):
         refuse("its records do not reach the end of its period")
     if entries:
         entries.finish()
-    return Extract(frames.topic, since, until, payloads, first, last, proposal.time_ms, receipt)
+    for it in (first, record):
+        known.check_date(it.sequence, it.time_ms)
+    span = first.sequence, last, record.time_ms
+    result = Extract(frames.topic, since, until, payloads, *span, receipt, tuple(restores))
+    return result, lineage.chains, first, record

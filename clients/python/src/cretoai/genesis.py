@@ -46,6 +46,9 @@ class Genesis:
     origin_id: bytes | None = None
     """For a restored chain, the old chain's id."""
 
+    def __hash__(self) -> int:
+        return hash(self.chain_id)
+
     @property
     def opening(self) -> int:
         """The sequence before the chain's first record."""

@@ -4,12 +4,14 @@ import hashlib
 import os
 import warnings
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import replace
 from typing import BinaryIO
 
 from .certificates import proposal_digest
 from .client import Client, Refused
 from .encoding import VERSION, refuse, u64
+from .entries import read_envelope
 from .files import as_bytes
 from .receipt import Receipt, decode, payload_id, verify
 from .receipt_format import PROOF_MAGIC, RawReceipt, hash_payload
@@ -46,9 +48,11 @@ def verify_proof(
     *,
     pin: str | None = None,
     epochs: bytes | None = None,
+    envelope: bytes | None = None,
 ) -> Receipt:
     """Verifies a proof file as `verify` does, and that its payload is `data` or its digest.
 
+    With `envelope`, the payload of an entry, `data` may be the event as it was sent.
     Raises `InvalidReceipt` with the first thing that is wrong.
     """
     verified = verify(proof, genesis, pin=pin, epochs=epochs)
@@ -63,6 +67,11 @@ def verify_proof(
     for how, candidate in (("bytes", whole), ("digest", digest.encode())):
         if candidate is not None and hash_payload(*named, candidate) == receipt.leaf.payload:
             return replace(verified, data_match=how, data_digest=digest)
+    if envelope is not None and hash_payload(*named, envelope) == receipt.leaf.payload:
+        with suppress(ValueError, KeyError, RecursionError):
+            members = read_envelope(envelope)
+            if "hmacsha256" not in members and digest == f"sha256:{members['sha256']}":
+                return replace(verified, data_match="bytes", data_digest=digest, is_event=True)
     refuse(
         f"the data is not that of payload {verified.payload}; "
         "the data or the proof file was changed"

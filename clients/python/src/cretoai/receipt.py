@@ -27,7 +27,7 @@ from .certificates import (
     verify_quorum,
 )
 from .encoding import VERSION, InvalidReceipt, Reader, quoted, refuse, tagged, u64
-from .epochs import NOT_EPOCHS, EpochChain, parse_pin, read_steps
+from .epochs import NOT_EPOCHS, TIMED_MAGIC, EpochChain, parse_pin, read_steps
 from .files import as_bytes, decode_file, decode_genesis, decodes
 from .genesis import Genesis
 from .receipt_format import (
@@ -121,6 +121,10 @@ class Receipt:
     """After `verify_proof`: whether the payload is the data's `bytes` or its `digest`."""
     data_digest: str | None = None
     """After `verify_proof`: the data's digest, as `sha256:HEX`."""
+    is_event: bool = False
+    """After `verify_proof`: whether the data is the event in the payload's envelope."""
+    are_dates_checked: bool = False
+    """Whether a timed trust file bounds the epoch in time."""
 
     @property
     def is_final(self) -> bool:
@@ -168,7 +172,8 @@ class Receipt:
                 "bytes": f"the payload is the given data, {self.data_digest}",
                 "digest": f"the payload is the digest of the given data, {self.data_digest}",
             }
-            lines.append(data[self.data_match])
+            event = f"the payload is the envelope of the given event, {self.data_digest}"
+            lines.append(event if self.is_event else data[self.data_match])
         return "\n".join(lines)
 
 
@@ -185,6 +190,10 @@ def verified_genesis(data: bytes) -> Genesis:
     genesis = decode_genesis(data)
     genesis.verify()
     return genesis
+
+
+def genesis_of(file: bytes | str) -> Genesis:
+    return verified_genesis(file.encode() if isinstance(file, str) else as_bytes(file, "genesis"))
 
 
 def read_genesis(data: bytes) -> tuple[bytes, Validators]:
@@ -277,11 +286,19 @@ def verify_signatures(
     return epochs
 
 
-@lru_cache(maxsize=2)
 def verify_epochs(data: bytes, genesis: bytes, pin: tuple[int, bytes] | None) -> EpochChain:
     """The epochs in a trust file, or in a long receipt or proof file."""
-    anchor = verified_genesis(genesis)
+    return verified_epochs(data, verified_genesis(genesis), pin)
+
+
+@lru_cache(maxsize=2)
+def verified_epochs(data: bytes, anchor: Genesis, pin: tuple[int, bytes] | None) -> EpochChain:
     try:
+        if data.startswith(TIMED_MAGIC):
+            reader = Reader(data.removeprefix(TIMED_MAGIC))
+            chain = EpochChain(anchor, read_steps(reader), pin)
+            chain.read_times(reader)
+            return chain
         if data.startswith(PROOF_MAGIC) or decodes(data, read_receipt):
             return verify_signatures(*decode(data), anchor)
         return EpochChain(anchor, decode_file(data, read_steps, NOT_EPOCHS), pin)
@@ -301,13 +318,16 @@ def verify(
 
     Raises `InvalidReceipt` with the first thing that is wrong.
     """
+    return verify_against(receipt, genesis_of(genesis), pin, epochs)[0]
+
+
+def verify_against(
+    receipt: bytes, anchor: Genesis, pin: str | None, epochs: bytes | None
+) -> tuple[Receipt, EpochChain]:
+    """As `verify`, with a trusted genesis. Also returns all known epochs."""
     trusted = None if pin is None else parse_pin(pin)
-    if isinstance(genesis, str):
-        genesis = genesis.encode()
-    genesis = as_bytes(genesis, "genesis")
-    anchor = verified_genesis(genesis)
     raw, proof = decode(as_bytes(receipt, "receipt"))
-    trust = None if epochs is None else verify_epochs(as_bytes(epochs, "epochs"), genesis, trusted)
+    trust = None if epochs is None else verified_epochs(as_bytes(epochs, "epochs"), anchor, trusted)
     known = verify_signatures(raw, proof, anchor, trust)
     epoch, certificate, leaf = raw.epoch, raw.proof, raw.leaf
     if trust and not raw.is_short:
@@ -317,7 +337,10 @@ def verify(
         known.check_pin(*trusted)
     is_last = isinstance(certificate, Checkpoint) and certificate.successor is not None
     has_ended = epoch in known.ends
-    return Receipt(
+    is_closed = is_last or has_ended or (trusted is not None and trusted[0] > epoch)
+    if proof and proof.proposal:
+        known.check_date(raw.sequence, proof.proposal.time_ms)
+    statement = Receipt(
         raw.chain_id.hex(),
         raw.sequence,
         leaf.index,
@@ -331,8 +354,10 @@ def verify(
             certificate.votes if isinstance(certificate, Commit) else certificate.signatures
         ),
         validators=len(known.validators[epoch].keys),
-        is_epoch_closed=is_last or has_ended or (trusted is not None and trusted[0] > epoch),
+        is_epoch_closed=is_closed,
+        are_dates_checked=known.has_times(epoch, is_closed),
         epoch_end=known.ends[epoch].sequence if has_ended else None,
         is_proof=proof is not None,
         time_ms=proof.proposal.time_ms if proof and proof.proposal else None,
     )
+    return statement, known

@@ -1,13 +1,19 @@
 //! Verifies an extract in one pass. It holds one frame and the leaf hashes of one record.
 
 use super::format::{Content, EXTRACT_MAGIC, Header, RecordHead, Scope, VERSION};
-use crate::{Error, FileError, Options, Report, verified::date};
+use crate::{
+    Error, FileError, Options, Report,
+    record::{Anchor, RecordHeader},
+    restore::Restore,
+    verified::date,
+};
 use borsh::BorshDeserialize;
 use cretoai_types::{
-    Domain, Genesis, Hash, MAX_RECEIPT, OutcomeLeaf, PROOF_MAGIC, Payload, Proposal, Receipt,
-    RecordLink, Sequence, decode, merkle_root, quoted,
+    Epoch, EpochError, Genesis, Hash, MAX_RECEIPT, OutcomeLeaf, PROOF_MAGIC, Payload, Proposal,
+    Receipt, ReceiptError, Sequence, decode, merkle_root, quoted,
 };
 use std::{
+    collections::BTreeMap,
     fmt,
     io::{self, ErrorKind, Read},
     path::Path,
@@ -56,6 +62,24 @@ pub struct Summary {
     pub report: Report,
 }
 
+impl Summary {
+    /// The restores that may have discarded entries of the period, oldest first.
+    #[must_use]
+    pub fn restores(&self) -> &[Restore] {
+        &self.report.verified.restores
+    }
+}
+
+/// A verified extract, with what an audit needs besides its summary.
+pub(crate) struct Walk {
+    pub(crate) summary: Summary,
+    pub(crate) chains: Vec<(Hash, Genesis)>,
+    pub(crate) first: Anchor,
+    /// The last record before the end of the period, or else the first one.
+    pub(crate) inside: Anchor,
+    pub(crate) last: Anchor,
+}
+
 impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { scope, payloads, first, last_time_ms, report } = self;
@@ -73,6 +97,15 @@ impl fmt::Display for Summary {
                 f,
                 "warning: open-ended; nothing is proved after sequence {last}, recorded at {}",
                 date(*last_time_ms)
+            )?;
+        }
+        for Restore { chain_id, last_kept, from_ms, to_ms } in self.restores() {
+            writeln!(
+                f,
+                "warning: a restore kept chain {chain_id} through record {last_kept}; entries \
+                 from {} to {} may have been discarded",
+                date(*from_ms),
+                date(*to_ms)
             )?;
         }
         // The first line is the receipt's own statement, about an unrelated payload.
@@ -170,6 +203,20 @@ impl<R: Read> Frames<'_, R> {
         Ok(merkle_root(&hashes))
     }
 
+    /// Says so if the extract claims to continue the chain of the given genesis.
+    fn explain_other_chain(&mut self, error: FileError) -> FileError {
+        if let FileError::Invalid { error: Error::Receipt(cause), .. } = &error
+            && let ReceiptError::OtherChain { genesis, .. } = cause
+            && let Ok(older) = self.value::<Vec<Genesis>>(MAX_RECEIPT)
+            && older.iter().any(|older| older.chain_id() == *genesis)
+        {
+            return self.refuse(format!(
+                "{cause}, from which it claims to be restored; ask for the new genesis"
+            ));
+        }
+        error
+    }
+
     fn end(&mut self) -> Result<(), FileError> {
         match self.reader.read_exact(&mut [0]) {
             Ok(()) => Err(self.refuse("extra bytes follow its end")),
@@ -204,8 +251,22 @@ impl Lineage {
         self.chain_of(first.sequence).is_some_and(|(id, genesis)| {
             let is_after_origin =
                 genesis.origin.as_ref().is_none_or(|origin| origin.time_ms < scope.since_ms);
-            first.time_ms < scope.since_ms || (first.prev == *id && is_after_origin)
+            first.time_ms < scope.since_ms
+                || (first.prev == *id
+                    && first.sequence == genesis.opening().next()
+                    && is_after_origin)
         })
+    }
+
+    /// The restores just before a record, oldest first, if they overlap the period.
+    fn restores(&self, scope: &Scope, from_ms: u64, next: Anchor) -> impl Iterator<Item = Restore> {
+        let to_ms = next.time_ms;
+        let overlaps =
+            scope.since_ms <= to_ms && scope.until_ms.is_none_or(|until| from_ms < until);
+        let origins = self.0.iter().rev().filter_map(|(_, genesis)| genesis.origin.as_ref());
+        origins.filter(move |it| overlaps && it.sequence().0 == next.sequence.0 - 1).map(
+            move |it| Restore { chain_id: it.chain_id, last_kept: it.sequence(), from_ms, to_ms },
+        )
     }
 
     /// The previous chain hash of the record after this one. Where a chain was restored, that is
@@ -246,13 +307,25 @@ impl Options {
         path: &Path,
         reader: impl Read,
         genesis: &Genesis,
-        mut sink: impl FnMut(Extracted) -> io::Result<()>,
+        sink: impl FnMut(Extracted) -> io::Result<()>,
     ) -> Result<Summary, FileError> {
+        Ok(self.walk_extract(path, reader, genesis, sink, drop)?.summary)
+    }
+
+    pub(crate) fn walk_extract(
+        &self,
+        path: &Path,
+        reader: impl Read,
+        genesis: &Genesis,
+        mut sink: impl FnMut(Extracted) -> io::Result<()>,
+        mut on_record: impl FnMut(Anchor),
+    ) -> Result<Walk, FileError> {
         let mut frames = Frames { path, reader };
         let scope = frames.scope()?;
         let bytes = frames.bytes(MAX_RECEIPT)?;
         frames.require(!bytes.starts_with(PROOF_MAGIC), || "its receipt is a proof file".into())?;
-        let report = self.verify_bytes(path, &bytes, genesis)?;
+        let report = self.verify_bytes(path, &bytes, genesis);
+        let mut report = report.map_err(|error| frames.explain_other_chain(error))?;
         let receipt = report.verified.receipt();
         let last = receipt.sequence;
         let lineage = Lineage::new(genesis, frames.value(MAX_RECEIPT)?);
@@ -266,32 +339,56 @@ impl Options {
         frames.require(lineage.covers_start(&scope, &head.proposal), || {
             "its records do not reach back to the start of its period".to_owned()
         })?;
-        let first = head.proposal.sequence;
-        loop {
-            let Proposal { sequence, prev, .. } = head.proposal;
+        let epochs = report.verified.epochs();
+        let ends: BTreeMap<_, _> = (epochs.oldest().0..receipt.epoch().0)
+            .filter_map(|epoch| epochs.end(Epoch(epoch)).map(|end| (end.sequence, (epoch, end))))
+            .collect();
+        let (mut seen, mut restores, mut previous_ms) = (None, Vec::new(), scope.since_ms);
+        let (first, inside, last) = loop {
+            let Proposal { sequence, time_ms, .. } = head.proposal;
             let broken = || format!("record {sequence} was changed, or the next one is missing");
             let &(chain_id, _) =
                 lineage.chain_of(sequence).ok_or_else(|| frames.refuse(broken()))?;
-            let link = RecordLink {
-                digest: head.proposal.digest(&Domain { chain_id, epoch: head.epoch }),
-                vertices: head.vertices,
-                outcomes: frames.outcomes(&scope, chain_id, &head, &mut counted)?,
-            };
-            let chain_hash = link.chain_hash(prev, sequence);
+            let outcomes = frames.outcomes(&scope, chain_id, &head, &mut counted)?;
+            let RecordHead { epoch, proposal, vertices, .. } = head;
+            let record = RecordHeader { epoch, proposal, vertices, outcomes }.anchor(chain_id);
+            // Otherwise the keys of one epoch could rewrite all earlier ones.
+            if let Some((epoch, end)) = ends.get(&sequence)
+                && chain_id == receipt.chain_id
+                && end.chain_hash != record.chain_hash
+            {
+                return Err(Error::from(EpochError::Conflict(Epoch(*epoch))).of(path));
+            }
+            on_record(record);
+            restores.extend(lineage.restores(&scope, previous_ms, record));
+            previous_ms = time_ms;
+            let (first, inside) = seen.get_or_insert((record, record));
+            if scope.until_ms.is_none_or(|until| time_ms < until) {
+                *inside = record;
+            }
             if sequence >= last {
                 let signed = receipt.record.chain_hash(receipt.previous, last);
-                frames.require(chain_hash == signed, broken)?;
-                break;
+                frames.require(record.chain_hash == signed, broken)?;
+                break (*first, *inside, record);
             }
             head = frames.value(MAX_FRAME)?;
-            let previous = lineage.next_previous(sequence, chain_hash);
-            frames.require(Some(head.proposal.prev) == previous, broken)?;
-        }
+            let (next, previous) =
+                (&head.proposal, lineage.next_previous(sequence, record.chain_hash));
+            frames
+                .require(Some(next.prev) == previous && next.sequence == sequence.next(), broken)?;
+            frames.require(time_ms <= next.time_ms, || {
+                format!("time goes back after record {sequence}")
+            })?;
+        };
         frames.end()?;
-        let last_time_ms = head.proposal.time_ms;
+        let last_time_ms = last.time_ms;
         frames.require(last_time_ms >= scope.until_ms.unwrap_or(scope.since_ms), || {
             "its records do not reach the end of its period".to_owned()
         })?;
-        Ok(Summary { scope, payloads, first, last_time_ms, report })
+        report.verified.restores = restores;
+        report.verified.dates = [first, last].map(|it| (it.sequence, it.time_ms)).into();
+        report.verified.check_dates().map_err(|error| error.of(path))?;
+        let summary = Summary { scope, payloads, first: first.sequence, last_time_ms, report };
+        Ok(Walk { summary, chains: lineage.0, first, inside, last })
     }
 }

@@ -45,6 +45,7 @@ struct End {
 /// record of the oldest chain.
 pub struct Writer<'a, S: Write> {
     scope: Scope,
+    margin_ms: u64,
     chains: &'a [(&'a Genesis, &'a [EpochStep])],
     spool: BufWriter<S>,
     length: u64,
@@ -60,7 +61,23 @@ impl<'a, S: Read + Write + Seek> Writer<'a, S> {
     /// temporary file.
     pub fn new(scope: Scope, chains: &'a [(&'a Genesis, &'a [EpochStep])], spool: S) -> Self {
         let (spool, before) = (BufWriter::new(spool), Vec::new());
-        Self { scope, chains, spool, length: 0, before, open: None, pending: None, certified: None }
+        Self {
+            scope,
+            margin_ms: 0,
+            chains,
+            spool,
+            length: 0,
+            before,
+            open: None,
+            pending: None,
+            certified: None,
+        }
+    }
+
+    /// Adds the records of so many milliseconds after the period, so that they include an anchor.
+    #[must_use]
+    pub fn with_margin(self, margin_ms: u64) -> Self {
+        Self { margin_ms, ..self }
     }
 
     /// Starts the next record.
@@ -109,7 +126,9 @@ impl<'a, S: Read + Write + Seek> Writer<'a, S> {
     }
 
     fn is_past_period(&self, end: &End) -> bool {
-        self.scope.until_ms.is_some_and(|until| until <= end.head.proposal.time_ms)
+        self.scope
+            .until_ms
+            .is_some_and(|until| until.saturating_add(self.margin_ms) <= end.head.proposal.time_ms)
     }
 
     fn certify(&mut self, certificate: &CheckpointCertificate) {
@@ -169,10 +188,10 @@ impl<'a, S: Read + Write + Seek> Writer<'a, S> {
     /// No certified payload is in or after the period, or an I/O error.
     pub fn finish(mut self, short: bool, out: &mut impl Write) -> io::Result<Written> {
         self.close()?;
-        let until_ms = self.scope.until_ms.filter(|_| self.is_complete());
         let (end, certificate) = self.certified.ok_or_else(|| {
             invalid("no certified payload is in or after the period, so nothing proves it yet")
         })?;
+        let until_ms = self.scope.until_ms.filter(|until| *until <= end.head.proposal.time_ms);
         let Domain { chain_id, epoch } = end.domain;
         let mut chains = self.chains.iter().rev().skip_while(|it| it.0.chain_id() != chain_id);
         let steps = chains.next().and_then(|(_, steps)| steps.get(..epoch.0 as usize));

@@ -1,0 +1,87 @@
+//! The flags of `verify` that name what the reader knows from elsewhere.
+
+use crate::{read, remembered};
+use anyhow::{Context, Result, ensure};
+use cretoai_verify::{
+    anchor::{Anchors, Policy},
+    audit::Evidence,
+};
+use jiff::{SignedDuration, Timestamp};
+use std::{
+    fmt,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+pub(crate) const MAX_ANCHORS: u64 = 2 << 30;
+
+/// Nothing is false, but something is unproved. The exit code is 3.
+#[derive(Debug)]
+pub(crate) struct Incomplete(pub(crate) &'static str);
+
+impl fmt::Display for Incomplete {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.0)
+    }
+}
+
+#[derive(clap::Args)]
+#[group(id = "evidence")]
+pub(crate) struct Flags {
+    /// Earlier receipts, proof files or extracts that the file must not contradict.
+    #[arg(long, value_name = "FILE", num_args = 1..)]
+    pub(crate) with: Vec<PathBuf>,
+    /// Anchors from `cretoai monitor`, or witnessed ones. Exits with 3 unless they cover the period.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) anchors: Vec<PathBuf>,
+    /// A C2SP policy that names the log and its witnesses. The default anchors are EXTRACT.anchors.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) policy: Option<PathBuf>,
+    /// The longest time that a record may go unanchored.
+    #[arg(long, default_value = "15m", value_name = "DURATION", value_parser = parse_duration)]
+    max_delay: Duration,
+    /// Exits with 3 on a gap: a restore, a lost or uncompared file, a period before the chain
+    /// began, or unchecked or future dates.
+    #[arg(long)]
+    pub(crate) strict: bool,
+}
+
+pub(crate) fn parse_duration(text: &str) -> Result<Duration, &'static str> {
+    let duration = text.trim().parse::<SignedDuration>().ok().and_then(|it| it.try_into().ok());
+    duration.ok_or("use a duration such as 30s, 15m or 24h")
+}
+
+pub(crate) fn now_ms() -> u64 {
+    Timestamp::now().as_millisecond().try_into().unwrap_or(0)
+}
+
+/// What earlier runs verified.
+pub(crate) fn of_home(home: Option<&Path>) -> Evidence {
+    let mut evidence = Evidence::new(now_ms());
+    evidence.remembered = home.map(remembered::points).unwrap_or_default();
+    evidence
+}
+
+impl Flags {
+    pub(crate) fn load(&self, file: &Path, home: Option<&Path>) -> Result<Evidence> {
+        let mut evidence = of_home(home);
+        evidence.files.clone_from(&self.with);
+        evidence.max_delay_ms = self.max_delay.as_millis().try_into()?;
+        let policy = self.policy.as_deref().map(|path| {
+            Policy::decode(&read(path, 1 << 20)?).with_context(|| path.display().to_string())
+        });
+        let policy = policy.transpose()?;
+        let load = |path: &PathBuf| {
+            let anchors = Anchors::decode(&read(path, MAX_ANCHORS)?, policy.as_ref());
+            anyhow::Ok((path.display().to_string(), anchors.map_err(|error| error.of(path))?))
+        };
+        evidence.anchors = self.anchors.iter().map(load).collect::<Result<_>>()?;
+        if policy.is_some() && !evidence.anchors.iter().any(|(_, it)| it.is_witnessed()) {
+            let missing = "a policy needs witnessed anchors";
+            let beside = load(&file.with_added_extension("anchors")).context(missing)?;
+            ensure!(beside.1.is_witnessed(), missing);
+            evidence.anchors.push(beside);
+        }
+        Ok(evidence)
+    }
+}

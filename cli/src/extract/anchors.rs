@@ -1,0 +1,88 @@
+//! Fetches the witnessed anchors of a period. Only `verify --policy` can judge them.
+
+use crate::evidence::{MAX_ANCHORS, now_ms, parse_duration};
+use anyhow::{Result, ensure};
+use cretoai_client::{Client, Credentials};
+use cretoai_verify::{
+    anchor::{Anchor, WITNESSED_HEADER},
+    extract::Cursor,
+};
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// After this time, an idle chain's anchors close a period by themselves.
+pub(super) const RECENT_MS: u64 = 20 * 60_000;
+
+#[derive(clap::Args)]
+pub(super) struct Source {
+    /// The URL of the archiver with the witnessed anchors, if no gateway relays them.
+    #[arg(long, value_name = "URL")]
+    pub(super) anchor_log: Option<String>,
+    /// How long to wait for witnesses to cosign the end of a recent period.
+    #[arg(long, default_value = "2m", value_name = "DURATION", value_parser = parse_duration)]
+    wait: Duration,
+}
+
+/// The time of the first cosigned anchor that is not before `until`.
+pub(super) fn closing_time(text: &str, until: u64) -> Option<u64> {
+    let own = format!("— {} ", text.lines().nth(1)?.split(' ').next()?);
+    let mut newest = 0;
+    for line in text.lines().skip(2) {
+        match Anchor::parse(&line.split(' ').collect::<Vec<_>>()) {
+            Some(anchor) => newest = newest.max(anchor.time_ms),
+            None if newest >= until && !line.starts_with(&own) => return Some(newest),
+            None => {}
+        }
+    }
+    None
+}
+
+async fn download(client: &Client, since: u64, until: Option<u64>) -> Result<Option<String>> {
+    let until = until.map_or_else(String::new, |until| format!("&until={until}"));
+    let (mut text, mut cursor) = (String::new(), Some(String::new()));
+    while let Some(at) = cursor {
+        let response = client.get(&format!("/v1/anchors?since={since}{until}{at}")).await?;
+        // A gateway of 0.2 requires the role `read` for a path that it does not know.
+        if [403, 404].contains(&response.status.as_u16()) && at.is_empty() {
+            return Ok(None);
+        }
+        let next = response.header(Cursor::HEADER).map(str::parse::<u64>).transpose()?;
+        let page = response.octets()?;
+        text += str::from_utf8(&page)?;
+        let is_sound = text.starts_with(WITNESSED_HEADER) && text.len() as u64 <= MAX_ANCHORS;
+        ensure!(is_sound && !page.is_empty(), "the server sent something else");
+        cursor = next.map(|next| format!("&cursor={next}"));
+    }
+    Ok(Some(text))
+}
+
+impl Source {
+    /// The file of anchors, unless the chain has no witnesses.
+    pub(super) async fn fetch(
+        &self,
+        server: &Client,
+        since: u64,
+        until: Option<u64>,
+    ) -> Result<Option<String>> {
+        let direct =
+            self.anchor_log.clone().map(|url| Client::new(&[url], &Credentials::default()));
+        let direct = direct.transpose()?;
+        let (client, start) = (direct.as_ref().unwrap_or(server), Instant::now());
+        let mut backoff = Duration::from_millis(500);
+        while let Some(end) = until.filter(|end| now_ms().saturating_sub(*end) < RECENT_MS)
+            && start.elapsed() < self.wait
+            && let Some(text) = download(client, end, until).await?
+            && closing_time(&text, end).is_none()
+        {
+            eprintln!("cretoai: waiting for a witness to cosign the end of the period");
+            sleep(backoff.min(self.wait.saturating_sub(start.elapsed()))).await;
+            backoff = (backoff * 3 / 2).min(Duration::from_secs(15));
+        }
+        let text = download(client, since, until).await?;
+        ensure!(
+            text.is_some() || direct.is_none(),
+            "--anchor-log names no archiver with witnesses"
+        );
+        Ok(text)
+    }
+}

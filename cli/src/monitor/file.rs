@@ -1,0 +1,121 @@
+//! A monitor's files: the anchors, the proof of the last one, and the proofs of a conflict.
+
+use crate::files;
+use anyhow::{Context, Result, ensure};
+use cretoai_types::Hash;
+use cretoai_verify::anchor::{Anchor, Anchors, MONITOR_HEADER, Observation, RecordProof};
+use std::{
+    fs::{self, File},
+    io::{Read, Write},
+    path::{Path, PathBuf},
+};
+
+pub(super) struct AnchorFile {
+    path: PathBuf,
+    file: File,
+    pub(super) first_chain: Option<Hash>,
+    pub(super) last: Option<Observation>,
+}
+
+impl AnchorFile {
+    /// Locks the file, and drops a line that a crash left incomplete.
+    pub(super) fn open(path: &Path) -> Result<Self> {
+        let conflict = path.with_added_extension("conflict");
+        ensure!(
+            !conflict.exists(),
+            "conflict: an earlier run kept its proofs in {}; to go on, start another --file",
+            conflict.display()
+        );
+        Self::read(path).with_context(|| format!("cannot append to {}", path.display()))
+    }
+
+    fn read(path: &Path) -> Result<Self> {
+        let mut file = File::options().read(true).append(true).create(true).open(path)?;
+        ensure!(file.metadata()?.is_file(), "it is not a regular file");
+        file.try_lock().context("another monitor has it open")?;
+        let mut text = String::new();
+        file.read_to_string(&mut text)?;
+        if !text.is_empty() {
+            Anchors::decode(text.as_bytes(), None)?;
+        }
+        let parse = |line: &str| Observation::parse(line.trim_ascii_end());
+        let mut end = text.trim_ascii_end().len();
+        if let Some((before, _)) = text[..end].rsplit_once('\n').filter(|it| parse(it.1).is_none())
+        {
+            end = before.len();
+        }
+        if &text[end..] != "\n" {
+            file.set_len(end as u64)?;
+            writeln!(file, "{}", if end == 0 { MONITOR_HEADER } else { "" })?;
+        }
+        let first_chain = text.lines().find_map(parse).map(|it| it.anchor.chain_id);
+        Ok(Self {
+            path: path.to_owned(),
+            file,
+            first_chain,
+            last: text.lines().rev().find_map(parse),
+        })
+    }
+
+    pub(super) fn append(
+        &mut self,
+        anchor: Anchor,
+        seen_ms: u64,
+        proof: Option<&RecordProof>,
+    ) -> Result<Observation> {
+        if let Some(proof) = proof.filter(|_| self.last.is_none_or(|last| last.anchor != anchor)) {
+            files::write(&self.path.with_added_extension("record"), &proof.encode())?;
+        }
+        let line = Observation { index: self.last.map_or(0, |it| it.index + 1), seen_ms, anchor };
+        let written = self.file.write_all(format!("{line}\n").as_bytes());
+        let written = written.and_then(|()| self.file.sync_data());
+        written.with_context(|| format!("writing {}", self.path.display()))?;
+        Ok(*self.last.insert(line))
+    }
+
+    /// Returns the directory that holds both proofs. It stops all later runs.
+    pub(super) fn keep_conflict(&self, served: Option<&RecordProof>) -> Result<PathBuf> {
+        let directory = self.path.with_added_extension("conflict");
+        ensure!(self.last.is_some(), "nothing was anchored yet; check --genesis and --server");
+        fs::create_dir_all(&directory)?;
+        if let Ok(anchored) = fs::read(self.path.with_added_extension("record")) {
+            files::write(&directory.join("anchored.record"), &anchored)?;
+        }
+        if let Some(served) = served {
+            files::write(&directory.join("served.record"), &served.encode())?;
+        }
+        Ok(directory)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+    use cretoai_types::Sequence;
+
+    #[test]
+    fn torn_line_is_replaced_and_any_other_file_is_left_alone() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("chain.anchors");
+        let anchor = Anchor {
+            chain_id: Hash::ZERO,
+            sequence: Sequence(1),
+            chain_hash: Hash::ZERO,
+            time_ms: 1,
+        };
+        let append = || AnchorFile::open(&path)?.append(anchor, 2, None).map(|line| line.index);
+        assert_eq!([append().unwrap(), append().unwrap()], [0, 1]);
+        let whole = fs::read_to_string(&path).unwrap();
+        for (cut, index) in [(1, 2), (2, 1), (100, 1)] {
+            fs::write(&path, &whole[..whole.len() - cut]).unwrap();
+            assert_eq!([append().unwrap(), append().unwrap()], [index, index + 1]);
+        }
+        let running = AnchorFile::open(&path).unwrap();
+        assert!(append().is_err());
+        drop(running);
+        fs::write(&path, "notes").unwrap();
+        assert!(append().is_err() && fs::read(&path).unwrap() == b"notes");
+    }
+}

@@ -1,0 +1,113 @@
+//! Records and epoch times that earlier runs verified, in the CLI's directory.
+
+use crate::{files, known_epochs, signed_points};
+use anyhow::Result;
+use cretoai_types::{EpochPin, Hash, Sequence, decode, encode};
+use cretoai_verify::{Verified, anchor::RecordHeader, audit::Point};
+use serde::{Deserialize, Serialize};
+use std::{collections::BTreeMap, fs, path::Path};
+
+const FILE: &str = "verified.jsonl";
+/// Beyond this, the oldest lines are dropped.
+const MAX_LINES: usize = 10_000;
+
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Line {
+    file: String,
+    chain_id: String,
+    sequence: u64,
+    chain_hash: String,
+    time_ms: Option<u64>,
+    pin: String,
+}
+
+/// The remembered records, without those that epochs verified since have shown to be forged.
+pub(crate) fn points(home: &Path) -> Vec<(String, Point)> {
+    let (path, mut chains) = (home.join(FILE), BTreeMap::new());
+    let mut parse = |text: &str| {
+        let line: Line = serde_json::from_str(text).ok()?;
+        let (chain_id, pin): (Hash, EpochPin) =
+            (line.chain_id.parse().ok()?, line.pin.parse().ok()?);
+        let (sequence, chain_hash) = (Sequence(line.sequence), line.chain_hash.parse().ok()?);
+        let known =
+            chains.entry(chain_id).or_insert_with(|| known_epochs::of_chain(home, chain_id));
+        let is_forged = known.as_ref().is_some_and(|known| {
+            (pin.epoch <= known.newest().epoch && known.check_pin(pin).is_err())
+                || known.end(pin.epoch).is_some_and(|end| end.sequence < sequence)
+        });
+        let name = format!("{} (remembered in {})", line.file, path.display());
+        let point = Point { chain_id, sequence, chain_hash, time_ms: line.time_ms };
+        Some((!is_forged).then_some((name, point)))
+    };
+    let mut points = Vec::new();
+    for line in String::from_utf8_lossy(&fs::read(&path).unwrap_or_default()).lines() {
+        match parse(line) {
+            Some(point) => points.extend(point),
+            None => eprintln!("cretoai: warning: ignoring a damaged line of {}", path.display()),
+        }
+    }
+    for it in signed_points::of_home(Some(home)).unwrap_or_default() {
+        let (chain_id, sequence, chain_hash) = (it.chain_id, it.sequence, it.chain_hash);
+        if points.iter().all(|(_, known)| known.chain_hash != chain_hash) {
+            let name = home.join(signed_points::FILE).display().to_string();
+            points.push((name, Point { chain_id, sequence, chain_hash, time_ms: None }));
+        }
+    }
+    points
+}
+
+/// Remembers records of a verified file. A failure only causes a warning.
+pub(crate) fn note(home: Option<&Path>, file: &Path, pin: EpochPin, points: &[Point]) {
+    let Some(home) = home else { return };
+    let append = || {
+        fs::create_dir_all(home)?;
+        let lock = fs::File::create(home.join("verified.lock"))?;
+        lock.lock()?;
+        let old = fs::read(home.join(FILE)).unwrap_or_default();
+        let mut lines: Vec<_> = String::from_utf8_lossy(&old).lines().map(str::to_owned).collect();
+        for point in points {
+            let line = serde_json::to_string(&Line {
+                file: std::path::absolute(file)?.display().to_string(),
+                chain_id: point.chain_id.to_string(),
+                sequence: point.sequence.0,
+                chain_hash: point.chain_hash.to_string(),
+                time_ms: point.time_ms,
+                pin: pin.to_string(),
+            })?;
+            if !lines.contains(&line) {
+                lines.push(line);
+            }
+        }
+        let text = lines[lines.len().saturating_sub(MAX_LINES)..].join("\n") + "\n";
+        files::write(&home.join(FILE), text.as_bytes())
+    };
+    if let Err(error) = append() {
+        eprintln!("cretoai: warning: cannot remember {}: {error:#}", file.display());
+    }
+}
+
+/// The last records of a chain's epochs, unverified.
+pub(crate) fn epoch_times(home: Option<&Path>, chain_id: Hash) -> Option<Vec<RecordHeader>> {
+    decode(&fs::read(home?.join("times").join(chain_id.to_string())).ok()?).ok()
+}
+
+pub(crate) fn note_epoch_times(home: &Path, chain_id: Hash, times: &[RecordHeader]) {
+    let path = home.join("times").join(chain_id.to_string());
+    if let Err(error) = files::write_state(&path, &encode(&times)) {
+        eprintln!("cretoai: warning: cannot store the epochs' times: {error:#}");
+    }
+}
+
+/// Checks a file against the epochs and their times that earlier runs stored.
+pub(crate) fn check_epochs(
+    home: Option<&Path>,
+    verified: Verified,
+    pin: Option<EpochPin>,
+) -> Result<Verified> {
+    let verified = known_epochs::check(home, verified, pin, known_epochs::Source::File)?;
+    match epoch_times(home, verified.receipt().chain_id) {
+        Some(times) => Ok(verified.with_epoch_times(&times)?),
+        None => Ok(verified),
+    }
+}

@@ -1,0 +1,77 @@
+//! `verify` on the audits that the verifiers of all languages share, and its memory.
+
+use serde_json::{Map, Value};
+use std::{fs, path::Path, process::Command};
+
+const VECTORS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../clients/vectors/audits");
+
+/// The exit code, standard output and standard error.
+fn verify(home: &Path, arguments: &str) -> (i32, String, String) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_cretoai"));
+    command.current_dir(VECTORS).arg("--home").arg(home).arg("verify");
+    let output = command.args(arguments.split_whitespace()).output().unwrap();
+    let text = |bytes| String::from_utf8(bytes).unwrap();
+    (output.status.code().unwrap(), text(output.stdout), text(output.stderr))
+}
+
+fn read(name: &str) -> String {
+    fs::read_to_string(Path::new(VECTORS).join(name)).unwrap()
+}
+
+#[test]
+fn shared_cases_have_the_expected_results() {
+    for (name, case) in serde_json::from_str::<Map<String, Value>>(&read("index.json")).unwrap() {
+        let given = case["given"].as_object().unwrap().iter();
+        let flags: Vec<_> =
+            given.map(|(flag, it)| format!("--{flag}={}", it.as_str().unwrap())).collect();
+        let flags = flags.join(" ").replace("--file=", "");
+        let run = |more| verify(tempfile::tempdir().unwrap().path(), &format!("{flags} {more}"));
+        let (code, text, error) = run("--strict");
+        assert_eq!(case["code"], code, "{name}: {text}{error}");
+        if let Some(cause) = case["refuses"].as_str() {
+            assert!(error.contains(cause), "{name}: {error}");
+            continue;
+        }
+        assert_eq!(case["says"], text.lines().collect::<Value>(), "{name}");
+        let (code, text, _) = run("-ojson");
+        assert_eq!(case["json"], text.parse::<Value>().unwrap(), "{name}");
+        assert_eq!(code, if case["json"]["gaps"][0].is_null() { 0 } else { 3 }, "{name}");
+    }
+}
+
+#[test]
+fn remembered_file_refuses_a_fork_and_is_lost_in_a_restore() {
+    for earlier in ["plain.receipt", "event.proof", "honest.extract"] {
+        let home = tempfile::tempdir().unwrap();
+        let run = |file: &str| verify(home.path(), &format!("{file} --genesis=chain.genesis"));
+        assert_eq!(run(earlier).0, 0);
+        let (code, _, error) = run("rolled-back.extract");
+        assert!(code == 1 && error.contains(earlier) && error.contains("rolled-back"), "{error}");
+        let (code, text, _) = verify(home.path(), "restored.extract --genesis=restored.genesis");
+        assert!(code == 0 && text.contains("warning: lost") && text.contains(earlier), "{text}");
+        assert_eq!(run("honest.extract").0, 0);
+    }
+}
+
+#[test]
+fn timed_trust_file_is_found_beside_the_plain_one() {
+    let home = tempfile::tempdir().unwrap();
+    for (from, to) in [("plain.epochs", "chain.epochs"), ("timed.epochs", "chain.epochs.timed")] {
+        fs::copy(Path::new(VECTORS).join(from), home.path().join(to)).unwrap();
+    }
+    let epochs = format!("--epochs={}/chain.epochs", home.path().display());
+    let (_, _, error) =
+        verify(home.path(), &format!("retired.extract --genesis=chain.genesis {epochs}"));
+    assert!(error.contains("dated outside its epoch"), "{error}");
+}
+
+#[test]
+fn both_forms_of_csv_equal_the_shared_files() {
+    let home = tempfile::tempdir().unwrap();
+    for form in ["csv", "csv-exact"] {
+        let flags = format!("cells.extract --genesis=chain.genesis --entries=- --format={form}");
+        let (_, text, error) = verify(home.path(), &flags);
+        assert!(text == read(&format!("cells.{form}")), "{form}");
+        assert_eq!(error.contains("5 cells were escaped and 1 were cut"), form == "csv");
+    }
+}

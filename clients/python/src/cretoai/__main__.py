@@ -1,0 +1,197 @@
+"""`python -m cretoai verify`: the flags, report and exit codes of `cretoai verify`."""
+
+import io
+import json
+import re
+import shutil
+import sys
+import tempfile
+from argparse import ArgumentParser, Namespace
+from pathlib import Path
+from typing import Any
+
+from .anchors import WITNESSED_HEADER
+from .audit import audit_extract, audit_receipt
+from .encoding import InvalidReceipt, refuse
+from .epochs import TIMED_MAGIC
+from .evidence import receipt_in
+from .history import Conflict, kept_through
+from .policy import text_of
+from .proof import verify_proof
+from .receipt import chain_hashes, decode, genesis_of, verify
+from .rows import Rows
+
+UNITS = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000}
+SIGNERS = "chain_id epoch pin signers validators is_epoch_closed"
+Result = tuple[str, dict[str, object], bool]
+"""The report as text and as JSON, and whether a gap makes the command fail."""
+
+
+def duration(text: str) -> int:
+    part = "([0-9]+) *(ms|s|m|h) *"
+    if not re.fullmatch(f"(?:{part})+", text):
+        raise ValueError(text)
+    return sum(int(number) * UNITS[unit] for number, unit in re.findall(part, text))
+
+
+def parser() -> ArgumentParser:
+    parser = ArgumentParser("python -m cretoai", description="Verifies a file offline.")
+    add = parser.add_argument
+    many: dict[str, Any] = {"type": Path, "default": [], "metavar": "FILE"}
+    add("command", choices=["verify"])
+    add("file", type=Path, help="a receipt, proof file or extract; - is standard input")
+    add("--genesis", type=Path, required=True, help="the chain's genesis, or its ConfigMap")
+    add("--pin", help="a trusted EPOCH:HASH")
+    add("--epochs", type=Path, help="a trust file")
+    add("--data", "--payload", type=Path, help="the document or event of a proof file")
+    add("--restored", action="append", help="the genesis of a chain that must keep it", **many)
+    add("--with", dest="earlier", action="extend", nargs="+", help="earlier files", **many)
+    add("--anchors", action="append", help="a monitor's anchors, or witnessed ones", **many)
+    add("--policy", type=Path, help="a C2SP policy; the default anchors are FILE.anchors")
+    add("--max-delay", type=duration, default="15m", help="the longest time without an anchor")
+    add("--strict", action="store_true", help="exit with 3 on a gap")
+    add("--entries", help="where to write the entries of an extract; - is standard output")
+    add("--format", choices=["jsonl", "csv", "csv-exact"], help="the format of --entries")
+    add("-o", "--output", choices=["human", "json"], default="human")
+    return parser
+
+
+def fields(value: object, names: str) -> dict[str, object]:
+    return {re.sub("_(.)", lambda m: m[1].upper(), it): getattr(value, it) for it in names.split()}
+
+
+def proof_beside(path: Path) -> Path:
+    """The proof file that wraps this receipt, or else the file itself."""
+    proof = Path(f"{str(path).removesuffix('.receipt')}.proof")
+    return proof if proof.is_file() and proof.read_bytes().endswith(path.read_bytes()) else path
+
+
+def read_epochs(path: Path) -> bytes:
+    """A trust file, or the timed one beside it if that has the same epochs."""
+    plain, beside = path.read_bytes(), Path(f"{path}.timed")
+    timed = beside.read_bytes() if beside.is_file() else b""
+    return timed if timed.startswith(TIMED_MAGIC + plain) else plain
+
+
+def kept_by(data: bytes, restored: list[bytes]) -> str:
+    """The newest of the restored chains, which must keep the receipt's record."""
+    receipt, geneses = decode(data)[0], {it.chain_id: it for it in map(genesis_of, restored)}
+    continued = {it.origin_id for it in geneses.values()}
+    chains = [it for it in geneses.values() if it.chain_id not in continued][-1:]
+    while (origin := chains[-1].origin_id) and origin != receipt.chain_id and origin in geneses:
+        chains.append(geneses[origin])
+    (sequence, chain_hash), end = chain_hashes(receipt)[0], chains[-1].origin
+    is_other = end and end[0].sequence == sequence and end[0].chain_hash != chain_hash
+    if origin != receipt.chain_id or sequence > kept_through(chains)[origin] or is_other:
+        refuse(f"the given geneses do not show it to be part of chain {chains[0].chain_id.hex()}")
+    return chains[0].chain_id.hex()
+
+
+def check_receipt(flags: Namespace, data: bytes, shared: dict[str, Any]) -> Result:
+    if flags.entries or flags.anchors or flags.policy:
+        raise ValueError("--entries, --anchors and --policy need an extract")
+    trust = {name: shared[name] for name in ("genesis", "pin", "epochs")}
+    if flags.data:
+        beside = flags.file.with_suffix(".envelope")
+        envelope = beside.read_bytes() if beside.is_file() else None
+        document = sys.stdin.buffer if str(flags.data) == "-" else flags.data
+        receipt = verify_proof(data, data=document, envelope=envelope, **trust)
+    else:
+        receipt = verify(data, **trust)
+    notes, warnings = audit_receipt(data, **shared)
+    names = f"{SIGNERS} sequence index payload topic outcome executed_at is_final time_ms"
+    statement = fields(receipt, f"{names} data_match") | (
+        {"warnings": warnings} if warnings else {}
+    )
+    text = "\n".join([receipt.report, *notes, *(f"warning: {it}" for it in warnings)])
+    return text, statement, flags.strict and bool(warnings)
+
+
+def entries_format(flags: Namespace) -> str:
+    target = Path(flags.entries or "-")
+    inputs = [flags.file, flags.genesis, flags.epochs, flags.policy, *flags.restored]
+    if target.resolve() in [it.resolve() for it in inputs + flags.earlier + flags.anchors if it]:
+        if target.exists():
+            raise ValueError("--entries would overwrite an input")
+    elif target.suffix.lower() in (".xlsx", ".xls", ".ods") and not flags.format:
+        raise ValueError("for a spreadsheet, name a .csv file")
+    return flags.format or ("csv" if target.suffix.lower() == ".csv" else "jsonl")
+
+
+def check_extract(flags: Namespace, source: Path | bytes, shared: dict[str, Any]) -> Result:
+    if flags.data:
+        raise ValueError("--data is for proof files; an extract holds its data")
+    anchors = {str(path): text_of(path.read_bytes()) for path in flags.anchors}
+    if flags.policy and not any(it.startswith(WITNESSED_HEADER) for it in anchors.values()):
+        beside = Path(f"{flags.file}.anchors")
+        if beside.exists():
+            flags.anchors.append(beside)
+            anchors[str(beside)] = text_of(beside.read_bytes())
+    with tempfile.TemporaryFile() as spool:
+        rows = Rows(spool, entries_format(flags))
+        audit = audit_extract(
+            source,
+            anchors=anchors,
+            policy=flags.policy and flags.policy.read_bytes(),
+            max_delay_ms=flags.max_delay,
+            on_entry=rows.add if flags.entries else None,
+            **shared,
+        )
+        spool.seek(0)
+        if flags.entries == "-":
+            shutil.copyfileobj(spool, sys.stdout.buffer)
+        elif flags.entries:
+            with open(flags.entries, "wb") as out:
+                shutil.copyfileobj(spool, out)
+    if rows.escaped or rows.cut:
+        print(
+            f"cretoai: warning: for spreadsheets, {rows.escaped} cells were escaped and {rows.cut} "
+            "were cut; --format csv-exact and jsonl change nothing",
+            file=sys.stderr,
+        )
+    names = "topic since_ms until_ms payloads first_sequence last_sequence last_time_ms"
+    statement = fields(audit.extract, names) | fields(audit.extract.receipt, SIGNERS)
+    fails = bool(audit.gaps) or (flags.strict and not audit.is_complete)
+    return audit.report, statement | audit.to_json(), fails
+
+
+def check(flags: Namespace) -> Result:
+    if flags.file.is_file():
+        source: Path | bytes = proof_beside(flags.file) if flags.data else flags.file
+    else:
+        source = sys.stdin.buffer.read() if str(flags.file) == "-" else flags.file.read_bytes()
+    (data, is_extract), restored = receipt_in(source), [it.read_bytes() for it in flags.restored]
+    chain = kept_by(data, restored) if restored else None
+    shared = {
+        "genesis": flags.genesis.read_bytes(),
+        "pin": flags.pin,
+        "epochs": flags.epochs and read_epochs(flags.epochs),
+        "earlier": {str(path): proof_beside(path) for path in flags.earlier},
+        "restored": restored,
+    }
+    text, statement, fails = (
+        check_extract(flags, source, shared) if is_extract else check_receipt(flags, data, shared)
+    )
+    kept = f"\nchain {chain} continues that history" if chain else ""
+    return text + kept, statement | {"keptBy": chain}, fails
+
+
+def main(arguments: list[str] | None = None) -> int:
+    flags = parser().parse_args(arguments)
+    out, is_json = sys.stderr if flags.entries == "-" else sys.stdout, flags.output == "json"
+    if isinstance(out, io.TextIOWrapper):
+        out.reconfigure(errors="backslashreplace")
+    try:
+        text, statement, fails = check(flags)
+    except (OSError, ValueError) as error:
+        if isinstance(error, Conflict) and is_json:
+            print(json.dumps({"verdict": "conflict", "error": str(error)}), file=out)
+        subject = f"{flags.file} proves nothing: " if isinstance(error, InvalidReceipt) else ""
+        print(f"cretoai: {subject}{error}", file=sys.stderr)
+        return 1
+    print(json.dumps(statement) if is_json else text, file=out)
+    return 3 if fails else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,70 @@
+"""Writes entries as JSON Lines or CSV. `docs/reference/extracts.md` has the rules."""
+
+import base64
+import json
+import re
+from typing import IO
+
+from .entries import Entry
+from .receipt import date
+
+COLUMNS = (
+    "sequence,index,time,id,kind,envelope,sender,subject,contentType,attributes,digest,data,"
+    "dataBase64,otlpJson"
+)
+# Excel spills what exceeds 32,767 UTF-16 code units into new rows.
+MAX_CELL = 32_000
+FORMULA = "[=+\\-@\uff1d\uff0b\uff0d\uff20]"
+INTERPRETED = re.compile(
+    rf"[\t\r\n']|\s*+(?:{FORMULA}|(?=.*[0-9])[0-9 .,:/+\-e%$()]*\Z|(?:true|false)\Z)", re.IGNORECASE
+)
+# Where the locale's separator is not a comma, a spreadsheet starts a cell after each of these.
+INNER_CELL = re.compile(rf"""(?<=[;\t\r\n])(?='|(?:"|[^\S\t\r\n])*{FORMULA})""")
+
+
+def row(entry: Entry) -> dict[str, object]:
+    """An entry as `cretoai verify --entries` writes it."""
+    content = {}
+    if entry.data is not None:
+        try:
+            content = {"data": entry.data.decode()}
+        except UnicodeDecodeError:
+            content = {"dataBase64": base64.b64encode(entry.data).decode()}
+    names = ("sequence", "index", "id", "kind", "digest", "envelope", "sender", "subject")
+    fields = {name: getattr(entry, name) for name in names} | {"time": date(entry.time_ms)}
+    fields |= {"contentType": entry.content_type, "attributes": entry.attributes or None}
+    return {name: value for name, value in fields.items() if value is not None} | content
+
+
+def compact(value: object) -> str:
+    return json.dumps(value, ensure_ascii=False, separators=(",", ":"), sort_keys=True)
+
+
+class Rows:
+    """Writes the format `jsonl`, `csv` or `csv-exact`, and counts the cells that it changes."""
+
+    def __init__(self, out: IO[bytes], form: str) -> None:
+        self.out, self.form = out, form
+        self.escaped = self.cut = 0
+        if form != "jsonl":
+            out.write(f"{COLUMNS}\r\n".encode("utf-8-sig" if form == "csv" else "utf-8"))
+
+    def add(self, entry: Entry) -> None:
+        fields = row(entry)
+        if self.form == "jsonl":
+            line = compact(fields) + "\n"
+        else:
+            line = ",".join(self._cell(fields.get(name)) for name in COLUMNS.split(",")) + "\r\n"
+        self.out.write(line.encode())
+
+    def _cell(self, value: object) -> str:
+        if value is None or isinstance(value, int):
+            return "" if value is None else str(value)
+        text = exact = value if isinstance(value, str) else compact(value)
+        if self.form == "csv":
+            text = ("'" if INTERPRETED.match(exact) else "") + INNER_CELL.sub("'", exact)
+            self.escaped += text != exact
+            if len(units := text.encode("utf-16-le")) > 2 * MAX_CELL:
+                text = units[: 2 * MAX_CELL].decode("utf-16-le", errors="ignore") + " [cut]"
+                self.cut += 1
+        return '"' + text.replace('"', '""') + '"'

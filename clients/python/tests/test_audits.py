@@ -1,0 +1,46 @@
+"""`python -m cretoai verify` on the audits that the verifiers of all languages share."""
+
+import csv
+import hashlib
+import json
+from pathlib import Path
+
+import pytest
+from write_audits import AUDITS, run
+
+INDEX = json.loads((AUDITS / "index.json").read_text())
+
+
+@pytest.fixture(autouse=True)
+def among_the_vectors(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(AUDITS)
+
+
+@pytest.mark.parametrize("name", INDEX)
+def test_shared_case_has_the_expected_result(name: str) -> None:
+    case = INDEX[name]
+    code, text = run(case["given"], "--strict")
+    assert code == case["code"]
+    if "refuses" in case:
+        assert case["refuses"] in text
+        return
+    assert text.splitlines() == case["says"]
+    code, text = run(case["given"], "-ojson")
+    assert (code, json.loads(text)) == (3 if case["json"].get("gaps") else 0, case["json"])
+
+
+def test_csv_counts_its_changes_and_the_exact_form_has_none(tmp_path: Path) -> None:
+    given, file = INDEX["cells"]["given"], tmp_path / "out.csv"
+    assert "5 cells were escaped and 1 were cut" in run(given, f"--entries={file}")[1]
+    assert file.read_bytes() == Path("cells.csv").read_bytes()
+    run(given, f"--entries={file}", "--format=csv-exact")
+    with file.open(encoding="utf-8", newline="") as lines:
+        rows = [row for row in csv.DictReader(lines) if row["data"]]
+    assert len(rows) == 9
+    for row in rows:
+        assert row["digest"] == f"sha256:{hashlib.sha256(row['data'].encode()).hexdigest()}"
+
+
+def test_conflict_writes_no_entries(tmp_path: Path) -> None:
+    assert run(INDEX["rollback"]["given"], f"--entries={tmp_path}/out.csv")[0] == 1
+    assert not list(tmp_path.iterdir())

@@ -1,0 +1,231 @@
+"""Writes `clients/vectors/audits`: `PYTHONPATH=src python tests/write_audits.py`.
+
+A case is the arguments of `verify`, and its result. The period is minute 10 to 60.
+"""
+
+import contextlib
+import io
+import json
+import shutil
+from pathlib import Path
+
+from builder import Chain, vector
+from cretoai.__main__ import main as command
+from forger import LOG, ORIGIN, Anchor, Fork, Signer, at, monitored, witnessed
+from write_extracts import envelope
+
+AUDITS = Path(__file__).parents[2] / "vectors" / "audits"
+ONE, TWO, QUANTUM = Signer("one.example", 4), Signer("two.example", 4), Signer("pq.example", 6)
+Seen = list[tuple[float, Anchor]]
+index: dict[str, object] = {}
+
+
+def event(text: str, sender: str = "billing") -> bytes:
+    stored = envelope(text.encode(), f'"data":{json.dumps(text)}')
+    return stored.replace(b"billing", sender.encode())
+
+
+def save(name: str, content: bytes | str) -> str:
+    name = name.replace(" ", "-")
+    Path(name).write_bytes(content.encode() if isinstance(content, str) else content)
+    return name
+
+
+def run(case: dict[str, str], *more: str) -> tuple[int, str]:
+    """The exit code and the output of a case."""
+    flags = [f"--{name}={value}" for name, value in case.items() if name != "file"]
+    with contextlib.redirect_stdout(io.StringIO()) as out, contextlib.redirect_stderr(out):
+        return command(["verify", case["file"], *flags, *more]), out.getvalue()
+
+
+def case(name: str, code: int, phrase: str, file: str, **flags: str) -> None:
+    """`code` is the exit code with `--strict`, and `phrase` is part of the output."""
+    given = {"file": file, "genesis": "chain.genesis"} | {k.strip("_"): v for k, v in flags.items()}
+    found, text = run(given, "--strict")
+    assert (found, phrase in text) == (code, True), f"{name}: {found} {text}"
+    result: dict[str, object] = {"refuses": phrase}
+    if code != 1:
+        result = {"says": text.splitlines(), "json": json.loads(run(given, "-ojson")[1])}
+    index[name] = {"given": given, "code": code, **result}
+
+
+def logged(name: str, code: int, phrase: str, file: str, text: str, **flags: str) -> None:
+    flags = {"policy": "one.policy", "anchors": save(f"{name}.anchors", text)} | flags
+    case(name, code, phrase, file, **flags)
+
+
+def both(name: str, verdict: str, file: str, seen: Seen, **flags: str) -> None:
+    code = {"witnessed": 0, "conflict": 1}.get(verdict, 3)
+    phrase = "conflict with" if code == 1 else f"verdict: {verdict}"
+    case(name, code, phrase, file, anchors=save(f"{name}.anchors", monitored(seen)), **flags)
+    logged(f"{name} in a log", code, phrase, file, witnessed(seen, ONE), **flags)
+
+
+def policy(name: str, quorum: str, *witnesses: Signer) -> str:
+    listed = "".join(f"witness w{nth} {it.text}\n" for nth, it in enumerate(witnesses))
+    return save(f"{name}.policy", f"# The audit of March\nlog {LOG.text}\n\n{listed}{quorum}\n")
+
+
+def histories(base: Fork, true: Fork, steady: Seen) -> None:
+    honest, fork = "honest.extract", base.add(45, event("logout")).add(61)
+    rolled, early = save("rolled-back.extract", fork.file()), steady[:4]
+    both("honest", "witnessed", honest, steady)
+    both("rollback", "conflict", rolled, early + fork.seen(42, 52, 62))
+    both("paused", "unwitnessed", rolled, steady[:3] + fork.seen(52, 62))
+    both("backdated", "late", honest, base.seen(2, 12, 22, 32, 42) + steady[5:])
+    both("hibernation", "unwitnessed", honest, base.seen(2, 12, 22, 30.5) + steady[5:])
+    both("lagging server", "witnessed", honest, early + base.seen(33) + steady[4:])
+    both("anchor past the end", "witnessed", honest, steady + true.add(70).seen(72))
+    both("end not anchored", "unwitnessed", honest, steady[:6] + true.add(62).seen(62))
+    both("anchor out of order", "unwitnessed", honest, steady[:6] + true.add(61).seen(61) + steady)
+    both("stale head", "unwitnessed", honest, base.seen(*range(2, 99, 10)))
+    both("seen before its time", "unwitnessed", honest, [(t, true.head(61)) for t, _ in steady])
+    both("started late", "unwitnessed", honest, steady[3:])
+    both("earlier rollback", "witnessed", honest, Fork(base.chain).add(0.5).seen(1) + steady)
+    padded = Fork(base.chain).add(1, skip=99).add(61)
+    both("padded fork", "conflict", save("padded.extract", padded.file()), steady)
+    short = save("shortened.extract", Fork(base.chain).add(1).add(61).file())
+    both("shortened fork", "conflict", short, steady[3:6])
+    other = Fork(Chain(name="payments", created_ms=at(0))).add(1)
+    both("second chain", "conflict", honest, other.add(20).seen(22))
+    both("idle second chain", "unwitnessed", short, other.seen(*range(2, 99, 10)))
+    quiet = steady[:6] + true.seen(60.5)
+    anchors = save("quiet.anchors", monitored(quiet))
+    case("quiet end", 0, "verdict: witnessed", honest, anchors=anchors)
+    logged("log cut before its close", 3, "verdict: unwitnessed", honest, witnessed(quiet, ONE))
+
+    new = base.restore(40).add(41).add(45, event("logout")).add(61)
+    restored = save("restored.extract", new.file())
+    genesis = save("restored.genesis", new.chain.genesis)
+    both("restore", "lost", restored, early + new.seen(42, 52, 62), genesis=genesis)
+    abandoned = base.restore(33).add(34).seen(35)
+    both("second restore", "lost", restored, early + abandoned + new.seen(42), genesis=genesis)
+    both("later restore", "witnessed", honest, steady + true.restore(70).add(71).seen(72))
+    later = save("after-restore.extract", new.file(43, first=3))
+    both("earlier restore", "witnessed", later, early + new.seen(42, 52, 62), genesis=genesis)
+    both("old chain runs on", "lost", later, steady, genesis=genesis)
+    case("restore alone", 3, "may have been discarded", restored, genesis=genesis)
+    case("old genesis", 1, "ask for the new genesis", restored)
+
+    receipt = save("plain.receipt", true.receipt(true.records[2]))
+    for held in (receipt, "event.proof", honest):
+        case(f"agrees with {held}", 0, "agrees", honest, with_=held, epochs="first.epochs")
+        case(f"contradicts {held}", 1, f"conflict with {held}", rolled, with_=held)
+        case(f"loses {held}", 3, "warning: lost", restored, with_=held, genesis=genesis)
+    case("proof before a padded fork", 1, "conflict with", "padded.extract", with_="event.proof")
+    case("receipt past the end", 3, "share no record", short, with_=receipt)
+    case("proof against a fork", 1, "conflict with", "event.proof", with_=rolled)
+    case("file of a newer chain", 3, "of another chain", honest, with_=restored)
+    forged = save("unsigned.receipt", Path(receipt).read_bytes()[:-99] + bytes(99))
+    case("forged earlier file", 1, forged, honest, with_=forged)
+
+
+def logs(steady: Seen) -> None:
+    honest, text, removed = "honest.extract", witnessed(steady, ONE), "was removed"
+    lines, own = text.splitlines(keepends=True), monitored(steady).splitlines(keepends=True)
+    logged("removed anchor", 1, removed, honest, "".join(lines[:8] + lines[10:]))
+    for name, code, phrase, content in [
+        ("removed line", 1, removed, "".join(own[:4] + own[5:])),
+        ("torn line", 0, "verdict: witnessed", "".join(own) + "7 17"),
+        ("utf-16", 0, "verdict: witnessed", "".join(own).replace("\n", "\r\n").encode("utf-16")),
+        ("no anchors", 3, "verdict: unwitnessed", own[0]),
+        ("no policy", 1, "need a policy", text),
+    ]:
+        case(name, code, phrase, honest, anchors=save(f"{name}.anchors", content))
+    second = witnessed(steady, ONE, log=Signer("ledger.example/second", 1, ORIGIN))
+    logged("second origin", 1, "its origin is", honest, second)
+    logged("renamed origin", 1, removed, honest, second.replace("/second", "/audit"))
+    other = witnessed(steady, ONE, log=Signer(ORIGIN, 1, "other"))
+    logged("other log key", 1, "did not sign", honest, other)
+    logged("unknown witness", 3, "verdict: unwitnessed", honest, witnessed(steady, TWO))
+    ranged = witnessed(steady[:1] * 5 + steady, ONE, start=5)
+    logged("range", 0, "not post-quantum", honest, ranged)
+    logged("wrong range", 1, "line 2", honest, ranged.replace("audit 5", "audit 4"))
+    logged("hidden start", 3, "verdict: unwitnessed", honest, witnessed(steady, ONE, start=1))
+    logged("monitor for a policy", 1, "needs witnessed anchors", honest, "".join(own))
+    case("policy alone", 1, "needs witnessed anchors", honest, policy="one.policy")
+    anchors = save("two.anchors", witnessed(steady, ONE, QUANTUM))
+    for name, code, phrase, quorum in [
+        ("post-quantum", 0, "of witnesses;", "quorum w2"),
+        ("majority", 0, "not post-quantum", "group g 2 w0 w1 w2\nquorum g"),
+        ("all", 3, "verdict: unwitnessed", "group g all w0 w1 w2\nquorum g"),
+        ("any", 3, "disjoint quorums", "group g any w0 w1\nquorum g"),
+        ("nested", 0, "verdict: witnessed", "group g any w0 w1\ngroup h all g w2\nquorum h"),
+        ("none", 1, "no earlier witness", "quorum none"),
+        ("zero", 1, "out of range", "group g 0 w0\nquorum g"),
+        ("member twice", 1, "listed twice", "group g 2 w0 w0\nquorum g"),
+        ("key twice", 1, "there twice", f"witness x {Signer('x', 1, ONE.name).text}"),
+        ("two logs", 1, "second log", f"log {Signer('x', 1).text}\nquorum w0"),
+    ]:
+        file = policy(name, quorum, ONE, TWO, QUANTUM)
+        case(f"policy: {name}", code, phrase, honest, anchors=anchors, policy=file)
+    changed = witnessed(steady[:1], QUANTUM).replace(f" {at(1)} ", f" {at(0)} ")
+    logged("changed leaf", 1, removed, honest, changed, policy="post-quantum.policy")
+
+
+def dates(base: Fork) -> None:
+    start, outside = Fork(base.chain), "dated outside its epoch"
+    old = start.add(1).add(2).add(3).add(20).rotate()
+    timed = save("timed.epochs", b"creto epochs\1" + old.steps[1] + vector([old.header()]))
+    retired = save("retired.extract", start.add(1).add(61).file(30))
+    case("retired key", 1, outside, retired, epochs=timed, pin=base.chain.pin(1, [0, 1]))
+    case("retired key's proof", 1, outside, "event.proof", epochs=timed)
+    plain = save("plain.epochs", old.steps[1])
+    case("retired key without times", 3, "dates are unchecked", retired, epochs=plain)
+    forged = b"creto epochs\1" + old.steps[1] + vector([start.add(99, skip=3).header()])
+    case("forged time", 3, "dates are unchecked", retired, epochs=save("forged.epochs", forged))
+    rewritten = start.add(1).add(2).add(4).add(20).rotate(old).add(61)
+    for name, code, phrase, file in [
+        ("rotation", 0, "topic is empty", old.add(61).file()),
+        ("closed epoch", 0, "closed epoch 0", start.add(1).add(2).add(3).file(2, 3)),
+        ("before its epoch", 1, outside, old.add(5).add(61).file(first=5)),
+        ("epoch rewritten", 1, "two different histories", rewritten.file()),
+    ]:
+        case(name, code, phrase, save(f"{name}.extract", file), epochs=timed)
+    for name, code, phrase, file in [
+        ("time goes back", 1, "time goes back", base.add(5, b"hidden").add(61).file()),
+        ("skipped sequence", 1, "next one is missing", base.add(61, skip=1).file()),
+        ("late first sequence", 1, "do not reach back", start.add(61, skip=1).file()),
+        ("before the chain", 3, "before the chain began", base.file(-50, -10)),
+        ("future", 3, "in the future", base.add(1e8).file()),
+    ]:
+        case(name, code, phrase, save(f"{name}.extract", file), epochs="first.epochs")
+
+
+def main() -> None:
+    chain = Chain(name="payments", created_ms=at(0))
+    save("chain.genesis", chain.genesis)
+    save("first.epochs", b"creto epochs\1" + vector([]) * 2)
+    policy("one", "quorum w0", ONE)
+    base = Fork(chain).add(1).add(15, event("login"), event("deploy", "ci"))
+    exported = base.add(30, event("export"))
+    true = exported.add(45, event("logout")).add(61)
+    case("alone", 3, "nobody outside", save("honest.extract", true.file()))
+    proof = save("event.proof", exported.proof())
+    save("event.envelope", event("export"))
+    case("event", 0, "given event", proof, data=save("event.txt", "export"), epochs="first.epochs")
+    case("other event", 1, "not that of payload", proof, data=save("other.txt", "login"))
+    save("swapped.envelope", event("login"))
+    swapped = save("swapped.proof", exported.proof())
+    case("other envelope", 1, "not that of payload", swapped, data="other.txt")
+    steady = true.seen(*range(2, 63, 10))
+    histories(base, true, steady)
+    logs(steady)
+    dates(base)
+
+    cells = ["=1+1", "a; -- b", "192.0.2.7", "TRUE", 'say "a"\n "@b', "x" * 31_999 + "\U0001f600=1"]
+    part = b'{"specversion":"1.0","type":"ai.creto.entry.part.v1","id":"a.0","data_base64":"YQ=="}'
+    table = base.add(20, *map(event, cells), b"\xff", part).add(61)
+    case("cells", 3, "holds 9 entries", save("cells.extract", table.file()))
+    for form in ("csv", "csv-exact"):
+        given = {"file": "cells.extract", "genesis": "chain.genesis"}
+        run(given, f"--entries=cells.{form}", f"--format={form}")
+    lines = [f"{json.dumps(name)}: {json.dumps(value)}" for name, value in index.items()]
+    save("index.json", "{\n" + ",\n".join(lines) + "\n}\n")
+
+
+if __name__ == "__main__":
+    shutil.rmtree(AUDITS, ignore_errors=True)
+    AUDITS.mkdir()
+    with contextlib.chdir(AUDITS):
+        main()

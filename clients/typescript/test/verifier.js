@@ -1,0 +1,119 @@
+// The standalone verifier in a browser, from file://. With CRETO_LARGE, a directory from
+// write_large.py, it also runs every shared case and measures large extracts.
+
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { mkdtempSync, readFileSync, rmSync } from "node:fs";
+import { createServer } from "node:http";
+import { tmpdir } from "node:os";
+import { resolve } from "node:path";
+import { after, test } from "node:test";
+import { chromium } from "playwright-core";
+
+const { CRETO_BROWSER, CRETO_VECTORS, CRETO_PICTURE, CRETO_LARGE } = process.env;
+const vector = (name) => resolve(CRETO_VECTORS, "audits", name);
+const cases = JSON.parse(readFileSync(vector("index.json")));
+const work = mkdtempSync(`${tmpdir()}/creto-verifier-`);
+const build = (name) => {
+  const cwd = new URL("..", import.meta.url);
+  execFileSync(process.execPath, ["verifier/build.js", `${work}/${name}`], { cwd });
+  return readFileSync(`${work}/${name}`, "utf8");
+};
+const html = build("index.html");
+const browser = await chromium.launch({ executablePath: CRETO_BROWSER });
+const page = await browser.newPage({ viewport: { width: 1120, height: 800 } });
+page.setDefaultTimeout(CRETO_LARGE ? 1_800_000 : 120_000);
+await page.goto(`file://${work}/index.html`);
+after(async () => {
+  await browser.close();
+  rmSync(work, { recursive: true });
+});
+
+async function verify({ pin, ...files }) {
+  await page.evaluate(() => document.forms[0].reset());
+  if (files.data) files.envelope = files.file.replace(".proof", ".envelope");
+  for (const [role, name] of Object.entries(files)) {
+    await page.setInputFiles(`[name=${role}]`, vector(name));
+  }
+  if (pin) await page.fill("[name=pin]", pin);
+  await page.click("#verify");
+  await page.waitForSelector("#result");
+  return page.locator("#sentence, #report li").allTextContents();
+}
+
+test("the build is reproducible", () => assert.ok(build("again.html") === html));
+
+const SAMPLE = [
+  "honest", "rollback", "paused", "backdated in a log", "removed anchor", "second origin",
+  "padded fork", "retired key", "policy: post-quantum", "contradicts honest.extract", "event",
+];
+for (const name of CRETO_LARGE ? Object.keys(cases) : SAMPLE) {
+  test(name, async () => {
+    const { given, refuses, says, code } = cases[name];
+    const lines = await verify(given);
+    if (refuses) assert.ok(lines[0].includes(refuses) && (await page.isHidden("#entries")), lines);
+    else assert.deepEqual(lines, says);
+    if (code !== 0) assert.notEqual(await page.getAttribute("#result", "class"), "good");
+  });
+}
+
+test("a restore is on the timeline and prints on one page, until an input changes", async () => {
+  await verify(cases.restore.given);
+  await page.getByText("Rows 1 to 3").waitFor();
+  assert.ok(await page.locator("rect.lost").count());
+  if (CRETO_PICTURE) await page.screenshot({ path: CRETO_PICTURE, fullPage: true });
+  assert.equal((await page.pdf()).toString("latin1").match(/\/Type \/Page\b/g).length, 1);
+  await page.fill("[name=delay]", "1");
+  assert.ok(await page.isHidden("#result"));
+});
+
+test("entries are saved as the shared CSV files, and filtered", async () => {
+  await verify(cases.cells.given);
+  for (const form of ["csv", "csv-exact"]) {
+    const [download] = await Promise.all([page.waitForEvent("download"), page.click(`#${form}`)]);
+    assert.ok(readFileSync(await download.path()).equals(readFileSync(vector(`cells.${form}`))));
+  }
+  await page.fill("#filter", "Deploy ");
+  await page.getByText("Rows 1 to 1", { exact: true }).waitFor();
+  assert.deepEqual((await page.locator("td").allTextContents()).slice(1), ["ci", "", "deploy"]);
+});
+
+test("neither page nor worker can connect", async (context) => {
+  const server = createServer((_, response) => response.end());
+  await new Promise((listening) => server.listen(0, "127.0.0.1", listening));
+  context.after(() => server.close());
+  const connects = (url) => fetch(url, { mode: "no-cors" }).then(() => true, () => false);
+  for (const scope of [page, page.workers().at(-1)]) {
+    assert.equal(await scope.evaluate(connects, `http://127.0.0.1:${server.address().port}`), false);
+  }
+});
+
+for (const count of CRETO_LARGE ? [100_000, 1_000_000] : []) {
+  test(`${count} entries`, async (context) => {
+    const session = await browser.newBrowserCDPSession();
+    const renderers = async () =>
+      (await session.send("SystemInfo.getProcessInfo")).processInfo.filter(
+        (it) => it.type === "renderer",
+      );
+    const cpuTime = async () => (await renderers()).reduce((sum, it) => sum + it.cpuTime, 0);
+    await page.reload();
+    await page.evaluate(() => {
+      let last = performance.now();
+      setInterval(() => {
+        globalThis.stall = Math.max(globalThis.stall ?? 0, performance.now() - last);
+        last = performance.now();
+      }, 50);
+    });
+    const [start, used] = [Date.now(), await cpuTime()];
+    const file = `${CRETO_LARGE}/${count}.extract`;
+    const [sentence] = await verify({ file, genesis: `${CRETO_LARGE}/chain.genesis` });
+    const [seconds, cpu] = [(Date.now() - start) / 1000, (await cpuTime()) - used];
+    await page.fill("#filter", `order-${count - 1} `);
+    await page.getByText("Rows 1 to 1", { exact: true }).waitFor();
+    const peak = ({ id }) => /VmHWM:\s*(\d+)/.exec(readFileSync(`/proc/${id}/status`))[1] * 1024;
+    const megabytes = Math.max(...(await renderers()).map(peak)) / 1e6;
+    const stallMs = await page.evaluate(() => globalThis.stall);
+    context.diagnostic(JSON.stringify({ seconds, cpu, megabytes, stallMs }));
+    assert.ok(sentence.includes(`holds ${count} entries`) && megabytes < 500);
+  });
+}

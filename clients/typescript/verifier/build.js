@@ -1,0 +1,47 @@
+/**
+ * Builds the standalone verifier: `node verifier/build.js FILE`. The result depends only on the
+ * sources and package-lock.json.
+ *
+ * @module
+ */
+
+import { createHash } from "node:crypto";
+import { readFileSync, writeFileSync } from "node:fs";
+import { fileURLToPath } from "node:url";
+import { buildSync } from "esbuild";
+
+const read = (/** @type {string} */ name) => readFileSync(new URL(name, import.meta.url), "utf8");
+const hash = (/** @type {string} */ text) => createHash("sha256").update(text).digest("base64");
+
+/**
+ * Not minified, so that an auditor can read it.
+ *
+ * @param {string} entry
+ */
+function bundle(entry) {
+  const { outputFiles } = buildSync({
+    absWorkingDir: fileURLToPath(new URL("..", import.meta.url)),
+    entryPoints: [`verifier/${entry}`],
+    bundle: true,
+    write: false,
+    preserveSymlinks: true,
+    target: "es2022",
+    external: ["undici", "node:*"],
+  });
+  return outputFiles.map((file) => file.text).join("");
+}
+
+const [script, style] = [bundle("page.js"), read("style.css")];
+/** @type {Record<string, string>} */
+const parts = {
+  script,
+  style,
+  worker: bundle("worker.js"),
+  version: JSON.parse(read("../package.json")).version,
+  licence: read("../node_modules/@noble/post-quantum/LICENSE"),
+  policy:
+    `default-src 'none'; script-src 'sha256-${hash(script)}'; style-src 'sha256-${hash(style)}'; ` +
+    "worker-src blob:; base-uri 'none'; form-action 'none'",
+};
+const page = read("index.html").replace(/\{\{(\w+)\}\}/g, (_, name) => parts[name] ?? "");
+writeFileSync(process.argv[2] ?? "creto-verifier.html", page);

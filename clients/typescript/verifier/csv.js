@@ -1,0 +1,76 @@
+/**
+ * Entries as rows of CSV. `docs/reference/extracts.md` has the rules.
+ *
+ * @module
+ */
+
+import { date } from "../src/receipt.js";
+
+/** @import { Entry } from "../src/envelope.js" */
+/** @typedef {(string | null | undefined)[]} Row */
+
+const HEADER =
+  "sequence,index,time,id,kind,envelope,sender,subject,contentType,attributes,digest,data," +
+  "dataBase64,otlpJson\r\n";
+// Excel spills what exceeds 32,767 UTF-16 code units into new rows.
+const MAX_CELL = 32_000;
+const FORMULA = /^(?:[\t\r\n']|\p{White_Space}*[=+\-@＝＋－＠])/u;
+const VALUE = /^(?:(?=.*[0-9])[0-9 .,:/+\-e%$()]*|true|false)$/i;
+// Where the locale's separator is not a comma, a spreadsheet starts a cell after each of these.
+const INNER_CELL = /[;\t\r\n](?='|(?:["\x85]|[^\S\t\r\n])*[=+\-@＝＋－＠])/g;
+const utf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
+
+/** @param {Uint8Array | undefined} data */
+function content(data) {
+  if (!data) return [null, null];
+  try {
+    return [utf8.decode(data), null];
+  } catch {
+    let base64 = "";
+    for (let at = 0; at < data.length; at += 3072) {
+      base64 += btoa(String.fromCharCode(...data.subarray(at, at + 3072)));
+    }
+    return [null, base64];
+  }
+}
+
+/**
+ * @param {Entry} it
+ * @returns {Row}
+ */
+export function toRow(it) {
+  return [
+    `${it.sequence}`, `${it.index}`, date(BigInt(it.timeMs)), it.id, it.kind, it.envelope,
+    it.sender, it.subject, it.contentType, JSON.stringify(it.attributes), it.digest,
+    ...content(it.data), null,
+  ];
+}
+
+/** Formats rows, and counts the cells that it changes. */
+export class Csv {
+  escaped = 0;
+  cut = 0;
+
+  /** @param {boolean} isExact */
+  constructor(isExact) {
+    this.isExact = isExact;
+    this.header = isExact ? HEADER : `\ufeff${HEADER}`;
+  }
+
+  /** @param {Row} row */
+  line([sequence, index, ...texts]) {
+    const cell = (/** @type {string} */ text) =>
+      `"${(this.isExact ? text : this.#escape(text)).replaceAll('"', '""')}"`;
+    return `${sequence},${index},${texts.map((text) => (text == null ? "" : cell(text)))}\r\n`;
+  }
+
+  /** @param {string} value */
+  #escape(value) {
+    const guard = FORMULA.test(value) || VALUE.test(value.trimStart()) ? "'" : "";
+    const text = guard + value.replace(INNER_CELL, "$&'");
+    this.escaped += Number(text !== value);
+    if (text.length <= MAX_CELL) return text;
+    this.cut += 1;
+    return `${text.slice(0, MAX_CELL).replace(/\p{Cs}$/u, "")} [cut]`;
+  }
+}

@@ -1,0 +1,171 @@
+/**
+ * The standalone verifier's page. A result is shown only for the inputs that are in the form.
+ *
+ * @module
+ */
+
+/** @import { Audit } from "../src/audit.js" */
+
+const PAGE_ROWS = 50;
+const BARS = 125;
+// So many lines of one kind fit a printed page.
+const PRINTED = 5;
+const TITLES = new Map([
+  ["witnessed", "Witnessed"],
+  ["unanchored", "Signed, but not anchored"],
+  ["lost", "Entries may be lost"],
+  ["late", "Entries appeared late"],
+  ["unwitnessed", "Not witnessed throughout"],
+  ["Conflict", "Conflict: this history contradicts your evidence"],
+  ["InvalidReceipt", "These files prove nothing"],
+]);
+
+const at = (/** @type {string} */ id) => /** @type {HTMLElement} */ (document.getElementById(id));
+const form = /** @type {HTMLFormElement} */ (at("inputs"));
+const filter = /** @type {HTMLInputElement} */ (at("filter"));
+const source = URL.createObjectURL(new Blob([at("worker").innerText], { type: "text/javascript" }));
+/** @type {Worker | undefined} */
+let worker;
+let [offset, download] = [0, ""];
+
+/**
+ * @param {string} tag
+ * @param {string} textContent
+ * @param {string} [className]
+ */
+function element(tag, textContent, className) {
+  return Object.assign(document.createElement(tag), { textContent }, className && { className });
+}
+
+/** @param {Record<string, string | number>} attributes */
+function rectangle(attributes) {
+  const shape = document.createElementNS("http://www.w3.org/2000/svg", "rect");
+  for (const [name, value] of Object.entries(attributes)) shape.setAttribute(name, `${value}`);
+  return shape;
+}
+
+/**
+ * @param {Audit} audit
+ * @param {Map<number, number>} counts
+ */
+function drawTimeline({ startMs, endMs, verdict, gaps, restores }, counts) {
+  const x = (/** @type {number} */ time) =>
+    Math.min(Math.max((1000 * (time - startMs)) / (endMs - startMs), 0), 997);
+  const sums = new Array(BARS).fill(0);
+  for (const [time, count] of counts) sums[Math.floor((x(time) * BARS) / 1000)] += count;
+  const bars = sums.map((sum, nth) => {
+    const height = sum && Math.max(2, (64 * sum) / Math.max(...sums));
+    return rectangle({ class: "entries", x: (nth * 1000) / BARS, y: 66 - height, width: 6, height });
+  });
+  const spans = [
+    { kind: verdict === "unanchored" ? verdict : "witnessed", fromMs: startMs, toMs: endMs },
+    ...gaps.toReversed(),
+    ...restores.map((restore) => ({ ...restore, kind: "lost" })),
+  ];
+  const band = spans.map(({ kind, fromMs, toMs }) =>
+    rectangle({ class: kind, x: x(fromMs), y: 70, width: x(toMs) - x(fromMs) + 3, height: 18 }),
+  );
+  document.querySelector("svg")?.replaceChildren(...bars, ...band);
+  const kinds = new Set(["entries", ...spans.map((span) => span.kind)]);
+  at("legend").replaceChildren(...Array.from(kinds, (kind) => element("span", kind, kind)));
+  at("start").textContent = new Date(startMs).toJSON();
+  at("end").textContent = new Date(endMs).toJSON();
+}
+
+/**
+ * @param {{ report: string, failure?: string, isVouchedFor?: boolean, audit?: Audit,
+ *   counts?: Map<number, number> }} result
+ */
+function showResult({ report, failure, isVouchedFor, audit, counts }) {
+  const [sentence = "", ...lines] = report.split("\n");
+  const seen = new Map();
+  const items = lines.map((line) => {
+    const [, kind] = /^(lost|late|unwitnessed|sender)\b/.exec(line) ?? [];
+    const tone = line.startsWith("warning") ? "qualified" : kind === "sender" ? undefined : kind;
+    const item = element("li", line, tone);
+    seen.set(kind, (seen.get(kind) ?? 0) + 1);
+    if (kind && seen.get(kind) > PRINTED) item.classList.add("excess");
+    return item;
+  });
+  const isGood = isVouchedFor && !lines.some((line) => line.startsWith("warning"));
+  const omitted = items.filter((item) => item.matches(".excess")).length;
+  at("result").className = failure ? "bad" : isGood ? "good" : "qualified";
+  at("verdict").textContent =
+    TITLES.get(failure ?? audit?.verdict ?? "") ?? (failure ? "Not verified" : "Signed");
+  at("sentence").textContent = sentence;
+  at("report").replaceChildren(...items);
+  at("omitted").textContent = omitted ? `${omitted} more gaps or senders are not printed.` : "";
+  at("timeline").hidden = at("entries").hidden = !audit;
+  [at("result").hidden, at("progress").hidden] = [false, true];
+  if (audit && counts) {
+    drawTimeline(audit, counts);
+    list(0);
+  }
+}
+
+/** @param {{ rows: string[][], hasMore: boolean }} page */
+function showRows({ rows, hasMore }) {
+  at("rows").replaceChildren();
+  for (const cells of rows) {
+    at("rows").appendChild(element("tr", "")).append(...cells.map((cell) => element("td", cell)));
+  }
+  at("previous").toggleAttribute("disabled", offset === 0);
+  at("next").toggleAttribute("disabled", !hasMore);
+  const range = `Rows ${offset + 1} to ${offset + rows.length}`;
+  at("status").textContent = rows.length > 0 ? range : "No entry matches.";
+}
+
+/** @param {{ csv: Blob, status: string }} saved */
+function offerCsv({ csv, status }) {
+  URL.revokeObjectURL(download);
+  download = URL.createObjectURL(csv);
+  Object.assign(element("a", ""), { href: download, download: "entries.csv" }).click();
+  at("status").textContent = status;
+}
+
+/** @param {number} from */
+function list(from) {
+  offset = Math.max(from, 0);
+  at("status").textContent = "Searching…";
+  worker?.postMessage({ list: { filter: filter.value, offset, limit: PAGE_ROWS } });
+}
+
+function discardResult() {
+  worker?.terminate();
+  filter.value = "";
+  for (const id of ["result", "entries", "progress"]) at(id).hidden = true;
+  at("rows").replaceChildren();
+}
+
+form.addEventListener("input", discardResult);
+form.addEventListener("reset", discardResult);
+form.addEventListener("submit", (event) => {
+  event.preventDefault();
+  discardResult();
+  const inputs = [...form.querySelectorAll("input")];
+  const files = Object.fromEntries(inputs.map((input) => [input.name, [...(input.files ?? [])]]));
+  const names = Object.values(files).flatMap((chosen) => chosen.map((file) => file.name));
+  at("checked").textContent = `Checked at ${new Date().toJSON()}: ${names.join(", ")}`;
+  at("progress").removeAttribute("value");
+  at("progress").hidden = false;
+  worker = new Worker(source);
+  worker.onerror = ({ message }) => showResult({ failure: "Error", report: `${message}` });
+  worker.onmessage = ({ data }) => {
+    if ("progress" in data) at("progress").setAttribute("value", data.progress);
+    else if ("report" in data) showResult(data);
+    else if (data.rows) showRows(data);
+    else if (data.csv) offerCsv(data);
+  };
+  const maxDelayMs = Math.round(form.delay.valueAsNumber * 60_000);
+  worker.postMessage({ check: { files, maxDelayMs, pin: form.pin.value.trim() || undefined } });
+});
+filter.addEventListener("input", () => list(0));
+at("previous").addEventListener("click", () => list(offset - PAGE_ROWS));
+at("next").addEventListener("click", () => list(offset + PAGE_ROWS));
+at("print").addEventListener("click", () => print());
+for (const id of ["csv", "csv-exact"]) {
+  at(id).addEventListener("click", () => {
+    at("status").textContent = "Saving…";
+    worker?.postMessage({ save: { filter: filter.value, isExact: id === "csv-exact" } });
+  });
+}

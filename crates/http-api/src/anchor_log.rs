@@ -1,0 +1,82 @@
+//! Relays the archiver's witnessed anchors. They prove themselves, so nothing is checked here.
+
+use crate::{
+    ApiError,
+    extracts::time,
+    openapi::{Binary, Refusal},
+    parameters::{bad_query, number},
+    request::Api,
+};
+use axum::{
+    Extension,
+    extract::{Query, State, rejection::QueryRejection},
+    http::{StatusCode, header},
+    response::{AppendHeaders, IntoResponse, Response},
+};
+use cretoai_serve::Caller;
+use cretoai_verify::extract::Cursor;
+use serde::Deserialize;
+use std::{sync::Arc, time::Duration};
+use utoipa::IntoParams;
+use utoipa_axum::{router::OpenApiRouter, routes};
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The paths with their documents.
+pub(crate) fn documented() -> OpenApiRouter<Arc<Api>> {
+    OpenApiRouter::new().routes(routes!(witnessed_anchors))
+}
+
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct RangeQuery {
+    /// The start of the period: Unix milliseconds or RFC 3339.
+    #[param(value_type = Option<u64>, minimum = 0)]
+    since: Option<String>,
+    /// Its end.
+    #[param(value_type = Option<u64>, minimum = 0)]
+    until: Option<String>,
+    /// `X-Creto-Cursor` of the previous page.
+    #[param(value_type = Option<u32>, minimum = 0)]
+    cursor: Option<String>,
+}
+
+/// Returns one page of the witnessed anchors around a period.
+///
+/// Repeat the request with `cursor` while the response has `X-Creto-Cursor`, and concatenate the
+/// bodies. Only the gateway of a chain with witnesses has them.
+#[utoipa::path(
+    get,
+    path = "/v1/anchors",
+    tag = "records",
+    params(RangeQuery),
+    responses(
+        (status = 200, description = "The next lines of the file",
+            body = inline(Binary), content_type = "application/octet-stream",
+            headers(("X-Creto-Cursor" = String))),
+        Refusal<400>, Refusal<404>, Refusal<503>,
+    )
+)]
+async fn witnessed_anchors(
+    State(api): State<Arc<Api>>,
+    query: Result<Query<RangeQuery>, QueryRejection>,
+    caller: Option<Extension<Caller>>,
+) -> Result<Response, ApiError> {
+    let Some(archiver) = api.ledger.anchor_log() else {
+        let detail = "this server has no witnessed anchors";
+        return Err(ApiError::new(StatusCode::NOT_FOUND, "no_anchor_log", detail)
+            .fix("configure witnesses, and ask a gateway with --anchor-log"));
+    };
+    let Query(RangeQuery { since, until, cursor }) = query.map_err(bad_query)?;
+    let mut path = format!("/v1/anchors?since={}", time("since", since.as_deref())?.unwrap_or(0));
+    path.extend(time("until", until.as_deref())?.map(|until| format!("&until={until}")));
+    if let Some(cursor) = cursor {
+        path += &format!("&cursor={}", number("cursor", &cursor, 0..=u32::MAX.into())?);
+    }
+    let failed = |error| ApiError::not_ready(&format!("the archiver has no anchors now: {error}"));
+    let response = archiver.get(&path, TIMEOUT).await.map_err(failed)?;
+    let next = response.header(Cursor::HEADER).map(|next| (Cursor::HEADER, next.to_owned()));
+    let body = api.held(caller, response.octets().map_err(failed)?.into())?;
+    let kind = [(header::CONTENT_TYPE, "application/octet-stream")];
+    Ok((kind, AppendHeaders(next), body).into_response())
+}

@@ -1,0 +1,230 @@
+//! The files and anchors that a reader holds, and their comparison with a new file.
+
+use super::{
+    history::{History, Point, Relation},
+    tally::Tally,
+};
+use crate::{
+    Error, FileError, Options, Proof,
+    anchor::{Anchor, Anchors},
+    command::{proof_beside, unreadable},
+    extract::{EXTRACT_MAGIC, Extracted, Header, Summary},
+    read_file, read_genesis,
+};
+use cretoai_types::{Genesis, PROOF_MAGIC, Receipt, Sequence};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs::File,
+    io::{self, BufRead, BufReader, Read},
+    path::{Path, PathBuf},
+};
+
+/// What a reader knows from elsewhere. Messages call each item by the name that is paired with it.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Evidence {
+    /// Earlier receipts, proof files and extracts. They are verified too.
+    pub files: Vec<PathBuf>,
+    /// Records of files that were verified earlier.
+    pub remembered: Vec<(String, Point)>,
+    /// Files of anchors. Each of them must cover the period.
+    pub anchors: Vec<(String, Anchors)>,
+    /// The longest time that a record may go unanchored.
+    pub max_delay_ms: u64,
+    /// The reader's clock, in Unix milliseconds.
+    pub now_ms: u64,
+}
+
+/// A verified extract, before it is compared with [`Evidence`].
+#[derive(Clone, Debug)]
+pub struct Scan {
+    /// What the extract proves by itself.
+    pub summary: Summary,
+    pub(super) history: History,
+    pub(super) tally: Tally,
+    pub(super) first: Anchor,
+    pub(super) last: Anchor,
+    /// The last record in the period, or the one before an empty period.
+    inside: Anchor,
+}
+
+/// The result of a comparison without a conflict.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Comparison {
+    /// A sentence for each file that agrees.
+    pub notes: Vec<String>,
+    /// A sentence for each file that is lost or cannot be compared.
+    pub warnings: Vec<String>,
+}
+
+pub(super) fn conflict(name: &str, Point { sequence, chain_id, .. }: Point) -> Error {
+    Error::Conflict(format!(
+        "conflict with {name}, whose record {sequence} of chain {chain_id} is not in this history"
+    ))
+}
+
+impl Scan {
+    fn read(
+        options: &Options,
+        (path, reader): (&Path, impl Read),
+        genesis: &Genesis,
+        wanted: &BTreeSet<Sequence>,
+        mut sink: impl FnMut(Extracted) -> io::Result<()>,
+    ) -> Result<Self, FileError> {
+        let (mut tally, mut points) = (Tally::default(), BTreeMap::new());
+        let count = |payload| {
+            tally.add(&payload, wanted);
+            sink(payload)
+        };
+        let walk = options.walk_extract(path, reader, genesis, count, |record| {
+            if wanted.contains(&record.sequence) {
+                points.insert(record.sequence, record.into());
+            }
+        })?;
+        let (first, inside, last) = (walk.first, walk.inside, walk.last);
+        points.extend([first, last].map(|record| (record.sequence, record.into())));
+        let restores = walk.summary.restores().to_vec();
+        let history = History { chains: walk.chains, points, restores };
+        Ok(Self { summary: walk.summary, history, tally, first, last, inside })
+    }
+
+    /// The records to remember, so that another extract of this period must agree.
+    #[must_use]
+    pub fn points(&self) -> [Point; 2] {
+        [self.inside.into(), self.last.into()]
+    }
+
+    /// The period, without the time before the chain began if it has no start of its own.
+    pub(super) fn period(&self) -> (u64, u64) {
+        let scope = &self.summary.scope;
+        let end = scope.until_ms.unwrap_or(self.last.time_ms.saturating_add(1));
+        let began = self.began_ms().filter(|began| scope.since_ms == 0 && *began < end);
+        (began.unwrap_or(scope.since_ms), end)
+    }
+
+    /// When the history began, if the extract starts there.
+    pub(super) fn began_ms(&self) -> Option<u64> {
+        let (_, oldest) = self.history.chains.last()?;
+        (self.first.sequence == Sequence(1)).then(|| oldest.created_ms.min(self.first.time_ms))
+    }
+}
+
+fn open_extract(path: &Path) -> Result<Option<BufReader<File>>, FileError> {
+    let mut reader = BufReader::new(File::open(path).map_err(unreadable(path))?);
+    let is_extract = reader.fill_buf().map_err(unreadable(path))?.starts_with(EXTRACT_MAGIC);
+    Ok(is_extract.then_some(reader))
+}
+
+/// The unverified receipt in any file.
+fn receipt_of(path: &Path) -> Result<Receipt, FileError> {
+    if let Some(reader) = open_extract(path)? {
+        return Ok(Header::read(path, reader)?.receipt);
+    }
+    let bytes = read_file(path)?;
+    let receipt = if bytes.starts_with(PROOF_MAGIC) {
+        Proof::decode(&bytes).map(|proof| proof.receipt)
+    } else {
+        Receipt::decode(&bytes).map_err(Error::from)
+    };
+    receipt.map_err(|error| error.of(path))
+}
+
+/// Verifies an earlier file, unless the genesis of its chain is unknown.
+fn history_of(path: &Path, options: &Options, own: &History) -> Result<Option<History>, FileError> {
+    let chain_id = receipt_of(path)?.chain_id;
+    let mut geneses: Vec<_> = own.chains.iter().map(|(_, genesis)| genesis.clone()).collect();
+    for restored in &options.restored {
+        geneses.push(read_genesis(restored)?);
+    }
+    let Some(nth) = geneses.iter().position(|it| it.chain_id() == chain_id) else {
+        return Ok(None);
+    };
+    // A pin and a trust file are about one chain.
+    let options = if nth == 0 { options.clone() } else { Options::default() };
+    let options = Options { data: None, restored: Vec::new(), ..options };
+    let genesis = &geneses[nth];
+    if let Some(reader) = open_extract(path)? {
+        let wanted = own.points.keys().copied().collect();
+        let scan = Scan::read(&options, (path, reader), genesis, &wanted, |_| Ok(()))?;
+        return Ok(Some(scan.history));
+    }
+    let bytes = read_file(path)?;
+    let bytes = proof_beside(path, &bytes).unwrap_or(bytes);
+    Ok(Some(History::of_receipt(&options.verify_bytes(path, &bytes, genesis)?.verified, genesis)))
+}
+
+impl Evidence {
+    /// No evidence, and a maximum delay of 15 minutes.
+    #[must_use]
+    pub fn new(now_ms: u64) -> Self {
+        let (files, remembered, anchors) = (Vec::new(), Vec::new(), Vec::new());
+        Self { files, remembered, anchors, max_delay_ms: 15 * 60_000, now_ms }
+    }
+
+    /// Verifies an extract as [`Options::verify_extract`] does, and keeps the records that this
+    /// evidence names.
+    ///
+    /// # Errors
+    /// The first thing that is wrong, or the error of `sink`.
+    pub fn scan(
+        &self,
+        options: &Options,
+        extract: (&Path, impl Read),
+        genesis: &Genesis,
+        sink: impl FnMut(Extracted) -> io::Result<()>,
+    ) -> Result<Scan, FileError> {
+        let anchors = self.anchors.iter().flat_map(|(_, file)| &file.leaves);
+        let mut wanted: BTreeSet<_> = anchors.map(|anchor| anchor.sequence).collect();
+        wanted.extend(self.remembered.iter().map(|(_, point)| point.sequence));
+        wanted.insert(genesis.opening());
+        for file in &self.files {
+            let Receipt { sequence: Sequence(first), following, .. } = receipt_of(file)?;
+            wanted.extend((first..=u64::MAX).take(following.len() + 1).map(Sequence));
+        }
+        Scan::read(options, extract, genesis, &wanted, sink)
+    }
+
+    /// Compares the history of the file at `path` with the earlier files and remembered records.
+    ///
+    /// # Errors
+    /// [`Error::Conflict`], or an earlier file does not verify.
+    pub fn compare(
+        &self,
+        options: &Options,
+        path: &Path,
+        history: &History,
+    ) -> Result<Comparison, FileError> {
+        let mut result = Comparison::default();
+        let relate = |name: &str, point| match history.relate(point) {
+            Relation::Conflict => Err(conflict(name, point).of(path)),
+            relation => Ok(relation),
+        };
+        let lost = |name: &str| format!("lost: a restore discarded a record that {name} proves");
+        for file in &self.files {
+            let (name, other) = (file.display().to_string(), history_of(file, options, history)?);
+            let points = other.iter().flat_map(History::points);
+            let relations: Vec<_> = points.map(|it| relate(&name, it)).collect::<Result<_, _>>()?;
+            if relations.contains(&Relation::Lost) {
+                result.warnings.push(lost(&name));
+            } else if relations.contains(&Relation::Same) {
+                result.notes.push(format!("{name} agrees with this history"));
+            } else {
+                let why =
+                    if other.is_some() { "they share no record" } else { "it is of another chain" };
+                result.warnings.push(format!("{name} was not compared: {why}"));
+            }
+        }
+        let start = history.points().find_map(|it| it.time_ms).unwrap_or(u64::MAX);
+        for (name, point) in &self.remembered {
+            // Earlier losses are no gap in this file, and neither are records of unrelated chains.
+            let is_relevant = history.restores.iter().any(|it| it.chain_id == point.chain_id)
+                || (history.kept_through(point.chain_id).is_some() && point.time_ms > Some(start));
+            if relate(name, *point)? == Relation::Lost && is_relevant {
+                result.warnings.push(lost(name));
+            }
+        }
+        result.warnings.dedup();
+        Ok(result)
+    }
+}
