@@ -101,6 +101,15 @@ power-loss: ## nodes start from STATES=1000 torn-write states of real stores (10
 shippers: ## kube-apiserver, OTel, MinIO and syslog-ng write to the intake while the quorum is lost
 	@$(TEST_BINARIES) && scripts/long/shippers
 
+witnesses: ## honest and altered histories against the real omniwitness; needs Go and micromamba (8 min)
+	@$(TEST_BINARIES) && scripts/long/witnesses
+
+verifier: ## build the standalone verifier, target/creto-verifier.html
+	@scripts/release/verifier
+
+verifier-large: ## that page in a browser, with a million entries (6 min)
+	@scripts/long/verifier
+
 soak: ## load with random pod kills and partitions, MINUTES=30; then KILLS=1000 of one node (80 min)
 	@scripts/long/under-load soak --minutes $(or $(MINUTES),30)
 	@scripts/long/kills $(or $(KILLS),1000)

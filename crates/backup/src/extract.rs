@@ -63,6 +63,22 @@ pub async fn extract(
     scope: Scope,
     path: &Path,
 ) -> Result<Extracted, BackupError> {
+    extract_with_margin(repository, timeline, (scope, 0), path).await
+}
+
+/// As [`extract()`], with the records of so many milliseconds after the period.
+///
+/// # Errors
+/// As [`extract()`].
+pub async fn extract_with_margin(
+    repository: &Repository,
+    timeline: &Timeline,
+    (mut scope, margin_ms): (Scope, u64),
+    path: &Path,
+) -> Result<Extracted, BackupError> {
+    // If chain time is ahead, the entries of a future period are yet to come.
+    let now_ms = jiff::Timestamp::now().as_millisecond().unsigned_abs();
+    scope.until_ms.take_if(|until| *until > now_ms);
     let failed = |source| BackupError::File { path: path.display().to_string(), source };
     if path.exists() {
         return Err(failed(io::ErrorKind::AlreadyExists.into()));
@@ -75,7 +91,10 @@ pub async fn extract(
     let directory = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     let directory = directory.unwrap_or(Path::new("."));
     let spool = tempfile::tempfile_in(directory).map_err(failed)?;
-    let mut feed = Feed { writer: Writer::new(scope, &chains, spool), payloads: Vec::new() };
+    let mut feed = Feed {
+        writer: Writer::new(scope, &chains, spool).with_margin(margin_ms),
+        payloads: Vec::new(),
+    };
     let mut check = Check::begin(id, manifest, lineage)?.skip(index);
     let mut contents = pin!(timeline.contents(repository, index));
     let mut lacks_start = before == 0 && manifest.start.is_some();

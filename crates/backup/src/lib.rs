@@ -10,6 +10,7 @@
 //! | [`create`] | reads a node's archive and uploads what the bucket lacks |
 //! | [`verify`] | downloads a backup and replays it up to the certificate of a quorum |
 //! | [`archiver`] | uploads certified records continuously, and merges them into backups |
+//! | [`anchors`] | the log of anchors that witnesses cosign |
 //! | [`increment`] | the small objects that it writes |
 //! | [`timeline`] | a backup, and the increments that continue it |
 //! | [`extract`] | proves a topic's payloads from a bucket alone |
@@ -23,6 +24,7 @@
 //! Nothing that is read is believed: neither the node, nor the bucket, nor the file.
 
 mod advice;
+pub mod anchors;
 pub mod archiver;
 pub mod bucket;
 mod content;

@@ -4,6 +4,7 @@ mod commands {
     pub mod archive;
     pub mod extract;
     pub mod restore;
+    pub mod witnesses;
 }
 
 use anyhow::{Context, Result, bail};

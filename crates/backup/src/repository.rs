@@ -147,6 +147,13 @@ impl Repository {
         BackupError::Missing(self.shown(&self.object(&object.name())))
     }
 
+    /// The store, and the prefix that all chains share.
+    pub(crate) fn shared(&self) -> (Arc<dyn ObjectStore>, Path) {
+        let mut parts = self.root.parts();
+        parts.next_back();
+        (Arc::clone(&self.store), parts.collect())
+    }
+
     /// The chains that have backups below `prefix`.
     ///
     /// # Errors

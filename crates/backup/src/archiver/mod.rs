@@ -5,6 +5,7 @@
 //! record is uploaded only after it was replayed up to a quorum's certificate. Invariant: the lag
 //! resets only when the bucket reaches the checkpoints of a majority of the nodes.
 
+mod anchoring;
 mod live;
 pub mod serve;
 pub mod watermark;

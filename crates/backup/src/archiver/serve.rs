@@ -1,6 +1,7 @@
 //! Serves an archiver's status: JSON for the operator, and Prometheus metrics.
 
 use super::Archiver;
+use crate::anchors::Anchorer;
 use bytes::Bytes;
 use cretoai_control::archiver::ARCHIVER_STATUS_PATH;
 use cretoai_serve::{Arriving, Listener, Watch};
@@ -14,7 +15,7 @@ impl Watch for Unwatched {
     fn refused(&self, _: &'static str) {}
 }
 
-fn respond(archiver: &Archiver, path: &str) -> Response<Full<Bytes>> {
+fn respond(archiver: &Archiver, anchorer: Option<&Anchorer>, path: &str) -> Response<Full<Bytes>> {
     let status = archiver.status();
     let (code, media_type, body) = match path {
         ARCHIVER_STATUS_PATH => {
@@ -27,7 +28,11 @@ fn respond(archiver: &Archiver, path: &str) -> Response<Full<Bytes>> {
                  # TYPE creto_archiver_sequence gauge\ncreto_archiver_sequence {}\n",
                 status.sequence.unwrap_or_default()
             );
-            (StatusCode::OK, "text/plain; version=0.0.4", text)
+            (
+                StatusCode::OK,
+                "text/plain; version=0.0.4",
+                text + &anchorer.map(Anchorer::metrics).unwrap_or_default(),
+            )
         }
         _ => (StatusCode::NOT_FOUND, "text/plain", "use /status or /metrics\n".to_owned()),
     };
@@ -39,9 +44,27 @@ fn respond(archiver: &Archiver, path: &str) -> Response<Full<Bytes>> {
 
 /// Serves until it is dropped.
 pub async fn serve(listener: Listener, archiver: Arc<Archiver>) {
+    serve_with_anchors(listener, archiver, None).await;
+}
+
+/// As [`serve()`], and also the anchor log.
+pub async fn serve_with_anchors(
+    listener: Listener,
+    archiver: Arc<Archiver>,
+    anchorer: Option<Arc<Anchorer>>,
+) {
     let (_open, closing) = tokio::sync::watch::channel(false);
     let service = move |request: Request<Arriving>| {
-        std::future::ready(respond(&archiver, request.uri().path()))
+        let (archiver, anchorer, uri) =
+            (Arc::clone(&archiver), anchorer.clone(), request.uri().clone());
+        async move {
+            if let Some(anchorer) = &anchorer
+                && let Some(response) = anchorer.respond(&uri).await
+            {
+                return response;
+            }
+            respond(&archiver, anchorer.as_deref(), uri.path())
+        }
     };
     listener.serve(service, Arc::new(Unwatched), closing).await;
 }

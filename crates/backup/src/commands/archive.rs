@@ -1,9 +1,13 @@
 //! `cretoai-backup archive`.
 
+use super::witnesses::Witnesses;
 use crate::{Place, key};
 use anyhow::Result;
 use clap::Args;
-use cretoai_backup::archiver::{Addresses, Archiver, serve::serve};
+use cretoai_backup::{
+    anchors::Anchorer,
+    archiver::{Addresses, Archiver, serve::serve_with_anchors},
+};
 use cretoai_serve::{Limits, Listener};
 use jiff::SignedDuration;
 use serde_json::{Value, json};
@@ -30,6 +34,8 @@ pub struct Arguments {
     /// The name of the cluster, as for `create`.
     #[arg(long, default_value = "")]
     cluster: String,
+    #[command(flatten)]
+    anchoring: Witnesses,
     /// Serve /status and /metrics at this address.
     #[arg(long, value_name = "ADDRESS")]
     listen: Option<SocketAddr>,
@@ -47,17 +53,34 @@ fn max_lag(text: &str) -> Result<Duration, &'static str> {
 }
 
 pub async fn run(arguments: Arguments) -> Result<Value> {
-    let Arguments { place, nodes, reader, max_lag, cluster, listen } = arguments;
+    let Arguments { place, nodes, reader, max_lag, cluster, anchoring, listen } = arguments;
     let nodes = Addresses { hosts: nodes, key: key(&reader)? };
-    let archiver = Archiver::new(place.open()?, nodes, (place.chain_id, &cluster), max_lag);
+    let (repository, interval) = (place.open()?, anchoring.anchor_interval);
+    let anchorer = match anchoring.anchorer(&repository) {
+        // Where a status can report it, a mistyped witness must not stop archiving.
+        Err(error) if listen.is_some() => {
+            Some(Anchorer::invalid(repository.clone(), format!("{error:#}"))?)
+        }
+        anchorer => anchorer?,
+    };
+    let anchorer = anchorer.map(Arc::new);
+    let max_lag = if anchorer.is_some() { max_lag.min(interval) } else { max_lag };
+    let archiver = Archiver::new(repository, nodes, (place.chain_id, &cluster), max_lag);
     let archiver = Arc::new(archiver);
     if let Some(address) = listen {
         let listener = Listener::bind(address, "--listen", Limits::new(64)).await?;
-        tokio::spawn(serve(listener, Arc::clone(&archiver)));
+        tokio::spawn(serve_with_anchors(listener, Arc::clone(&archiver), anchorer.clone()));
     }
+    let anchors = async {
+        match &anchorer {
+            Some(anchorer) => archiver.run_anchoring(anchorer, interval).await,
+            None => std::future::pending().await,
+        }
+    };
     let mut terminate = signal(SignalKind::terminate())?;
     tokio::select! {
         () = archiver.run() => {}
+        () = anchors => {}
         _ = terminate.recv() => {}
         _ = tokio::signal::ctrl_c() => {}
     }

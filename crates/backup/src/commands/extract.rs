@@ -3,7 +3,7 @@
 use crate::Place;
 use anyhow::{Result, ensure};
 use clap::Args;
-use cretoai_backup::{extract::extract, history::LATEST, timeline::Timeline};
+use cretoai_backup::{extract::extract_with_margin, history::LATEST, timeline::Timeline};
 use cretoai_types::Topic;
 use cretoai_verify::extract::{Scope, parse_time};
 use serde_json::{Value, json};
@@ -22,6 +22,9 @@ pub struct Arguments {
     /// The end of the period, exclusive. The default is the end of the backup.
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     until: Option<u64>,
+    /// How far the records reach past --until. To verify with anchors, use 6m or more.
+    #[arg(long, value_name = "DURATION", default_value = "0s")]
+    margin: jiff::SignedDuration,
     /// The file to write. It is not encrypted, even if the backup is.
     #[arg(long, value_name = "FILE")]
     file: PathBuf,
@@ -31,12 +34,13 @@ pub struct Arguments {
 }
 
 pub async fn run(arguments: Arguments) -> Result<Value> {
-    let Arguments { place, topic, since, until, file, id } = arguments;
+    let Arguments { place, topic, since, until, margin, file, id } = arguments;
     let scope = Scope { topic, since_ms: since.unwrap_or_default(), until_ms: until };
     ensure!(until.is_none_or(|until| until > scope.since_ms), "--until must be after --since");
+    let margin_ms = margin.unsigned_abs().as_millis().try_into()?;
     let repository = place.open()?;
     let timeline = Timeline::open(&repository, &id).await?;
-    let extracted = extract(&repository, &timeline, scope, &file).await?;
+    let extracted = extract_with_margin(&repository, &timeline, (scope, margin_ms), &file).await?;
     Ok(json!({
         "id": timeline.id,
         "file": file,

@@ -1,6 +1,7 @@
 //! Backups of synthetic chains, in memory, on a mock server and on real object stores.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
+mod anchors;
 mod chain;
 mod continuous;
 mod extracts;

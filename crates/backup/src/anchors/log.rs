@@ -1,0 +1,231 @@
+//! The log's objects, under `PREFIX/anchors/CHAIN`.
+//!
+//! Invariant: a leaf is written create-only before any tree with it is signed, and is never
+//! deleted. So no two writers, however they crash, sign different trees of one size.
+
+use super::{
+    entry::{self, Entry},
+    tree,
+};
+use crate::repository::Repository;
+use anyhow::{Context, Result, bail, ensure};
+use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
+use cretoai_types::Hash;
+use cretoai_verify::anchor::{Anchor, Checkpoint, Observation, VerifierKey};
+use futures::{StreamExt, TryStreamExt, stream};
+use object_store::{Error, ObjectStore, ObjectStoreExt, PutMode, path::Path};
+use std::{ops::Range, sync::Arc};
+
+/// The leaves of a pack: a complete subtree, so that only its root stays in memory.
+pub(super) const PACK: usize = 1_024;
+/// The newest leaves, whose cosignatures another writer may still store.
+const UNSETTLED: usize = 8;
+const MAX_OBJECT: u64 = 64 << 20;
+
+/// What a pack's name says about it.
+#[derive(Clone, Copy)]
+pub(super) struct Pack {
+    pub(super) last_ms: u64,
+    root: Hash,
+}
+
+impl Pack {
+    fn name(self, nth: usize) -> String {
+        format!("packs/{nth:08}-{}-{}", self.last_ms, self.root)
+    }
+
+    fn parse(name: &str) -> Option<(usize, Self)> {
+        let mut words = name.split('-');
+        let (nth, last_ms) = (words.next()?.parse().ok()?, words.next()?.parse().ok()?);
+        Some((nth, Self { last_ms, root: words.next()?.parse().ok()? }))
+    }
+}
+
+pub(super) struct Log {
+    store: Arc<dyn ObjectStore>,
+    directory: Path,
+    key: Arc<Ed25519KeyPair>,
+    pub(super) public: VerifierKey,
+    pub(super) packs: Vec<Pack>,
+    /// The entries after the packs.
+    tail: Vec<Entry>,
+}
+
+impl Log {
+    /// Reads the log that a chain started, which may be empty.
+    pub(super) async fn open(
+        repository: &Repository,
+        chain: Hash,
+        key: Arc<Ed25519KeyPair>,
+    ) -> Result<Self> {
+        let (store, prefix) = repository.shared();
+        let directory = Path::parse(format!("{prefix}/anchors/{chain}"))?;
+        let origin = format!("cretoai.io/anchors/{chain}");
+        let public = VerifierKey::new(&origin, VerifierKey::LOG, key.public_key().as_ref());
+        let public = public.context("the log's key is invalid")?;
+        let mut log = Self { store, directory, key, public, packs: Vec::new(), tail: Vec::new() };
+        let listed: Vec<_> = log.store.list(Some(&log.path("packs")?)).try_collect().await?;
+        let mut packs: Vec<_> =
+            listed.iter().filter_map(|it| Pack::parse(it.location.filename()?)).collect();
+        packs.sort_by_key(|(nth, _)| *nth);
+        let unbroken = packs.into_iter().enumerate().take_while(|(at, (nth, _))| at == nth);
+        log.packs = unbroken.map(|(_, (_, pack))| pack).collect();
+        log.catch_up().await?;
+        ensure!(
+            log.packs.is_empty() || !log.tail.is_empty(),
+            "{origin} has lost its newest leaves"
+        );
+        Ok(log)
+    }
+
+    fn path(&self, name: &str) -> Result<Path> {
+        Ok(Path::parse(format!("{}/{name}", self.directory))?)
+    }
+
+    async fn read(&self, name: &str) -> Result<Option<String>> {
+        let object = match self.store.get(&self.path(name)?).await {
+            Err(Error::NotFound { .. }) => return Ok(None),
+            object => object?,
+        };
+        ensure!(object.meta.size <= MAX_OBJECT, "{name} of the anchor log is too large");
+        Ok(Some(String::from_utf8(object.bytes().await?.into())?))
+    }
+
+    /// Returns false if the object exists.
+    async fn create(&self, name: &str, text: String) -> Result<bool> {
+        match self.store.put_opts(&self.path(name)?, text.into(), PutMode::Create.into()).await {
+            Err(Error::AlreadyExists { .. }) => Ok(false),
+            result => result.map(|_| true).context("a conditional write to the anchor log failed"),
+        }
+    }
+
+    /// Fails if the log has another key, or the store ignores conditions.
+    pub(super) async fn register_key(&self) -> Result<()> {
+        let own = self.public.to_string();
+        let is_ignored =
+            self.create("key", own.clone()).await? && self.create("key", own.clone()).await?;
+        ensure!(!is_ignored, "anchoring needs conditional writes, which this store ignores");
+        let stored = self.read("key").await?.unwrap_or_default();
+        ensure!(stored == own, "the log has the key {stored}; set its CRETO_ANCHOR_KEY");
+        Ok(())
+    }
+
+    pub(super) const fn size(&self) -> usize {
+        self.packs.len() * PACK + self.tail.len()
+    }
+
+    /// The chain of the last leaf.
+    pub(super) fn writer(&self) -> Option<Hash> {
+        self.tail.last().map(|it| it.leaf.anchor.chain_id)
+    }
+
+    pub(super) async fn has_leaf(&self, index: usize) -> Result<bool> {
+        Ok(self.read(&format!("leaves/{index}")).await?.is_some())
+    }
+
+    async fn cosignatures(&self, index: u64) -> Result<String> {
+        Ok(self.read(&format!("cosignatures/{index}")).await?.unwrap_or_default())
+    }
+
+    /// Reads what other writers have added.
+    async fn catch_up(&mut self) -> Result<()> {
+        for nth in self.tail.len().saturating_sub(UNSETTLED)..self.tail.len() {
+            if self.tail[nth].cosignatures.is_empty() {
+                self.tail[nth].cosignatures = self.cosignatures(self.tail[nth].leaf.index).await?;
+            }
+        }
+        while let Some(text) = self.read(&format!("leaves/{}", self.size())).await? {
+            let leaf = Observation::parse(&text).filter(|it| it.index == self.size() as u64);
+            let leaf = leaf.with_context(|| format!("anchor {} is damaged", self.size()))?;
+            let cosignatures = self.cosignatures(leaf.index).await?;
+            self.tail.push(Entry { leaf, cosignatures });
+        }
+        Ok(())
+    }
+
+    /// Appends a leaf after one of the same chain or of `predecessor`, and returns its index.
+    pub(super) async fn append(
+        &mut self,
+        anchor: Anchor,
+        seen_ms: u64,
+        predecessor: Option<Hash>,
+    ) -> Result<u64> {
+        for _ in 0..UNSETTLED {
+            self.catch_up().await?;
+            if let Some(writer) = self.writer().filter(|it| *it != anchor.chain_id) {
+                ensure!(Some(writer) == predecessor, "chain {writer} has taken the log over");
+            }
+            let leaf = Observation { index: self.size() as u64, seen_ms, anchor };
+            if self.create(&format!("leaves/{}", leaf.index), leaf.to_string()).await? {
+                self.tail.push(Entry { leaf, cosignatures: String::new() });
+                return Ok(leaf.index);
+            }
+        }
+        bail!("other writers keep appending to the anchor log")
+    }
+
+    pub(super) async fn add_cosignatures(&mut self, index: u64, lines: String) -> Result<()> {
+        if !lines.is_empty() {
+            self.create(&format!("cosignatures/{index}"), lines.clone()).await?;
+        }
+        if let Some(entry) = self.tail.iter_mut().rfind(|it| it.leaf.index == index) {
+            entry.cosignatures = lines;
+        }
+        Ok(())
+    }
+
+    /// Moves the oldest entries of a long tail into one object.
+    pub(super) async fn pack(&mut self) -> Result<()> {
+        while self.tail.len() > PACK + UNSETTLED {
+            let (nth, entries) = (self.packs.len(), entry::thin(&self.tail[..PACK]));
+            let root = tree::root(entry::hashes(&entries));
+            let pack = Pack { last_ms: entries[PACK - 1].leaf.seen_ms, root };
+            self.create(&pack.name(nth), entries.iter().map(Entry::to_string).collect()).await?;
+            self.read_pack(nth, pack).await?;
+            self.packs.push(pack);
+            self.tail.drain(..PACK);
+            let paths =
+                entries.iter().map(|it| self.path(&format!("cosignatures/{}", it.leaf.index)));
+            let paths = stream::iter(paths.collect::<Result<Vec<_>>>()?).map(Ok).boxed();
+            // What is left, as under Object Lock, only takes space.
+            self.store.delete_stream(paths).count().await;
+        }
+        Ok(())
+    }
+
+    async fn read_pack(&self, nth: usize, pack: Pack) -> Result<Vec<Entry>> {
+        let entries = entry::parse(&self.read(&pack.name(nth)).await?.unwrap_or_default())?;
+        ensure!(tree::root(entry::hashes(&entries)) == pack.root, "{} is damaged", pack.name(nth));
+        Ok(entries)
+    }
+
+    /// The entries of a pack, written or not.
+    pub(super) async fn entries(&self, nth: usize) -> Result<Vec<Entry>> {
+        if let Some(pack) = self.packs.get(nth) {
+            return self.read_pack(nth, *pack).await;
+        }
+        let entries = self.tail.chunks(PACK).nth(nth - self.packs.len());
+        Ok(entries.context("the log has no such anchors yet")?.to_vec())
+    }
+
+    /// The root of a subtree.
+    pub(super) async fn root(&self, leaves: Range<usize>) -> Result<Hash> {
+        let mut roots = Vec::new();
+        for nth in leaves.start / PACK..leaves.end.div_ceil(PACK) {
+            let part = leaves.start.saturating_sub(nth * PACK)..PACK.min(leaves.end - nth * PACK);
+            roots.push(match self.packs.get(nth) {
+                Some(pack) if part.len() == PACK => pack.root,
+                _ => tree::root(entry::hashes(&self.entries(nth).await?[part])),
+            });
+        }
+        Ok(tree::root(roots))
+    }
+
+    /// The checkpoint of the first leaves, and the line with the log's signature.
+    pub(super) async fn sign(&self, size: usize) -> Result<(Checkpoint<'_>, String)> {
+        let root = self.root(0..size).await?;
+        let checkpoint = Checkpoint { origin: self.public.name(), size: size as u64, root };
+        let signature = self.key.sign(checkpoint.to_string().as_bytes());
+        Ok((checkpoint, self.public.line(signature.as_ref()) + "\n"))
+    }
+}

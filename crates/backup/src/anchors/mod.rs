@@ -1,0 +1,159 @@
+//! The witnessed log of anchors: an RFC 6962 tree in the bucket, which C2SP witnesses cosign.
+//!
+//! A log is named after the chain that started it, so a drill or clone gets its own. It belongs to
+//! the chain of its last leaf, and passes to a restored chain only by a takeover.
+
+mod entry;
+mod log;
+mod range;
+mod serve;
+mod tree;
+mod witness;
+
+use crate::repository::Repository;
+use anyhow::{Context, Result, bail, ensure};
+use aws_lc_rs::signature::Ed25519KeyPair;
+use cretoai_types::Hash;
+use cretoai_verify::anchor::{Anchor, Witness};
+use futures::future::join_all;
+use log::Log;
+pub use range::Query;
+use serde::Serialize;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use tokio::sync::RwLock;
+use witness::Client;
+
+/// The progress of anchoring.
+#[derive(Clone, Debug, Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct AnchorStatus {
+    /// The log's verifier key, whose name is its origin. Witnesses and auditors need it.
+    pub key: Option<String>,
+    /// When every witness last cosigned an anchor, in Unix seconds.
+    pub witnessed_at: Option<u64>,
+    /// Why the last attempt failed.
+    pub error: Option<String>,
+}
+
+/// Appends anchors, and collects their cosignatures.
+pub struct Anchorer {
+    repository: Repository,
+    key: Arc<Ed25519KeyPair>,
+    witnesses: Vec<Client>,
+    take_over_from: Option<Hash>,
+    /// Why the settings allow no anchoring.
+    invalid: Option<String>,
+    log: RwLock<Option<Log>>,
+    status: Mutex<AnchorStatus>,
+}
+
+impl Anchorer {
+    /// `seed` is the log's Ed25519 key. `take_over_from` is the chain that writes the log which
+    /// this one is to continue.
+    ///
+    /// # Errors
+    /// A witness lacks a valid URL.
+    pub fn new(
+        repository: Repository,
+        seed: &[u8; 32],
+        witnesses: &[Witness],
+        take_over_from: Option<Hash>,
+    ) -> Result<Self> {
+        Ok(Self {
+            repository,
+            key: Arc::new(Ed25519KeyPair::from_seed_unchecked(seed)?),
+            witnesses: witnesses.iter().map(Client::new).collect::<Result<_>>()?,
+            take_over_from,
+            invalid: None,
+            log: RwLock::default(),
+            status: Mutex::default(),
+        })
+    }
+
+    /// One that only reports why its settings are invalid, so that archiving can go on.
+    ///
+    /// # Errors
+    /// As [`Self::new`].
+    pub fn invalid(repository: Repository, why: String) -> Result<Self> {
+        Ok(Self { invalid: Some(why), ..Self::new(repository, &[0; 32], &[], None)? })
+    }
+
+    pub(crate) fn status(&self) -> MutexGuard<'_, AnchorStatus> {
+        self.status.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Opens the log of a chain, once. `lineage` has the ids of the chains that it continues, oldest
+    /// first, and then its own.
+    ///
+    /// # Errors
+    /// The bucket failed, the log has another key, or there is no log to take over.
+    pub async fn open(&self, lineage: &[Hash]) -> Result<()> {
+        if let Some(why) = &self.invalid {
+            bail!("{why}");
+        }
+        if self.log.read().await.is_some() {
+            return Ok(());
+        }
+        let (&own, older) = lineage.split_last().context("the lineage is empty")?;
+        let (mut found, mut is_taken) = (None, false);
+        for &chain in older {
+            let log = Log::open(&self.repository, chain, Arc::clone(&self.key)).await?;
+            let Some(writer) = log.writer() else { continue };
+            is_taken = true;
+            if writer == own || Some(writer) == self.take_over_from {
+                found = Some(log);
+                break;
+            }
+        }
+        if let Some(from) = self.take_over_from.filter(|_| found.is_none()) {
+            ensure!(is_taken, "no chain that this one continues has a log under this prefix");
+            // This is a drill with a copy of a restored cluster's settings.
+            tracing::warn!(%from, "that chain writes no log to take over; using a new origin");
+        }
+        let log = match found {
+            Some(log) => log,
+            None => Log::open(&self.repository, own, Arc::clone(&self.key)).await?,
+        };
+        log.register_key().await?;
+        tracing::info!(key = %log.public, "opened the anchor log");
+        self.status().key = Some(log.public.to_string());
+        *self.log.write().await = Some(log);
+        Ok(())
+    }
+
+    /// Appends an anchor, and stores the cosignatures of the witnesses that respond.
+    ///
+    /// # Errors
+    /// The bucket or a witness failed, or another chain has taken the log over.
+    pub async fn anchor(&self, anchor: Anchor, now_ms: u64) -> Result<()> {
+        let closed = "the anchor log is not open";
+        let mut guard = self.log.write().await;
+        let index =
+            guard.as_mut().context(closed)?.append(anchor, now_ms, self.take_over_from).await?;
+        let guard = guard.downgrade();
+        let log = guard.as_ref().context(closed)?;
+        let results = join_all(self.witnesses.iter().map(|it| it.cosign(log))).await;
+        drop(guard);
+        let lines = results.iter().flatten().flatten().cloned().collect();
+        let mut guard = self.log.write().await;
+        let log = guard.as_mut().context(closed)?;
+        log.add_cosignatures(index, lines).await?;
+        if results.iter().all(|it| matches!(it, Ok(Some(_)))) {
+            self.status().witnessed_at = Some(now_ms / 1000);
+        }
+        log.pack().await?;
+        let errors: Vec<_> =
+            results.into_iter().filter_map(Result::err).map(|it| format!("{it:#}")).collect();
+        ensure!(errors.is_empty(), errors.join("; "));
+        Ok(())
+    }
+
+    /// One page of the anchors around a period, and the cursor of the next.
+    ///
+    /// # Errors
+    /// The log has no such page yet, or the bucket failed.
+    pub async fn page(&self, query: Query) -> Result<(String, Option<usize>)> {
+        let log = self.log.read().await;
+        range::page(log.as_ref().context("the anchor log is not open")?, query).await
+    }
+}

@@ -1,0 +1,95 @@
+//! Anchors the archive's head at a fixed interval, also on an idle chain. Otherwise a pause in
+//! anchoring, which can hide a rollback, would look like a quiet hour.
+
+use super::Archiver;
+use crate::{anchors::Anchorer, timeline::Timeline, verify::Check};
+use anyhow::{Context, Result, anyhow, ensure};
+use cretoai_types::{Hash, Outcome, Proposal};
+use cretoai_verify::anchor::Anchor;
+use futures::TryStreamExt;
+use jiff::Timestamp;
+use std::{pin::pin, time::Duration};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+const TIMEOUT: Duration = Duration::from_secs(240);
+/// How far the archive may exceed its permitted lag and still be anchored.
+const GRACE: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+impl Archiver {
+    /// Anchors until it is dropped. A failure holds up neither archiving nor the chain.
+    pub async fn run_anchoring(&self, anchorer: &Anchorer, interval: Duration) {
+        let mut cached = None;
+        loop {
+            let next = Instant::now() + interval;
+            let result = timeout(TIMEOUT, self.anchor(anchorer, &mut cached)).await;
+            let result =
+                result.unwrap_or_else(|_| Err(anyhow!("the bucket is slow or unreachable")));
+            let error = result.err().map(|error| format!("{error:#}"));
+            error.iter().for_each(|error| tracing::warn!(error, "anchoring failed; retrying"));
+            anchorer.status().error = error;
+            sleep_until(next).await;
+        }
+    }
+
+    /// Whether most nodes have lately confirmed the end of the timeline. Without that, an anchor
+    /// would claim that a chain is idle which may only be out of reach.
+    fn is_current(&self) -> bool {
+        let state = self.state();
+        state.timeline.is_some()
+            && state.complete_at.is_some_and(|at| at.elapsed() <= self.max_lag + GRACE)
+    }
+
+    /// `cached` is the last anchor, with the end of the timeline that it was found in.
+    async fn anchor(&self, anchorer: &Anchorer, cached: &mut Option<(Hash, Anchor)>) -> Result<()> {
+        let deadline = Instant::now() + self.max_lag;
+        while !self.is_current() && Instant::now() < deadline {
+            sleep(POLL_INTERVAL).await;
+        }
+        let timeline = self.state().timeline.clone().context("nothing is archived yet")?;
+        let lineage: Vec<_> =
+            timeline.lineage.0.iter().map(|it| it.genesis.genesis.chain_id()).collect();
+        let is_current = self.is_current();
+        anchorer.open(&lineage).await?;
+        ensure!(is_current, "the archive is not up to date");
+        let anchor = match *cached {
+            Some((end, anchor)) if end == timeline.manifest.chain_hash => anchor,
+            _ => self.newest_anchor(&timeline).await?,
+        };
+        *cached = Some((timeline.manifest.chain_hash, anchor));
+        anchorer.anchor(anchor, Timestamp::now().as_millisecond().try_into()?).await
+    }
+
+    /// The newest record that executed a payload. Only such a record can end an extract.
+    async fn newest_anchor(&self, timeline: &Timeline) -> Result<Anchor> {
+        let Timeline { id, manifest, lineage, .. } = timeline;
+        let genesis = &lineage.0.last().context("the lineage is empty")?.genesis.genesis;
+        let own = manifest.segments.partition_point(|it| it.last <= genesis.opening().0);
+        for index in (own..manifest.segments.len()).rev() {
+            let mut contents = pin!(timeline.contents(&self.repository, index));
+            let (segment, content) = contents.try_next().await?.context("a segment is missing")?;
+            let (mut newest, mut has_executed) = (None, false);
+            Check::begin(id, manifest, lineage)?.skip(index).visit(
+                &segment,
+                &content,
+                |taken| {
+                    has_executed |=
+                        taken.vertex.is_some_and(|it| it.outcomes.contains(&Outcome::Executed))
+                            || taken
+                                .unsigned
+                                .is_some_and(|it| it.outcomes.contains(&Outcome::Executed));
+                    if let Some(it) = taken.finished.filter(|_| std::mem::take(&mut has_executed)) {
+                        let Proposal { sequence, time_ms, .. } = it.record.proposal;
+                        let (chain_id, chain_hash) =
+                            (it.domain.chain_id, it.record.chain_hash(&it.domain));
+                        newest = Some(Anchor { chain_id, sequence, chain_hash, time_ms });
+                    }
+                },
+            )?;
+            if let Some(anchor) = newest.filter(|it| it.chain_id == self.chain_id) {
+                return Ok(anchor);
+            }
+        }
+        Ok(Anchor::of_genesis(genesis))
+    }
+}

@@ -1,0 +1,50 @@
+//! The flags of `cretoai-backup archive` for the witnessed anchor log.
+
+use anyhow::{Context, Result};
+use cretoai_backup::{anchors::Anchorer, repository::Repository};
+use cretoai_types::Hash;
+use cretoai_verify::anchor::Witness;
+use jiff::SignedDuration;
+use std::time::Duration;
+
+const KEY: &str = "CRETO_ANCHOR_KEY";
+
+#[derive(clap::Args)]
+pub struct Witnesses {
+    /// A C2SP witness that cosigns the chain's anchors; repeat it for more. The variable
+    /// CRETO_ANCHOR_KEY must hold the log's key, 64 hexadecimal digits.
+    #[arg(long = "witness", env = "CRETO_WITNESSES", value_name = "'KEY URL'")]
+    #[arg(value_delimiter = '\n')]
+    witnesses: Vec<String>,
+    /// The time between anchors. It also caps --max-lag.
+    #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = interval)]
+    pub anchor_interval: Duration,
+    /// After a restore, continues the log that this chain writes, and fences its archiver.
+    #[arg(long, env = "CRETO_TAKE_OVER_FROM", value_name = "CHAIN_ID", requires = "witnesses")]
+    take_over_from: Option<Hash>,
+}
+
+fn interval(text: &str) -> Result<Duration, &'static str> {
+    let interval =
+        text.parse::<SignedDuration>().ok().filter(|it| (1..=180).contains(&it.as_secs()));
+    interval.map(SignedDuration::unsigned_abs).ok_or("use a duration from 1s to 3m")
+}
+
+impl Witnesses {
+    pub fn anchorer(&self, repository: &Repository) -> Result<Option<Anchorer>> {
+        let mut witnesses = Vec::new();
+        for text in self.witnesses.iter().map(|it| it.trim()).filter(|it| !it.is_empty()) {
+            let (key, url) =
+                text.split_once(' ').context("--witness is a key, a space and a URL")?;
+            let witness = Witness::new(key, Some(url.trim())).map_err(anyhow::Error::msg);
+            witnesses.push(witness.with_context(|| format!("witness {}", witnesses.len() + 1))?);
+        }
+        if witnesses.is_empty() {
+            return Ok(None);
+        }
+        let seed = std::env::var(KEY).ok().and_then(|key| key.trim().parse::<Hash>().ok());
+        let seed =
+            seed.with_context(|| format!("set {KEY} to the output of `openssl rand -hex 32`"))?;
+        Anchorer::new(repository.clone(), &seed.0, &witnesses, self.take_over_from).map(Some)
+    }
+}

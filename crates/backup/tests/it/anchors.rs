@@ -1,0 +1,117 @@
+//! The anchor log: crashing writers, packs and takeovers. `e2e/anchors` adds nodes and witnesses.
+
+use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
+use cretoai_backup::{
+    anchors::{Anchorer, Query},
+    repository::Repository,
+};
+use cretoai_types::{Hash, Sequence};
+use cretoai_verify::anchor::{Anchor, Anchors, Policy, VerifierKey};
+use object_store::{
+    memory::InMemory,
+    throttle::{ThrottleConfig, ThrottledStore},
+};
+use std::{sync::Arc, time::Duration};
+
+const SEED: [u8; 32] = [7; 32];
+
+fn repository(latency: Duration) -> Repository {
+    let config = ThrottleConfig { wait_put_per_call: latency, ..ThrottleConfig::default() };
+    let store = Arc::new(ThrottledStore::new(InMemory::new(), config));
+    Repository::new(store, "bucket", "team a", Hash::ZERO, None)
+}
+
+fn anchor(chain: u8, number: u64) -> Anchor {
+    let (chain_id, sequence) = (Hash([chain; 32]), Sequence(number));
+    Anchor { chain_id, sequence, chain_hash: Hash::ZERO, time_ms: number }
+}
+
+async fn open(
+    repository: &Repository,
+    lineage: &[u8],
+    from: Option<u8>,
+) -> anyhow::Result<Anchorer> {
+    let anchorer = Anchorer::new(repository.clone(), &SEED, &[], from.map(|id| Hash([id; 32])))?;
+    anchorer.open(&lineage.iter().map(|id| Hash([*id; 32])).collect::<Vec<_>>()).await?;
+    Ok(anchorer)
+}
+
+/// The anchors of a range, which must verify as the log that chain `origin` started.
+async fn read(anchorer: &Anchorer, origin: u8, query: &str) -> Vec<Anchor> {
+    let (mut text, mut cursor) = (String::new(), Some(String::new()));
+    while let Some(at) = cursor {
+        let (page, next) =
+            anchorer.page(Query::parse(&format!("{query}{at}")).unwrap()).await.unwrap();
+        text += &page;
+        cursor = next.map(|next| format!("&cursor={next}"));
+    }
+    let pair = Ed25519KeyPair::from_seed_unchecked(&SEED).unwrap();
+    let name = format!("cretoai.io/anchors/{}", Hash([origin; 32]));
+    let key = VerifierKey::new(&name, VerifierKey::LOG, pair.public_key().as_ref()).unwrap();
+    let policy =
+        Policy::decode(format!("log {key}\nwitness w {key}\nquorum w").as_bytes()).unwrap();
+    Anchors::decode(text.as_bytes(), Some(&policy)).unwrap();
+    text.lines().filter_map(|line| Anchor::parse(&line.split(' ').collect::<Vec<_>>())).collect()
+}
+
+#[tokio::test]
+async fn racing_writers_that_are_cancelled_sign_only_prefixes_of_one_log() {
+    let repository = repository(Duration::from_millis(1));
+    open(&repository, &[1], None).await.unwrap().anchor(anchor(1, 0), 0).await.unwrap();
+    let writer = async |id: u64| {
+        let mut signed = Vec::new();
+        for life in 0..50 {
+            let anchorer = open(&repository, &[1], None).await.unwrap();
+            let lifetime = Duration::from_millis((life * 7 + id) % 9);
+            let work = async {
+                for nth in 0..3 {
+                    drop(anchorer.anchor(anchor(1, id + 3 * life + nth), 0).await);
+                }
+            };
+            tokio::time::timeout(lifetime, work).await.unwrap_or_default();
+            signed.push(read(&anchorer, 1, "").await);
+        }
+        signed
+    };
+    let (one, other) = tokio::join!(writer(1000), writer(2000));
+    let whole = read(&open(&repository, &[1], None).await.unwrap(), 1, "").await;
+    assert!(whole.len() > 20 && one.iter().chain(&other).all(|it| whole.starts_with(it)));
+}
+
+#[tokio::test]
+async fn packed_log_serves_any_period_and_a_stale_writer_catches_up() {
+    let repository = repository(Duration::ZERO);
+    let stale = open(&repository, &[1], None).await.unwrap();
+    let first = open(&repository, &[1], None).await.unwrap();
+    let all: Vec<_> = (0..3_200).map(|minute| anchor(1, minute * 60_000)).collect();
+    for (nth, anchor) in all.iter().enumerate() {
+        let writer = if nth < 3_100 { &first } else { &stale };
+        writer.anchor(*anchor, anchor.time_ms).await.unwrap();
+    }
+    let restarted = open(&repository, &[1], None).await.unwrap();
+    assert!(read(&restarted, 1, "").await == all);
+    assert!(read(&restarted, 1, "since=90000000&until=91000000").await == all[1024..2048]);
+    assert!(read(&restarted, 1, "since=190000000").await == all[3072..]);
+}
+
+#[tokio::test]
+async fn only_a_takeover_continues_the_log_and_it_fences_the_old_writer() {
+    let repository = repository(Duration::ZERO);
+    assert!(open(&repository, &[1, 3], Some(1)).await.is_err(), "nothing to take over");
+    let write = async |lineage: &[u8], from, origin| {
+        let anchorer = open(&repository, lineage, from).await.unwrap();
+        anchorer.anchor(anchor(*lineage.last().unwrap(), 1), 0).await.unwrap();
+        read(&anchorer, origin, "").await.len()
+    };
+    let old = open(&repository, &[1], None).await.unwrap();
+    old.anchor(anchor(1, 1), 0).await.unwrap();
+    assert_eq!(write(&[1, 2], None, 2).await, 1, "a drill");
+    assert_eq!(write(&[1, 3], Some(1), 1).await, 2);
+    for old in [old, open(&repository, &[1], None).await.unwrap()] {
+        assert!(old.anchor(anchor(1, 2), 0).await.is_err());
+    }
+    assert_eq!(write(&[1, 3, 4], Some(1), 4).await, 1, "a drill with copied settings");
+    assert_eq!(write(&[1, 3], None, 1).await, 3);
+    let other_key = Anchorer::new(repository.clone(), &[8; 32], &[], None).unwrap();
+    assert!(other_key.open(&[Hash([1; 32])]).await.is_err());
+}

@@ -1,0 +1,181 @@
+"""A chain with a gateway, a bucket, an archiver, witnesses and a monitor, all on loopback."""
+
+import json
+import os
+import re
+import shutil
+import subprocess
+import threading
+import time
+from base64 import b64encode
+from contextlib import ExitStack, suppress
+from datetime import UTC, datetime
+from hashlib import sha256
+from pathlib import Path
+
+import pytest
+from cretoai.receipt import genesis_of
+from forger import Signer
+from harness import Programs, request, wait_for
+from witness import Witness
+
+BINARIES = Path(os.environ["CRETO_BINARIES"])
+HOST = "127.0.80.1"
+GATEWAY = f"http://{HOST}:8000"
+SIGNERS = [Signer("classical.example", 4), Signer("quantum.example", 6)]
+
+
+def now() -> str:
+    return datetime.now(UTC).isoformat()
+
+
+def get(url: str) -> bytes:
+    with suppress(OSError):
+        response = request("GET", url, {})
+        return response.body if response.status == 200 else b""
+    return b""
+
+
+class Lab:
+    def __init__(self, stack: ExitStack, bucket: list[str]) -> None:
+        self.stack, self.bucket = stack, bucket
+        self.running: dict[str, subprocess.Popen[bytes]] = {}
+        self.mocks: list[Witness] = []
+        stack.callback(lambda: self.kill(*self.running))
+
+    def spawn(self, name: str, program: str, *arguments: str, **env: str) -> None:
+        with open(f"{name}.log", "ab") as log:
+            command, env = [BINARIES / program, *arguments], os.environ | env
+            self.running[name] = subprocess.Popen(command, stdout=log, stderr=log, env=env)
+
+    def kill(self, *names: str) -> None:
+        for process in (self.running.pop(name) for name in names if name in self.running):
+            process.kill()
+            process.wait()
+
+    def attempt(self, program: str, *arguments: str) -> subprocess.CompletedProcess[str]:
+        """Runs a program that remembers nothing, so that only anchors can expose a fork."""
+        return Programs(BINARIES, Path(f"homes/{time.time_ns()}")).attempt(program, *arguments)
+
+    def run(self, program: str, *arguments: str) -> str:
+        result = self.attempt(program, *arguments)
+        assert result.returncode == 0, result.stderr
+        return result.stdout
+
+    @property
+    def chain_id(self) -> str:
+        return genesis_of(Path("chain/genesis").read_bytes()).chain_id.hex()
+
+    def init(self, nodes: int = 1) -> None:
+        self.hosts = [f"127.0.80.{nth + 1}" for nth in range(nodes)]
+        hosts = ",".join(self.hosts)
+        self.run("cretoai-node", "init", f"--nodes={nodes}", f"--host={hosts}", "chain")
+        for nth in range(nodes):
+            file = Path(f"chain/node-{nth}/node.toml")
+            text = file.read_text().replace("[network]", '[network]\ndiscovery = "static"')
+            file.write_text(re.sub("data_dir = .*", f'data_dir = "{file.parent.resolve()}"', text))
+
+    def start_node(self, nth: int, **env: str) -> None:
+        flags = f"--config=chain/node-{nth}/node.toml", f"--api-listen={self.hosts[nth]}:8080"
+        self.spawn(f"node-{nth}", "cretoai-node", "run", *flags, **env)
+
+    def start(self, **env: str) -> None:
+        for nth in range(len(self.hosts)):
+            self.start_node(nth, **env)
+        wait_for("the nodes", lambda: all(get(f"http://{it}:9090/ready") for it in self.hosts))
+        token = '[[token]]\nname = "{0}"\nsha256 = "{1}"\nroles = ["{0}"]\n'
+        tokens = (
+            token.format(it, sha256(it.encode()).hexdigest()) for it in ("monitor", "extract")
+        )
+        Path("tokens.toml").write_text("".join(tokens))
+        flags = [f"--node=node-{nth}=http://{it}:8080" for nth, it in enumerate(self.hosts)]
+        flags += [f"--listen={HOST}:8000", f"--metrics-listen={HOST}:8001", "--tokens=tokens.toml"]
+        flags += ["--genesis=chain/genesis", f"--anchor-log=http://{HOST}:8002"]
+        self.spawn("gateway", "cretoai-api", *flags)
+        wait_for("the gateway", lambda: bool(get(f"http://{HOST}:8001/ready")))
+
+    def stop(self) -> None:
+        self.kill("gateway", *(f"node-{nth}" for nth in range(len(self.hosts))))
+
+    def copy_volumes(self, source: str, target: str, **env: str) -> None:
+        self.stop()
+        shutil.rmtree(target, ignore_errors=True)
+        shutil.copytree(source, target)
+        self.start(**env)
+
+    def start_witnesses(self, real: str | None = os.environ.get("CRETO_OMNIWITNESS")) -> None:
+        log = Signer(f"cretoai.io/anchors/{self.chain_id}", 1, "log")
+        policy = f"log {log.text}\n" + "".join(f"witness w{it.kind} {it.text}\n" for it in SIGNERS)
+        Path("policy").write_text(f"{policy}group both all w4 w6\nquorum both\n")
+        known = {"Origin": log.name, "URL": GATEWAY, "PublicKey": log.text, "Feeder": "none"}
+        Path("logs.yaml").write_text(json.dumps({"Logs": [known]}))
+        for signer in SIGNERS:
+            port = 8010 + signer.kind
+            if real:
+                plain = Signer(signer.name, 1) if signer.kind == 4 else signer
+                seed = b64encode(bytes([plain.kind]) + plain.key.private_bytes_raw()).decode()
+                Path(f"{port}.key").write_text(f"PRIVATE+KEY+{plain.name}+{plain.id.hex()}+{seed}")
+                flags = [f"--listen={HOST}:{port}", f"--private_key_path={port}.key"]
+                flags += ["--metrics_listen=", "--additional_logs=logs.yaml"]
+                self.spawn(signer.name, real, *flags)
+            else:
+                mock = self.stack.enter_context(Witness((HOST, port), log.text, SIGNERS))
+                threading.Thread(target=mock.serve_forever, daemon=True).start()
+                self.stack.callback(mock.shutdown)
+                self.mocks.append(mock)
+
+    def start_archiver(self, *more: str, name: str = "archiver") -> None:
+        flags = [f"--witness={it.text} http://{HOST}:{8010 + it.kind}" for it in SIGNERS]
+        flags += [f"--node={host}:9000" for host in self.hosts] + self.bucket
+        flags += [f"--chain-id={self.chain_id}", "--reader=chain/control/control.key"]
+        flags += [f"--listen={HOST}:8002"] if name == "archiver" else []
+        command = "cretoai-backup", "archive", "--anchor-interval=1s", *flags, *more
+        self.spawn(name, *command, CRETO_ANCHOR_KEY=sha256(b"log").hexdigest())
+
+    def start_monitor(self) -> None:
+        flags = f"--server={GATEWAY}", "--token=monitor", f"--metrics={HOST}:8003", "--home=monitor"
+        self.spawn("monitor", "cretoai", "monitor", "--interval=500ms", *flags)
+
+    def observe(self) -> None:
+        self.start_archiver()
+        self.start_monitor()
+
+    def log(self, text: str, node: int = 0) -> int:
+        url = f"http://{self.hosts[node]}:8080/v1/payloads?topic=audit&wait=25000"
+        response = request("POST", url, {"Content-Type": "application/octet-stream"}, text)
+        assert response.status == 200, response.body
+        return response.json()["sequence"]
+
+    def await_anchors(self, sequence: int) -> None:
+        anchor = f"{self.chain_id} {sequence} "
+        cosigned = f"{anchor}.*\n— classical.*\n— quantum".encode()
+        wait_for("witnesses", lambda: re.search(cosigned, get(f"http://{HOST}:8002/v1/anchors")))
+        wait_for("the monitor", lambda: anchor in Path("chain.anchors").read_text())
+
+    def verdicts(self, since: str, delay: str = "15m", wait: str = "90s") -> list[str]:
+        """Those of the monitor and of the witnesses, on an extract that ends now."""
+        period = f"--since={since}", f"--until={now()}", f"--wait={wait}"
+        flags = f"--server={GATEWAY}", "--token=extract", "--topic=audit", "-ojson"
+        last = json.loads(self.run("cretoai", "extract", *period, *flags))["lastSequence"]
+        if wait != "0s":
+            self.await_anchors(last)
+        command = "verify", "audit.extract", "--genesis=chain/genesis", f"--max-delay={delay}"
+        sources = "--anchors=chain.anchors", "--policy=policy"
+        results = [self.attempt("cretoai", *command, it, "-ojson") for it in sources]
+        print(results)
+        self.reports = [json.loads(it.stdout) for it in results]
+        return [it["verdict"] for it in self.reports]
+
+
+@pytest.fixture(scope="session")
+def bucket(tmp_path_factory):
+    directory = tmp_path_factory.mktemp("bucket")
+    with Programs(BINARIES, directory).bucket(directory / "s3") as flags:
+        yield flags
+
+
+@pytest.fixture
+def lab(bucket, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    with ExitStack() as stack:
+        yield Lab(stack, bucket)

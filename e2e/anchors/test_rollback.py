@@ -1,0 +1,34 @@
+"""An honest chain is witnessed, and its owner's rollback is a conflict."""
+
+import json
+
+from conftest import GATEWAY, HOST, get, now
+from harness import wait_for
+
+
+def test_honest_run_is_witnessed_and_volumes_put_back_are_a_conflict(lab):
+    lab.init()
+    lab.start()
+    since = now()
+    lab.log("login")
+    lab.copy_volumes("chain", "copy")
+    lab.observe()
+    status = f"http://{HOST}:8002/status/anchors"
+    wait_for("an outage in the status", lambda: b"witness classical" in get(status))
+    lab.log("exported while no witness responds")
+    lab.start_witnesses()
+    assert lab.verdicts(since) == ["witnessed"] * 2
+    assert [it["entries"] for it in lab.reports] == [2, 2]
+    assert b"creto_monitor_sequence" in get(f"http://{HOST}:8003/metrics")
+
+    lab.kill("monitor")
+    lab.copy_volumes("copy", "chain")
+    once = "cretoai", "monitor", "--once", f"--server={GATEWAY}", "--token=monitor"
+    assert lab.attempt(*once).returncode == 3, "so far it looks like a lagging server"
+    lab.log("logout")
+    assert lab.verdicts(since, wait="0s") == ["conflict"] * 2
+    assert lab.attempt(*once).returncode == 1
+    verify = "cretoai", "verify", "--genesis=chain/genesis", "-ojson"
+    files = (f"chain.anchors.conflict/{name}.record" for name in ("anchored", "served"))
+    assert len({json.loads(lab.run(*verify, file))["chainHash"] for file in files}) == 2
+    assert all(mock.statuses <= {200, 409} for mock in lab.mocks)
