@@ -1,6 +1,7 @@
 //! Backups: `CretoCluster.spec.backup`, and the kind `CretoBackup`.
 
 use crate::{
+    anchoring::Anchoring,
     destination::{Destination, s3_bucket_rule, s3_endpoint_rule},
     rules,
 };
@@ -71,6 +72,10 @@ pub struct Continuous {
     #[serde(default = "default_max_lag")]
     #[schemars(range(min = 10, max = 3600))]
     pub max_lag_seconds: i32,
+    /// Has witnesses cosign an anchor every minute, so that an auditor can detect a rewritten
+    /// history. Needs images of 0.3.0 or later.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub anchoring: Option<Anchoring>,
 }
 
 const fn default_max_lag() -> i32 {

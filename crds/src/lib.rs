@@ -10,6 +10,7 @@
 #![allow(rustdoc::bare_urls)]
 
 mod admin;
+mod anchoring;
 mod backup;
 pub mod ceremony;
 mod destination;
@@ -22,6 +23,7 @@ mod spec;
 mod status;
 
 pub use admin::{Admin, AdminSigner};
+pub use anchoring::{Anchoring, Witness};
 pub use backup::{
     ArchiveStatus, Backup, BackupFailure, BackupResources, BackupSummary, BackupVariable,
     Bootstrap, Continuous, CretoBackup, CretoBackupSpec, CretoBackupStatus, HOLD_ANNOTATION,

@@ -109,7 +109,7 @@ pub struct CretoClusterStatus {
     pub summary: Option<Summary>,
     /// Conditions: Ready, QuorumAvailable, Progressing, Degraded, KeysValid, ByzantineSuspected,
     /// FailureDomains, BackupHealthy, Monitored, Routed, PreflightPassed, Paused, Hibernated,
-    /// ConfigWarning, ContinuousArchiving, PruningBlocked,
+    /// ConfigWarning, ContinuousArchiving, Witnessed, PruningBlocked,
     /// and for kstatus Reconciling and Stalled.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32))]

@@ -864,6 +864,59 @@ spec:
                       defaults. Needs a node image of 0.2.0 or later.
                     nullable: true
                     properties:
+                      anchoring:
+                        description: |-
+                          Has witnesses cosign an anchor every minute, so that an auditor can detect a rewritten
+                          history. Needs images of 0.3.0 or later.
+                        nullable: true
+                        properties:
+                          keySecret:
+                            description: |-
+                              Secret in this namespace whose key CRETO_ANCHOR_KEY holds the log's private key, 64
+                              hexadecimal digits.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          takeOverFrom:
+                            description: |-
+                              After a restore, the ID of the chain whose log this cluster continues. That chain can never
+                              append again. By default a restored cluster starts its own log.
+                            maxLength: 64
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: takeOverFrom is the old cluster's status.chainId, 64 hexadecimal digits
+                              rule: self.matches('^[0-9a-f]{64}$')
+                          witnesses:
+                            description: Servers that speak the C2SP witness protocol.
+                            items:
+                              description: A witness.
+                              properties:
+                                key:
+                                  description: Its Ed25519 or ML-DSA-44 verifier key, NAME+ID+BASE64.
+                                  maxLength: 2100
+                                  type: string
+                                  x-kubernetes-validations:
+                                  - message: a witness's key is NAME+ID+BASE64 on one line, as its operator publishes it
+                                    rule: self.matches('^[^+ ]+[+][0-9a-f]{8}[+][A-Za-z0-9+/=]+$')
+                                url:
+                                  description: Its URL, without /add-checkpoint.
+                                  maxLength: 300
+                                  type: string
+                                  x-kubernetes-validations:
+                                  - message: a witness's url starts with https:// or http://, and has no spaces
+                                    rule: self.matches('^https?://[!-~]+$')
+                              required:
+                              - key
+                              - url
+                              type: object
+                            maxItems: 16
+                            minItems: 1
+                            type: array
+                        required:
+                        - keySecret
+                        - witnesses
+                        type: object
                       maxLagSeconds:
                         default: 60
                         description: Seconds within which a certified record reaches the bucket.
@@ -2344,7 +2397,7 @@ spec:
                 description: |-
                   Conditions: Ready, QuorumAvailable, Progressing, Degraded, KeysValid, ByzantineSuspected,
                   FailureDomains, BackupHealthy, Monitored, Routed, PreflightPassed, Paused, Hibernated,
-                  ConfigWarning, ContinuousArchiving, PruningBlocked,
+                  ConfigWarning, ContinuousArchiving, Witnessed, PruningBlocked,
                   and for kstatus Reconciling and Stalled.
                 items:
                   description: >-

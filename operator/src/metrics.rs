@@ -36,6 +36,8 @@ pub struct Metrics {
     pub archive_max_lag: IntGaugeVec,
     /// 1 for each cluster whose archive has a gap, or whose merges keep failing.
     pub archive_degraded: IntGaugeVec,
+    /// Whether the condition Witnessed is False, by cluster.
+    pub anchors_unwitnessed: IntGaugeVec,
     /// CretoClusters that wait for a person.
     pub clusters_stuck: IntGauge,
     /// 1 for each CretoCluster that hibernates.
@@ -108,6 +110,13 @@ impl Metrics {
                 ),
                 &["cluster_namespace", "cluster_name"],
             )?,
+            anchors_unwitnessed: IntGaugeVec::new(
+                Opts::new(
+                    "creto_operator_anchors_unwitnessed",
+                    "1 if a witness has not cosigned a recent anchor",
+                ),
+                &["cluster_namespace", "cluster_name"],
+            )?,
             backup_max_age: IntGaugeVec::new(
                 Opts::new(
                     "creto_operator_backup_max_age_seconds",
@@ -141,6 +150,7 @@ impl Metrics {
         metrics.registry.register(Box::new(metrics.archived_until.clone()))?;
         metrics.registry.register(Box::new(metrics.archive_max_lag.clone()))?;
         metrics.registry.register(Box::new(metrics.archive_degraded.clone()))?;
+        metrics.registry.register(Box::new(metrics.anchors_unwitnessed.clone()))?;
         metrics.registry.register(Box::new(metrics.backup_max_age.clone()))?;
         metrics.registry.register(Box::new(metrics.clusters_stuck.clone()))?;
         metrics.registry.register(Box::new(metrics.log_lines_dropped.clone()))?;

@@ -126,6 +126,12 @@ impl Names {
         self.with("nodes")
     }
 
+    /// The archiver's objects.
+    #[must_use]
+    pub fn archiver(&self) -> String {
+        format!("{}-archiver", self.cluster)
+    }
+
     /// Service for clients.
     #[must_use]
     pub fn api(&self) -> String {

@@ -11,7 +11,7 @@ use super::{
 use crate::{
     figures::seconds,
     install::Installation,
-    k8s::{Cluster, delete_namespace, program, restricted_namespace, until},
+    k8s::{Cluster, delete_namespace, kubectl, program, restricted_namespace, until},
     s3::BUCKET,
 };
 use anyhow::{Context, Result, ensure};
@@ -22,6 +22,7 @@ use tokio::process::Command;
 const MAX_LAG: Duration = Duration::from_secs(20);
 /// Five clients that pause this long submit at most 100 payloads a second.
 const PAUSE: Duration = Duration::from_millis(50);
+const WITNESS: &str = "one.example+b005649e+BHISKw6+SS9SSam6Uh9MywhWVVwH8LtI/NqMHrluc7jJ";
 const DELETION: Duration = Duration::from_secs(120);
 
 pub async fn namespace_lost(lab: &mut Lab) -> Result<String> {
@@ -50,7 +51,12 @@ async fn play(lab: &Lab, namespace: &str, operator: &Installation) -> Result<Str
     operator.operator(&lab.settings).await?;
     create_secrets(lab, namespace).await?;
     let old = Cluster::new(&lab.client, namespace, "old");
-    let continuous = json!({ "maxLagSeconds": MAX_LAG.as_secs() });
+    let key = format!("--from-literal=CRETO_ANCHOR_KEY={}", "7".repeat(64));
+    kubectl(&lab.settings, &["-n", namespace, "create", "secret", "generic", "log", &key]).await?;
+    // The S3 server stands in for a witness that is out of order.
+    let witness = json!({ "key": WITNESS, "url": format!("http://{}", s3.address) });
+    let anchoring = json!({ "keySecret": "log", "witnesses": [witness] });
+    let continuous = json!({ "maxLagSeconds": MAX_LAG.as_secs(), "anchoring": anchoring });
     let backup = json!({ "destination": destination(&s3), "continuous": continuous });
     old.apply(&spec(&json!({ "replicas": 1, "backup": backup }))).await?;
     let status = old.whole(Duration::from_secs(120)).await?.status.context("no status")?;
@@ -67,6 +73,13 @@ async fn play(lab: &Lab, namespace: &str, operator: &Installation) -> Result<Str
         Ok(if old_enough >= 100 { Ok(()) } else { Err(format!("there are {old_enough}")) })
     })
     .await?;
+    until(Duration::from_secs(120), "the log's key and the failing witness", || async {
+        let message = old.condition("Witnessed", "False", Duration::from_secs(30)).await?;
+        let names_both = message.contains(&chain) && message.contains("witness one.example");
+        Ok(if names_both { Ok(()) } else { Err(message) })
+    })
+    .await?;
+    kubectl(&lab.settings, &["-n", namespace, "get", "service", "old-archiver"]).await?;
     let lost = Instant::now();
     let deleted = delete_namespace(&lab.client, namespace, DELETION).await;
     let finals = std::mem::take(&mut traffic.seen().finals);

@@ -372,7 +372,7 @@ fn chain(status: &CretoClusterStatus, heard: Heard) -> Chain {
 
 /// Conditions that are not as one wants them, the worst first, each sentence once.
 fn waits(status: &CretoClusterStatus) -> Vec<Wait> {
-    const WANTED: [(&str, &str); 13] = [
+    const WANTED: [(&str, &str); 14] = [
         ("QuorumAvailable", "True"),
         ("KeysValid", "True"),
         ("ByzantineSuspected", "False"),
@@ -383,6 +383,7 @@ fn waits(status: &CretoClusterStatus) -> Vec<Wait> {
         ("Routed", "True"),
         ("BackupHealthy", "True"),
         ("ContinuousArchiving", "True"),
+        ("Witnessed", "True"),
         ("ConfigWarning", "False"),
         ("Monitored", "True"),
         ("FailureDomains", "True"),

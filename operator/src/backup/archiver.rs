@@ -6,6 +6,7 @@
 
 use super::{
     access::{control_key, made_key},
+    anchoring,
     environment::variables,
     jobs::{Frame, PLACE},
     keyring, labels,
@@ -42,7 +43,7 @@ use futures::future::join_all;
 use k8s_openapi::{
     api::{
         apps::v1::{Deployment, DeploymentSpec},
-        core::v1::{Pod, Secret},
+        core::v1::{Pod, Secret, Service, ServicePort, ServiceSpec},
     },
     jiff::Timestamp,
 };
@@ -66,9 +67,10 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 const READER: &str = "cretoai.io/reader";
 /// Annotation on the archiver's pods: a digest of the Secrets and the CA that they read at startup.
 const INPUTS: &str = "cretoai.io/inputs";
+const CONDITIONS: [&str; 2] = [condition::ARCHIVING, condition::WITNESSED];
 
 fn name(cluster: &Cluster) -> String {
-    format!("{}-archiver", cluster.names.cluster)
+    cluster.names.archiver()
 }
 
 fn selector(cluster: &Cluster) -> BTreeMap<String, String> {
@@ -77,12 +79,12 @@ fn selector(cluster: &Cluster) -> BTreeMap<String, String> {
     labels
 }
 
-/// The Deployment and the NetworkPolicy of an archiver whose key has the fingerprint `reader`.
+/// The objects of an archiver whose key has the fingerprint `reader`.
 pub(super) fn objects(
     frame: &Frame<'_>,
     spec: &Continuous,
     (reader, inputs): (Hash, Hash),
-) -> [Wanted; 2] {
+) -> [Wanted; 3] {
     let (cluster, names) = (frame.cluster, &frame.cluster.names);
     let (name, selector) = (name(cluster), selector(cluster));
     let arguments = vec![
@@ -102,6 +104,10 @@ pub(super) fn objects(
         pod.restart_policy = Some("Always".into());
         pod.priority_class_name.clone_from(&cluster.spec.pod_template.priority_class_name);
         for container in &mut pod.containers {
+            container
+                .env
+                .get_or_insert_default()
+                .extend(spec.anchoring.iter().flat_map(anchoring::variables));
             container.ports = Some(vec![container_port("status", METRICS_PORT, "TCP")]);
             container.liveness_probe = Some(probe(ARCHIVER_STATUS_PATH, 20, 10, 6));
             container.termination_message_policy = Some("FallbackToLogsOnError".into());
@@ -119,10 +125,27 @@ pub(super) fn objects(
         }),
         status: None,
     };
+    // The gateway reads the anchors through it.
+    let port = ServicePort {
+        name: Some("anchors".into()),
+        port: METRICS_PORT.into(),
+        ..ServicePort::default()
+    };
+    let service = spec.anchoring.as_ref().map(|_| Service {
+        metadata: metadata(),
+        spec: Some(ServiceSpec {
+            cluster_ip: Some("None".into()),
+            selector: Some(selector.clone()),
+            ports: Some(vec![port]),
+            ..ServiceSpec::default()
+        }),
+        status: None,
+    });
     let ingress = vec![way_in(Some(all_pods()), METRICS_PORT, "TCP")];
     [
         wanted(Kind::Deployment, &name, Some(deployment)),
         wanted(Kind::NetworkPolicy, &name, Some(policy(metadata(), selector.clone(), ingress))),
+        wanted(Kind::Service, &name, service),
     ]
 }
 
@@ -136,7 +159,7 @@ pub(super) async fn reconcile(
     let before = context.backups.of(&cluster.uid, |seen| seen.lag.take());
     let backup = cluster.spec.backup.as_ref();
     let Some((backup, spec)) = backup.and_then(|it| Some((it, it.continuous.as_ref()?))) else {
-        status.conditions.retain(|it| it.type_ != condition::ARCHIVING);
+        status.conditions.retain(|it| !CONDITIONS.contains(&it.type_.as_str()));
         // `status.archive` stays until the archiver is gone, so that a failure is retried.
         if (status.archive.is_some() || before.is_some()) && !cluster.spec.paused {
             match remove(context, cluster, notices).await {
@@ -175,9 +198,9 @@ pub(super) async fn reconcile(
             (lag, Instant::now(), cluster.generation)
         }
     };
-    let condition = current.0.condition(&status.conditions, cluster.generation);
-    status.conditions.retain(|it| it.type_ != condition::ARCHIVING);
-    status.conditions.push(condition);
+    let conditions = current.0.conditions(&status.conditions, cluster.generation);
+    status.conditions.retain(|it| !CONDITIONS.contains(&it.type_.as_str()));
+    status.conditions.extend(conditions);
     status.archive = Some(current.0.status.clone());
     context.backups.of(&cluster.uid, |seen| {
         seen.cluster = [cluster.names.namespace.clone(), cluster.names.cluster.clone()];
@@ -195,7 +218,7 @@ async fn check(
     let cluster = frame.cluster;
     let pods = match pods(context, cluster).await {
         Ok(pods) => pods,
-        Err(error) => return Observed { reports: Vec::new(), cause: Some(error.to_string()) },
+        Err(error) => return Observed { cause: Some(error.to_string()), ..Observed::default() },
     };
     let mut current = None;
     let applied = async {
@@ -226,7 +249,10 @@ async fn check(
     let (reports, errors): (Vec<_>, Vec<_>) = reports.into_iter().partition(Result::is_ok);
     let unreachable = errors.into_iter().find_map(Result::err);
     let unreachable = unreachable.map(|error| format!("the archiver does not respond: {error}"));
+    let anchored = own().filter_map(ip).filter(|_| spec.anchoring.is_some());
+    let anchors = join_all(anchored.map(|ip| anchoring::report(ip, TIMEOUT))).await;
     Observed {
+        anchors: anchors.into_iter().flatten().collect(),
         reports: reports.into_iter().flatten().collect(),
         cause: cause.or_else(|| own().find_map(trouble)).or(unreachable),
     }
@@ -242,7 +268,7 @@ fn why_no_pod(deployment: &DynamicObject) -> Option<String> {
 }
 
 async fn remove(context: &Context, cluster: &Cluster, notices: &mut Vec<Notice>) -> Result<()> {
-    for kind in [Kind::Deployment, Kind::NetworkPolicy] {
+    for kind in [Kind::Deployment, Kind::NetworkPolicy, Kind::Service] {
         let wanted = Wanted { key: Key { kind, name: name(cluster) }, object: None };
         let live = read(&context.client, cluster, &wanted.key).await?;
         keep(&context.client, cluster, &wanted, live, notices).await?;
@@ -275,6 +301,9 @@ async fn inputs(context: &Context, frame: &Frame<'_>, salt: &[u8]) -> Result<Has
     keyring::update(&context.client, cluster).await?;
     let extra = cluster.spec.backup.as_ref().map_or(&[][..], |backup| &backup.env);
     let variables = variables(&cluster.names, destination, frame.chain_id, extra).into_iter();
+    let witnessed =
+        cluster.spec.backup.iter().flat_map(|it| &it.continuous).flat_map(|it| &it.anchoring);
+    let variables = variables.chain(witnessed.flat_map(anchoring::variables));
     let sources: Vec<_> = variables.filter_map(|it| it.value_from?.secret_key_ref).collect();
     let mut values = Vec::new();
     for name in sources.iter().map(|source| &source.name).collect::<BTreeSet<_>>() {

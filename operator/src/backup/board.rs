@@ -77,11 +77,16 @@ impl Board {
         metrics.archived_until.reset();
         metrics.archive_max_lag.reset();
         metrics.archive_degraded.reset();
+        metrics.anchors_unwitnessed.reset();
         for Seen { cluster, health, lag, .. } in clusters {
             if let Some((lag, ..)) = lag
                 && let Some((until, max_lag)) = lag.metrics()
             {
                 metrics.archive_degraded.with_label_values(cluster).set(lag.is_degraded().into());
+                metrics
+                    .anchors_unwitnessed
+                    .with_label_values(cluster)
+                    .set(lag.is_unwitnessed().into());
                 metrics.archived_until.with_label_values(cluster).set(until);
                 metrics.archive_max_lag.with_label_values(cluster).set(max_lag);
             }

@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::{EnvVar, EnvVarSource, SecretKeySelector};
 /// The directory where the destination's `caConfigMap` is mounted.
 pub(super) const CA_DIRECTORY: &str = "/etc/ca";
 
-fn from_secret(name: &str, secret: &str, key: &str, optional: bool) -> EnvVar {
+pub(super) fn from_secret(name: &str, secret: &str, key: &str, optional: bool) -> EnvVar {
     let key = SecretKeySelector { name: secret.into(), key: key.into(), optional: Some(optional) };
     let source = EnvVarSource { secret_key_ref: Some(key), ..EnvVarSource::default() };
     EnvVar { name: name.into(), value: None, value_from: Some(source) }

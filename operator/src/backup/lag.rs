@@ -3,6 +3,7 @@
 //! Invariant: the lag shrinks only through a report about the present chain and destination, and
 //! only if the archive has the sequence that the validators had reached by then.
 
+use super::anchoring;
 use crate::cluster::{
     status::{condition, since},
     validate::Cluster,
@@ -24,6 +25,7 @@ pub(super) struct Observed {
     pub(super) reports: Vec<ArchiverStatus>,
     /// The reason why a pod does not run or cannot read from the validators.
     pub(super) cause: Option<String>,
+    pub(super) anchors: Vec<anchoring::Report>,
 }
 
 /// The state of a cluster's continuous archiving.
@@ -36,6 +38,8 @@ pub(super) struct Lag {
     limit: Option<i64>,
     /// Status, reason and message of the condition.
     finding: (&'static str, &'static str, String),
+    /// The same for Witnessed, if there are witnesses.
+    witnessed: Option<(&'static str, &'static str, String)>,
 }
 
 impl Lag {
@@ -93,7 +97,9 @@ impl Lag {
                 ("False", "ArchiverUnavailable", format!("no archiver pod runs; {state}"))
             }
         };
-        Self { status, pending, limit: (!is_stopped).then_some(limit), finding }
+        let witnessed =
+            spec.anchoring.as_ref().map(|_| anchoring::judge(&observed.anchors, is_stopped, now));
+        Self { status, pending, witnessed, limit: (!is_stopped).then_some(limit), finding }
     }
 
     pub(super) fn is_healthy(&self) -> bool {
@@ -111,16 +117,23 @@ impl Lag {
         Some((until, self.limit?))
     }
 
-    pub(super) fn condition(&self, before: &[Condition], generation: i64) -> Condition {
-        let (status, reason, message) = &self.finding;
-        Condition {
-            type_: condition::ARCHIVING.into(),
-            status: (*status).into(),
-            reason: (*reason).into(),
-            message: super::progress::shorten(message),
-            observed_generation: Some(generation),
-            last_transition_time: since(before, condition::ARCHIVING, status, Timestamp::now()),
-        }
+    pub(super) fn is_unwitnessed(&self) -> bool {
+        self.witnessed.as_ref().is_some_and(|finding| finding.0 == "False")
+    }
+
+    pub(super) fn conditions(&self, before: &[Condition], generation: i64) -> Vec<Condition> {
+        let witnessed = self.witnessed.iter().map(|finding| (condition::WITNESSED, finding));
+        let findings = [(condition::ARCHIVING, &self.finding)].into_iter().chain(witnessed);
+        findings
+            .map(|(kind, (status, reason, message))| Condition {
+                type_: kind.into(),
+                status: (*status).into(),
+                reason: (*reason).into(),
+                message: super::progress::shorten(message),
+                observed_generation: Some(generation),
+                last_transition_time: since(before, kind, status, Timestamp::now()),
+            })
+            .collect()
     }
 }
 
@@ -149,9 +162,12 @@ mod tests {
         }
 
         fn check(&mut self, second: i64, reports: Vec<ArchiverStatus>) -> (&str, &str) {
-            let spec = (&Continuous { max_lag_seconds: 60 }, self.place.to_owned());
-            let (observed, now) =
-                (Observed { reports, cause: None }, Timestamp::from_second(second).unwrap());
+            let spec =
+                (&Continuous { max_lag_seconds: 60, anchoring: None }, self.place.to_owned());
+            let (observed, now) = (
+                Observed { reports, ..Observed::default() },
+                Timestamp::from_second(second).unwrap(),
+            );
             let lag = Lag::new(&self.cluster, spec, self.lag.as_ref(), observed, now);
             self.cluster.status.archive = Some(lag.status.clone());
             let (status, reason, _) = &self.lag.insert(lag).finding;

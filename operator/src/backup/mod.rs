@@ -27,6 +27,7 @@
 //! node that fails costs a try and not the backup.
 
 mod access;
+mod anchoring;
 mod archiver;
 pub mod board;
 mod environment;

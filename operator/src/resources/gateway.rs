@@ -328,6 +328,11 @@ fn container(blueprint: &Blueprint<'_>, gateway: &Gateway) -> Container {
     if let Some(cors) = gateway.cors.as_ref().filter(|cors| !cors.allowed_origins.is_empty()) {
         env.push(variable("CRETO_CORS_ORIGINS", cors.allowed_origins.join(",")));
     }
+    let continuous = blueprint.cluster.spec.backup.as_ref().and_then(|it| it.continuous.as_ref());
+    if continuous.is_some_and(|it| it.anchoring.is_some()) {
+        let url = format!("http://{}.{}.svc:{METRICS_PORT}", names.archiver(), names.namespace);
+        env.push(variable("CRETO_ANCHOR_LOG", url));
+    }
     env.extend(super::intake::variables(gateway));
     env.extend(gateway.env.iter().map(user_variable));
     let mounts = volumes(blueprint, gateway);

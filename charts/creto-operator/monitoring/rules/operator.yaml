@@ -95,6 +95,19 @@ groups:
           description: Records are missing from the bucket, or merges keep failing.
           runbook_url: docs/runbooks/ArchiveDegraded.md
 
+      - alert: AnchorsUnwitnessed
+        expr: |
+          max by (namespace, cluster_namespace, cluster_name) (
+            creto_operator_anchors_unwitnessed
+          ) > 0
+        for: 3m
+        labels:
+          severity: warning
+        annotations:
+          summary: A witness does not cosign {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }}
+          description: Writes continue, but an auditor may see this time as unwitnessed.
+          runbook_url: docs/runbooks/AnchorsUnwitnessed.md
+
       - alert: OperatorWithoutLeader
         expr: max by (namespace) (creto_operator_leader) < 1
         for: 2m

@@ -235,6 +235,28 @@ tests:
               description: 'Certified records take longer than maxLagSeconds to reach the bucket.'
               runbook_url: 'docs/runbooks/ArchiveLagging.md'
               summary: 'apps/prod is not being archived'
+  - name: a witness is down after ten minutes
+    interval: 1m
+    input_series:
+      - series: 'creto_operator_anchors_unwitnessed{namespace="sys", cluster_namespace="apps",
+          cluster_name="prod"}'
+        values: '0x10 1x10'
+    alert_rule_test:
+      - eval_time: 12m
+        alertname: AnchorsUnwitnessed
+        exp_alerts: []
+      - eval_time: 15m
+        alertname: AnchorsUnwitnessed
+        exp_alerts:
+          - exp_labels:
+              severity: 'warning'
+              namespace: 'sys'
+              cluster_namespace: 'apps'
+              cluster_name: 'prod'
+            exp_annotations:
+              description: 'Writes continue, but an auditor may see this time as unwitnessed.'
+              runbook_url: 'docs/runbooks/AnchorsUnwitnessed.md'
+              summary: 'A witness does not cosign apps/prod'
   - name: an archiver finds a gap after ten minutes
     interval: 1m
     input_series:

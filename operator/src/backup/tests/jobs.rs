@@ -94,7 +94,9 @@ fn resources_and_env_apply_and_outdate_earlier_jobs() {
 #[test]
 fn archiver_has_the_credentials_and_its_own_key() {
     let mut spec = spec();
-    spec["backup"]["continuous"] = json!({});
+    let witnesses = [json!({ "key": "w+00000000+AA==", "url": "https://witness.example" })];
+    spec["backup"]["continuous"] =
+        json!({ "anchoring": { "keySecret": "log", "witnesses": witnesses } });
     let (cluster, settings) = (cluster(spec), settings());
     let continuous = cluster.spec.backup.as_ref().unwrap().continuous.as_ref().unwrap();
     let frame = frame(&cluster, &settings);
@@ -112,6 +114,9 @@ fn archiver_has_the_credentials_and_its_own_key() {
     let volumes = pod["spec"]["volumes"].as_array().unwrap();
     let secrets = volumes.iter().filter_map(|volume| volume["secret"]["secretName"].as_str());
     assert_eq!(secrets.collect::<Vec<_>>(), ["prod-archiver"]);
+    assert!(variables(deployment).contains(&"CRETO_ANCHOR_KEY<log".to_owned()));
+    let selector = &objects[2].object.as_ref().unwrap()["spec"]["selector"];
+    assert_eq!(*selector, deployment["spec"]["selector"]["matchLabels"]);
 }
 
 #[test]

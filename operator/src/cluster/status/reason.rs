@@ -34,6 +34,8 @@ pub mod condition {
     pub const BACKUP: &str = "BackupHealthy";
     /// Certified records reach the bucket within `spec.backup.continuous.maxLagSeconds`.
     pub const ARCHIVING: &str = "ContinuousArchiving";
+    /// All witnesses cosigned a recent anchor.
+    pub const WITNESSED: &str = "Witnessed";
     /// Nodes keep more than `spec.storage.records` allows, because no backup has those records.
     pub const PRUNING: &str = "PruningBlocked";
     /// `spec.hibernate` has stopped all pods.
@@ -58,6 +60,7 @@ pub mod condition {
         PAUSED,
         BACKUP,
         ARCHIVING,
+        WITNESSED,
         PRUNING,
         HIBERNATED,
         CONFIG_WARNING,

@@ -1,0 +1,39 @@
+//! `CretoCluster.spec.backup.continuous.anchoring`.
+
+use kube::KubeSchema;
+use serde::{Deserialize, Serialize};
+
+/// The log of anchors that outside witnesses cosign.
+#[derive(KubeSchema, Clone, Debug, Deserialize, Serialize, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct Anchoring {
+    /// Secret in this namespace whose key CRETO_ANCHOR_KEY holds the log's private key, 64
+    /// hexadecimal digits.
+    #[schemars(length(min = 1, max = 253))]
+    pub key_secret: String,
+    /// Servers that speak the C2SP witness protocol.
+    #[schemars(length(min = 1, max = 16))]
+    pub witnesses: Vec<Witness>,
+    /// After a restore, the ID of the chain whose log this cluster continues. That chain can never
+    /// append again. By default a restored cluster starts its own log.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 64))]
+    #[x_kube(validation = Rule::new("self.matches('^[0-9a-f]{64}$')")
+        .message("takeOverFrom is the old cluster's status.chainId, 64 hexadecimal digits"))]
+    pub take_over_from: Option<String>,
+}
+
+/// A witness.
+#[derive(KubeSchema, Clone, Debug, Deserialize, Serialize, PartialEq, Eq)]
+pub struct Witness {
+    /// Its Ed25519 or ML-DSA-44 verifier key, NAME+ID+BASE64.
+    #[schemars(length(max = 2100))]
+    #[x_kube(validation = Rule::new("self.matches('^[^+ ]+[+][0-9a-f]{8}[+][A-Za-z0-9+/=]+$')")
+        .message("a witness's key is NAME+ID+BASE64 on one line, as its operator publishes it"))]
+    pub key: String,
+    /// Its URL, without /add-checkpoint.
+    #[schemars(length(max = 300))]
+    #[x_kube(validation = Rule::new("self.matches('^https?://[!-~]+$')")
+        .message("a witness's url starts with https:// or http://, and has no spaces"))]
+    pub url: String,
+}
