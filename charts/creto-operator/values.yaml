@@ -118,12 +118,23 @@ securityContext:
   capabilities:
     drop: [ALL]
 
+crds:
+  # Install the CustomResourceDefinitions too, instead of the chart creto-crds. They stay when this
+  # release is uninstalled.
+  install: false
+
+# A standby takes over after this time. The leader exits if it cannot renew its lease for two
+# thirds of it.
+leaseSeconds: 45
+
+# A busy host shares its CPUs by request, so a smaller one can cost the operator its lease. The
+# CPU request is capped at a lower CPU limit.
 resources:
   requests:
-    cpu: 20m
+    cpu: 250m
     memory: 48Mi
   limits:
-    memory: 192Mi
+    memory: 256Mi
 
 # Labels for all resources, and extra pod labels and annotations. The chart's own labels take
 # precedence.

@@ -1,11 +1,9 @@
 # Four validators for production: a gateway with TLS and tokens behind a load balancer, and
-# encrypted nightly backups. Create these Secrets in the same namespace:
+# encrypted backups. Create one Secret in the same namespace:
 #
-#   prod-tls     from cert-manager, or: kubectl create secret tls prod-tls --cert=FILE --key=FILE
-#   prod-tokens  see "Authentication" in docs/how-to/gateway.md
-#   bucket       kubectl create secret generic bucket --from-literal=AWS_ACCESS_KEY_ID=ID --from-literal=AWS_SECRET_ACCESS_KEY=KEY
-#   backup-key   kubectl create secret generic backup-key --from-literal=CRETO_BACKUP_KEY=$(openssl rand -hex 32)
-#                Keep a copy elsewhere: backups cannot be restored without it.
+#   kubectl create secret generic bucket --from-literal=AWS_ACCESS_KEY_ID=ID --from-literal=AWS_SECRET_ACCESS_KEY=KEY
+#
+# Once the cluster is Ready, run `kubectl creto recovery-file prod`: it saves the backup key.
 apiVersion: cretoai.io/v1alpha1
 kind: CretoCluster
 metadata:
@@ -14,20 +12,25 @@ spec:
   replicas: 4
   storage:
     size: 50Gi # per node; can be increased but not decreased
+    autoExpand:
+      maxSize: 500Gi
   api:
     replicas: 2
     requestsPerSecond: 500
     service:
       type: LoadBalancer
     tls:
-      secretName: prod-tls
-    tokens:
-      secretName: prod-tokens
+      generate: true # or secretName, for a certificate from cert-manager
+      hosts: [ledger.example.com]
+    clients: # each gets the Secret prod-client-NAME
+      - {name: shipper, roles: [submit], topics: [audit]}
+      - {name: auditor, roles: [read, extract]}
   backup:
     schedule: "0 2 * * *"
+    continuous: {}
+    generateKey: true
     destination:
       s3:
         bucket: chains # must exist
         endpoint: https://s3.example.com # for AWS, omit this and set `region`
         credentialsSecret: bucket
-      encryptionSecret: backup-key

@@ -37,6 +37,10 @@ pub struct Backup {
     #[x_kube(validation = s3_bucket_rule())]
     #[x_kube(validation = s3_endpoint_rule())]
     pub destination: Destination,
+    /// Generate the encryption key if its Secret is missing; `encryptionSecret` then defaults to
+    /// `NAME-backup-key`. Nothing is pruned until `kubectl creto recovery-file` has saved the key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub generate_key: Option<bool>,
     /// Backups that are kept.
     #[serde(default)]
     pub retention: Retention,
@@ -62,6 +66,29 @@ pub struct Backup {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32))]
     pub env: Vec<BackupVariable>,
+}
+
+impl Backup {
+    /// Applies the default of `encryptionSecret`, which depends on the cluster's name.
+    pub fn resolve_key(&mut self, cluster: &str) {
+        if self.generate_key == Some(true) {
+            self.destination
+                .encryption_secret
+                .get_or_insert_with(|| format!("{cluster}-backup-key"));
+        }
+    }
+
+    /// Sets `takeOverFrom`, if there are witnesses. Returns whether there are.
+    pub fn take_over_anchors(&mut self, from: Option<String>) -> bool {
+        let anchoring = self.continuous.as_mut().and_then(|it| it.anchoring.as_mut());
+        anchoring.map(|anchoring| anchoring.take_over_from = from).is_some()
+    }
+
+    /// The Secret with every backup key that the operator has seen.
+    #[must_use]
+    pub fn key_ring(cluster: &str) -> String {
+        format!("{cluster}-backup-keyring")
+    }
 }
 
 /// Continuous archiving.

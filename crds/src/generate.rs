@@ -121,7 +121,10 @@ pub fn files() -> Result<Vec<(String, String)>> {
     for crd in [crd()?, backup_crd()?] {
         let name = format!("{}.yaml", crd.spec.names.plural);
         files.push((format!("crds/yaml/{name}"), to_yaml(&crd)?));
-        files.push((format!("charts/creto-crds/templates/{name}"), chart_yaml(crd)?));
+        let yaml = chart_yaml(crd)?;
+        let optional = ["{{- if (.Values.crds).install }}\n", &yaml, "{{- end }}\n"].concat();
+        files.push((format!("charts/creto-crds/templates/{name}"), yaml));
+        files.push((format!("charts/creto-operator/templates/crds/{name}"), optional));
     }
     Ok(files)
 }

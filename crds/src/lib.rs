@@ -13,10 +13,12 @@ mod admin;
 mod anchoring;
 mod backup;
 pub mod ceremony;
+pub mod client_list;
 mod destination;
 mod gateway;
 mod generate;
 mod members;
+pub mod recovery_file;
 mod resources;
 mod rules;
 mod spec;
@@ -30,6 +32,7 @@ pub use backup::{
     LastBackup, Recovery, Restored, Retention, SecretKeyRef, VariableSource,
 };
 pub use destination::{Access, Azure, Destination, Gcs, S3, Store};
+pub use gateway::client::ApiClient;
 pub use gateway::intake::{Intake, IntakeTopic};
 pub use gateway::{
     Cors, EnvKey, EnvSource, Gateway, GatewayEnv, GatewayService, GatewayTls, GatewayTokens,
@@ -39,8 +42,8 @@ pub use generate::{MAX_YAML_BYTES, backup_crd, crd, files};
 pub use members::{ExternalMember, Members};
 pub use resources::{GatewayResources, Resources};
 pub use spec::{
-    Byzantine, Consensus, CretoCluster, CretoClusterSpec, ImagePullPolicy, KeptRecords, Keys,
-    LogLevel, LostVolume, MaintenanceWindow, PodTemplate, PreflightPolicy, Remediation,
+    AutoExpand, Byzantine, Consensus, CretoCluster, CretoClusterSpec, ImagePullPolicy, KeptRecords,
+    Keys, LogLevel, LostVolume, MaintenanceWindow, PodTemplate, PreflightPolicy, Remediation,
     RetentionPolicy, Rotation, Storage, Traces, Tuning,
 };
 pub use status::{

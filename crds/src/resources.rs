@@ -47,7 +47,7 @@ pub struct GatewayResources {
 
 impl Default for GatewayResources {
     fn default() -> Self {
-        Self { requests: gateway_requests(), limits: BTreeMap::new() }
+        Self { requests: requests("100m", "384Mi"), limits: BTreeMap::new() }
     }
 }
 
@@ -55,6 +55,7 @@ fn node_requests() -> BTreeMap<String, Quantity> {
     requests("100m", "256Mi")
 }
 
+/// For `resources` with limits alone. A request above its limit would make the pod invalid.
 fn gateway_requests() -> BTreeMap<String, Quantity> {
     requests("50m", "64Mi")
 }

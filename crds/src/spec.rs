@@ -468,6 +468,21 @@ pub struct Storage {
     /// Records that each node keeps. The default is all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub records: Option<KeptRecords>,
+    /// Grows the volumes by half when they have less than 14 days or 15% left.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub auto_expand: Option<AutoExpand>,
+}
+
+/// Automatic expansion of volumes. The storage class has to allow it.
+#[derive(KubeSchema, Clone, Debug, Deserialize, Serialize, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct AutoExpand {
+    /// Size beyond which no volume is grown.
+    #[schemars(length(min = 1, max = 32))]
+    #[x_kube(validation = Rule::new("isQuantity(self) && \
+        !quantity(self).isLessThan(quantity('1M'))")
+        .message("spec.storage.autoExpand.maxSize must be a size with a unit, such as 500Gi"))]
+    pub max_size: String,
 }
 
 impl Default for Storage {
@@ -477,6 +492,7 @@ impl Default for Storage {
             storage_class_name: None,
             retention_policy: RetentionPolicy::Retain,
             records: None,
+            auto_expand: None,
         }
     }
 }

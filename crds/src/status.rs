@@ -110,6 +110,7 @@ pub struct CretoClusterStatus {
     /// Conditions: Ready, QuorumAvailable, Progressing, Degraded, KeysValid, ByzantineSuspected,
     /// FailureDomains, BackupHealthy, Monitored, Routed, PreflightPassed, Paused, Hibernated,
     /// ConfigWarning, ContinuousArchiving, Witnessed, PruningBlocked,
+    /// CredentialsApplied, CertificateValid, SearchAvailable, VolumesFilling, RecoveryFileCurrent,
     /// and for kstatus Reconciling and Stalled.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32))]

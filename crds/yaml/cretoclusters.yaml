@@ -478,6 +478,65 @@ spec:
                     description: Log every API request with its caller, URI and status. The default is false.
                     nullable: true
                     type: boolean
+                  clients:
+                    description: |-
+                      Callers for which the operator creates the Secret `NAME-client-CLIENT`, with `token`, `url`
+                      and `ca.crt`. An empty list admits nobody. Needs a gateway of 0.3.0 or later.
+                    items:
+                      description: A caller of the gateway.
+                      properties:
+                        name:
+                          description: Name of the client, which entries show as their sender.
+                          maxLength: 63
+                          minLength: 1
+                          pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                          type: string
+                        overlapSeconds:
+                          description: |-
+                            Seconds for which the old token stays valid once the Secret has the new one. The default is
+                            3600.
+                          format: int32
+                          maximum: 2592000.0
+                          minimum: 0.0
+                          nullable: true
+                          type: integer
+                        roles:
+                          description: "Roles: submit, read, extract, monitor."
+                          items:
+                            maxLength: 16
+                            pattern: ^(submit|read|extract|monitor)$
+                            type: string
+                          maxItems: 8
+                          minItems: 1
+                          type: array
+                        tokenGeneration:
+                          description: Changing this number rotates the token.
+                          format: int32
+                          maximum: 2000000000.0
+                          minimum: 0.0
+                          nullable: true
+                          type: integer
+                        topics:
+                          description: Topics that the roles apply to. The default is all.
+                          items:
+                            maxLength: 64
+                            minLength: 1
+                            pattern: ^[-A-Za-z0-9._:/]+$
+                            type: string
+                          maxItems: 64
+                          minItems: 1
+                          nullable: true
+                          type: array
+                      required:
+                      - name
+                      - roles
+                      type: object
+                    maxItems: 64
+                    nullable: true
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
                   cors:
                     description: Cross-origin requests from browsers. The default is to allow none.
                     nullable: true
@@ -663,8 +722,8 @@ spec:
                   resources:
                     default:
                       requests:
-                        cpu: 50m
-                        memory: 64Mi
+                        cpu: 100m
+                        memory: 384Mi
                     description: CPU and memory of each pod.
                     properties:
                       limits:
@@ -821,16 +880,35 @@ spec:
                     description: TLS certificate of port 8080. It is reloaded without a restart.
                     nullable: true
                     properties:
+                      generate:
+                        description: >-
+                          Issue and renew the certificate from the cluster's own CA, in the Secret
+                          `NAME-api-ca`.
+                        nullable: true
+                        type: boolean
+                      hosts:
+                        description: >-
+                          DNS names or IP addresses for a generated certificate, besides the Service and
+                          localhost.
+                        items:
+                          maxLength: 253
+                          minLength: 1
+                          pattern: ^[-a-z0-9.:*]+$
+                          type: string
+                        maxItems: 32
+                        type: array
                       secretName:
                         description: Name of a Secret of type `kubernetes.io/tls` in the same namespace.
                         maxLength: 253
                         minLength: 1
+                        nullable: true
                         type: string
-                    required:
-                    - secretName
                     type: object
+                    x-kubernetes-validations:
+                    - message: "spec.api.tls needs either secretName or generate: true"
+                      rule: has(self.secretName) != (has(self.generate) && self.generate)
                   tokens:
-                    description: Bearer tokens. If omitted, every caller may submit and read.
+                    description: Bearer tokens. Without these and `clients`, every caller may submit and read.
                     nullable: true
                     properties:
                       key:
@@ -850,10 +928,10 @@ spec:
                 type: object
                 x-kubernetes-validations:
                 - fieldPath: .tokens
-                  message: "spec.api.tokens must name a Secret before spec.api.service.type is NodePort or LoadBalancer, and before there is a spec.api.service.route: without tokens everybody who reaches it may submit"
+                  message: "spec.api.tokens must name a Secret before spec.api.service.type is NodePort or LoadBalancer, and before there is a spec.api.service.route: without tokens everybody who reaches it may submit; spec.api.clients works too"
                   rule: >-
-                    has(self.tokens) || !has(self.service) || (!has(self.service.route) &&
-                    (!has(self.service.type) || self.service.type == 'ClusterIP'))
+                    has(self.tokens) || has(self.clients) || !has(self.service) ||
+                    (!has(self.service.route) && (!has(self.service.type) || self.service.type == 'ClusterIP'))
               backup:
                 description: Backups of the chain. If omitted, there are none.
                 nullable: true
@@ -1182,6 +1260,12 @@ spec:
                         rule: "!has(self.value) || !has(self.valueFrom)"
                     maxItems: 32
                     type: array
+                  generateKey:
+                    description: |-
+                      Generate the encryption key if its Secret is missing; `encryptionSecret` then defaults to
+                      `NAME-backup-key`. Nothing is pruned until `kubectl creto recovery-file` has saved the key.
+                    nullable: true
+                    type: boolean
                   rereadLimitMb:
                     description: |-
                       The most MiB of older objects that one verification re-reads. If that is too little for
@@ -2161,6 +2245,21 @@ spec:
                   size: 10Gi
                 description: The volume of each node.
                 properties:
+                  autoExpand:
+                    description: Grows the volumes by half when they have less than 14 days or 15% left.
+                    nullable: true
+                    properties:
+                      maxSize:
+                        description: Size beyond which no volume is grown.
+                        maxLength: 32
+                        minLength: 1
+                        type: string
+                        x-kubernetes-validations:
+                        - message: spec.storage.autoExpand.maxSize must be a size with a unit, such as 500Gi
+                          rule: isQuantity(self) && !quantity(self).isLessThan(quantity('1M'))
+                    required:
+                    - maxSize
+                    type: object
                   records:
                     description: Records that each node keeps. The default is all.
                     nullable: true
@@ -2398,6 +2497,7 @@ spec:
                   Conditions: Ready, QuorumAvailable, Progressing, Degraded, KeysValid, ByzantineSuspected,
                   FailureDomains, BackupHealthy, Monitored, Routed, PreflightPassed, Paused, Hibernated,
                   ConfigWarning, ContinuousArchiving, Witnessed, PruningBlocked,
+                  CredentialsApplied, CertificateValid, SearchAvailable, VolumesFilling, RecoveryFileCurrent,
                   and for kstatus Reconciling and Stalled.
                 items:
                   description: >-

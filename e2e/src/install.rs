@@ -82,6 +82,8 @@ impl Installation {
                 "--set-string",
                 &set("nodeImage.tag", &settings.node_image.tag),
             ]);
+        // Several operators share one small host, and scenarios wait for takeovers.
+        command.args(["--set", "leaseSeconds=15,resources.requests.cpu=20m"]);
         if let Some(image) = &settings.gateway_image {
             let repository = set("gatewayImage.repository", &image.repository);
             let tag = set("gatewayImage.tag", &image.tag);

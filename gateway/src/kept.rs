@@ -6,6 +6,7 @@
 
 use crate::metrics::Metrics;
 use anyhow::{Context, Result, ensure};
+use cretoai_types::Hash;
 use std::{
     fmt,
     io::Read,
@@ -22,12 +23,16 @@ const LARGEST: u64 = 1 << 20;
 /// Turns the bytes of the files, in their order, into a value.
 type Parse<T> = fn(&[Vec<u8>]) -> Result<T>;
 
+/// Decides whether the second value may replace the first.
+type Admit<T> = fn(&T, &T) -> Result<()>;
+
 /// A value that follows its files.
 pub(crate) struct Kept<T> {
     /// A fixed word, for the log and for metrics.
     what: &'static str,
     paths: Vec<PathBuf>,
     parse: Parse<T>,
+    admit: Admit<T>,
     now: Mutex<Now<T>>,
 }
 
@@ -35,6 +40,10 @@ struct Now<T> {
     /// The content that was read last, even if it made no sense.
     read: Vec<Vec<u8>>,
     value: Arc<T>,
+    /// The hashes of the files behind `value`.
+    hashes: Vec<String>,
+    /// Why the files are not in force.
+    error: Option<String>,
 }
 
 impl<T> fmt::Debug for Kept<T> {
@@ -64,9 +73,26 @@ impl<T: Send + Sync + 'static> Kept<T> {
         paths: Vec<PathBuf>,
         parse: Parse<T>,
     ) -> Result<Arc<Self>> {
+        Self::open_checked(what, paths, parse, |_, _| Ok(()))
+    }
+
+    /// Like [`Self::open`], with a check on each reload. What it refuses is tried again.
+    pub(crate) fn open_checked(
+        what: &'static str,
+        paths: Vec<PathBuf>,
+        parse: Parse<T>,
+        admit: Admit<T>,
+    ) -> Result<Arc<Self>> {
         let read = read(&paths)?;
         let value = Arc::new(parse(&read).with_context(|| what_of(what, &paths))?);
-        Ok(Arc::new(Self { what, paths, parse, now: Mutex::new(Now { read, value }) }))
+        let now = Mutex::new(Now { hashes: hashes(&read), read, value, error: None });
+        Ok(Arc::new(Self { what, paths, parse, admit, now }))
+    }
+
+    /// The hashes of the files in force, and why newer ones are not.
+    pub(crate) fn loaded(&self) -> (Vec<String>, Option<String>) {
+        let now = self.now.lock().unwrap_or_else(PoisonError::into_inner);
+        (now.hashes.clone(), now.error.clone())
     }
 
     /// The newest value that made sense.
@@ -76,14 +102,21 @@ impl<T: Send + Sync + 'static> Kept<T> {
 
     /// Reads the files again. Returns whether there is a new value. An error is returned only once.
     pub(crate) fn renew(&self) -> Result<bool> {
-        let read = read(&self.paths)?;
+        let read = read(&self.paths);
         let mut now = self.now.lock().unwrap_or_else(PoisonError::into_inner);
-        if now.read == read {
+        let read = read.inspect_err(|error| now.error = Some(format!("{error:#}")))?;
+        let is_known = now.read == read;
+        if is_known && now.error.is_none() {
             return Ok(false);
         }
-        let value = (self.parse)(&read);
-        now.read = read;
+        let value =
+            (self.parse)(&read).and_then(|new| (self.admit)(&now.value, &new).map(|()| new));
+        (now.read, now.error) = (read, value.as_ref().err().map(|error| format!("{error:#}")));
+        if is_known && value.is_err() {
+            return Ok(false);
+        }
         now.value = Arc::new(value.with_context(|| what_of(self.what, &self.paths))?);
+        now.hashes = hashes(&now.read);
         Ok(true)
     }
 
@@ -108,6 +141,10 @@ impl<T: Send + Sync + 'static> Kept<T> {
             }
         }
     }
+}
+
+fn hashes(files: &[Vec<u8>]) -> Vec<String> {
+    files.iter().map(|file| Hash::of_bytes(file).to_string()).collect()
 }
 
 fn what_of(what: &str, paths: &[PathBuf]) -> String {

@@ -5,21 +5,24 @@ use crate::{
     kept::Kept,
     metrics::Metrics,
     quorum::follower::Chain,
+    tls,
 };
 use axum::{
-    Router,
+    Json, Router,
     extract::State,
     http::{StatusCode, header},
     response::IntoResponse,
     routing::get,
 };
+use cretoai_control::gateway::{CONFIG_PATH, LoadedConfig};
 use cretoai_http_api::ApiError;
+use rustls::sign::CertifiedKey;
 use std::sync::{
     Arc,
     atomic::{AtomicBool, Ordering},
 };
 
-const PATHS: &str = "GET /metrics, /health and /ready";
+const PATHS: &str = "GET /metrics, /config, /health and /ready";
 
 /// The state that the probes look at.
 pub(crate) struct Probes {
@@ -28,6 +31,7 @@ pub(crate) struct Probes {
     /// The keys of OpenID providers, if there is a file that may name some.
     pub(crate) keys: Option<Arc<Keys>>,
     pub(crate) tokens: Option<Arc<Kept<Tokens>>>,
+    pub(crate) certificate: Option<Arc<Kept<CertifiedKey>>>,
     /// Whether the gateway was told to stop.
     pub(crate) stopping: Arc<AtomicBool>,
 }
@@ -50,6 +54,7 @@ pub(crate) fn router(probes: Arc<Probes>) -> Router {
         .route("/health", get(async || "alive\n"))
         .route("/ready", get(ready))
         .route("/metrics", get(metrics))
+        .route(CONFIG_PATH, get(config))
         .fallback(async || ApiError::no_such_path(PATHS))
         .method_not_allowed_fallback(async || ApiError::wrong_method(PATHS))
         .with_state(probes)
@@ -60,6 +65,17 @@ async fn ready(State(probes): State<Arc<Probes>>) -> impl IntoResponse {
         None => (StatusCode::OK, "ready\n".to_owned()),
         Some(why) => (StatusCode::SERVICE_UNAVAILABLE, format!("this gateway {why}\n")),
     }
+}
+
+async fn config(State(probes): State<Arc<Probes>>) -> Json<LoadedConfig> {
+    let (tokens, tokens_error) = probes.tokens.as_ref().map(|it| it.loaded()).unwrap_or_default();
+    let certificate = probes.certificate.as_ref();
+    Json(LoadedConfig {
+        tokens,
+        tokens_error,
+        certificate: certificate.and_then(|it| tls::validity(&it.get())),
+        certificate_error: certificate.and_then(|it| it.loaded().1),
+    })
 }
 
 async fn metrics(State(probes): State<Arc<Probes>>) -> Result<impl IntoResponse, ApiError> {

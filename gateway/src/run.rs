@@ -112,6 +112,9 @@ pub struct Arguments {
     /// roles. Without it, authentication is off.
     #[arg(long, env = "CRETO_TOKENS", value_name = "FILE")]
     pub tokens: Option<PathBuf>,
+    /// A second tokens file, with bearer tokens only.
+    #[arg(long, env = "CRETO_EXTRA_TOKENS", value_name = "FILE", requires = "tokens")]
+    pub extra_tokens: Option<PathBuf>,
     /// The certificate with its chain, PEM. The client port then accepts only TLS.
     #[arg(long, env = "CRETO_TLS_CERTIFICATE", value_name = "FILE", requires = "tls_key")]
     pub tls_certificate: Option<PathBuf>,
@@ -276,7 +279,8 @@ pub async fn run_until(
     };
     let store = arguments.state_dir.map(|directory| Store::new(&directory, chain.id));
     let epochs = EpochSync::new(&chain.genesis, addresses, pin, store).context("--state-dir")?;
-    let tokens = arguments.tokens.map(|file| Kept::open("tokens", vec![file], Tokens::parse));
+    let files = arguments.tokens.map(|file| [file].into_iter().chain(arguments.extra_tokens));
+    let tokens = files.map(|files| Kept::open("tokens", files.collect(), Tokens::parse));
     let tokens = tokens.transpose().context("--tokens")?;
     let keys = Arc::<Keys>::default();
     if let Some(tokens) = &tokens {
@@ -293,9 +297,11 @@ pub async fn run_until(
         ..Limits::new(CLIENTS)
     };
     let mut clients = Listener::bind(arguments.listen, "--listen", limits).await?;
-    if let Some((certificate, key)) = arguments.tls_certificate.zip(arguments.tls_key) {
-        let certificate = Kept::open("certificate", vec![certificate, key], tls::parse)
-            .context("--tls-certificate")?;
+    let certificate = arguments.tls_certificate.zip(arguments.tls_key).map(|(certificate, key)| {
+        Kept::open_checked("certificate", vec![certificate, key], tls::parse, tls::admit)
+    });
+    let certificate = certificate.transpose().context("--tls-certificate")?;
+    if let Some(certificate) = certificate.clone() {
         tasks.spawn(Arc::clone(&certificate).follow(Arc::clone(&metrics)));
         tasks.spawn(show(Arc::clone(&certificate), Arc::clone(&metrics)));
         clients = clients.with_tls(tls::config(certificate, tokens.clone())?);
@@ -330,6 +336,7 @@ pub async fn run_until(
         chain: Arc::clone(&chain),
         metrics: Arc::clone(&metrics),
         keys: asked,
+        certificate,
         tokens,
         stopping: Arc::clone(&stopping),
     });

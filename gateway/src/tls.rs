@@ -52,6 +52,17 @@ pub(crate) fn validity(certified: &CertifiedKey) -> Option<(u64, u64)> {
     Some((from.to_unix_duration().as_secs(), until.to_unix_duration().as_secs()))
 }
 
+/// Keeps a certificate that is valid now from being replaced by one that is not.
+pub(crate) fn admit(current: &CertifiedKey, new: &CertifiedKey) -> Result<()> {
+    let now = UnixTime::now().as_secs();
+    let is_valid = |it| validity(it).is_none_or(|(from, until)| (from..=until).contains(&now));
+    ensure!(
+        is_valid(new) || !is_valid(current),
+        "the certificate has expired, or is not valid yet"
+    );
+    Ok(())
+}
+
 /// Shows the newest certificate.
 #[derive(Debug)]
 struct Newest(Arc<Kept<CertifiedKey>>);
@@ -142,4 +153,37 @@ pub(crate) fn config(
     config.send_tls13_tickets = 0;
     config.session_storage = Arc::new(NoServerSessionStorage {});
     Ok(config)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+    use rcgen::{CertificateParams, KeyPair, date_time_ymd};
+
+    #[test]
+    fn certificate_that_is_not_valid_now_does_not_replace_a_valid_one() {
+        let directory = tempfile::tempdir().unwrap();
+        let paths = ["tls.crt", "tls.key"].map(|name| directory.path().join(name));
+        let write = |from, until| {
+            let (mut parameters, key) =
+                (CertificateParams::default(), KeyPair::generate().unwrap());
+            parameters.not_before = date_time_ymd(from, 1, 1);
+            parameters.not_after = date_time_ymd(until, 1, 1);
+            std::fs::write(&paths[0], parameters.self_signed(&key).unwrap().pem()).unwrap();
+            std::fs::write(&paths[1], key.serialize_pem()).unwrap();
+        };
+        write(2020, 2120);
+        let kept = Kept::open_checked("certificate", paths.to_vec(), parse, admit).unwrap();
+        let served = validity(&kept.get());
+        for (from, until) in [(2020, 2021), (2119, 2120)] {
+            write(from, until);
+            kept.renew().unwrap_err();
+            assert!(!kept.renew().unwrap() && kept.loaded().1.is_some());
+            assert_eq!(validity(&kept.get()), served);
+        }
+        write(2021, 2121);
+        assert!(kept.renew().unwrap() && kept.loaded().1.is_none());
+    }
 }

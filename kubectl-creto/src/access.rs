@@ -108,6 +108,11 @@ impl Scope {
         Self { namespace: namespace.into(), ..self.clone() }
     }
 
+    /// The namespace of `-n`, or else `namespace` instead of the context's.
+    pub fn or_within(&self, namespace: &str) -> Self {
+        self.within(self.access.namespace.as_deref().unwrap_or(namespace))
+    }
+
     /// An API of the namespace.
     pub fn api<K>(&self) -> Api<K>
     where
@@ -121,7 +126,8 @@ impl Scope {
     pub async fn cluster(&self, name: &str) -> Result<CretoCluster, Error> {
         let api = self.api::<CretoCluster>();
         let what = format!("reading CretoCluster {name}");
-        if let Some(cluster) = limited(&what, api.get_opt(name)).await? {
+        if let Some(mut cluster) = limited(&what, api.get_opt(name)).await? {
+            cluster.spec.backup.iter_mut().for_each(|backup| backup.resolve_key(name));
             return Ok(cluster);
         }
         let all = clusters(api.list_metadata(&ListParams::default())).await?;

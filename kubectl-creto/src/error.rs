@@ -166,6 +166,12 @@ pub enum Error {
         /// The fault, and the fix.
         why: String,
     },
+    /// A recovery file cannot be saved or used.
+    #[error("recovery file: {0}")]
+    Recovery(String),
+    /// There is no way to the gateway, or the command that used it failed.
+    #[error("{0}")]
+    Connect(String),
     /// A question needs a person.
     #[error("there is no terminal to ask on; pass --yes to confirm this: {0}")]
     NobodyToAsk(String),

@@ -6,11 +6,13 @@
 
 mod access;
 mod complete;
+mod connect;
 mod error;
 mod logs;
 mod merge;
 mod orders;
 mod proxy;
+mod recovery_file;
 mod report;
 mod seen;
 mod status;
@@ -71,6 +73,10 @@ enum Verb {
     Backup(Backup),
     /// Makes a new cluster that continues the chain of a backup.
     Restore(Box<Restore>),
+    /// Saves all that a restore needs besides the bucket, encrypted with a passphrase.
+    RecoveryFile(recovery_file::Save),
+    /// Forwards a port to the gateway, and sets up `cretoai` for a client.
+    Connect(connect::Connect),
     /// Exchanges the files with which several owners found a chain and change its validators.
     Ceremony(Ceremony),
     /// Raises the protocol version permanently, once all validators support a higher one.
@@ -140,7 +146,12 @@ async fn run(arguments: &Arguments) -> Result<(), Error> {
         Verb::Rotate(wanted) => orders::rotate(&scope, wanted).await,
         Verb::Replace(wanted) => orders::replace(&scope, wanted).await,
         Verb::Backup(wanted) => orders::backup(&scope, wanted).await,
-        Verb::Restore(wanted) => orders::restore(&scope, wanted).await,
+        Verb::Restore(wanted) => match &wanted.recovery_file {
+            Some(file) => orders::recover(&scope, wanted, file).await,
+            None => orders::restore(&scope, wanted).await,
+        },
+        Verb::RecoveryFile(wanted) => print(&recovery_file::save(&scope, wanted).await?),
+        Verb::Connect(wanted) => connect::connect(&scope, wanted).await,
         Verb::Ceremony(wanted) => orders::ceremony(&scope, wanted).await,
         Verb::Protocol(wanted) => orders::protocol(&scope, wanted).await,
         Verb::Verify(_) => Ok(()),

@@ -689,11 +689,12 @@ async fn restore_needs_only_the_bucket_and_the_chain_id() {
     assert_eq!((&spec["replicas"], &spec["storage"]["size"]), (&json!(4), &json!("50Gi")));
     let azure = json!({ "account": "ledger", "container": "chains", "prefix": "prod" });
     let destination = json!({ "azure": azure, "serviceAccountName": "backups" });
-    let requested = spec["bootstrap"]["recovery"]["requestedAt"].as_str().unwrap();
-    let recovery = json!({
-        "id": "latest", "chainId": chain, "destination": destination, "requestedAt": requested,
-    });
+    // Without requestedAt, the Job refuses to roll back.
+    let recovery = json!({ "id": "latest", "chainId": chain, "destination": destination });
     assert_eq!(spec["bootstrap"]["recovery"], recovery);
+    let world = whole().await;
+    world.done(&[&restore[..], &location, &["--roll-back"]].concat()).await;
+    assert!(world.writes()[0].2["spec"]["bootstrap"]["recovery"]["requestedAt"].is_string());
 }
 
 #[tokio::test]

@@ -206,9 +206,11 @@ pub(crate) async fn run_with_intake<R: Runtime>(
         rules.into(),
         Some(Arc::clone(&index)),
     );
+    let control_router =
+        control::router(Arc::clone(&server)).layer(axum::Extension(Arc::clone(&index)));
     for (whom, port, router) in [
         ("metrics and probes", probes_port, Layered::from(probes_router)),
-        ("the operator", control_port, control::router(Arc::clone(&server)).into()),
+        ("the operator", control_port, control_router.into()),
         ("clients", client_port, api),
     ] {
         let served = port.serve(router, Arc::clone(&metrics), closing.clone());

@@ -12,6 +12,7 @@
 //! without attestation; no single node is believed about the chain; our own actions never take the
 //! quorum away from a chain that tolerates a fault; data is never replaced by an empty chain.
 
+mod access;
 pub mod backup;
 pub mod clock;
 pub mod cluster;

@@ -244,7 +244,7 @@ impl Names {
     /// The Secret with every backup key that the operator has seen.
     #[must_use]
     pub fn key_ring(&self) -> String {
-        format!("{}-backup-keyring", self.cluster)
+        cretoai_crds::Backup::key_ring(&self.cluster)
     }
 
     /// Labels of objects that go with the CretoCluster.

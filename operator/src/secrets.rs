@@ -11,7 +11,7 @@ use anyhow::{Context, Result, ensure};
 use k8s_openapi::{ByteString, api::core::v1::Secret};
 use kube::{
     Api, Client, ResourceExt,
-    api::{Patch, PatchParams, PostParams},
+    api::{DeleteParams, Patch, PatchParams, PostParams, Preconditions},
 };
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -51,6 +51,16 @@ impl<'a> Secrets<'a> {
             "Secret {name} exists but does not belong to this CretoCluster; delete or rename it"
         );
         Ok(secret)
+    }
+
+    /// Deletes a Secret, if it is the cluster's.
+    pub(crate) async fn delete(&self, name: &str) -> Result<()> {
+        let live = self.get(name).await?.filter(|it| self.owns(it) && !self.cluster.spec.paused);
+        let Some(live) = live else { return Ok(()) };
+        let preconditions = Preconditions { uid: live.uid(), resource_version: None };
+        let deleted =
+            self.api.delete(name, &DeleteParams::default().preconditions(preconditions)).await;
+        deleted.map(drop).with_context(|| format!("deleting Secret {name}"))
     }
 
     /// Sets keys of a Secret that [`Self::get_owned`] returned as `live`. A new one outlives the

@@ -74,3 +74,21 @@ app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end -}}
 {{- with $kept }}{{ toYaml . }}{{ end -}}
 {{- end -}}
+
+{{- define "creto-operator.millicores" -}}
+{{- $cpu := toString . -}}
+{{- mulf (trimSuffix "m" $cpu) (ternary 1 1000 (hasSuffix "m" $cpu)) -}}
+{{- end }}
+
+{{- /* The API server refuses a request above its limit. */}}
+{{- define "creto-operator.resources" -}}
+{{- $resources := deepCopy (.Values.resources | default dict) -}}
+{{- $limit := ($resources.limits).cpu -}}
+{{- $request := ($resources.requests).cpu -}}
+{{- if and $limit $request -}}
+{{- if lt (include "creto-operator.millicores" $limit | float64) (include "creto-operator.millicores" $request | float64) -}}
+{{- $_ := set $resources.requests "cpu" $limit -}}
+{{- end -}}
+{{- end -}}
+{{- toYaml $resources -}}
+{{- end }}

@@ -59,6 +59,10 @@ spec:
             - name: CRETO_PLATFORM_USERS
               value: "true"
             {{- end }}
+            {{- with .Values.leaseSeconds }}
+            - name: CRETO_LEASE_SECONDS
+              value: {{ . | quote }}
+            {{- end }}
             - name: RUST_LOG
               value: {{ .Values.logLevel | quote }}
             {{- with .Values.extraEnv }}
@@ -89,7 +93,7 @@ spec:
           securityContext: {{- . | nindent 12 }}
           {{- end }}
           {{- with .Values.resources }}
-          resources: {{- toYaml . | nindent 12 }}
+          resources: {{- include "creto-operator.resources" $ | nindent 12 }}
           {{- end }}
       {{- with .Values.nodeSelector }}
       nodeSelector: {{- toYaml . | nindent 8 }}

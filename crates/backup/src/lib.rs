@@ -27,6 +27,7 @@ mod advice;
 pub mod anchors;
 pub mod archiver;
 pub mod bucket;
+mod client_list;
 mod content;
 pub mod create;
 pub mod environment;

@@ -168,6 +168,12 @@ fn repository(bucket: &Bucket, chain: Hash) -> Result<Repository> {
     Ok(bucket.repository_with(chain, &Environment::of_process())?)
 }
 
+/// The client list that the operator mounts, if there is one.
+fn client_list() -> Result<Option<String>> {
+    let path = std::env::var_os("CRETO_BACKUP_CLIENT_LIST").filter(|it| Path::new(it).exists());
+    path.map(std::fs::read_to_string).transpose().context("reading the client list")
+}
+
 /// One backup.
 #[derive(Args)]
 struct Named {
@@ -300,6 +306,9 @@ async fn run(command: Command) -> Result<Value> {
                 tracing::warn!(%error, "the node's archive stays open for ten minutes");
             }
             let mut result = json!(created?);
+            if let Some(list) = client_list()? {
+                repository.put_client_list(&list).await?;
+            }
             // Tells the operator which variables this image understands.
             result["version"] = json!(env!("CARGO_PKG_VERSION"));
             result["key"] = json!(repository.key_id());

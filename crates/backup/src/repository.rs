@@ -7,6 +7,7 @@
 //! PREFIX/CHAIN/verified/ID        there once the backup was verified; holds the re-read cursor
 //! PREFIX/CHAIN/damaged/ID         there once a verification found an object lost or damaged
 //! PREFIX/CHAIN/continuous/NAME    an increment, compressed and encrypted like an object
+//! PREFIX/CHAIN/clients/NAME       a revision of the client list, likewise
 //! PREFIX/CHAIN/held/ID            there while the backup is exempt from retention
 //! PREFIX/CHAIN/unfinished/NAME    the segments that a cluster's unfinished backup has
 //! ```
@@ -210,6 +211,10 @@ impl Repository {
 
     fn note_path(&self, name: &str) -> Path {
         self.root.clone().join("unfinished").join(name)
+    }
+
+    pub(crate) fn client_list_path(&self, name: &str) -> Path {
+        self.root.clone().join("clients").join(name)
     }
 
     pub(crate) fn increment_path(&self, name: &str) -> Path {

@@ -269,6 +269,16 @@ impl Timeline {
         Ok(low)
     }
 
+    /// The chain time of the last record.
+    ///
+    /// # Errors
+    /// The bucket's errors.
+    pub async fn end_time(&self, repository: &Repository) -> Result<Timestamp, BackupError> {
+        let time_ms =
+            self.time_ms(repository, self.manifest.segments.len().saturating_sub(1)).await?;
+        Ok(Timestamp::from_millisecond(time_ms.cast_signed()).unwrap_or(Timestamp::MAX))
+    }
+
     /// The time of a segment's last record.
     async fn time_ms(&self, repository: &Repository, index: usize) -> Result<u64, BackupError> {
         let Some(segment) = self.manifest.segments.get(index) else { return Ok(0) };

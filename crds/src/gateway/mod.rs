@@ -1,8 +1,10 @@
 //! `spec.api`: the gateway, through which clients reach the chain.
 
+pub(crate) mod client;
 pub(crate) mod intake;
 
 use crate::resources::GatewayResources;
+use client::ApiClient;
 use intake::Intake;
 use kube::KubeSchema;
 use schemars::JsonSchema;
@@ -12,12 +14,12 @@ use std::collections::BTreeMap;
 /// The gateway: pods that clients talk to. They trust no single node.
 #[derive(KubeSchema, Clone, Debug, Deserialize, Serialize, PartialEq)]
 #[serde(rename_all = "camelCase")]
-#[x_kube(validation = Rule::new("has(self.tokens) || !has(self.service) || \
+#[x_kube(validation = Rule::new("has(self.tokens) || has(self.clients) || !has(self.service) || \
     (!has(self.service.route) && \
     (!has(self.service.type) || self.service.type == 'ClusterIP'))")
     .message("spec.api.tokens must name a Secret before spec.api.service.type is NodePort or \
         LoadBalancer, and before there is a spec.api.service.route: without tokens everybody who \
-        reaches it may submit").field_path(".tokens"))]
+        reaches it may submit; spec.api.clients works too").field_path(".tokens"))]
 pub struct Gateway {
     /// Number of pods. With two, one may be unavailable at any time.
     #[serde(default = "default_replicas")]
@@ -36,9 +38,15 @@ pub struct Gateway {
     /// TLS certificate of port 8080. It is reloaded without a restart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<GatewayTls>,
-    /// Bearer tokens. If omitted, every caller may submit and read.
+    /// Bearer tokens. Without these and `clients`, every caller may submit and read.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tokens: Option<GatewayTokens>,
+    /// Callers for which the operator creates the Secret `NAME-client-CLIENT`, with `token`, `url`
+    /// and `ca.crt`. An empty list admits nobody. Needs a gateway of 0.3.0 or later.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 64))]
+    #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
+    pub clients: Option<Vec<ApiClient>>,
     /// Rate limit for each client at each pod, in requests per second. The default is no limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 1_000_000))]
@@ -57,6 +65,14 @@ pub struct Gateway {
     #[schemars(length(max = 32))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
     pub env: Vec<GatewayEnv>,
+}
+
+impl Gateway {
+    /// Whether callers need credentials.
+    #[must_use]
+    pub const fn authenticates(&self) -> bool {
+        self.tokens.is_some() || self.clients.is_some()
+    }
 }
 
 /// Cross-origin resource sharing.
@@ -245,10 +261,35 @@ pub enum TrafficPolicy {
 /// A certificate.
 #[derive(KubeSchema, Clone, Debug, Deserialize, Serialize, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
+#[x_kube(validation = Rule::new("has(self.secretName) != (has(self.generate) && self.generate)")
+    .message("spec.api.tls needs either secretName or generate: true"))]
 pub struct GatewayTls {
     /// Name of a Secret of type `kubernetes.io/tls` in the same namespace.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
-    pub secret_name: String,
+    pub secret_name: Option<String>,
+    /// Issue and renew the certificate from the cluster's own CA, in the Secret `NAME-api-ca`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub generate: Option<bool>,
+    /// DNS names or IP addresses for a generated certificate, besides the Service and localhost.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 32))]
+    #[schemars(inner(length(min = 1, max = 253), regex(pattern = r"^[-a-z0-9.:*]+$")))]
+    pub hosts: Vec<String>,
+}
+
+impl GatewayTls {
+    /// The Secret with the certificate.
+    #[must_use]
+    pub fn secret(&self, cluster: &str) -> String {
+        self.secret_name.clone().unwrap_or_else(|| format!("{cluster}-api-tls"))
+    }
+
+    /// The Secret with the CA, if the certificate is generated.
+    #[must_use]
+    pub fn ca_secret(&self, cluster: &str) -> Option<String> {
+        self.secret_name.is_none().then(|| format!("{cluster}-api-ca"))
+    }
 }
 
 /// Bearer tokens.

@@ -6,13 +6,14 @@ use super::{
     backup::{create_secrets, credentials, destination, prove, s3, spec},
     check::all_hold,
     lab::Lab,
+    recovery,
     traffic::{Traffic, Way},
 };
 use crate::{
     figures::seconds,
     install::Installation,
     k8s::{Cluster, delete_namespace, kubectl, program, restricted_namespace, until},
-    s3::BUCKET,
+    s3::{BUCKET, S3},
 };
 use anyhow::{Context, Result, ensure};
 use serde_json::json;
@@ -26,13 +27,24 @@ const WITNESS: &str = "one.example+b005649e+BHISKw6+SS9SSam6Uh9MywhWVVwH8LtI/NqM
 const DELETION: Duration = Duration::from_secs(120);
 
 pub async fn namespace_lost(lab: &mut Lab) -> Result<String> {
-    let namespace = format!("{}-lost", lab.cluster.namespace);
+    let s3 = s3(lab).await?;
+    let (bare, whole) = tokio::join!(isolated(lab, &s3, false), isolated(lab, &s3, true));
+    Ok(format!("{}; {}", bare?, whole?))
+}
+
+/// Plays a disaster in a namespace of its own, with or without a recovery file.
+async fn isolated(lab: &Lab, s3: &S3, has_file: bool) -> Result<String> {
+    let namespace = format!("{}-{}", lab.cluster.namespace, if has_file { "file" } else { "lost" });
     let operator = Installation {
         release: "creto".into(),
         namespace: format!("{namespace}-system"),
         watches: Some(namespace.clone()),
     };
-    let result = play(lab, &namespace, &operator).await;
+    let result = if has_file {
+        Box::pin(recovery::play(lab, s3, &namespace, &operator)).await
+    } else {
+        Box::pin(play(lab, s3, &namespace, &operator)).await
+    };
     let cleaned = async {
         operator.uninstall(&lab.settings).await?;
         tokio::try_join!(
@@ -44,8 +56,7 @@ pub async fn namespace_lost(lab: &mut Lab) -> Result<String> {
     result.and_then(|line| cleaned.map(|_| line))
 }
 
-async fn play(lab: &Lab, namespace: &str, operator: &Installation) -> Result<String> {
-    let s3 = s3(lab).await?;
+async fn play(lab: &Lab, s3: &S3, namespace: &str, operator: &Installation) -> Result<String> {
     restricted_namespace(&lab.client, namespace).await?;
     restricted_namespace(&lab.client, &operator.namespace).await?;
     operator.operator(&lab.settings).await?;
@@ -57,7 +68,7 @@ async fn play(lab: &Lab, namespace: &str, operator: &Installation) -> Result<Str
     let witness = json!({ "key": WITNESS, "url": format!("http://{}", s3.address) });
     let anchoring = json!({ "keySecret": "log", "witnesses": [witness] });
     let continuous = json!({ "maxLagSeconds": MAX_LAG.as_secs(), "anchoring": anchoring });
-    let backup = json!({ "destination": destination(&s3), "continuous": continuous });
+    let backup = json!({ "destination": destination(s3), "continuous": continuous });
     old.apply(&spec(&json!({ "replicas": 1, "backup": backup }))).await?;
     let status = old.whole(Duration::from_secs(120)).await?.status.context("no status")?;
     let chain = status.chain_id.context("no chain id")?;

@@ -26,6 +26,7 @@ use kube::{
 use serde_json::json;
 use std::{
     path::PathBuf,
+    sync::atomic::{AtomicU32, Ordering::Relaxed},
     time::{Duration, Instant},
 };
 use tokio::process::Command;
@@ -339,7 +340,10 @@ pub struct Folder(PathBuf);
 
 impl Folder {
     pub fn new() -> Result<Self> {
-        let path = std::env::temp_dir().join(format!("creto-evidence-{}", std::process::id()));
+        // Scenarios run side by side.
+        static NEXT: AtomicU32 = AtomicU32::new(0);
+        let (process, number) = (std::process::id(), NEXT.fetch_add(1, Relaxed));
+        let path = std::env::temp_dir().join(format!("creto-evidence-{process}-{number}"));
         std::fs::create_dir_all(&path).with_context(|| format!("making {}", path.display()))?;
         Ok(Self(path))
     }

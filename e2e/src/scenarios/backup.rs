@@ -97,6 +97,8 @@ pub async fn restored(lab: &mut Lab) -> Result<String> {
     let backup = json!({ "schedule": "0 2 * * *", "destination": destination(&s3) });
     old.apply(&spec(&json!({ "backup": backup }))).await?;
     old.whole(Duration::from_secs(120)).await?;
+    // A new cluster takes its first backup at once.
+    old.condition("BackupHealthy", "True", Duration::from_secs(120)).await?;
     let written = write(&old, PAYLOADS).await?;
     let (known, wrong): (Vec<_>, Vec<_>) =
         written.into_iter().partition(|known| known.place.sequence <= INTERVAL);

@@ -31,6 +31,7 @@ mod payloads;
 mod plugin;
 mod prometheus;
 mod protocol;
+mod recovery;
 mod refusals;
 pub mod soak;
 mod standby;
@@ -234,7 +235,7 @@ const ALL: &[Scenario] = &[
         name: "archiving",
         about: "a namespace is deleted under load, and one command restores its chain from the \
             continuous archive",
-        limit: Duration::from_secs(480),
+        limit: Duration::from_secs(900),
         play: |lab| archiving::namespace_lost(lab).boxed_local(),
     },
     Scenario {

@@ -50,8 +50,9 @@ struct File {
 struct TokenEntry {
     name: String,
     sha256: String,
-    /// The token that is being replaced, and stays valid under the same name.
-    previous_sha256: Option<String>,
+    /// The tokens that are being replaced, and stay valid under the same name.
+    #[serde(default, deserialize_with = "one_or_many")]
+    previous_sha256: Vec<String>,
     roles: BTreeSet<Role>,
     topics: Option<BTreeSet<String>>,
 }
@@ -80,6 +81,19 @@ struct CertificateEntry {
     dns: String,
     roles: BTreeSet<Role>,
     topics: Option<BTreeSet<String>>,
+}
+
+fn one_or_many<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(untagged, expecting = "expected a hash, or a list of hashes")]
+    enum Hashes {
+        One(String),
+        Many(Vec<String>),
+    }
+    Ok(match Hashes::deserialize(from)? {
+        Hashes::One(hash) => vec![hash],
+        Hashes::Many(hashes) => hashes,
+    })
 }
 
 /// All callers that are known.
@@ -115,9 +129,23 @@ fn fault(text: &str, error: &toml::de::Error) -> Error {
 }
 
 impl Tokens {
-    /// Reads the file.
+    /// Reads the tokens file, and adds the bearer tokens of further files.
     pub(crate) fn parse(files: &[Vec<u8>]) -> Result<Self> {
-        let text = text::decode(&files.concat())?;
+        let (first, more) = files.split_first().context("there is no tokens file")?;
+        let mut tokens = Self::parse_file(first)?;
+        for file in more {
+            let more = Self::parse_file(file)?;
+            ensure!(
+                more.providers.is_empty() && more.certificates.authorities.is_none(),
+                "--extra-tokens takes only [[token]] entries"
+            );
+            tokens.hashes.extend(more.hashes);
+        }
+        Ok(tokens)
+    }
+
+    fn parse_file(file: &[u8]) -> Result<Self> {
+        let text = text::decode(file)?;
         let file: File = toml::from_str(&text).map_err(|error| fault(&text, &error))?;
         let (mut names, mut hashes) = (HashSet::new(), HashMap::new());
         let mut is_new = |name: &str| {

@@ -9,11 +9,14 @@ use cretoai_backup::{
     increment::continued_to,
     key::{OLD_KEYS, VARIABLE as KEY},
     repository::Repository,
+    rollback::{Successor, successors},
 };
 use cretoai_crds::Destination;
 use cretoai_types::Hash;
-use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::api::core::v1::{ConfigMap, Secret};
+use kube::ResourceExt;
 use std::{collections::BTreeMap, fmt::Write, time::Duration};
+use tempfile::NamedTempFile;
 
 /// The retry period and response timeout. The endpoint may be reachable only inside the cluster.
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -29,23 +32,36 @@ pub fn local_credentials(destination: &Destination) -> BTreeMap<String, String> 
 pub struct Reader {
     bucket: Bucket,
     environment: Environment,
+    /// The file that `bucket.ca` names.
+    _ca: Option<NamedTempFile>,
 }
 
 impl Reader {
     /// Takes the credentials from the destination's Secrets, or else from this process. It never
     /// uses instance metadata.
     pub async fn new(scope: &Scope, destination: &Destination) -> Self {
+        let store = destination.store();
+        let (mut secrets, mut config_maps) = (Vec::new(), Vec::new());
+        for name in
+            store.credentials_secret.into_iter().chain(destination.encryption_secret.as_deref())
+        {
+            secrets.extend(limited("reading a Secret", scope.api().get(name)).await);
+        }
+        if let Some(name) = store.ca_config_map {
+            config_maps.extend(limited("reading the CA", scope.api().get(name)).await);
+        }
+        Self::with(destination, &secrets, &config_maps)
+    }
+
+    /// Like [`Self::new`], from these objects. Any of the Secrets may add to the key ring.
+    pub fn with(destination: &Destination, saved: &[Secret], config_maps: &[ConfigMap]) -> Self {
         let (store, s3) = (destination.store(), destination.s3.as_ref());
         let mut variables = local_credentials(destination);
         let secrets = [store.credentials_secret, destination.encryption_secret.as_deref()];
         for (name, is_key) in secrets.into_iter().zip([false, true]) {
-            let (Some(name), api) = (name, scope.api::<Secret>()) else { continue };
-            let Ok(secret) = limited("reading a Secret", api.get(name)).await else { continue };
-            let old_keys =
-                secret.data.as_ref().and_then(|data| data.get(OLD_KEYS)).filter(|_| is_key);
-            variables.extend(
-                old_keys.map(|it| (OLD_KEYS.into(), String::from_utf8_lossy(&it.0).into())),
-            );
+            let Some(secret) = saved.iter().find(|it| name == Some(&it.name_any())) else {
+                continue;
+            };
             let keys = destination.credential_keys().iter().map(|(key, _)| *key).chain([KEY]);
             for key in keys.filter(|key| (*key == KEY) == is_key) {
                 match secret.data.as_ref().and_then(|data| data.get(key)) {
@@ -54,12 +70,26 @@ impl Reader {
                 };
             }
         }
+        let rings = saved.iter().filter_map(|secret| secret.data.as_ref()?.get(OLD_KEYS));
+        for ring in rings.filter(|_| destination.encryption_secret.is_some()) {
+            variables
+                .entry(OLD_KEYS.into())
+                .or_default()
+                .extend([",", &String::from_utf8_lossy(&ring.0)]);
+        }
+        let ca = config_maps
+            .iter()
+            .find(|it| store.ca_config_map == Some(&it.name_any()))
+            .and_then(|ca| {
+                let file = NamedTempFile::new().ok()?;
+                std::fs::write(&file, ca.data.as_ref()?.get("ca.crt")?).ok().map(|()| file)
+            });
         let bucket = Bucket {
             bucket: store.bucket,
             prefix: store.prefix.unwrap_or_default().to_owned(),
             endpoint: store.endpoint.map(str::to_owned),
             region: s3.map_or("us-east-1", |s3| &s3.region).to_owned(),
-            ca: None,
+            ca: ca.as_ref().map(|file| file.path().into()),
             virtual_hosted: s3.is_some_and(|s3| s3.virtual_hosted),
             kms_key: None,
             access_key_id: variables.remove("AWS_ACCESS_KEY_ID").unwrap_or_default(),
@@ -76,11 +106,27 @@ impl Reader {
                 name.into_string().ok().filter(|it| it.to_uppercase().ends_with("_PROXY"))?;
             Some((name, value.into_string().ok()?))
         }));
-        Self { bucket, environment: variables.into_iter().collect() }
+        Self { bucket, environment: variables.into_iter().collect(), _ca: ca }
     }
 
     pub fn repository(&self, chain: Hash) -> Result<Repository, BackupError> {
         self.bucket.repository_with(chain, &self.environment)
+    }
+
+    /// Waits longer for the bucket, for a caller that cannot do without it.
+    pub fn patient(mut self) -> Self {
+        (self.bucket.retry, self.bucket.patience) = (TIMEOUT * 10, TIMEOUT * 10);
+        self
+    }
+
+    /// The chains that continue `chain`, the newest last.
+    pub async fn successors(&self, chain: Hash) -> Result<Vec<Successor>, BackupError> {
+        let store = self.bucket.open_with(&self.environment)?;
+        let mut repositories = Vec::new();
+        for id in Repository::chains(&*store, &self.bucket.bucket, &self.bucket.prefix).await? {
+            repositories.push((id, self.repository(id)?));
+        }
+        successors(&repositories, chain).await
     }
 
     /// The verified backups of each chain, one in a line.
@@ -91,6 +137,9 @@ impl Reader {
         for chain in Repository::chains(&*store, bucket, prefix).await? {
             let repository = self.repository(chain)?;
             writeln!(text, "chain {chain}").unwrap_or_default();
+            if let Some(next) = self.successors(chain).await?.last() {
+                writeln!(text, "  continued by {}", next.chain_id).unwrap_or_default();
+            }
             let (mut key, mut increments) = (None, repository.increments(None).await?);
             for backup in repository.backups().await?.into_iter().filter(|it| it.verified) {
                 let Ok(it) = backup.manifest else { continue };

@@ -31,8 +31,19 @@ use kube::{
 #[derive(clap::Args, Clone, Debug)]
 pub struct Restore {
     /// The name of the new CretoCluster.
-    #[arg(required_unless_present = "list", default_value = "", hide_default_value = true)]
+    #[arg(required_unless_present_any = ["list", "recovery_file"])]
+    #[arg(default_value = "", hide_default_value = true)]
     pub new: String,
+    /// Recreate the cluster of this recovery file under its name, with its gateway, clients and
+    /// backups, from the newest chain that continues it.
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["list", "like", "bucket"])]
+    pub recovery_file: Option<std::path::PathBuf>,
+    /// Admit the clients in the recovery file, even those that were revoked since.
+    #[arg(long, requires = "recovery_file")]
+    pub clients_from_file: bool,
+    /// Restore this chain although a newer one continues it, without the newer one's records.
+    #[arg(long)]
+    pub roll_back: bool,
     /// List the chains and verified backups in --bucket, and restore nothing.
     #[arg(long, requires = "bucket")]
     pub list: bool,
@@ -71,6 +82,30 @@ pub struct Restore {
     pub trial: Trial,
     #[command(flatten)]
     pub location: Location,
+}
+
+impl Restore {
+    /// Whether the user asks for less than all that the bucket has.
+    pub(super) fn rolls_back(&self) -> bool {
+        self.roll_back
+            || self.from != LATEST
+            || self.sequence.is_some()
+            || self.time.is_some()
+            || self.chain_hash.is_some()
+    }
+}
+
+/// Refuses a chain that a newer one continues.
+pub(super) async fn check_newest(
+    reader: &Reader,
+    chain: cretoai_types::Hash,
+) -> Result<(), BackupError> {
+    let Some(next) = reader.successors(chain).await?.pop() else { return Ok(()) };
+    Err(BackupError::Settings(format!(
+        "chain {} of {} continues this chain and has newer backups; if your records confirm that \
+         ID, pass it as --chain-id, or leave its records out with --roll-back",
+        next.chain_id, next.cluster
+    )))
 }
 
 fn hash(text: &str) -> Result<String, cretoai_types::NotAHash> {
@@ -114,16 +149,32 @@ pub async fn restore(scope: &Scope, wanted: &Restore) -> Result<(), Error> {
         (recovery.id, recovery.chain_hash) = (Some(LATEST.into()), wanted.chain_hash.clone());
     }
     let secret = secret(wanted, &mut recovery).map_err(failed)?;
+    let reader = Reader::new(scope, &recovery.destination.clone().unwrap_or_default()).await;
+    let chain = recovery.chain_id.as_ref().and_then(|id| id.parse().ok());
+    let is_live = like.iter().flat_map(|it| &it.status).any(|it| it.chain_id == recovery.chain_id);
+    if let Some(chain) = chain.filter(|_| !is_live && !wanted.rolls_back()) {
+        // The restore's Job then checks too, in case this machine cannot.
+        recovery.requested_at = None;
+        if reader.repository(chain).is_ok()
+            && let Err(BackupError::Settings(why)) = check_newest(&reader, chain).await
+        {
+            return Err(failed(why));
+        }
+    }
     let mut spec = match &like {
         Some(like) => continued(like, recovery.clone()),
         None => with_defaults(recovery.clone())?,
     };
     spec.replicas = wanted.replicas.unwrap_or(spec.replicas);
     let is_partial = recovery.sequence.is_some() || recovery.time.is_some();
-    let needed = match inspect(scope, &recovery, &spec).await {
+    let needed = match inspect(&reader, &recovery, &spec).await {
         Ok(needed) => Some(needed),
         // This machine may lack the credentials or the route that the restore's Job has.
-        Err(error @ (BackupError::Bucket { .. } | BackupError::Key { .. })) => {
+        Err(
+            error @ (BackupError::Bucket { .. }
+            | BackupError::Key { .. }
+            | BackupError::Unreadable { .. }),
+        ) => {
             eprintln!("the bucket was not checked from here: {error}");
             let whole_size = whole_size.filter(|_| spec.storage.records.is_none());
             whole_size.and_then(|size| u64::try_from(size).ok())
@@ -151,6 +202,9 @@ pub async fn restore(scope: &Scope, wanted: &Restore) -> Result<(), Error> {
     };
     let what = format!("cretocluster/{} created with a new chain ID; {settings}", wanted.new);
     wanted.trial.done(&what, &status_of(scope, &wanted.new))?;
+    if !new.spec.api.iter().any(|api| api.authenticates()) {
+        eprintln!("warning: it admits anonymous clients; --recovery-file restores authentication");
+    }
     if let Some(like) = like.filter(|like| new.spec.api != like.spec.api) {
         eprintln!(
             "external clients still reach {}: move its spec.api.service to {} to switch them over",
@@ -192,20 +246,18 @@ fn secret(wanted: &Restore, recovery: &mut Recovery) -> Result<Option<Secret>, S
 }
 
 /// Checks the backup in the bucket. Returns the bytes that each volume needs for it.
-async fn inspect(
-    scope: &Scope,
+pub(super) async fn inspect(
+    reader: &Reader,
     recovery: &Recovery,
     spec: &CretoClusterSpec,
 ) -> Result<u64, BackupError> {
     let unchecked =
         |why: String| BackupError::Bucket { action: "opening", object: "it".into(), why };
     let hash = |text: &Option<String>| text.as_ref().and_then(|text| text.parse().ok());
-    let (Some(destination), Some(id), Some(chain)) =
-        (&recovery.destination, &recovery.id, hash(&recovery.chain_id))
-    else {
+    let (Some(id), Some(chain)) = (&recovery.id, hash(&recovery.chain_id)) else {
         return Err(unchecked("the backup has no valid chain ID".into()));
     };
-    let repository = Reader::new(scope, destination).await.repository(chain);
+    let repository = reader.repository(chain);
     let repository = repository.map_err(|error| unchecked(error.to_string()))?;
     let mut timeline = open(&repository, id, hash(&recovery.chain_hash)).await?;
     if recovery.sequence.is_none() && recovery.time.is_none() {
@@ -213,7 +265,8 @@ async fn inspect(
     }
     let (sequence, time) = (timeline.manifest.sequence, timeline.manifest.made_at);
     let first = timeline.manifest.first();
-    eprintln!("the backup has records {first} to {sequence}, as of {time}");
+    let end = timeline.end_time(&repository).await?;
+    eprintln!("the backup has records {first} to {sequence}, as of {end}");
     let is_later = recovery.sequence.is_some_and(|wanted| wanted.unsigned_abs() > sequence)
         || recovery.time.as_ref().is_some_and(|wanted| wanted.0 > time);
     if is_later {
@@ -244,7 +297,11 @@ fn bytes(quantity: &str) -> Option<f64> {
 
 /// The size of the new volumes: the `given` one if it holds the `needed` bytes, or else a default.
 /// A restore to an earlier point may need less, which only its Job finds out.
-fn volume_size(given: Option<String>, needed: u64, is_partial: bool) -> Result<String, String> {
+pub(super) fn volume_size(
+    given: Option<String>,
+    needed: u64,
+    is_partial: bool,
+) -> Result<String, String> {
     let suggested = format!("{}Gi", needed.saturating_mul(2).div_ceil(1 << 30).max(10));
     match given {
         Some(size) if !is_partial && bytes(&size).is_some_and(|size| size < needed as f64) => {
@@ -260,7 +317,7 @@ fn volume_size(given: Option<String>, needed: u64, is_partial: bool) -> Result<S
 
 /// Creates the namespace if it is gone, and applies the Secret. Returns whether the namespace
 /// exists now, which it does not after a dry run.
-async fn prepare_namespace(
+pub(super) async fn prepare_namespace(
     scope: &Scope,
     wanted: &Restore,
     secret: Option<Secret>,
@@ -342,7 +399,7 @@ fn select(all: Vec<CretoBackup>, name: &str, cluster: Option<&str>) -> Result<Cr
 
 /// Names the backup by its ID and location, so that the restore needs neither the old cluster nor
 /// its CretoBackup. `present` is the old cluster's current destination.
-fn recovery(
+pub(super) fn recovery(
     wanted: &Restore,
     status: Option<CretoBackupStatus>,
     present: Option<&Destination>,
@@ -386,7 +443,7 @@ fn with_defaults(recovery: Recovery) -> Result<CretoClusterSpec, Error> {
 }
 
 /// The settings of `like`, for a chain that continues a backup.
-fn continued(like: &CretoCluster, recovery: Recovery) -> CretoClusterSpec {
+pub(super) fn continued(like: &CretoCluster, recovery: Recovery) -> CretoClusterSpec {
     let mut spec = like.spec.clone();
     spec.bootstrap = Some(Bootstrap { recovery });
     (spec.paused, spec.hibernate) = (false, false);

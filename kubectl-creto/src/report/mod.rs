@@ -198,7 +198,7 @@ async fn resources(scope: &Scope, seen: &Seen, bundle: &mut Bundle) -> Result<()
 /// The Secrets that a spec names. They belong to its user.
 fn named_secrets(spec: &CretoClusterSpec) -> Vec<Option<&str>> {
     let gateway = spec.api.as_ref();
-    let tls = gateway.and_then(|api| Some(api.tls.as_ref()?.secret_name.as_str()));
+    let tls = gateway.and_then(|api| api.tls.as_ref()?.secret_name.as_deref());
     let tokens = gateway.and_then(|api| Some(api.tokens.as_ref()?.secret_name.as_str()));
     let place = spec.backup.as_ref().map(|backup| &backup.destination);
     let bucket = place.and_then(|place| place.store().credentials_secret);

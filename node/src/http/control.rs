@@ -5,9 +5,10 @@ use super::{ApiError, ServerState, archive, body::body, restore, server_state::G
 use crate::{
     process::version::VERSION,
     runtime::handle::{GenesisRefused, NodeHandle, OrderRefused},
+    search::SearchIndex,
 };
 use axum::{
-    Json, Router,
+    Extension, Json, Router,
     body::Bytes,
     extract::{DefaultBodyLimit, Query, Request, State, rejection::BytesRejection},
     http::{HeaderMap, Method, StatusCode, header},
@@ -151,8 +152,17 @@ pub fn router(server: Arc<ServerState>) -> Router {
         .with_state(server)
 }
 
-async fn status(State(server): State<Arc<ServerState>>) -> Json<NodeReport> {
-    Json(server.report())
+async fn status(
+    State(server): State<Arc<ServerState>>,
+    index: Option<Extension<Arc<SearchIndex>>>,
+) -> Json<NodeReport> {
+    let mut report = server.report();
+    if let (Some(storage), Some(index), Some(ledger)) =
+        (&mut report.storage, index, server.ledger())
+    {
+        storage.search_paused = index.lacks_space(&**ledger);
+    }
+    Json(report)
 }
 
 async fn attest(

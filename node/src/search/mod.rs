@@ -195,6 +195,14 @@ impl SearchIndex {
         Ok(())
     }
 
+    /// Whether records stay unindexed for lack of disk space.
+    pub(crate) fn lacks_space(&self, source: &dyn crate::runtime::handle::NodeHandle) -> bool {
+        let start = self.coverage.borrow().start;
+        let is_partial =
+            source.held().is_some_and(|(first, _)| start.saturating_sub(first) > STEP_RECORDS);
+        source.is_full() || (is_partial && !source.has_space())
+    }
+
     /// Does a bounded amount of work. Returns whether there may be more.
     fn advance(&self, source: &impl Source) -> Result<bool, IndexError> {
         let Some(held) = source.held() else { return Ok(false) };

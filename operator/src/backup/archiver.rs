@@ -37,7 +37,10 @@ use cretoai_control::{
     client::ControlError,
     keys::SecretKey,
 };
-use cretoai_crds::{Continuous, CretoClusterStatus};
+use cretoai_crds::{
+    Continuous, CretoClusterStatus,
+    client_list::{LIST_KEY, list_secret},
+};
 use cretoai_types::Hash;
 use futures::future::join_all;
 use k8s_openapi::{
@@ -310,6 +313,12 @@ async fn inputs(context: &Context, frame: &Frame<'_>, salt: &[u8]) -> Result<Has
         let secret = Secrets::new(&context.client, cluster).get(name).await?;
         let keys = sources.iter().filter(|source| source.name == *name);
         values.extend(keys.map(|source| text(secret.as_ref(), &source.key)));
+    }
+    if cluster.backs_up_clients() {
+        let list = Secrets::new(&context.client, cluster)
+            .get(&list_secret(&cluster.names.cluster))
+            .await?;
+        values.push(text(list.as_ref(), LIST_KEY));
     }
     if let Some(name) = destination.store().ca_config_map {
         let ca = read(&context.client, cluster, &Key { kind: Kind::ConfigMap, name: name.into() })

@@ -27,6 +27,8 @@ pub(super) struct Seen {
     pub(super) looked: Option<Instant>,
     /// Whether something was not done then, so that it has to be tried again.
     pub(super) failed: bool,
+    /// Whether the first backup was due then.
+    pub(super) first_due: bool,
     asked: Instant,
     pub(super) health: Option<Health>,
     /// The condition PruningBlocked.
@@ -44,6 +46,7 @@ impl Board {
             generation: -1,
             looked: None,
             failed: false,
+            first_due: false,
             asked: now,
             health: None,
             pruning: None,

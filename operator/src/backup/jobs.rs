@@ -18,7 +18,10 @@ use crate::{
         read_only, secret_volume, variable,
     },
 };
-use cretoai_crds::{Destination, Retention};
+use cretoai_crds::{
+    Destination, Retention,
+    client_list::{LIST_KEY, list_secret},
+};
 use cretoai_types::Hash;
 use k8s_openapi::{
     ByteString,
@@ -411,6 +414,14 @@ impl Frame<'_> {
             volumes.push(secret_volume("key", secret));
             mounts.push(read_only("key", "/etc/key"));
         }
+        let mut env = variables(&self.cluster.names, destination, self.chain_id, extra);
+        if self.cluster.backs_up_clients() {
+            let mut volume = secret_volume("clients", &list_secret(&self.cluster.names.cluster));
+            volume.secret.iter_mut().for_each(|secret| secret.optional = Some(true));
+            volumes.push(volume);
+            mounts.push(read_only("clients", "/etc/clients"));
+            env.push(variable("CRETO_BACKUP_CLIENT_LIST", format!("/etc/clients/{LIST_KEY}")));
+        }
         let pod = PodSpec {
             restart_policy: Some("Never".into()),
             service_account_name: destination.service_account_name.clone(),
@@ -427,7 +438,7 @@ impl Frame<'_> {
                 image_pull_policy: Some(self.cluster.spec.image_pull_policy.as_str().into()),
                 command: Some(vec![PROGRAM.into()]),
                 args: Some(arguments),
-                env: Some(variables(&self.cluster.names, destination, self.chain_id, extra)),
+                env: Some(env),
                 resources: Some(resources(self.cluster, "100m", "128Mi")),
                 security_context: Some(container_security()),
                 volume_mounts: Some(mounts),

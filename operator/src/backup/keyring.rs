@@ -18,9 +18,9 @@ fn parse(text: &str) -> impl Iterator<Item = Hash> {
     text.split(|letter: char| !letter.is_ascii_hexdigit()).filter_map(|key| key.parse().ok())
 }
 
-/// Adds the keys in the cluster's encryption Secrets to its ring. Returns the IDs of the keys that
-/// a new Job gets.
-pub(super) async fn update(client: &Client, cluster: &Cluster) -> Result<Vec<String>> {
+/// Adds the keys in the cluster's encryption Secrets to its ring, after generating one if the spec
+/// asks for that. Returns the IDs of the keys that a new Job gets.
+pub(crate) async fn update(client: &Client, cluster: &Cluster) -> Result<Vec<String>> {
     let spec = &cluster.spec;
     let backup = spec.backup.as_ref().map(|backup| &backup.destination);
     let source = spec.bootstrap.as_ref().and_then(|it| it.recovery.destination.as_ref());
@@ -30,6 +30,11 @@ pub(super) async fn update(client: &Client, cluster: &Cluster) -> Result<Vec<Str
         return Ok(Vec::new());
     }
     let (secrets, name) = (Secrets::new(client, cluster), cluster.names.key_ring());
+    if let Some(name) = names.first().filter(|_| cluster.generates_backup_key())
+        && secrets.get(name).await?.is_none()
+    {
+        secrets.put(name, None, &[(KEY, &Hash(rand::random()).to_string())]).await?;
+    }
     let live = secrets.get_owned(&name).await?;
     let mut ring: Vec<Hash> = parse(&text(live.as_ref(), OLD_KEYS)).collect();
     for name in names {

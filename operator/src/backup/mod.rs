@@ -7,6 +7,7 @@
 //! | `environment` | the variables of a Job |
 //! | `archiver` | the Deployment that archives continuously, and its reports |
 //! | `lag` | the condition ContinuousArchiving: pure |
+//! | `first` | the backup that a new chain takes at once |
 //! | `keyring` | the Secret with earlier backup keys |
 //! | `watermark` | tells the nodes what they may prune; the condition PruningBlocked |
 //! | `objects` | applies and removes the objects of the schedule and the archiver |
@@ -31,9 +32,10 @@ mod anchoring;
 mod archiver;
 pub mod board;
 mod environment;
+mod first;
 pub mod health;
 pub mod jobs;
-mod keyring;
+pub(crate) mod keyring;
 mod lag;
 mod missed;
 mod objects;

@@ -7,7 +7,7 @@
 
 pub(super) use super::objects::image;
 use super::{
-    archiver,
+    archiver, first,
     health::{Due, Health, judge, newest_verified},
     keyring, missed,
     objects::{keep, read},
@@ -55,7 +55,9 @@ pub async fn look(
             has_backups || spec.bootstrap.is_some() || seen.failed || cluster.requires_archived();
         let pace = if is_watched { PACE } else { Duration::MAX };
         let due = seen.looked.is_none_or(|looked| looked.elapsed() >= pace)
-            || seen.generation != cluster.generation;
+            || seen.generation != cluster.generation
+            || seen.first_due != first::is_due(cluster);
+        seen.first_due = first::is_due(cluster);
         if due {
             seen.cluster = [cluster.names.namespace.clone(), cluster.names.cluster.clone()];
             (seen.looked, seen.generation) = (Some(Instant::now()), cluster.generation);
@@ -127,6 +129,9 @@ async fn refresh(
         refusals.push(format!("{error:#}"));
         Vec::new()
     });
+    if let Err(error) = first::request(client, cluster, &backups).await {
+        refusals.push(format!("creating the first backup: {error}"));
+    }
     let pruning = watermark::publish(context, cluster, &backups, &keys).await;
     context.backups.of(&cluster.uid, |seen| seen.pruning = pruning);
     let spec = cluster.spec.backup.as_ref();

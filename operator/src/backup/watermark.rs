@@ -42,6 +42,10 @@ pub(super) async fn publish(
     if !cluster.limits_records() || !cluster.requires_archived() || !cluster.status.bootstrapped {
         return None;
     }
+    if cluster.has_unsaved_key() {
+        let why = "nothing is pruned until `kubectl creto recovery-file` has saved the backup key";
+        return Some(("True", "KeyNotSaved", why.to_owned()));
+    }
     if !cluster.nodes_support_watermarks() {
         let why = "nothing is pruned until all nodes run the same image of 0.3.0 or later, because \
                    spec.storage.records.requireArchived is in force";

@@ -9,6 +9,7 @@ use cretoai_control::{api::decode_base64, keys::MlDsa87, peer_address::PeerAddre
 use cretoai_crds::{
     AdminSigner, CretoCluster, CretoClusterSpec, CretoClusterStatus, ExternalMember, Members,
     PROTOCOL_VERSION,
+    recovery_file::{self, Digests},
 };
 use cretoai_roster::budget::ACCEPT_DISRUPTION;
 use cretoai_types::{
@@ -56,6 +57,8 @@ pub struct Cluster {
     pub accepts_disruption: bool,
     /// The protocol version that a person asks for.
     pub protocol: Option<u32>,
+    /// What the last recovery file holds, if one was saved.
+    pub recovery_file: Option<Digests>,
     /// The status after the last pass.
     pub status: CretoClusterStatus,
 }
@@ -195,11 +198,15 @@ impl Cluster {
             signer.map(|signer| key_of(signer).ok_or(Invalid::SignerKey)).transpose()?;
         let generation = cluster.metadata.generation.unwrap_or_default();
         let annotation = |name: &str| cluster.metadata.annotations.as_ref()?.get(name);
+        let mut spec = spec.clone();
+        spec.backup.iter_mut().for_each(|backup| backup.resolve_key(&names.cluster));
         Ok(Self {
             names,
             uid,
             generation,
-            spec: cluster.spec.clone(),
+            spec,
+            recovery_file: annotation(recovery_file::ANNOTATION)
+                .and_then(|text| serde_json::from_str(text).ok()),
             replicas,
             external,
             signer_key,
@@ -236,6 +243,32 @@ impl Cluster {
     #[must_use]
     pub fn hibernates(&self) -> bool {
         self.refuses_clients() && !self.drains()
+    }
+
+    /// Whether clients need credentials.
+    #[must_use]
+    pub fn authenticates(&self) -> bool {
+        self.spec.api.iter().any(|api| api.authenticates())
+    }
+
+    /// Whether the operator generates the backup key.
+    #[must_use]
+    pub fn generates_backup_key(&self) -> bool {
+        self.spec.backup.iter().any(|backup| backup.generate_key == Some(true))
+    }
+
+    /// Whether a generated backup key may exist only in this namespace.
+    #[must_use]
+    pub fn has_unsaved_key(&self) -> bool {
+        let saved = self.status.conditions.iter().find(|it| it.type_ == "RecoveryFileCurrent");
+        self.generates_backup_key() && saved.is_none_or(|it| it.reason == "KeyNotSaved")
+    }
+
+    /// Whether backups carry the client list.
+    #[must_use]
+    pub fn backs_up_clients(&self) -> bool {
+        self.spec.api.iter().any(|api| api.clients.is_some())
+            || (self.authenticates() && self.recovery_file.is_some())
     }
 
     /// Whether the nodes have a retention limit.

@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tracing::{info, warn};
 
 /// How long a lease may hold without a change, whatever its holder wrote into it.
-const LONGEST: Duration = Duration::from_secs(60);
+pub(crate) const LONGEST: Duration = Duration::from_secs(60);
 
 /// The times of a lease.
 #[derive(Clone, Copy, Debug)]
@@ -36,13 +36,19 @@ pub struct Terms {
 }
 
 impl Terms {
-    /// The terms that the operator uses.
+    /// The shortest terms.
     pub const OPERATOR: Self = Self {
         duration: Duration::from_secs(15),
         stop_after: Duration::from_secs(10),
         renew_every: Duration::from_secs(3),
         request: Duration::from_secs(3),
     };
+
+    /// The terms of a lease of this duration.
+    #[must_use]
+    pub fn lasting(duration: Duration) -> Self {
+        Self { duration, stop_after: duration * 2 / 3, request: duration / 5, ..Self::OPERATOR }
+    }
 }
 
 /// Why a leader leads no more.

@@ -69,6 +69,7 @@ fn text(blueprint: &Blueprint<'_>, spec: &CretoClusterSpec) -> String {
     let is_guarded = blueprint.cluster.requires_archived();
     let is_paused =
         if is_guarded { !blueprint.cluster.nodes_support_watermarks() } else { unsaved };
+    let is_paused = is_paused || blueprint.cluster.has_unsaved_key();
     if let Some(kept) = spec.storage.records.as_ref().filter(|_| !is_paused) {
         if is_guarded {
             records.push_str("require_archived = true\n");

@@ -12,7 +12,10 @@ use crate::{
     cluster::validate::Cluster,
     names::{API_PORT, CLUSTER, GATEWAY_KEY, GENESIS_KEY, METRICS_PORT, Names, SEED_KEY},
 };
-use cretoai_crds::{EnvKey, Gateway, GatewayEnv, GatewayStatus, ServiceType};
+use cretoai_crds::{
+    EnvKey, Gateway, GatewayEnv, GatewayStatus, ServiceType,
+    client_list::{TOKENS_KEY, list_secret},
+};
 use cretoai_types::Hash;
 use k8s_openapi::{
     api::{
@@ -129,7 +132,7 @@ pub fn is_guarded(cluster: &Cluster, live: &BTreeMap<Key, Value>) -> bool {
     let volumes =
         live_deployment(cluster, live).and_then(|live| live.pointer("/spec/template/spec/volumes"));
     let mut volumes = volumes.and_then(Value::as_array).into_iter().flatten();
-    volumes.any(|volume| volume.get("name").and_then(Value::as_str) == Some("tokens"))
+    volumes.any(|volume| matches!(volume["name"].as_str(), Some("tokens" | "clients")))
         && is_rolled_out(cluster, live)
         && leads_to_it(cluster, live)
 }
@@ -158,11 +161,15 @@ pub fn unexposed(cluster: &Cluster, live: &BTreeMap<Key, Value>) -> Option<Strin
 }
 
 /// Whether clients are to be led to the gateway: once a pod of it is ready, and from then on while
-/// there is to be one. So nobody is led to a gateway that never worked.
+/// there is to be one. A cluster that authenticates waits for that only if its nodes have clients.
 #[must_use]
 pub fn serves(cluster: &Cluster, live: &BTreeMap<Key, Value>) -> bool {
+    let has_clients = cluster.status.bootstrapped
+        && live.contains_key(&Key { kind: Kind::Service, name: cluster.names.api() });
     cluster.spec.api.is_some()
-        && (number(live, cluster, "/status/readyReplicas") > 0 || leads_to_it(cluster, live))
+        && ((cluster.authenticates() && !has_clients)
+            || number(live, cluster, "/status/readyReplicas") > 0
+            || leads_to_it(cluster, live))
 }
 
 /// The gateway's pods, for the status.
@@ -292,9 +299,11 @@ fn volumes(blueprint: &Blueprint<'_>, gateway: &Gateway) -> Vec<Volume> {
     let genesis = config_map_volume(GENESIS_KEY, names.genesis(), GENESIS_KEY.into());
     let pin = blueprint.pin_key().map(|key| config_map_volume("pin", names.config(), key));
     let key = secret_volume("key", &names.gateway_key());
-    let tls = gateway.tls.iter().map(|tls| secret_volume("tls", &tls.secret_name));
+    let tls = gateway.tls.iter().map(|tls| secret_volume("tls", &tls.secret(&names.cluster)));
     let tokens = gateway.tokens.iter().map(|tokens| secret_volume("tokens", &tokens.secret_name));
-    [genesis, key].into_iter().chain(tls).chain(tokens).chain(pin).collect()
+    let clients =
+        gateway.clients.iter().map(|_| secret_volume("clients", &list_secret(&names.cluster)));
+    [genesis, key].into_iter().chain(tls).chain(tokens).chain(clients).chain(pin).collect()
 }
 
 fn container(blueprint: &Blueprint<'_>, gateway: &Gateway) -> Container {
@@ -319,9 +328,11 @@ fn container(blueprint: &Blueprint<'_>, gateway: &Gateway) -> Container {
         env.push(variable("CRETO_TLS_CERTIFICATE", "/etc/cretoai/tls/tls.crt"));
         env.push(variable("CRETO_TLS_KEY", "/etc/cretoai/tls/tls.key"));
     }
-    if let Some(tokens) = &gateway.tokens {
-        env.push(variable("CRETO_TOKENS", format!("/etc/cretoai/tokens/{}", tokens.key)));
-    }
+    // Older images ignore the second variable, so the first one is always set.
+    let tokens = gateway.tokens.iter().map(|it| format!("/etc/cretoai/tokens/{}", it.key));
+    let clients = gateway.clients.iter().map(|_| format!("/etc/cretoai/clients/{TOKENS_KEY}"));
+    let files = ["CRETO_TOKENS", "CRETO_EXTRA_TOKENS"].into_iter().zip(tokens.chain(clients));
+    env.extend(files.map(|(name, file)| variable(name, file)));
     if let Some(rate) = gateway.requests_per_second {
         env.push(variable("CRETO_REQUESTS_PER_SECOND", rate.to_string()));
     }

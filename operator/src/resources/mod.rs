@@ -35,6 +35,7 @@ pub(crate) use gateway::{
     managed_selector as gateway_managed_selector, selector as gateway_selector,
 };
 pub use key::{GATEWAY_API, Key, Kind, MONITORING_API};
+pub(crate) use network::api_port;
 pub use network::lacks_load_balancer_class;
 pub use route::unrouted;
 

@@ -41,7 +41,7 @@ pub fn lacks_load_balancer_class(service: &GatewayService) -> bool {
 }
 
 /// The port of the Service for clients.
-pub(super) fn api_port(cluster: &Cluster) -> i32 {
+pub(crate) fn api_port(cluster: &Cluster) -> i32 {
     cluster.spec.api.as_ref().and_then(|api| api.service.port).unwrap_or(API_PORT.into())
 }
 
@@ -72,7 +72,8 @@ pub(super) fn api_service(blueprint: &Blueprint<'_>) -> Service {
     let (mut traffic_policy, mut class) = (None, None);
     // A foreign pod that has all the labels but no port of this name gets no traffic.
     let mut target = IntOrString::String("api".into());
-    if let Some(gateway) = blueprint.gateway().filter(|_| blueprint.gateway_serves) {
+    if let Some(gateway) = blueprint.cluster.spec.api.as_ref().filter(|_| blueprint.gateway_serves)
+    {
         selector = gateway::managed_selector(names);
         if !blueprint.service_waits {
             kind = gateway.service.kind.as_str();

@@ -17,6 +17,10 @@ pub struct Arguments {
     /// nodes' port 9000.
     #[arg(long, env = "POD_NAMESPACE", default_value = "creto-system")]
     pub lease_namespace: String,
+    /// Seconds after which a standby takes over from a leader that has stopped.
+    #[arg(long, env = "CRETO_LEASE_SECONDS", default_value_t = 15)]
+    #[arg(value_parser = clap::value_parser!(u64).range(15..=60))]
+    pub lease_seconds: u64,
     /// Identity in the lease. It is the pod's name, so that a restarted container leads again at
     /// once.
     #[arg(long, env = "POD_NAME")]

@@ -78,8 +78,14 @@ async fn count(clusters: &[Api<CretoCluster>]) -> Option<usize> {
                 let found = list.items.len().saturating_add(more);
                 all = Some(all.unwrap_or_default().saturating_add(found));
             }
-            Err(error) => warn!(%error, "cannot list CretoClusters; is the chart creto-crds \
-                installed, and is the operator's role bound? retrying"),
+            Err(error) => {
+                let advice = match &error {
+                    kube::Error::Api(it) if it.code == 404 => "is the chart creto-crds installed?",
+                    kube::Error::Api(it) if it.code == 403 => "is the operator's role bound?",
+                    _ => "is the API server available?",
+                };
+                warn!(%error, "cannot list CretoClusters; {advice} retrying");
+            }
         }
     }
     all
@@ -119,7 +125,8 @@ async fn lead(
         .clone()
         .unwrap_or_else(|| format!("{MANAGER}-{:016x}", rand::random::<u64>()));
     let leases = Api::namespaced(clients.lease.clone(), &arguments.lease_namespace);
-    let candidate = Candidate::new(leases, identity.clone(), Terms::OPERATOR);
+    let terms = Terms::lasting(Duration::from_secs(arguments.lease_seconds));
+    let candidate = Candidate::new(leases, identity.clone(), terms);
     info!(identity, "waiting for the lease");
     let Some(since) = candidate.acquire_unless(raised(stop.clone())).await else { return Ok(()) };
     info!(identity, "leads");

@@ -3,7 +3,7 @@
 use super::{Running, World, key};
 use crate::{
     cluster::{
-        plan::{Order, Ordered, Part, Removal, Step, policy_with, share_of},
+        plan::{Order, Ordered, Part, Removal, Step, initial_key, policy_with, share_of},
         validate::Cluster,
     },
     names::ADMITTED,
@@ -117,7 +117,9 @@ impl World {
             Step::PushGenesis { to, genesis, learner } => {
                 let ordinal = ordinal(&to.pod);
                 assert_eq!(*learner, !self.is_validator(ordinal));
+                let only = self.resource.spec.api.as_ref().and_then(|_| initial_key(&self.view()));
                 let disk = self.disks.get_mut(&ordinal).unwrap();
+                disk.gateway = only.or(disk.gateway);
                 assert_eq!(disk.key.public_key(), &to.key);
                 let chain = genesis.genesis.chain_id().to_string();
                 assert!(

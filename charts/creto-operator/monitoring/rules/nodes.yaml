@@ -275,6 +275,16 @@ groups:
             of the last 6 hours.
           runbook_url: docs/runbooks/DiskFilling.md
 
+      - alert: VolumeFullSoon
+        expr: min by (namespace, creto, pod) (cretoai_storage_days_until_full >= 0) <= 14
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: The volume of {{ $labels.namespace }}/{{ $labels.pod }} is full within 14 days
+          description: The node rejects payloads from then on.
+          runbook_url: docs/runbooks/VolumeFullSoon.md
+
       - alert: PruningBlocked
         expr: max by (namespace, creto, pod) (cretoai_pruning_blocked) == 1
         for: 30m

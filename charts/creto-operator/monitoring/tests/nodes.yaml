@@ -960,6 +960,23 @@ tests:
               description: 'The node exceeds its retention limit, and its volume keeps growing.'
               runbook_url: 'docs/runbooks/PruningBlocked.md'
               summary: 'Pruning on n/prod-0 waits for a backup'
+  - name: a volume has no forecast, and then two weeks left
+    interval: 1m
+    input_series:
+      - series: 'cretoai_storage_days_until_full{namespace="n", creto="prod", pod="prod-0"}'
+        values: '-1x40 15x40 14x40'
+    alert_rule_test:
+      - eval_time: 35m
+        alertname: VolumeFullSoon
+        exp_alerts: []
+      - eval_time: 120m
+        alertname: VolumeFullSoon
+        exp_alerts:
+          - exp_labels: { namespace: 'n', creto: 'prod', severity: 'warning', pod: 'prod-0' }
+            exp_annotations:
+              description: 'The node rejects payloads from then on.'
+              runbook_url: 'docs/runbooks/VolumeFullSoon.md'
+              summary: 'The volume of n/prod-0 is full within 14 days'
   - name: volumes that stay as they are
     interval: 1m
     input_series:

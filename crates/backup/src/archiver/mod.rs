@@ -82,6 +82,8 @@ struct State {
     rollback: Option<String>,
     lock_warning: Option<String>,
     prune_warning: Option<String>,
+    /// The client list, until it is in the bucket.
+    client_list: Option<String>,
     /// The timeline as of the last round.
     timeline: Option<Timeline>,
     /// The nodes that failed since they last delivered records. They are tried last.
@@ -122,6 +124,13 @@ impl Archiver {
             needs_merge: Notify::new(),
             merged: Notify::new(),
         }
+    }
+
+    /// Has the first round store a client list.
+    #[must_use]
+    pub fn with_client_list(self, list: Option<String>) -> Self {
+        self.state().client_list = list;
+        self
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -241,6 +250,11 @@ impl Archiver {
     }
 
     async fn try_round(&self) -> Result<bool, BackupError> {
+        let list = self.state().client_list.clone();
+        if let Some(list) = list {
+            self.repository.put_client_list(&list).await?;
+            self.state().client_list = None;
+        }
         let Some(mut timeline) = self.timeline().await? else { return Ok(false) };
         let (started, time) = (Instant::now(), Timestamp::now());
         let result = self.catch_up(&mut timeline, time).await;

@@ -66,7 +66,7 @@ pub async fn run(arguments: Arguments) -> Result<Value> {
     let anchorer = anchorer.map(Arc::new);
     let max_lag = if anchorer.is_some() { max_lag.min(interval) } else { max_lag };
     let archiver = Archiver::new(repository, nodes, (place.chain_id, &cluster), max_lag);
-    let archiver = Arc::new(archiver);
+    let archiver = Arc::new(archiver.with_client_list(crate::client_list()?));
     if let Some(address) = listen {
         let listener = Listener::bind(address, "--listen", Limits::new(64)).await?;
         tokio::spawn(serve_with_anchors(listener, Arc::clone(&archiver), anchorer.clone()));

@@ -163,3 +163,13 @@ async fn refused_deletes_are_reported_and_add_no_requests_between_merges() {
     assert_eq!(requests, [requests[0]; 3]);
     assert!(archiver.status().error.unwrap().contains("retention policy refuses deletes"));
 }
+
+#[tokio::test]
+async fn older_client_list_does_not_stand_in_for_an_unreadable_one() {
+    let ring = keyed_bucket();
+    assert_eq!(ring(&[1]).client_list().await.unwrap(), None);
+    ring(&[2]).put_client_list("10 after the revocation").await.unwrap();
+    ring(&[1]).put_client_list("9 before").await.unwrap();
+    assert!(ring(&[2, 1]).client_list().await.unwrap().unwrap().starts_with("10 "));
+    assert!(matches!(ring(&[1]).client_list().await, Err(BackupError::Key { .. })));
+}

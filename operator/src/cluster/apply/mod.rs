@@ -207,6 +207,10 @@ pub async fn apply(
         Step::PushGenesis { to, genesis, learner } => {
             let nodes = seen.nodes.as_ref().ok_or(StepError::AdminKeyChanged)?;
             let what = || format!("sending {} the genesis", to.pod);
+            if let Some(key) = crate::cluster::plan::initial_key(&seen.view) {
+                let closed = nodes.admit_gateway(to, Some(key)).await;
+                closed.map_err(|source| StepError::Node { what: what(), source })?;
+            }
             nodes
                 .put_genesis(to, genesis, *learner)
                 .await

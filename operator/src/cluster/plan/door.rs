@@ -1,6 +1,8 @@
 //! Whom port 8080 of the nodes serves: everybody, or the gateway alone.
 //!
-//! The rule: clients always have a way in. The nodes serve the gateway alone only after clients
+//! A cluster that starts with authentication is closed from the start, and no node of it opens.
+//!
+//! Otherwise clients always have a way in. The nodes serve the gateway alone only after clients
 //! are led to it and all of its pods have its key. Clients are led back to the nodes only after
 //! these serve everybody, and after no route leads clients from outside to the Service any more.
 //! Clients from outside are let in only while all pods of the gateway ask for tokens.
@@ -25,6 +27,13 @@ fn served<'a>(view: &'a View, epoch: &ProvenEpoch) -> Vec<(Contact, Option<&'a s
         Some((node, status.gateway.as_deref()))
     };
     validators(view, epoch).into_iter().filter_map(told).collect()
+}
+
+/// The only key that a node may serve once it has the genesis, if the cluster is closed.
+pub(crate) fn initial_key(view: &View) -> Option<Hash> {
+    let is_closed =
+        view.cluster.authenticates() && resources::gateway_serves(&view.cluster, &view.live);
+    is_closed.then(|| view.gateway_key.unwrap_or(NOBODY))
 }
 
 /// Whether a route leads clients from outside to the Service.
@@ -59,14 +68,14 @@ pub(super) fn is_unguarded(view: &View, step: &Step) -> bool {
     let makes_pods =
         matches!(step, Step::Apply { wanted, .. } if wanted.key.kind == Kind::Deployment);
     makes_pods
-        && view.cluster.spec.api.as_ref().is_some_and(|api| api.tokens.is_none())
+        && view.cluster.spec.api.as_ref().is_some_and(|api| !api.authenticates())
         && (is_routed(view) || resources::is_exposed(&view.cluster, &view.live))
 }
 
 /// Makes the gateway's key, and tells the nodes whom they serve.
 ///
-/// While pods of the gateway without this key are replaced, a node that served another key serves
-/// everybody. So a gateway from before there was a key, or one that gets another key, is never cut
+/// Unless the cluster authenticates, a node that served another key serves everybody while the
+/// pods roll. So a gateway from before there was a key, or one that gets another key, is never cut
 /// off. A node that serves this key already goes on with it, whatever else changes at the pods.
 pub(super) fn steps(view: &View, epoch: &ProvenEpoch) -> Vec<Step> {
     let wants_gateway = view.cluster.spec.api.is_some();
@@ -80,10 +89,12 @@ pub(super) fn steps(view: &View, epoch: &ProvenEpoch) -> Vec<Step> {
     }
     let is_led = wants_gateway && resources::leads_to_gateway(&view.cluster, &view.live);
     let key = view.gateway_key.filter(|_| is_led);
-    let known = key.is_some_and(|key| resources::gateway_has(&view.cluster, &view.live, key));
+    let known = initial_key(view).is_some()
+        || key.is_some_and(|key| resources::gateway_has(&view.cluster, &view.live, key));
     let text = key.map(|key| key.to_string());
     let told = served(view, epoch).into_iter().filter_map(|(to, only)| {
-        let stays = only == text.as_deref();
+        let is_held = key.is_none() && view.cluster.authenticates();
+        let stays = only == text.as_deref() || is_held;
         let key = key.filter(|_| known);
         (!stays && (key.is_some() || only.is_some())).then_some(Step::AdmitGateway { to, key })
     });
@@ -166,6 +177,36 @@ mod tests {
             world.tick();
         }
         lets_in(world)
+    }
+
+    #[test]
+    fn cluster_that_authenticates_is_never_open() {
+        for api in [json!({ "tokens": { "secretName": "tokens" } }), json!({ "clients": [] })] {
+            let mut world = World::new(json!({ "replicas": 4, "api": api }));
+            let service = Key { kind: Kind::Service, name: "prod-api".into() };
+            for tick in 0..50 {
+                match tick {
+                    15 => world.gateway = None,
+                    20 => drop(world.live.remove(&service)),
+                    25 => world.resource.spec.replicas = 5,
+                    _ => {}
+                }
+                for step in world.plan().steps {
+                    world.take(&step);
+                    assert!(
+                        world.disks.values().all(|it| it.chain.is_none() || it.gateway.is_some())
+                    );
+                    let selector = world.live.get(&service).map(|it| &it["spec"]["selector"]);
+                    assert!(
+                        selector.is_none_or(|it| it["app.kubernetes.io/name"] == "cretoai-api")
+                    );
+                }
+                world.tick();
+                world.remember();
+            }
+            let key = world.view().gateway_key;
+            assert_eq!(world.disks.values().filter(|disk| disk.gateway == key).count(), 5);
+        }
     }
 
     #[test]

@@ -22,10 +22,12 @@ pub(super) mod step;
 mod volumes;
 mod window;
 
+pub(crate) use door::initial_key;
 pub use membership::Membership;
 pub(crate) use membership::validators;
 pub(crate) use orders::{policy_with, share_of};
 pub use step::{Order, Ordered, Part, Removal, Step};
+pub(crate) use volumes::WARNING_DAYS;
 
 use crate::{
     cluster::{

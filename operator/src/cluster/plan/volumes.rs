@@ -11,11 +11,49 @@ use crate::{
 };
 use cretoai_crds::RetentionPolicy;
 
+/// The days before a volume is full from which the status warns and `autoExpand` acts.
+pub(crate) const WARNING_DAYS: u64 = 14;
+/// The default of the nodes' `storage.reserve_mb`, in bytes.
+const RESERVE: u64 = 256 << 20;
+
+fn bytes(size: &str) -> u64 {
+    quantity::thousandths(size).and_then(|it| u64::try_from(it / 1000).ok()).unwrap_or_default()
+}
+
+/// The size that all volumes are to have. Under `autoExpand`, the largest claim records how far
+/// they have grown.
+fn wanted_size(view: &View) -> String {
+    let storage = &view.cluster.spec.storage;
+    let Some(auto) = &storage.auto_expand else { return storage.size.clone() };
+    let claims = view.volumes.values().filter(|it| !it.retired).map(|volume| &volume.size);
+    let largest =
+        claims.chain([&storage.size]).max_by_key(|size| bytes(size)).unwrap_or(&storage.size);
+    let size = bytes(largest);
+    let short = view.storage.iter().filter(|(ordinal, report)| {
+        let has_grown = view.volumes.get(ordinal).is_some_and(|it| bytes(size_of(it)) >= size);
+        // A report from before the last expansion accounts for at most two thirds of the size.
+        let total =
+            report.used_bytes.saturating_add(report.available_bytes).saturating_add(RESERVE);
+        let is_short = report.days_until_full.is_some_and(|days| days <= WARNING_DAYS)
+            || report.available_bytes < size / 100 * 15;
+        has_grown && total > size / 4 * 3 && is_short
+    });
+    // One faulty node must not run up the bill.
+    let grows = short.count() >= view.quorum().w.min(view.cluster.replicas);
+    let next = if grows {
+        format!("{}Gi", size.saturating_add(size / 2).div_ceil(1 << 30))
+    } else {
+        largest.clone()
+    };
+    let capped = if is_less(&auto.max_size, &next) { &auto.max_size } else { &next };
+    if is_less(&storage.size, capped) { capped.clone() } else { storage.size.clone() }
+}
+
 /// Claims to resize: those that request less than the spec, and those whose unfinished expansion
 /// can be lowered to it. This never waits for the chain's health. The API server refuses to resize
 /// an unbound claim, and to lower a request to the capacity or below.
 pub(super) fn expansions(view: &View) -> Vec<Step> {
-    let (size, places) = (&view.cluster.spec.storage.size, view.places());
+    let (size, places) = (&wanted_size(view), view.places());
     let small = view.volumes.iter().filter(|(ordinal, volume)| {
         let overshoots = is_less(size, &volume.size)
             && volume.capacity.as_ref().is_some_and(|capacity| is_less(capacity, size));
@@ -48,7 +86,7 @@ pub(super) fn smallest(view: &View) -> Option<String> {
 /// The claims of pods whose volumes are smaller than the spec or the claim asks. A volume without a
 /// pod cannot grow.
 pub(super) fn ungrown(view: &View) -> Vec<String> {
-    let size = &view.cluster.spec.storage.size;
+    let size = &wanted_size(view);
     let claims = view.volumes.iter().filter(|(ordinal, volume)| {
         // A failed expansion no longer matters once the spec is back at the capacity.
         let is_abandoned = volume.capacity.as_ref().is_some_and(|has| !is_less(has, size));

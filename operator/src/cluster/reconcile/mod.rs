@@ -8,6 +8,7 @@ use self::{
     rest::{Answers, Rest},
 };
 use crate::{
+    access,
     backup::{restore, watch},
     clock::now_ms,
     cluster::{
@@ -51,6 +52,8 @@ const REST_PACE: Duration = Duration::from_secs(10);
 const REFUSED_PACE: Duration = Duration::from_secs(60);
 /// How long nothing but sequences may change before the status is written again.
 const STATUS_PACE: Duration = Duration::from_millis(4500);
+/// How often credentials are checked while nothing is known to change.
+const ACCESS_PACE: Duration = Duration::from_secs(15);
 /// A pass repeats at once while steps open the way to further steps, at most this often.
 const MAX_ROUNDS: usize = 6;
 /// The most characters that the API server takes as the note of an Event.
@@ -233,7 +236,10 @@ async fn pass(place: &Place, context: &Context) -> Result<Done, ReconcileError> 
         }
     };
     let notices = match &outcome {
-        Ok(round) => watch::look(context, &round.cluster, &mut status).await,
+        Ok(round) => {
+            check_access(context, &round.cluster, &mut status).await;
+            watch::look(context, &round.cluster, &mut status).await
+        }
         Err(_) => Vec::new(),
     };
     let plan = outcome.as_ref().ok().map(|round| &round.plan);
@@ -244,11 +250,31 @@ async fn pass(place: &Place, context: &Context) -> Result<Done, ReconcileError> 
     }
     let stands = write_status(context, place, &previous, &status).await?;
     let answers = outcome.as_mut().ok().and_then(|round| round.answers.take());
-    let rest = answers.filter(|_| stands && status::is_well(&status)).map(|answers| {
-        Arc::new(Rest::begin(answers, resource.metadata.resource_version.clone(), news))
-    });
+    let rest = answers
+        .filter(|_| stands && status::is_well(&status) && !status::awaits_credentials(&status))
+        .map(|answers| {
+            Arc::new(Rest::begin(answers, resource.metadata.resource_version.clone(), news))
+        });
     context.memories.of(&place.uid, |memory| memory.rest = rest);
     outcome.map(|_| done).map_err(ReconcileError::from)
+}
+
+/// Reconciles credentials and certificate if that is due, and lets their problems show.
+async fn check_access(context: &Context, cluster: &Cluster, status: &mut CretoClusterStatus) {
+    let inputs = |status: &CretoClusterStatus| {
+        // With the conditions among the inputs, a result that was not written is derived again.
+        let kinds = [condition::CREDENTIALS, condition::CERTIFICATE, condition::RECOVERY_FILE];
+        let found = kinds.map(|kind| status::find(&status.conditions, kind));
+        json!([cluster.generation, cluster.recovery_file, status.api, found])
+    };
+    let last = context.memories.of(&cluster.uid, |memory| memory.access.clone());
+    let is_recent = last.is_some_and(|(at, of)| at.elapsed() < ACCESS_PACE && of == inputs(status));
+    if !is_recent || status::awaits_credentials(status) {
+        access::reconcile(&context.client, cluster, status).await;
+        let checked = Some((Instant::now(), inputs(status)));
+        context.memories.of(&cluster.uid, |memory| memory.access = checked);
+    }
+    status::escalate(status, &cluster.status);
 }
 
 /// Says in the status of a CretoCluster that its spec makes no chain, and does nothing else.

@@ -7,6 +7,7 @@
 
 mod conditions;
 mod domains;
+mod escalation;
 mod facts;
 mod hibernation;
 mod quorum;
@@ -16,6 +17,7 @@ mod storage;
 mod transitions;
 
 pub use conditions::{find, has, since};
+pub use escalation::{awaits_credentials, escalate};
 pub use reason::truth;
 pub use reason::{Reason, condition};
 pub use transitions::transitions;
@@ -135,6 +137,8 @@ pub fn derive(
     status.api.clone_from(&plan.gateway);
     let findings = findings(cluster, plan, errors, &status, now);
     status.conditions = conditions(&previous.conditions, findings, cluster.generation, now);
+    set(&mut status, condition::SEARCH, storage::search(&plan.storage));
+    set(&mut status, condition::FILLING, storage::filling(cluster, &plan.storage));
     status.summary = Some(Summary {
         nodes: format!("{}/{}", quorum.participating, quorum.size),
         quorum: quorum_column(&status.conditions, quorum.required),
@@ -232,8 +236,10 @@ pub fn set(status: &mut CretoClusterStatus, kind: &str, finding: Option<(&str, &
         observed_generation: status.observed_generation,
         last_transition_time: since(&status.conditions, kind, value, Timestamp::now()),
     });
-    status.conditions.retain(|condition| condition.type_ != kind);
-    status.conditions.extend(new);
+    // A condition keeps its place, so that an unchanged status compares equal.
+    let place = status.conditions.iter().position(|condition| condition.type_ == kind);
+    let end = status.conditions.len();
+    status.conditions.splice(place.map_or(end..end, |place| place..place + 1), new);
 }
 
 /// The column QUORUM: the condition QuorumAvailable, and the size of a quorum.

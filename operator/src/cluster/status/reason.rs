@@ -38,6 +38,16 @@ pub mod condition {
     pub const WITNESSED: &str = "Witnessed";
     /// Nodes keep more than `spec.storage.records` allows, because no backup has those records.
     pub const PRUNING: &str = "PruningBlocked";
+    /// Every gateway has loaded the current tokens and clients.
+    pub const CREDENTIALS: &str = "CredentialsApplied";
+    /// The gateway's certificate is in force, and not about to expire.
+    pub const CERTIFICATE: &str = "CertificateValid";
+    /// The last recovery file has the current spec and Secrets.
+    pub const RECOVERY_FILE: &str = "RecoveryFileCurrent";
+    /// No node lacks the space for its search index.
+    pub const SEARCH: &str = "SearchAvailable";
+    /// A volume is full within 14 days.
+    pub const FILLING: &str = "VolumesFilling";
     /// `spec.hibernate` has stopped all pods.
     pub const HIBERNATED: &str = "Hibernated";
     /// The spec works, but has a risk that a person should know of.
@@ -62,6 +72,11 @@ pub mod condition {
         ARCHIVING,
         WITNESSED,
         PRUNING,
+        CREDENTIALS,
+        CERTIFICATE,
+        RECOVERY_FILE,
+        SEARCH,
+        FILLING,
         HIBERNATED,
         CONFIG_WARNING,
     ];

@@ -1,5 +1,6 @@
 //! `status.storage`: the forecast of the volume that is full first.
 
+use crate::cluster::{plan::WARNING_DAYS, validate::Cluster};
 use cretoai_control::report::StorageStatus as Reported;
 use cretoai_crds::StorageStatus;
 
@@ -20,6 +21,41 @@ pub(super) fn summarise(
         conversion_percent: conversions.map(|conversion| conversion.percent().into()).min(),
     };
     (status != StorageStatus::default()).then_some(status)
+}
+
+type Finding = (&'static str, &'static str, String);
+
+/// The condition SearchAvailable. It is present only while it is False.
+pub(super) fn search(reports: &[Reported]) -> Option<Finding> {
+    let paused = reports.iter().filter(|report| report.search_paused).count();
+    let why = format!(
+        "{paused} of {} nodes lack the free space to build their search index; raise \
+         spec.storage.size, or lower spec.storage.records",
+        reports.len()
+    );
+    (paused > 0).then_some(("False", "NoSpaceForIndex", why))
+}
+
+/// The condition VolumesFilling, once a node has a forecast.
+pub(super) fn filling(cluster: &Cluster, reports: &[Reported]) -> Option<Finding> {
+    reports.iter().find_map(|report| report.growth_bytes_per_day)?;
+    let days = reports.iter().filter_map(|report| report.days_until_full).min();
+    let Some(days) = days.filter(|days| *days <= WARNING_DAYS) else {
+        return Some((
+            "False",
+            "AsExpected",
+            format!("no volume fills within {WARNING_DAYS} days"),
+        ));
+    };
+    let fix = match &cluster.spec.storage.auto_expand {
+        Some(auto) => format!(
+            "volumes grow up to spec.storage.autoExpand.maxSize, {}, if their StorageClass \
+             allows it",
+            auto.max_size
+        ),
+        None => "raise spec.storage.size, or set spec.storage.autoExpand or records".to_owned(),
+    };
+    Some(("True", "VolumeFullSoon", format!("a volume is full in {days} days; {fix}")))
 }
 
 fn damped(new: Option<u64>, old: Option<i64>) -> Option<i64> {

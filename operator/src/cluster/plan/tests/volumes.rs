@@ -111,3 +111,34 @@ fn mistyped_size_is_lowered_as_far_as_kubernetes_allows() {
     let abandoned = planned("50Gi");
     assert_eq!((abandoned.steps.len(), abandoned.ungrown.len()), (0, 0));
 }
+
+#[test]
+fn auto_expansion_needs_a_weak_quorum_of_fresh_reports_and_stops_at_the_maximum() {
+    let mut world = World::alive(4);
+    world.resource.spec.storage.auto_expand =
+        Some(cretoai_crds::AutoExpand { max_size: "20Gi".into() });
+    for (size, used_gib, days, nodes, expected) in [
+        ("10Gi", 6, 15, 4, None),
+        ("10Gi", 6, 14, 1, None),
+        ("10Gi", 6, 14, 2, Some("15Gi")),
+        ("15Gi", 6, 14, 4, None),
+        ("15Gi", 11, 14, 4, Some("20Gi")),
+        ("20Gi", 16, 1, 4, None),
+    ] {
+        let mut view = world.view();
+        view.volumes.values_mut().for_each(|volume| volume.size = size.into());
+        let report = cretoai_control::report::StorageStatus {
+            used_bytes: used_gib << 30,
+            available_bytes: 3 << 30,
+            days_until_full: Some(days),
+            ..Default::default()
+        };
+        view.storage = (0..nodes).map(|ordinal| (ordinal, report)).collect();
+        let steps = plan(&view, &settings(), world.now_ms).steps;
+        let sizes = steps.iter().filter_map(|step| match step {
+            Step::ExpandVolume { size, .. } => Some(size.as_str()),
+            _ => None,
+        });
+        assert_eq!(sizes.collect::<Vec<_>>(), Vec::from_iter(expected).repeat(4), "{size}, {days}");
+    }
+}

@@ -165,3 +165,34 @@ fn shared_issuer_is_a_warning_until_a_gateway_reports_otherwise() {
         world.resource.status = Some(status);
     }
 }
+
+#[test]
+fn specific_problems_show_in_the_general_conditions() {
+    let world = World::alive(4);
+    let healthy = status_now(&world);
+    let report = cretoai_control::report::StorageStatus {
+        growth_bytes_per_day: Some(1),
+        days_until_full: Some(14),
+        search_paused: true,
+        ..Default::default()
+    };
+    let failed = |reason| Some(("False", reason, "the fix".to_owned()));
+    for (kind, finding, general, expected) in [
+        (condition::CREDENTIALS, failed("Propagating"), condition::DEGRADED, "False"),
+        (condition::CREDENTIALS, failed("TokensRejected"), condition::DEGRADED, "True"),
+        (condition::CERTIFICATE, failed("CertificateRejected"), condition::DEGRADED, "True"),
+        (condition::CERTIFICATE, failed("CertificateExpired"), condition::READY, "False"),
+        (condition::SEARCH, storage::search(&[report]), condition::DEGRADED, "True"),
+        (
+            condition::FILLING,
+            storage::filling(&world.view().cluster, &[report]),
+            condition::CONFIG_WARNING,
+            "True",
+        ),
+    ] {
+        let mut status = healthy.clone();
+        set(&mut status, kind, finding);
+        escalate(&mut status, &healthy);
+        assert_eq!(is(&status, general).0, expected, "{kind}");
+    }
+}

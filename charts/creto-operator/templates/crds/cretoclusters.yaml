@@ -1,0 +1,2938 @@
+{{- if (.Values.crds).install }}
+# Generated from crds/src by `make crds`. Do not edit.
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  annotations:
+    helm.sh/resource-policy: keep
+  name: cretoclusters.cretoai.io
+spec:
+  group: cretoai.io
+  names:
+    categories:
+    - cretoai
+    kind: CretoCluster
+    plural: cretoclusters
+    shortNames:
+    - creto
+    singular: cretocluster
+  scope: Namespaced
+  versions:
+  - additionalPrinterColumns:
+    - jsonPath: .status.conditions[?(@.type=='Ready')].status
+      name: Ready
+      type: string
+    - description: Nodes that are participating / all nodes
+      jsonPath: .status.summary.nodes
+      name: Nodes
+      type: string
+    - description: Whether a quorum is available, and how many validators it needs
+      jsonPath: .status.summary.quorum
+      name: Quorum
+      type: string
+    - jsonPath: .status.summary.tolerates
+      name: Tolerates
+      type: string
+    - jsonPath: .status.leader
+      name: Leader
+      type: string
+    - format: int64
+      jsonPath: .status.sequence
+      name: Sequence
+      type: integer
+    - jsonPath: .status.version
+      name: Version
+      type: string
+    - description: Age of the newest verified backup
+      jsonPath: .status.lastBackup.time
+      name: Last Backup
+      type: date
+    - jsonPath: .metadata.creationTimestamp
+      name: Age
+      type: date
+    - format: int64
+      jsonPath: .status.view
+      name: View
+      priority: 1
+      type: integer
+    - format: int64
+      jsonPath: .status.epoch
+      name: Epoch
+      priority: 1
+      type: integer
+    - description: Members against which the chain holds proof of a violation
+      jsonPath: .status.summary.suspected
+      name: Suspected
+      priority: 1
+      type: string
+    - jsonPath: .status.summary.status
+      name: Status
+      priority: 1
+      type: string
+    name: v1alpha1
+    schema:
+      openAPIV3Schema:
+        description: "A chain of CretoAI nodes: validators that order payloads and tolerate faults in fewer than a third of their number."
+        properties:
+          spec:
+            description: The specification of one chain of CretoAI nodes.
+            properties:
+              affinity:
+                description: Affinity of the pods. The default is none.
+                nullable: true
+                properties:
+                  nodeAffinity:
+                    properties:
+                      preferredDuringSchedulingIgnoredDuringExecution:
+                        items:
+                          properties:
+                            preference:
+                              properties:
+                                matchExpressions:
+                                  items:
+                                    properties:
+                                      key:
+                                        type: string
+                                      operator:
+                                        type: string
+                                      values:
+                                        items:
+                                          type: string
+                                        type: array
+                                    required:
+                                    - key
+                                    - operator
+                                    type: object
+                                  type: array
+                                matchFields:
+                                  items:
+                                    properties:
+                                      key:
+                                        type: string
+                                      operator:
+                                        type: string
+                                      values:
+                                        items:
+                                          type: string
+                                        type: array
+                                    required:
+                                    - key
+                                    - operator
+                                    type: object
+                                  type: array
+                              type: object
+                            weight:
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -2147483648.0
+                              type: integer
+                          required:
+                          - preference
+                          - weight
+                          type: object
+                        type: array
+                      requiredDuringSchedulingIgnoredDuringExecution:
+                        properties:
+                          nodeSelectorTerms:
+                            items:
+                              properties:
+                                matchExpressions:
+                                  items:
+                                    properties:
+                                      key:
+                                        type: string
+                                      operator:
+                                        type: string
+                                      values:
+                                        items:
+                                          type: string
+                                        type: array
+                                    required:
+                                    - key
+                                    - operator
+                                    type: object
+                                  type: array
+                                matchFields:
+                                  items:
+                                    properties:
+                                      key:
+                                        type: string
+                                      operator:
+                                        type: string
+                                      values:
+                                        items:
+                                          type: string
+                                        type: array
+                                    required:
+                                    - key
+                                    - operator
+                                    type: object
+                                  type: array
+                              type: object
+                            type: array
+                        required:
+                        - nodeSelectorTerms
+                        type: object
+                    type: object
+                  podAffinity:
+                    properties:
+                      preferredDuringSchedulingIgnoredDuringExecution:
+                        items:
+                          properties:
+                            podAffinityTerm:
+                              properties:
+                                labelSelector:
+                                  properties:
+                                    matchExpressions:
+                                      items:
+                                        properties:
+                                          key:
+                                            type: string
+                                          operator:
+                                            type: string
+                                          values:
+                                            items:
+                                              type: string
+                                            type: array
+                                        required:
+                                        - key
+                                        - operator
+                                        type: object
+                                      type: array
+                                    matchLabels:
+                                      additionalProperties:
+                                        type: string
+                                      type: object
+                                  type: object
+                                matchLabelKeys:
+                                  items:
+                                    type: string
+                                  type: array
+                                mismatchLabelKeys:
+                                  items:
+                                    type: string
+                                  type: array
+                                namespaceSelector:
+                                  properties:
+                                    matchExpressions:
+                                      items:
+                                        properties:
+                                          key:
+                                            type: string
+                                          operator:
+                                            type: string
+                                          values:
+                                            items:
+                                              type: string
+                                            type: array
+                                        required:
+                                        - key
+                                        - operator
+                                        type: object
+                                      type: array
+                                    matchLabels:
+                                      additionalProperties:
+                                        type: string
+                                      type: object
+                                  type: object
+                                namespaces:
+                                  items:
+                                    type: string
+                                  type: array
+                                topologyKey:
+                                  type: string
+                              required:
+                              - topologyKey
+                              type: object
+                            weight:
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -2147483648.0
+                              type: integer
+                          required:
+                          - podAffinityTerm
+                          - weight
+                          type: object
+                        type: array
+                      requiredDuringSchedulingIgnoredDuringExecution:
+                        items:
+                          properties:
+                            labelSelector:
+                              properties:
+                                matchExpressions:
+                                  items:
+                                    properties:
+                                      key:
+                                        type: string
+                                      operator:
+                                        type: string
+                                      values:
+                                        items:
+                                          type: string
+                                        type: array
+                                    required:
+                                    - key
+                                    - operator
+                                    type: object
+                                  type: array
+                                matchLabels:
+                                  additionalProperties:
+                                    type: string
+                                  type: object
+                              type: object
+                            matchLabelKeys:
+                              items:
+                                type: string
+                              type: array
+                            mismatchLabelKeys:
+                              items:
+                                type: string
+                              type: array
+                            namespaceSelector:
+                              properties:
+                                matchExpressions:
+                                  items:
+                                    properties:
+                                      key:
+                                        type: string
+                                      operator:
+                                        type: string
+                                      values:
+                                        items:
+                                          type: string
+                                        type: array
+                                    required:
+                                    - key
+                                    - operator
+                                    type: object
+                                  type: array
+                                matchLabels:
+                                  additionalProperties:
+                                    type: string
+                                  type: object
+                              type: object
+                            namespaces:
+                              items:
+                                type: string
+                              type: array
+                            topologyKey:
+                              type: string
+                          required:
+                          - topologyKey
+                          type: object
+                        type: array
+                    type: object
+                  podAntiAffinity:
+                    properties:
+                      preferredDuringSchedulingIgnoredDuringExecution:
+                        items:
+                          properties:
+                            podAffinityTerm:
+                              properties:
+                                labelSelector:
+                                  properties:
+                                    matchExpressions:
+                                      items:
+                                        properties:
+                                          key:
+                                            type: string
+                                          operator:
+                                            type: string
+                                          values:
+                                            items:
+                                              type: string
+                                            type: array
+                                        required:
+                                        - key
+                                        - operator
+                                        type: object
+                                      type: array
+                                    matchLabels:
+                                      additionalProperties:
+                                        type: string
+                                      type: object
+                                  type: object
+                                matchLabelKeys:
+                                  items:
+                                    type: string
+                                  type: array
+                                mismatchLabelKeys:
+                                  items:
+                                    type: string
+                                  type: array
+                                namespaceSelector:
+                                  properties:
+                                    matchExpressions:
+                                      items:
+                                        properties:
+                                          key:
+                                            type: string
+                                          operator:
+                                            type: string
+                                          values:
+                                            items:
+                                              type: string
+                                            type: array
+                                        required:
+                                        - key
+                                        - operator
+                                        type: object
+                                      type: array
+                                    matchLabels:
+                                      additionalProperties:
+                                        type: string
+                                      type: object
+                                  type: object
+                                namespaces:
+                                  items:
+                                    type: string
+                                  type: array
+                                topologyKey:
+                                  type: string
+                              required:
+                              - topologyKey
+                              type: object
+                            weight:
+                              format: int32
+                              maximum: 2147483647.0
+                              minimum: -2147483648.0
+                              type: integer
+                          required:
+                          - podAffinityTerm
+                          - weight
+                          type: object
+                        type: array
+                      requiredDuringSchedulingIgnoredDuringExecution:
+                        items:
+                          properties:
+                            labelSelector:
+                              properties:
+                                matchExpressions:
+                                  items:
+                                    properties:
+                                      key:
+                                        type: string
+                                      operator:
+                                        type: string
+                                      values:
+                                        items:
+                                          type: string
+                                        type: array
+                                    required:
+                                    - key
+                                    - operator
+                                    type: object
+                                  type: array
+                                matchLabels:
+                                  additionalProperties:
+                                    type: string
+                                  type: object
+                              type: object
+                            matchLabelKeys:
+                              items:
+                                type: string
+                              type: array
+                            mismatchLabelKeys:
+                              items:
+                                type: string
+                              type: array
+                            namespaceSelector:
+                              properties:
+                                matchExpressions:
+                                  items:
+                                    properties:
+                                      key:
+                                        type: string
+                                      operator:
+                                        type: string
+                                      values:
+                                        items:
+                                          type: string
+                                        type: array
+                                    required:
+                                    - key
+                                    - operator
+                                    type: object
+                                  type: array
+                                matchLabels:
+                                  additionalProperties:
+                                    type: string
+                                  type: object
+                              type: object
+                            namespaces:
+                              items:
+                                type: string
+                              type: array
+                            topologyKey:
+                              type: string
+                          required:
+                          - topologyKey
+                          type: object
+                        type: array
+                    type: object
+                type: object
+              api:
+                description: >-
+                  The gateway, to which clients connect. If omitted, they connect to the nodes
+                  directly.
+                nullable: true
+                properties:
+                  accessLog:
+                    description: Log every API request with its caller, URI and status. The default is false.
+                    nullable: true
+                    type: boolean
+                  clients:
+                    description: |-
+                      Callers for which the operator creates the Secret `NAME-client-CLIENT`, with `token`, `url`
+                      and `ca.crt`. An empty list admits nobody. Needs a gateway of 0.3.0 or later.
+                    items:
+                      description: A caller of the gateway.
+                      properties:
+                        name:
+                          description: Name of the client, which entries show as their sender.
+                          maxLength: 63
+                          minLength: 1
+                          pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                          type: string
+                        overlapSeconds:
+                          description: |-
+                            Seconds for which the old token stays valid once the Secret has the new one. The default is
+                            3600.
+                          format: int32
+                          maximum: 2592000.0
+                          minimum: 0.0
+                          nullable: true
+                          type: integer
+                        roles:
+                          description: "Roles: submit, read, extract, monitor."
+                          items:
+                            maxLength: 16
+                            pattern: ^(submit|read|extract|monitor)$
+                            type: string
+                          maxItems: 8
+                          minItems: 1
+                          type: array
+                        tokenGeneration:
+                          description: Changing this number rotates the token.
+                          format: int32
+                          maximum: 2000000000.0
+                          minimum: 0.0
+                          nullable: true
+                          type: integer
+                        topics:
+                          description: Topics that the roles apply to. The default is all.
+                          items:
+                            maxLength: 64
+                            minLength: 1
+                            pattern: ^[-A-Za-z0-9._:/]+$
+                            type: string
+                          maxItems: 64
+                          minItems: 1
+                          nullable: true
+                          type: array
+                      required:
+                      - name
+                      - roles
+                      type: object
+                    maxItems: 64
+                    nullable: true
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
+                  cors:
+                    description: Cross-origin requests from browsers. The default is to allow none.
+                    nullable: true
+                    properties:
+                      allowedOrigins:
+                        description: >-
+                          Origins that may call the API, such as "https://app.example.com", or "*" alone
+                          for all.
+                        items:
+                          maxLength: 270
+                          minLength: 1
+                          type: string
+                        maxItems: 32
+                        type: array
+                        x-kubernetes-validations:
+                        - message: >-
+                            spec.api.cors.allowedOrigins must be lower-case origins without a path or
+                            trailing slash, such as https://app.example.com, or * alone
+                          rule: >-
+                            self.all(origin, (origin == '*' && self.size() == 1) ||
+                            origin.matches('^https?://([-a-z0-9.]+|\\[[0-9a-f:]+\\])(:[0-9]{1,5})?$'))
+                    type: object
+                  env:
+                    description: >-
+                      Additional environment variables, such as HTTPS_PROXY and NO_PROXY for fetching
+                      OIDC keys.
+                    items:
+                      description: An environment variable of the gateway.
+                      properties:
+                        name:
+                          description: Name of the variable.
+                          maxLength: 128
+                          minLength: 1
+                          type: string
+                          x-kubernetes-validations:
+                          - message: >-
+                              spec.api.env must not set a variable that the operator sets; use the matching
+                              field of spec.api
+                            rule: "!self.matches('^(POD_NAME|CRETO_(GENESIS|NODE_ADDRESS|KEY|LISTEN|METRICS_LISTEN|TLS_CERTIFICATE|TLS_KEY|TOKENS|REQUESTS_PER_SECOND|ACCESS_LOG|INTAKE_.*|CORS_ORIGINS))$')"
+                        value:
+                          description: Literal value.
+                          maxLength: 4096
+                          nullable: true
+                          type: string
+                        valueFrom:
+                          description: Source of the value, such as a Secret with a proxy URL that holds a password.
+                          nullable: true
+                          properties:
+                            configMapKeyRef:
+                              description: A key of a ConfigMap.
+                              nullable: true
+                              properties:
+                                key:
+                                  description: The key.
+                                  maxLength: 253
+                                  minLength: 1
+                                  type: string
+                                name:
+                                  description: Name of the object.
+                                  maxLength: 253
+                                  minLength: 1
+                                  type: string
+                              required:
+                              - key
+                              - name
+                              type: object
+                            secretKeyRef:
+                              description: A key of a Secret.
+                              nullable: true
+                              properties:
+                                key:
+                                  description: The key.
+                                  maxLength: 253
+                                  minLength: 1
+                                  type: string
+                                name:
+                                  description: Name of the object.
+                                  maxLength: 253
+                                  minLength: 1
+                                  type: string
+                              required:
+                              - key
+                              - name
+                              type: object
+                          type: object
+                          x-kubernetes-validations:
+                          - message: spec.api.env[].valueFrom needs either secretKeyRef or configMapKeyRef
+                            rule: has(self.secretKeyRef) != has(self.configMapKeyRef)
+                      required:
+                      - name
+                      type: object
+                      x-kubernetes-validations:
+                      - message: spec.api.env[] takes either value or valueFrom; remove one of them
+                        rule: "!has(self.value) || !has(self.valueFrom)"
+                    maxItems: 32
+                    type: array
+                    x-kubernetes-list-map-keys:
+                    - name
+                    x-kubernetes-list-type: map
+                  image:
+                    description: Image of the gateway. The default is the operator's.
+                    maxLength: 512
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  intake:
+                    description: Rules of the topics that log shippers write to.
+                    nullable: true
+                    properties:
+                      saltSecretRef:
+                        description: |-
+                          Secret key with the salt of digestOnly topics: text of at least 16 bytes. Pods read it when
+                          they start.
+                        nullable: true
+                        properties:
+                          key:
+                            description: The key.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          name:
+                            description: Name of the object.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                        required:
+                        - key
+                        - name
+                        type: object
+                      topics:
+                        description: Topics that are reserved for the intake. Raw writes to them are refused.
+                        items:
+                          description: A topic that is reserved for the intake.
+                          properties:
+                            digestOnly:
+                              description: Store only salted digests of each event and its subject, for personal data.
+                              nullable: true
+                              type: boolean
+                            name:
+                              description: Name of the topic.
+                              maxLength: 64
+                              minLength: 1
+                              pattern: ^[-A-Za-z0-9._:/]+$
+                              type: string
+                            subject:
+                              description: |-
+                                Where an event has its subject: a JSON Pointer such as /order/id, or for OTLP a slash and
+                                an attribute's key. The default is /subject, and the object of a Kubernetes audit event.
+                              maxLength: 256
+                              nullable: true
+                              pattern: ^/[^$\n]*$
+                              type: string
+                          required:
+                          - name
+                          type: object
+                        maxItems: 128
+                        type: array
+                        x-kubernetes-list-map-keys:
+                        - name
+                        x-kubernetes-list-type: map
+                    type: object
+                    x-kubernetes-validations:
+                    - message: spec.api.intake.saltSecretRef must name a Secret key when a topic has digestOnly
+                      rule: >-
+                        has(self.saltSecretRef) || !has(self.topics) || self.topics.all(topic,
+                        !has(topic.digestOnly) || !topic.digestOnly)
+                  replicas:
+                    default: 2
+                    description: Number of pods. With two, one may be unavailable at any time.
+                    format: int32
+                    maximum: 32.0
+                    minimum: 1.0
+                    type: integer
+                  requestsPerSecond:
+                    description: >-
+                      Rate limit for each client at each pod, in requests per second. The default is
+                      no limit.
+                    format: int32
+                    maximum: 1000000.0
+                    minimum: 1.0
+                    nullable: true
+                    type: integer
+                  resources:
+                    default:
+                      requests:
+                        cpu: 100m
+                        memory: 384Mi
+                    description: CPU and memory of each pod.
+                    properties:
+                      limits:
+                        additionalProperties:
+                          description: A quantity, such as 500m or 1Gi.
+                          pattern: >-
+                            ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                          x-kubernetes-int-or-string: true
+                        description: Amounts that a pod may use at most.
+                        maxProperties: 16
+                        type: object
+                        x-kubernetes-validations:
+                        - message: >-
+                            spec.api.resources.limits.memory is less than 1M ('m' means milli); add a unit,
+                            such as 512Mi
+                          optionalOldSelf: true
+                          rule: "(!('memory' in self) || (type(self['memory']) == int ? self['memory'] == 0 || self['memory'] >= 1000000 : !isQuantity(self['memory']) || !quantity(self['memory']).isGreaterThan(quantity('0')) || !quantity(self['memory']).isLessThan(quantity('1M')))) || (oldSelf.hasValue() && oldSelf.value() == self)"
+                      requests:
+                        additionalProperties:
+                          description: A quantity, such as 500m or 1Gi.
+                          pattern: >-
+                            ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                          x-kubernetes-int-or-string: true
+                        default:
+                          cpu: 50m
+                          memory: 64Mi
+                        description: Amounts that the scheduler reserves.
+                        maxProperties: 16
+                        type: object
+                        x-kubernetes-validations:
+                        - message: >-
+                            spec.api.resources.requests.memory is less than 1M ('m' means milli); add a
+                            unit, such as 512Mi
+                          optionalOldSelf: true
+                          rule: "(!('memory' in self) || (type(self['memory']) == int ? self['memory'] == 0 || self['memory'] >= 1000000 : !isQuantity(self['memory']) || !quantity(self['memory']).isGreaterThan(quantity('0')) || !quantity(self['memory']).isLessThan(quantity('1M')))) || (oldSelf.hasValue() && oldSelf.value() == self)"
+                    type: object
+                  service:
+                    default:
+                      externalTrafficPolicy: Cluster
+                      type: ClusterIP
+                    description: The Service `NAME-api`, which selects the gateway instead of the nodes.
+                    properties:
+                      annotations:
+                        additionalProperties:
+                          type: string
+                        description: Annotations of the Service, such as those that a load balancer reads.
+                        maxProperties: 32
+                        type: object
+                        x-kubernetes-validations:
+                        - message: >-
+                            spec.api.service.annotations must not use the prefix cretoai.io/, which the
+                            operator sets; use a prefix of your own
+                          rule: self.all(key, !key.startsWith('cretoai.io/'))
+                      externalTrafficPolicy:
+                        default: Cluster
+                        description: The Service's externalTrafficPolicy. Local preserves the client's IP address.
+                        enum:
+                        - Cluster
+                        - Local
+                        type: string
+                      loadBalancerClass:
+                        description: |-
+                          Controller that provisions the load balancer, such as "service.k8s.aws/nlb". It applies to
+                          the type LoadBalancer only. The default is the cloud provider's.
+                        maxLength: 317
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      port:
+                        description: Port of the Service. The default is 8080; the pods always listen on 8080.
+                        format: int32
+                        maximum: 65535.0
+                        minimum: 1.0
+                        nullable: true
+                        type: integer
+                      route:
+                        description: A Gateway API HTTPRoute to the Service. The default is none.
+                        nullable: true
+                        properties:
+                          hostnames:
+                            description: |-
+                              Host names to match, such as "creto.example.com" or "*.example.com". The default is every
+                              name that a Gateway accepts.
+                            items:
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                            maxItems: 16
+                            type: array
+                            x-kubernetes-validations:
+                            - message: >-
+                                spec.api.service.route.hostnames must be DNS names in lower case, such as
+                                creto.example.com or *.example.com
+                              rule: >-
+                                self.all(name,
+                                name.matches('^([*][.])?[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?([.][a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?)*$'))
+                          parentRefs:
+                            description: Gateways that the route attaches to.
+                            items:
+                              description: A Gateway of the platform.
+                              properties:
+                                name:
+                                  description: Name of the Gateway.
+                                  maxLength: 253
+                                  minLength: 1
+                                  type: string
+                                namespace:
+                                  description: Namespace of the Gateway. The default is that of the CretoCluster.
+                                  maxLength: 63
+                                  minLength: 1
+                                  nullable: true
+                                  type: string
+                                sectionName:
+                                  description: Listener of the Gateway. The default is every listener that accepts the route.
+                                  maxLength: 253
+                                  minLength: 1
+                                  nullable: true
+                                  type: string
+                              required:
+                              - name
+                              type: object
+                            maxItems: 32
+                            minItems: 1
+                            type: array
+                          requestTimeout:
+                            description: |-
+                              The route's `timeouts.request`, such as "0s" to keep event streams open. By default it is
+                              omitted, because some implementations, such as GKE's, reject routes that set it.
+                            maxLength: 28
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: spec.api.service.route.requestTimeout must be a duration, such as 0s or 5m
+                              rule: self.matches('^([0-9]{1,5}(h|m|s|ms)){1,4}$')
+                        required:
+                        - parentRefs
+                        type: object
+                      type:
+                        default: ClusterIP
+                        description: How the Service is reached.
+                        enum:
+                        - ClusterIP
+                        - NodePort
+                        - LoadBalancer
+                        type: string
+                    type: object
+                    x-kubernetes-validations:
+                    - fieldPath: .loadBalancerClass
+                      message: >-
+                        spec.api.service.loadBalancerClass is immutable while the type is LoadBalancer;
+                        set the type to ClusterIP, wait until the load balancer is deleted, then set both
+                      rule: "self.type != 'LoadBalancer' || oldSelf.type != 'LoadBalancer' || (has(self.loadBalancerClass) ? self.loadBalancerClass : '') == (has(oldSelf.loadBalancerClass) ? oldSelf.loadBalancerClass : '')"
+                  tls:
+                    description: TLS certificate of port 8080. It is reloaded without a restart.
+                    nullable: true
+                    properties:
+                      generate:
+                        description: >-
+                          Issue and renew the certificate from the cluster's own CA, in the Secret
+                          `NAME-api-ca`.
+                        nullable: true
+                        type: boolean
+                      hosts:
+                        description: >-
+                          DNS names or IP addresses for a generated certificate, besides the Service and
+                          localhost.
+                        items:
+                          maxLength: 253
+                          minLength: 1
+                          pattern: ^[-a-z0-9.:*]+$
+                          type: string
+                        maxItems: 32
+                        type: array
+                      secretName:
+                        description: Name of a Secret of type `kubernetes.io/tls` in the same namespace.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                    type: object
+                    x-kubernetes-validations:
+                    - message: "spec.api.tls needs either secretName or generate: true"
+                      rule: has(self.secretName) != (has(self.generate) && self.generate)
+                  tokens:
+                    description: Bearer tokens. Without these and `clients`, every caller may submit and read.
+                    nullable: true
+                    properties:
+                      key:
+                        default: tokens.toml
+                        description: Key of the Secret that holds the tokens' hashes, roles and topics.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      secretName:
+                        description: Name of a Secret in the same namespace.
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                    required:
+                    - secretName
+                    type: object
+                type: object
+                x-kubernetes-validations:
+                - fieldPath: .tokens
+                  message: "spec.api.tokens must name a Secret before spec.api.service.type is NodePort or LoadBalancer, and before there is a spec.api.service.route: without tokens everybody who reaches it may submit; spec.api.clients works too"
+                  rule: >-
+                    has(self.tokens) || has(self.clients) || !has(self.service) ||
+                    (!has(self.service.route) && (!has(self.service.type) || self.service.type == 'ClusterIP'))
+              backup:
+                description: Backups of the chain. If omitted, there are none.
+                nullable: true
+                properties:
+                  continuous:
+                    description: |-
+                      Archives certified records to the destination between backups. `{}` enables it with the
+                      defaults. Needs a node image of 0.2.0 or later.
+                    nullable: true
+                    properties:
+                      anchoring:
+                        description: |-
+                          Has witnesses cosign an anchor every minute, so that an auditor can detect a rewritten
+                          history. Needs images of 0.3.0 or later.
+                        nullable: true
+                        properties:
+                          keySecret:
+                            description: |-
+                              Secret in this namespace whose key CRETO_ANCHOR_KEY holds the log's private key, 64
+                              hexadecimal digits.
+                            maxLength: 253
+                            minLength: 1
+                            type: string
+                          takeOverFrom:
+                            description: |-
+                              After a restore, the ID of the chain whose log this cluster continues. That chain can never
+                              append again. By default a restored cluster starts its own log.
+                            maxLength: 64
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: takeOverFrom is the old cluster's status.chainId, 64 hexadecimal digits
+                              rule: self.matches('^[0-9a-f]{64}$')
+                          witnesses:
+                            description: Servers that speak the C2SP witness protocol.
+                            items:
+                              description: A witness.
+                              properties:
+                                key:
+                                  description: Its Ed25519 or ML-DSA-44 verifier key, NAME+ID+BASE64.
+                                  maxLength: 2100
+                                  type: string
+                                  x-kubernetes-validations:
+                                  - message: a witness's key is NAME+ID+BASE64 on one line, as its operator publishes it
+                                    rule: self.matches('^[^+ ]+[+][0-9a-f]{8}[+][A-Za-z0-9+/=]+$')
+                                url:
+                                  description: Its URL, without /add-checkpoint.
+                                  maxLength: 300
+                                  type: string
+                                  x-kubernetes-validations:
+                                  - message: a witness's url starts with https:// or http://, and has no spaces
+                                    rule: self.matches('^https?://[!-~]+$')
+                              required:
+                              - key
+                              - url
+                              type: object
+                            maxItems: 16
+                            minItems: 1
+                            type: array
+                        required:
+                        - keySecret
+                        - witnesses
+                        type: object
+                      maxLagSeconds:
+                        default: 60
+                        description: Seconds within which a certified record reaches the bucket.
+                        format: int32
+                        maximum: 3600.0
+                        minimum: 10.0
+                        type: integer
+                    type: object
+                  destination:
+                    description: Location of the backups.
+                    properties:
+                      azure:
+                        description: A container of Azure Blob Storage. Needs a node image of 0.2.0 or later.
+                        nullable: true
+                        properties:
+                          account:
+                            description: Name of the storage account.
+                            maxLength: 24
+                            minLength: 3
+                            type: string
+                            x-kubernetes-validations:
+                            - message: "account is the storage account's name alone: lower-case letters and digits"
+                              rule: self.matches('^[a-z0-9]+$')
+                          caConfigMap:
+                            description: ConfigMap in this namespace whose key "ca.crt" holds the server's CA.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          container:
+                            description: Name of the container, which must exist.
+                            maxLength: 63
+                            minLength: 3
+                            type: string
+                            x-kubernetes-validations:
+                            - message: give the name alone, in lower case and without a scheme; a path goes into prefix
+                              rule: self.matches('^[a-z0-9._-]+$')
+                          credentialsSecret:
+                            description: |-
+                              Secret in this namespace. Azure: AZURE_STORAGE_KEY, or AZURE_STORAGE_SAS_TOKEN, or
+                              AZURE_TENANT_ID, AZURE_CLIENT_ID and AZURE_CLIENT_SECRET. Google: a JSON key in
+                              GOOGLE_SERVICE_ACCOUNT_KEY. Omit it for workload identity.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          endpoint:
+                            description: |-
+                              URL of the server. The default is "https://ACCOUNT.blob.core.windows.net" for Azure, and
+                              "https://storage.googleapis.com" for Google.
+                            maxLength: 300
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: an endpoint starts with https:// (or http:// inside the cluster); add it
+                              rule: self.startsWith('https://') || self.startsWith('http://')
+                          prefix:
+                            description: >-
+                              Prefix of all object names, so that several installations can share a bucket or
+                              container.
+                            maxLength: 200
+                            minLength: 1
+                            nullable: true
+                            type: string
+                        required:
+                        - account
+                        - container
+                        type: object
+                      encryptionSecret:
+                        description: |-
+                          Secret in this namespace whose key CRETO_BACKUP_KEY holds 64 hexadecimal digits. Backups are
+                          encrypted with it before the upload, and cannot be read without it. By default they are not
+                          encrypted.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      gcs:
+                        description: A bucket of Google Cloud Storage. Needs a node image of 0.2.0 or later.
+                        nullable: true
+                        properties:
+                          bucket:
+                            description: Name of the bucket, which must exist.
+                            maxLength: 222
+                            minLength: 3
+                            type: string
+                            x-kubernetes-validations:
+                            - message: give the name alone, in lower case and without a scheme; a path goes into prefix
+                              rule: self.matches('^[a-z0-9._-]+$')
+                          caConfigMap:
+                            description: ConfigMap in this namespace whose key "ca.crt" holds the server's CA.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          credentialsSecret:
+                            description: |-
+                              Secret in this namespace. Azure: AZURE_STORAGE_KEY, or AZURE_STORAGE_SAS_TOKEN, or
+                              AZURE_TENANT_ID, AZURE_CLIENT_ID and AZURE_CLIENT_SECRET. Google: a JSON key in
+                              GOOGLE_SERVICE_ACCOUNT_KEY. Omit it for workload identity.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          endpoint:
+                            description: |-
+                              URL of the server. The default is "https://ACCOUNT.blob.core.windows.net" for Azure, and
+                              "https://storage.googleapis.com" for Google.
+                            maxLength: 300
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: an endpoint starts with https:// (or http:// inside the cluster); add it
+                              rule: self.startsWith('https://') || self.startsWith('http://')
+                          prefix:
+                            description: >-
+                              Prefix of all object names, so that several installations can share a bucket or
+                              container.
+                            maxLength: 200
+                            minLength: 1
+                            nullable: true
+                            type: string
+                        required:
+                        - bucket
+                        type: object
+                      instanceMetadata:
+                        description: |-
+                          Allows credentials from the cloud's metadata service: an EC2 instance role, an Azure managed
+                          identity, or GKE Workload Identity. The default is false.
+                        nullable: true
+                        type: boolean
+                      s3:
+                        description: A bucket of Amazon S3 or a compatible server.
+                        nullable: true
+                        properties:
+                          bucket:
+                            description: Name of the bucket, which must exist.
+                            maxLength: 63
+                            minLength: 3
+                            type: string
+                          caConfigMap:
+                            description: |-
+                              ConfigMap in this namespace whose key "ca.crt" holds the server's CA or its self-signed
+                              certificate. The default is the image's trust store.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          credentialsSecret:
+                            description: |-
+                              Secret in this namespace with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally
+                              AWS_SESSION_TOKEN. Omit it for IRSA or EKS Pod Identity.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          endpoint:
+                            description: |-
+                              URL of the server, without the bucket, such as "https://minio.storage.svc:9000". The default
+                              is the AWS endpoint of the region.
+                            maxLength: 300
+                            nullable: true
+                            type: string
+                            x-kubernetes-validations:
+                            - message: an endpoint starts with https:// (or http:// inside the cluster); add it
+                              rule: self.startsWith('https://') || self.startsWith('http://')
+                          kmsKeyId:
+                            description: |-
+                              ID or alias of the AWS KMS key for server-side encryption. The default is the bucket's
+                              setting.
+                            maxLength: 2048
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          prefix:
+                            description: Prefix of all object names, so that several installations can share a bucket.
+                            maxLength: 200
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          region:
+                            default: us-east-1
+                            description: Region of the bucket.
+                            maxLength: 64
+                            minLength: 1
+                            type: string
+                          virtualHosted:
+                            default: false
+                            description: Use virtual-hosted-style requests instead of path-style ones.
+                            type: boolean
+                        required:
+                        - bucket
+                        type: object
+                      serviceAccountName:
+                        description: |-
+                          ServiceAccount of the Jobs that access this destination, for workload identity. Its
+                          Kubernetes API token is not mounted.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                    type: object
+                    x-kubernetes-validations:
+                    - message: a destination needs exactly one of s3, azure and gcs
+                      rule: "(has(self.s3) ? 1 : 0) + (has(self.azure) ? 1 : 0) + (has(self.gcs) ? 1 : 0) == 1"
+                    - message: s3.bucket is the name alone, without s3:// or spaces; a path goes into s3.prefix
+                      optionalOldSelf: true
+                      rule: "!has(self.s3) || !self.s3.bucket.matches('[/ ]') || (oldSelf.hasValue() && oldSelf.value() == self)"
+                    - message: >-
+                        s3.endpoint is the server's URL; remove the bucket from it, and put a path into
+                        s3.prefix
+                      optionalOldSelf: true
+                      rule: "!has(self.s3) || !has(self.s3.endpoint) || !self.s3.endpoint.matches('//[^/]+/[^/]') || !(self.s3.endpoint + '/').contains('/' + self.s3.bucket + '/') || (oldSelf.hasValue() && oldSelf.value() == self)"
+                  env:
+                    description: >-
+                      Additional environment variables, such as HTTPS_PROXY, for the pods that access
+                      the bucket.
+                    items:
+                      description: An environment variable of a backup pod.
+                      properties:
+                        name:
+                          description: Name of the variable.
+                          maxLength: 128
+                          minLength: 1
+                          type: string
+                          x-kubernetes-validations:
+                          - message: the operator sets this variable; use the fields of spec.backup instead
+                            rule: "!self.startsWith('CRETO_BACKUP') && self != 'CRETO_CHAIN_ID'"
+                        value:
+                          description: Value of the variable.
+                          maxLength: 4096
+                          nullable: true
+                          type: string
+                        valueFrom:
+                          description: Source of the value.
+                          nullable: true
+                          properties:
+                            secretKeyRef:
+                              description: A key of a Secret in this namespace.
+                              properties:
+                                key:
+                                  description: Key in the Secret.
+                                  maxLength: 253
+                                  minLength: 1
+                                  type: string
+                                name:
+                                  description: Name of the Secret.
+                                  maxLength: 253
+                                  minLength: 1
+                                  type: string
+                              required:
+                              - key
+                              - name
+                              type: object
+                          required:
+                          - secretKeyRef
+                          type: object
+                      required:
+                      - name
+                      type: object
+                      x-kubernetes-validations:
+                      - message: set either value or valueFrom
+                        rule: "!has(self.value) || !has(self.valueFrom)"
+                    maxItems: 32
+                    type: array
+                  generateKey:
+                    description: |-
+                      Generate the encryption key if its Secret is missing; `encryptionSecret` then defaults to
+                      `NAME-backup-key`. Nothing is pruned until `kubectl creto recovery-file` has saved the key.
+                    nullable: true
+                    type: boolean
+                  rereadLimitMb:
+                    description: |-
+                      The most MiB of older objects that one verification re-reads. If that is too little for
+                      `rereadWithinDays`, BackupHealthy is False. The default is 65536.
+                    format: int32
+                    maximum: 1073741824.0
+                    minimum: 1.0
+                    nullable: true
+                    type: integer
+                  rereadWithinDays:
+                    description: |-
+                      Each verification replays the new records and re-reads a share of the older objects, so that
+                      all are read within this many days. 0 replays the whole backup every time. The default is 7.
+                    format: int32
+                    maximum: 365.0
+                    minimum: 0.0
+                    nullable: true
+                    type: integer
+                  resources:
+                    description: |-
+                      CPU and memory of each pod that schedules, archives, uploads, verifies or restores. The
+                      default is small requests with the limits of a node.
+                    nullable: true
+                    properties:
+                      limits:
+                        additionalProperties:
+                          description: A quantity, such as 500m or 1Gi.
+                          pattern: >-
+                            ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                          x-kubernetes-int-or-string: true
+                        description: Amounts that the pod may use at most. Allow at least 256Mi of memory.
+                        maxProperties: 16
+                        type: object
+                        x-kubernetes-validations:
+                        - message: >-
+                            spec.backup.resources.limits.memory is less than 1M ('m' means milli); add a
+                            unit, such as 512Mi
+                          optionalOldSelf: true
+                          rule: "(!('memory' in self) || (type(self['memory']) == int ? self['memory'] == 0 || self['memory'] >= 1000000 : !isQuantity(self['memory']) || !quantity(self['memory']).isGreaterThan(quantity('0')) || !quantity(self['memory']).isLessThan(quantity('1M')))) || (oldSelf.hasValue() && oldSelf.value() == self)"
+                      requests:
+                        additionalProperties:
+                          description: A quantity, such as 500m or 1Gi.
+                          pattern: >-
+                            ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                          x-kubernetes-int-or-string: true
+                        description: Amounts that the scheduler reserves.
+                        maxProperties: 16
+                        type: object
+                        x-kubernetes-validations:
+                        - message: >-
+                            spec.backup.resources.requests.memory is less than 1M ('m' means milli); add a
+                            unit, such as 512Mi
+                          optionalOldSelf: true
+                          rule: "(!('memory' in self) || (type(self['memory']) == int ? self['memory'] == 0 || self['memory'] >= 1000000 : !isQuantity(self['memory']) || !quantity(self['memory']).isGreaterThan(quantity('0')) || !quantity(self['memory']).isLessThan(quantity('1M')))) || (oldSelf.hasValue() && oldSelf.value() == self)"
+                    type: object
+                  retention:
+                    default:
+                      count: 7
+                    description: Backups that are kept.
+                    properties:
+                      count:
+                        default: 7
+                        description: Number of verified backups.
+                        format: int32
+                        maximum: 1000.0
+                        minimum: 1.0
+                        type: integer
+                      maxAge:
+                        description: Age up to which they are kept, in hours or days, such as "30d".
+                        maxLength: 6
+                        nullable: true
+                        type: string
+                        x-kubernetes-validations:
+                        - message: an age is a whole number of hours or days, such as 72h or 30d
+                          rule: self.matches('^[1-9][0-9]*[hd]$')
+                    type: object
+                  schedule:
+                    description: |-
+                      When backups are made, in the form of cron, such as "0 2 * * *". Without it they are made
+                      only when somebody creates a CretoBackup.
+                    maxLength: 100
+                    minLength: 1
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: >-
+                        spec.backup.schedule must be five cron fields (minute, hour, day, month,
+                        weekday) such as '0 2 * * *', a macro such as @daily, or an interval such as '@every
+                        6h'; seconds, years and CRON_TZ= are not supported
+                      optionalOldSelf: true
+                      rule: >-
+                        (self.matches('^[[:space:]]*((?i:([*?]|0*[0-5]?[0-9](-0*[0-5]?[0-9])?)(/0*[1-9][0-9]*)?(,([*?]|0*[0-5]?[0-9](-0*[0-5]?[0-9])?)(/0*[1-9][0-9]*)?)*[[:space:]]+([*?]|0*(1?[0-9]|2[0-3])(-0*(1?[0-9]|2[0-3]))?)(/0*[1-9][0-9]*)?(,([*?]|0*(1?[0-9]|2[0-3])(-0*(1?[0-9]|2[0-3]))?)(/0*[1-9][0-9]*)?)*[[:space:]]+([*?]|0*([1-9]|[12][0-9]|3[01])(-0*([1-9]|[12][0-9]|3[01]))?)(/0*[1-9][0-9]*)?(,([*?]|0*([1-9]|[12][0-9]|3[01])(-0*([1-9]|[12][0-9]|3[01]))?)(/0*[1-9][0-9]*)?)*[[:space:]]+([*?]|(0*([1-9]|1[0-2])|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)(-(0*([1-9]|1[0-2])|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec))?)(/0*[1-9][0-9]*)?(,([*?]|(0*([1-9]|1[0-2])|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)(-(0*([1-9]|1[0-2])|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec))?)(/0*[1-9][0-9]*)?)*[[:space:]]+([*?]|(0*[0-7]|sun|mon|tue|wed|thu|fri|sat)(-(0*[0-7]|sun|mon|tue|wed|thu|fri|sat))?)(/0*[1-9][0-9]*)?(,([*?]|(0*[0-7]|sun|mon|tue|wed|thu|fri|sat)(-(0*[0-7]|sun|mon|tue|wed|thu|fri|sat))?)(/0*[1-9][0-9]*)?)*)|@(yearly|annually|monthly|weekly|daily|midnight|hourly)|@every +([1-9][0-9]*d|([0-9]+([.][0-9]+)?(h|m|s|ms))+))[[:space:]]*$')) || (oldSelf.hasValue() && oldSelf.value() == self)
+                  suspend:
+                    default: false
+                    description: Whether the schedule is suspended.
+                    type: boolean
+                  timeZone:
+                    description: Time zone of the schedule, such as "Europe/Berlin". The default is UTC.
+                    maxLength: 64
+                    minLength: 1
+                    nullable: true
+                    type: string
+                required:
+                - destination
+                type: object
+              bootstrap:
+                description: |-
+                  How the chain is bootstrapped. The default is an empty chain. Once the chain exists, this
+                  field cannot be changed and should be removed.
+                nullable: true
+                properties:
+                  recovery:
+                    description: Backup of an old chain that the new one continues.
+                    properties:
+                      backup:
+                        description: Name of a verified CretoBackup of this namespace.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      chainHash:
+                        description: |-
+                          Chain hash at which the backup `id` must end, from a source that you trust. It selects the
+                          real chain if the bucket also holds a fork.
+                        maxLength: 64
+                        minLength: 64
+                        nullable: true
+                        type: string
+                      chainId:
+                        description: >-
+                          Id of the chain of that backup, 64 hexadecimal digits, from a place that you
+                          trust.
+                        maxLength: 64
+                        minLength: 64
+                        nullable: true
+                        type: string
+                      destination:
+                        description: |-
+                          Location of the backup. The default is that of the CretoBackup, or else
+                          `spec.backup.destination`.
+                        nullable: true
+                        properties:
+                          azure:
+                            description: A container of Azure Blob Storage. Needs a node image of 0.2.0 or later.
+                            nullable: true
+                            properties:
+                              account:
+                                description: Name of the storage account.
+                                maxLength: 24
+                                minLength: 3
+                                type: string
+                                x-kubernetes-validations:
+                                - message: "account is the storage account's name alone: lower-case letters and digits"
+                                  rule: self.matches('^[a-z0-9]+$')
+                              caConfigMap:
+                                description: ConfigMap in this namespace whose key "ca.crt" holds the server's CA.
+                                maxLength: 253
+                                minLength: 1
+                                nullable: true
+                                type: string
+                              container:
+                                description: Name of the container, which must exist.
+                                maxLength: 63
+                                minLength: 3
+                                type: string
+                                x-kubernetes-validations:
+                                - message: give the name alone, in lower case and without a scheme; a path goes into prefix
+                                  rule: self.matches('^[a-z0-9._-]+$')
+                              credentialsSecret:
+                                description: |-
+                                  Secret in this namespace. Azure: AZURE_STORAGE_KEY, or AZURE_STORAGE_SAS_TOKEN, or
+                                  AZURE_TENANT_ID, AZURE_CLIENT_ID and AZURE_CLIENT_SECRET. Google: a JSON key in
+                                  GOOGLE_SERVICE_ACCOUNT_KEY. Omit it for workload identity.
+                                maxLength: 253
+                                minLength: 1
+                                nullable: true
+                                type: string
+                              endpoint:
+                                description: |-
+                                  URL of the server. The default is "https://ACCOUNT.blob.core.windows.net" for Azure, and
+                                  "https://storage.googleapis.com" for Google.
+                                maxLength: 300
+                                nullable: true
+                                type: string
+                                x-kubernetes-validations:
+                                - message: an endpoint starts with https:// (or http:// inside the cluster); add it
+                                  rule: self.startsWith('https://') || self.startsWith('http://')
+                              prefix:
+                                description: >-
+                                  Prefix of all object names, so that several installations can share a bucket or
+                                  container.
+                                maxLength: 200
+                                minLength: 1
+                                nullable: true
+                                type: string
+                            required:
+                            - account
+                            - container
+                            type: object
+                          encryptionSecret:
+                            description: |-
+                              Secret in this namespace whose key CRETO_BACKUP_KEY holds 64 hexadecimal digits. Backups are
+                              encrypted with it before the upload, and cannot be read without it. By default they are not
+                              encrypted.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          gcs:
+                            description: A bucket of Google Cloud Storage. Needs a node image of 0.2.0 or later.
+                            nullable: true
+                            properties:
+                              bucket:
+                                description: Name of the bucket, which must exist.
+                                maxLength: 222
+                                minLength: 3
+                                type: string
+                                x-kubernetes-validations:
+                                - message: give the name alone, in lower case and without a scheme; a path goes into prefix
+                                  rule: self.matches('^[a-z0-9._-]+$')
+                              caConfigMap:
+                                description: ConfigMap in this namespace whose key "ca.crt" holds the server's CA.
+                                maxLength: 253
+                                minLength: 1
+                                nullable: true
+                                type: string
+                              credentialsSecret:
+                                description: |-
+                                  Secret in this namespace. Azure: AZURE_STORAGE_KEY, or AZURE_STORAGE_SAS_TOKEN, or
+                                  AZURE_TENANT_ID, AZURE_CLIENT_ID and AZURE_CLIENT_SECRET. Google: a JSON key in
+                                  GOOGLE_SERVICE_ACCOUNT_KEY. Omit it for workload identity.
+                                maxLength: 253
+                                minLength: 1
+                                nullable: true
+                                type: string
+                              endpoint:
+                                description: |-
+                                  URL of the server. The default is "https://ACCOUNT.blob.core.windows.net" for Azure, and
+                                  "https://storage.googleapis.com" for Google.
+                                maxLength: 300
+                                nullable: true
+                                type: string
+                                x-kubernetes-validations:
+                                - message: an endpoint starts with https:// (or http:// inside the cluster); add it
+                                  rule: self.startsWith('https://') || self.startsWith('http://')
+                              prefix:
+                                description: >-
+                                  Prefix of all object names, so that several installations can share a bucket or
+                                  container.
+                                maxLength: 200
+                                minLength: 1
+                                nullable: true
+                                type: string
+                            required:
+                            - bucket
+                            type: object
+                          instanceMetadata:
+                            description: |-
+                              Allows credentials from the cloud's metadata service: an EC2 instance role, an Azure managed
+                              identity, or GKE Workload Identity. The default is false.
+                            nullable: true
+                            type: boolean
+                          s3:
+                            description: A bucket of Amazon S3 or a compatible server.
+                            nullable: true
+                            properties:
+                              bucket:
+                                description: Name of the bucket, which must exist.
+                                maxLength: 63
+                                minLength: 3
+                                type: string
+                              caConfigMap:
+                                description: |-
+                                  ConfigMap in this namespace whose key "ca.crt" holds the server's CA or its self-signed
+                                  certificate. The default is the image's trust store.
+                                maxLength: 253
+                                minLength: 1
+                                nullable: true
+                                type: string
+                              credentialsSecret:
+                                description: |-
+                                  Secret in this namespace with AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and optionally
+                                  AWS_SESSION_TOKEN. Omit it for IRSA or EKS Pod Identity.
+                                maxLength: 253
+                                minLength: 1
+                                nullable: true
+                                type: string
+                              endpoint:
+                                description: |-
+                                  URL of the server, without the bucket, such as "https://minio.storage.svc:9000". The default
+                                  is the AWS endpoint of the region.
+                                maxLength: 300
+                                nullable: true
+                                type: string
+                                x-kubernetes-validations:
+                                - message: an endpoint starts with https:// (or http:// inside the cluster); add it
+                                  rule: self.startsWith('https://') || self.startsWith('http://')
+                              kmsKeyId:
+                                description: |-
+                                  ID or alias of the AWS KMS key for server-side encryption. The default is the bucket's
+                                  setting.
+                                maxLength: 2048
+                                minLength: 1
+                                nullable: true
+                                type: string
+                              prefix:
+                                description: Prefix of all object names, so that several installations can share a bucket.
+                                maxLength: 200
+                                minLength: 1
+                                nullable: true
+                                type: string
+                              region:
+                                default: us-east-1
+                                description: Region of the bucket.
+                                maxLength: 64
+                                minLength: 1
+                                type: string
+                              virtualHosted:
+                                default: false
+                                description: Use virtual-hosted-style requests instead of path-style ones.
+                                type: boolean
+                            required:
+                            - bucket
+                            type: object
+                          serviceAccountName:
+                            description: |-
+                              ServiceAccount of the Jobs that access this destination, for workload identity. Its
+                              Kubernetes API token is not mounted.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                        type: object
+                        x-kubernetes-validations:
+                        - message: a destination needs exactly one of s3, azure and gcs
+                          rule: "(has(self.s3) ? 1 : 0) + (has(self.azure) ? 1 : 0) + (has(self.gcs) ? 1 : 0) == 1"
+                        - message: s3.bucket is the name alone, without s3:// or spaces; a path goes into s3.prefix
+                          optionalOldSelf: true
+                          rule: "!has(self.s3) || !self.s3.bucket.matches('[/ ]') || (oldSelf.hasValue() && oldSelf.value() == self)"
+                        - message: >-
+                            s3.endpoint is the server's URL; remove the bucket from it, and put a path into
+                            s3.prefix
+                          optionalOldSelf: true
+                          rule: "!has(self.s3) || !has(self.s3.endpoint) || !self.s3.endpoint.matches('//[^/]+/[^/]') || !(self.s3.endpoint + '/').contains('/' + self.s3.bucket + '/') || (oldSelf.hasValue() && oldSelf.value() == self)"
+                      id:
+                        description: |-
+                          ID of a backup in the bucket, or "latest" for the verified one with the most records,
+                          followed by the continuously archived records.
+                        maxLength: 63
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      requestedAt:
+                        description: |-
+                          Time at which this restore was requested. The restore is refused if the bucket holds a
+                          later backup of this cluster under another chain id, because the manifest is then stale.
+                          The default is the time of the restored backup for `latest`; others only warn.
+                        format: date-time
+                        nullable: true
+                        type: string
+                      sequence:
+                        description: |-
+                          Sequence up to which the chain is restored: up to the last checkpoint that is not after it,
+                          as `status.restored` says. The default is all of the backup.
+                        format: int64
+                        minimum: 1.0
+                        nullable: true
+                        type: integer
+                      time:
+                        description: |-
+                          Time up to which the chain is restored, by the clock of the chain: up to the last checkpoint
+                          that is not after it, as `status.restored` says. The default is all of the backup.
+                        format: date-time
+                        nullable: true
+                        type: string
+                    type: object
+                    x-kubernetes-validations:
+                    - message: >-
+                        spec.bootstrap.recovery needs either backup, the name of a CretoBackup, or id
+                        and chainId
+                      rule: has(self.backup) != has(self.id)
+                    - message: "spec.bootstrap.recovery.id needs chainId: this id identifies the chain, because the bucket is not trusted"
+                      rule: has(self.id) == has(self.chainId)
+                    - message: spec.bootstrap.recovery takes either sequence or time; remove one of them
+                      rule: "!has(self.sequence) || !has(self.time)"
+                required:
+                - recovery
+                type: object
+              consensus:
+                default:
+                  finalityTimeoutMs: 500
+                  maxPendingVertices: 10000
+                description: Settings of consensus, as in `node.toml`.
+                properties:
+                  finalityTimeoutMs:
+                    default: 500
+                    description: >-
+                      Expected time to finality, in milliseconds. A client's call waits ten times as
+                      long.
+                    format: int32
+                    maximum: 60000.0
+                    minimum: 50.0
+                    type: integer
+                  maxDecisionsPerSecond:
+                    description: |-
+                      Most decisions per second under protocol version 2. A lower value saves traffic and disk
+                      space, and adds latency. Nodes of release 0.1 do not start with it.
+                    format: int32
+                    maximum: 1000.0
+                    minimum: 1.0
+                    nullable: true
+                    type: integer
+                  maxPendingVertices:
+                    default: 10000
+                    description: Vertices that may wait for a decision before a node responds with 429.
+                    format: int32
+                    maximum: 1000000.0
+                    minimum: 100.0
+                    type: integer
+                type: object
+              hibernate:
+                description: |-
+                  Whether to stop all pods and suspend scheduled backups, keeping volumes and keys. Set it to
+                  false to resume the same chain. A new cluster is bootstrapped first.
+                type: boolean
+              image:
+                description: |-
+                  Image of the nodes. If omitted, the cluster uses the default image that the operator had
+                  when the chain was bootstrapped, and an upgrade of the operator does not change it.
+                maxLength: 512
+                minLength: 1
+                nullable: true
+                type: string
+              imagePullPolicy:
+                default: IfNotPresent
+                description: When the kubelet pulls the image.
+                enum:
+                - Always
+                - Never
+                - IfNotPresent
+                type: string
+              keys:
+                default:
+                  rotation: {}
+                description: Keys of the validators and of the admin.
+                properties:
+                  admin:
+                    description: |-
+                      Admin key, which signs the genesis and every change of the validators. The default is a key
+                      that the operator creates and keeps in the Secret `NAME-admin-key`. A running chain changes
+                      its admin key only if `replaces` or `replacesSigner` names the holder of the present one.
+                    nullable: true
+                    properties:
+                      replaces:
+                        description: |-
+                          Name of a Secret of this namespace whose key "seed" holds the present admin key of a running
+                          chain. The present key signs the change to the new one. Without this field, a running chain
+                          keeps its admin key.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      replacesSigner:
+                        description: Endpoint that signs with the present admin key, instead of `replaces`.
+                        nullable: true
+                        properties:
+                          caConfigMap:
+                            description: |-
+                              Name of a ConfigMap of this namespace whose key "ca.crt" holds the CA certificate of the
+                              endpoint. The default is the CAs that the operator's image trusts.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          publicKey:
+                            description: "Public key that verifies the signatures: the 2592 bytes of an ML-DSA-87 key, in base64."
+                            maxLength: 4096
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                spec.keys.admin.signer.publicKey has the 3456 characters of an ML-DSA-87 public
+                                key in base64; of a key in DER form, encode the last 2592 bytes
+                              rule: self.size() == 3456 && self.matches('^[A-Za-z0-9+/]+$')
+                          tokenSecret:
+                            description: |-
+                              Name of a Secret of this namespace whose key CRETO_SIGNER_TOKEN is sent as the bearer token.
+                              The default is no token.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          url:
+                            description: |-
+                              URL that receives the bytes to sign by POST and responds with the signature, such as
+                              "https://signer.kms.svc/keys/prod".
+                            maxLength: 300
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                spec.keys.admin.signer.url is https://, a name or address, and a path, such as
+                                https://signer.kms.svc/keys/prod; a token belongs in the Secret tokenSecret
+                              rule: self.matches('^https://[-A-Za-z0-9.:]+(/[-A-Za-z0-9._~/]*)?$')
+                        required:
+                        - publicKey
+                        - url
+                        type: object
+                      secretName:
+                        description: |-
+                          Name of a Secret of this namespace whose key "seed" holds the 32 bytes from which the key
+                          follows.
+                        maxLength: 253
+                        minLength: 1
+                        nullable: true
+                        type: string
+                      signer:
+                        description: Endpoint that signs with the key, such as a proxy for a KMS or an HSM.
+                        nullable: true
+                        properties:
+                          caConfigMap:
+                            description: |-
+                              Name of a ConfigMap of this namespace whose key "ca.crt" holds the CA certificate of the
+                              endpoint. The default is the CAs that the operator's image trusts.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          publicKey:
+                            description: "Public key that verifies the signatures: the 2592 bytes of an ML-DSA-87 key, in base64."
+                            maxLength: 4096
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                spec.keys.admin.signer.publicKey has the 3456 characters of an ML-DSA-87 public
+                                key in base64; of a key in DER form, encode the last 2592 bytes
+                              rule: self.size() == 3456 && self.matches('^[A-Za-z0-9+/]+$')
+                          tokenSecret:
+                            description: |-
+                              Name of a Secret of this namespace whose key CRETO_SIGNER_TOKEN is sent as the bearer token.
+                              The default is no token.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          url:
+                            description: |-
+                              URL that receives the bytes to sign by POST and responds with the signature, such as
+                              "https://signer.kms.svc/keys/prod".
+                            maxLength: 300
+                            type: string
+                            x-kubernetes-validations:
+                            - message: >-
+                                spec.keys.admin.signer.url is https://, a name or address, and a path, such as
+                                https://signer.kms.svc/keys/prod; a token belongs in the Secret tokenSecret
+                              rule: self.matches('^https://[-A-Za-z0-9.:]+(/[-A-Za-z0-9._~/]*)?$')
+                        required:
+                        - publicKey
+                        - url
+                        type: object
+                    type: object
+                    x-kubernetes-validations:
+                    - message: >-
+                        spec.keys.admin needs either secretName, the name of a Secret with the key's
+                        seed, or signer
+                      rule: has(self.secretName) != has(self.signer)
+                    - message: spec.keys.admin takes either replaces or replacesSigner; remove one of them
+                      rule: "!has(self.replaces) || !has(self.replacesSigner)"
+                  rotation:
+                    default: {}
+                    description: When validators get new keys, one validator at a time.
+                    properties:
+                      pods:
+                        description: Pods of the validators that `requestedAt` applies to. The default is all.
+                        items:
+                          maxLength: 63
+                          minLength: 1
+                          type: string
+                        maxItems: 31
+                        type: array
+                      requestedAt:
+                        description: |-
+                          Every key that is older than this time is replaced. Set it to the present time to rotate all
+                          keys once.
+                        format: date-time
+                        nullable: true
+                        type: string
+                      schedule:
+                        description: |-
+                          When all keys are rotated, in UTC: five cron fields such as "0 3 1 */3 *", a macro such as
+                          "@monthly", or an interval such as "@every 90d".
+                        maxLength: 128
+                        minLength: 1
+                        nullable: true
+                        type: string
+                        x-kubernetes-validations:
+                        - message: >-
+                            spec.keys.rotation.schedule must be five cron fields (minute, hour, day, month,
+                            weekday) such as '0 2 * * *', a macro such as @daily, or an interval such as
+                            '@every 6h'; seconds, years and CRON_TZ= are not supported
+                          optionalOldSelf: true
+                          rule: >-
+                            (self.matches('^[[:space:]]*((?i:([*?]|0*[0-5]?[0-9](-0*[0-5]?[0-9])?)(/0*[1-9][0-9]*)?(,([*?]|0*[0-5]?[0-9](-0*[0-5]?[0-9])?)(/0*[1-9][0-9]*)?)*[[:space:]]+([*?]|0*(1?[0-9]|2[0-3])(-0*(1?[0-9]|2[0-3]))?)(/0*[1-9][0-9]*)?(,([*?]|0*(1?[0-9]|2[0-3])(-0*(1?[0-9]|2[0-3]))?)(/0*[1-9][0-9]*)?)*[[:space:]]+([*?]|0*([1-9]|[12][0-9]|3[01])(-0*([1-9]|[12][0-9]|3[01]))?)(/0*[1-9][0-9]*)?(,([*?]|0*([1-9]|[12][0-9]|3[01])(-0*([1-9]|[12][0-9]|3[01]))?)(/0*[1-9][0-9]*)?)*[[:space:]]+([*?]|(0*([1-9]|1[0-2])|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)(-(0*([1-9]|1[0-2])|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec))?)(/0*[1-9][0-9]*)?(,([*?]|(0*([1-9]|1[0-2])|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)(-(0*([1-9]|1[0-2])|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec))?)(/0*[1-9][0-9]*)?)*[[:space:]]+([*?]|(0*[0-7]|sun|mon|tue|wed|thu|fri|sat)(-(0*[0-7]|sun|mon|tue|wed|thu|fri|sat))?)(/0*[1-9][0-9]*)?(,([*?]|(0*[0-7]|sun|mon|tue|wed|thu|fri|sat)(-(0*[0-7]|sun|mon|tue|wed|thu|fri|sat))?)(/0*[1-9][0-9]*)?)*)|@(yearly|annually|monthly|weekly|daily|midnight|hourly)|@every +([1-9][0-9]*d|([0-9]+([.][0-9]+)?(h|m|s|ms))+))[[:space:]]*$') || self.matches('^ *([^ =]+ +){5}UTC *$') || self.matches('^ *([^ =]+ +){2}([^ ]*[LW][^ ]* +[^ ]+ +[^ ]+|[^ ]+ +[^ ]+ +[^ ]*[L#][^ ]*) *$')) || (oldSelf.hasValue() && oldSelf.value() == self)
+                    type: object
+                type: object
+              maintenanceWindows:
+                description: |-
+                  Times at which the operator may restart healthy nodes for a rolling update or a scheduled
+                  key rotation. Repairs, scaling and requested rotations do not wait. The default is any time.
+                items:
+                  description: A recurring period in which healthy nodes may be restarted.
+                  properties:
+                    durationMinutes:
+                      description: How long the window stays open, in minutes.
+                      format: int32
+                      maximum: 10080.0
+                      minimum: 5.0
+                      type: integer
+                    schedule:
+                      description: |-
+                        When the window opens, in UTC: five cron fields such as "0 2 * * sat", or a macro such as
+                        "@weekly".
+                      maxLength: 128
+                      minLength: 1
+                      type: string
+                      x-kubernetes-validations:
+                      - message: >-
+                          spec.maintenanceWindows[].schedule must be five cron fields (minute, hour, day,
+                          month, weekday) such as '0 2 * * sat', or a macro such as @weekly
+                        rule: >-
+                          self.matches('^[[:space:]]*((?i:([*?]|0*[0-5]?[0-9](-0*[0-5]?[0-9])?)(/0*[1-9][0-9]*)?(,([*?]|0*[0-5]?[0-9](-0*[0-5]?[0-9])?)(/0*[1-9][0-9]*)?)*[[:space:]]+([*?]|0*(1?[0-9]|2[0-3])(-0*(1?[0-9]|2[0-3]))?)(/0*[1-9][0-9]*)?(,([*?]|0*(1?[0-9]|2[0-3])(-0*(1?[0-9]|2[0-3]))?)(/0*[1-9][0-9]*)?)*[[:space:]]+([*?]|0*([1-9]|[12][0-9]|3[01])(-0*([1-9]|[12][0-9]|3[01]))?)(/0*[1-9][0-9]*)?(,([*?]|0*([1-9]|[12][0-9]|3[01])(-0*([1-9]|[12][0-9]|3[01]))?)(/0*[1-9][0-9]*)?)*[[:space:]]+([*?]|(0*([1-9]|1[0-2])|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)(-(0*([1-9]|1[0-2])|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec))?)(/0*[1-9][0-9]*)?(,([*?]|(0*([1-9]|1[0-2])|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)(-(0*([1-9]|1[0-2])|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec))?)(/0*[1-9][0-9]*)?)*[[:space:]]+([*?]|(0*[0-7]|sun|mon|tue|wed|thu|fri|sat)(-(0*[0-7]|sun|mon|tue|wed|thu|fri|sat))?)(/0*[1-9][0-9]*)?(,([*?]|(0*[0-7]|sun|mon|tue|wed|thu|fri|sat)(-(0*[0-7]|sun|mon|tue|wed|thu|fri|sat))?)(/0*[1-9][0-9]*)?)*)|@(yearly|annually|monthly|weekly|daily|midnight|hourly)|@every +([1-9][0-9]*d|([0-9]+([.][0-9]+)?(h|m|s|ms))+))[[:space:]]*$') && !self.contains('@every')
+                  required:
+                  - durationMinutes
+                  - schedule
+                  type: object
+                maxItems: 8
+                type: array
+              members:
+                description: |-
+                  Validators that this CretoCluster does not run: those of other owners, or those on machines
+                  outside of Kubernetes. `replicas` does not count them. By default, there are none.
+                nullable: true
+                properties:
+                  address:
+                    description: |-
+                      IPv4 address and UDP port at which the others reach the only pod of this CretoCluster, such
+                      as "203.0.113.7:9001". Set it if they cannot reach the pod's address.
+                    maxLength: 64
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: spec.members.address is an IPv4 address with a port, such as 203.0.113.7:9001
+                      rule: self.matches('^([0-9]{1,3}[.]){3}[0-9]{1,3}:[0-9]{1,5}$')
+                  admits:
+                    description: |-
+                      Fingerprint of the admin key of an owner whom the running chain is to admit. The status
+                      shows it. Compare it with that owner before you set it.
+                    maxLength: 64
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: >-
+                        spec.members.admits has 64 hexadecimal digits; take the fingerprint from the
+                        status
+                      rule: self.matches('^[0-9a-f]{64}$')
+                  chain:
+                    description: |-
+                      Name of a chain of several owners, the same at all of them. Each owner has a CretoCluster
+                      with its own validators.
+                    maxLength: 128
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  expels:
+                    description: |-
+                      Owner to expel: the fingerprint of its admin key, or its name, as in `status.owners`. Its
+                      validators are removed one at a time, and then its admin key.
+                    maxLength: 64
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  external:
+                    description: |-
+                      Validators of a chain of one owner that run on machines outside of Kubernetes, beside the
+                      pods that `replicas` counts. They are added and removed one at a time.
+                    items:
+                      description: >-
+                        A validator on a machine outside of Kubernetes. `cretoai-node keys prove`
+                        prints all of it.
+                      properties:
+                        name:
+                          description: Name of the node, as `node.id` in its `node.toml`.
+                          maxLength: 63
+                          minLength: 1
+                          type: string
+                          x-kubernetes-validations:
+                          - message: spec.members.external[].name has lower-case letters, digits, '-' and '.'
+                            rule: self.matches('^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$')
+                        proof:
+                          description: |-
+                            Signature by which the node proves that it has the key and agrees to be a validator of this
+                            chain, in base64.
+                          maxLength: 8192
+                          type: string
+                        publicKey:
+                          description: |-
+                            Public key of the node: the 2592 bytes of an ML-DSA-87 key, in base64. Another key replaces
+                            the one that the running chain knows.
+                          maxLength: 4096
+                          type: string
+                      required:
+                      - name
+                      - proof
+                      - publicKey
+                      type: object
+                    maxItems: 30
+                    nullable: true
+                    type: array
+                  peers:
+                    description: |-
+                      Addresses of nodes that this CretoCluster does not run, as in `bootstrap_peers` of
+                      `node.toml`, such as "/dns/creto.bob.example/udp/9001/quic". One address is enough, because
+                      the members gossip the addresses of all members.
+                    items:
+                      maxLength: 300
+                      type: string
+                    maxItems: 31
+                    type: array
+                    x-kubernetes-validations:
+                    - message: >-
+                        spec.members.peers are written as /dns/creto.bob.example/udp/9001/quic or
+                        /ip4/192.0.2.1/udp/9001/quic
+                      rule: >-
+                        self.all(peer,
+                        peer.matches('^/(ip4|ip6|dns|dns4|dns6)/[-A-Za-z0-9.:]+/udp/[0-9]+/quic$'))
+                  sign:
+                    description: |-
+                      Id that you approve, so that the admin key signs: first the id of the chain, later the id of
+                      another owner's reconfiguration. The status shows the id. Compare it with the other owners
+                      before you set it.
+                    maxLength: 64
+                    nullable: true
+                    type: string
+                    x-kubernetes-validations:
+                    - message: spec.members.sign has 64 hexadecimal digits; take the id from the status
+                      rule: self.matches('^[0-9a-f]{64}$')
+                type: object
+                x-kubernetes-validations:
+                - message: >-
+                    spec.members needs either chain, the name of a chain of several owners, or
+                    external, a list of machines outside of Kubernetes
+                  rule: has(self.chain) != has(self.external)
+                - message: >-
+                    spec.members.sign, admits and expels are for a chain of several owners, which
+                    spec.members.chain names; remove them
+                  rule: has(self.chain) || (!has(self.sign) && !has(self.admits) && !has(self.expels))
+              monitoring:
+                default:
+                  intervalSeconds: 15
+                  prometheusRule: false
+                  serviceMonitor: false
+                description: Objects of the Prometheus Operator for this cluster.
+                properties:
+                  intervalSeconds:
+                    default: 15
+                    description: Seconds between two scrapes.
+                    format: int32
+                    maximum: 300.0
+                    minimum: 1.0
+                    type: integer
+                  labels:
+                    additionalProperties:
+                      type: string
+                    description: Labels of these objects. A Prometheus selects its objects by labels.
+                    maxProperties: 16
+                    type: object
+                    x-kubernetes-validations:
+                    - message: >-
+                        spec.monitoring.labels must not use the prefixes app.kubernetes.io/ and
+                        cretoai.io/, which the operator sets; use those that your Prometheus selects by, such as
+                        release
+                      rule: >-
+                        self.all(key, !key.startsWith('app.kubernetes.io/') &&
+                        !key.startsWith('cretoai.io/'))
+                  prometheusRule:
+                    default: false
+                    description: "Whether Prometheus knows the alerts: the operator creates a PrometheusRule."
+                    type: boolean
+                  serviceMonitor:
+                    default: false
+                    description: |-
+                      Whether Prometheus scrapes nodes and gateway: the operator creates a ServiceMonitor and a
+                      PodMonitor.
+                    type: boolean
+                  traces:
+                    description: Traces of payloads. The default is none.
+                    nullable: true
+                    properties:
+                      endpoint:
+                        description: |-
+                          Collector to which the nodes report, by OTLP over HTTP, such as
+                          "http://collector.monitoring:4318".
+                        maxLength: 300
+                        type: string
+                        x-kubernetes-validations:
+                        - message: >-
+                            spec.monitoring.traces.endpoint is http://, a name or address, and a port, such
+                            as http://collector.monitoring:4318
+                          rule: self.matches('^http://[-A-Za-z0-9.]+(:[0-9]{1,5})?$')
+                      oneIn:
+                        default: 100
+                        description: One in this many payloads is traced.
+                        format: int32
+                        maximum: 1000000000.0
+                        minimum: 1.0
+                        type: integer
+                    required:
+                    - endpoint
+                    type: object
+                type: object
+              paused:
+                default: false
+                description: "Whether reconciliation is paused: the operator only reports status. The nodes keep running."
+                type: boolean
+              podTemplate:
+                default: {}
+                description: Additions to the pods of nodes, gateway and backups.
+                properties:
+                  annotations:
+                    additionalProperties:
+                      type: string
+                    description: Further annotations.
+                    maxProperties: 32
+                    type: object
+                    x-kubernetes-validations:
+                    - message: >-
+                        spec.podTemplate.annotations must not use the prefixes app.kubernetes.io/ and
+                        cretoai.io/, which the operator sets; use a prefix of your own
+                      rule: >-
+                        self.all(key, !key.startsWith('app.kubernetes.io/') &&
+                        !key.startsWith('cretoai.io/'))
+                  imagePullSecrets:
+                    description: Names of the Secrets with which the image is pulled.
+                    items:
+                      maxLength: 253
+                      minLength: 1
+                      type: string
+                    maxItems: 8
+                    type: array
+                  labels:
+                    additionalProperties:
+                      type: string
+                    description: Further labels.
+                    maxProperties: 32
+                    type: object
+                    x-kubernetes-validations:
+                    - message: >-
+                        spec.podTemplate.labels must not use the prefixes app.kubernetes.io/ and
+                        cretoai.io/, which the operator sets; use a prefix of your own
+                      rule: >-
+                        self.all(key, !key.startsWith('app.kubernetes.io/') &&
+                        !key.startsWith('cretoai.io/'))
+                  nodeSelector:
+                    additionalProperties:
+                      type: string
+                    description: Labels that a host must have to run the pods.
+                    maxProperties: 32
+                    type: object
+                  priorityClassName:
+                    description: PriorityClass of the pods of nodes and gateway.
+                    maxLength: 253
+                    minLength: 1
+                    nullable: true
+                    type: string
+                  tolerations:
+                    description: Tolerations added to the pods.
+                    items:
+                      properties:
+                        effect:
+                          type: string
+                        key:
+                          type: string
+                        operator:
+                          type: string
+                        tolerationSeconds:
+                          format: int64
+                          type: integer
+                        value:
+                          type: string
+                      type: object
+                    maxItems: 32
+                    type: array
+                type: object
+              preflight:
+                default: Report
+                description: What to do if preflight checks find slow disks, clock skew or UDP packet loss.
+                enum:
+                - Report
+                - Require
+                type: string
+              remediation:
+                default:
+                  byzantine: Alert
+                  lostVolume: Replace
+                description: Automatic repairs for validators that cannot recover.
+                properties:
+                  byzantine:
+                    default: Alert
+                    description: "Reaction to a validator that violated the protocol: the chain holds proof against its key."
+                    enum:
+                    - Alert
+                    - Replace
+                    type: string
+                  lostVolume:
+                    default: Replace
+                    description: |-
+                      Reaction to a validator whose pod comes back on a new volume, or on an older copy of its
+                      volume.
+                    enum:
+                    - Replace
+                    - Alert
+                    type: string
+                type: object
+              replicas:
+                description: |-
+                  Number of validators: 1 for development, or 3 to 31. n validators tolerate (n-1)/3 faulty
+                  ones, rounded down: 3 tolerate none, 4 tolerate one. A number that is not 3f+1 adds cost and
+                  no tolerance. Validators are added and removed one at a time.
+                format: int32
+                maximum: 2147483647.0
+                minimum: -2147483648.0
+                type: integer
+              resources:
+                default:
+                  requests:
+                    cpu: 100m
+                    memory: 256Mi
+                description: CPU and memory of each node.
+                properties:
+                  limits:
+                    additionalProperties:
+                      description: A quantity, such as 500m or 1Gi.
+                      pattern: >-
+                        ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                      x-kubernetes-int-or-string: true
+                    description: |-
+                      Amounts that a node may use at most. Set memory to at least twice the sum of
+                      `tuning.cacheSizeMb` and `tuning.writeBufferMb`.
+                    maxProperties: 16
+                    type: object
+                    x-kubernetes-validations:
+                    - message: >-
+                        spec.resources.limits.memory is less than 1M ('m' means milli); add a unit,
+                        such as 512Mi
+                      optionalOldSelf: true
+                      rule: "(!('memory' in self) || (type(self['memory']) == int ? self['memory'] == 0 || self['memory'] >= 1000000 : !isQuantity(self['memory']) || !quantity(self['memory']).isGreaterThan(quantity('0')) || !quantity(self['memory']).isLessThan(quantity('1M')))) || (oldSelf.hasValue() && oldSelf.value() == self)"
+                  requests:
+                    additionalProperties:
+                      description: A quantity, such as 500m or 1Gi.
+                      pattern: >-
+                        ^(\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))(([KMGTPE]i)|[numkMGTPE]|([eE](\+|-)?(([0-9]+(\.[0-9]*)?)|(\.[0-9]+))))?$
+                      x-kubernetes-int-or-string: true
+                    default:
+                      cpu: 100m
+                      memory: 256Mi
+                    description: Amounts that the scheduler reserves.
+                    maxProperties: 16
+                    type: object
+                    x-kubernetes-validations:
+                    - message: >-
+                        spec.resources.requests.memory is less than 1M ('m' means milli); add a unit,
+                        such as 512Mi
+                      optionalOldSelf: true
+                      rule: "(!('memory' in self) || (type(self['memory']) == int ? self['memory'] == 0 || self['memory'] >= 1000000 : !isQuantity(self['memory']) || !quantity(self['memory']).isGreaterThan(quantity('0')) || !quantity(self['memory']).isLessThan(quantity('1M')))) || (oldSelf.hasValue() && oldSelf.value() == self)"
+                type: object
+              storage:
+                default:
+                  retentionPolicy: Retain
+                  size: 10Gi
+                description: The volume of each node.
+                properties:
+                  autoExpand:
+                    description: Grows the volumes by half when they have less than 14 days or 15% left.
+                    nullable: true
+                    properties:
+                      maxSize:
+                        description: Size beyond which no volume is grown.
+                        maxLength: 32
+                        minLength: 1
+                        type: string
+                        x-kubernetes-validations:
+                        - message: spec.storage.autoExpand.maxSize must be a size with a unit, such as 500Gi
+                          rule: isQuantity(self) && !quantity(self).isLessThan(quantity('1M'))
+                    required:
+                    - maxSize
+                    type: object
+                  records:
+                    description: Records that each node keeps. The default is all.
+                    nullable: true
+                    properties:
+                      maxAgeHours:
+                        description: |-
+                          Hours for which records are kept. Let them be several times as long as the interval between
+                          backups. The default is no limit.
+                        format: int32
+                        maximum: 876000.0
+                        minimum: 1.0
+                        nullable: true
+                        type: integer
+                      maxSizeMb:
+                        description: |-
+                          Size of the database, in MiB, above which the oldest records are deleted. The default is
+                          no limit.
+                        format: int32
+                        maximum: 1073741824.0
+                        minimum: 1.0
+                        nullable: true
+                        type: integer
+                      requireArchived:
+                        description: |-
+                          Delete only records that a verified backup holds. With `spec.backup`, the default is true
+                          for a chain that was bootstrapped with 0.3 or later. Older nodes then delete nothing.
+                        nullable: true
+                        type: boolean
+                    type: object
+                  retentionPolicy:
+                    default: Retain
+                    description: |-
+                      Policy for volumes, genesis and admin key when the CretoCluster is deleted. With Retain they
+                      stay, and a new CretoCluster of this name adopts them. With Delete they are deleted
+                      permanently.
+                    enum:
+                    - Retain
+                    - Delete
+                    type: string
+                  size:
+                    default: 10Gi
+                    description: |-
+                      Size of each volume. Volumes grow if the storage class allows expansion, and never shrink.
+                      After a failed expansion the size can be lowered to `status.storageSize` or more.
+                    maxLength: 32
+                    minLength: 1
+                    type: string
+                    x-kubernetes-validations:
+                    - message: spec.storage.size must be a quantity above zero, such as 10Gi
+                      rule: isQuantity(self) && quantity(self).isGreaterThan(quantity('0'))
+                    - message: spec.storage.size is less than 1M ('m' means milli); add a unit, such as 10Gi
+                      optionalOldSelf: true
+                      rule: >-
+                        (!isQuantity(self) || !quantity(self).isLessThan(quantity('1M'))) ||
+                        (oldSelf.hasValue() && oldSelf.value() == self)
+                  storageClassName:
+                    description: |-
+                      Storage class of the volumes. The default is the default class of the Kubernetes cluster.
+                      Immutable.
+                    maxLength: 253
+                    nullable: true
+                    type: string
+                type: object
+                x-kubernetes-validations:
+                - fieldPath: .storageClassName
+                  message: "spec.storage.storageClassName is immutable: a volume cannot change its class; set it back to what it was"
+                  rule: >-
+                    has(self.storageClassName) == has(oldSelf.storageClassName) &&
+                    (!has(self.storageClassName) || self.storageClassName == oldSelf.storageClassName)
+              topologySpreadConstraints:
+                description: |-
+                  Constraints on how the pods spread. If omitted, the pods spread over hosts and zones where
+                  there are several.
+                items:
+                  properties:
+                    labelSelector:
+                      properties:
+                        matchExpressions:
+                          items:
+                            properties:
+                              key:
+                                type: string
+                              operator:
+                                type: string
+                              values:
+                                items:
+                                  type: string
+                                type: array
+                            required:
+                            - key
+                            - operator
+                            type: object
+                          type: array
+                        matchLabels:
+                          additionalProperties:
+                            type: string
+                          type: object
+                      type: object
+                    matchLabelKeys:
+                      items:
+                        type: string
+                      type: array
+                    maxSkew:
+                      format: int32
+                      maximum: 2147483647.0
+                      minimum: -2147483648.0
+                      type: integer
+                    minDomains:
+                      format: int32
+                      maximum: 2147483647.0
+                      minimum: -2147483648.0
+                      type: integer
+                    nodeAffinityPolicy:
+                      type: string
+                    nodeTaintsPolicy:
+                      type: string
+                    topologyKey:
+                      type: string
+                    whenUnsatisfiable:
+                      type: string
+                  required:
+                  - maxSkew
+                  - topologyKey
+                  - whenUnsatisfiable
+                  type: object
+                maxItems: 8
+                type: array
+              tuning:
+                default:
+                  cacheSizeMb: 128
+                  logLevel: info
+                  writeBufferMb: 32
+                description: Settings of caches and logs, as in `node.toml`.
+                properties:
+                  cacheSizeMb:
+                    default: 128
+                    description: Size of RocksDB's cache, in MiB.
+                    format: int32
+                    maximum: 65536.0
+                    minimum: 8.0
+                    type: integer
+                  logLevel:
+                    default: info
+                    description: Level of the nodes' logs.
+                    enum:
+                    - error
+                    - warn
+                    - info
+                    - debug
+                    - trace
+                    type: string
+                  writeBufferMb:
+                    default: 32
+                    description: Size of RocksDB's write buffers, in MiB.
+                    format: int32
+                    maximum: 4096.0
+                    minimum: 8.0
+                    type: integer
+                type: object
+            required:
+            - replicas
+            type: object
+          status:
+            default:
+              observedGeneration: -1
+            description: The observed state of the cluster.
+            nullable: true
+            properties:
+              agreedAt:
+                description: Time at which f+1 or more nodes last agreed on facts of the chain.
+                format: date-time
+                nullable: true
+                type: string
+              api:
+                description: The gateway's pods, if there is a gateway.
+                nullable: true
+                properties:
+                  ready:
+                    description: Number of pods that serve clients.
+                    format: int32
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
+                    type: integer
+                  replicas:
+                    description: Number of pods that should exist.
+                    format: int32
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
+                    type: integer
+                required:
+                - ready
+                - replicas
+                type: object
+              archive:
+                description: Progress of continuous archiving, if it is enabled.
+                nullable: true
+                properties:
+                  archivedUntil:
+                    description: Every record that was certified before this time is archived.
+                    format: date-time
+                    nullable: true
+                    type: string
+                  lagSeconds:
+                    description: Age of `archivedUntil` when the operator last checked.
+                    format: int64
+                    nullable: true
+                    type: integer
+                  place:
+                    description: Location that the other fields describe, such as "s3://chains/prod".
+                    type: string
+                  sequence:
+                    description: Last archived sequence.
+                    format: int64
+                    nullable: true
+                    type: integer
+                required:
+                - place
+                type: object
+              bootstrapVersion:
+                description: >-
+                  Version of the nodes that bootstrapped the chain, from 0.3 on. It selects
+                  defaults.
+                nullable: true
+                type: string
+              bootstrapped:
+                default: false
+                description: Whether the chain is bootstrapped. It never becomes false again.
+                type: boolean
+              chainId:
+                description: "Hash of the genesis, which identifies the chain: 64 hexadecimal digits."
+                nullable: true
+                type: string
+              conditions:
+                description: |-
+                  Conditions: Ready, QuorumAvailable, Progressing, Degraded, KeysValid, ByzantineSuspected,
+                  FailureDomains, BackupHealthy, Monitored, Routed, PreflightPassed, Paused, Hibernated,
+                  ConfigWarning, ContinuousArchiving, Witnessed, PruningBlocked,
+                  CredentialsApplied, CertificateValid, SearchAvailable, VolumesFilling, RecoveryFileCurrent,
+                  and for kstatus Reconciling and Stalled.
+                items:
+                  description: >-
+                    Condition contains details for one aspect of the current state of this API
+                    Resource.
+                  properties:
+                    lastTransitionTime:
+                      description: >-
+                        lastTransitionTime is the last time the condition transitioned from one status
+                        to another. This should be when the underlying condition changed.  If that is not
+                        known, then using the time when the API field changed is acceptable.
+                      format: date-time
+                      type: string
+                    message:
+                      description: >-
+                        message is a human readable message indicating details about the transition.
+                        This may be an empty string.
+                      type: string
+                    observedGeneration:
+                      description: >-
+                        observedGeneration represents the .metadata.generation that the condition was
+                        set based upon. For instance, if .metadata.generation is currently 12, but the
+                        .status.conditions[x].observedGeneration is 9, the condition is out of date with
+                        respect to the current state of the instance.
+                      format: int64
+                      type: integer
+                    reason:
+                      description: >-
+                        reason contains a programmatic identifier indicating the reason for the
+                        condition's last transition. Producers of specific condition types may define expected
+                        values and meanings for this field, and whether the values are considered a
+                        guaranteed API. The value should be a CamelCase string. This field may not be empty.
+                      type: string
+                    status:
+                      description: status of the condition, one of True, False, Unknown.
+                      type: string
+                    type:
+                      description: type of condition in CamelCase or in foo.example.com/CamelCase.
+                      type: string
+                  required:
+                  - lastTransitionTime
+                  - message
+                  - reason
+                  - status
+                  - type
+                  type: object
+                maxItems: 32
+                type: array
+                x-kubernetes-list-map-keys:
+                - type
+                x-kubernetes-list-type: map
+              epoch:
+                description: Epoch that f+1 or more nodes agree on.
+                format: int64
+                nullable: true
+                type: integer
+              image:
+                description: "Image that the nodes run, once all of them do: a cluster that names none keeps it."
+                nullable: true
+                type: string
+              imageHistory:
+                description: Images that the nodes have run, the newest last.
+                items:
+                  description: An image that the nodes have run.
+                  properties:
+                    image:
+                      description: Name of the image.
+                      type: string
+                    protocolVersion:
+                      description: Newest protocol version that it supports.
+                      format: int64
+                      type: integer
+                  required:
+                  - image
+                  - protocolVersion
+                  type: object
+                maxItems: 8
+                type: array
+              lastBackup:
+                description: Newest backup that was verified.
+                nullable: true
+                properties:
+                  id:
+                    description: Id of the backup in the bucket.
+                    type: string
+                  name:
+                    description: Name of the CretoBackup.
+                    type: string
+                  sequence:
+                    description: Last sequence in the backup.
+                    format: int64
+                    type: integer
+                  time:
+                    description: Time at which the backup was made.
+                    format: date-time
+                    type: string
+                required:
+                - id
+                - name
+                - sequence
+                - time
+                type: object
+              leader:
+                description: Leader of that view, by pod name.
+                nullable: true
+                type: string
+              members:
+                description: The validators, and the pods that are to become validators.
+                items:
+                  description: One validator.
+                  properties:
+                    absentSince:
+                      description: Time since which the node has certainly not voted.
+                      format: date-time
+                      nullable: true
+                      type: string
+                    keyFingerprint:
+                      description: BLAKE3 of the validator's public key, 64 hexadecimal digits.
+                      nullable: true
+                      type: string
+                    keySince:
+                      description: Time at which the operator first saw that key.
+                      format: date-time
+                      nullable: true
+                      type: string
+                    lag:
+                      description: |-
+                        Number of sequences by which the node is behind the sequence that f+1 or more nodes agree
+                        on.
+                      format: int64
+                      nullable: true
+                      type: integer
+                    lastSeen:
+                      description: Time of the node's last response before this status was written.
+                      format: date-time
+                      nullable: true
+                      type: string
+                    message:
+                      description: Reason why the node waits, or its fault.
+                      nullable: true
+                      type: string
+                    name:
+                      description: Name of the validator's pod.
+                      type: string
+                    nodeId:
+                      description: Id of the validator on the chain.
+                      format: int32
+                      maximum: 2147483647.0
+                      minimum: -2147483648.0
+                      nullable: true
+                      type: integer
+                    role:
+                      description: |-
+                        Validator, CatchingUp, Isolated (not connected to its peers), Learner, Waiting, Down,
+                        Silent, Unreachable, Stale (its volume is an older copy), Foreign (its key or chain is not
+                        that of the genesis) or Dissenting (it contradicts the other nodes).
+                      type: string
+                    sequence:
+                      description: Newest sequence that the node says it executed.
+                      format: int64
+                      nullable: true
+                      type: integer
+                    version:
+                      description: Version of the node.
+                      nullable: true
+                      type: string
+                  required:
+                  - name
+                  - role
+                  type: object
+                maxItems: 31
+                type: array
+                x-kubernetes-list-map-keys:
+                - name
+                x-kubernetes-list-type: map
+              observedGeneration:
+                description: Generation of the spec that this status describes.
+                format: int64
+                nullable: true
+                type: integer
+              owners:
+                description: Present and former owners of a multi-owner chain.
+                items:
+                  description: An owner of a multi-owner chain.
+                  properties:
+                    adminKey:
+                      description: Fingerprint of the owner's admin key.
+                      type: string
+                    expelled:
+                      description: Whether the key has been removed from the chain.
+                      type: boolean
+                    name:
+                      description: |-
+                        Name from the genesis, or from the owner's offer when its key was first seen on the chain.
+                        Absent if no offer names it unambiguously.
+                      nullable: true
+                      type: string
+                  required:
+                  - adminKey
+                  type: object
+                maxItems: 64
+                type: array
+              protocolVersion:
+                description: Protocol version of the newest proven epoch.
+                format: int64
+                nullable: true
+                type: integer
+              quorum:
+                description: "Numbers of nodes: all, those that a decision needs, and those that participate."
+                nullable: true
+                properties:
+                  faultTolerance:
+                    description: Number of faulty validators, even malicious ones, that the chain tolerates.
+                    format: int32
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
+                    type: integer
+                  participating:
+                    description: Number of validators that participate now, as the operator sees it.
+                    format: int32
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
+                    type: integer
+                  required:
+                    description: Number of validators that a decision needs.
+                    format: int32
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
+                    type: integer
+                  size:
+                    description: Number of validators.
+                    format: int32
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
+                    type: integer
+                required:
+                - faultTolerance
+                - participating
+                - required
+                - size
+                type: object
+              replicas:
+                description: Number of validators, for `kubectl scale` and autoscalers.
+                format: int32
+                maximum: 2147483647.0
+                minimum: -2147483648.0
+                nullable: true
+                type: integer
+              restored:
+                description: State up to which the chain was restored from a backup, if it was.
+                nullable: true
+                properties:
+                  chainId:
+                    description: Id of the old chain, 64 hexadecimal digits.
+                    type: string
+                  sequence:
+                    description: Last sequence that was restored.
+                    format: int64
+                    type: integer
+                  time:
+                    description: Time of that sequence, by the clock of the old chain.
+                    format: date-time
+                    type: string
+                required:
+                - chainId
+                - sequence
+                - time
+                type: object
+              selector:
+                description: Selector of the nodes' pods, for `kubectl scale` and autoscalers.
+                nullable: true
+                type: string
+              sequence:
+                description: Newest sequence whose chain hash f+1 or more nodes agree on.
+                format: int64
+                nullable: true
+                type: integer
+              storage:
+                description: Growth of the validators' volumes, as far as it is known.
+                nullable: true
+                properties:
+                  conversionPercent:
+                    description: |-
+                      Percentage of records that the slowest validator has converted to segments, while one
+                      converts.
+                    format: int32
+                    maximum: 2147483647.0
+                    minimum: -2147483648.0
+                    nullable: true
+                    type: integer
+                  daysUntilFull:
+                    description: |-
+                      Days until the node rejects payloads. Absent if the growth is unknown or zero, or if
+                      retention ends it first.
+                    format: int64
+                    nullable: true
+                    type: integer
+                  growthBytesPerDay:
+                    description: Lasting growth in bytes per day. It is known after an hour at the earliest.
+                    format: int64
+                    nullable: true
+                    type: integer
+                type: object
+              storageSize:
+                description: "Size of the smallest validator volume: its request, or its capacity if that is less."
+                maxLength: 32
+                nullable: true
+                type: string
+              summary:
+                description: "Human-readable summary: the columns of `kubectl get`."
+                nullable: true
+                properties:
+                  nodes:
+                    description: Nodes that participate / all nodes, such as "4/4".
+                    type: string
+                  quorum:
+                    description: >-
+                      Whether a quorum is available and how many validators it needs, such as "yes
+                      (needs 3)".
+                    type: string
+                  status:
+                    description: One sentence, derived from the conditions.
+                    type: string
+                  suspected:
+                    default: ""
+                    description: "\"none\", or the suspected members joined by commas."
+                    type: string
+                  tolerates:
+                    description: Faults that the chain tolerates, such as "1 faulty".
+                    type: string
+                required:
+                - nodes
+                - quorum
+                - status
+                - tolerates
+                type: object
+              suspected:
+                description: |-
+                  Pod names of the members against which the chain holds proof of a violation, as f+1 or more
+                  nodes agree. Their reputation is below full.
+                items:
+                  type: string
+                maxItems: 31
+                type: array
+              ungrownSince:
+                description: Time since which volumes are smaller than this generation asks.
+                format: date-time
+                nullable: true
+                type: string
+              unprovenSince:
+                description: Time of the first pod template since the last one that proved itself.
+                format: date-time
+                nullable: true
+                type: string
+              updatedReplicas:
+                description: Pods that were created from the newest template.
+                format: int32
+                maximum: 2147483647.0
+                minimum: -2147483648.0
+                nullable: true
+                type: integer
+              version:
+                description: Version of the nodes that responded. Several versions are joined by commas.
+                nullable: true
+                type: string
+              view:
+                description: View that f+1 or more nodes agree on.
+                format: int64
+                nullable: true
+                type: integer
+            type: object
+        required:
+        - spec
+        title: CretoCluster
+        type: object
+        x-kubernetes-validations:
+        - message: >-
+            metadata.name must have at most 40 characters, so that the names of its pods
+            and labels fit; choose a shorter name
+          rule: self.metadata.name.size() <= 40
+        - message: >-
+            metadata.name must begin with a letter and hold only lower-case letters, digits
+            and '-', since Services are named after it
+          rule: >-
+            self.metadata.name.size() > 40 ||
+            self.metadata.name.matches('^[a-z]([-a-z0-9]*[a-z0-9])?$')
+        - fieldPath: .spec.bootstrap
+          message: >-
+            spec.bootstrap is immutable once the chain exists; remove it, or restore into
+            another CretoCluster
+          rule: "!has(oldSelf.status) || !has(oldSelf.status.bootstrapped) || !oldSelf.status.bootstrapped || !has(self.spec.bootstrap) || (has(oldSelf.spec.bootstrap) && self.spec.bootstrap == oldSelf.spec.bootstrap)"
+        - fieldPath: .spec.replicas
+          message: >-
+            spec.replicas must be 1 (development) or 3 to 31; set 4, the least that
+            tolerates one faulty node
+          rule: >-
+            self.spec.replicas == 1 || (self.spec.replicas >= 3 && self.spec.replicas <=
+            31) || (self.spec.replicas == 2 && has(self.spec.members))
+        - fieldPath: .spec.members
+          message: "spec.members.chain cannot be combined with spec.api, spec.bootstrap, spec.keys.admin.replaces or replacesSigner: a gateway compares more nodes than one owner has, and one owner alone can neither restore a chain nor replace an admin key; remove the other field"
+          rule: "!has(self.spec.members) || !has(self.spec.members.chain) || (!has(self.spec.api) && !has(self.spec.bootstrap) && (!has(self.spec.keys) || !has(self.spec.keys.admin) || (!has(self.spec.keys.admin.replaces) && !has(self.spec.keys.admin.replacesSigner))))"
+        - fieldPath: .spec.members.address
+          message: >-
+            spec.members.address is that of one validator, and spec.replicas asks for more;
+            remove it, and have the other owners name all addresses in their
+            spec.members.peers
+          rule: "!has(self.spec.members) || !has(self.spec.members.address) || self.spec.replicas == 1"
+        - fieldPath: .spec.members.expels
+          message: >-
+            spec.members.expels must name another owner; to leave the chain, have one of
+            the others name you
+          rule: "!has(self.spec.members) || !has(self.spec.members.expels) || self.spec.members.expels != self.metadata.name"
+        - fieldPath: .spec.members
+          message: >-
+            spec.members.chain is immutable once the chain is bootstrapped; set it back, or
+            create another CretoCluster
+          rule: "!has(oldSelf.status) || !has(oldSelf.status.bootstrapped) || !oldSelf.status.bootstrapped || (has(self.spec.members) && has(self.spec.members.chain) ? self.spec.members.chain : '') == (has(oldSelf.spec.members) && has(oldSelf.spec.members.chain) ? oldSelf.spec.members.chain : '')"
+        - fieldPath: .spec.storage.size
+          messageExpression: "'spec.storage.size never shrinks: the volumes are ' + oldSelf.status.storageSize + '; set ' + oldSelf.status.storageSize + ' or more' + (has(oldSelf.status.bootstrapped) && oldSelf.status.bootstrapped ? '' : ', or delete the CretoCluster and apply it again: its chain is not bootstrapped yet')"
+          rule: "!has(oldSelf.status) || !has(oldSelf.status.storageSize) || !isQuantity(self.spec.storage.size) || !isQuantity(oldSelf.spec.storage.size) || quantity(self.spec.storage.size).compareTo(quantity(oldSelf.spec.storage.size)) >= 0 || quantity(self.spec.storage.size).compareTo(quantity(oldSelf.status.storageSize)) >= 0"
+        - fieldPath: .spec.tuning.cacheSizeMb
+          message: >-
+            spec.tuning.cacheSizeMb exceeds spec.resources.limits.memory, so the nodes
+            would be OOM-killed; lower the cache size or raise the limit
+          optionalOldSelf: true
+          rule: "!has(self.spec.tuning) || self.spec.tuning.cacheSizeMb <= 128 || !has(self.spec.resources) || !has(self.spec.resources.limits) || !('memory' in self.spec.resources.limits) || type(self.spec.resources.limits['memory']) == int || !isQuantity(self.spec.resources.limits['memory']) || quantity(self.spec.resources.limits['memory']).asApproximateFloat() >= double(self.spec.tuning.cacheSizeMb) * 1048576.0 || (oldSelf.hasValue() && oldSelf.value().spec.tuning.cacheSizeMb == self.spec.tuning.cacheSizeMb && oldSelf.value().spec.resources.limits == self.spec.resources.limits)"
+    served: true
+    storage: true
+    subresources:
+      scale:
+        labelSelectorPath: .status.selector
+        specReplicasPath: .spec.replicas
+        statusReplicasPath: .status.replicas
+      status: {}
+{{- end }}

@@ -1,0 +1,121 @@
+//! The callers that a cluster admits, as the operator stores them and backups carry them.
+//!
+//! A token is derived from the cluster's seed and a random nonce. The list thus holds no token, and
+//! a recovery file with the seed also restores clients that were added or rotated later.
+//!
+//! The encoding is a line `REVISION MAC`, and then JSON.
+
+use crate::ApiClient;
+use anyhow::{Context, Result, ensure};
+use k8s_openapi::ByteString;
+use serde::{Deserialize, Serialize};
+
+/// The key of the encoded list in [`list_secret`].
+pub const LIST_KEY: &str = "list";
+/// The key of the gateway's tokens file in [`list_secret`].
+pub const TOKENS_KEY: &str = "clients.toml";
+/// The key of the seed in [`seed_secret`].
+pub const SEED_KEY: &str = "seed";
+
+/// The Secret with the list.
+#[must_use]
+pub fn list_secret(cluster: &str) -> String {
+    format!("{cluster}-api-clients")
+}
+
+/// The Secret with the seed. No pod mounts it.
+#[must_use]
+pub fn seed_secret(cluster: &str) -> String {
+    format!("{cluster}-api-seed")
+}
+
+/// Everybody whom the gateway admits.
+#[derive(Clone, Debug, Default, PartialEq, Deserialize, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct ClientList {
+    /// The time of the last change in Unix milliseconds. It grows even if the clock does not.
+    pub revision: i64,
+    /// The declared clients.
+    pub clients: Vec<Issued>,
+    /// The content of `spec.api.tokens`.
+    pub tokens_file: Option<ByteString>,
+}
+
+/// A client and its tokens.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Issued {
+    /// Its entry in the spec.
+    pub spec: ApiClient,
+    /// Selects the current token.
+    pub nonce: String,
+    /// The SHA-256 of the current token.
+    pub sha256: String,
+    /// The SHA-256 of earlier tokens that are still valid.
+    pub retiring: Vec<String>,
+    /// Since when the client's Secret has the current token, in Unix seconds, during a rotation.
+    pub published_at: Option<i64>,
+}
+
+impl Issued {
+    /// The current token.
+    #[must_use]
+    pub fn token(&self, seed: &[u8]) -> String {
+        let key = blake3::derive_key("cretoai.io 2026 the token of a client", seed);
+        blake3::keyed_hash(&key, self.nonce.as_bytes()).to_string()
+    }
+}
+
+fn mac(seed: &[u8], json: &str) -> blake3::Hash {
+    blake3::keyed_hash(
+        &blake3::derive_key("cretoai.io 2026 the client list", seed),
+        json.as_bytes(),
+    )
+}
+
+impl ClientList {
+    /// The list, authenticated with `seed`.
+    #[must_use]
+    pub fn encode(&self, seed: &[u8]) -> String {
+        let json = serde_json::json!(self).to_string();
+        format!("{} {}\n{json}", self.revision, mac(seed, &json))
+    }
+
+    /// Reads a list from a trusted source.
+    ///
+    /// # Errors
+    /// If the text is no list.
+    pub fn decode(text: &str) -> Result<Self> {
+        let (_, json) = text.split_once('\n').unwrap_or_default();
+        serde_json::from_str(json).context("the client list is malformed")
+    }
+
+    /// Reads a list from a bucket.
+    ///
+    /// # Errors
+    /// If it was altered, or written with another seed.
+    pub fn verify(text: &str, seed: &[u8]) -> Result<Self> {
+        let (list, (head, json)) = (Self::decode(text)?, text.split_once('\n').unwrap_or_default());
+        let tag = head.strip_prefix(&format!("{} ", list.revision)).and_then(|it| it.parse().ok());
+        ensure!(tag == Some(mac(seed, json)), "the client list was altered, or has another seed");
+        Ok(list)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    #[test]
+    fn list_verifies_only_unaltered_and_with_its_seed() {
+        let list = ClientList { revision: 7, ..ClientList::default() };
+        let text = list.encode(b"seed");
+        assert_eq!(ClientList::verify(&text, b"seed").unwrap(), list);
+        ClientList::verify(&text, b"other").unwrap_err();
+        for altered in [format!("9{text}"), text.replace("null", "\"AAAA\""), String::new()] {
+            ClientList::verify(&altered, b"seed").unwrap_err();
+        }
+    }
+}

@@ -1,0 +1,39 @@
+//! `spec.api.clients`: callers whose tokens the operator issues.
+
+use kube::KubeSchema;
+use serde::{Deserialize, Serialize};
+
+/// A caller of the gateway.
+#[derive(KubeSchema, Clone, Debug, Deserialize, Serialize, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct ApiClient {
+    /// Name of the client, which entries show as their sender.
+    #[schemars(length(min = 1, max = 63), regex(pattern = r"^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"))]
+    pub name: String,
+    /// Roles: submit, read, extract, monitor.
+    #[schemars(length(min = 1, max = 8))]
+    #[schemars(inner(length(max = 16), regex(pattern = r"^(submit|read|extract|monitor)$")))]
+    pub roles: Vec<String>,
+    /// Topics that the roles apply to. The default is all.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 64))]
+    #[schemars(inner(length(min = 1, max = 64), regex(pattern = r"^[-A-Za-z0-9._:/]+$")))]
+    pub topics: Option<Vec<String>>,
+    /// Changing this number rotates the token.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0, max = 2_000_000_000))]
+    pub token_generation: Option<i32>,
+    /// Seconds for which the old token stays valid once the Secret has the new one. The default is
+    /// 3600.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0, max = 2_592_000))]
+    pub overlap_seconds: Option<i32>,
+}
+
+impl ApiClient {
+    /// The Secret with the token of the client `name`.
+    #[must_use]
+    pub fn secret_name(cluster: &str, name: &str) -> String {
+        format!("{cluster}-client-{name}")
+    }
+}

@@ -1,0 +1,90 @@
+//! What a recovery file has to hold. The plugin saves it, and the operator tells when it changes.
+
+use crate::{Backup, CretoClusterSpec, client_list::seed_secret};
+use k8s_openapi::api::core::v1::Secret;
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Annotation on a CretoCluster: the [`Digests`] of its last recovery file, as JSON.
+pub const ANNOTATION: &str = "cretoai.io/recovery-file";
+
+/// A digest for `spec`, and one for each `Secret NAME`.
+pub type Digests = BTreeMap<String, String>;
+
+/// The objects that a cluster depends on, by name.
+#[derive(Debug, Default)]
+pub struct References {
+    /// The Secrets, without the tokens file, which the client list holds.
+    pub secrets: BTreeSet<String>,
+    /// The ConfigMaps.
+    pub config_maps: BTreeSet<String>,
+}
+
+impl References {
+    /// Those that the spec of `cluster` names, and the generated ones.
+    #[must_use]
+    pub fn of(cluster: &str, spec: &CretoClusterSpec) -> Self {
+        let mut found = Self::default();
+        found.collect("", &lasting(spec));
+        if spec.backup.iter().any(|it| it.destination.encryption_secret.is_some()) {
+            found.secrets.insert(Backup::key_ring(cluster));
+        }
+        if let Some(api) = &spec.api {
+            found.secrets.extend(api.tls.as_ref().and_then(|tls| tls.ca_secret(cluster)));
+            found.secrets.extend(api.authenticates().then(|| seed_secret(cluster)));
+        }
+        found
+    }
+
+    /// Follows the naming conventions of the spec, so that new fields are covered.
+    fn collect(&mut self, field: &str, value: &Value) {
+        let name = value.as_str().or_else(|| value["name"].as_str()).map(str::to_owned);
+        let is = |suffixes: &[&str]| suffixes.iter().any(|suffix| field.ends_with(suffix));
+        match value {
+            _ if is(&["labels", "Labels", "annotations", "nodeSelector"]) => {}
+            Value::Array(items) => items.iter().for_each(|item| self.collect(field, item)),
+            _ if is(&["Secret", "Secrets", "secretName", "SecretRef", "secretKeyRef"]) => {
+                self.secrets.extend(name)
+            }
+            _ if is(&["ConfigMap", "configMapKeyRef"]) => self.config_maps.extend(name),
+            Value::Object(fields) => {
+                fields.iter().for_each(|(field, value)| self.collect(field, value))
+            }
+            _ => {}
+        }
+    }
+}
+
+/// The spec without one-time requests, and without what the client list holds.
+fn lasting(spec: &CretoClusterSpec) -> Value {
+    let mut spec = spec.clone();
+    (spec.bootstrap, spec.paused, spec.hibernate) = (None, false, false);
+    spec.keys.rotation = crate::Rotation::default();
+    if let Some(backup) = &mut spec.backup {
+        backup.take_over_anchors(None);
+    }
+    if let Some(api) = &mut spec.api {
+        (api.clients, api.tokens) = (None, None);
+    }
+    json!(spec)
+}
+
+/// The digests of a spec and its Secrets. A Secret's UID salts its digest, so that reading the
+/// CretoCluster does not allow guessing a password.
+#[must_use]
+pub fn digests(spec: &CretoClusterSpec, secrets: &[Secret]) -> Digests {
+    let secrets = secrets.iter().map(|Secret { metadata, data, .. }| {
+        (
+            format!("Secret {}", metadata.name.as_deref().unwrap_or_default()),
+            json!([metadata.uid, data]),
+        )
+    });
+    let digest = |mut value: Value| {
+        value.sort_all_objects();
+        blake3::hash(value.to_string().as_bytes()).to_string().chars().take(16).collect()
+    };
+    secrets
+        .chain([("spec".to_owned(), lasting(spec))])
+        .map(|(part, it)| (part, digest(it)))
+        .collect()
+}

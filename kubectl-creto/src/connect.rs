@@ -1,0 +1,135 @@
+//! `kubectl creto connect`: a local port that leads to the gateway, with one client's credentials.
+
+use crate::{
+    access::{Scope, limited},
+    error::Error,
+    seen::CLUSTER,
+};
+use cretoai_crds::ApiClient;
+use k8s_openapi::api::core::v1::{Pod, Secret};
+use kube::{ResourceExt, api::ListParams};
+use std::{ffi::OsString, net::Ipv4Addr, time::Duration};
+use tokio::{
+    net::{TcpListener, TcpStream},
+    process::Command,
+};
+
+const API_PORT: u16 = 8080;
+/// How long the operator may take to publish a new client's token.
+const WAIT_SECONDS: u32 = 150;
+
+/// Which cluster, and as whom.
+#[derive(clap::Args, Clone, Debug)]
+pub struct Connect {
+    /// The CretoCluster.
+    pub name: String,
+    /// A name from spec.api.clients.
+    #[arg(long, value_name = "NAME")]
+    pub client: String,
+    /// The local port. The default is a free one.
+    #[arg(long, default_value_t = 0, hide_default_value = true)]
+    pub port: u16,
+    /// A command to run with CRETO_SERVER, CRETO_TOKEN_FILE and CRETO_CA set. Without one, they are
+    /// printed, and the port stays open until Ctrl-C.
+    #[arg(last = true)]
+    pub command: Vec<OsString>,
+}
+
+async fn client_secret(scope: &Scope, wanted: &Connect) -> Result<Secret, Error> {
+    let declared = scope.cluster(&wanted.name).await?.spec.api.and_then(|api| api.clients);
+    let names: Vec<String> = declared.into_iter().flatten().map(|client| client.name).collect();
+    if !names.contains(&wanted.client) {
+        return Err(Error::Connect(format!(
+            "add {:?} to spec.api.clients, which has {names:?}",
+            wanted.client
+        )));
+    }
+    let name = ApiClient::secret_name(&wanted.name, &wanted.client);
+    for second in 0..WAIT_SECONDS {
+        if let Some(secret) = limited("reading the token", scope.api().get_opt(&name)).await?
+            && ready_pod(scope, &wanted.name).await?.is_some()
+        {
+            return Ok(secret);
+        }
+        if second == 0 {
+            eprintln!("waiting for Secret {name} and a ready gateway");
+        }
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+    Err(Error::Connect(format!("no Secret {name} or no ready gateway; see `kubectl creto status`")))
+}
+
+async fn ready_pod(scope: &Scope, cluster: &str) -> Result<Option<String>, Error> {
+    let api = scope.api::<Pod>();
+    let selector = format!("app.kubernetes.io/name=cretoai-api,{CLUSTER}={cluster}");
+    let pods =
+        limited("listing gateways", api.list(&ListParams::default().labels(&selector))).await?;
+    let is_ready = |pod: &&Pod| {
+        let mut conditions = pod.status.iter().flat_map(|it| it.conditions.iter().flatten());
+        pod.metadata.deletion_timestamp.is_none()
+            && conditions.any(|it| it.type_ == "Ready" && it.status == "True")
+    };
+    Ok(pods.iter().find(is_ready).map(ResourceExt::name_any))
+}
+
+/// Forwards one connection. Each looks for a pod anew, so the port survives a rollout.
+async fn forward(scope: &Scope, cluster: &str, mut local: TcpStream) -> Result<(), Error> {
+    let api = scope.api::<Pod>();
+    let unready = || Error::Connect(format!("no gateway pod of {cluster} is ready"));
+    let pod = ready_pod(scope, cluster).await?.ok_or_else(unready)?;
+    let mut forwarder = limited("forwarding a port", api.portforward(&pod, &[API_PORT])).await?;
+    let mut remote = forwarder.take_stream(API_PORT).ok_or_else(unready)?;
+    // Either side may reset the connection, and the client reports what matters.
+    drop(tokio::io::copy_bidirectional(&mut local, &mut remote).await);
+    forwarder.abort();
+    Ok(())
+}
+
+async fn serve(listener: TcpListener, scope: Scope, cluster: String) {
+    while let Ok((stream, _)) = listener.accept().await {
+        let (scope, cluster) = (scope.clone(), cluster.clone());
+        tokio::spawn(async move {
+            if let Err(error) = forward(&scope, &cluster, stream).await {
+                eprintln!("error: {error}");
+            }
+        });
+    }
+}
+
+/// Serves until the command ends, or until Ctrl-C.
+pub async fn connect(scope: &Scope, wanted: &Connect) -> Result<(), Error> {
+    let data = client_secret(scope, wanted).await?.data.unwrap_or_default();
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, wanted.port)).await;
+    let listener =
+        listener.map_err(|error| Error::Connect(format!("--port {}: {error}", wanted.port)))?;
+    let is_tls = data.get("url").is_some_and(|url| url.0.starts_with(b"https:"));
+    let url = format!("{}://{}", if is_tls { "https" } else { "http" }, listener.local_addr()?);
+    let (mut variables, mut files) = (vec![("CRETO_SERVER", url.clone())], Vec::new());
+    for (variable, key) in [("CRETO_TOKEN_FILE", "token"), ("CRETO_CA", "ca.crt")] {
+        let Some(content) = data.get(key).filter(|it| !it.0.is_empty()) else { continue };
+        // Only the user can read it, and it is removed on return.
+        let file = tempfile::NamedTempFile::new().map_err(Error::file(std::env::temp_dir()))?;
+        std::fs::write(&file, &content.0).map_err(Error::file(file.path()))?;
+        variables.push((variable, file.path().display().to_string()));
+        files.push(file);
+    }
+    tokio::spawn(serve(listener, scope.clone(), wanted.name.clone()));
+    let Some((program, arguments)) = wanted.command.split_first() else {
+        variables.iter().for_each(|(name, value)| println!("export {name}='{value}'"));
+        eprintln!("The explorer is at {url}/ and takes the token in CRETO_TOKEN_FILE.");
+        return Ok(tokio::signal::ctrl_c().await?);
+    };
+    // Ctrl-C ends the command, and this process stays to remove the files.
+    tokio::spawn(tokio::signal::ctrl_c());
+    let status = Command::new(program)
+        .args(arguments)
+        .env_remove("CRETO_TOKEN")
+        .envs(variables)
+        .status()
+        .await;
+    let status = status.map_err(Error::file(program))?;
+    status
+        .success()
+        .then_some(())
+        .ok_or_else(|| Error::Connect(format!("{} failed: {status}", program.display())))
+}

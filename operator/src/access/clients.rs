@@ -1,0 +1,196 @@
+//! Issues, rotates and revokes the tokens of `spec.api.clients`.
+//!
+//! Invariant: a client's Secret shows only a token that every gateway admits. A new token is
+//! published once all gateways have loaded it, and the old one expires an overlap after that.
+
+use super::{Finding, gateways::Gateways};
+use crate::{
+    cluster::validate::Cluster,
+    resources::api_port,
+    secrets::{Secrets, text},
+};
+use anyhow::{Context, Result, ensure};
+use aws_lc_rs::digest::{SHA256, digest};
+use cretoai_crds::{
+    ApiClient,
+    client_list::{ClientList, Issued, LIST_KEY, SEED_KEY, TOKENS_KEY, list_secret, seed_secret},
+};
+use cretoai_types::Hash;
+use k8s_openapi::jiff::Timestamp;
+use serde_json::json;
+
+/// The default of `overlapSeconds`.
+const OVERLAP_SECONDS: i32 = 3600;
+
+fn random() -> String {
+    Hash(rand::random()).to_string()
+}
+
+/// The tokens of a client after `before`.
+fn advance(spec: &ApiClient, before: Option<&Issued>, seed: &[u8], now: i64) -> Issued {
+    let kept = before.filter(|before| before.spec.token_generation == spec.token_generation);
+    let nonce = kept.map_or_else(random, |kept| kept.nonce.clone());
+    let mut next = Issued {
+        spec: spec.clone(),
+        nonce,
+        sha256: String::new(),
+        retiring: Vec::new(),
+        published_at: None,
+    };
+    next.sha256 = hex::encode(digest(&SHA256, next.token(seed).as_bytes()));
+    let Some(before) = before else { return next };
+    let overlap = i64::from(spec.overlap_seconds.unwrap_or(OVERLAP_SECONDS));
+    if before.published_at.is_none_or(|at| now.saturating_sub(at) < overlap) {
+        (next.retiring, next.published_at) = (before.retiring.clone(), before.published_at);
+    }
+    if before.sha256 != next.sha256 {
+        next.retiring.retain(|hash| *hash != next.sha256);
+        next.retiring.push(before.sha256.clone());
+        next.published_at = None;
+    }
+    next
+}
+
+/// The gateway's tokens file. JSON strings and arrays are valid TOML.
+fn tokens_file(clients: &[Issued]) -> String {
+    let mut lines = vec!["# Generated from spec.api.clients.".to_owned()];
+    for Issued { spec, sha256, retiring, .. } in clients {
+        lines.push(format!("[[token]]\nname = {}\nsha256 = \"{sha256}\"", json!(spec.name)));
+        lines.push(format!("roles = {}", json!(spec.roles)));
+        lines.extend(spec.topics.as_ref().map(|topics| format!("topics = {}", json!(topics))));
+        if !retiring.is_empty() {
+            lines.push(format!("previous_sha256 = {}", json!(retiring)));
+        }
+    }
+    lines.join("\n")
+}
+
+async fn seed(secrets: &Secrets<'_>, cluster: &Cluster) -> Result<Vec<u8>> {
+    let name = seed_secret(&cluster.names.cluster);
+    let live = secrets.get_owned(&name).await?;
+    let seed = if live.is_some() { text(live.as_ref(), SEED_KEY) } else { random() };
+    ensure!(seed.len() >= 64, "Secret {name} has no seed; delete it to rotate all tokens");
+    secrets.put(&name, live.as_ref(), &[(SEED_KEY, &seed)]).await?;
+    Ok(seed.into())
+}
+
+/// Writes the clients' Secrets. One that fails does not hold up the others.
+async fn publish(
+    secrets: &Secrets<'_>,
+    cluster: &Cluster,
+    clients: &mut [Issued],
+    seed: &[u8],
+    now: i64,
+) -> Result<()> {
+    let names = &cluster.names;
+    let (scheme, ca) = match cluster.spec.api.as_ref().and_then(|api| api.tls.as_ref()) {
+        Some(tls) => {
+            ("https", text(secrets.get(&tls.secret(&names.cluster)).await?.as_ref(), "ca.crt"))
+        }
+        None => ("http", String::new()),
+    };
+    let url = format!("{scheme}://{}.{}.svc:{}", names.api(), names.namespace, api_port(cluster));
+    let mut result = Ok(());
+    for client in clients {
+        let (name, token) =
+            (ApiClient::secret_name(&names.cluster, &client.spec.name), client.token(seed));
+        let data = [("token", token.as_str()), ("url", &url), ("ca.crt", &ca)];
+        let written =
+            async { secrets.put(&name, secrets.get_owned(&name).await?.as_ref(), &data).await }
+                .await;
+        if written.is_ok() && !client.retiring.is_empty() {
+            client.published_at.get_or_insert(now);
+        }
+        result = result.and(written);
+    }
+    result
+}
+
+/// Brings the client list and the clients' Secrets up to date. Returns the condition
+/// CredentialsApplied.
+pub(super) async fn reconcile(
+    secrets: &Secrets<'_>,
+    cluster: &Cluster,
+    gateways: &Gateways,
+    now: Timestamp,
+) -> Result<Finding> {
+    let (api, name) = (cluster.spec.api.as_ref(), list_secret(&cluster.names.cluster));
+    let declared = api.and_then(|api| api.clients.as_ref());
+    let (seed, live) = (seed(secrets, cluster).await?, secrets.get_owned(&name).await?);
+    let before = live.as_ref().map(|live| ClientList::decode(&text(Some(live), LIST_KEY)));
+    let before = before.transpose().with_context(|| format!("Secret {name}"))?.unwrap_or_default();
+    let clients = declared.into_iter().flatten().map(|spec| {
+        let before = before.clients.iter().find(|it| it.spec.name == spec.name);
+        advance(spec, before, &seed, now.as_second())
+    });
+    let mut list =
+        ClientList { revision: before.revision, clients: clients.collect(), tokens_file: None };
+
+    // Only a failure to read may delay a revocation; others are reported after it is written.
+    let (mut sources, mut hashes, mut result) = (Vec::new(), Vec::new(), Ok(()));
+    if let Some(tokens) = api.and_then(|api| api.tokens.as_ref()) {
+        let (secret, key) = (&tokens.secret_name, &tokens.key);
+        list.tokens_file = secrets.get(secret).await?.and_then(|it| it.data?.remove(key));
+        sources.push(format!("Secret {secret}"));
+        let hash = list.tokens_file.as_ref().map(|file| Hash::of_bytes(&file.0).to_string());
+        result = hash.map(|hash| hashes.push(hash)).with_context(|| {
+            format!("create Secret {secret} with {key}; running gateways keep their last tokens")
+        });
+    }
+    let file = tokens_file(&list.clients);
+    if declared.is_some() {
+        let hash = Hash::of_bytes(file.as_bytes()).to_string();
+        if gateways.have_loaded(&hash) {
+            result = result
+                .and(publish(secrets, cluster, &mut list.clients, &seed, now.as_second()).await);
+        }
+        sources.push("spec.api.clients".to_owned());
+        hashes.push(hash);
+    }
+    for Issued { spec, .. } in &before.clients {
+        if list.clients.iter().all(|kept| kept.spec.name != spec.name) {
+            let name = ApiClient::secret_name(&cluster.names.cluster, &spec.name);
+            result = result.and(secrets.delete(&name).await);
+        }
+    }
+    if list.encode(&seed) != text(live.as_ref(), LIST_KEY) {
+        list.revision = now.as_millisecond().max(before.revision.saturating_add(1));
+    }
+    secrets
+        .put(&name, live.as_ref(), &[(LIST_KEY, &list.encode(&seed)), (TOKENS_KEY, &file)])
+        .await?;
+    result.map(|()| gateways.credentials(&sources.join(" and "), &hashes))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    fn spec(generation: i32) -> ApiClient {
+        let spec = json!({ "name": "shipper", "roles": ["submit"], "tokenGeneration": generation });
+        serde_json::from_value(spec).unwrap()
+    }
+
+    #[test]
+    fn old_token_expires_only_an_overlap_after_the_new_one_is_published() {
+        let first = advance(&spec(1), None, b"seed", 0);
+        assert_eq!(advance(&spec(1), Some(&first), b"seed", 9), first);
+        let second = advance(&spec(2), Some(&first), b"seed", 10);
+        let mut third = advance(&spec(3), Some(&second), b"seed", 1_000_000);
+        assert_eq!(third.retiring, [first.sha256, second.sha256]);
+        third.published_at = Some(2_000_000);
+        assert_eq!(advance(&spec(3), Some(&third), b"seed", 2_003_599), third);
+        let settled = advance(&spec(3), Some(&third), b"seed", 2_003_600);
+        assert_eq!((settled.retiring.len(), settled.sha256), (0, third.sha256));
+    }
+
+    #[test]
+    fn client_that_is_added_again_gets_a_new_token_and_the_gateway_only_its_hash() {
+        let [old, new] = [(); 2].map(|()| advance(&spec(1), None, b"seed", 0));
+        assert_ne!(old.token(b"seed"), new.token(b"seed"));
+        let file = tokens_file(std::slice::from_ref(&new));
+        assert!(file.contains(&new.sha256) && !file.contains(&new.token(b"seed")));
+    }
+}

@@ -1,0 +1,40 @@
+//! The condition RecoveryFileCurrent.
+
+use super::Finding;
+use crate::{backup::keyring, cluster::validate::Cluster, secrets::Secrets};
+use anyhow::Result;
+use cretoai_crds::recovery_file::{References, digests};
+use kube::Client;
+
+/// Compares the last recovery file with the cluster, if there is one or the cluster needs one.
+pub(super) async fn check(client: &Client, cluster: &Cluster) -> Result<Option<Finding>> {
+    let is_needed = cluster.generates_backup_key()
+        || cluster.backs_up_clients()
+        || cluster.recovery_file.is_some();
+    let Some(backup) = cluster.spec.backup.as_ref().filter(|_| is_needed) else { return Ok(None) };
+    keyring::update(client, cluster).await?;
+    let (name, mut secrets) = (&cluster.names.cluster, Vec::new());
+    for secret in References::of(name, &cluster.spec).secrets {
+        secrets.extend(Secrets::new(client, cluster).get(&secret).await?);
+    }
+    let saved = cluster.recovery_file.clone().unwrap_or_default();
+    let current = digests(&cluster.spec, &secrets).into_iter();
+    let changed: Vec<_> =
+        current.filter(|(part, it)| saved.get(part) != Some(it)).map(|it| it.0).collect();
+    let key = backup.destination.encryption_secret.as_ref().map(|name| format!("Secret {name}"));
+    let fix = format!("run `kubectl creto recovery-file {name}`");
+    Ok(Some(match key.filter(|key| cluster.generates_backup_key() && changed.contains(key)) {
+        Some(key) => (
+            "False",
+            "KeyNotSaved",
+            format!("{fix}: only {key} has the backup key, so nothing is pruned"),
+        ),
+        None if saved.is_empty() => ("False", "NotSaved", format!("{fix}: none is saved yet")),
+        None if changed.is_empty() => ("True", "Saved", "the recovery file is current".to_owned()),
+        None => (
+            "False",
+            "RecoveryFileOutdated",
+            format!("{fix} again: {} changed", changed.join(", ")),
+        ),
+    }))
+}
