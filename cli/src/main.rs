@@ -128,8 +128,10 @@ enum Verb {
         #[command(flatten)]
         filter: search::Filter,
     },
-    /// Finds entries by topic, time, subject, sender or SHA-256. With -o json, prints JSON Lines.
+    /// Finds entries by topic, time, actor, subject or text. With -o json, prints JSON Lines.
     Search(search::Options),
+    /// Lists topics and senders with their counts, and shows which senders are silent.
+    Sources(search::sources::Options),
     /// Saves the receipt of a payload and a proof file, which `verify` reads.
     Receipt(receipt::Options),
     /// Saves or updates the trust file: the epochs that short receipts leave out.
@@ -263,6 +265,7 @@ async fn run(arguments: &Arguments) -> Result<()> {
             }
             printed?;
         }
+        Verb::Sources(options) => search::sources::run(&client, options, json).await?,
         Verb::Search(options) => search::run(&client, options, json).await?,
         Verb::Tail { from, topic, count, entries, filter } if *entries || !filter.is_empty() => {
             let count = count.unwrap_or(u64::MAX);

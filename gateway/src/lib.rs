@@ -12,6 +12,7 @@ mod metrics;
 mod probes;
 mod quorum;
 mod run;
+mod senders;
 mod text;
 mod tls;
 

@@ -30,6 +30,7 @@ pub struct Metrics {
     not_before: IntGauge,
     not_after: IntGauge,
     log_lines_dropped: IntCounter,
+    pub(crate) sender_silent: IntGaugeVec,
     pub(crate) intake: IntakeMetrics,
     /// Whether clients are served.
     pub(crate) ready: IntGauge,
@@ -97,7 +98,14 @@ impl Metrics {
         for file in ["certificate", "oidc", "pin", "tokens"] {
             reload_failures.with_label_values(&[file]).inc_by(0);
         }
+        let sender_silent = Opts::new(
+            "cretoai_api_sender_silent",
+            "1 if the ledger has no entry of this sender within its expected interval",
+        );
+        let sender_silent = IntGaugeVec::new(sender_silent, &["sender"])?;
+        registry.register(Box::new(sender_silent.clone()))?;
         Ok(Self {
+            sender_silent,
             requests: counters(
                 "cretoai_api_requests_total",
                 "Requests by response status",

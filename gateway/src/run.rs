@@ -22,7 +22,7 @@ use crate::{
         follower::Chain,
         members::{Addresses, NamedAddress},
     },
-    tls,
+    senders, tls,
 };
 use anyhow::{Context, Result, bail};
 use axum::body::Body;
@@ -330,7 +330,9 @@ pub async fn run_until(
         metrics: Arc::clone(&metrics),
         stopping: Arc::clone(&stopping),
     });
-    let api = router(Arc::new(backend), arguments.wait_ms, description);
+    let backend = Arc::new(backend);
+    tasks.spawn(senders::watch(backend.clone(), Arc::clone(&metrics)));
+    let api = router(backend, arguments.wait_ms, description);
     let api = api.within(move |api, request| guard(Arc::clone(&state), api, request));
     let probes = Arc::new(Probes {
         chain: Arc::clone(&chain),

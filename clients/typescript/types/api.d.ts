@@ -392,6 +392,23 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/sources": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Lists topics and senders, with the number of their entries and the time of the last. */
+        get: operations["list_sources"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/status": {
         parameters: {
             query?: never;
@@ -558,6 +575,19 @@ export interface components {
              */
             validUntil?: number | null;
         };
+        /** @description The entries in one interval. */
+        Bucket: {
+            /**
+             * Format: int64
+             * @description The number of entries.
+             */
+            entries: number;
+            /**
+             * Format: int64
+             * @description The start of the interval, Unix milliseconds.
+             */
+            timeMs: number;
+        };
         /** @description The progress of the conversion to segments. */
         Conversion: {
             /**
@@ -578,7 +608,7 @@ export interface components {
         Delivery: "at-least-once" | "exactly-once";
         /** @description A page of search results. */
         EntryPage: {
-            /** @description False if the search reaches back to records that this server does not hold. */
+            /** @description False if the search includes records that this server does not hold or cannot read. */
             complete: boolean;
             /** @description The entries, in the requested order. */
             entries: components["schemas"]["EntryView"][];
@@ -594,9 +624,15 @@ export interface components {
              * @description The last sequence that the search covers.
              */
             to: number;
+            /** @description Why the page may lack entries that the caller expects. */
+            warning?: string | null;
         };
         /** @description An entry, or a raw payload with a topic. A raw payload has no `sender`. */
         EntryView: {
+            /** @description What they did. */
+            action?: string | null;
+            /** @description Who acted, according to the event. */
+            actor?: string | null;
             /** @description The attributes of a CloudEvent that was sent in binary mode. */
             attributes?: {
                 [key: string]: string;
@@ -605,6 +641,11 @@ export interface components {
             contentType?: string | null;
             /** @description The event in Base64, unless it is stored in parts or as a digest. */
             data?: string | null;
+            /**
+             * Format: int64
+             * @description The time that the event names, Unix milliseconds.
+             */
+            eventTimeMs?: number | null;
             /** @description HMAC-SHA-256 of the event, if the topic stores digests only. */
             hmacSha256?: string | null;
             /** @description The id of its payload. */
@@ -614,6 +655,10 @@ export interface components {
              * @description Its position in that record, from 0.
              */
             index: number;
+            /** @description The start of the event's message, such as the body of an OTLP record. */
+            message?: string | null;
+            /** @description How it ended. */
+            outcome?: string | null;
             /**
              * Format: int64
              * @description The number of parts of a large event. `GET /v1/entries/{id}` returns its bytes.
@@ -700,6 +745,23 @@ export interface components {
              * @description The number of pieces of evidence in all.
              */
             total: number;
+        };
+        /** @description A sender that is expected to write regularly. */
+        ExpectedSender: {
+            /**
+             * Format: int64
+             * @description The longest normal pause, in milliseconds.
+             */
+            intervalMs: number;
+            /**
+             * Format: int64
+             * @description The time of its newest entry in the caller's topics, Unix milliseconds.
+             */
+            lastMs?: number | null;
+            /** @description Its name. */
+            sender: string;
+            /** @description Whether it has no entry within that interval before now. */
+            silent: boolean;
         };
         /**
          * @description Whether a payload executed.
@@ -1058,6 +1120,51 @@ export interface components {
          * @enum {string}
          */
         Role: "Waiting" | "Learner" | "Checking" | "Validator" | "Stale";
+        /** @description The entries of one sender in one topic. */
+        Source: {
+            /**
+             * Format: int64
+             * @description The number of entries.
+             */
+            entries: number;
+            /**
+             * Format: int64
+             * @description The time of the first, Unix milliseconds.
+             */
+            firstMs: number;
+            /**
+             * Format: int64
+             * @description The time of the last, Unix milliseconds.
+             */
+            lastMs: number;
+            /** @description The sender. Raw payloads have none. */
+            sender?: string | null;
+            /** @description The topic. */
+            topic: string;
+        };
+        /** @description Who wrote to which topic, and when. */
+        SourceList: {
+            /** @description False if the period includes records that this server does not hold or cannot read. */
+            complete: boolean;
+            /** @description The senders that have an expected interval. */
+            expected: components["schemas"]["ExpectedSender"][];
+            /**
+             * Format: int64
+             * @description The first sequence that is counted.
+             */
+            from: number;
+            /** @description The intervals that have entries, oldest first, if the request names an `interval`. */
+            histogram: components["schemas"]["Bucket"][];
+            /** @description The sources, sorted by topic and sender. */
+            sources: components["schemas"]["Source"][];
+            /**
+             * Format: int64
+             * @description The last sequence that is counted.
+             */
+            to: number;
+            /** @description True if there are more than the first 1,000 sources or the last 1,000 intervals. */
+            truncated: boolean;
+        };
         /** @description The usage of a node's volume, and its forecast. */
         StorageStatus: {
             /**
@@ -1279,6 +1386,32 @@ export interface operations {
                 topic?: string;
                 /** @description Only this subject. */
                 subject?: string;
+                /**
+                 * @description With `subject`: also other events of that Kubernetes object, and each `deletecollection` of
+                 *     its collection.
+                 */
+                related?: boolean;
+                /** @description Only subjects that start with this. */
+                subjectPrefix?: string;
+                /** @description Only this actor. */
+                actor?: string;
+                /** @description Only this action. */
+                action?: string;
+                /** @description Only this outcome. */
+                outcome?: string;
+                /** @description Only events that name this time or a later one. */
+                eventSince?: string;
+                /** @description Only events that name an earlier time. */
+                eventUntil?: string;
+                /** @description `PATH=VALUE`: only events with this value at a dotted path or JSON Pointer. May be repeated. */
+                field?: string;
+                /** @description Only events that contain this text, in any case. */
+                contains?: string;
+                /**
+                 * @description `TOPIC=FIELD:/PATH`: where a topic has the actor, action, outcome or time that is filtered
+                 *     by. It replaces the server's rule. May be repeated.
+                 */
+                rule?: string;
                 /** @description Only this sender. */
                 sender?: string;
                 /** @description Only events with this SHA-256, or with this HMAC in a topic that stores digests only. */
@@ -1288,12 +1421,13 @@ export interface operations {
                 /** @description Continues after this position: the `next` of a page, or `SEQUENCE-INDEX` of an entry. */
                 cursor?: string;
                 /**
-                 * @description Only entries from this time on: RFC 3339, or Unix milliseconds.
+                 * @description Only entries from this time on: a date, a time (UTC unless it names a zone), an age such as
+                 *     `1h`, `yesterday`, or Unix milliseconds.
                  * @example 2026-01-01T00:00:00Z
                  */
                 since?: string;
                 /**
-                 * @description Only entries before this time: RFC 3339, or Unix milliseconds.
+                 * @description Only entries before this time.
                  * @example 2126-01-01T00:00:00Z
                  */
                 until?: string;
@@ -1613,7 +1747,7 @@ export interface operations {
         parameters: {
             query?: {
                 /**
-                 * @description The start of the period, inclusive: Unix milliseconds or RFC 3339. The default is the start
+                 * @description The start of the period, inclusive, in any form that a search takes. The default is the start
                  *     of the chain.
                  */
                 since?: number;
@@ -2635,6 +2769,79 @@ export interface operations {
             };
         };
     };
+    list_sources: {
+        parameters: {
+            query?: {
+                /** @description Only this topic. May be repeated. */
+                topic?: string;
+                /** @description Only this sender. */
+                sender?: string;
+                /** @description The start of the period, as in a search. */
+                since?: string;
+                /** @description Its end, exclusive. */
+                until?: string;
+                /** @description The first sequence. */
+                from?: number;
+                /** @description The last sequence. */
+                to?: number;
+                /** @description Adds a histogram with intervals of this many milliseconds. */
+                interval?: number;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The sources */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["SourceList"];
+                };
+            };
+            /** @description A header, a parameter or the body is wrong */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The server does not have it, or not yet */
+            404: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The server failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The server is not ready, overloaded, or about to stop */
+            503: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
     status: {
         parameters: {
             query?: never;
@@ -2719,6 +2926,32 @@ export interface operations {
                 topic?: string;
                 /** @description Only this subject. */
                 subject?: string;
+                /**
+                 * @description With `subject`: also other events of that Kubernetes object, and each `deletecollection` of
+                 *     its collection.
+                 */
+                related?: boolean;
+                /** @description Only subjects that start with this. */
+                subjectPrefix?: string;
+                /** @description Only this actor. */
+                actor?: string;
+                /** @description Only this action. */
+                action?: string;
+                /** @description Only this outcome. */
+                outcome?: string;
+                /** @description Only events that name this time or a later one. */
+                eventSince?: string;
+                /** @description Only events that name an earlier time. */
+                eventUntil?: string;
+                /** @description `PATH=VALUE`: only events with this value at a dotted path or JSON Pointer. May be repeated. */
+                field?: string;
+                /** @description Only events that contain this text, in any case. */
+                contains?: string;
+                /**
+                 * @description `TOPIC=FIELD:/PATH`: where a topic has the actor, action, outcome or time that is filtered
+                 *     by. It replaces the server's rule. May be repeated.
+                 */
+                rule?: string;
                 /** @description Only this sender. */
                 sender?: string;
                 /** @description Only events with this SHA-256, or with this HMAC in a topic that stores digests only. */

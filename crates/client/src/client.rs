@@ -1,6 +1,8 @@
 //! Several servers of one chain, and the one rule of retrying.
 
+pub(crate) mod entries;
 mod follow;
+pub(crate) mod log;
 mod receipts;
 #[cfg(test)]
 mod tests;

@@ -16,6 +16,7 @@
 //! | `backoff` | `Retry-After` |
 //! | `race` | hedged requests |
 //! | `submission` | a payload with its key and validity |
+//! | `query` | the filters of a search |
 //! | `coalesce` | concurrent submissions in batch requests |
 //! | `client` | several servers, and the rule of retrying |
 //! | `signed_point` | points in the history of chains that a quorum signed, and the servers that lack them |
@@ -33,6 +34,7 @@ mod events;
 mod key;
 mod options;
 mod proxy;
+mod query;
 mod race;
 mod server;
 mod signed_point;
@@ -41,13 +43,15 @@ mod tls;
 
 pub use address::redacted;
 pub use agree::agree;
-pub use client::Client;
+pub use client::{Client, entries::Entries, log::LogEvent};
 pub use connector::{Connector, Transport};
+pub use cretoai_entry::{EntryPage, EntryView, SourceList};
 pub use cretoai_types::decode_text;
 pub use events::{Event, Events};
 pub use key::idempotency_key;
 pub use options::Options;
 pub use proxy::Proxies;
+pub use query::Query;
 pub use race::{Rule, race};
 pub use server::{Answer, Credentials, Error, Server};
 pub use signed_point::SignedPoint;

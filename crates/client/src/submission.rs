@@ -13,8 +13,8 @@ use hyper::{
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
-const VALID_UNTIL: HeaderName = HeaderName::from_static("valid-until");
+pub(crate) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
+pub(crate) const VALID_UNTIL: HeaderName = HeaderName::from_static("valid-until");
 
 /// The name of a payload, and the time until which it may execute. Both are part of its id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

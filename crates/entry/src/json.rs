@@ -138,6 +138,16 @@ pub fn scalar(json: &[u8]) -> Option<Cow<'_, str>> {
     }
 }
 
+/// The texts of all strings, names included.
+pub fn strings(mut json: &[u8]) -> impl Iterator<Item = Cow<'_, str>> {
+    std::iter::from_fn(move || {
+        let start = memchr::memchr(b'"', json)?;
+        let (head, rest) = json.split_at(string_end(json, start)?);
+        json = rest;
+        scalar(&head[start..])
+    })
+}
+
 /// The reference tokens of a JSON Pointer (RFC 6901).
 pub fn tokens(pointer: &str) -> impl Iterator<Item = String> {
     pointer.split('/').skip(1).map(|token| token.replace("~1", "/").replace("~0", "~"))

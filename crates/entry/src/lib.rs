@@ -9,10 +9,12 @@
 mod assemble;
 mod envelope;
 pub mod json;
+mod sources;
 mod view;
 
 pub use assemble::{Assembler, MissingPart};
 pub use envelope::{Content, Entry, Metadata, Part, Stored, is_reserved, read};
+pub use sources::{Bucket, ExpectedSender, Source, SourceList};
 pub use view::{Cursor, Delivery, EntryPage, EntryView, IntakeResult};
 
 use aws_lc_rs::{digest, hmac};

@@ -82,6 +82,21 @@ pub struct EntryView {
     /// What the event is about; its HMAC if the topic stores digests only.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub subject: Option<String>,
+    /// Who acted, according to the event.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub actor: Option<String>,
+    /// What they did.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub action: Option<String>,
+    /// How it ended.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub outcome: Option<String>,
+    /// The time that the event names, Unix milliseconds.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub event_time_ms: Option<u64>,
+    /// The start of the event's message, such as the body of an OTLP record.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub message: Option<String>,
     /// The media type of the event.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub content_type: Option<String>,
@@ -170,6 +185,9 @@ pub struct EntryPage {
     pub from: u64,
     /// The last sequence that the search covers.
     pub to: u64,
-    /// False if the search reaches back to records that this server does not hold.
+    /// False if the search includes records that this server does not hold or cannot read.
     pub complete: bool,
+    /// Why the page may lack entries that the caller expects.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub warning: Option<String>,
 }

@@ -12,10 +12,14 @@ use axum::http::StatusCode;
 use cretoai_client::Naming;
 use cretoai_entry::Metadata;
 use cretoai_intake::Event;
+use cretoai_search::Fields;
 use cretoai_types::{Hash, Outcome, Payload, Topic, encode};
 use futures::future::try_join_all;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::{
+    task::spawn_blocking,
+    time::{Instant, sleep},
+};
 
 const WINDOW_PAYLOADS: usize = 1_024;
 pub(crate) const WINDOW_BYTES: usize = 2 << 20;
@@ -166,7 +170,15 @@ pub(crate) async fn store(
                     ids.extend(window.push(part).await?);
                 }
                 ids.extend(window.flush().await?);
-                metadata.in_parts(&data, &ids)
+                let rules = ledger.intake_rules().unwrap_or_default().fields;
+                let (topic, mut metadata) = (topic.clone(), metadata.clone());
+                let entry = spawn_blocking(move || {
+                    let fields =
+                        Fields::of_event(topic.as_str(), &metadata.content_type, &data, &rules);
+                    metadata.attributes.extend(fields.into_attributes());
+                    metadata.in_parts(&data, &ids)
+                });
+                entry.await.map_err(|error| ApiError::internal(error.to_string()))?
             }
         };
         entries.extend(window.push(entry).await?);

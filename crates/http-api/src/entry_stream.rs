@@ -2,9 +2,10 @@
 
 use crate::{
     ApiError, Rights, Search, Topics,
+    filter::{Filter, cursor},
     openapi::Refusal,
     request::{Api, of},
-    search::{Filter, cursor},
+    search::unreadable,
     streams::Place,
 };
 use axum::{
@@ -63,7 +64,7 @@ async fn follow_entries(
     rights: Option<Extension<Rights>>,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
-    let mut search = Filter::parse(&uri, &mut [])?.search(topics.as_deref())?;
+    let mut search = Filter::parse(&uri, &mut [])?.search(topics.as_deref(), &api.rules())?;
     if let Some(last) = headers.get("last-event-id") {
         search.cursor = Some(cursor("Last-Event-ID", &String::from_utf8_lossy(last.as_bytes()))?);
     }
@@ -159,6 +160,9 @@ impl Follower {
         self.search.from = sequence + u64::from(index == u32::MAX);
         (self.search.to, self.search.cursor) = (newest.0, Some(self.position));
         let found = self.api.find(&self.search).await?;
+        if let Some(sequence) = found.unreadable {
+            return Err(unreadable(sequence));
+        }
         let mut events = String::new();
         for entry in &found.entries {
             let data =

@@ -5,7 +5,7 @@ use crate::{
     ApiError, Topics,
     epochs::own_genesis,
     openapi::{Binary, Refusal},
-    parameters::{bad, bad_path, bad_query, number, readable_topic, timestamp},
+    parameters::{LARGEST, bad, bad_path, bad_query, number, period, readable_topic, timestamp},
     receipts::Form,
     request::{Api, unix_ms},
     spelling::{EXTRACT, check_spelling},
@@ -43,7 +43,7 @@ pub(crate) fn documented() -> OpenApiRouter<Arc<Api>> {
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 struct ExtractQuery {
-    /// The start of the period, inclusive: Unix milliseconds or RFC 3339. The default is the start
+    /// The start of the period, inclusive, in any form that a search takes. The default is the start
     /// of the chain.
     #[param(value_type = Option<u64>, minimum = 0)]
     since: Option<String>,
@@ -57,7 +57,7 @@ struct ExtractQuery {
     #[param(pattern = "^(long|short)$")]
     form: Option<String>,
     /// `X-Creto-Cursor` of the previous page. The other parameters must stay the same.
-    #[param(pattern = "^[0-9]+[.][0-9]+[.][0-9]+$")]
+    #[param(pattern = "^[0-9]+[.][0-9]+[.][0-9]+(@[0-9]+)?$")]
     cursor: Option<String>,
 }
 
@@ -94,12 +94,18 @@ async fn extract(
     check_spelling(&uri, EXTRACT)?;
     let topic = readable_topic(Some(&name), topics.as_deref())?;
     let topic = topic.ok_or_else(|| bad("topic", &name, "a topic"))?;
-    let since = time("since", query.since.as_deref())?;
-    let until_ms = time("until", query.until.as_deref())?;
+    // All pages need one period, so the cursor of a relative one carries the first page's clock.
+    let pinned = query.cursor.as_deref().and_then(|text| text.split_once('@'));
+    let now_ms =
+        pinned.map_or_else(|| Ok(unix_ms()), |(_, ms)| number("cursor", ms, 0..=LARGEST))?;
+    let ends = [("since", query.since.as_deref()), ("until", query.until.as_deref())];
+    let [since, until_ms] = period(ends, now_ms)?;
+    let is_relative = period(ends, 0) != Ok([since, until_ms]);
+    let clock = if is_relative { format!("@{now_ms}") } else { String::new() };
     let form = Form::parse(query.form.as_deref())?;
     let margin =
         query.margin.as_deref().map_or(Ok(0), |it| number("margin", it, 0..=MAX_MARGIN_MS))?;
-    let page = match &query.cursor {
+    let page = match pinned.map(|(cursor, _)| cursor).or(query.cursor.as_deref()) {
         Some(text) => {
             let cursor = text.parse().map_err(|_| bad("cursor", text, "an X-Creto-Cursor"))?;
             let scope = Scope { topic, since_ms: since.unwrap_or(0), until_ms: passed(until_ms) };
@@ -107,7 +113,7 @@ async fn extract(
         }
         None => first_page(&api, topic, since, until_ms, margin, form).await?,
     };
-    let cursor = AppendHeaders(page.next.map(|next| (Cursor::HEADER, next.to_string())));
+    let cursor = AppendHeaders(page.next.map(|next| (Cursor::HEADER, format!("{next}{clock}"))));
     let kind = [(header::CONTENT_TYPE, "application/octet-stream")];
     Ok((kind, cursor, api.held(caller, page.bytes)?).into_response())
 }

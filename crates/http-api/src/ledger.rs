@@ -3,6 +3,7 @@
 use crate::{ApiError, Found, IntakeMetrics, Search, commit::resubmit_until_final};
 use cretoai_client::api::{EvidenceList, NodeStatus, Place, RecordPage, VertexView};
 use cretoai_control::report::NodeReport;
+use cretoai_entry::SourceList;
 use cretoai_intake::Rules;
 use cretoai_types::{
     Epoch, EpochStep, Hash, Height, NodeId, Payload, Proposal, Receipt, Sequence, SignedGenesis,
@@ -13,7 +14,7 @@ use futures::{
     FutureExt,
     future::{BoxFuture, join_all, ready},
 };
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, num::NonZeroU64, sync::Arc, time::Duration};
 use tokio::sync::watch;
 
 /// An answer that may take a while.
@@ -67,6 +68,11 @@ pub trait ApiBackend: Send + Sync + 'static {
 
     /// Searches the whole range of a search, or fails.
     fn search(&self, _search: Search) -> Answer<'_, Found> {
+        ready(Err(ApiError::not_ready("this server has no search index"))).boxed()
+    }
+
+    /// Counts the entries in the range, the topics and the sender of a search.
+    fn sources(&self, _search: Search, _interval_ms: Option<NonZeroU64>) -> Answer<'_, SourceList> {
         ready(Err(ApiError::not_ready("this server has no search index"))).boxed()
     }
 

@@ -9,6 +9,7 @@ use axum::{
     http::StatusCode,
 };
 use cretoai_types::{Hash, Height, NodeId, Sequence, Topic};
+use cretoai_verify::time::parse_at;
 use std::ops::RangeInclusive;
 
 /// The largest number that a client may name: the largest of the format `int64` in
@@ -68,9 +69,54 @@ pub(crate) fn timestamp(text: &str) -> Result<u64, &'static str> {
     }
 }
 
+/// The start and the exclusive end of a period, each given with its parameter's name.
+pub(crate) fn period(
+    ends: [(&'static str, Option<&str>); 2],
+    now_ms: u64,
+) -> Result<[Option<u64>; 2], ApiError> {
+    /// The years 2000 and 10000.
+    const PLAUSIBLE: std::ops::Range<u64> = 946_684_800_000..253_402_300_800_000;
+    let refuse = |(field, text): (&'static str, Option<&str>), why: &str, fix: &str| {
+        let detail = format!("{field}={:?} {why}", abridged(text.unwrap_or_default()));
+        ApiError::new(StatusCode::BAD_REQUEST, "bad_parameter", detail).field(field).fix(fix)
+    };
+    let [since, until] = ends.map(|end| {
+        end.1
+            .map(|text| typed_time(text, now_ms))
+            .transpose()
+            .map_err(|fix| refuse(end, "is not a time", &fix))
+    });
+    let fix = "send a date such as 2026-03-01; a number means Unix milliseconds";
+    match [since?, until?] {
+        [Some(since), _] if since >= PLAUSIBLE.end => {
+            Err(refuse(ends[0], "is after the year 9999", fix))
+        }
+        [_, Some(until)] if until < PLAUSIBLE.start => {
+            Err(refuse(ends[1], "is before the year 2000", fix))
+        }
+        [Some(since), Some(until)] if until <= since => Err(refuse(
+            ends[1],
+            "is not after the start, so the period is empty",
+            "the end is exclusive: for one day, name the next day",
+        )),
+        period => Ok(period),
+    }
+}
+
+fn typed_time(text: &str, now_ms: u64) -> Result<u64, String> {
+    // A query turns the unescaped plus sign of an offset into a space.
+    parse_at(text, now_ms).or_else(|fix| {
+        let restored = text.rsplit_once(' ').filter(|(time, _)| time.contains(':'));
+        restored
+            .and_then(|(time, offset)| parse_at(&format!("{time}+{offset}"), now_ms).ok())
+            .ok_or(fix)
+    })
+}
+
 /// The parameter `time`.
 pub(crate) fn time(text: &str) -> Result<u64, ApiError> {
-    timestamp(text).map_err(|why| {
+    let now_ms = jiff::Timestamp::now().as_millisecond().unsigned_abs();
+    timestamp(text).or_else(|why| typed_time(text, now_ms).map_err(|_| why)).map_err(|why| {
         let shown: String = text.chars().take(80).collect();
         ApiError::new(StatusCode::BAD_REQUEST, "bad_parameter", format!("time={shown:?} {why}"))
             .field("time")

@@ -315,11 +315,12 @@ async fn json_body_may_have_a_bom_and_errors_are_bounded() {
 #[tokio::test]
 async fn time_takes_milliseconds_or_rfc_3339_but_not_seconds() {
     let api = Api::default();
-    for time in ["1767225600000", "2026-01-01T00:00:00Z", "2026-01-01T01:00:00+01:00"] {
+    for time in ["1767225600000", "2026-01-01", "2026-01-01T00:00:00Z", "2026-01-01T01:00:00+01:00"]
+    {
         assert_eq!(api.get(&format!("/v1/records?time={time}")).await.json["next"], NOW, "{time}");
     }
     api.get("/v1/records?time=1767225600").await.assert_error(400, "looks like seconds");
-    api.get("/v1/records?time=2026-01-01").await.assert_error(400, "Unix milliseconds");
+    api.get("/v1/records?time=01.01.2026").await.assert_error(400, "Unix milliseconds");
 }
 
 #[tokio::test]

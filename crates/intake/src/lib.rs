@@ -6,6 +6,7 @@
 
 mod encoding;
 mod events;
+mod field_rule;
 pub mod otlp;
 mod rules;
 mod split;
@@ -14,10 +15,11 @@ mod text;
 
 pub use encoding::Encoding;
 pub use events::{Event, Events};
+pub use field_rule::{Field, FieldRule};
 pub use otlp::to_json as otlp_to_json;
 pub use rules::{IntakeArguments, Rules, TopicRule};
 pub use split::{Format, split};
-pub use subject::hec_event;
+pub use subject::{canonical_object, hec_event};
 pub use text::{WideEncoding, charset, decoded};
 
 /// The size of the largest request body as it is sent, in bytes.

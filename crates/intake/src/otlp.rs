@@ -86,6 +86,22 @@ impl<'a> Encoded<'a> {
         }
     }
 
+    /// The text of an `AnyValue` that is a string, a number or a boolean.
+    #[must_use]
+    pub fn scalar(self) -> Option<String> {
+        let other = || match self {
+            Self::Json(bytes) => {
+                let [boolean, double] = json::select(bytes, ["boolValue", "doubleValue"]);
+                Some(String::from_utf8_lossy(boolean.or(double)?).into())
+            }
+            Self::Protobuf(_) => self
+                .text(2, "")
+                .map(|bit| (bit != "0").to_string())
+                .or_else(|| Some(f64::from_bits(self.text(4, "")?.parse().ok()?).to_string())),
+        };
+        self.text(1, "stringValue").or_else(|| self.text(3, "intValue")).or_else(other)
+    }
+
     /// The string or integer in a field, as text.
     #[must_use]
     pub fn text(self, number: u32, name: &str) -> Option<String> {

@@ -1,7 +1,9 @@
 //! The rules of intake topics, and the flags that set them.
 
+use crate::FieldRule;
 use clap::Args;
 use cretoai_types::Topic;
+use jiff::{Span, SpanRelativeTo};
 use std::{collections::BTreeMap, fmt, sync::Arc};
 
 /// The size of the shortest salt, in bytes.
@@ -22,6 +24,15 @@ pub struct IntakeArguments {
     /// as cloudtrail=/Records.
     #[arg(long, env = "CRETO_INTAKE_EVENTS", value_name = "TOPIC=/PATH", value_delimiter = '\n')]
     pub intake_events: Vec<String>,
+    /// Take the actor, action, outcome or time of a topic's events from this JSON Pointer or OTLP
+    /// attribute, such as orders=actor:/clerk/id. It also applies to stored entries.
+    #[arg(long, env = "CRETO_INTAKE_FIELDS", value_delimiter = '\n')]
+    #[arg(value_name = "TOPIC=FIELD:/PATH")]
+    pub intake_field: Vec<FieldRule>,
+    /// Report a sender as silent after this long without an entry, such as billing=15m.
+    #[arg(long, env = "CRETO_INTAKE_EXPECTED_INTERVALS", value_delimiter = '\n')]
+    #[arg(value_name = "SENDER=DURATION", value_parser = expected_interval)]
+    pub intake_expected_interval: Vec<(String, u64)>,
     /// Reserve a topic, and store only salted digests of its events and subjects.
     #[arg(long, env = "CRETO_INTAKE_DIGEST_TOPICS", value_name = "TOPIC", value_delimiter = '\n')]
     pub intake_digest_topic: Vec<Topic>,
@@ -48,16 +59,37 @@ pub struct TopicRule {
     pub salt: Option<Arc<[u8]>>,
 }
 
-/// The reserved topics. Other topics accept both entries and raw payloads.
+/// A server's rules. Topics that are not reserved accept both entries and raw payloads.
 #[derive(Clone, Default)]
-pub struct Rules(Arc<BTreeMap<Topic, TopicRule>>);
+pub struct Rules {
+    topics: Arc<BTreeMap<Topic, TopicRule>>,
+    /// The rules for derived fields.
+    pub fields: Arc<[FieldRule]>,
+    /// The longest normal pause of some senders, in milliseconds.
+    pub expected_intervals: Arc<BTreeMap<String, u64>>,
+}
 
 impl Rules {
+    /// The topics that store digests only.
+    pub fn digest_topics(&self) -> impl Iterator<Item = &str> {
+        self.topics.iter().filter(|(_, rule)| rule.salt.is_some()).map(|(topic, _)| topic.as_str())
+    }
+
     /// The rule of a topic, if it is reserved.
     #[must_use]
     pub fn get(&self, topic: &Topic) -> Option<&TopicRule> {
-        self.0.get(topic)
+        self.topics.get(topic)
     }
+}
+
+fn expected_interval(text: &str) -> Result<(String, u64), &'static str> {
+    let parse = |(sender, interval): (&str, &str)| {
+        let interval =
+            interval.parse::<Span>().ok()?.to_duration(SpanRelativeTo::days_are_24_hours());
+        let ms = u64::try_from(interval.ok()?.as_millis()).ok()?;
+        (ms > 0 && !sender.is_empty()).then(|| (sender.to_owned(), ms))
+    };
+    text.rsplit_once('=').and_then(parse).ok_or("use SENDER=DURATION, such as billing=15m")
 }
 
 fn topic_and_pointer(flag: &str, value: &str) -> Result<(Topic, String), String> {
@@ -96,6 +128,10 @@ impl IntakeArguments {
             })?;
             rules.entry(topic.clone()).or_default().salt = Some(salt.as_bytes().into());
         }
-        Ok(Rules(Arc::new(rules)))
+        Ok(Rules {
+            topics: Arc::new(rules),
+            fields: self.intake_field.as_slice().into(),
+            expected_intervals: Arc::new(self.intake_expected_interval.iter().cloned().collect()),
+        })
     }
 }

@@ -23,5 +23,16 @@ pub(crate) fn subject_of(event: &[u8], rule: Option<&str>) -> Option<String> {
 /// `NAMESPACE/RESOURCE/NAME` of a Kubernetes audit event, without the parts that it lacks.
 pub(crate) fn object_ref(event: &[u8]) -> Option<String> {
     let parts = json::select(json::member(event, "objectRef")?, ["namespace", "resource", "name"]);
-    Some(parts.into_iter().flatten().filter_map(json::scalar).collect::<Vec<_>>().join("/"))
+    let parts: Vec<_> = parts.into_iter().flatten().filter_map(json::scalar).collect();
+    Some(canonical_object(&parts.join("/")).into())
+}
+
+/// Turns `NAME/namespaces/NAME` into `namespaces/NAME`. kube-apiserver puts a Namespace into itself
+/// in some requests, and not in others.
+#[must_use]
+pub fn canonical_object(subject: &str) -> &str {
+    match subject.split_once('/') {
+        Some((namespace, rest)) if rest.strip_prefix("namespaces/") == Some(namespace) => rest,
+        _ => subject,
+    }
 }

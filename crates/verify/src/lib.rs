@@ -15,6 +15,7 @@ mod genesis;
 mod proof;
 mod record;
 mod restore;
+pub mod time;
 mod trust;
 mod verified;
 

@@ -19,6 +19,7 @@ use cretoai_client::{
     api::{EvidenceList, NodeStatus, RecordPage, VertexView},
 };
 use cretoai_control::api::{PeerStatus, QuorumStatus, Role};
+use cretoai_entry::SourceList;
 use cretoai_http_api::{
     Answer, ApiError, EPOCHS_BYTES, Found, IntakeMetrics, Ledger, Lookup, PAGE_PAYLOADS, Progress,
     Search, Submitted,
@@ -31,6 +32,7 @@ use cretoai_types::{
 use cretoai_verify::extract::{Cursor, Page, Scope};
 use futures::FutureExt;
 use std::{
+    num::NonZeroU64,
     sync::{
         Arc,
         atomic::{AtomicU64, AtomicUsize, Ordering},
@@ -155,6 +157,10 @@ impl Ledger for QuorumBackend {
 
     fn search(&self, search: Search) -> Answer<'_, Found> {
         self.find_entries(search).boxed()
+    }
+
+    fn sources(&self, search: Search, interval_ms: Option<NonZeroU64>) -> Answer<'_, SourceList> {
+        self.count_sources(search, interval_ms).boxed()
     }
 
     fn overhead(&self) -> usize {

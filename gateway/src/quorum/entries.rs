@@ -1,4 +1,4 @@
-//! Entries at the gateway: batched submission, and quorum reads of searches.
+//! Batched submission of entries.
 
 use super::{backend::QuorumBackend, members::Node};
 use axum::{
@@ -7,8 +7,7 @@ use axum::{
 };
 use cretoai_client::api::{Batch, BatchAnswers, BatchedPayload, Problem};
 use cretoai_control::api::encode_base64;
-use cretoai_entry::EntryPage;
-use cretoai_http_api::{ApiError, Found, RELAYED, Search, not_final};
+use cretoai_http_api::{ApiError, RELAYED, not_final};
 use cretoai_types::{Hash, Outcome, Payload};
 use futures::future::try_join_all;
 use std::{
@@ -136,15 +135,5 @@ impl QuorumBackend {
             sleep(pause).await;
         }
         ApiError::not_ready("this gateway knows no nodes")
-    }
-
-    /// The page that `w` nodes return identically, each after searching the whole range.
-    pub(super) async fn find_entries(&self, search: Search) -> Result<Found, ApiError> {
-        let covering = |page: EntryPage, _| {
-            (page.complete && (page.from, page.to) == (search.from, search.to)).then_some(page)
-        };
-        let EntryPage { entries, next, .. } = self.read(&search.path(), covering).await?;
-        let next = next.as_deref().map(str::parse).transpose().map_err(ApiError::internal)?;
-        Ok(Found { entries, next })
     }
 }

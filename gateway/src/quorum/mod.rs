@@ -15,5 +15,6 @@ pub(crate) mod members;
 pub(crate) mod pages;
 mod read;
 mod receipts;
+mod search;
 mod submit;
 mod verdict;

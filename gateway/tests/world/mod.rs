@@ -394,7 +394,7 @@ impl Ledger for Node {
         let entry = |sequence| EntryView { sequence, sender: sender.clone(), ..Default::default() };
         let entries = (search.from..=search.to).map(entry);
         let entries = entries.filter(|_| self.manner != Manner::Denies).collect();
-        ready(Ok(Found { entries, next: None }))
+        ready(Ok(Found { entries, ..Found::default() }))
     }
 
     fn records(

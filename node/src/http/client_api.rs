@@ -15,6 +15,7 @@ use cretoai_client::api::{
     executed_at,
 };
 use cretoai_control::report::NodeReport;
+use cretoai_entry::SourceList;
 use cretoai_http_api::{
     Answer, Description, EPOCHS_BYTES, Found, IntakeMetrics, Layered, Ledger, Lookup,
     PAGE_PAYLOADS, Progress, Search, Submitted, router as serve,
@@ -30,7 +31,7 @@ use futures::{
     FutureExt,
     future::{BoxFuture, ready},
 };
-use std::{sync::Arc, time::Duration};
+use std::{num::NonZeroU64, sync::Arc, time::Duration};
 use tokio::{
     sync::{oneshot::error::TryRecvError, watch},
     time::Instant,
@@ -84,6 +85,13 @@ impl LocalBackend {
         self.server.ledger().ok_or_else(|| {
             ApiError::not_ready(&format!("this node is {}", self.server.status().waiting_for))
         })
+    }
+
+    async fn index_for(&self, search: &Search) -> Result<Arc<SearchIndex>, ApiError> {
+        let index = self.index.clone();
+        let index = index.ok_or_else(|| ApiError::not_ready("this node has no search index"))?;
+        index.catch_up(search).await;
+        Ok(index)
     }
 
     /// Reads the ledger once this request has a permit, on a thread that may block.
@@ -232,11 +240,16 @@ impl Ledger for LocalBackend {
 
     fn search(&self, search: Search) -> Answer<'_, Found> {
         async move {
-            let index = self.index.clone();
-            let index =
-                index.ok_or_else(|| ApiError::not_ready("this node has no search index"))?;
-            index.catch_up(&search).await;
+            let index = self.index_for(&search).await?;
             self.read(move |ledger| Ok(index.search(&ledger, &search))).await?
+        }
+        .boxed()
+    }
+
+    fn sources(&self, search: Search, interval_ms: Option<NonZeroU64>) -> Answer<'_, SourceList> {
+        async move {
+            let index = self.index_for(&search).await?;
+            self.read(move |ledger| Ok(index.sources(&ledger, &search, interval_ms))).await?
         }
         .boxed()
     }

@@ -1,27 +1,27 @@
-//! The search index of entries, by topic, subject, sender and digest.
+//! The search index of entries.
 //!
 //! The index is derived from the records, in the background, and lives in a directory of its own.
-//! A release that does not know it leaves it alone, and the next start catches up. It can be
-//! deleted while the node is stopped, and is rebuilt if it is damaged or from another history.
+//! It can be deleted, and is rebuilt where it is damaged, of another release or of another history.
 //!
-//! Invariant: a search is served only if the index covers its whole range.
+//! Invariant: a search never passes over a record in silence.
 
 mod index;
+mod query;
+mod source;
 #[cfg(test)]
 mod tests;
 
-use crate::runtime::handle::{NodeHandle, Unreadable};
-use axum::http::StatusCode;
-use cretoai_entry::EntryView;
-use cretoai_http_api::{ApiError, Found, Search};
-use cretoai_types::{Hash, Sequence};
-use index::{Batch, Coverage, Index, post};
-use rocksdb::ErrorKind;
+use crate::runtime::handle::NodeHandle;
+use cretoai_search::{Builder, Part, Search};
+use index::{BACKFILL, Index, TAIL, store};
+use source::Source;
 use std::{
+    collections::BTreeSet,
     io,
+    ops::Range,
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, PoisonError, RwLock,
+        Arc, Mutex, MutexGuard, PoisonError, RwLock,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::{Duration, Instant},
@@ -39,93 +39,55 @@ const INTERVAL: Duration = Duration::from_millis(250);
 const RETRY: Duration = Duration::from_secs(10);
 /// How long a search waits for the index.
 const CATCH_UP: Duration = Duration::from_secs(1);
-/// One write covers at most so many records, and ends with the record that brings it to so many
+/// One step covers at most so many records, and ends with the record that brings it to so many
 /// bytes of events.
 const STEP_RECORDS: u64 = 256;
 const STEP_BYTES: u64 = 4 << 20;
-/// A page ends once its events have so many bytes. That is checked after each group of entries.
-const PAGE_BYTES: u64 = 2 << 20;
-const READ_GROUP: usize = 32;
-
-/// The records from which the index is derived.
-pub(crate) trait Source {
-    /// The first and the last sequence that the node holds; nothing once it stops.
-    fn held(&self) -> Option<(u64, u64)>;
-    /// Whether the disk has room for indexing older records.
-    fn has_space(&self) -> bool;
-    /// Whether the node rejects payloads for lack of space.
-    fn is_full(&self) -> bool;
-    /// As [`NodeHandle::entries`].
-    fn read(
-        &self,
-        sequence: u64,
-        wanted: Option<&[u32]>,
-        each: &mut dyn FnMut(EntryView),
-    ) -> Result<Option<Hash>, Unreadable>;
-}
-
-impl Source for &dyn NodeHandle {
-    fn held(&self) -> Option<(u64, u64)> {
-        let newest = *self.newest().borrow();
-        Some((self.first().0.max(1), newest?.0))
-    }
-
-    fn has_space(&self) -> bool {
-        self.has_headroom()
-    }
-
-    fn is_full(&self) -> bool {
-        self.is_low_on_space()
-    }
-
-    fn read(
-        &self,
-        sequence: u64,
-        wanted: Option<&[u32]>,
-        each: &mut dyn FnMut(EntryView),
-    ) -> Result<Option<Hash>, Unreadable> {
-        self.entries(Sequence(sequence), wanted, each)
-    }
-}
-
-#[derive(Debug, thiserror::Error)]
-enum IndexError {
-    #[error(transparent)]
-    Database(#[from] rocksdb::Error),
-    #[error(transparent)]
-    Directory(#[from] io::Error),
-    #[error(transparent)]
-    Ledger(#[from] Unreadable),
-    #[error("record {0} is missing")]
-    Missing(u64),
-}
+/// The weight at which a builder is stored: 20,000 to 65,000 entries. A crash loses no more.
+const SUMMARY_WEIGHT: u64 = 1 << 18;
 
 /// The search index of a node.
 pub struct SearchIndex {
     directory: PathBuf,
-    /// `None` until it is opened, and after a failure.
+    summary_weight: u64,
+    /// `None` until it is opened, and while the disk is full.
     index: RwLock<Option<Index>>,
-    coverage: watch::Sender<Coverage>,
+    /// Held by whoever changes the index. It has the time at which holes were last tried.
+    writer: Mutex<Option<Instant>>,
+    /// The newest records that are indexed without a gap.
+    coverage: watch::Sender<Range<u64>>,
+    /// The starts of the summaries in which a search found damage.
+    damaged: Mutex<BTreeSet<u64>>,
     wanted: Notify,
-    /// When an older record was last unreadable.
-    backfill_failed: Mutex<Option<Instant>>,
-    is_damaged: AtomicBool,
     is_closed: AtomicBool,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn not_open() -> io::Error {
+    io::Error::other("the search index is not open")
 }
 
 impl SearchIndex {
     /// The index in a data directory. [`Self::follow`] opens it.
     #[must_use]
     pub fn new(data_dir: &Path) -> Arc<Self> {
-        Arc::new(Self {
+        Arc::new(Self::with_summary_weight(data_dir, SUMMARY_WEIGHT))
+    }
+
+    fn with_summary_weight(data_dir: &Path, summary_weight: u64) -> Self {
+        Self {
             directory: data_dir.join(DIRECTORY),
+            summary_weight,
             index: RwLock::default(),
+            writer: Mutex::default(),
             coverage: watch::Sender::default(),
+            damaged: Mutex::default(),
             wanted: Notify::new(),
-            backfill_failed: Mutex::default(),
-            is_damaged: AtomicBool::new(false),
             is_closed: AtomicBool::new(false),
-        })
+        }
     }
 
     /// Keeps the index up to date until it is closed. A failure never stops the node.
@@ -146,53 +108,39 @@ impl SearchIndex {
         }
     }
 
-    /// Closes the database, once the current step is done. Blocks.
+    /// Stores what is in memory, once the current step is done. Blocks.
     pub fn close(&self) {
         self.is_closed.store(true, Relaxed);
-        self.unload();
-    }
-
-    fn unload(&self) {
-        let mut index = self.index.write().unwrap_or_else(PoisonError::into_inner);
-        self.coverage.send_replace(Coverage::default());
-        *index = None;
-    }
-
-    /// Opens the index, or replaces it if it does not match the ledger.
-    fn load(&self, source: &impl Source, (first, newest): (u64, u64)) -> Result<(), IndexError> {
-        let mut slot = self.index.write().unwrap_or_else(PoisonError::into_inner);
-        if self.is_closed.load(Relaxed) {
-            return Ok(());
+        let _writer = lock(&self.writer);
+        for builder in self.replace(None).into_iter().flat_map(|index| index.builders) {
+            if let Err(error) = store(&self.directory, &builder) {
+                tracing::warn!(%error, "recent records will be indexed again at the next start");
+            }
         }
-        let is_current = |coverage: &Coverage| {
-            let last = coverage.end.saturating_sub(1);
-            let tip = || source.read(last, Some(&[]), &mut drop);
-            (first..=newest).contains(&last) && tip().is_ok_and(|tip| tip == coverage.tip)
-        };
-        let is_damaged = self.is_damaged.swap(false, Relaxed);
-        let opened = match Index::open(&self.directory) {
-            // A full disk or a held lock is no reason to discard the index.
-            Err(error) if error.kind() == ErrorKind::IOError && !is_missing_file(&error) => {
-                return Err(error.into());
-            }
-            opened => opened.ok().filter(|_| !is_damaged),
-        };
-        let kept = opened.and_then(|index| {
-            let coverage = index.coverage().ok().flatten().filter(is_current)?;
-            Some((index, coverage))
-        });
-        let (index, coverage) = match kept {
-            Some(kept) => kept,
-            None => {
-                std::fs::remove_dir_all(&self.directory)?;
-                // Recent records first: they are what most searches and all streams want.
-                let next = (newest + 1).max(first);
-                (Index::open(&self.directory)?, Coverage { start: next, end: next, tip: None })
-            }
-        };
-        *slot = Some(index);
-        self.coverage.send_replace(coverage);
-        Ok(())
+    }
+
+    fn replace(&self, index: Option<Index>) -> Option<Index> {
+        let next = index.as_ref().map_or(0, |index| index.builders[TAIL].extent().end);
+        self.coverage.send_replace(next..next);
+        std::mem::replace(&mut self.index.write().unwrap_or_else(PoisonError::into_inner), index)
+    }
+
+    fn read<T>(&self, read: impl FnOnce(&Index) -> T) -> io::Result<T> {
+        self.index
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .as_ref()
+            .map(read)
+            .ok_or_else(not_open)
+    }
+
+    fn write<T>(&self, write: impl FnOnce(&mut Index) -> T) -> io::Result<T> {
+        self.index
+            .write()
+            .unwrap_or_else(PoisonError::into_inner)
+            .as_mut()
+            .map(write)
+            .ok_or_else(not_open)
     }
 
     /// Whether records stay unindexed for lack of disk space.
@@ -204,163 +152,116 @@ impl SearchIndex {
     }
 
     /// Does a bounded amount of work. Returns whether there may be more.
-    fn advance(&self, source: &impl Source) -> Result<bool, IndexError> {
-        let Some(held) = source.held() else { return Ok(false) };
+    fn advance(&self, source: &impl Source) -> io::Result<bool> {
+        let mut tried = lock(&self.writer);
+        let Some(held) = source.held().filter(|_| !self.is_closed.load(Relaxed)) else {
+            return Ok(false);
+        };
         // The index can be rebuilt, so it gives way to new payloads.
         if source.is_full() {
-            self.unload();
+            self.replace(None);
             if self.directory.exists() {
                 tracing::warn!("deleting the search index to free disk space");
                 std::fs::remove_dir_all(&self.directory)?;
             }
             return Ok(false);
         }
-        if self.is_damaged.load(Relaxed) {
-            self.unload();
+        // A snapshot may have taken the node past the whole index.
+        if !self.read(|index| index.builders[TAIL].extent().end >= held.0).unwrap_or(false) {
+            self.replace(Some(Index::open(&self.directory, source, held)?));
         }
-        let index = self.index.read().unwrap_or_else(PoisonError::into_inner);
-        let stepped = index.as_ref().map(|index| self.step(index, source, held));
-        drop(index);
-        match stepped {
-            None => self.load(source, held).map(|()| true),
-            Some(Err(IndexError::Database(error))) => {
-                // RocksDB stays read-only after a failed write, until it is reopened.
-                self.note_damage(&error);
-                self.unload();
-                Err(error.into())
+        let tries_holes = tried.is_none_or(|at| at.elapsed() >= RETRY);
+        if tries_holes {
+            *tried = Some(Instant::now());
+        }
+        self.discard(source, held.0, tries_holes)?;
+        self.step(source, held)
+    }
+
+    /// Deletes the summaries that are pruned or damaged, or whose holes have healed.
+    fn discard(&self, source: &impl Source, first: u64, tries_holes: bool) -> io::Result<()> {
+        let mut stale = std::mem::take(&mut *lock(&self.damaged));
+        self.read(|index| {
+            let is_readable =
+                |hole: &u64| matches!(source.read(*hole, None, &mut drop), Ok(Some(_)));
+            let extents = index.summaries.values().map(Part::extent);
+            for extent in extents.take_while(|extent| tries_holes || extent.end <= first) {
+                if extent.end <= first
+                    || extent.holes.range(first..).next().is_some_and(is_readable)
+                {
+                    stale.insert(extent.start);
+                }
             }
-            // Retention deleted a record while it was read.
-            Some(Err(_)) if source.held().is_none_or(|(first, _)| first > held.0) => Ok(true),
-            Some(stepped) => stepped,
+        })?;
+        if stale.is_empty() {
+            return Ok(());
         }
+        self.write(|index| {
+            let removed = stale.into_iter().try_for_each(|start| index.remove(start));
+            self.coverage.send_modify(|it| it.start = index.covered_before(it.end));
+            removed
+        })?
     }
 
-    fn note_damage(&self, error: &rocksdb::Error) {
-        let is_damage = error.kind() == ErrorKind::Corruption || is_missing_file(error);
-        self.is_damaged.fetch_or(is_damage, Relaxed);
-    }
-
-    /// Prunes, then indexes new records, then older ones.
-    fn step(
-        &self,
-        index: &Index,
-        source: &impl Source,
-        (first, newest): (u64, u64),
-    ) -> Result<bool, IndexError> {
-        let before = *self.coverage.borrow();
-        let (mut coverage, mut batch) = (before, Batch::default());
-        if coverage.start < first {
-            coverage.start = index.prune(&mut batch, coverage.start, first)?;
-            coverage.end = coverage.end.max(coverage.start);
-        }
-        // Older records need much space. They must not use up the reserve of the ledger.
-        let may_backfill =
-            coverage.start.saturating_sub(first) <= STEP_RECORDS || source.has_space();
-        let mut failed = self.backfill_failed.lock().unwrap_or_else(PoisonError::into_inner);
-        let may_backfill = may_backfill && failed.is_none_or(|at| at.elapsed() >= RETRY);
-        let may_grow = coverage.end >= first;
-        let mut bytes = 0;
+    /// Indexes new records, then older ones.
+    fn step(&self, source: &impl Source, (first, newest): (u64, u64)) -> io::Result<bool> {
+        let (mut bytes, mut has_warned) = (0, false);
         for _ in 0..STEP_RECORDS {
-            let sequence = match coverage {
-                _ if !may_grow || bytes >= STEP_BYTES => break,
-                Coverage { end, .. } if end <= newest => end,
-                Coverage { start, .. } if start > first && may_backfill => start - 1,
-                _ => break,
+            let known = self.coverage.borrow().start;
+            let (start, end) = self
+                .read(|index| (index.covered_before(known), index.builders[TAIL].extent().end))?;
+            self.coverage.send_if_modified(|it| std::mem::replace(it, start..end) != (start..end));
+            let (side, edge, sequence) = if bytes >= STEP_BYTES {
+                break;
+            } else if end <= newest {
+                (TAIL, end, end)
+            } else if start > first && (start - first <= STEP_RECORDS || source.has_space()) {
+                (BACKFILL, start, start - 1)
+            } else {
+                return Ok(false);
             };
+            self.prepare(side, edge)?;
+            let mut record = self.read(|index| index.builders[side].record())?;
             let read = source.read(sequence, None, &mut |entry| {
                 bytes += entry.data.as_ref().map_or(0, String::len) as u64 + 256;
-                post(&mut batch, &entry);
+                record.add(entry);
             });
-            if let Err(error) = &read
-                && sequence < coverage.start
-            {
-                tracing::warn!(%error, sequence, "older records cannot be indexed; retrying");
-                *failed = Some(Instant::now());
+            // Retention deleted the record while it was read, or the node stops.
+            if source.held().is_none_or(|(first, _)| first > sequence) {
                 break;
             }
-            let chain_hash = read?.ok_or(IndexError::Missing(sequence))?;
-            coverage.start = coverage.start.min(sequence);
-            if sequence + 1 >= coverage.end {
-                (coverage.end, coverage.tip) = (sequence + 1, Some(chain_hash));
+            if let Err(error) = &read
+                && !std::mem::replace(&mut has_warned, true)
+            {
+                tracing::warn!(%error, sequence, "a record cannot be indexed until it is healed");
             }
+            self.write(|index| index.builders[side].push(sequence, read.ok().flatten(), record))?;
         }
-        if coverage == before {
-            return Ok(false);
-        }
-        index.write(batch, &coverage)?;
-        self.coverage.send_replace(coverage);
-        Ok(coverage.start != first || coverage.end <= newest)
+        Ok(true)
+    }
+
+    /// Stores a builder and starts another at `edge`, unless it has room and is there already.
+    fn prepare(&self, side: usize, edge: u64) -> io::Result<()> {
+        let stored = self.read(|index| {
+            let builder = &index.builders[side];
+            let is_elsewhere = side == BACKFILL && builder.extent().start != edge;
+            (is_elsewhere || builder.weight() >= self.summary_weight)
+                .then(|| store(&self.directory, builder))
+        })?;
+        let Some(summary) = stored.transpose()? else { return Ok(()) };
+        self.write(|index| {
+            index.summaries.extend(summary.map(|summary| (summary.extent().start, summary)));
+            index.builders[side] = Builder::new(edge, rand::random());
+        })
     }
 
     /// Waits a moment for the index to cover a search.
     pub(crate) async fn catch_up(&self, search: &Search) {
+        let includes = |it: &Range<u64>| it.start <= search.from && search.to < it.end;
         let mut coverage = self.coverage.subscribe();
-        if !coverage.borrow().includes(search) {
+        if !includes(&coverage.borrow()) {
             self.wanted.notify_one();
-            drop(timeout(CATCH_UP, coverage.wait_for(|coverage| coverage.includes(search))).await);
+            drop(timeout(CATCH_UP, coverage.wait_for(includes)).await);
         }
     }
-
-    /// Runs a search. Blocks.
-    pub(crate) fn search(&self, source: &impl Source, search: &Search) -> Result<Found, ApiError> {
-        let found = self.find(source, search);
-        // Retention may have deleted records or postings during the search.
-        match source.held() {
-            Some((first, _)) if search.from < first => {
-                Err(ApiError::pruned("from", Sequence(first)))
-            }
-            Some(_) => found,
-            None => Err(ApiError::not_ready("this node is stopping")),
-        }
-    }
-
-    fn find(&self, source: &impl Source, search: &Search) -> Result<Found, ApiError> {
-        let index = self.index.read().unwrap_or_else(PoisonError::into_inner);
-        let coverage = *self.coverage.borrow();
-        let found = index.as_ref().filter(|_| coverage.includes(search)).map(|it| it.find(search));
-        drop(index);
-        let (positions, mut next) = found.ok_or_else(|| behind(&coverage))?.map_err(|error| {
-            self.note_damage(&error);
-            ApiError::not_ready(&format!("the search index cannot be read: {error}"))
-        })?;
-        let (mut entries, mut bytes) = (Vec::new(), 0);
-        for record in positions.chunk_by(|a, b| a.sequence == b.sequence) {
-            for group in record.chunks(READ_GROUP) {
-                if bytes >= PAGE_BYTES {
-                    next = entries.last().map(EntryView::cursor);
-                    return Ok(Found { entries, next });
-                }
-                let (sequence, before) = (group.first().map_or(0, |at| at.sequence), entries.len());
-                let mut wanted: Vec<u32> = group.iter().map(|at| at.index).collect();
-                wanted.sort_unstable();
-                source.read(sequence, Some(&wanted), &mut |entry| {
-                    bytes += entry.data.as_ref().map_or(0, String::len) as u64;
-                    entries.push(entry);
-                })?;
-                if entries.len() != before + group.len() {
-                    return Err(ApiError::internal(format!("record {sequence} lacks an entry")));
-                }
-                if search.descending {
-                    entries[before..].reverse();
-                }
-            }
-        }
-        Ok(Found { entries, next })
-    }
-}
-
-fn is_missing_file(error: &rocksdb::Error) -> bool {
-    error.to_string().contains("No such file")
-}
-
-fn behind(coverage: &Coverage) -> ApiError {
-    let detail = match coverage {
-        Coverage { start, end, .. } if start < end => {
-            format!("the search index covers only records {start} to {} so far", end - 1)
-        }
-        _ => "the search index covers no records yet".to_owned(),
-    };
-    ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "indexing", detail)
-        .fix("retry after Retry-After, or narrow the search with since or from")
-        .retry_after_ms(1_000)
 }

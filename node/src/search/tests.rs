@@ -1,8 +1,41 @@
 #![allow(clippy::unwrap_used)]
 
 use super::*;
+use crate::runtime::handle::Unreadable;
+use cretoai_control::api::encode_base64;
+use cretoai_entry::{Cursor, EntryView, sha256};
+use cretoai_search::{EventFilter, Pager};
+use cretoai_types::Hash;
 use rand::{Rng, SeedableRng, rngs::StdRng};
-use std::collections::BTreeSet;
+use serde_json::{Value, json};
+use std::{collections::BTreeMap, num::NonZeroU64};
+
+const EPOCH_MS: u64 = 1_767_225_600_000;
+
+/// An index that stores a summary every few records.
+fn open(directory: &Path) -> SearchIndex {
+    SearchIndex::with_summary_weight(directory, 300)
+}
+
+fn files(index: &SearchIndex) -> BTreeSet<PathBuf> {
+    index.directory.read_dir().unwrap().map(|file| file.unwrap().path()).collect()
+}
+
+/// The filters on events, written without the code under test.
+fn event_matches(filter: &EventFilter, entry: &EntryView) -> bool {
+    let event: Value = serde_json::from_slice(&entry.event().unwrap()).unwrap();
+    let is =
+        |wanted: &Option<String>, name: &str| wanted.as_ref().is_none_or(|it| event[name] == **it);
+    let has_rule = filter.rules.iter().any(|rule| rule.topic.as_str() == entry.topic);
+    let period = filter.since_ms.unwrap_or(0)..filter.until_ms.unwrap_or(u64::MAX);
+    is(&filter.actor, if has_rule { "clerk" } else { "user" })
+        && is(&filter.action, "verb")
+        && is(&filter.outcome, "result")
+        && period.contains(&event["ts"].as_u64().unwrap())
+        && filter.subject_prefix.iter().all(|it| entry.subject.as_ref().unwrap().starts_with(it))
+        && filter.values.iter().all(|(path, value)| event.pointer(path).unwrap() == value)
+        && filter.contains.iter().all(|it| event["note"].as_str().unwrap().contains(it))
+}
 
 /// Seeded records. Another seed is another history.
 struct Records {
@@ -27,7 +60,16 @@ impl Records {
             sequence,
             index,
             topic: pick(),
-            subject: Some(pick()),
+            time_ms: sequence * 10,
+            data: Some(encode_base64(
+                json!({
+                    "user": pick(), "clerk": pick(), "verb": pick(), "result": pick(),
+                    "ts": EPOCH_MS + u64::from(index), "note": format!("a \"{}", pick()),
+                })
+                .to_string()
+                .as_bytes(),
+            )),
+            subject: Some(pick() + if index % 2 == 0 { "" } else { "/child" }),
             sender: Some(pick()),
             sha256: Some(pick()),
             ..EntryView::default()
@@ -48,6 +90,7 @@ impl Records {
             .filter(|it| search.topics.as_ref().is_none_or(|topics| topics.contains(&it.topic)))
             .filter(|it| is(&search.subject, &it.subject) && is(&search.sender, &it.sender))
             .filter(|it| is(&search.sha256, &it.sha256))
+            .filter(|it| event_matches(&search.event, it))
             .collect();
         if search.descending {
             all.reverse();
@@ -111,32 +154,81 @@ fn assert_complete(index: &SearchIndex, records: &Records) {
     }
 }
 
+fn random_search(rng: &mut StdRng, records: &Records) -> Search {
+    let (from, to) =
+        (records.first + rng.random_range(0..15), records.newest - rng.random_range(0..15));
+    let (descending, limit, has_rule) =
+        (rng.random(), rng.random_range(1..20), rng.random::<bool>());
+    let mut maybe = || rng.random_bool(0.17).then(|| rng.random_range(0..4).to_string());
+    let topics = maybe().map(|topic| BTreeSet::from_iter([topic].into_iter().chain(maybe())));
+    let time = |digit: String| EPOCH_MS + digit.parse::<u64>().unwrap();
+    let event = EventFilter {
+        related: false,
+        actor: maybe(),
+        action: maybe(),
+        outcome: maybe(),
+        since_ms: maybe().map(time),
+        until_ms: maybe().map(time),
+        subject_prefix: maybe(),
+        values: Vec::from_iter(maybe().map(|value| ("/clerk".to_owned(), value))),
+        contains: maybe().map(|digit| format!("a \"{digit}")),
+        rules: Vec::from_iter(has_rule.then(|| "1=actor:/clerk".parse().unwrap())),
+    };
+    let (subject, sender, sha256) = (maybe(), maybe(), maybe());
+    Search { topics, subject, sender, sha256, event, from, to, cursor: None, descending, limit }
+}
+
+fn assert_counts(
+    index: &SearchIndex,
+    records: &Records,
+    Search { topics, sender, from, to, .. }: Search,
+) {
+    let search = Search { topics, sender, from, to, ..Search::default() };
+    let (mut sources, mut buckets) = (BTreeMap::new(), BTreeMap::new());
+    for EntryView { topic, sender, time_ms, .. } in records.scan(&search) {
+        let seen = sources.entry((topic, sender)).or_insert((0, time_ms, 0));
+        *seen = (seen.0 + 1, seen.1, time_ms);
+        *buckets.entry(time_ms / 200 * 200).or_insert(0) += 1;
+    }
+    let list = index.sources(records, &search, NonZeroU64::new(200)).unwrap();
+    assert!(list.histogram.iter().map(|it| (it.time_ms, it.entries)).eq(buckets));
+    let counted = list
+        .sources
+        .into_iter()
+        .map(|it| ((it.topic, it.sender), (it.entries, it.first_ms, it.last_ms)));
+    assert!(counted.eq(sources));
+}
+
 #[test]
-fn paged_search_with_any_filters_equals_a_scan() {
-    let (directory, records) = (tempfile::tempdir().unwrap(), Records::new(1, 1, 120));
-    let index = SearchIndex::new(directory.path());
-    settle(&index, &records);
-    let mut rng = StdRng::seed_from_u64(7);
-    for _ in 0..300 {
-        let mut maybe = || rng.random_bool(0.4).then(|| rng.random_range(0..4).to_string());
-        let topics = maybe().map(|topic| BTreeSet::from_iter([topic].into_iter().chain(maybe())));
-        let (subject, sender, sha256) = (maybe(), maybe(), maybe());
-        let (from, to) = (rng.random_range(1..60), rng.random_range(60..=120));
-        let (descending, limit) = (rng.random(), rng.random_range(1..20));
-        let search =
-            Search { topics, subject, sender, sha256, from, to, cursor: None, descending, limit };
-        assert_eq!(
-            all_pages(&index, &records, search.clone()),
-            records.scan(&search),
-            "{search:?}"
-        );
+fn every_filter_equals_a_scan_across_sealing_pruning_restarts_and_crashes() {
+    let (directory, mut records) = (tempfile::tempdir().unwrap(), Records::new(1, 1, 60));
+    let (mut index, mut rng) = (open(directory.path()), StdRng::seed_from_u64(7));
+    for _ in 0..60 {
+        if rng.random_bool(0.3) {
+            if rng.random() {
+                index.close();
+            }
+            index = SearchIndex::with_summary_weight(directory.path(), rng.random_range(1..1_500));
+        }
+        records.newest += rng.random_range(0..20);
+        records.first = records.newest - rng.random_range(30..60);
+        settle(&index, &records);
+        assert_counts(&index, &records, random_search(&mut rng, &records));
+        for _ in 0..6 {
+            let search = random_search(&mut rng, &records);
+            assert_eq!(
+                all_pages(&index, &records, search.clone()),
+                records.scan(&search),
+                "{search:?}"
+            );
+        }
     }
 }
 
 #[test]
 fn search_beyond_the_coverage_fails_instead_of_omitting_entries() {
     let (directory, mut records) = (tempfile::tempdir().unwrap(), Records::new(1, 1, 600));
-    let index = SearchIndex::new(directory.path());
+    let index = open(directory.path());
     let code = |records: &Records| index.search(records, &records.everything()).unwrap_err().code();
     records.has_space = false;
     settle(&index, &records);
@@ -152,7 +244,7 @@ fn search_beyond_the_coverage_fails_instead_of_omitting_entries() {
 #[test]
 fn full_disk_deletes_the_index_until_there_is_space_again() {
     let (directory, mut records) = (tempfile::tempdir().unwrap(), Records::new(1, 1, 50));
-    let index = SearchIndex::new(directory.path());
+    let index = open(directory.path());
     assert_complete(&index, &records);
     records.is_full = true;
     settle(&index, &records);
@@ -168,7 +260,7 @@ fn reopened_index_follows_growth_retention_backfill_and_restores() {
     for (seed, first, newest) in
         [(1, 1, 50), (1, 1, 90), (1, 40, 90), (1, 10, 95), (1, 10, 60), (2, 10, 70), (2, 200, 220)]
     {
-        let index = SearchIndex::new(directory.path());
+        let index = open(directory.path());
         assert_complete(&index, &Records::new(seed, first, newest));
         index.close();
     }
@@ -177,50 +269,133 @@ fn reopened_index_follows_growth_retention_backfill_and_restores() {
 #[test]
 fn retention_deletes_postings_and_a_search_before_it_is_refused() {
     let directory = tempfile::tempdir().unwrap();
-    let (index, whole) = (SearchIndex::new(directory.path()), Records::new(1, 1, 50));
+    let (index, whole) = (open(directory.path()), Records::new(1, 1, 50));
     settle(&index, &whole);
     for pruned in [Records::new(1, 30, 50), Records::new(1, 80, 90)] {
         assert_complete(&index, &pruned);
         assert_eq!(index.search(&pruned, &whole.everything()).unwrap_err().code(), "pruned");
-        let old = Search { to: pruned.first - 1, sender: Some("1".into()), ..whole.everything() };
-        let postings = index.index.read().unwrap().as_ref().unwrap().find(&old).unwrap();
-        assert_eq!(postings, (Vec::new(), None));
+        let ends = index
+            .read(|it| Vec::from_iter(it.summaries.values().map(|it| it.extent().end)))
+            .unwrap();
+        assert!(ends.len() == files(&index).len() && ends.iter().all(|end| *end > pruned.first));
     }
 }
 
 #[test]
 fn damaged_index_is_rebuilt() {
     let (directory, records) = (tempfile::tempdir().unwrap(), Records::new(1, 1, 50));
-    let index = SearchIndex::new(directory.path());
+    let index = open(directory.path());
     settle(&index, &records);
     index.close();
-    std::fs::write(directory.path().join(DIRECTORY).join("CURRENT"), "garbage").unwrap();
-    assert_complete(&SearchIndex::new(directory.path()), &records);
+    let (all, foreign) = (Vec::from_iter(files(&index)), index.directory.join("CURRENT"));
+    std::fs::write(&foreign, "the index of 0.2").unwrap();
+    std::fs::write(&all[0], "").unwrap();
+    let mut bytes = std::fs::read(&all[2]).unwrap();
+    let end = bytes.len() - 200;
+    bytes[3_104..end].iter_mut().for_each(|byte| *byte ^= 1);
+    std::fs::write(&all[2], bytes).unwrap();
+    let index = open(directory.path());
+    settle(&index, &records);
+    let search = Search { limit: 1_000, ..records.everything() };
+    assert_eq!(index.search(&records, &search).unwrap_err().status(), 503);
+    assert_complete(&index, &records);
+    assert!(!foreign.exists());
+}
+
+fn build(entries: impl IntoIterator<Item = EntryView>) -> Builder {
+    let mut builder = Builder::new(1, [0; 32]);
+    for group in Vec::from_iter(entries).chunk_by(|a, b| a.sequence == b.sequence) {
+        let mut record = builder.record();
+        group.iter().for_each(|entry| record.add(entry.clone()));
+        builder.push(group[0].sequence, Some(Hash::ZERO), record);
+    }
+    builder
+}
+
+fn view(sequence: u64, index: u32, subject: &str, event: &str) -> EntryView {
+    let view = EntryView::new(
+        &Hash::ZERO,
+        Cursor { sequence, index },
+        sequence * 70,
+        "t",
+        event.as_bytes(),
+    );
+    EntryView { subject: Some(subject.into()), ..view.unwrap() }
+}
+
+fn indexes(builder: &Builder, search: &Search) -> Vec<u32> {
+    Pager::new(search).candidates(builder, &(1..=1)).unwrap().iter().map(|at| at.index).collect()
 }
 
 #[test]
 fn notarized_file_is_found_by_its_own_digest() {
-    let (directory, digest) = (tempfile::tempdir().unwrap(), cretoai_entry::sha256(b"deed"));
-    let (at, payload) =
-        (cretoai_entry::Cursor { sequence: 1, index: 0 }, format!("sha256:{digest}"));
-    let entry = EntryView::new(&Hash::ZERO, at, 0, "deeds", payload.as_bytes()).unwrap();
-    let (index, mut batch) = (Index::open(directory.path()).unwrap(), Batch::default());
-    post(&mut batch, &entry);
-    index.write(batch, &Coverage::default()).unwrap();
-    for sha256 in [Some(digest), entry.sha256] {
-        let search = Search { sha256, from: 1, to: 1, limit: 2, ..Search::default() };
-        assert_eq!(index.find(&search).unwrap().0, [at]);
+    let entry = view(1, 0, "", &format!("sha256:{}", sha256(b"deed")));
+    let builder = build([entry.clone()]);
+    for sha256 in [Some(sha256(b"deed")), entry.sha256] {
+        assert_eq!(indexes(&builder, &Search { sha256, ..Search::default() }), [0]);
     }
 }
 
 #[test]
-fn unreadable_old_record_does_not_delay_new_ones() {
+fn kubernetes_object_has_one_history_and_stored_subjects_keep_matching() {
+    let events = [
+        ("create", ["", "namespaces", "n"]),
+        ("delete", ["n", "namespaces", "n"]),
+        ("get", ["n", "secrets", "s"]),
+        ("list", ["n", "secrets", ""]),
+        ("deletecollection", ["n", "secrets", ""]),
+    ];
+    let builder = build((0..).zip(events).map(|(index, (verb, parts))| {
+        let object = json!({ "namespace": parts[0], "resource": parts[1], "name": parts[2] });
+        let event = json!({ "auditID": "1", "verb": verb, "objectRef": object });
+        view(1, index, parts.join("/").trim_matches('/'), &event.to_string())
+    }));
+    for (subject, exact, related) in
+        [("namespaces/n", 0, [0, 1]), ("n/namespaces/n", 1, [0, 1]), ("n/secrets/s", 2, [2, 4])]
+    {
+        let mut search = Search { subject: Some(subject.into()), ..Search::default() };
+        assert_eq!(indexes(&builder, &search), [exact]);
+        search.event.related = true;
+        assert_eq!(indexes(&builder, &search), related);
+    }
+}
+
+#[test]
+fn summary_takes_less_than_45_bytes_for_an_entry() {
+    let mut rng = StdRng::seed_from_u64(1);
+    for per_record in [1, 500] {
+        let builder = build((0..5_000).map(|number| {
+            let [user, verb, result] = [500, 8, 2].map(|values| rng.random_range(0..values));
+            let event = json!({ "id": number, "user": user, "verb": verb, "result": result });
+            view(
+                (1 + number / per_record).into(),
+                number % per_record,
+                &number.to_string(),
+                &event.to_string(),
+            )
+        }));
+        assert!(builder.encode().len() < 45 * 5_000);
+    }
+}
+
+#[test]
+fn unreadable_record_is_reported_hides_no_other_and_is_indexed_once_healed() {
     let directory = tempfile::tempdir().unwrap();
-    let index = SearchIndex::new(directory.path());
-    for newest in [50, 60] {
-        let records = Records { damaged: Some(20), ..Records::new(1, 1, newest) };
+    let index = open(directory.path());
+    // First among the older records, then among the new ones.
+    for (damaged, newest) in [(20, 50), (55, 90)] {
+        let mut records = Records { damaged: Some(damaged), ..Records::new(1, 1, newest) };
         settle(&index, &records);
-        let search = Search { from: 21, ..records.everything() };
-        assert_eq!(all_pages(&index, &records, search.clone()), records.scan(&search));
+        let search = Search { limit: 1_000, ..records.everything() };
+        let mut others = records.scan(&search);
+        others.retain(|entry| entry.sequence != damaged);
+        let found = index.search(&records, &search).unwrap();
+        assert_eq!((found.entries, found.unreadable), (others, Some(damaged)));
+        assert!(!index.sources(&records, &search, None).unwrap().complete);
+        records.damaged = None;
+        assert_complete(&index, &records);
+        *lock(&index.writer) = None;
+        assert_complete(&index, &records);
+        assert!(index.read(|it| it.part(damaged).unwrap().extent().holes.is_empty()).unwrap());
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::cluster::{Addresses, Running, addresses, all_ready, birth, start, until};
 use clap::Parser;
-use cretoai_client::{Answer, Credentials, Server};
+use cretoai_client::{Answer, Client, Credentials, LogEvent, Query, Server};
 use cretoai_control::{api::encode_base64, client::ControlClient, keys::SecretKey};
 use cretoai_entry::{EntryPage, EntryView, Metadata, salted, sha256};
 use cretoai_types::PublicKey;
@@ -99,7 +99,8 @@ async fn cluster() -> Cluster {
 
     let token = |name: &str, topics: &str| {
         let digest = sha256(name.as_bytes());
-        format!("[[token]]\nname='{name}'\nsha256='{digest}'\nroles=['submit','read']\n{topics}\n")
+        let roles = "['submit','read','extract']";
+        format!("[[token]]\nname='{name}'\nsha256='{digest}'\nroles={roles}\n{topics}\n")
     };
     let (genesis, tokens) = (volume.path().join("genesis"), volume.path().join("tokens"));
     std::fs::write(&genesis, signed.encode()).unwrap();
@@ -114,6 +115,9 @@ async fn cluster() -> Cluster {
         "--listen=127.0.0.1:0".into(),
         "--metrics-listen=127.0.0.1:0".into(),
         "--intake-subject=orders=/order".into(),
+        "--intake-field=orders=actor:/clerk".into(),
+        "--intake-expected-interval=shop=1d".into(),
+        "--intake-expected-interval=gone=1m".into(),
         "--intake-digest-topic=people".into(),
         format!("--intake-salt={SALT}"),
     ];
@@ -394,4 +398,69 @@ async fn retry_with_key_and_time_adds_nothing() {
     assert_eq!(post(&shop, &[key]).await["delivery"], "at-least-once");
     let late = shop.try_post(path, &[key, ("valid-until", "1700000000000")], b"late").await;
     assert_eq!(code(&late), (410, "expired".into()));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn application_logs_and_asks_who_did_what_and_who_is_silent() {
+    let cluster = cluster().await;
+    let [root, shop] = ["root", "shop"].map(|name| {
+        let credentials = Credentials { token: Some(name.into()), ..Credentials::default() };
+        Client::new(&[format!("http://{}", cluster.gateway)], &credentials).unwrap()
+    });
+    let mut live = root.follow_entries(Query::new().actor("u1")).await.unwrap();
+    let mut ids = Vec::new();
+    for (client, topic, event) in [
+        (&root, "people", json!({ "user": "u1" })),
+        (&shop, "orders", json!({ "clerk": "u1", "user": "u2", "tags": ["Köln", true] })),
+        (&root, "files", json!({ "user": "u1", "scan": "x".repeat(150_000) })),
+    ] {
+        let event = LogEvent::new(&event).unwrap().about("case/7");
+        ids.push(client.log(topic, &event).await.unwrap());
+        assert_eq!(client.log(topic, &event).await.ok().as_ref(), ids.last());
+    }
+    for id in &ids[1..] {
+        let entry = live.next().await.unwrap().unwrap();
+        assert!(entry.id == *id && entry.actor.as_deref() == Some("u1") && entry.data.is_some());
+    }
+    let caller = Caller::new(cluster.gateway, "root");
+    for (query, expected) in [
+        ("actor=u2", 0..0),
+        ("subjectPrefix=case/&since=1h", 1..3),
+        ("field=tags%3Dtrue", 1..2),
+        ("contains=K%C3%96L", 1..2),
+        ("since=0&until=9999-12-31", 0..3),
+    ] {
+        assert!(caller.search(query).await.iter().map(|it| &it.id).eq(&ids[expected]), "{query}");
+    }
+    for query in ["until=2027", "since=today&until=today", "since=1767225600000000", "field=a"] {
+        assert_eq!(caller.get(&format!("/v1/entries?{query}")).await.status, 400, "{query}");
+    }
+    assert_eq!(caller.only("topic=people").await.actor, None);
+    let mut hidden = root.search(Query::new().topic("people").subject("case/7"));
+    assert!(hidden.next().await.unwrap().is_none() && hidden.warning().unwrap().contains("HMAC"));
+
+    for (client, sources, expected) in
+        [(&root, 3, &[("gone", true), ("shop", false)][..]), (&shop, 1, &[("shop", false)])]
+    {
+        let list = client.sources(&Query::new()).await.unwrap();
+        assert_eq!(Vec::from_iter(list.sources.iter().map(|it| it.entries)), vec![1; sources]);
+        assert_eq!(
+            Vec::from_iter(list.expected.iter().map(|it| (&*it.sender, it.silent))),
+            expected
+        );
+    }
+    let series = r#"cretoai_api_sender_silent{sender="gone"} 1"#;
+    until(series, async || raw(cluster.metrics, "GET /metrics", "", "").await.find(series)).await;
+
+    let mut file = Vec::new();
+    shop.extract("orders", Query::new().with("since", "1h"), &mut file).await.unwrap();
+    let signed = std::fs::read(cluster.volume.path().join("genesis")).unwrap();
+    let genesis = cretoai_types::SignedGenesis::decode(&signed).unwrap().genesis;
+    let summary = cretoai_verify::Options::default().verify_extract(
+        "x".as_ref(),
+        &file[..],
+        &genesis,
+        |_| Ok(()),
+    );
+    assert_eq!(summary.unwrap().payloads, 1);
 }

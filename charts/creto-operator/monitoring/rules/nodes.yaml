@@ -363,6 +363,17 @@ groups:
           description: None has been ready for 2 minutes.
           runbook_url: docs/runbooks/GatewayNotReady.md
 
+      - alert: SenderSilent
+        expr: min by (namespace, creto, sender) (cretoai_api_sender_silent) == 1
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.sender }} has stopped writing to
+            {{ $labels.namespace }}/{{ $labels.creto }}'
+          description: The ledger has no entry of this sender within its expected interval.
+          runbook_url: docs/runbooks/SenderSilent.md
+
       # Shippers retry a 503, and drop the batch after any other refusal.
       - alert: IntakeRefusesRequests
         expr: >-

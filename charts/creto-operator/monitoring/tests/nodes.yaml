@@ -1092,6 +1092,23 @@ tests:
       - eval_time: 95m
         alertname: GatewayReloadFails
         exp_alerts: []
+  - name: a sender that falls silent
+    interval: 1m
+    input_series:
+      - series: 'cretoai_api_sender_silent{namespace="n", creto="prod", sender="billing"}'
+        values: '0x10 1x10'
+    alert_rule_test:
+      - eval_time: 9m
+        alertname: SenderSilent
+        exp_alerts: []
+      - eval_time: 15m
+        alertname: SenderSilent
+        exp_alerts:
+          - exp_labels: { namespace: 'n', creto: 'prod', severity: 'warning', sender: 'billing' }
+            exp_annotations:
+              description: 'The ledger has no entry of this sender within its expected interval.'
+              runbook_url: 'docs/runbooks/SenderSilent.md'
+              summary: 'billing has stopped writing to n/prod'
   - name: one oversized batch among requests that shippers retry
     interval: 1m
     input_series:

@@ -48,6 +48,21 @@ class BatchedPayload(TypedDict):
     """
 
 
+class Bucket(TypedDict):
+    """
+    The entries in one interval.
+    """
+
+    entries: int
+    """
+    The number of entries.
+    """
+    timeMs: int
+    """
+    The start of the interval, Unix milliseconds.
+    """
+
+
 class Conversion(TypedDict):
     """
     The progress of the conversion to segments.
@@ -74,6 +89,14 @@ class EntryView(TypedDict):
     An entry, or a raw payload with a topic. A raw payload has no `sender`.
     """
 
+    action: NotRequired[str | None]
+    """
+    What they did.
+    """
+    actor: NotRequired[str | None]
+    """
+    Who acted, according to the event.
+    """
     attributes: NotRequired[dict[str, str]]
     """
     The attributes of a CloudEvent that was sent in binary mode.
@@ -86,6 +109,10 @@ class EntryView(TypedDict):
     """
     The event in Base64, unless it is stored in parts or as a digest.
     """
+    eventTimeMs: NotRequired[int | None]
+    """
+    The time that the event names, Unix milliseconds.
+    """
     hmacSha256: NotRequired[str | None]
     """
     HMAC-SHA-256 of the event, if the topic stores digests only.
@@ -97,6 +124,14 @@ class EntryView(TypedDict):
     index: int
     """
     Its position in that record, from 0.
+    """
+    message: NotRequired[str | None]
+    """
+    The start of the event's message, such as the body of an OTLP record.
+    """
+    outcome: NotRequired[str | None]
+    """
+    How it ended.
     """
     parts: NotRequired[int | None]
     """
@@ -199,6 +234,29 @@ class EvidenceList(TypedDict):
     total: int
     """
     The number of pieces of evidence in all.
+    """
+
+
+class ExpectedSender(TypedDict):
+    """
+    A sender that is expected to write regularly.
+    """
+
+    intervalMs: int
+    """
+    The longest normal pause, in milliseconds.
+    """
+    lastMs: NotRequired[int | None]
+    """
+    The time of its newest entry in the caller's topics, Unix milliseconds.
+    """
+    sender: str
+    """
+    Its name.
+    """
+    silent: bool
+    """
+    Whether it has no entry within that interval before now.
     """
 
 
@@ -448,6 +506,47 @@ A node's role in the chain.
 """
 
 
+class Source(TypedDict):
+    """
+    The entries of one sender in one topic.
+    """
+
+    entries: int
+    """
+    The number of entries.
+    """
+    firstMs: int
+    """
+    The time of the first, Unix milliseconds.
+    """
+    lastMs: int
+    """
+    The time of the last, Unix milliseconds.
+    """
+    sender: NotRequired[str | None]
+    """
+    The sender. Raw payloads have none.
+    """
+    topic: str
+    """
+    The topic.
+    """
+
+
+SourceList = TypedDict(
+    "SourceList",
+    {
+        "complete": bool,
+        "expected": list[ExpectedSender],
+        "from": int,
+        "histogram": list[Bucket],
+        "sources": list[Source],
+        "to": int,
+        "truncated": bool,
+    },
+)
+
+
 class StorageStatus(TypedDict):
     """
     The usage of a node's volume, and its forecast.
@@ -535,6 +634,7 @@ EntryPage = TypedDict(
         "from": int,
         "next": NotRequired[str | None],
         "to": int,
+        "warning": NotRequired[str | None],
     },
 )
 

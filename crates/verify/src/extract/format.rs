@@ -10,7 +10,7 @@ use cretoai_types::{
     Epoch, Genesis, Hash, Outcome, OutcomeLeaf, Payload, Proposal, Receipt, TaggedHasher, Topic,
     encode,
 };
-use jiff::{Timestamp, civil::Date, tz::TimeZone};
+use jiff::Timestamp;
 use std::io::{self, Write};
 
 /// The first bytes of an extract.
@@ -44,24 +44,12 @@ impl Scope {
     }
 }
 
-/// Parses an end of a period: RFC 3339, or a date for its midnight in UTC. The result is in Unix
-/// milliseconds. Rounding up selects the same records as the exact time would, at both ends.
+/// Parses an end of a period with [`crate::time::parse_at`] and the local clock.
 ///
 /// # Errors
 /// A sentence that names the accepted forms.
 pub fn parse_time(text: &str) -> Result<u64, String> {
-    let text = text.trim();
-    let time = if text.len() == "2026-03-01".len() {
-        let midnight = text.parse::<Date>().and_then(|date| date.to_zoned(TimeZone::UTC));
-        midnight.map(|midnight| midnight.timestamp())
-    } else {
-        text.parse::<Timestamp>()
-    };
-    let help =
-        "use a date such as 2026-03-01, or a time with its offset such as 2026-03-01T08:00:00Z";
-    let nanoseconds = time.map_err(|_| help)?.as_nanosecond();
-    let nanoseconds = u128::try_from(nanoseconds).map_err(|_| "it is before 1970")?;
-    u64::try_from(nanoseconds.div_ceil(1_000_000)).map_err(|error| error.to_string())
+    crate::time::parse_at(text, Timestamp::now().as_millisecond().unsigned_abs())
 }
 
 /// The scope and the receipt of an extract, unverified.
@@ -138,7 +126,7 @@ mod tests {
         assert_eq!(parse_time("2026-03-01"), Ok(midnight));
         assert_eq!(parse_time(" 2026-03-01 01:00:00+01:00\n"), Ok(midnight));
         assert_eq!(parse_time("2026-03-01T00:00:00.0001Z"), Ok(midnight + 1));
-        for wrong in ["2026-03-01T08:00:00", "2026-02-30", "01.03.2026", "1969-12-31", ""] {
+        for wrong in ["2026-03-01T25:00:00", "2026-02-30", "01.03.2026", "1969-12-31", ""] {
             assert!(parse_time(wrong).is_err(), "{wrong}");
         }
     }

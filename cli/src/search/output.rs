@@ -1,0 +1,155 @@
+//! Entries as lines, for people and for programs.
+
+use anyhow::Result;
+use cretoai_entry::{EntryView, is_json};
+use cretoai_intake::{decoded, otlp::PROTOBUF, otlp_to_json};
+use cretoai_search::readable;
+use cretoai_types::quoted;
+use serde::Serialize;
+use serde_json::value::RawValue;
+
+pub(super) fn time(time_ms: u64) -> String {
+    let time = i64::try_from(time_ms).ok().map(jiff::Timestamp::from_millisecond);
+    time.and_then(Result::ok).map_or_else(|| time_ms.to_string(), |time| format!("{time:.3}"))
+}
+
+/// The event as text, if it has such a form, and whether that text is meant to be JSON.
+fn text(entry: &EntryView) -> Option<(String, bool)> {
+    let (event, content_type) = (entry.event()?, entry.content_type.as_deref().unwrap_or_default());
+    match otlp_to_json(content_type, &event) {
+        Some(json) => Some((json, true)),
+        None => Some((
+            String::from_utf8(decoded(content_type, &event).into()).ok()?,
+            is_json(content_type),
+        )),
+    }
+}
+
+pub(super) fn json_line(entry: &EntryView) -> Result<String> {
+    #[derive(Serialize)]
+    struct Line<'a> {
+        time: String,
+        #[serde(flatten)]
+        entry: &'a EntryView,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        event: Option<Box<RawValue>>,
+    }
+    let event = text(entry).map(|(text, is_json)| {
+        let is_json = is_json && cretoai_entry::json::is_valid(text.as_bytes());
+        // In valid JSON, line breaks occur only between tokens.
+        if is_json {
+            return RawValue::from_string(text.replace(['\r', '\n'], " "));
+        }
+        serde_json::value::to_raw_value(&text)
+    });
+    Ok(serde_json::to_string(&Line {
+        time: time(entry.time_ms),
+        entry,
+        event: event.transpose()?,
+    })?)
+}
+
+/// Escapes what could forge a line or control the terminal.
+pub(super) fn printable(text: &str) -> String {
+    let mut shown = String::with_capacity(text.len());
+    for c in text.chars() {
+        let is_layout = matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+        if c.is_control() || is_layout {
+            shown.extend(c.escape_default());
+        } else {
+            shown.push(c);
+        }
+    }
+    shown
+}
+
+pub(super) fn human_line(entry: &EntryView) -> String {
+    let event = match (
+        text(entry).map(|(text, _)| text).or_else(|| lenient_text(entry)),
+        &entry.hmac_sha256,
+    ) {
+        (Some(text), _) => printable(text.trim_end()),
+        (None, Some(digest)) => format!("(digest only: {})", printable(digest)),
+        (None, None) => format!("({} bytes of binary data)", entry.size.unwrap_or_default()),
+    };
+    let sender = entry.sender.as_deref().map_or("(raw)".into(), |it| format!("by {}", quoted(it)));
+    let subject = entry.subject.as_deref().map(|it| format!(" about {}", quoted(it)));
+    let fields = [("actor", &entry.actor), ("action", &entry.action), ("outcome", &entry.outcome)];
+    let fields: String = fields
+        .iter()
+        .filter_map(|(name, value)| Some(format!(" {name}={}", quoted(value.as_ref()?))))
+        .collect();
+    let (topic, subject) = (quoted(&entry.topic), subject.unwrap_or_default());
+    format!(
+        "{}  {}  {topic} {sender}{subject}{fields}  {event}",
+        time(entry.time_ms),
+        entry.cursor()
+    )
+}
+
+/// What can be read of an event that is not valid in its charset.
+fn lenient_text(entry: &EntryView) -> Option<String> {
+    match entry.content_type.as_deref()? {
+        PROTOBUF => entry.message.clone(),
+        text if text.starts_with("text/") || is_json(text) => Some(readable(text, &entry.event()?)),
+        _ => None,
+    }
+}
+
+/// The widths are fixed, because rows are printed as they arrive.
+pub(super) fn columns(cells: [&str; 7]) -> String {
+    let [time, actor, action, subject, outcome, event_time, id] = cells.map(printable);
+    format!("{time:24}  {actor:24}  {action:16}  {subject:36}  {outcome:8}  {event_time:24}  {id}")
+}
+
+pub(super) fn table_row(entry: &EntryView) -> String {
+    let [actor, action, subject, outcome] =
+        [&entry.actor, &entry.action, &entry.subject, &entry.outcome]
+            .map(|it| it.as_deref().unwrap_or("-"));
+    let event_time = entry.event_time_ms.map_or_else(|| "-".into(), time);
+    columns([&time(entry.time_ms), actor, action, subject, outcome, &event_time, &entry.id])
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+    use cretoai_control::api::encode_base64;
+
+    fn entry(content_type: &str, event: &str) -> EntryView {
+        EntryView {
+            sequence: 12,
+            time_ms: 1_767_225_600_000,
+            topic: "audit".into(),
+            sender: Some("shop".into()),
+            content_type: Some(content_type.into()),
+            data: Some(encode_base64(event.as_bytes())),
+            ..EntryView::default()
+        }
+    }
+
+    #[test]
+    fn fields_precede_the_event_and_latin1_is_readable() {
+        let mut entry = entry("text/plain", "");
+        (entry.actor, entry.data) = (Some("root".into()), Some(encode_base64(b"K\xf6ln")));
+        assert!(human_line(&entry).ends_with(r#"by "shop" actor="root"  Köln"#));
+        assert!(table_row(&entry).contains("  root  "));
+    }
+
+    #[test]
+    fn human_line_escapes_line_breaks_and_terminal_codes() {
+        assert_eq!(
+            human_line(&entry("text/plain", "a\n\u{1b}[2Jä")),
+            r#"2026-01-01T00:00:00.000Z  12-0  "audit" by "shop"  a\n\u{1b}[2Jä"#
+        );
+    }
+
+    #[test]
+    fn json_line_embeds_json_on_one_line_and_quotes_text() {
+        let line = json_line(&entry("application/json", "{\n\"a\": 1.50}\n")).unwrap();
+        assert!(line.ends_with(r#""event":{ "a": 1.50}}"#), "{line}");
+        let line = json_line(&entry("text/plain", "17")).unwrap();
+        assert!(line.ends_with(r#""event":"17"}"#), "{line}");
+    }
+}

@@ -1,0 +1,73 @@
+//! `cretoai sources`.
+
+use super::{
+    of_topics,
+    output::{printable, time},
+    with,
+};
+use crate::print;
+use anyhow::Result;
+use clap::Args;
+use cretoai_client::{Client, SourceList};
+use cretoai_verify::extract::parse_time;
+use jiff::SignedDuration;
+
+#[derive(Args)]
+pub(crate) struct Options {
+    /// Only this topic. Repeat it for several.
+    #[arg(long)]
+    topic: Vec<String>,
+    /// Counts entries from this time on.
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    since: Option<u64>,
+    /// Counts entries before this time.
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    until: Option<u64>,
+}
+
+fn table(list: &SourceList) -> String {
+    let row = |topic: &str, sender: Option<&str>, entries: u64, last_ms: Option<u64>| {
+        let expected = list.expected.iter().find(|it| Some(it.sender.as_str()) == sender);
+        let state = expected.map_or_else(String::new, |it| {
+            let interval = SignedDuration::from_millis(it.interval_ms.cast_signed());
+            format!("{}, expected every {interval:#}", if it.silent { "SILENT" } else { "active" })
+        });
+        [
+            printable(topic),
+            printable(sender.unwrap_or("(raw)")),
+            entries.to_string(),
+            last_ms.map_or_else(|| "never".into(), time),
+            state,
+        ]
+    };
+    let mut rows = vec![["TOPIC", "SENDER", "ENTRIES", "LAST SEEN", "STATE"].map(String::from)];
+    rows.extend(
+        list.sources
+            .iter()
+            .map(|it| row(&it.topic, it.sender.as_deref(), it.entries, Some(it.last_ms))),
+    );
+    for it in &list.expected {
+        if list.sources.iter().all(|source| source.sender.as_ref() != Some(&it.sender)) {
+            rows.push(row("-", Some(&it.sender), 0, it.last_ms));
+        }
+    }
+    let [a, b, c] = [0, 1, 2]
+        .map(|at| rows.iter().map(|row| row[at].chars().count()).max().unwrap_or(0).min(80));
+    let line = |[topic, sender, entries, last, state]: [String; 5]| {
+        format!("{topic:a$}  {sender:b$}  {entries:>c$}  {last:24}  {state}").trim_end().to_owned()
+            + "\n"
+    };
+    rows.into_iter().map(line).collect()
+}
+
+pub(crate) async fn run(client: &Client, options: &Options, json: bool) -> Result<()> {
+    let period = [("since", options.since.map(time)), ("until", options.until.map(time))];
+    let list = client.sources(&with(of_topics(&options.topic), period)).await?;
+    if !list.complete {
+        eprintln!("cretoai: the server lacks some records of this period; they are not counted");
+    }
+    if list.truncated {
+        eprintln!("cretoai: there are more sources; narrow the list with --topic");
+    }
+    print(if json { serde_json::to_string(&list)? + "\n" } else { table(&list) }.as_bytes())
+}

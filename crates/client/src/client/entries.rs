@@ -1,0 +1,152 @@
+//! Searches, follows and extracts entries.
+
+use super::Client;
+use crate::{Query, api::NodeStatus, server::Error, submission::encoded};
+use cretoai_control::api::encode_base64;
+use cretoai_entry::{EntryPage, EntryView, SourceList};
+use std::{collections::VecDeque, io, time::Duration};
+use tokio::{
+    io::{AsyncWrite, AsyncWriteExt},
+    time::sleep,
+};
+
+const POLL: Duration = Duration::from_millis(200);
+
+/// The results of a search, fetched page by page. After an error, the next call tries again.
+#[derive(Debug)]
+pub struct Entries {
+    client: Client,
+    /// The request for the next page.
+    query: Option<Query>,
+    follows: bool,
+    is_idle: bool,
+    page: VecDeque<EntryView>,
+    warning: Option<String>,
+}
+
+impl Entries {
+    /// The next entry, with its event even if that is stored in parts.
+    ///
+    /// # Errors
+    /// The query is refused, or no server responds.
+    pub async fn next(&mut self) -> Result<Option<EntryView>, Error> {
+        while self.page.is_empty()
+            && let Some(query) = self.query.clone()
+        {
+            if self.is_idle {
+                sleep(POLL).await;
+            }
+            self.fetch(query).await?;
+        }
+        if let Some(entry) = self.page.front_mut().filter(|entry| entry.parts.is_some()) {
+            let path = format!("/v1/entries/{}", encoded(&entry.id));
+            entry.data =
+                Some(encode_base64(&self.client.get_when_known(&path, false).await?.octets()?));
+        }
+        Ok(self.page.pop_front())
+    }
+
+    /// Why the results so far may be incomplete, such as pruned records.
+    #[must_use]
+    pub fn warning(&self) -> Option<&str> {
+        self.warning.as_deref()
+    }
+
+    /// Whether no entry is left.
+    #[must_use]
+    pub fn is_done(&self) -> bool {
+        self.page.is_empty() && self.query.is_none()
+    }
+
+    async fn fetch(&mut self, mut query: Query) -> Result<(), Error> {
+        let page: EntryPage = match self.client.get(&format!("/v1/entries?{query}")).await?.json() {
+            Err(Error::Refused { code, .. })
+                if query.get("related").is_some()
+                    && matches!(&*code, "bad_query" | "older_nodes") =>
+            {
+                self.warning = Some("before 0.3, servers match only the exact subject".into());
+                query.remove("related");
+                self.query = Some(query);
+                return Ok(());
+            }
+            page => page?,
+        };
+        let pruned = || format!("the server holds no records before {}", page.from);
+        self.warning = self.warning.take().or(page.warning).or((!page.complete).then(pruned));
+        self.is_idle = page.next.is_none();
+        self.query = match page.next {
+            Some(next) => Some(query.with("cursor", next)),
+            // A server that is behind covers less than the one before it.
+            None => {
+                self.follows.then(|| query.with("from", page.from.max(page.to.saturating_add(1))))
+            }
+        };
+        self.page = page.entries.into();
+        Ok(())
+    }
+}
+
+impl Client {
+    /// The entries that match a query.
+    #[must_use]
+    pub fn search(&self, query: Query) -> Entries {
+        Entries {
+            client: self.clone(),
+            query: Some(query),
+            follows: false,
+            is_idle: false,
+            page: VecDeque::new(),
+            warning: None,
+        }
+    }
+
+    /// As [`Self::search`], but waits for new entries. It starts with the next decision,
+    /// unless the query has `since`, `from` or `cursor`.
+    ///
+    /// # Errors
+    /// The query has an end or an order, or no server responds.
+    pub async fn follow_entries(&self, mut query: Query) -> Result<Entries, Error> {
+        if let Some(name) = ["until", "to", "order"].iter().find(|name| query.get(name).is_some()) {
+            return Err(Error::Request(format!("{name} does not apply to following entries")));
+        }
+        if ["since", "from", "cursor"].iter().all(|name| query.get(name).is_none()) {
+            let status: NodeStatus = self.get("/v1/status").await?.json()?;
+            query = query.with("from", status.sequence.saturating_add(1));
+        }
+        Ok(Entries { follows: true, ..self.search(query) })
+    }
+
+    /// Topics and senders with their counts. The query may have topics, a sender and a period.
+    ///
+    /// # Errors
+    /// As [`Entries::next`].
+    pub async fn sources(&self, query: &Query) -> Result<SourceList, Error> {
+        self.get(&format!("/v1/sources?{query}")).await?.json()
+    }
+
+    /// Writes the extract of a topic, unverified; `cretoai-verify` checks it. The query may have
+    /// `since` and `until`.
+    ///
+    /// # Errors
+    /// Those of `out`, or one that wraps an [`Error`]. The bytes written so far prove nothing.
+    pub async fn extract(
+        &self,
+        topic: &str,
+        mut period: Query,
+        mut out: impl AsyncWrite + Unpin,
+    ) -> io::Result<()> {
+        if let Some((name, _)) =
+            period.parameters().find(|(name, _)| !matches!(*name, "since" | "until" | "form"))
+        {
+            return Err(io::Error::other(Error::Request(format!("an extract has no {name}"))));
+        }
+        loop {
+            let path = format!("/v1/extracts/{}?{period}", encoded(topic));
+            let response = self.get_when_known(&path, false).await.map_err(io::Error::other)?;
+            let cursor = response.header("x-creto-cursor").map(str::to_owned);
+            out.write_all(&response.octets().map_err(io::Error::other)?).await?;
+            let Some(cursor) = cursor else { return out.flush().await };
+            period = period.with("cursor", cursor);
+        }
+    }
+}

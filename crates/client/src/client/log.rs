@@ -1,0 +1,66 @@
+//! Logs one event through the intake, exactly once.
+
+use super::{ANSWER, Client};
+use crate::{
+    server::{Error, request},
+    submission::{IDEMPOTENCY_KEY, Naming, VALID_UNTIL, encoded},
+};
+use bytes::Bytes;
+use cretoai_entry::IntakeResult;
+use hyper::{Method, header::CONTENT_TYPE};
+use serde::Serialize;
+use std::time::Duration;
+
+const VALIDITY: Duration = Duration::from_secs(30);
+
+/// An event for [`Client::log`]. Logging the same value again adds no entry.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct LogEvent {
+    json: Bytes,
+    /// The subject, unless the event names one.
+    pub subject: Option<String>,
+    /// Its key and validity: at first a random key, and 30 s from its creation.
+    pub naming: Naming,
+}
+
+impl LogEvent {
+    /// Serializes an event as JSON.
+    ///
+    /// # Errors
+    /// The value has no JSON form.
+    pub fn new(event: &impl Serialize) -> Result<Self, Error> {
+        // The intake splits only the outer array, so any value is one entry.
+        let json = serde_json::to_vec(&[event]).map_err(|e| Error::Request(e.to_string()))?;
+        Ok(Self { json: json.into(), subject: None, naming: Naming::valid_for(VALIDITY) })
+    }
+
+    /// Sets the subject.
+    #[must_use]
+    pub fn about(self, subject: impl Into<String>) -> Self {
+        Self { subject: Some(subject.into()), ..self }
+    }
+}
+
+impl Client {
+    /// Stores an event as an entry, and returns its id once it is final.
+    ///
+    /// # Errors
+    /// The request is refused, or the event is not known to be final within its validity.
+    pub async fn log(&self, topic: &str, event: &LogEvent) -> Result<String, Error> {
+        let mut path = format!("/v1/intake/{}?ids=true", encoded(topic));
+        path.extend(event.subject.as_ref().map(|it| format!("&subject={}", encoded(it))));
+        let (key, until) = (hex::encode(event.naming.key), event.naming.valid_until_ms.to_string());
+        let headers =
+            [(CONTENT_TYPE, "application/json"), (IDEMPOTENCY_KEY, &key), (VALID_UNTIL, &until)];
+        let request = request(Method::POST, &path, &headers, event.json.clone())?;
+        let response = self.call(&request, event.naming.time_left().max(ANSWER), None).await?;
+        let server = response.server.to_string();
+        response.json::<IntakeResult>()?.ids.and_then(|mut ids| ids.pop()).ok_or_else(|| {
+            Error::Form {
+                server,
+                reason: "it stored the event, but needs 0.3 to return its id".into(),
+            }
+        })
+    }
+}

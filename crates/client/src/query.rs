@@ -1,0 +1,113 @@
+//! The filters of a search.
+
+use crate::submission::encoded;
+use std::{
+    fmt,
+    time::{SystemTime, UNIX_EPOCH},
+};
+
+/// Filters that an entry must all match. It displays as a query string.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[must_use]
+pub struct Query(Vec<(String, String)>);
+
+fn unix_ms(time: SystemTime) -> u128 {
+    time.duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos().div_ceil(1_000_000)
+}
+
+impl Query {
+    /// Matches every entry.
+    pub const fn new() -> Self {
+        Self(Vec::new())
+    }
+
+    /// Sets any parameter of `GET /v1/entries`. The server refuses one that it does not know.
+    pub fn with(mut self, name: &str, value: impl fmt::Display) -> Self {
+        if !matches!(name, "topic" | "field" | "rule") {
+            self.remove(name);
+        }
+        self.0.push((name.into(), value.to_string()));
+        self
+    }
+
+    pub(crate) fn remove(&mut self, name: &str) {
+        self.0.retain(|(own, _)| own != name);
+    }
+
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
+        self.parameters().find(|(own, _)| *own == name).map(|(_, value)| value)
+    }
+
+    /// Its parameters, in the order in which they were set.
+    pub fn parameters(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.iter().map(|(name, value)| (name.as_str(), value.as_str()))
+    }
+
+    /// Only this subject. For a Kubernetes object that includes the deletion of its collection.
+    pub fn subject(self, value: &str) -> Self {
+        self.with("subject", value).with("related", true)
+    }
+
+    /// Only this topic, or any of several.
+    pub fn topic(self, value: &str) -> Self {
+        self.with("topic", value)
+    }
+
+    /// Only subjects that start with this.
+    pub fn subject_prefix(self, value: &str) -> Self {
+        self.with("subjectPrefix", value)
+    }
+
+    /// Only this sender.
+    pub fn sender(self, value: &str) -> Self {
+        self.with("sender", value)
+    }
+
+    /// Only this actor.
+    pub fn actor(self, value: &str) -> Self {
+        self.with("actor", value)
+    }
+
+    /// Only this action.
+    pub fn action(self, value: &str) -> Self {
+        self.with("action", value)
+    }
+
+    /// Only this outcome.
+    pub fn outcome(self, value: &str) -> Self {
+        self.with("outcome", value)
+    }
+
+    /// Only events that contain this text, in any case.
+    pub fn contains(self, value: &str) -> Self {
+        self.with("contains", value)
+    }
+
+    /// Only entries that became final from this time on.
+    pub fn since(self, time: SystemTime) -> Self {
+        self.with("since", unix_ms(time))
+    }
+
+    /// Only entries that became final before this time.
+    pub fn until(self, time: SystemTime) -> Self {
+        self.with("until", unix_ms(time))
+    }
+
+    /// Only events with this value at a dotted path or JSON Pointer.
+    pub fn field(self, path: &str, value: impl fmt::Display) -> Self {
+        self.with("field", format_args!("{path}={value}"))
+    }
+
+    /// Reverses the order.
+    pub fn newest_first(self) -> Self {
+        self.with("order", "desc")
+    }
+}
+
+impl fmt::Display for Query {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.parameters().enumerate().try_for_each(|(at, (name, value))| {
+            write!(f, "{}{}={}", if at == 0 { "" } else { "&" }, encoded(name), encoded(value))
+        })
+    }
+}

@@ -1,0 +1,222 @@
+//! The filters in the query of a search or a stream.
+
+use crate::{
+    ApiError, Search, Topics,
+    json::abridged,
+    parameters::{LARGEST, bad_query, period, readable_topic, sequence},
+    request::unix_ms,
+};
+use axum::{
+    extract::Query,
+    http::{StatusCode, Uri},
+};
+use cretoai_entry::{Cursor, clip_subject};
+use cretoai_intake::{Field, FieldRule, Rules};
+use cretoai_search::EventFilter;
+use std::collections::BTreeSet;
+use utoipa::IntoParams;
+
+const DEFAULT_LIMIT: usize = 100;
+/// Each is evaluated for every entry of a scan.
+const MAX_FIELD_FILTERS: usize = 16;
+
+/// The parameters that a search and a stream share.
+#[derive(Debug, Default, IntoParams)]
+#[into_params(parameter_in = Query, rename_all = "camelCase")]
+pub(crate) struct Filter {
+    /// Only this topic. Repeat it for several. The default is every topic that the caller may read.
+    #[param(value_type = Option<String>, min_length = 1, max_length = 64)]
+    topic: Vec<String>,
+    /// Only this subject.
+    subject: Option<String>,
+    /// With `subject`: also other events of that Kubernetes object, and each `deletecollection` of
+    /// its collection.
+    #[param(value_type = Option<bool>)]
+    related: Option<String>,
+    /// Only subjects that start with this.
+    subject_prefix: Option<String>,
+    /// Only this actor.
+    actor: Option<String>,
+    /// Only this action.
+    action: Option<String>,
+    /// Only this outcome.
+    outcome: Option<String>,
+    /// Only events that name this time or a later one.
+    event_since: Option<String>,
+    /// Only events that name an earlier time.
+    event_until: Option<String>,
+    /// `PATH=VALUE`: only events with this value at a dotted path or JSON Pointer. May be repeated.
+    #[param(value_type = Option<String>)]
+    field: Vec<String>,
+    /// Only events that contain this text, in any case.
+    contains: Option<String>,
+    /// `TOPIC=FIELD:/PATH`: where a topic has the actor, action, outcome or time that is filtered
+    /// by. It replaces the server's rule. May be repeated.
+    #[param(value_type = Option<String>)]
+    rule: Vec<String>,
+    /// Only this sender.
+    sender: Option<String>,
+    /// Only events with this SHA-256, or with this HMAC in a topic that stores digests only.
+    #[param(pattern = "^[0-9a-fA-F]{64}$")]
+    sha256: Option<String>,
+    /// The first sequence.
+    #[param(value_type = Option<u64>, minimum = 1)]
+    from: Option<String>,
+    /// Continues after this position: the `next` of a page, or `SEQUENCE-INDEX` of an entry.
+    #[param(pattern = "^[0-9]{1,18}-[0-9]{1,10}$")]
+    cursor: Option<String>,
+}
+
+pub(crate) fn bad(field: &'static str, value: &str, why: &str, fix: &str) -> ApiError {
+    let detail = format!("{field}={:?} {why}", abridged(value));
+    ApiError::new(StatusCode::BAD_REQUEST, "bad_parameter", detail).field(field).fix(fix)
+}
+
+pub(crate) fn cursor(field: &'static str, text: &str) -> Result<Cursor, ApiError> {
+    let fix = "send the cursor as the server returned it";
+    let cursor: Cursor = text.parse().map_err(|why| bad(field, text, why, fix))?;
+    if cursor.sequence > LARGEST { Err(bad(field, text, "is too large", fix)) } else { Ok(cursor) }
+}
+
+impl Filter {
+    /// Reads a query. An unknown parameter is an error: a dropped filter changes the result.
+    pub(crate) fn parse(
+        uri: &Uri,
+        others: &mut [(&str, &mut Option<String>)],
+    ) -> Result<Self, ApiError> {
+        let Query(pairs) = Query::<Vec<(String, String)>>::try_from_uri(uri).map_err(bad_query)?;
+        let mut filter = Self::default();
+        for (name, value) in pairs {
+            let slot = match name.as_str() {
+                "topic" => {
+                    filter.topic.push(value);
+                    continue;
+                }
+                "field" => {
+                    filter.field.push(value);
+                    continue;
+                }
+                "rule" => {
+                    filter.rule.push(value);
+                    continue;
+                }
+                "related" => Some(&mut filter.related),
+                "subjectPrefix" => Some(&mut filter.subject_prefix),
+                "actor" => Some(&mut filter.actor),
+                "action" => Some(&mut filter.action),
+                "outcome" => Some(&mut filter.outcome),
+                "eventSince" => Some(&mut filter.event_since),
+                "eventUntil" => Some(&mut filter.event_until),
+                "contains" => Some(&mut filter.contains),
+                "subject" => Some(&mut filter.subject),
+                "sender" => Some(&mut filter.sender),
+                "sha256" => Some(&mut filter.sha256),
+                "from" => Some(&mut filter.from),
+                "cursor" => Some(&mut filter.cursor),
+                _ => others.iter_mut().find(|(other, _)| *other == name).map(|(_, it)| &mut **it),
+            };
+            if slot.is_none_or(|slot| slot.replace(value).is_some()) {
+                let others: String = others.iter().map(|(name, _)| format!(", {name}")).collect();
+                let detail = format!("parameter {:?} is unknown or repeated", abridged(&name));
+                return Err(ApiError::new(StatusCode::BAD_REQUEST, "bad_query", detail)
+                    .field("query")
+                    .fix(format!(
+                        "use topic, subject, related, subjectPrefix, sender, sha256, actor, \
+                         action, outcome, eventSince, eventUntil, field, contains, rule, \
+                         from, cursor{others}"
+                    )));
+            }
+        }
+        Ok(filter)
+    }
+
+    fn event(&self, rules: &Rules) -> Result<EventFilter, ApiError> {
+        let times = [
+            ("eventSince", self.event_since.as_deref()),
+            ("eventUntil", self.event_until.as_deref()),
+        ];
+        let [since_ms, until_ms] = period(times, unix_ms())?;
+        let related = self.related.as_deref().unwrap_or("false");
+        let related: bool = related
+            .parse()
+            .map_err(|_| bad("related", related, "is no boolean", "send true or false"))?;
+        if let Some(text) = self.field.get(MAX_FIELD_FILTERS) {
+            return Err(bad("field", text, "is one too many", "send at most 16"));
+        }
+        let value = |text: &String| match text.split_once('=') {
+            Some((path, value)) if !path.is_empty() => Ok((path.to_owned(), value.to_owned())),
+            _ => Err(bad("field", text, "is not PATH=VALUE", "send one such as user.groups=ops")),
+        };
+        let mut rules = rules.fields.to_vec();
+        for text in &self.rule {
+            let rule: FieldRule =
+                text.parse().map_err(|fix| bad("rule", text, "is no rule", fix))?;
+            rules.retain(|other| (&other.topic, other.field) != (&rule.topic, rule.field));
+            rules.push(rule);
+        }
+        // A search that needs no rule stays one that nodes of 0.2 understand.
+        rules.retain(|rule| match rule.field {
+            Field::Actor => self.actor.is_some(),
+            Field::Action => self.action.is_some(),
+            Field::Outcome => self.outcome.is_some(),
+            Field::Time => since_ms.or(until_ms).is_some(),
+        });
+        let clipped = |text: &Option<String>| text.as_deref().map(|text| clip_subject(text).into());
+        Ok(EventFilter {
+            related: related && self.subject.is_some(),
+            actor: clipped(&self.actor),
+            action: clipped(&self.action),
+            outcome: clipped(&self.outcome),
+            since_ms,
+            until_ms,
+            subject_prefix: clipped(&self.subject_prefix),
+            values: self.field.iter().map(value).collect::<Result<_, _>>()?,
+            contains: self.contains.clone(),
+            rules,
+        })
+    }
+
+    /// The search within a caller's topics. Its `from` is 0 if the query names none.
+    pub(crate) fn search(self, rights: Option<&Topics>, rules: &Rules) -> Result<Search, ApiError> {
+        let mut event = self.event(rules)?;
+        for topic in &self.topic {
+            readable_topic(Some(topic), rights)?;
+        }
+        let topics = if self.topic.is_empty() {
+            rights.map(|Topics(topics)| BTreeSet::clone(topics))
+        } else {
+            Some(self.topic.into_iter().collect())
+        };
+        event
+            .rules
+            .retain(|rule| topics.as_ref().is_none_or(|all| all.contains(rule.topic.as_str())));
+        if let Some(text) = self.sha256.as_deref().filter(|text| !is_digest(text)) {
+            return Err(bad("sha256", text, "is not a digest", "send 64 hexadecimal digits"));
+        }
+        Ok(Search {
+            topics,
+            event,
+            subject: self.subject.as_deref().map(|subject| clip_subject(subject).to_owned()),
+            sender: self.sender,
+            sha256: self.sha256.map(|digest| digest.to_ascii_lowercase()),
+            from: sequence("from", self.from.as_deref())?.map_or(0, |from| from.0),
+            to: LARGEST,
+            cursor: self.cursor.map(|text| cursor("cursor", &text)).transpose()?,
+            descending: false,
+            limit: DEFAULT_LIMIT,
+        })
+    }
+}
+
+fn is_digest(text: &str) -> bool {
+    text.len() == 64 && hex::decode(text).is_ok()
+}
+
+/// A topic of the search that stores only digests, if its filters need more. The server does not
+/// hash a subject for the caller, who could then test guesses without the salt.
+pub(crate) fn hidden_topic<'a>(search: &Search, rules: &'a Rules) -> Option<&'a str> {
+    let needs_content = search.subject.as_deref().is_some_and(|subject| !is_digest(subject))
+        || search.event != EventFilter { related: search.event.related, ..EventFilter::default() };
+    let is_searched = |topic: &&str| search.topics.as_ref().is_none_or(|all| all.contains(*topic));
+    rules.digest_topics().find(is_searched).filter(|_| needs_content)
+}

@@ -1,0 +1,122 @@
+//! Topics and senders, with their counts and the time last seen.
+
+use crate::{
+    ApiBackend, ApiError, Search, Topics,
+    filter::{Filter, bad},
+    openapi::Refusal,
+    parameters::{LARGEST, number, period, sequence},
+    request::{Api, unix_ms},
+};
+use axum::{Extension, extract::State, http::Uri, response::Response};
+use cretoai_entry::{ExpectedSender, SourceList};
+use cretoai_search::Census;
+use cretoai_serve::Caller;
+use std::{collections::BTreeSet, num::NonZeroU64, sync::Arc};
+use utoipa_axum::{router::OpenApiRouter, routes};
+
+pub(crate) fn documented() -> OpenApiRouter<Arc<Api>> {
+    OpenApiRouter::new().routes(routes!(list_sources))
+}
+
+/// Whether a sender is silent. It asks the ledger, so all gateways agree, also after a restart.
+///
+/// # Errors
+/// Those of a search.
+pub async fn check_sender(
+    ledger: &dyn ApiBackend,
+    sender: &str,
+    interval_ms: u64,
+    rights: Option<&Topics>,
+) -> Result<ExpectedSender, ApiError> {
+    let newest = *ledger.newest()?.borrow();
+    let search = Search {
+        topics: rights.map(|Topics(topics)| BTreeSet::clone(topics)),
+        sender: Some(sender.into()),
+        from: ledger.first()?.0,
+        to: newest.ok_or_else(|| ApiError::not_ready("this server is stopping"))?.0,
+        descending: true,
+        limit: 1,
+        ..Search::default()
+    };
+    let last =
+        if search.from > search.to { None } else { ledger.search(search).await?.entries.pop() };
+    let (last_ms, now_ms) = (last.map(|entry| entry.time_ms), ledger.time_ms()?);
+    let silent = last_ms.is_none_or(|last_ms| now_ms.saturating_sub(last_ms) > interval_ms);
+    Ok(ExpectedSender { sender: sender.into(), interval_ms, last_ms, silent })
+}
+
+async fn count(
+    api: &Api,
+    mut search: Search,
+    period: [Option<u64>; 2],
+    interval_ms: Option<NonZeroU64>,
+) -> Result<SourceList, ApiError> {
+    let is_held = api.resolve(&mut search, period).await?;
+    let list = if search.from > search.to || search.topics.as_ref().is_some_and(BTreeSet::is_empty)
+    {
+        Census::new(&search, None).finish()
+    } else {
+        api.ledger.sources(search, interval_ms).await?
+    };
+    Ok(SourceList { complete: is_held && list.complete, ..list })
+}
+
+/// Lists topics and senders, with the number of their entries and the time of the last.
+#[utoipa::path(
+    get,
+    path = "/v1/sources",
+    tag = "entries",
+    params(
+        ("topic" = Option<String>, Query, description = "Only this topic. May be repeated."),
+        ("sender" = Option<String>, Query, description = "Only this sender."),
+        ("since" = Option<String>, Query, description = "The start of the period, as in a search."),
+        ("until" = Option<String>, Query, description = "Its end, exclusive."),
+        ("from" = Option<u64>, Query, minimum = 1, description = "The first sequence."),
+        ("to" = Option<u64>, Query, minimum = 1, description = "The last sequence."),
+        ("interval" = Option<u64>, Query, minimum = 1000,
+            description = "Adds a histogram with intervals of this many milliseconds."),
+    ),
+    responses(
+        (status = 200, description = "The sources", body = SourceList),
+        Refusal<400>, Refusal<404>, Refusal<500>, Refusal<503>,
+    )
+)]
+async fn list_sources(
+    State(api): State<Arc<Api>>,
+    uri: Uri,
+    caller: Option<Extension<Caller>>,
+    rights: Option<Extension<Topics>>,
+) -> Result<Response, ApiError> {
+    let [mut since, mut until, mut to, mut interval] = [const { None }; 4];
+    let mut others = [
+        ("since", &mut since),
+        ("until", &mut until),
+        ("to", &mut to),
+        ("interval", &mut interval),
+    ];
+    let rules = api.rules();
+    let mut search = Filter::parse(&uri, &mut others)?.search(rights.as_deref(), &rules)?;
+    let is_other = |(name, _): &(&str, _)| !["topic", "sender", "from", "to"].contains(name);
+    if let Some((name, value)) = search.parameters().into_iter().find(is_other) {
+        return Err(bad(name, &value, "does not apply to sources", "use GET /v1/entries"));
+    }
+    search.to = sequence("to", to.as_deref())?.map_or(LARGEST, |to| to.0);
+    let period = period([("since", since.as_deref()), ("until", until.as_deref())], unix_ms())?;
+    let interval = interval.map(|text| number("interval", &text, 1_000..=LARGEST)).transpose()?;
+    let attempt = || count(&api, search.clone(), period, interval.and_then(NonZeroU64::new));
+    let mut list = match attempt().await {
+        // Retention advanced meanwhile.
+        Err(error) if error.code() == "pruned" => attempt().await,
+        list => list,
+    }?;
+    for (sender, interval_ms) in rules.expected_intervals.iter() {
+        // A caller does not learn who writes to other topics.
+        let is_visible = search.topics.is_none()
+            || list.sources.iter().any(|it| it.sender.as_ref() == Some(sender));
+        if is_visible && search.sender.as_ref().is_none_or(|wanted| wanted == sender) {
+            list.expected
+                .push(check_sender(&*api.ledger, sender, *interval_ms, rights.as_deref()).await?);
+        }
+    }
+    api.json(caller, &list)
+}

@@ -1,0 +1,133 @@
+//! The index of records that have no summary yet, in memory.
+
+use crate::{
+    Census, Extent, Fields, Part,
+    sources::{Count, Origin},
+    summary,
+    terms::terms,
+};
+use cretoai_entry::{Cursor, EntryView};
+use cretoai_types::Hash;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    ops::RangeInclusive,
+};
+
+/// The terms of one record. It is filled without access to the builder, which stays searchable.
+pub struct IndexedRecord {
+    seed: [u8; 32],
+    /// Term hashes and indexes.
+    postings: Vec<(u32, u32)>,
+    /// Sorted by origin.
+    counts: Vec<(Origin, Count)>,
+    weight: u64,
+}
+
+impl IndexedRecord {
+    /// Adds an entry.
+    pub fn add(&mut self, entry: EntryView) {
+        let terms = terms(&entry, &Fields::of(&entry, &[]));
+        self.postings.extend(terms.iter().map(|term| (term.hash(&self.seed), entry.index)));
+        self.weight += 4 + entry.size.unwrap_or(0) / 1_024;
+        let (origin, count) = ((entry.topic, entry.sender), Count::at(entry.time_ms, 1));
+        match self.counts.binary_search_by(|(other, _)| other.cmp(&origin)) {
+            Ok(at) => self.counts[at].1.add(count),
+            Err(at) => {
+                self.counts.insert(at, (origin, count));
+                self.weight += 8;
+            }
+        }
+    }
+}
+
+/// Indexes a range of records that grows at either end.
+pub struct Builder {
+    extent: Extent,
+    records: BTreeMap<u64, IndexedRecord>,
+    weight: u64,
+}
+
+impl Builder {
+    /// An empty range before this sequence. `seed` must be random.
+    #[must_use]
+    pub const fn new(start: u64, seed: [u8; 32]) -> Self {
+        let extent = Extent { start, end: start, tip: None, holes: BTreeSet::new(), seed };
+        Self { extent, records: BTreeMap::new(), weight: 0 }
+    }
+
+    /// An empty record for [`Self::push`].
+    #[must_use]
+    pub const fn record(&self) -> IndexedRecord {
+        IndexedRecord {
+            seed: self.extent.seed,
+            postings: Vec::new(),
+            counts: Vec::new(),
+            weight: 0,
+        }
+    }
+
+    /// Adds the record just before or after the range. Without a chain hash it becomes a hole.
+    pub fn push(&mut self, sequence: u64, chain_hash: Option<Hash>, mut record: IndexedRecord) {
+        let extent = &mut self.extent;
+        (extent.start, extent.end) = (extent.start.min(sequence), extent.end.max(sequence + 1));
+        self.weight += 1 + record.weight;
+        let Some(chain_hash) = chain_hash else {
+            extent.holes.insert(sequence);
+            return;
+        };
+        extent.tip = extent.tip.max(Some((sequence, chain_hash)));
+        if !record.postings.is_empty() {
+            record.postings.sort_unstable();
+            record.postings.shrink_to_fit();
+            record.counts.shrink_to_fit();
+            self.records.insert(sequence, record);
+        }
+    }
+
+    /// A measure of its memory and of the work to build it again: 1 for an empty record, and about
+    /// 4 for an entry.
+    #[must_use]
+    pub const fn weight(&self) -> u64 {
+        self.weight
+    }
+
+    /// The bytes of its [`crate::Summary`].
+    #[must_use]
+    pub fn encode(&self) -> Vec<u8> {
+        let (mut postings, mut sources) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+        for (&sequence, record) in &self.records {
+            postings.extend(
+                record.postings.iter().map(|&(hash, index)| (hash, Cursor { sequence, index })),
+            );
+            for (origin, count) in &record.counts {
+                sources.entry(origin).or_default().push((sequence, *count));
+            }
+        }
+        postings.sort_by_key(|(hash, _)| *hash);
+        summary::write(&self.extent, &postings, sources)
+    }
+}
+
+impl Part for Builder {
+    fn extent(&self) -> &Extent {
+        &self.extent
+    }
+
+    fn postings(&self, hash: u32, records: &RangeInclusive<u64>) -> io::Result<Vec<Cursor>> {
+        let mut found = Vec::new();
+        for (&sequence, IndexedRecord { postings, .. }) in self.records.range(records.clone()) {
+            let own = postings[postings.partition_point(|it| it.0 < hash)..].iter();
+            found.extend(
+                own.take_while(|it| it.0 == hash).map(|&(_, index)| Cursor { sequence, index }),
+            );
+        }
+        Ok(found)
+    }
+
+    fn count(&self, records: &RangeInclusive<u64>, census: &mut Census<'_>) -> io::Result<()> {
+        let counts = self.records.range(records.clone()).flat_map(|(_, record)| &record.counts);
+        counts.for_each(|(origin, count)| census.add(origin, *count));
+        Ok(())
+    }
+}

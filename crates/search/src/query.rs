@@ -1,0 +1,129 @@
+//! What a search asks for.
+
+use crate::{
+    Fields,
+    document::{Document, readable},
+};
+use cretoai_entry::{Cursor, EntryView, json};
+use cretoai_intake::{FieldRule, decoded};
+use std::collections::BTreeSet;
+
+/// A search in a fixed range of records. An entry must match all filters.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Search {
+    /// Any of these topics; `None` is every topic.
+    pub topics: Option<BTreeSet<String>>,
+    /// The subject.
+    pub subject: Option<String>,
+    /// The sender.
+    pub sender: Option<String>,
+    /// The digest, in lowercase hexadecimal.
+    pub sha256: Option<String>,
+    /// The filters that 0.2 does not know.
+    pub event: EventFilter,
+    /// The first sequence.
+    pub from: u64,
+    /// The last sequence.
+    pub to: u64,
+    /// The position after which the results continue, in the order of the search.
+    pub cursor: Option<Cursor>,
+    /// Whether the newest entry comes first.
+    pub descending: bool,
+    /// The most entries.
+    pub limit: usize,
+}
+
+/// Filters on what an event says.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct EventFilter {
+    /// Whether the subject also matches its Kubernetes object and the deletion of its collection.
+    pub related: bool,
+    /// The actor.
+    pub actor: Option<String>,
+    /// The action.
+    pub action: Option<String>,
+    /// The outcome.
+    pub outcome: Option<String>,
+    /// The earliest event time, in Unix milliseconds.
+    pub since_ms: Option<u64>,
+    /// The end of the event times, exclusive.
+    pub until_ms: Option<u64>,
+    /// The start of the subject.
+    pub subject_prefix: Option<String>,
+    /// Paths in the event, and their values.
+    pub values: Vec<(String, String)>,
+    /// Text in the event, in any case.
+    pub contains: Option<String>,
+    /// The topics' rules for these fields. Nodes know only the rules that a search carries.
+    pub rules: Vec<FieldRule>,
+}
+
+impl EventFilter {
+    /// `fields` are the entry's by the built-in rules.
+    pub(crate) fn matches(&self, entry: &EntryView, mut fields: Fields) -> bool {
+        if !self.rules.is_empty() {
+            fields = Fields::of(entry, &self.rules);
+        }
+        let is =
+            |wanted: &Option<String>, value: &Option<String>| wanted.is_none() || wanted == value;
+        let mut subjects = entry.subject.iter().chain(&fields.object);
+        is(&self.actor, &fields.actor)
+            && is(&self.action, &fields.action)
+            && is(&self.outcome, &fields.outcome)
+            && self.since_ms.is_none_or(|since| fields.time_ms.is_some_and(|time| since <= time))
+            && self.until_ms.is_none_or(|until| fields.time_ms.is_some_and(|time| time < until))
+            && self
+                .subject_prefix
+                .as_ref()
+                .is_none_or(|prefix| subjects.any(|it| it.starts_with(prefix)))
+            && self.matches_content(entry)
+    }
+
+    fn matches_content(&self, entry: &EntryView) -> bool {
+        if self.values.is_empty() && self.contains.is_none() {
+            return true;
+        }
+        let Some(event) = entry.event() else { return false };
+        let content_type = entry.content_type.as_deref().unwrap_or_default();
+        let text = decoded(content_type, &event);
+        let document = Document::parse(content_type, &text);
+        let contains = |wanted: String| {
+            let has = |text: &str| text.to_lowercase().contains(&wanted);
+            has(&readable("", &text))
+                || (text.contains(&b'\\') && json::strings(&text).any(|it| has(&it)))
+        };
+        self.values.iter().all(|(path, value)| document.values(path).contains(value))
+            && self.contains.as_deref().map(str::to_lowercase).is_none_or(contains)
+    }
+}
+
+impl Search {
+    /// The query parameters of its range and its filters.
+    #[must_use]
+    pub fn parameters(&self) -> Vec<(&'static str, String)> {
+        let event = self.event.clone();
+        let single = [
+            ("from", Some(self.from.to_string())),
+            ("to", Some(self.to.to_string())),
+            ("subject", self.subject.clone()),
+            ("sender", self.sender.clone()),
+            ("sha256", self.sha256.clone()),
+            ("cursor", self.cursor.map(|cursor| cursor.to_string())),
+            ("related", event.related.then(|| "true".into())),
+            ("actor", event.actor),
+            ("action", event.action),
+            ("outcome", event.outcome),
+            ("eventSince", event.since_ms.map(|ms| ms.to_string())),
+            ("eventUntil", event.until_ms.map(|ms| ms.to_string())),
+            ("subjectPrefix", event.subject_prefix),
+            ("contains", event.contains),
+        ];
+        single
+            .into_iter()
+            .filter_map(|(name, value)| Some((name, value?)))
+            .chain(self.topics.iter().flatten().map(|topic| ("topic", topic.clone())))
+            .chain(event.values.iter().map(|(path, value)| ("field", format!("{path}={value}"))))
+            .chain(event.rules.iter().map(|rule| ("rule", rule.to_string())))
+            .collect()
+    }
+}

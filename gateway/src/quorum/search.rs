@@ -1,0 +1,76 @@
+//! Quorum reads of searches. Each node searches the whole range, and `w` results must be equal.
+
+use super::backend::QuorumBackend;
+use axum::http::StatusCode;
+use cretoai_client::{Answer, encoded};
+use cretoai_entry::{EntryPage, SourceList};
+use cretoai_http_api::ApiError;
+use cretoai_search::{Fields, Found, Search};
+use serde::de::DeserializeOwned;
+use std::{
+    num::NonZeroU64,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+};
+
+fn query(search: &Search) -> String {
+    let pair = |(name, value): (&str, String)| format!("{name}={}", encoded(&value));
+    search.parameters().into_iter().map(pair).collect::<Vec<_>>().join("&")
+}
+
+impl QuorumBackend {
+    pub(super) async fn find_entries(&self, search: Search) -> Result<Found, ApiError> {
+        let covering = |mut page: EntryPage, _| {
+            // Nodes of 0.2 derive no fields, and no node has this gateway's rules.
+            page.entries.iter_mut().for_each(|entry| Fields::default().assign_to(entry));
+            page.warning = None;
+            (page.complete && (page.from, page.to) == (search.from, search.to)).then_some(page)
+        };
+        let order = if search.descending { "desc" } else { "asc" };
+        let path = format!("/v1/entries?{}&limit={}&order={order}", query(&search), search.limit);
+        let EntryPage { entries, next, .. } = self.read_if_supported(&path, covering).await?;
+        let next = next.as_deref().map(str::parse).transpose().map_err(ApiError::internal)?;
+        Ok(Found { entries, next, unreadable: None })
+    }
+
+    pub(super) async fn count_sources(
+        &self,
+        search: Search,
+        interval_ms: Option<NonZeroU64>,
+    ) -> Result<SourceList, ApiError> {
+        let covering = |mut list: SourceList, _| {
+            list.expected.clear();
+            (list.complete && (list.from, list.to) == (search.from, search.to)).then_some(list)
+        };
+        let interval = interval_ms.map(|ms| format!("&interval={ms}")).unwrap_or_default();
+        self.read_if_supported(&format!("/v1/sources?{}{interval}", query(&search)), covering).await
+    }
+
+    /// As [`Self::read`], but names the cause if nodes do not know the request.
+    async fn read_if_supported<T: DeserializeOwned + PartialEq + Send>(
+        &self,
+        path: &str,
+        part: impl Fn(T, u64) -> Option<T> + Send + Sync,
+    ) -> Result<T, ApiError> {
+        let (is_unknown, is_indexing) = (AtomicBool::new(false), AtomicBool::new(false));
+        let parse = |response: Answer| {
+            match response.problem().map(|problem| problem.code).as_deref() {
+                Some("bad_query" | "no_such_path") => is_unknown.store(true, Relaxed),
+                Some("indexing") => is_indexing.store(true, Relaxed),
+                _ => {}
+            }
+            response.json().ok()
+        };
+        self.read_with(path, parse, part).await.map_err(|error| {
+            if error.code() != "no_agreement"
+                || !is_unknown.load(Relaxed)
+                || is_indexing.load(Relaxed)
+            {
+                return error;
+            }
+            let detail = "too few nodes run a release that supports this query";
+            ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "older_nodes", detail)
+                .fix("upgrade the nodes, or search by topic, subject, sender, sha256 and time")
+                .retry_after_ms(60_000)
+        })
+    }
+}
