@@ -33,7 +33,7 @@ pub use backup::{
 };
 pub use destination::{Access, Azure, Destination, Gcs, S3, Store};
 pub use gateway::client::ApiClient;
-pub use gateway::intake::{Intake, IntakeTopic};
+pub use gateway::intake::{Intake, IntakeSender, IntakeTopic};
 pub use gateway::{
     Cors, EnvKey, EnvSource, Gateway, GatewayEnv, GatewayService, GatewayTls, GatewayTokens,
     ParentRef, Route, ServiceType, TrafficPolicy,

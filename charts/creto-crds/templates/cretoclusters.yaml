@@ -668,25 +668,90 @@ spec:
                         - key
                         - name
                         type: object
+                      senders:
+                        description: >-
+                          Senders that write regularly. The alert SenderSilent fires when one pauses for
+                          longer.
+                        items:
+                          description: A sender that writes regularly.
+                          properties:
+                            expectedInterval:
+                              description: Its longest normal pause, such as 90s, 15m, 2h or 7d.
+                              maxLength: 6
+                              pattern: ^[1-9][0-9]*[smhd]$
+                              type: string
+                            name:
+                              description: Name of the sender, as its entries have it.
+                              maxLength: 512
+                              minLength: 1
+                              pattern: ^[^$\n]+$
+                              type: string
+                          required:
+                          - expectedInterval
+                          - name
+                          type: object
+                        maxItems: 128
+                        type: array
+                        x-kubernetes-list-map-keys:
+                        - name
+                        x-kubernetes-list-type: map
                       topics:
                         description: Topics that are reserved for the intake. Raw writes to them are refused.
                         items:
                           description: A topic that is reserved for the intake.
                           properties:
+                            action:
+                              description: >-
+                                Where an event has its action, in the form of subject. It also applies to
+                                stored entries.
+                              maxLength: 256
+                              nullable: true
+                              pattern: ^/[^$\n]*$
+                              type: string
+                            actor:
+                              description: >-
+                                Where an event has its actor, in the form of subject. It also applies to stored
+                                entries.
+                              maxLength: 256
+                              nullable: true
+                              pattern: ^/[^$\n]*$
+                              type: string
                             digestOnly:
                               description: Store only salted digests of each event and its subject, for personal data.
                               nullable: true
                               type: boolean
+                            events:
+                              description: Where a JSON document has its array of events, such as /Records for CloudTrail.
+                              maxLength: 256
+                              nullable: true
+                              pattern: ^/[^$\n]*$
+                              type: string
                             name:
                               description: Name of the topic.
                               maxLength: 64
                               minLength: 1
                               pattern: ^[-A-Za-z0-9._:/]+$
                               type: string
+                            outcome:
+                              description: >-
+                                Where an event has its outcome, in the form of subject. It also applies to
+                                stored entries.
+                              maxLength: 256
+                              nullable: true
+                              pattern: ^/[^$\n]*$
+                              type: string
                             subject:
                               description: |-
                                 Where an event has its subject: a JSON Pointer such as /order/id, or for OTLP a slash and
                                 an attribute's key. The default is /subject, and the object of a Kubernetes audit event.
+                              maxLength: 256
+                              nullable: true
+                              pattern: ^/[^$\n]*$
+                              type: string
+                            time:
+                              description: >-
+                                Where an event has its time, in the form of subject. It also applies to stored
+                                entries.
                               maxLength: 256
                               nullable: true
                               pattern: ^/[^$\n]*$

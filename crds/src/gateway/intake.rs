@@ -16,6 +16,11 @@ pub struct Intake {
     #[schemars(length(max = 128))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
     pub topics: Vec<IntakeTopic>,
+    /// Senders that write regularly. The alert SenderSilent fires when one pauses for longer.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 128))]
+    #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
+    pub senders: Vec<IntakeSender>,
     /// Secret key with the salt of digestOnly topics: text of at least 16 bytes. Pods read it when
     /// they start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -34,7 +39,62 @@ pub struct IntakeTopic {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 256), regex(pattern = r"^/[^$\n]*$"))]
     pub subject: Option<String>,
+    /// Where a JSON document has its array of events, such as /Records for CloudTrail.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 256), regex(pattern = r"^/[^$\n]*$"))]
+    pub events: Option<String>,
+    /// Where an event has its actor, in the form of subject. It also applies to stored entries.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 256), regex(pattern = r"^/[^$\n]*$"))]
+    pub actor: Option<String>,
+    /// Where an event has its action, in the form of subject. It also applies to stored entries.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 256), regex(pattern = r"^/[^$\n]*$"))]
+    pub action: Option<String>,
+    /// Where an event has its outcome, in the form of subject. It also applies to stored entries.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 256), regex(pattern = r"^/[^$\n]*$"))]
+    pub outcome: Option<String>,
+    /// Where an event has its time, in the form of subject. It also applies to stored entries.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 256), regex(pattern = r"^/[^$\n]*$"))]
+    pub time: Option<String>,
     /// Store only salted digests of each event and its subject, for personal data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digest_only: Option<bool>,
+}
+
+/// A sender that writes regularly.
+#[derive(KubeSchema, Clone, Debug, Deserialize, Serialize, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct IntakeSender {
+    /// Name of the sender, as its entries have it.
+    #[schemars(length(min = 1, max = 512), regex(pattern = r"^[^$\n]+$"))]
+    pub name: String,
+    /// Its longest normal pause, such as 90s, 15m, 2h or 7d.
+    #[schemars(length(max = 6), regex(pattern = r"^[1-9][0-9]*[smhd]$"))]
+    pub expected_interval: String,
+}
+
+impl IntakeTopic {
+    /// The names and pointers of the fields that have a rule.
+    pub fn fields(&self) -> impl Iterator<Item = (&'static str, &str)> {
+        [
+            ("actor", &self.actor),
+            ("action", &self.action),
+            ("outcome", &self.outcome),
+            ("time", &self.time),
+        ]
+        .into_iter()
+        .filter_map(|(name, pointer)| Some((name, pointer.as_deref()?)))
+    }
+}
+
+impl Intake {
+    /// Whether it has rules that a gateway before 0.3 ignores.
+    #[must_use]
+    pub fn needs_recent_gateway(&self) -> bool {
+        !self.senders.is_empty()
+            || self.topics.iter().any(|it| it.events.is_some() || it.fields().next().is_some())
+    }
 }

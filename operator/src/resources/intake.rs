@@ -9,11 +9,19 @@ pub(super) fn variables(gateway: &Gateway) -> Vec<EnvVar> {
     let list = |item: fn(&IntakeTopic) -> Option<String>| {
         topics.iter().filter_map(item).collect::<Vec<_>>().join("\n")
     };
+    let fields = topics.iter().flat_map(|it| {
+        it.fields().map(|(field, pointer)| format!("{}={field}:{pointer}", it.name))
+    });
+    let senders = gateway.intake.iter().flat_map(|intake| &intake.senders);
+    let intervals = senders.map(|it| format!("{}={}", it.name, it.expected_interval));
     let values = [
         ("CRETO_ACCESS_LOG", if gateway.access_log == Some(true) { "true" } else { "" }.to_owned()),
         ("CRETO_INTAKE_TOPICS", list(|it| Some(it.name.clone()))),
         ("CRETO_INTAKE_SUBJECTS", list(|it| Some(format!("{}={}", it.name, it.subject.as_ref()?)))),
         ("CRETO_INTAKE_DIGEST_TOPICS", list(|it| it.digest_only?.then(|| it.name.clone()))),
+        ("CRETO_INTAKE_EVENTS", list(|it| Some(format!("{}={}", it.name, it.events.as_ref()?)))),
+        ("CRETO_INTAKE_FIELDS", fields.collect::<Vec<_>>().join("\n")),
+        ("CRETO_INTAKE_EXPECTED_INTERVALS", intervals.collect::<Vec<_>>().join("\n")),
     ];
     let literal = |(name, value): (&str, String)| {
         (!value.is_empty()).then(|| EnvVar {
@@ -45,6 +53,19 @@ mod tests {
     #[test]
     fn gateway_without_intake_settings_gets_no_variables() {
         assert_eq!(of(json!({ "accessLog": false, "intake": {} })), json!([]));
+    }
+
+    #[test]
+    fn fields_arrays_and_intervals_become_variables() {
+        let topic = json!({ "name": "a", "events": "/Records", "actor": "/by", "time": "/at" });
+        let sender = json!({ "name": "shop", "expectedInterval": "1h" });
+        let expected = json!([
+            { "name": "CRETO_INTAKE_TOPICS", "value": "a" },
+            { "name": "CRETO_INTAKE_EVENTS", "value": "a=/Records" },
+            { "name": "CRETO_INTAKE_FIELDS", "value": "a=actor:/by\na=time:/at" },
+            { "name": "CRETO_INTAKE_EXPECTED_INTERVALS", "value": "shop=1h" },
+        ]);
+        assert_eq!(of(json!({ "intake": { "topics": [topic], "senders": [sender] } })), expected);
     }
 
     #[test]

@@ -173,6 +173,7 @@ impl World {
             pods_refused: None,
             gateway_trouble: None,
             gateway_warnings: None,
+            gateway_is_outdated: None,
             unordered: false,
             reports,
             answered_ms: self.now_ms..self.now_ms,

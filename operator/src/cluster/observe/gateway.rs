@@ -18,15 +18,32 @@ use tokio::{
 };
 
 const METRIC: &str = "cretoai_api_config_warnings ";
+/// Gateways export it from 0.3 on.
+const RECENT_METRIC: &str = "cretoai_intake_refused_requests_total";
 const TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_RESPONSE: u64 = 1 << 20;
 
-/// How many OIDC entries admit every customer of a shared issuer, if a ready pod reports it.
-pub(super) async fn warnings(client: &Client, view: &View) -> Result<Option<u32>, kube::Error> {
+/// Notes the OIDC entries with a shared issuer, and whether the gateway knows all intake rules.
+pub(super) async fn observe(client: &Client, view: &mut View) -> Result<(), kube::Error> {
+    let api = view.cluster.spec.api.as_ref();
+    let has_tokens = api.is_some_and(|api| api.tokens.is_some());
+    let has_rules =
+        api.and_then(|api| api.intake.as_ref()).is_some_and(|it| it.needs_recent_gateway());
+    let metrics = if has_tokens || has_rules { metrics(client, view).await? } else { None };
+    view.gateway_warnings =
+        if has_tokens { metrics.as_deref().and_then(warnings) } else { Some(0) };
+    view.gateway_is_outdated =
+        if has_rules { metrics.map(|text| !text.contains(RECENT_METRIC)) } else { Some(false) };
+    Ok(())
+}
+
+fn warnings(metrics: &str) -> Option<u32> {
+    metrics.lines().find_map(|line| line.strip_prefix(METRIC)?.trim().parse().ok())
+}
+
+/// The metrics of a ready pod.
+async fn metrics(client: &Client, view: &View) -> Result<Option<String>, kube::Error> {
     let names = &view.cluster.names;
-    if view.cluster.spec.api.as_ref().is_none_or(|api| api.tokens.is_none()) {
-        return Ok(Some(0));
-    }
     if resources::gateway_status(&view.cluster, &view.live).is_none_or(|it| it.ready == 0) {
         return Ok(None);
     }
@@ -52,14 +69,14 @@ pub(super) async fn remains(client: &Client, cluster: &Cluster) -> Result<bool, 
     Ok(pods.iter().flat_map(|pod| &pod.status).any(|it| it.phase.as_deref() == Some("Running")))
 }
 
-async fn scrape(address: SocketAddr) -> Option<u32> {
+async fn scrape(address: SocketAddr) -> Option<String> {
     let mut stream = TcpStream::connect(address).await.ok()?;
     // An HTTP/1.0 response is not chunked, and ends when the connection closes.
     let request = format!("GET /metrics HTTP/1.0\r\nHost: {address}\r\n\r\n");
     stream.write_all(request.as_bytes()).await.ok()?;
     let mut response = String::new();
     stream.take(MAX_RESPONSE).read_to_string(&mut response).await.ok()?;
-    response.lines().find_map(|line| line.strip_prefix(METRIC)?.trim().parse().ok())
+    response.contains("cretoai_api_").then_some(response)
 }
 
 #[cfg(test)]
@@ -77,7 +94,7 @@ mod tests {
             let address = listener.local_addr().unwrap();
             let router = Router::new().route("/metrics", get(move || async move { metrics }));
             let server = tokio::spawn(async move { axum::serve(listener, router).await });
-            assert_eq!(scrape(address).await, expected);
+            assert_eq!(warnings(&scrape(address).await.unwrap()), expected);
             server.abort();
         }
     }

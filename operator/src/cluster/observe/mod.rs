@@ -144,6 +144,7 @@ pub async fn observe(
         pods_refused: None,
         gateway_trouble: None,
         gateway_warnings: None,
+        gateway_is_outdated: None,
         unordered: false,
         reports: BTreeMap::new(),
         storage: BTreeMap::new(),
@@ -186,7 +187,7 @@ pub async fn observe(
         view.pods_refused = pods_refused(client, &view.cluster.names.namespace, uid).await;
     }
     view.gateway_trouble = gateway_trouble(client, &view).await?;
-    view.gateway_warnings = gateway::warnings(client, &view).await?;
+    gateway::observe(client, &mut view).await?;
 
     // They are large, and the nodes may take seconds to answer.
     drop((claims, pods));

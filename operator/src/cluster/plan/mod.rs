@@ -162,6 +162,8 @@ pub struct Plan {
     pub unready: Option<Unready>,
     /// How many OIDC entries of the gateway admit every customer of a shared issuer, if known.
     pub gateway_warnings: Option<u32>,
+    /// As in the view.
+    pub gateway_is_outdated: Option<bool>,
     /// Why the Service for clients does not let them in from outside yet.
     pub service_waits: Option<String>,
     /// Disks, clocks and the network of nodes that were attested in this pass.
@@ -237,6 +239,7 @@ pub fn plan(view: &View, settings: &Settings, now_ms: u64) -> Plan {
             now_ms,
         ),
         gateway_warnings: view.gateway_warnings,
+        gateway_is_outdated: view.gateway_is_outdated,
         service_waits: resources::unexposed(&view.cluster, &view.live),
         preflight: preflight(view),
         unavailable: repair::unavailable(view),

@@ -197,6 +197,8 @@ pub enum Reason {
     LoadBalancerClassMissing,
     /// An OIDC entry of the gateway admits every customer of a shared issuer.
     SharedIssuer,
+    /// The gateway is too old for some intake rules.
+    GatewayOutdated,
     /// The restore left out a newer backup of this cluster.
     RolledBack,
     /// A person has to decide.
@@ -263,6 +265,7 @@ impl Reason {
             Self::WaitingForWindow => "WaitingForWindow",
             Self::BootstrapLeft => "BootstrapLeft",
             Self::LoadBalancerClassMissing => "LoadBalancerClassMissing",
+            Self::GatewayOutdated => "GatewayOutdated",
             Self::SharedIssuer => "SharedIssuer",
             Self::RolledBack => "RolledBack",
             Self::Refused(reason) => reason.as_str(),

@@ -196,3 +196,16 @@ fn specific_problems_show_in_the_general_conditions() {
         assert_eq!(is(&status, general).0, expected, "{kind}");
     }
 }
+
+#[test]
+fn intake_rules_wait_for_a_capable_gateway_and_say_so() {
+    let mut world = exposed(json!({}));
+    for (reported, expected) in
+        [(Some(true), "GatewayOutdated"), (None, "GatewayOutdated"), (Some(false), "AsExpected")]
+    {
+        let status =
+            status_of(&View { gateway_is_outdated: reported, ..world.view() }, &[], world.now());
+        assert_eq!(is(&status, condition::CONFIG_WARNING).1, expected);
+        world.resource.status = Some(status);
+    }
+}
