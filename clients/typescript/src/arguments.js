@@ -59,6 +59,17 @@ export function checkedOptions(options) {
 }
 
 /**
+ * The options of a raw payload.
+ *
+ * @template {object} T
+ * @param {T | undefined} options
+ */
+export function submitOptions(options) {
+  if (Object(options).subject != null) throw new TypeError("a payload has no subject; use log");
+  return checkedOptions(options);
+}
+
+/**
  * An optional string.
  *
  * @param {string} name

@@ -4,7 +4,11 @@
  * @module
  */
 
-/** @typedef {(body: Uint8Array, type: string) => any} Parser Gives no result for a foreign body. */
+/**
+ * Gives no result for a foreign body.
+ *
+ * @typedef {(body: Uint8Array, type: string, headers?: Headers) => any} Parser
+ */
 
 /** @type {Parser} */
 export const octets = (body, type) => (type === "application/octet-stream" ? body : undefined);

@@ -18,10 +18,14 @@ import {
   parts,
   payloadBytes,
   randomKey,
+  submitOptions,
   text,
 } from "./arguments.js";
 import { events, json, octets, payloadStatus } from "./bodies.js";
 import { Coalescer } from "./coalescing.js";
+import { Events, only } from "./events.js";
+import { verifyExtract } from "./extract.js";
+import { InvalidReceipt } from "./receipt.js";
 import { PAUSE, Rotation, bearer, parseServer } from "./servers.js";
 import {
   Refused,
@@ -44,6 +48,7 @@ export { Refused, UnexpectedResponse, Unreachable } from "./transport.js";
 /** @import { components } from "./api.js" */
 /** @import { Parser } from "./bodies.js" */
 /** @import { Payload, Reply } from "./coalescing.js" */
+/** @import { Filters, LogEntry, LogOptions, Time } from "./events.js" */
 /** @import { Server } from "./servers.js" */
 /** @typedef {components["schemas"]["PayloadStatus"]} PayloadStatus */
 /** @typedef {components["schemas"]["BatchedPayload"]} BatchedPayload */
@@ -124,6 +129,7 @@ export class Client {
   #fetch;
   #coalescer;
   #first = 0;
+  #events = new Events((call, parse, end) => this.#ask(call, parse, end));
 
   /**
    * @param {string | URL | (string | URL)[]} servers Base URLs, such as `http://prod-api:8080`.
@@ -165,7 +171,7 @@ export class Client {
    * @returns {Promise<PayloadStatus>}
    */
   async submit(data, options) {
-    const { topic, idempotencyKey, validUntil } = naming(checkedOptions(options));
+    const { topic, idempotencyKey, validUntil } = naming(submitOptions(options));
     const key = idempotencyKey ?? randomKey();
     /** @type {Record<string, string>} */
     const headers = { "Content-Type": "application/octet-stream", "Idempotency-Key": key };
@@ -212,7 +218,7 @@ export class Client {
    * @returns {Promise<BatchAnswer[]>}
    */
   async submitBatch(payloads, options) {
-    const defaults = naming(checkedOptions(options));
+    const defaults = naming(submitOptions(options));
     /** @type {BatchAnswer[]} */
     const results = [];
     for (const part of [...parts(batch(payloads, defaults))]) {
@@ -272,6 +278,67 @@ export class Client {
       await pause(PAUSE, signal);
     }
     return payloads.map((payload) => /** @type {BatchAnswer} */ (newest.get(payload)));
+  }
+
+  /**
+   * Stores a JSON value or bytes as one entry, and resolves to its id once it is final.
+   *
+   * Retries add no copy. To retry from another call, pass the same `idempotencyKey` and
+   * `validUntil`, as for `submit`.
+   *
+   * @param {unknown} event
+   * @param {LogOptions} options
+   */
+  log(event, options) {
+    return this.#events.log(event, options);
+  }
+
+  /**
+   * The entries that match, fetched page by page.
+   *
+   * @param {Filters} [filters]
+   * @returns {AsyncGenerator<LogEntry, void, void>}
+   */
+  search(filters) {
+    return this.#events.entries(filters, false);
+  }
+
+  /**
+   * The entries that match, from the start of the iteration on, or from `since` or `cursor`. It
+   * waits for new ones until `signal` aborts.
+   *
+   * @param {Omit<Filters, "until" | "newestFirst">} [filters]
+   * @returns {AsyncGenerator<LogEntry, void, void>}
+   */
+  follow(filters) {
+    return this.#events.entries(filters, true);
+  }
+
+  /**
+   * Topics and senders with their counts.
+   *
+   * @param {Pick<Filters, "topic" | "sender" | "since" | "until" | "signal">} [filters]
+   * @returns {Promise<components["schemas"]["SourceList"]>}
+   */
+  sources(filters) {
+    return this.#events.sources(filters);
+  }
+
+  /**
+   * Downloads and verifies the extract of a topic and period. The result has the period that is
+   * proved, and the `file`. The default `genesis` is the server's.
+   *
+   * @param {string} topic
+   * @param {Abortable & {
+   *   since?: Time, until?: Time, genesis?: Uint8Array | ArrayBuffer | string, pin?: string,
+   * }} [options]
+   */
+  async extract(topic, options) {
+    const { genesis, pin, ...period } = only(options, ["since", "until", "genesis", "pin"]);
+    const file = await this.#events.download(topic, period);
+    const extract = await verifyExtract(file, genesis ?? (await this.genesis()), { pin });
+    if (extract.topic !== topic) throw new InvalidReceipt("the server sent another topic");
+    return Object.assign(extract, { file });
   }
 
   /**
@@ -581,7 +648,7 @@ export class Client {
     if (authorization) headers = { ...headers, Authorization: authorization };
     const url = new URL(server.base + path);
     for (const [name, value] of Object.entries(query)) {
-      if (value !== undefined && value !== null) url.searchParams.set(name, String(value));
+      for (const one of [value].flat()) if (one != null) url.searchParams.append(name, String(one));
     }
     watchdog.allow(limit + (body?.length ?? 0) / SLOW);
     return exchange(this.#fetch, url, { method, headers, body, signal: watchdog.signal });
@@ -646,7 +713,7 @@ export class Client {
         const { response, body } = await this.#attempt(server, authorization, call, limit);
         backoff = retryAfter(response);
         if (!response.ok) throw refusal(response, body);
-        const result = parse(body, mediaType(response));
+        const result = parse(body, mediaType(response), response.headers);
         if (result === undefined) throw unexpected(server.base, response);
         this.#first = rotation.at;
         if (call.method !== "POST" || response.status !== 202) return result;

@@ -6,8 +6,9 @@ import { createHash } from "node:crypto";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { createServer, request as forward } from "node:http";
+import axe from "axe-core";
 import { chromium } from "playwright-core";
-import { Client, notarize, verifyProof } from "../src/index.js";
+import { Client, notarize, verifyExtract, verifyProof } from "../src/index.js";
 
 const [, server, other] = process.env.CRETO_SERVERS.split(" ");
 const ledgers = [new Client(server), new Client(other)];
@@ -40,15 +41,24 @@ async function ingest(topic, events) {
 /** Waits until the list has exactly one entry for each of the texts, in this order. */
 function listed(page, texts) {
   return page.waitForFunction((texts) => {
-    const rows = [...document.querySelectorAll("#entries li")];
+    const rows = [...document.querySelectorAll("#entries tr")];
     const matches = rows.every((row, nth) => row.textContent.includes(texts[nth]));
     return rows.length === texts.length && matches;
   }, texts);
 }
 
-async function search(page, filters) {
-  for (const name of ["topic", "subject", "sender", "since", "until", "sha256"]) {
-    await page.locator(`[name=${name}]`).fill(filters[name] ?? "");
+const view = (page, name) => page.locator("#tabs").getByText(name).click();
+
+async function assertAccessible(page) {
+  await page.evaluate(axe.source);
+  const { violations } = await page.evaluate(() => window.axe.run());
+  assert.deepEqual(violations.map(({ id, nodes }) => `${id}: ${nodes[0].html}`), []);
+}
+
+async function search(page, { since = "", until = "", text = "", ...filters }) {
+  const terms = Object.entries(filters).map(([name, value]) => `${name}:${JSON.stringify(value)}`);
+  for (const [name, value] of Object.entries({ since, until, query: [...terms, text].join(" ") })) {
+    await page.locator(`[name=${name}]`).fill(value);
   }
   await page.keyboard.press("Enter");
 }
@@ -85,6 +95,55 @@ async function browseRecords(page, newest) {
   await page.locator("#data").getByText("payload 40").waitFor();
 }
 
+/** Who deleted a Secret, what else did they do, and which sender is silent? */
+async function investigate(page) {
+  const audit = (username, verb, name) => ({
+    auditID: `${verb}-${name}`,
+    verb,
+    user: { username },
+    objectRef: { namespace: "prod", resource: "secrets", name },
+    responseStatus: { code: verb === "patch" ? 403 : 200 },
+  });
+  const reads = Array.from({ length: 50 }, () => audit("system:node:a", "get", "db"));
+  const deeds = [audit("ci bot", "patch", "tls"), audit("ci bot", "deletecollection")];
+  await ingest("page-audit", [...deeds, ...reads]);
+  await view(page, "Sources");
+  await page.getByRole("row", { name: /billing.*never.*Silent/ }).waitFor();
+  await assertAccessible(page);
+  await page.locator("#source-rows").getByText("page-audit").click();
+  await listed(page, reads.map(() => "system:node:a"));
+  await page.locator("#histogram").getByText("52 events").waitFor();
+  await page.screenshot({ path: process.env.CRETO_PICTURE });
+  await page.locator("#entries").getByText("prod/secrets/db", { exact: true }).first().click();
+  await page.locator("#histogram").getByText("50 events on this page").waitFor();
+  await page.locator("#entries-older").press("Enter");
+  await listed(page, ["ci botdeletecollection"]);
+
+  await search(page, { actor: "ci bot", since: "1h" });
+  await page.reload();
+  await listed(page, ["deletecollection", "denied"]);
+  assert.equal(await page.locator("[name=query]").inputValue(), 'actor:"ci bot"');
+  const extract = await download(page, "Download extract");
+  assert.equal((await verifyExtract(extract, await ledger.genesis())).payloads, 52);
+  await assertAccessible(page);
+  await search(page, { text: "subject:prod/* responseStatus.code=403 CI Bot" });
+  await listed(page, ["denied"]);
+
+  for (const [type, bytes] of [
+    ["text/plain", "\x1b[31mred\x1b[0m alert\nK\xf6ln"],
+    ["application/x-protobuf", "\n\x0c\x12\n\x12\x08\x2a\x06\n\x04paid"],
+  ]) {
+    const request = { headers: { "Content-Type": type }, body: Buffer.from(bytes, "latin1") };
+    await fetch(`${server}/v1/intake/page-lines`, { method: "POST", ...request });
+  }
+  await search(page, { topic: "page-lines" });
+  await listed(page, ["paid", "Köln", "red alert"]);
+  await page.locator("#entries").getByText("paid").click();
+  await page.locator("#data").getByText('"body": "paid"').waitFor();
+  await page.keyboard.press("Escape");
+  await page.locator("#details").waitFor({ state: "hidden" });
+}
+
 async function searchEntries(page) {
   const steps = ["created", "paid", "packed", "shipped", "delivered", "returned"];
   const order = (step) => ({ subject: "order-17", step, by: "warehouse-2" });
@@ -94,18 +153,16 @@ async function searchEntries(page) {
   for (const step of steps) await ingest("page-orders", [order(step)]);
 
   await search(page, { topic: "page-orders" });
-  await listed(page, steps.slice(1).reverse());
-  await page.locator("#entries-older").press("Enter");
-  await listed(page, ["created"]);
+  await listed(page, steps.toReversed());
   await search(page, { sha256: createHash("sha256").update(JSON.stringify(large)).digest("hex") });
   await listed(page, ["Stored in 3 parts"]);
-  await page.locator("#entries .hash").click();
+  await page.locator("#entries td:first-child a").click();
   await page.locator("#facts").getByText("3 parts").waitFor();
   assert.equal(`${await download(page, "Download event")}`, JSON.stringify(large));
 
   await search(page, { subject: markup.subject, sender: "anonymous" });
   await listed(page, ["<img src=x>\\u{202e}001"]);
-  await page.locator("#entries .hash").click();
+  await page.locator("#entries td:first-child a").click();
   await page.locator("#data").getByText("<b>bold</b>\\u{202e}").waitFor();
   assert.equal(await page.locator("main img, main b").count(), 0);
   assert.doesNotMatch(await page.locator("main").textContent(), /\u202e/);
@@ -119,12 +176,13 @@ async function searchEntries(page) {
 
   // The first page follows the chain.
   await search(page, { topic: "page-orders", subject: "order-17" });
-  await listed(page, steps.slice(1).reverse());
+  await listed(page, steps.toReversed());
   await ingest("page-orders", [order("refunded")]);
-  await listed(page, ["refunded", ...steps.slice(2).reverse()]);
-  await page.locator("#entries .hash").first().click();
+  await listed(page, ["refunded", ...steps.toReversed()]);
+  await page.locator("#entries td:first-child a").first().click();
   await page.locator("#data").getByText("refunded").waitFor();
-  assert.equal(await page.locator("#data").textContent(), JSON.stringify(order("refunded")));
+  const indented = JSON.stringify(order("refunded"), null, 2);
+  assert.equal(await page.locator("#data").textContent(), indented);
 }
 
 /** The downloads of the open entry verify, and its receipt names the source of the genesis. */
@@ -143,16 +201,17 @@ async function verifyDownloads(page) {
   await receipt("Verified by this browser");
   await receipt("The genesis is your file genesis");
 
+  const short = await download(page, "Short proof");
+  const trust = await download(page, "Trust file");
+  await view(page, "Files");
   const files = [file("order.proof", proof), file("order.payload", payload)];
   await page.locator("#offline-files").setInputFiles(files);
   const verdict = (text) => page.locator("#verdict").getByText(text).waitFor();
   await verdict("the payload is the given data");
 
-  const short = await download(page, "Short proof");
   assert.ok(short.length < proof.length);
   await page.locator("#offline-files").setInputFiles([file("short.proof", short), files[1]]);
   await verdict("needs the validators of epoch 1");
-  const trust = await download(page, "Trust file");
   await page.locator("#offline-files").setInputFiles([file("trust", trust)]);
   await verdict("Verified short.proof with order.payload");
 }
@@ -188,8 +247,8 @@ async function openBehindProxy(id) {
   await page.locator("#token-text").fill("secret");
   await page.keyboard.press("Enter");
   await page.locator("#receipt").getByText("Verified by this browser").waitFor();
-  await page.locator("#entries li").first().waitFor();
-  await page.locator("#records li").first().waitFor();
+  await page.locator("#entries tr").first().waitFor();
+  await page.locator("#records li").first().waitFor({ state: "attached" });
   assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 360);
   const path = process.env.CRETO_PICTURE.replace(/\.png$/, "-phone.png");
   await page.screenshot({ path, fullPage: true });
@@ -205,7 +264,8 @@ try {
   page.on("console", (line) => {
     // A receipt may take a moment, and the page asks again.
     // So may the search index of a new chain.
-    const isIndexing = line.location().url.includes("/v1/entries?") && line.text().includes("503");
+    const isIndexing =
+      /v1.(entries|sources)/.test(line.location().url) && line.text().includes("503");
     const isEarly = line.location().url.includes("/v1/receipts/") || isIndexing;
     if (line.type() === "error" && !isEarly) faults.push(line.text());
   });
@@ -215,6 +275,7 @@ try {
 
   const answer = await page.goto(`${server}/`);
   assert.match(answer.headers()["content-security-policy"], /^default-src 'none'; /);
+  await view(page, "Validators");
   await page.locator("#members li").nth(3).waitFor();
 
   // The page grows with the chain.
@@ -268,12 +329,14 @@ try {
   await page.unroute("**/v1/receipts/*");
 
   await browseRecords(page, newest);
+  await assertAccessible(page);
+  await investigate(page);
   await searchEntries(page);
   await verifyDownloads(page);
   await notarizeFile(page);
-  await page.screenshot({ path: process.env.CRETO_PICTURE, fullPage: true });
+  await assertAccessible(page);
   assert.deepEqual(faults, []);
-  await openBehindProxy(new URL(page.url()).hash.slice(1));
+  await openBehindProxy(newest.id);
 
   // Dropped files are verified without a request that carries them.
   const verdict = page.locator("#verdict");

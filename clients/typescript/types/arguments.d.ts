@@ -7,6 +7,13 @@
  */
 export function checkedOptions<T extends object>(options: T | undefined): Partial<T>;
 /**
+ * The options of a raw payload.
+ *
+ * @template {object} T
+ * @param {T | undefined} options
+ */
+export function submitOptions<T extends object>(options: T | undefined): Partial<T>;
+/**
  * An optional string.
  *
  * @param {string} name

@@ -21,11 +21,15 @@ export function events(body: AsyncIterable<Uint8Array>): AsyncGenerator<{
  *
  * @module
  */
-/** @typedef {(body: Uint8Array, type: string) => any} Parser Gives no result for a foreign body. */
+/**
+ * Gives no result for a foreign body.
+ *
+ * @typedef {(body: Uint8Array, type: string, headers?: Headers) => any} Parser
+ */
 /** @type {Parser} */
 export const octets: Parser;
 export const payloadStatus: Parser;
 /**
  * Gives no result for a foreign body.
  */
-export type Parser = (body: Uint8Array, type: string) => any;
+export type Parser = (body: Uint8Array, type: string, headers?: Headers) => any;

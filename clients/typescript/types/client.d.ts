@@ -53,6 +53,55 @@ export class Client {
      */
     submitBatch(payloads: Iterable<BatchedPayload>, options?: SubmitOptions): Promise<BatchAnswer[]>;
     /**
+     * Stores a JSON value or bytes as one entry, and resolves to its id once it is final.
+     *
+     * Retries add no copy. To retry from another call, pass the same `idempotencyKey` and
+     * `validUntil`, as for `submit`.
+     *
+     * @param {unknown} event
+     * @param {LogOptions} options
+     */
+    log(event: unknown, options: LogOptions): Promise<string>;
+    /**
+     * The entries that match, fetched page by page.
+     *
+     * @param {Filters} [filters]
+     * @returns {AsyncGenerator<LogEntry, void, void>}
+     */
+    search(filters?: Filters): AsyncGenerator<LogEntry, void, void>;
+    /**
+     * The entries that match, from the start of the iteration on, or from `since` or `cursor`. It
+     * waits for new ones until `signal` aborts.
+     *
+     * @param {Omit<Filters, "until" | "newestFirst">} [filters]
+     * @returns {AsyncGenerator<LogEntry, void, void>}
+     */
+    follow(filters?: Omit<Filters, "until" | "newestFirst">): AsyncGenerator<LogEntry, void, void>;
+    /**
+     * Topics and senders with their counts.
+     *
+     * @param {Pick<Filters, "topic" | "sender" | "since" | "until" | "signal">} [filters]
+     * @returns {Promise<components["schemas"]["SourceList"]>}
+     */
+    sources(filters?: Pick<Filters, "topic" | "sender" | "since" | "until" | "signal">): Promise<components["schemas"]["SourceList"]>;
+    /**
+     * Downloads and verifies the extract of a topic and period. The result has the period that is
+     * proved, and the `file`. The default `genesis` is the server's.
+     *
+     * @param {string} topic
+     * @param {Abortable & {
+     *   since?: Time, until?: Time, genesis?: Uint8Array | ArrayBuffer | string, pin?: string,
+     * }} [options]
+     */
+    extract(topic: string, options?: Abortable & {
+        since?: Time;
+        until?: Time;
+        genesis?: Uint8Array | ArrayBuffer | string;
+        pin?: string;
+    }): Promise<import("./extract.js").Extract & {
+        file: Blob;
+    }>;
+    /**
      * The state of a payload. An executed one has its bytes in `data`, in Base64.
      *
      * @param {string} id
@@ -208,6 +257,10 @@ export type SubmitOptions = Abortable & {
     idempotencyKey?: string | null;
     validUntil?: number | null;
 };
-import type { Payload } from "./coalescing.js";
+import type { LogOptions } from "./events.js";
+import type { Filters } from "./events.js";
+import type { LogEntry } from "./events.js";
 import type { components } from "./api.js";
+import type { Time } from "./events.js";
+import type { Payload } from "./coalescing.js";
 export { Refused, UnexpectedResponse, Unreachable } from "./transport.js";

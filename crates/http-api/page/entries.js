@@ -4,125 +4,180 @@
  * @module
  */
 
-import { searchEntries } from "./ledger.js";
+import { plain, withoutColours } from "./content.js";
+import { showHistogram } from "./histogram.js";
+import { ledger, searchEntries } from "./ledger.js";
+import { formatQuery, fragment, parseQuery } from "./query.js";
 import {
   at,
   count,
   element,
   escaped,
   fromBase64,
-  payloadLink,
-  readable,
-  searchLink,
+  save,
   showItems,
   showMessage,
-  time,
+  showResult,
+  tableRow,
+  utc,
 } from "./text.js";
 
-const PAGE_SIZE = 5;
-const PREVIEW = 160;
-/** The most empty pages that one request of the user skips. */
-const MAX_SKIPPED = 20;
-const FILTERS = ["topic", "subject", "sender", "sha256", "since", "until"];
-const UTC_TIME = /^(\d{4}-\d\d-\d\d)(?:[ T](\d\d:\d\d)(:\d\d(?:\.\d+)?)?)?(?: ?UTC|Z)?$/;
+const PAGE_SIZE = 50;
+const PREVIEW = 240;
+/** A scan returns short pages. One action of the user fetches at most so many. */
+const MAX_REQUESTS = 50;
+const COLUMNS = ["actor", "action", "subject", "outcome", "topic"];
 
 const form = at("filters");
 let filters = new URLSearchParams();
 /** The cursors that lead to the page shown. */
 let cursors = [];
-let next;
 let newestRequest = 0;
 let isLoading = false;
 /** The server's newest sequence, and the one up to which the list is current. */
 let [head, searched] = [0, undefined];
 let rendered;
+let shown = { entries: [] };
 
-/** Completes a date, or a time as this page prints it, to RFC 3339. */
-function rfc3339(text) {
-  const [, date, minutes = "00:00", seconds = ":00"] = UTC_TIME.exec(text.trim()) ?? [];
-  return date ? `${date}T${minutes}${seconds}Z` : text.trim();
-}
-
-function preview({ data, parts, hmacSha256 }) {
+function preview({ data = "", message, contentType, parts, hmacSha256 }) {
   if (hmacSha256) return "Only a digest is stored";
   if (parts) return `Stored in ${count(parts, "part")}`;
-  return escaped(readable(fromBase64(data ?? "")).slice(0, PREVIEW).replace(/\s+/g, " "));
+  const text = message ? withoutColours(message) : plain(fromBase64(data), contentType);
+  return escaped(text.slice(0, PREVIEW).replace(/\s+/g, " "));
 }
 
 function item(entry) {
-  const labels = element("span", "", { className: "labels" });
-  for (const field of ["topic", "subject", "sender"]) {
-    if (entry[field] == null) continue;
-    const label = element("small", `${field} `);
-    label.append(searchLink(field, entry[field]));
-    labels.append(label);
-  }
-  const row = element("li", "");
-  row.append(payloadLink(entry.id), time(entry.timeMs), labels, element("code", preview(entry)));
+  const link = (text, changes) => element("a", escaped(text), { href: fragment(filters, changes) });
+  const time = (ms) => (ms == null ? "" : utc(ms).replace(" UTC", ""));
+  const opener = link(time(entry.timeMs), { entry: entry.id });
+  const values = COLUMNS.map((name) => entry[name] && link(entry[name], { [name]: entry[name] }));
+  const row = tableRow([opener, ...values, time(entry.eventTimeMs), preview(entry)]);
+  row.cells[4].classList.toggle("bad", /^(denied|fail|error)/i.test(entry.outcome));
+  row.addEventListener("click", ({ target }) => {
+    if (!target.closest("a") && getSelection().isCollapsed) opener.click();
+  });
   return row;
 }
 
-async function load(path) {
+/** The page shown, after the entries of newer records. */
+function prepended(newer) {
+  const all = newer.entries.concat(shown.entries);
+  const last = all.length > PAGE_SIZE && all[PAGE_SIZE - 1];
+  const next = last ? `${last.sequence}-${last.index}` : shown.next;
+  return { ...shown, entries: all.slice(0, PAGE_SIZE), next, to: Math.max(shown.to, newer.to) };
+}
+
+/** With `from`, only that record and later ones are searched, and put before the rows shown. */
+async function load(path, from) {
   const request = ++newestRequest;
   const sequence = head;
-  const query = new URLSearchParams([...filters, ["order", "desc"], ["limit", PAGE_SIZE]]);
+  const query = new URLSearchParams([...filters, ["order", "desc"]]);
+  if (from) query.set("from", from);
   isLoading = true;
   let page = { entries: [], next: path.at(-1) };
   let failure;
   try {
-    for (let skipped = 0; skipped <= MAX_SKIPPED; skipped += 1) {
+    for (let sent = 0; sent < MAX_REQUESTS && request === newestRequest; sent += 1) {
       if (page.next) query.set("cursor", page.next);
-      page = await searchEntries(query);
-      if (page.entries.length || !page.next) break;
+      if (sent) showMessage("entries-note", "Searching…");
+      query.set("limit", PAGE_SIZE - page.entries.length);
+      const more = await searchEntries(query);
+      page = { ...more, ...page, next: more.next, entries: page.entries.concat(more.entries) };
+      page.complete &&= more.complete;
+      if (page.entries.length >= PAGE_SIZE || !page.next) break;
     }
+    if (from && !page.next) page = prepended(page);
   } catch (error) {
     [page, failure] = [{ entries: [] }, error];
   }
   if (request !== newestRequest) return;
-  [cursors, next, isLoading] = [path, page.next, false];
+  [cursors, shown, isLoading] = [path, page, false];
   // The index may lag behind the chain. Only an invalid query is not worth repeating.
   const isBehind = failure ? failure.problem?.status !== 400 : page.to < sequence;
   searched = isBehind && !(page.to && filters.has("until")) ? undefined : sequence;
   const ids = page.entries.map(({ id }) => id).join();
-  if (ids !== rendered) showItems(at("entries"), page.entries.map(item));
+  if (ids !== rendered) {
+    showItems(at("entries"), page.entries.map(item));
+    showHistogram(filters, page.entries, { isLive: Boolean(from) });
+  }
   rendered = ids;
+  const terms = [...filters].map(([name, value]) => ` ${name} ${JSON.stringify(value)}`).join();
   const notes = [
-    !failure && !ids && (path.length || next ? "No entries on this page." : "No entries match."),
-    page.complete === false && "This server does not hold the oldest records of this range.",
+    !failure && !ids && !page.next && `No ${path.length ? "older " : ""}entries match${terms}.`,
+    page.next && page.entries.length < PAGE_SIZE && "The search paused here; Older continues it.",
+    page.warning && `Note: ${page.warning}.`,
+    page.complete === false && "This server lacks some records of this period.",
   ];
   showMessage("entries-note", notes.filter(Boolean).join(" "));
   showMessage("entries-error", failure?.message);
   at("entries-newer").ariaDisabled = !path.length;
-  at("entries-older").ariaDisabled = !next;
+  at("entries-older").ariaDisabled = !page.next;
 }
 
-/** Shows the entries that match the filters in a query string. */
+/** The fragment of the search that is shown. */
+export const currentSearch = () => fragment(filters);
+
+/** Shows the entries that match the parameters. */
 export function search(query) {
-  const given = new URLSearchParams(query);
-  filters = new URLSearchParams();
-  for (const name of FILTERS) {
-    const value = given.get(name) ?? "";
-    form.elements[name].value = value;
-    if (value) filters.set(name, name === "since" || name === "until" ? rfc3339(value) : value);
-  }
+  [filters, rendered] = [query, undefined];
+  const { query: bar, since, until, period } = form.elements;
+  bar.value = formatQuery(filters);
+  for (const input of [since, until]) input.value = filters.get(input.name) ?? "";
+  period.value = since.value;
+  if (until.value || period.selectedIndex < 0) period.value = "custom";
+  at("tabs").firstElementChild.href = currentSearch();
+  at("extracted").hidden = true;
   return load([]);
+}
+
+function typed() {
+  const query = parseQuery(form.elements.query.value);
+  for (const { name, value } of [form.elements.since, form.elements.until]) {
+    if (value.trim() && !query.has(name)) query.set(name, value.trim());
+  }
+  return query;
+}
+
+async function makeExtract() {
+  const query = typed();
+  const show = (...result) => showResult(at("extracted"), ...result);
+  const listed = shown.entries.map(({ topic }) => topic);
+  const [topic, another] = new Set(query.has("topic") ? query.getAll("topic") : listed);
+  at("extracted").hidden = false;
+  if (!topic || another) return show("waits", "Choose one topic", "Click it, or type topic:NAME.");
+  const name = `${topic.replace(/[^\p{L}\p{N}-]/gu, "_")}.extract`;
+  show("waits", `Downloading and verifying ${name}`);
+  try {
+    const period = { since: query.get("since"), until: query.get("until") };
+    const { file, report, payloads, untilMs } = await ledger.extract(topic, period);
+    save(name, file);
+    const scope = "Only the topic and the period apply. The genesis is this server's.";
+    return show(payloads && untilMs ? "good" : "waits", `Saved ${name}`, report, scope);
+  } catch (error) {
+    return show("bad", "No extract was made", error.message);
+  }
 }
 
 /** Reloads the first page if the user follows it and the chain has grown. */
 export function refreshEntries({ sequence }) {
   head = sequence;
   const isDue = rendered === undefined || (at("follow").checked && searched !== sequence);
-  if (isDue && !isLoading && !cursors.length) load([]);
+  if (isDue && !isLoading && !cursors.length) load([], shown.to && shown.to + 1);
 }
 
 form.addEventListener("submit", (event) => {
   event.preventDefault();
-  form.elements.sha256.value = form.elements.sha256.value.trim().replace(/^sha256:/, "");
-  const query = new URLSearchParams([...new FormData(form)].filter(([, value]) => value));
-  if (location.hash !== `#search?${query}`) history.pushState(null, "", `#search?${query}`);
-  search(query);
+  search(typed());
+  if (location.hash !== currentSearch()) history.pushState(null, "", currentSearch());
+  at("details").hidden = true;
 });
+form.elements.period.addEventListener("change", ({ target: { value } }) => {
+  if (value === "custom") return form.elements.since.focus();
+  [form.elements.since.value, form.elements.until.value] = [value, ""];
+  return form.requestSubmit();
+});
+at("extract").addEventListener("click", makeExtract);
 form.addEventListener("reset", () => setTimeout(() => form.requestSubmit()));
 at("follow").addEventListener("change", ({ target }) => target.checked && load([]));
 at("entries-newer").addEventListener("click", () => cursors.length && load(cursors.slice(0, -1)));
-at("entries-older").addEventListener("click", () => next && load([...cursors, next]));
+at("entries-older").addEventListener("click", () => shown.next && load([...cursors, shown.next]));

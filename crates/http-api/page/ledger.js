@@ -22,7 +22,18 @@ async function get(path) {
 }
 
 /** One page of the entries that match the query. */
-export const searchEntries = async (query) => (await get(`v1/entries?${query}`)).json();
+export async function searchEntries(query) {
+  const exact = () => get(`v1/entries?${query}`);
+  if (!query.get("subject")?.includes("/") || query.has("related")) return (await exact()).json();
+  try {
+    return await (await get(`v1/entries?${query}&related=true`)).json();
+  } catch (error) {
+    if (error.problem?.code !== "older_nodes") throw error;
+    return { ...(await (await exact()).json()), warning: "nodes of 0.2 match only exact subjects" };
+  }
+}
+
+export const fetchSources = async (query) => (await get(`v1/sources?${query}`)).json();
 
 /** The event of an entry as it was sent. */
 export async function fetchEvent(id) {

@@ -8,13 +8,15 @@
  */
 
 import { Refused } from "./client.js";
-import { refreshEntries, search } from "./entries.js";
+import { currentSearch, refreshEntries, search } from "./entries.js";
 import { ledger } from "./ledger.js";
 import { acceptDocuments } from "./notarize.js";
 import { acceptFiles } from "./offline.js";
 import { openPayload, openRecord } from "./payload.js";
+import { fragment } from "./query.js";
 import { addRecord, clearRecords, setRange, showRecords } from "./records.js";
 import { Score } from "./score.js";
+import { refreshSources } from "./sources.js";
 import { at, element, escaped } from "./text.js";
 
 const LOOK_MS = 1_000;
@@ -110,6 +112,7 @@ function showStatus(status) {
   showMembers(status);
   setRange(status);
   refreshEntries(status);
+  refreshSources();
   showLatency(status.finalityP99Ms);
 }
 
@@ -169,17 +172,44 @@ async function follow() {
   }
 }
 
-/** Opens what the fragment names: `#ID`, `#record/SEQUENCE` or `#search?FILTERS`. */
+/** The element that had the focus before the details opened. */
+let opener;
+
+function showView(name) {
+  for (const tab of at("tabs").children) {
+    tab.ariaCurrent = tab.dataset.view === name ? "page" : null;
+    at(`view-${tab.dataset.view}`).hidden = !tab.ariaCurrent;
+  }
+  at("details").hidden = true;
+  if (name === "sources") refreshSources({ force: true });
+}
+
+function showDetails(key) {
+  const [, sequence] = /^record\/(\d+)$/.exec(key) ?? [];
+  if (!at("details").contains(document.activeElement)) opener = document.activeElement;
+  if (sequence) openRecord(sequence);
+  else openPayload(key);
+  if (!at("search").contains(document.activeElement)) at("payload-title").focus();
+}
+
+function closeDetails() {
+  if (at("details").hidden) return;
+  at("details").hidden = true;
+  history.pushState(null, "", at("tabs").querySelector("[aria-current]").hash);
+  opener?.focus();
+}
+
+/** Opens what the fragment names: a view, `#ID`, `#record/SEQUENCE` or `#search?FILTERS`. */
 function open() {
-  const route = location.hash.slice(1);
-  if (!route) return;
-  const [, sequence] = /^record\/(\d+)$/.exec(route) ?? [];
-  const isSearch = route.startsWith("search?");
-  if (isSearch) search(route.slice("search?".length));
-  else if (sequence) openRecord(sequence);
-  else openPayload(route);
-  const title = at(isSearch ? "entries-title" : "payload-title");
-  if (!title.parentElement.querySelector("form").contains(document.activeElement)) title.focus();
+  const route = location.hash.slice(1) || "search?";
+  if (at(`view-${route}`)) return showView(route);
+  if (!route.startsWith("search?")) return showDetails(route);
+  const query = new URLSearchParams(route.slice("search?".length));
+  const entry = query.get("entry");
+  query.delete("entry");
+  showView("entries");
+  if (fragment(query) !== currentSearch()) search(query);
+  return entry && showDetails(entry);
 }
 
 at("search").addEventListener("submit", (event) => {
@@ -192,6 +222,11 @@ at("search").addEventListener("submit", (event) => {
 // A link to the current fragment fires no `hashchange`, although the other view may have moved on.
 addEventListener("click", ({ target }) => {
   if (location.hash && target.closest("a")?.href === location.href) open();
+});
+at("close").addEventListener("click", closeDetails);
+addEventListener("keydown", ({ key }) => key === "Escape" && closeDetails());
+addEventListener("drop", ({ dataTransfer }) => {
+  if (dataTransfer.files.length) location.hash = "files";
 });
 acceptFiles(() => ledger.genesis());
 acceptDocuments(() => {

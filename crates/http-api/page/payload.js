@@ -6,6 +6,7 @@
 
 import { sha256 } from "@noble/hashes/sha2.js";
 import { bytesToHex } from "@noble/hashes/utils.js";
+import { readable } from "./content.js";
 import { decodeEnvelope } from "./envelope.js";
 import { decodeReceipt } from "./files.js";
 import { fetchEvent, ledger } from "./ledger.js";
@@ -18,8 +19,8 @@ import {
   escaped,
   fromBase64,
   payloadLink,
-  readable,
   recordLink,
+  save,
   searchLink,
   showFacts,
   showMessage,
@@ -99,11 +100,9 @@ export function download(label, name, load) {
   button.addEventListener("click", async () => {
     showMessage("complaint");
     try {
-      const blob = new Blob([await load()], { type: "application/octet-stream" });
-      const href = URL.createObjectURL(blob);
-      element("a", "", { href, download: name }).click();
-      setTimeout(() => URL.revokeObjectURL(href), 60_000);
+      save(name, await load());
     } catch (error) {
+      at("details").hidden = false;
       showMessage("complaint", `Cannot download ${name}: ${error.message}`);
     }
   });
@@ -139,7 +138,7 @@ async function showPayload(id, isNewest) {
   const envelope = decoded?.part ? undefined : decoded;
   const isOrdered = payload.sequence != null;
   showFacts(at("facts"), {
-    Outcome: payload.outcome ?? "not ordered yet",
+    "In the ledger": payload.outcome ?? "not ordered yet",
     Record: isOrdered ? [recordLink(payload.sequence), `, position ${payload.index}`] : undefined,
     Time: isOrdered ? utc(payload.timeMs) : undefined,
     // Quoting escapes the characters that would reorder or hide a part of the topic.
@@ -148,7 +147,7 @@ async function showPayload(id, isNewest) {
   });
   const content = envelope ? envelope.event : bytes;
   at("data").hidden = !content?.length;
-  at("data").textContent = content ? readable(content) : "";
+  at("data").textContent = content ? readable(content, envelope?.datacontenttype) : "";
   const name = id.slice(0, 16);
   const [hasData, short] = [payload.data != null, { short: true }];
   const downloads = [
@@ -198,7 +197,7 @@ async function showRecord(sequence, isNewest) {
 async function run(view, key) {
   const mine = ++newest;
   const isNewest = () => mine === newest;
-  at("id").value = key;
+  [at("id").value, at("details").hidden] = [key, false];
   showMessage("complaint");
   try {
     await view(key, isNewest);

@@ -4,7 +4,6 @@
  * @module
  */
 
-const LARGEST_SHOWN = 4_096;
 /** Characters that are invisible, or that reorder their neighbors. */
 const HIDDEN = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu;
 
@@ -33,16 +32,22 @@ export const recordLink = (sequence) =>
 export const searchLink = (field, value, text = escaped(value)) =>
   element("a", text, { href: `#search?${new URLSearchParams({ [field]: value })}` });
 
-/** The start of the bytes as text, or in hexadecimal if they are binary. */
-export function readable(bytes) {
-  const part = bytes.subarray(0, LARGEST_SHOWN);
-  const more = bytes.length - part.length;
-  const rest = more ? `\n… and ${count(more, "more byte")}` : "";
-  const text = new TextDecoder().decode(part, { stream: more > 0 });
-  if (/[\0-\x08\x0b\x0c\x0e-\x1f\ufffd]/.test(text)) {
-    return Array.from(part, (byte) => byte.toString(16).padStart(2, "0")).join(" ") + rest;
+/** A table row. A cell is a string or a node, and shows its whole text on hover. */
+export function tableRow(cells) {
+  const row = element("tr", "");
+  for (const content of cells) {
+    const cell = row.insertCell();
+    cell.append(content ?? "");
+    cell.title = cell.textContent;
   }
-  return text.replace(/\p{Bidi_Control}/gu, escape) + rest;
+  return row;
+}
+
+/** Saves bytes or a blob as a file. */
+export function save(name, content) {
+  const href = URL.createObjectURL(new Blob([content], { type: "application/octet-stream" }));
+  element("a", "", { href, download: name }).click();
+  setTimeout(() => URL.revokeObjectURL(href), 60_000);
 }
 
 /** Fills a description list. A value is a string, a node or an array of these. */

@@ -8,9 +8,11 @@ from .audit import Audit, audit_extract, audit_receipt
 from .client import Client, OtherHistory, Refused, UnexpectedResponse, Unreachable
 from .entries import Entry, Extracted
 from .extract import Extract, verify_extract
+from .handler import LedgerHandler
 from .history import Conflict
 from .proof import fetch_proof, notarize, verify_proof
 from .receipt import InvalidReceipt, Receipt, payload_id, verify
+from .search import IncompleteResult, LogEntry
 from .trust import fetch_epochs
 
 __all__ = [
@@ -21,7 +23,10 @@ __all__ = [
     "Entry",
     "Extract",
     "Extracted",
+    "IncompleteResult",
     "InvalidReceipt",
+    "LedgerHandler",
+    "LogEntry",
     "OtherHistory",
     "Receipt",
     "Refused",

@@ -2,20 +2,22 @@
 
 import asyncio
 import inspect
+import os
 import time
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable
 from contextlib import suppress
 from functools import partial
 from types import TracebackType
-from typing import Self, TypeVar, cast
+from typing import Self, TypeVar, Unpack, cast
 from uuid import UUID
 
 import httpx
 
 from ._arguments import authorization
-from ._calls import PAYLOAD_STATUS, Call, Calls, Follower, Outcome, Request
+from ._calls import PAUSE, PAYLOAD_STATUS, Call, Follower, Outcome, Request
 from ._coalescing import Batch, Coalescer
 from ._connections import Verify, settings
+from ._events import EventCalls, Pages, replacing, verified
 from ._responses import document, evidence_bytes, octets
 from .api import (
     BatchAnswer,
@@ -25,14 +27,17 @@ from .api import (
     PayloadStatus,
     RecordPage,
     RecordView,
+    SourceList,
     ValidatorList,
     VertexView,
 )
+from .extract import Extract
+from .search import Filters, LogEntry, Time
 
 T = TypeVar("T")
 
 
-class AsyncClient(Calls):
+class AsyncClient(EventCalls):
     """As `Client`, for one event loop. The `token` function may be asynchronous."""
 
     def __init__(
@@ -84,6 +89,55 @@ class AsyncClient(Calls):
     ) -> list[BatchAnswer]:
         """As `Client.submit_batch`."""
         return await self._run(self._submit_batch(payloads, topic, idempotency_key, valid_until))
+
+    async def log(
+        self,
+        event: object,
+        topic: str,
+        *,
+        subject: str | None = None,
+        idempotency_key: str | UUID | None = None,
+        valid_until: int | None = None,
+    ) -> str:
+        """As `Client.log`."""
+        return await self._run(self._log(event, topic, subject, idempotency_key, valid_until))
+
+    async def search(
+        self, *, newest_first: bool = False, **filters: Unpack[Filters]
+    ) -> AsyncGenerator[LogEntry, None]:
+        """As `Client.search`."""
+        pages = Pages(filters, newest_first=newest_first)
+        while entry := await self._run(self._next_entry(pages)):
+            yield entry
+
+    async def follow(self, **filters: Unpack[Filters]) -> AsyncGenerator[LogEntry, None]:
+        """As `Client.follow`, from the start of the iteration on."""
+        pages = Pages(filters, follows=True)
+        await self._run(self._start(pages))
+        while not self.http.is_closed:
+            while entry := await self._run(self._next_entry(pages)):
+                yield entry
+            await asyncio.sleep(PAUSE)
+
+    async def sources(self, **filters: Unpack[Filters]) -> SourceList:
+        """As `Client.sources`."""
+        return await self._run(self._sources(filters))
+
+    async def extract(
+        self,
+        topic: str,
+        path: str | os.PathLike[str],
+        *,
+        since: Time | None = None,
+        until: Time | None = None,
+        genesis: bytes | str | None = None,
+        pin: str | None = None,
+    ) -> Extract:
+        """As `Client.extract`."""
+        with replacing(path) as file:
+            await self._run(self._download(topic, {"since": since, "until": until}, file))
+            trusted = await self.genesis() if genesis is None else genesis
+            return await asyncio.to_thread(verified, file, trusted, topic, pin)
 
     async def payload(self, id: str) -> PayloadStatus:
         """As `Client.payload`."""

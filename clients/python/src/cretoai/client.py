@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from functools import partial
 from types import TracebackType
-from typing import Any, Self, TypeVar, cast
+from typing import Any, Self, TypeVar, Unpack, cast
 from uuid import UUID
 
 import httpx
@@ -34,13 +34,13 @@ from ._calls import (
     VALID,
     WAIT,
     Call,
-    Calls,
     Follower,
     Outcome,
     Request,
 )
 from ._coalescing import Batch, Coalescer
 from ._connections import Verify, authorities, settings
+from ._events import EventCalls, Pages, replacing, verified
 from ._responses import (
     OtherHistory,
     Refused,
@@ -62,9 +62,12 @@ from .api import (
     PayloadStatus,
     RecordPage,
     RecordView,
+    SourceList,
     ValidatorList,
     VertexView,
 )
+from .extract import Extract
+from .search import Filters, LogEntry, Time
 
 __all__ = [
     "ANSWER",
@@ -96,7 +99,7 @@ __all__ = [
 T = TypeVar("T")
 
 
-class Client(Calls):
+class Client(EventCalls):
     """A client of one chain. `servers` are base URLs, such as `http://prod-api:8080`.
 
     `token` is a bearer token, or a function that is called for the token of each request. `verify`
@@ -199,6 +202,68 @@ class Client(Calls):
         replaced there by copies.
         """
         return self._run(self._submit_batch(payloads, topic, idempotency_key, valid_until))
+
+    def log(
+        self,
+        event: object,
+        topic: str,
+        *,
+        subject: str | None = None,
+        idempotency_key: str | UUID | None = None,
+        valid_until: int | None = None,
+    ) -> str:
+        """Stores a JSON value or bytes as one entry, and returns its id once it is final.
+
+        `subject` applies unless the event names one. Retries add no copy; to retry from another
+        call, pass the same `idempotency_key` and `valid_until`, as for `submit`.
+        """
+        return self._run(self._log(event, topic, subject, idempotency_key, valid_until))
+
+    def search(
+        self, *, newest_first: bool = False, **filters: Unpack[Filters]
+    ) -> Iterator[LogEntry]:
+        """The entries that match, fetched page by page. It may warn with `IncompleteResult`."""
+        pages = Pages(filters, newest_first=newest_first)
+        while entry := self._run(self._next_entry(pages)):
+            yield entry
+
+    def follow(self, **filters: Unpack[Filters]) -> Iterator[LogEntry]:
+        """The entries that match, from now on or from `since` or `cursor`, until `close`."""
+        pages = Pages(filters, follows=True)
+        self._run(self._start(pages))
+        return self._poll(pages)
+
+    def _poll(self, pages: Pages) -> Iterator[LogEntry]:
+        try:
+            while not self._closed.wait(PAUSE):
+                while entry := self._run(self._next_entry(pages)):
+                    yield entry
+        except RuntimeError:
+            # httpx raises this if another thread closes the client between two attempts.
+            if not self._closed.is_set():
+                raise
+
+    def sources(self, **filters: Unpack[Filters]) -> SourceList:
+        """Topics and senders with their counts, by `topic`, `sender`, `since` and `until`."""
+        return self._run(self._sources(filters))
+
+    def extract(
+        self,
+        topic: str,
+        path: str | os.PathLike[str],
+        *,
+        since: Time | None = None,
+        until: Time | None = None,
+        genesis: bytes | str | None = None,
+        pin: str | None = None,
+    ) -> Extract:
+        """Writes the extract of a topic and period to `path`, if it verifies.
+
+        The result names the period that is proved. The default `genesis` is the server's.
+        """
+        with replacing(path) as file:
+            self._run(self._download(topic, {"since": since, "until": until}, file))
+            return verified(file, self.genesis() if genesis is None else genesis, topic, pin)
 
     def payload(self, id: str) -> PayloadStatus:
         """The state of a payload. An executed one has its bytes in `data`, in Base64."""

@@ -1,0 +1,163 @@
+"""The calls that log, search and extract events, without network I/O."""
+
+import base64
+import dataclasses
+import json
+import os
+import time
+import warnings
+from collections import deque
+from collections.abc import Iterator
+from contextlib import contextmanager
+from datetime import date
+from decimal import Decimal
+from pathlib import Path
+from typing import Any, cast
+from urllib.parse import quote
+from uuid import UUID
+
+import httpx
+
+from . import _arguments as arguments
+from ._calls import PATIENCE, PAUSE, Call, Calls, Request, deadline, default_validity, upload
+from ._responses import Parser, Refused, UnexpectedResponse, Unreachable, document, octets
+from .api import EntryView, SourceList
+from .extract import Extract, verify_extract
+from .receipt import InvalidReceipt
+from .search import Filters, IncompleteResult, LogEntry, log_entry, parameters
+
+
+def to_json(value: object) -> object:
+    """The JSON form of the standard types that `json` does not know."""
+    if isinstance(value, date):
+        return value.isoformat()
+    if isinstance(value, UUID | Decimal):
+        return str(value)
+    if dataclasses.is_dataclass(value) and not isinstance(value, type):
+        return dataclasses.asdict(value)
+    raise TypeError(f"an event cannot hold a {type(value).__name__}")
+
+
+def topic_path(route: str, topic: object) -> str:
+    """The path of a topic."""
+    if not isinstance(topic, str):
+        raise arguments.wrong_type("topic", topic, "a str")
+    return f"/v1/{route}/{quote(topic, safe='')}"
+
+
+@contextmanager
+def replacing(path: str | os.PathLike[str]) -> Iterator[Path]:
+    """A temporary file that takes the place of `path`, unless the block raises."""
+    partial = Path(f"{os.fspath(path)}.{arguments.random_key()}.partial")
+    try:
+        yield partial
+        partial.replace(path)
+    finally:
+        partial.unlink(missing_ok=True)
+
+
+def verified(file: Path, genesis: bytes | str, topic: str, pin: str | None) -> Extract:
+    """The statement of a downloaded extract."""
+    extract = verify_extract(file, genesis, pin=pin)
+    if extract.topic != topic:
+        raise InvalidReceipt("the server sent the extract of another topic")
+    return extract
+
+
+class Pages:
+    """The position of a search."""
+
+    def __init__(self, filters: Filters, *, newest_first: bool = False, follows: bool = False):
+        self.query = parameters(filters) | ({"order": "desc"} if newest_first else {})
+        if follows and "until" in self.query:
+            raise TypeError("follow has no until; use search")
+        self.is_at_end = False
+        self.views: deque[EntryView] = deque()
+
+
+class EventCalls(Calls):
+    """The calls about entries."""
+
+    def _log(
+        self, event: object, topic: object, subject: str | None, key: object, valid_until: object
+    ) -> Call[str]:
+        until = arguments.milliseconds("valid_until", valid_until)
+        if key is not None and until is None:
+            raise ValueError("pass valid_until with idempotency_key, the same two in every retry")
+        if subject and isinstance(event, dict) and event.get("subject", subject) != subject:
+            raise ValueError("the event names another subject, which would take precedence")
+        if isinstance(event, bytes | bytearray | memoryview):
+            kind, body = "octet-stream", bytes(event)
+        else:
+            # The intake splits only the outer array, so any value is one entry.
+            text = json.dumps([event], separators=(",", ":"), ensure_ascii=False, default=to_json)
+            kind, body = "json", text.encode(errors="backslashreplace")
+        name = arguments.hex_key("idempotency_key", key) or arguments.random_key()
+        until = default_validity() if until is None else until
+        headers = {"Idempotency-Key": name, "Valid-Until": str(until)}
+        options = upload(body, headers | {"Content-Type": f"application/{kind}"})
+        options["params"] = {"ids": "true", "subject": arguments.text("subject", subject)}
+        request = Request("POST", topic_path("intake", topic), options)
+        try:
+            result = yield from self._ask(request, document("entries"), deadline(until))
+        except (Refused, Unreachable) as error:
+            error.add_note(f"a retry with idempotency_key={name!r}, valid_until={until} is safe")
+            raise
+        if not result.get("ids"):
+            raise UnexpectedResponse("the server stored the event, but needs 0.3 to return its id")
+        return str(result["ids"][0])
+
+    def _query(self, path: str, parse: Parser[Any], query: dict[str, Any]) -> Call[Any]:
+        """Also waits for a server that lags behind the others."""
+        request = Request("GET", path, {"params": query, "headers": {}})
+        end = time.monotonic() + PATIENCE
+        while True:
+            try:
+                return (yield from self._ask(request, parse, end))
+            except Refused as refused:
+                is_early = refused.problem["code"] in ("receipt_not_ready", "unknown_record")
+                if not is_early or time.monotonic() >= end:
+                    raise
+            yield PAUSE
+
+    def _start(self, pages: Pages) -> Call[None]:
+        if not pages.query.keys() & {"since", "cursor"}:
+            status = yield from self._get("/v1/status", document("sequence"))
+            pages.query["from"] = status["sequence"] + 1
+
+    def _next_entry(self, pages: Pages) -> Call[LogEntry | None]:
+        """The next entry, or `None` at the current end of the ledger."""
+        while not pages.views:
+            if pages.is_at_end:
+                pages.is_at_end = False
+                return None
+            page = yield from self._query("/v1/entries", document("entries"), pages.query)
+            if page.get("warning") or not page["complete"]:
+                pruned = f"the server holds no records before {page['from']}"
+                warnings.warn(page.get("warning") or pruned, IncompleteResult, stacklevel=4)
+            pages.views.extend(page["entries"])
+            pages.is_at_end = not page.get("next")
+            if pages.is_at_end:
+                # A server that is behind covers less than the one before it.
+                pages.query["from"] = max(page["from"], page["to"] + 1)
+            else:
+                pages.query["cursor"] = page["next"]
+        view = pages.views.popleft()
+        if view.get("parts"):
+            return log_entry(view, (yield from self._about("entries", view["id"], octets)))
+        data = view.get("data")
+        return log_entry(view, None if data is None else base64.b64decode(data))
+
+    def _sources(self, filters: Filters) -> Call[SourceList]:
+        call = self._query("/v1/sources", document("sources"), parameters(filters))
+        return cast(SourceList, (yield from call))
+
+    def _download(self, topic: str, period: Filters, file: Path) -> Call[None]:
+        def parse(response: httpx.Response) -> tuple[bytes, str | None]:
+            return octets(response), response.headers.get("x-creto-cursor")
+
+        path, query = topic_path("extracts", topic), parameters(period)
+        with file.open("wb") as out:
+            while query.get("cursor", "first page"):
+                content, query["cursor"] = yield from self._query(path, parse, query)
+                out.write(content)

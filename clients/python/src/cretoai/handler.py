@@ -1,0 +1,54 @@
+"""A handler for the standard library's `logging`."""
+
+import json
+import logging
+import threading
+from datetime import UTC, datetime
+
+from .client import Client
+
+STANDARD = {*vars(logging.makeLogRecord({})), "message", "asctime"}
+
+
+def portable(value: object) -> object:
+    """A value that JSON can hold, so that no `extra` costs its record."""
+    try:
+        return json.loads(json.dumps(value, default=str, allow_nan=False))
+    except (TypeError, ValueError):
+        return repr(value)
+
+
+class LedgerHandler(logging.Handler):
+    """Stores each record as an entry, and returns once it is final.
+
+    The members of `extra`, such as `actor`, `action`, `outcome` and `subject`, become members of
+    the event. A failure goes to `handleError`. Behind a `QueueHandler`, callers do not wait.
+    """
+
+    def __init__(self, client: Client, topic: str, level: int | str = logging.NOTSET) -> None:
+        super().__init__(level)
+        self.client, self.topic = client, topic
+        self._emitting: int | None = None
+        self.addFilter(self._is_foreign)
+
+    def _is_foreign(self, record: logging.LogRecord) -> bool:
+        """The records of the client's own requests would each cause another request."""
+        is_http = record.name.partition(".")[0] in ("httpx", "httpcore")
+        return not is_http and self._emitting != threading.get_ident()
+
+    def emit(self, record: logging.LogRecord) -> None:
+        """Logs one record."""
+        self._emitting = threading.get_ident()
+        try:
+            event: dict[str, object] = {
+                "time": datetime.fromtimestamp(record.created, UTC),
+                "level": record.levelname,
+                "logger": record.name,
+                "message": self.format(record),
+            }
+            extra = {key: portable(it) for key, it in vars(record).items() if key not in STANDARD}
+            self.client.log(event | extra, topic=self.topic)
+        except Exception:
+            self.handleError(record)
+        finally:
+            self._emitting = None

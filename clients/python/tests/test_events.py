@@ -1,0 +1,77 @@
+"""Logging, searching and extracting, against the chain of `scripts/check/clients`."""
+
+import asyncio
+import logging
+import os
+import time
+from datetime import UTC, datetime, timedelta
+from pathlib import Path
+
+import httpx
+import pytest
+from cretoai import AsyncClient, Client, IncompleteResult, InvalidReceipt, LedgerHandler
+
+SERVERS = os.environ.get("CRETO_SERVERS", "").split()[1:2]
+pytestmark = pytest.mark.skipif(not SERVERS, reason="CRETO_SERVERS names no server")
+
+
+def test_events_are_logged_once_found_followed_and_extracted(tmp_path: Path) -> None:
+    topic, until = "python/events", int(time.time() * 1000) + 40_000
+    events = [{"user": "u1", "paid": True}, [1, 2], "two\nlines", b"\xff" * 150_000]
+    with Client(*SERVERS) as ledger:
+        live = ledger.follow(topic=topic)
+        ids = [
+            ledger.log(event, topic, subject="order/1", idempotency_key="k", valid_until=until)
+            for event in events * 2
+        ]
+        found = list(ledger.search(topic=[topic], subject="order/1", since=timedelta(hours=1)))
+        assert [entry.id for entry in found] * 2 == ids
+        assert [entry.event for entry in found] == events
+        assert [next(live) for _ in events] == found
+        assert list(ledger.search(topic=topic, actor="u1", fields={"paid": True})) == found[:1]
+        assert ledger.sources(topic=topic)["sources"][0]["entries"] == len(events)
+        file = tmp_path / "events.extract"
+        assert ledger.extract(topic, file, since="1h", until=found[2].time).payloads == 2
+        with pytest.raises(InvalidReceipt):
+            ledger.extract(topic, tmp_path / "unproved", genesis=b"another")
+        assert list(tmp_path.iterdir()) == [file]
+    assert list(live) == []
+
+
+def test_no_filter_is_dropped_or_guessed() -> None:
+    with Client(*SERVERS) as ledger:
+        with pytest.raises(TypeError, match="unknown filter 'user'"):
+            next(ledger.search(user="u1"))  # type: ignore[call-arg]
+        with pytest.raises(ValueError, match="time zone"):
+            next(ledger.search(since=datetime(2026, 1, 1)))
+        with pytest.warns(IncompleteResult, match="future"):
+            assert not list(ledger.search(since=datetime(2200, 1, 1, tzinfo=UTC)))
+
+
+def test_async_client_pages_and_resumes(tmp_path: Path) -> None:
+    topic = "python-async"
+    httpx.post(f"{SERVERS[0]}/v1/intake/{topic}", json=list(range(150)), timeout=30)
+
+    async def run() -> None:
+        async with AsyncClient(*SERVERS) as ledger:
+            found = [entry async for entry in ledger.search(topic=topic, newest_first=True)]
+            assert [entry.event for entry in reversed(found)] == list(range(150))
+            id = await ledger.log({}, topic)
+            assert (await anext(ledger.follow(topic=topic, cursor=found[0].cursor))).id == id
+            assert (await ledger.extract(topic, tmp_path / "all")).payloads == 151
+
+    asyncio.run(run())
+
+
+def test_root_handler_stores_records_but_not_its_requests(caplog: pytest.LogCaptureFixture) -> None:
+    with Client(*SERVERS) as ledger, caplog.at_level(logging.DEBUG):
+        handler = LedgerHandler(ledger, "python-handler")
+        logging.root.addHandler(handler)
+        try:
+            extra = {"actor": "u1", "subject": "order-7", "odd": {(1, 2): 3}}
+            logging.getLogger("shop").info("paid %d", 7, extra=extra)
+            [entry] = ledger.search(topic="python-handler")
+        finally:
+            logging.root.removeHandler(handler)
+    assert (entry.actor, entry.subject, entry.message) == ("u1", "order-7", "paid 7")
+    assert entry.event_time is not None

@@ -1,0 +1,276 @@
+/**
+ * Logs, searches and extracts events. `Client` supplies the requests and their retries.
+ *
+ * @module
+ */
+
+import { checkedOptions, naming, payloadBytes, randomKey, text } from "./arguments.js";
+import { json, octets } from "./bodies.js";
+import { PAUSE } from "./servers.js";
+import { Refused, UnexpectedResponse, Unreachable, pause } from "./transport.js";
+
+/** @import { components } from "./api.js" */
+/** @import { Parser } from "./bodies.js" */
+/** @typedef {components["schemas"]["EntryView"]} EntryView */
+/** @typedef {Date | number | string} Time A date, Unix milliseconds, or text such as `1h`. */
+/**
+ * @typedef {object} Filters An entry must match all of them.
+ * @property {string | string[]} [topic]
+ * @property {string} [subject]
+ * @property {boolean} [related] False leaves out the `deletecollection` of a Kubernetes object.
+ * @property {string} [subjectPrefix]
+ * @property {string} [sender]
+ * @property {string} [actor]
+ * @property {string} [action]
+ * @property {string} [outcome]
+ * @property {Record<string, string | number | boolean>} [fields] By dotted path or JSON Pointer.
+ * @property {string} [contains]
+ * @property {string} [sha256]
+ * @property {Time} [since]
+ * @property {Time} [until]
+ * @property {Time} [eventSince]
+ * @property {Time} [eventUntil]
+ * @property {string} [cursor] Continues after the entry with this `cursor`.
+ * @property {boolean} [newestFirst]
+ * @property {(message: string) => void} [onWarning] Hears why the result may be incomplete. The
+ *   default is `console.warn`.
+ * @property {AbortSignal} [signal]
+ */
+/**
+ * An entry as a server reports it. `event` is a JSON value, the text of a line, or else `data`.
+ *
+ * @typedef {Omit<EntryView, "data"> & {
+ *   cursor: string, time: Date, eventTime?: Date, data?: Uint8Array, event: any,
+ * }} LogEntry
+ */
+/**
+ * @typedef {object} LogOptions
+ * @property {string} topic
+ * @property {string} [subject] It applies unless the event names one.
+ * @property {string} [idempotencyKey]
+ * @property {number} [validUntil]
+ * @property {AbortSignal} [signal]
+ */
+/** @typedef {(call: any, parse: Parser, end: number) => Promise<any>} Ask */
+
+const VALID = 30_000;
+const PATIENCE = 15_000;
+const FILTERS = [
+  ...["topic", "subject", "related", "subjectPrefix", "sender", "actor", "action", "outcome"],
+  ...["fields", "contains", "sha256", "since", "eventSince", "eventUntil", "cursor"],
+];
+/** The codes of a server that lags behind the others. */
+const EARLY = ["receipt_not_ready", "unknown_record", "unknown_payload"];
+
+/**
+ * @template {object} T
+ * @param {T | undefined} options
+ * @param {string[]} names
+ */
+export function only(options, names) {
+  const given = checkedOptions(options);
+  const unknown = Object.keys(given).find((name) => name !== "signal" && !names.includes(name));
+  if (unknown) throw new TypeError(`unknown option ${unknown}; use ${names.join(", ")}`);
+  return given;
+}
+
+/**
+ * @param {string} name
+ * @param {unknown} value
+ */
+function parameter(name, value) {
+  if (value instanceof Date) return value.toISOString();
+  if (["number", "bigint", "boolean"].includes(typeof value)) return String(value);
+  return text(name, value);
+}
+
+/**
+ * @param {Filters} filters
+ * @returns {Record<string, any>}
+ */
+function toQuery({ topic, fields, ...others }) {
+  const pairs = Object.entries(others).map(([name, value]) => [name, parameter(name, value)]);
+  const query = Object.fromEntries(pairs);
+  if (topic?.length === 0) throw new TypeError("topic is empty; leave it out for all topics");
+  if (fields instanceof Map) throw new TypeError("fields must be a plain object");
+  query.topic = [topic].flat().map((one) => text("topic", one));
+  query.field = Object.entries(fields ?? {}).map(([at, value]) => `${at}=${parameter(at, value)}`);
+  if (query.subject?.includes("/")) query.related ??= true;
+  return query;
+}
+
+/**
+ * @param {string} route
+ * @param {unknown} topic
+ */
+function topicPath(route, topic) {
+  const name = text("topic", topic);
+  if (!name) throw new TypeError("name a topic");
+  return `/v1/${route}/${encodeURIComponent(name)}`;
+}
+
+/**
+ * @param {Uint8Array} data
+ * @param {string} type
+ */
+function decode(data, type) {
+  try {
+    const charset = /charset="?([\w-]+)/i.exec(type)?.[1];
+    const content = new TextDecoder(charset, { fatal: true }).decode(data);
+    if (/^[^;]*json\s*(;|$)/i.test(type)) return JSON.parse(content);
+    return type.startsWith("text/") ? content : data;
+  } catch {
+    return data;
+  }
+}
+
+/** The calls about entries. */
+export class Events {
+  #ask;
+
+  /** @param {Ask} ask */
+  constructor(ask) {
+    this.#ask = ask;
+  }
+
+  /**
+   * @param {unknown} event
+   * @param {LogOptions} options
+   * @returns {Promise<string>}
+   */
+  async log(event, options) {
+    const given = only(options, ["topic", "subject", "idempotencyKey", "validUntil"]);
+    const { topic, idempotencyKey = randomKey(), validUntil = Date.now() + VALID } = naming(given);
+    const subject = text("subject", given.subject);
+    if (subject && (Object(event).subject ?? subject) !== subject) {
+      throw new TypeError("the event names another subject, which would take precedence");
+    }
+    const isBinary = ArrayBuffer.isView(event) || event instanceof ArrayBuffer;
+    // The intake splits only the outer array, so any value is one entry.
+    const body = payloadBytes(isBinary ? event : `[${serialize(event)}]`);
+    const headers = {
+      "Content-Type": isBinary ? "application/octet-stream" : "application/json",
+      "Idempotency-Key": idempotencyKey,
+      "Valid-Until": String(validUntil),
+    };
+    const request = { method: "POST", headers, body, signal: given.signal };
+    const call = { path: topicPath("intake", topic), query: { ids: true, subject }, ...request };
+    const { ids } = await this.#ask(call, json("entries"), validUntil).catch((error) => {
+      if (error instanceof Unreachable || error instanceof Refused) {
+        error.message += ` (idempotencyKey ${idempotencyKey}, validUntil ${validUntil})`;
+      }
+      throw error;
+    });
+    if (ids?.[0]) return ids[0];
+    throw new UnexpectedResponse("the server stored the event, but needs 0.3 to return its id");
+  }
+
+  /**
+   * @param {Filters | undefined} options
+   * @param {boolean} follows
+   * @returns {AsyncGenerator<LogEntry, void, void>}
+   */
+  async *entries(options, follows) {
+    const names = [...FILTERS, "onWarning", ...(follows ? [] : ["until", "newestFirst"])];
+    const { signal, newestFirst, onWarning = console.warn, ...filters } = only(options, names);
+    const query = toQuery(filters);
+    if (newestFirst) query.order = "desc";
+    if (follows && !query.since && !query.cursor) {
+      query.from = (await this.#get("/v1/status", {}, json("sequence"), signal)).sequence + 1;
+    }
+    for (let hasWarned = false; ; ) {
+      const page = await this.#get("/v1/entries", query, json("entries"), signal);
+      if ((page.warning || !page.complete) && !hasWarned) {
+        onWarning(page.warning ?? `the server holds no records before ${page.from}`);
+        hasWarned = true;
+      }
+      for (const view of page.entries) yield await this.#entry(view, signal);
+      query.cursor = page.next ?? query.cursor;
+      if (page.next) continue;
+      if (!follows) return;
+      // A server that is behind covers less than the one before it.
+      query.from = Math.max(page.from, page.to + 1);
+      await pause(PAUSE, signal);
+    }
+  }
+
+  /** @param {Filters} [options] */
+  async sources(options) {
+    const { signal, ...filters } = only(options, ["topic", "sender", "since", "until"]);
+    return this.#get("/v1/sources", toQuery(filters), json("sources"), signal);
+  }
+
+  /**
+   * The bytes of an extract, unverified.
+   *
+   * @param {string} topic
+   * @param {Filters} options
+   */
+  async download(topic, { signal, ...period }) {
+    const [path, query, parts] = [topicPath("extracts", topic), toQuery(period), [new Blob()]];
+    /** @type {Parser} */
+    const parse = (body, type, head) => octets(body, type) && [body, head?.get("x-creto-cursor")];
+    do {
+      const [body, cursor] = await this.#get(path, query, parse, signal);
+      parts.push(new Blob([body]));
+      query.cursor = cursor;
+    } while (query.cursor);
+    return new Blob(parts, { type: "application/octet-stream" });
+  }
+
+  /**
+   * @param {EntryView} view
+   * @param {AbortSignal} [signal]
+   * @returns {Promise<LogEntry>}
+   */
+  async #entry(view, signal) {
+    signal?.throwIfAborted();
+    let data;
+    if (view.parts) {
+      data = await this.#get(`/v1/entries/${encodeURIComponent(view.id)}`, {}, octets, signal);
+    } else if (view.data != null) {
+      data = Uint8Array.from(atob(view.data), (char) => char.charCodeAt(0));
+    }
+    return {
+      ...view,
+      cursor: `${view.sequence}-${view.index}`,
+      time: new Date(view.timeMs),
+      eventTime: view.eventTimeMs == null ? undefined : new Date(view.eventTimeMs),
+      data,
+      event: data && decode(data, view.contentType ?? ""),
+    };
+  }
+
+  /**
+   * @param {string} path
+   * @param {Record<string, unknown>} query
+   * @param {Parser} parse
+   * @param {AbortSignal} [signal]
+   */
+  async #get(path, query, parse, signal) {
+    for (const end = Date.now() + PATIENCE; ; await pause(PAUSE, signal)) {
+      try {
+        return await this.#ask({ path, query, signal }, parse, end);
+      } catch (error) {
+        const isEarly = error instanceof Refused && EARLY.includes(error.problem.code);
+        if (!isEarly || Date.now() >= end) throw error;
+      }
+    }
+  }
+}
+
+/**
+ * `JSON.stringify` alone would turn an error, a map, a set or a promise into `{}`.
+ *
+ * @param {unknown} event
+ */
+function serialize(event) {
+  const content = JSON.stringify(event, (_, value) => {
+    if (value instanceof Promise) throw new TypeError("the event holds a promise; await it");
+    if (value instanceof Error) return { ...value, name: value.name, message: value.message };
+    if (value instanceof Map) return Object.fromEntries(value);
+    return value instanceof Set ? [...value] : value;
+  });
+  if (content === undefined) throw new TypeError("the event must be a JSON value or bytes");
+  return content;
+}

@@ -1,0 +1,53 @@
+// Logging, searching and extracting, against the chain of `scripts/check/clients`.
+
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Client } from "../src/index.js";
+
+const server = process.env.CRETO_SERVERS?.split(" ")[1];
+const skip = !server && "CRETO_SERVERS names no server";
+
+async function all(entries) {
+  const found = [];
+  for await (const entry of entries) found.push(entry);
+  return found;
+}
+
+test("events are logged once, found, followed and extracted", { skip }, async () => {
+  const [ledger, topic, ids] = [new Client(server), "js/events", []];
+  const events = [{ user: "u1", paid: true }, [1, 2], "a\nb", new Uint8Array(150_000).fill(255)];
+  const options = { topic, subject: "o/1", idempotencyKey: "k", validUntil: Date.now() + 40_000 };
+  for (const event of [...events, ...events]) ids.push(await ledger.log(event, options));
+  const found = await all(ledger.search({ topic: [topic, "other"], subject: "o/1", since: "1h" }));
+  assert.deepEqual([...found, ...found].map(({ id }) => id), ids);
+  assert.deepEqual(found.map(({ event }) => event), events);
+  const paid = ledger.search({ topic, actor: "u1", fields: { paid: true } });
+  assert.deepEqual(await all(paid), found.slice(0, 1));
+  assert.equal((await ledger.sources({ topic })).sources[0].entries, events.length);
+
+  const stop = new AbortController();
+  const live = ledger.follow({ topic, cursor: found[3].cursor, signal: stop.signal });
+  const next = live.next();
+  await ledger.log(new RangeError("late"), { topic });
+  assert.deepEqual((await next).value.event, { name: "RangeError", message: "late" });
+  stop.abort();
+  await assert.rejects(live.next(), { name: "AbortError" });
+
+  const { payloads, file } = await ledger.extract(topic, { since: "1h", until: found[2].time });
+  assert.ok(payloads === 2 && file.size > 0);
+});
+
+test("no option is dropped", async () => {
+  const ledger = new Client("http://localhost", { fetch: () => assert.fail("it was sent") });
+  for (const call of [
+    () => ledger.submit("x", { topic: "t", subject: "s" }),
+    () => ledger.log({}, { topic: "t", actor: "u1" }),
+    () => ledger.log({ subject: "a" }, { topic: "t", subject: "b" }),
+    () => ledger.log(undefined, { topic: "t" }),
+    () => ledger.search({ user: "u1" }).next(),
+    () => ledger.follow({ until: "1h" }).next(),
+    () => ledger.extract("t", { subject: "s" }),
+  ]) {
+    await assert.rejects(call, TypeError);
+  }
+});

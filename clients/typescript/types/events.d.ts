@@ -1,0 +1,98 @@
+/**
+ * @template {object} T
+ * @param {T | undefined} options
+ * @param {string[]} names
+ */
+export function only<T extends object>(options: T | undefined, names: string[]): Partial<T>;
+/** The calls about entries. */
+export class Events {
+    /** @param {Ask} ask */
+    constructor(ask: Ask);
+    /**
+     * @param {unknown} event
+     * @param {LogOptions} options
+     * @returns {Promise<string>}
+     */
+    log(event: unknown, options: LogOptions): Promise<string>;
+    /**
+     * @param {Filters | undefined} options
+     * @param {boolean} follows
+     * @returns {AsyncGenerator<LogEntry, void, void>}
+     */
+    entries(options: Filters | undefined, follows: boolean): AsyncGenerator<LogEntry, void, void>;
+    /** @param {Filters} [options] */
+    sources(options?: Filters): Promise<any>;
+    /**
+     * The bytes of an extract, unverified.
+     *
+     * @param {string} topic
+     * @param {Filters} options
+     */
+    download(topic: string, { signal, ...period }: Filters): Promise<Blob>;
+    #private;
+}
+export type EntryView = components["schemas"]["EntryView"];
+/**
+ * A date, Unix milliseconds, or text such as `1h`.
+ */
+export type Time = Date | number | string;
+/**
+ * An entry must match all of them.
+ */
+export type Filters = {
+    topic?: string | string[] | undefined;
+    subject?: string | undefined;
+    /**
+     * False leaves out the `deletecollection` of a Kubernetes object.
+     */
+    related?: boolean | undefined;
+    subjectPrefix?: string | undefined;
+    sender?: string | undefined;
+    actor?: string | undefined;
+    action?: string | undefined;
+    outcome?: string | undefined;
+    /**
+     * By dotted path or JSON Pointer.
+     */
+    fields?: Record<string, string | number | boolean> | undefined;
+    contains?: string | undefined;
+    sha256?: string | undefined;
+    since?: Time | undefined;
+    until?: Time | undefined;
+    eventSince?: Time | undefined;
+    eventUntil?: Time | undefined;
+    /**
+     * Continues after the entry with this `cursor`.
+     */
+    cursor?: string | undefined;
+    newestFirst?: boolean | undefined;
+    /**
+     * Hears why the result may be incomplete. The
+     * default is `console.warn`.
+     */
+    onWarning?: ((message: string) => void) | undefined;
+    signal?: AbortSignal | undefined;
+};
+/**
+ * An entry as a server reports it. `event` is a JSON value, the text of a line, or else `data`.
+ */
+export type LogEntry = Omit<EntryView, "data"> & {
+    cursor: string;
+    time: Date;
+    eventTime?: Date;
+    data?: Uint8Array;
+    event: any;
+};
+export type LogOptions = {
+    topic: string;
+    /**
+     * It applies unless the event names one.
+     */
+    subject?: string | undefined;
+    idempotencyKey?: string | undefined;
+    validUntil?: number | undefined;
+    signal?: AbortSignal | undefined;
+};
+export type Ask = (call: any, parse: Parser, end: number) => Promise<any>;
+import type { components } from "./api.js";
+import type { Parser } from "./bodies.js";

@@ -1,0 +1,54 @@
+/**
+ * The text of the search bar: `NAME:VALUE` for a filter, `PATH=VALUE` for a field of the event, and
+ * other words for a phrase in it. A value in quotes is a JSON string.
+ *
+ * @module
+ */
+
+const NAMES = [
+  ...["topic", "sender", "subject", "subjectPrefix", "actor", "action", "outcome", "sha256"],
+  ...["eventSince", "eventUntil", "since", "until", "field", "related"],
+];
+const TERM = new RegExp(
+  String.raw`(?:(${NAMES.join("|")}):\s*|([^\s"=]+)=)?("(?:[^"\\]|\\.)*"|\S+)`,
+  "g",
+);
+
+function unquoted(word) {
+  try {
+    return word.startsWith('"') ? JSON.parse(word) : word;
+  } catch {
+    return word;
+  }
+}
+
+/** The parameters of `GET /v1/entries` that a text stands for. */
+export function parseQuery(text) {
+  const [query, words] = [new URLSearchParams(), []];
+  for (const [, name, path, word] of text.matchAll(TERM)) {
+    if (name === "subject" && word.endsWith("*")) query.append("subjectPrefix", word.slice(0, -1));
+    else if (name) query.append(name, unquoted(word));
+    else if (path) query.append("field", `${path}=${unquoted(word)}`);
+    else words.push(unquoted(word));
+  }
+  if (words.length) query.set("contains", words.join(" "));
+  return query;
+}
+
+/** The text of some parameters, without the period. */
+export function formatQuery(query) {
+  const term = ([name, value]) => {
+    const short = { contains: value, field: value, subjectPrefix: `subject:${value}*` }[name];
+    const text = short ?? `${name}:${value}`;
+    const isExact = `${parseQuery(text)}` === `${new URLSearchParams({ [name]: value })}`;
+    return isExact ? text : (name === "contains" ? "" : `${name}:`) + JSON.stringify(value);
+  };
+  return [...query].filter(([name]) => name !== "since" && name !== "until").map(term).join(" ");
+}
+
+/** The fragment of a query with some parameters replaced. */
+export function fragment(query, changes = {}) {
+  const changed = new URLSearchParams(query);
+  for (const [name, value] of Object.entries(changes)) changed.set(name, value);
+  return `#search?${changed}`;
+}
