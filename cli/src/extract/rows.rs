@@ -3,8 +3,11 @@
 //! Every payload appears once: as a row, or within the event that it is a part of.
 
 use cretoai_control::api::encode_base64;
-use cretoai_entry::{Assembler, Content, Entry, MAX_EVENT_BYTES, Part, Stored, read, sha256};
-use cretoai_intake::otlp_to_json;
+use cretoai_entry::{
+    Assembler, Content, Entry, EntryView, MAX_EVENT_BYTES, Metadata, Part, Stored, read, sha256,
+};
+use cretoai_intake::{FieldRule, otlp_to_json};
+use cretoai_search::Fields;
 use cretoai_verify::extract::Extracted;
 use serde::Serialize;
 use serde_json::Value;
@@ -34,6 +37,8 @@ const COLUMNS: [&str; 14] = [
     "dataBase64",
     "otlpJson",
 ];
+
+const FIELD_COLUMNS: [&str; 4] = ["actor", "action", "outcome", "eventTime"];
 
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Format {
@@ -70,6 +75,8 @@ struct Row {
     /// A readable form of an OTLP/protobuf event.
     #[serde(skip_serializing_if = "Option::is_none")]
     otlp_json: Option<String>,
+    #[serde(flatten)]
+    fields: BTreeMap<&'static str, String>,
 }
 
 impl Row {
@@ -133,9 +140,19 @@ fn escape(text: &str) -> String {
     format!("{guard}{body}")
 }
 
+/// Parses `FIELD:/PATH`. An extract has one topic, so its name does not matter.
+pub(super) fn field_rule(text: &str) -> Result<FieldRule, &'static str> {
+    format!("extract={text}")
+        .parse()
+        .map_err(|_| "use FIELD:/PATH, where FIELD is actor, action, outcome or time")
+}
+
 pub(super) struct Rows<W> {
     out: W,
     format: Format,
+    columns: Vec<&'static str>,
+    /// The rules of the extract's topic, if the derived fields are wanted.
+    rules: Option<Vec<FieldRule>>,
     /// Parts that no entry has claimed, oldest first, and the size of their data.
     parts: VecDeque<(Extracted, Part)>,
     bytes: usize,
@@ -147,19 +164,37 @@ pub(super) struct Rows<W> {
 }
 
 impl<W: Write> Rows<W> {
-    pub(super) fn new(mut out: W, format: Format) -> io::Result<Self> {
+    pub(super) fn new(
+        mut out: W,
+        format: Format,
+        rules: Option<Vec<FieldRule>>,
+    ) -> io::Result<Self> {
+        let columns = [&COLUMNS[..], if rules.is_some() { &FIELD_COLUMNS } else { &[] }].concat();
         if format != Format::Jsonl {
             // Excel reads UTF-8 only after a byte order mark.
             let mark = if format == Format::Csv { "\u{feff}" } else { "" };
-            write!(out, "{mark}{}\r\n", COLUMNS.join(","))?;
+            write!(out, "{mark}{}\r\n", columns.join(","))?;
         }
-        Ok(Self { out, format, parts: VecDeque::new(), bytes: 0, fragments: 0, escaped: 0, cut: 0 })
+        Ok(Self {
+            out,
+            format,
+            columns,
+            rules,
+            parts: VecDeque::new(),
+            bytes: 0,
+            fragments: 0,
+            escaped: 0,
+            cut: 0,
+        })
     }
 
     pub(super) fn add(&mut self, mut payload: Extracted) -> io::Result<()> {
         let data = std::mem::take(&mut payload.data);
         match read(&data) {
-            None => self.write(&Row::new(&payload, "raw", Some(data))),
+            None => {
+                let fields = self.fields(Some(&data), &Metadata::default());
+                self.write(&Row { fields, ..Row::new(&payload, "raw", Some(data)) })
+            }
             Some(Stored::Entry(entry)) => self.add_entry(&payload, entry),
             Some(Stored::Part(part)) => {
                 self.bytes += part.data.len();
@@ -207,6 +242,7 @@ impl<W: Write> Rows<W> {
         let otlp_json = event.as_ref().and_then(|it| otlp_to_json(&metadata.content_type, it));
         self.write(&Row {
             otlp_json,
+            fields: self.fields(event.as_deref(), &metadata),
             envelope: Some(metadata.id),
             sender: Some(metadata.sender),
             subject: metadata.subject,
@@ -215,6 +251,21 @@ impl<W: Write> Rows<W> {
             digest: format!("{algorithm}:{digest}"),
             ..Row::new(payload, kind, event)
         })
+    }
+
+    fn fields(&self, event: Option<&[u8]>, metadata: &Metadata) -> BTreeMap<&'static str, String> {
+        let Some(rules) = &self.rules else { return BTreeMap::new() };
+        let view = EntryView {
+            topic: rules.first().map(|rule| rule.topic.as_str().to_owned()).unwrap_or_default(),
+            content_type: Some(metadata.content_type.clone()),
+            attributes: Some(metadata.attributes.clone()),
+            data: event.map(encode_base64),
+            ..EntryView::default()
+        };
+        let Fields { actor, action, outcome, time_ms, .. } = Fields::of(&view, rules);
+        let named =
+            FIELD_COLUMNS.into_iter().zip([actor, action, outcome, time_ms.map(super::date)]);
+        named.filter_map(|(name, value)| Some((name, value?))).collect()
     }
 
     fn write_oldest_part(&mut self) -> io::Result<()> {
@@ -239,13 +290,14 @@ impl<W: Write> Rows<W> {
             return self.out.write_all(b"\n");
         }
         let fields = serde_json::to_value(row)?;
-        let cells = COLUMNS.map(|column| match &fields[column] {
+        let cells = self.columns.clone().into_iter().map(|column| match &fields[column] {
             Value::Null => String::new(),
             Value::Number(number) => number.to_string(),
             Value::String(text) => self.cell(text),
             other => self.cell(&other.to_string()),
         });
-        write!(self.out, "{}\r\n", cells.join(","))
+        let line = cells.collect::<Vec<_>>().join(",");
+        write!(self.out, "{line}\r\n")
     }
 }
 
@@ -254,12 +306,11 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
-    use cretoai_entry::Metadata;
     use cretoai_types::{Hash, Sequence};
 
     fn rows(payloads: &[Vec<u8>]) -> (Vec<Value>, u64) {
         let mut out = Vec::new();
-        let mut rows = Rows::new(&mut out, Format::Jsonl).unwrap();
+        let mut rows = Rows::new(&mut out, Format::Jsonl, None).unwrap();
         for (index, data) in (0..).zip(payloads) {
             let (id, data) = (Hash::of_bytes(data), data.clone());
             rows.add(Extracted { sequence: Sequence(1), index, time_ms: 0, id, data }).unwrap();
@@ -276,6 +327,19 @@ mod tests {
     fn metadata() -> Metadata {
         let (sender, content_type) = ("billing".into(), "text/plain".into());
         Metadata { id: "a-0".into(), sender, content_type, ..Metadata::default() }
+    }
+
+    #[test]
+    fn derived_fields_follow_the_other_columns() {
+        let (mut out, rule) = (Vec::new(), field_rule("actor:/clerk").unwrap());
+        let event = br#"{"clerk":"=1","action":"refund","time":"2026-01-01T00:00:00Z"}"#;
+        let data = Metadata::default().inline(event).unwrap();
+        let payload =
+            Extracted { sequence: Sequence(1), index: 0, time_ms: 0, id: Hash::ZERO, data };
+        Rows::new(&mut out, Format::Csv, Some(vec![rule])).unwrap().add(payload).unwrap();
+        let text = String::from_utf8(out).unwrap();
+        assert!(text.contains(",otlpJson,actor,action,outcome,eventTime\r\n"));
+        assert!(text.ends_with(",\"'=1\",\"refund\",,\"2026-01-01T00:00:00.000Z\"\r\n"), "{text}");
     }
 
     #[test]
@@ -315,7 +379,7 @@ mod tests {
 
     #[test]
     fn cells_that_a_spreadsheet_would_interpret_get_an_apostrophe() {
-        let cell = |text| Rows::new(io::sink(), Format::Csv).unwrap().cell(text);
+        let cell = |text| Rows::new(io::sink(), Format::Csv, None).unwrap().cell(text);
         for text in ["=1+1", " @x", "-a", "\tx", "'x", "007", "1e5", "2026-03-01", "TRUE"] {
             assert_eq!(cell(text), format!("\"'{text}\""));
         }

@@ -2,7 +2,7 @@
 
 use super::{
     report,
-    rows::{Format, Rows},
+    rows::{Format, Rows, field_rule},
     spool::Spool,
 };
 use crate::{
@@ -10,6 +10,7 @@ use crate::{
     remembered,
 };
 use anyhow::{Context, Result, ensure};
+use cretoai_intake::FieldRule;
 use cretoai_verify::{
     Restored,
     audit::Audit,
@@ -32,6 +33,12 @@ pub(crate) struct Export {
     /// The format of --entries. The default is csv for a name that ends in .csv, otherwise jsonl.
     #[arg(long, value_enum, requires = "entries")]
     format: Option<Format>,
+    /// Adds the columns actor, action, outcome and eventTime to --entries.
+    #[arg(long, requires = "entries")]
+    fields: bool,
+    /// Takes one of them from this JSON Pointer or OTLP attribute, such as actor:/clerk/id.
+    #[arg(long, requires = "fields", value_name = "FIELD:/PATH", value_parser = field_rule)]
+    field_rule: Vec<FieldRule>,
 }
 
 /// Opens a regular file or standard input if it is an extract. Otherwise nothing is consumed, and
@@ -76,7 +83,8 @@ impl Export {
         let format = self.format.unwrap_or(if is_csv { Format::Csv } else { Format::Jsonl });
         let genesis = read_genesis(genesis)?;
         let mut spool = entries.map(Spool::new).transpose()?;
-        let mut rows = spool.as_mut().map(|spool| Rows::new(spool, format)).transpose()?;
+        let rules = self.fields.then(|| self.field_rule.clone());
+        let mut rows = spool.as_mut().map(|spool| Rows::new(spool, format, rules)).transpose()?;
         let evidence = flags.load(path, home)?;
         let mut scan = evidence.scan(checks, (path, reader), &genesis, |payload| {
             rows.as_mut().map_or(Ok(()), |rows| rows.add(payload))
