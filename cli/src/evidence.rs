@@ -31,7 +31,7 @@ pub(crate) struct Flags {
     /// Earlier receipts, proof files or extracts that the file must not contradict.
     #[arg(long, value_name = "FILE", num_args = 1..)]
     pub(crate) with: Vec<PathBuf>,
-    /// Anchors from `cretoai monitor`, or witnessed ones. Exits with 3 unless they cover the period.
+    /// Anchors from `cretoai monitor`, or witnessed ones. Exits with 3 if they leave a gap.
     #[arg(long, value_name = "FILE")]
     pub(crate) anchors: Vec<PathBuf>,
     /// A C2SP policy that names the log and its witnesses. The default anchors are EXTRACT.anchors.

@@ -191,7 +191,7 @@ async fn first_page(client: &Client, options: &Options) -> Result<Page> {
     into_page(response)
 }
 
-/// Gets the witnessed anchors, and renews the first page so that the extract reaches the closing one.
+/// Gets the witnessed anchors, and renews the first page so that it reaches the closing one.
 async fn fetch_anchors(
     client: &Client,
     options: &Options,

@@ -6,13 +6,14 @@ use cretoai_types::Hash;
 use cretoai_verify::anchor::{Anchor, Anchors, MONITOR_HEADER, Observation, RecordProof};
 use std::{
     fs::{self, File},
-    io::{Read, Write},
+    io::{Read, Seek, SeekFrom, Write},
     path::{Path, PathBuf},
 };
 
 pub(super) struct AnchorFile {
     path: PathBuf,
     file: File,
+    _lock: File,
     pub(super) first_chain: Option<Hash>,
     pub(super) last: Option<Observation>,
 }
@@ -30,9 +31,12 @@ impl AnchorFile {
     }
 
     fn read(path: &Path) -> Result<Self> {
-        let mut file = File::options().read(true).append(true).create(true).open(path)?;
+        let mut file =
+            File::options().read(true).write(true).create(true).truncate(false).open(path)?;
         ensure!(file.metadata()?.is_file(), "it is not a regular file");
-        file.try_lock().context("another monitor has it open")?;
+        // On Windows, a lock on the file itself would keep `verify` from reading it.
+        let lock = File::create(path.with_added_extension("lock"))?;
+        lock.try_lock().context("another monitor has it open")?;
         let mut text = String::new();
         file.read_to_string(&mut text)?;
         if !text.is_empty() {
@@ -46,12 +50,14 @@ impl AnchorFile {
         }
         if &text[end..] != "\n" {
             file.set_len(end as u64)?;
+            file.seek(SeekFrom::End(0))?;
             writeln!(file, "{}", if end == 0 { MONITOR_HEADER } else { "" })?;
         }
         let first_chain = text.lines().find_map(parse).map(|it| it.anchor.chain_id);
         Ok(Self {
             path: path.to_owned(),
             file,
+            _lock: lock,
             first_chain,
             last: text.lines().rev().find_map(parse),
         })

@@ -1,28 +1,40 @@
 //! The monitor's Prometheus metrics. A conflict ends the process, so alert on their absence too.
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use bytes::Bytes;
-use cretoai_serve::{Limits, Listener, Watch};
 use cretoai_verify::anchor::Observation;
-use http::{HeaderValue, Response, header::CONTENT_TYPE};
 use http_body_util::Full;
+use hyper::{
+    Response,
+    header::{CONTENT_TYPE, HeaderValue},
+    server::conn::http1,
+    service::service_fn,
+};
+use hyper_util::rt::TokioIo;
 use std::{
+    convert::Infallible,
+    future::ready,
     net::SocketAddr,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
+    time::Duration,
 };
+use tokio::{
+    net::TcpListener,
+    sync::Semaphore,
+    time::{sleep, timeout},
+};
+
+const TIMEOUT: Duration = Duration::from_secs(5);
+static CONNECTIONS: Semaphore = Semaphore::const_new(16);
 
 #[derive(Default)]
 pub(super) struct Metrics {
     seen: AtomicU64,
     sequence: AtomicU64,
     failures: AtomicU64,
-}
-
-impl Watch for Metrics {
-    fn refused(&self, _: &'static str) {}
 }
 
 impl Metrics {
@@ -58,11 +70,20 @@ impl Metrics {
 
     /// Serves in the background until the process ends.
     pub(super) async fn serve(self: Arc<Self>, address: SocketAddr) -> Result<()> {
-        let listener = Listener::bind(address, "--metrics", Limits::new(64)).await?;
+        let listener = TcpListener::bind(address).await.context("--metrics")?;
         tokio::spawn(async move {
-            let (_open, closing) = tokio::sync::watch::channel(false);
-            let metrics = Arc::clone(&self);
-            listener.serve(move |_| std::future::ready(metrics.response()), self, closing).await;
+            while let Ok(permit) = CONNECTIONS.acquire().await {
+                let Ok((stream, _)) = listener.accept().await else {
+                    sleep(TIMEOUT).await;
+                    continue;
+                };
+                let metrics = Arc::clone(&self);
+                let service = service_fn(move |_| ready(Ok::<_, Infallible>(metrics.response())));
+                let connection = http1::Builder::new()
+                    .keep_alive(false)
+                    .serve_connection(TokioIo::new(stream), service);
+                tokio::spawn(async move { drop((timeout(TIMEOUT, connection).await, permit)) });
+            }
         });
         Ok(())
     }

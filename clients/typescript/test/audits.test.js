@@ -24,7 +24,8 @@ async function run(given) {
   return { report: receipt.report, ...(await auditReceipt(file, genesis, options)) };
 }
 
-for (const [name, { given, refuses, says, json }] of Object.entries(JSON.parse(read("index.json")))) {
+const cases = JSON.parse(read("index.json"));
+for (const [name, { given, refuses, says, json }] of Object.entries(cases)) {
   test(`audit: ${name}`, async () => {
     if (refuses) {
       const isCause = (error) => error instanceof InvalidReceipt && error.message.includes(refuses);

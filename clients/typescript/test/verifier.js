@@ -83,8 +83,9 @@ test("neither page nor worker can connect", async (context) => {
   await new Promise((listening) => server.listen(0, "127.0.0.1", listening));
   context.after(() => server.close());
   const connects = (url) => fetch(url, { mode: "no-cors" }).then(() => true, () => false);
+  const url = `http://127.0.0.1:${server.address().port}`;
   for (const scope of [page, page.workers().at(-1)]) {
-    assert.equal(await scope.evaluate(connects, `http://127.0.0.1:${server.address().port}`), false);
+    assert.equal(await scope.evaluate(connects, url), false);
   }
 });
 

@@ -55,7 +55,8 @@ function drawTimeline({ startMs, endMs, verdict, gaps, restores }, counts) {
   for (const [time, count] of counts) sums[Math.floor((x(time) * BARS) / 1000)] += count;
   const bars = sums.map((sum, nth) => {
     const height = sum && Math.max(2, (64 * sum) / Math.max(...sums));
-    return rectangle({ class: "entries", x: (nth * 1000) / BARS, y: 66 - height, width: 6, height });
+    const left = (nth * 1000) / BARS;
+    return rectangle({ class: "entries", x: left, y: 66 - height, width: 6, height });
   });
   const spans = [
     { kind: verdict === "unanchored" ? verdict : "witnessed", fromMs: startMs, toMs: endMs },

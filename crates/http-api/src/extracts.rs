@@ -123,7 +123,7 @@ pub(crate) fn time(field: &'static str, text: Option<&str>) -> Result<Option<u64
     text.map(|text| timestamp(text).map_err(|_| bad(field, text, wanted))).transpose()
 }
 
-/// An end in the future closes nothing: if chain time is ahead, that period's entries are yet to come.
+/// An end in the future closes nothing: if chain time is ahead, its entries are yet to come.
 fn passed(until: Option<u64>) -> Option<u64> {
     until.filter(|until| *until <= unix_ms() + CLOCK_SKEW_MS)
 }

@@ -143,7 +143,7 @@ impl Verified {
         Ok(())
     }
 
-    /// Whether a timed trust file has the start of the receipt's epoch and, if it is closed, its end.
+    /// Whether a timed trust file has the start of the epoch and, if it is closed, its end.
     #[must_use]
     pub fn are_dates_checked(&self) -> bool {
         let Some(times) = &self.epoch_times else { return false };

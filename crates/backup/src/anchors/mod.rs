@@ -82,7 +82,7 @@ impl Anchorer {
         self.status.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Opens the log of a chain, once. `lineage` has the ids of the chains that it continues, oldest
+    /// Opens the log of a chain, once. `lineage` has the chains that it continues, oldest
     /// first, and then its own.
     ///
     /// # Errors

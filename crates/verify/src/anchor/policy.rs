@@ -15,7 +15,7 @@ pub struct Witness {
 }
 
 impl Witness {
-    /// Parses a key. A plain Ed25519 key, which many witnesses publish, stands for its cosignatures.
+    /// Parses a key. A plain Ed25519 key, as many witnesses publish, stands for its cosignatures.
     ///
     /// # Errors
     /// The text is not a key.
