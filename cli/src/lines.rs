@@ -75,10 +75,14 @@ fn normalized(input: Box<dyn Read>) -> Result<BufReader<Box<dyn Read>>> {
     if input.fill_buf()?.starts_with(b"\xef\xbb\xbf") {
         input.consume(3);
     }
-    if !input.buffer().contains(&b'\n') && input.buffer().trim_ascii().contains(&b'\r') {
-        input = buffered(Box::new(CarriageReturns(input)));
-    }
-    Ok(input)
+    // A pipe may deliver the first line in pieces.
+    let mut first = Vec::new();
+    input.by_ref().take(BATCH_BYTES as u64).read_until(b'\n', &mut first)?;
+    let has_only_cr = !first.ends_with(b"\n") && first.trim_ascii().contains(&b'\r');
+    // The rest of the buffer stays with it, so that the first batch is not cut short.
+    first.extend_from_slice(input.buffer());
+    let input = buffered(Box::new(io::Cursor::new(first).chain(input.into_inner())));
+    Ok(if has_only_cr { buffered(Box::new(CarriageReturns(input))) } else { input })
 }
 
 /// Cuts the input into batches, until `send` returns false. A batch also ends where the input
@@ -223,6 +227,12 @@ mod tests {
     #[test]
     fn carriage_returns_end_the_lines_of_a_file_without_line_feeds() {
         assert_eq!(cut("a\rb\r".into()), [("text/plain", "a\nb\n".to_owned(), 2)]);
+    }
+
+    #[test]
+    fn carriage_return_in_a_partly_read_line_stays() {
+        let input = Box::new(b"10%\r20%".chain(&b"\na\rb\n"[..]));
+        assert_eq!(io::read_to_string(normalized(input).unwrap()).unwrap(), "10%\r20%\na\rb\n");
     }
 
     #[test]

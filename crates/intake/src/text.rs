@@ -45,11 +45,15 @@ impl WideEncoding {
         let is_narrow = |line: &&[u8]| !line.contains(&0) && str::from_utf8(line).is_ok();
         let looks_narrow = 2 * lines.clone().filter(is_narrow).count() > lines.count()
             || (text.contains(&b'\n') && !text.contains(&0));
+        // Without a byte order mark, one plain line shows that the wide text is only an event.
+        let is_plain = |line: &[u8]| line.len() > 1 && is_narrow(&line);
+        let has_plain_line = text.split(|byte| *byte == b'\n').any(is_plain);
         let all = [(4, false), (4, true), (2, false), (2, true)];
         all.into_iter().map(|(width, is_big_endian)| Self { width, is_big_endian }).find(|wide| {
             let units = || wide.units(text);
             let latin = units().filter(|unit| (1..256).contains(unit)).count();
-            (units().next() == Some(0xfeff) || (latin > 3 && 4 * latin > 3 * units().count()))
+            (units().next() == Some(0xfeff)
+                || (!has_plain_line && latin > 3 && 4 * latin > 3 * units().count()))
                 && units().all(|unit| unit <= u32::from(char::MAX))
                 && (!looks_narrow || units().last() == Some(u32::from(b'\n')))
         })
@@ -125,4 +129,16 @@ pub(crate) fn lines(body: &[u8]) -> impl Iterator<Item = &[u8]> {
         .scan(0, |start, end| body.get(std::mem::replace(start, end + 1)..end))
         .map(|line| line.strip_suffix(b"\r").unwrap_or(line))
         .filter(|line| !line.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::WideEncoding;
+
+    #[test]
+    fn one_wide_event_does_not_make_its_neighbours_wide() {
+        let wide = b"x\0".repeat(500);
+        assert!(WideEncoding::detect(&wide).is_some());
+        assert_eq!(WideEncoding::detect(&[&b"hello\n"[..], &wide, b"\n"].concat()), None);
+    }
 }
