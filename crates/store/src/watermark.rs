@@ -5,7 +5,13 @@
 
 use crate::{Retention, Storage, StorageError, sync::lock};
 use cretoai_types::{Hash, Sequence};
-use std::collections::BTreeMap;
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
+
+/// A source that has stopped can no longer withdraw its watermark.
+const LEASE: Duration = Duration::from_hours(2);
 
 /// The records of a verified backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,7 +27,7 @@ pub struct Watermark {
 #[derive(Default)]
 pub(crate) struct Watermarks {
     required: bool,
-    by_source: BTreeMap<u8, Watermark>,
+    by_source: BTreeMap<u8, (Watermark, Instant)>,
     /// The end of the batch that the running call of `prune` was refused.
     refused: Option<Sequence>,
     /// The same for the last call that finished.
@@ -33,7 +39,7 @@ impl Storage {
     pub fn set_watermark(&self, source: u8, watermark: Option<Watermark>) {
         let by_source = &mut lock(&self.watermarks).by_source;
         match watermark {
-            Some(watermark) => by_source.insert(source, watermark),
+            Some(watermark) => by_source.insert(source, (watermark, Instant::now())),
             None => by_source.remove(&source),
         };
     }
@@ -45,7 +51,8 @@ impl Storage {
     pub fn archived(&self) -> Result<Option<Sequence>, StorageError> {
         let watermarks = lock(&self.watermarks).by_source.clone();
         let (first, mut archived) = (self.first()?, None);
-        for watermark in watermarks.values().filter(|it| (it.first..=it.last).contains(&first)) {
+        let current = watermarks.values().filter(|it| it.1.elapsed() < LEASE).map(|it| it.0);
+        for watermark in current.filter(|it| (it.first..=it.last).contains(&first)) {
             let own = match self.decision(watermark.last) {
                 Err(error) if error.is_damage() => None,
                 own => own?,

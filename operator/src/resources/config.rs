@@ -81,6 +81,11 @@ fn text(blueprint: &Blueprint<'_>, spec: &CretoClusterSpec) -> String {
             }
         }
     }
+    if is_guarded && is_paused && blueprint.cluster.limits_records() {
+        // A century prunes nothing. Without any limit, a node that is behind would refuse the
+        // snapshot that it needs, and the rollout would never end.
+        records.push_str("retention_hours = 876000\n");
+    }
     let pacing = consensus.max_decisions_per_second;
     let pacing = pacing.map(|limit| format!("max_decisions_per_second = {limit}\n"));
     let members = spec.members.as_ref().map(|members| {

@@ -50,6 +50,8 @@ const MERGE_AGE: SignedDuration = SignedDuration::from_hours(24);
 const MERGE_INTERVAL: Duration = Duration::from_secs(60);
 /// Rounds within the permitted lag. One may fail without exceeding it.
 const ROUNDS: u32 = 3;
+/// Rounds between two checks that the bucket still has the objects behind the watermark.
+const AUDIT_ROUNDS: u32 = 30;
 /// The bounds of the timeout for a node's response.
 const MIN_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_TIMEOUT: Duration = Duration::from_secs(30);
@@ -78,6 +80,8 @@ struct State {
     base: Option<Summary>,
     /// Consecutive rounds in which most nodes lacked the end of the archive.
     rounds_behind: u32,
+    /// Rounds since the last audit.
+    rounds_cached: u32,
     /// The evidence of a rollback. It stands until a round succeeds.
     rollback: Option<String>,
     lock_warning: Option<String>,
@@ -270,6 +274,8 @@ impl Archiver {
     /// The timeline in the bucket. The cached one counts only while all its parts are there.
     async fn timeline(&self) -> Result<Option<Timeline>, BackupError> {
         let (repository, cached) = (&self.repository, self.state().timeline.clone());
+        self.state().rounds_cached += 1;
+        let is_fresh = self.state().rounds_cached <= AUDIT_ROUNDS;
         if let Some(cached) = cached {
             // Under a retention policy merged increments stay, so the listing skips them.
             let listed = match cached.increments.iter().map(|name| name.first).min() {
@@ -278,6 +284,7 @@ impl Archiver {
             };
             if cached.increments.iter().all(|name| listed.contains(name))
                 && repository.reread_cursor(&cached.id).await?.is_some()
+                && (is_fresh || self.audit(&cached.id).await.is_ok())
             {
                 return Ok(Some(cached));
             }
@@ -294,10 +301,17 @@ impl Archiver {
         Ok(None)
     }
 
+    /// Checks that no lifecycle rule or person has removed an object of a backup.
+    async fn audit(&self, id: &str) -> Result<crate::manifest::Manifest, BackupError> {
+        let base = self.repository.manifest(id).await?;
+        self.repository.check_present(&base).await?;
+        self.state().rounds_cached = 0;
+        Ok(base)
+    }
+
     async fn open(&self) -> Result<Timeline, BackupError> {
         let timeline = Timeline::open_buffered(&self.repository, LATEST, 0).await?;
-        let base = self.repository.manifest(&timeline.id).await?;
-        self.repository.check_present(&base).await?;
+        let base = self.audit(&timeline.id).await?;
         let gap = self.gap_before(base.first()).await?;
         let mut state = self.state();
         (state.gap, state.base) = (gap, Some(base.summary()));

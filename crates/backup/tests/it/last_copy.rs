@@ -64,6 +64,18 @@ async fn rollback_is_named_whether_the_fork_is_shorter_equal_or_longer() {
 }
 
 #[tokio::test]
+async fn running_archiver_notices_a_removed_object() {
+    let repository = in_memory(&Chain::new());
+    let (_chain, _nodes, archiver) = started(&repository).await;
+    let name = repository.objects().await.unwrap().into_keys().next().unwrap();
+    repository.remove_object(&name).await.unwrap();
+    for _ in 0..31 {
+        archiver.round().await.unwrap();
+    }
+    assert_eq!(archiver.status().sequence, None);
+}
+
+#[tokio::test]
 async fn new_key_takes_over_history_that_the_nodes_have_pruned() {
     let ring = keyed_bucket();
     let (mut chain, nodes, archiver) = started(&ring(&[1])).await;

@@ -8,7 +8,12 @@ pub(super) fn is_done(view: &View) -> bool {
     let cluster = &view.cluster;
     // Payloads that were pending get at least one pass to become final.
     let has_waited = cluster.hibernation_reason() == Some("WaitingForArchive");
-    if !cluster.drains() || !has_waited || view.gateway_remains {
+    // After a rollback the archive's sequence belongs to another history.
+    let has_diverged =
+        cluster.status.conditions.iter().any(|it| {
+            it.type_ == "ContinuousArchiving" && it.message.contains("degraded: rollback")
+        });
+    if has_diverged || !cluster.drains() || !has_waited || view.gateway_remains {
         return false;
     }
     let nodes = view.reports.values().filter_map(|report| match report {

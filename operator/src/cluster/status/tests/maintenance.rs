@@ -137,5 +137,6 @@ fn pruning_is_guarded_on_new_chains_and_waits_for_capable_nodes() {
         let name = world.view().cluster.names.config();
         let config = world.live[&Key { kind: Kind::ConfigMap, name }].to_string();
         assert_eq!(["retention_mb", "require_archived"].map(|key| config.contains(key)), expected);
+        assert!(config.contains("retention_"), "a node without a limit refuses snapshots");
     }
 }
