@@ -91,7 +91,7 @@ const FIRST: &str = "install";
 
 /// Two sequences of scenarios that run side by side, in the place of the first of them. Each
 /// scenario has its own chain, leaves the shared operator running, and measures no latency.
-const CONCURRENT: [&[&str]; 2] = [&["backup", "archiving"], &["machine", "owners"]];
+const CONCURRENT: [&[&str]; 2] = [&["backup"], &["machine"]];
 
 /// The scenarios in the order in which they run. Each leaves the shared cluster whole.
 const ALL: &[Scenario] = &[
