@@ -69,8 +69,8 @@ pub struct Metrics {
     pub first_sequence: IntGauge,
     /// `cretoai_pruning_blocked`.
     pub pruning_blocked: IntGauge,
-    /// `cretoai_storage_days_until_full`.
-    pub days_until_full: IntGauge,
+    /// `cretoai_storage_until_full_seconds`.
+    pub until_full: IntGauge,
     /// This node's clock less the median of the members', in seconds.
     pub clock_offset: Gauge,
     /// How far chain time is ahead of the local clock, in seconds.
@@ -261,10 +261,10 @@ impl Metrics {
                 "cretoai_pruning_blocked",
                 "1 while retention waits for a verified backup",
             )?,
-            days_until_full: gauge(
+            until_full: gauge(
                 r,
-                "cretoai_storage_days_until_full",
-                "Whole days until the node rejects payloads; -1 without a forecast",
+                "cretoai_storage_until_full_seconds",
+                "Time until the node rejects payloads; -1 without a forecast",
             )
             .inspect(|days| days.set(-1))?,
             first_sequence: gauge(

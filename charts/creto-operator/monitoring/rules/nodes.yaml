@@ -276,7 +276,7 @@ groups:
           runbook_url: docs/runbooks/DiskFilling.md
 
       - alert: VolumeFullSoon
-        expr: min by (namespace, creto, pod) (cretoai_storage_days_until_full >= 0) <= 14
+        expr: min by (namespace, creto, pod) (cretoai_storage_until_full_seconds >= 0) <= 14 * 86400
         for: 30m
         labels:
           severity: warning

@@ -963,8 +963,8 @@ tests:
   - name: a volume has no forecast, and then two weeks left
     interval: 1m
     input_series:
-      - series: 'cretoai_storage_days_until_full{namespace="n", creto="prod", pod="prod-0"}'
-        values: '-1x40 15x40 14x40'
+      - series: 'cretoai_storage_until_full_seconds{namespace="n", creto="prod", pod="prod-0"}'
+        values: '-1x40 1296000x40 1209600x40'
     alert_rule_test:
       - eval_time: 35m
         alertname: VolumeFullSoon

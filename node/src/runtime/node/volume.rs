@@ -30,7 +30,9 @@ impl Node {
                 });
                 let node = measured.upgrade()?;
                 let days = status.as_ref().ok().and_then(|it| it.days_until_full?.try_into().ok());
-                node.metrics.days_until_full.set(days.unwrap_or(-1));
+                node.metrics
+                    .until_full
+                    .set(days.map_or(-1, |days: i64| days.saturating_mul(86_400)));
                 *lock(&node.volume) = status.ok();
                 Some(meter)
             });
