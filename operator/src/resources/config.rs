@@ -81,7 +81,8 @@ fn text(blueprint: &Blueprint<'_>, spec: &CretoClusterSpec) -> String {
             }
         }
     }
-    if is_guarded && is_paused && blueprint.cluster.limits_records() {
+    let has_limit = spec.storage.records.is_some() && blueprint.cluster.limits_records();
+    if is_guarded && is_paused && has_limit {
         // A century prunes nothing. Without any limit, a node that is behind would refuse the
         // snapshot that it needs, and the rollout would never end.
         records.push_str("retention_hours = 876000\n");
