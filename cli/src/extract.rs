@@ -46,9 +46,10 @@ pub(crate) struct Options {
     #[arg(long, value_name = "TIME", value_parser = parse_time)]
     until: Option<u64>,
     /// How far the records reach past --until, without their data. An anchor must fall into this
-    /// time, so it should exceed the monitor's interval.
-    #[arg(long, default_value = "6m", value_name = "DURATION", value_parser = parse_duration)]
-    margin: Duration,
+    /// time, so it should exceed the monitor's interval. The default is 6m if a monitor has polled
+    /// the server, and otherwise none.
+    #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
+    margin: Option<Duration>,
     /// The file to write; - is standard output. The default is TOPIC.extract.
     #[arg(long)]
     file: Option<PathBuf>,
@@ -108,7 +109,7 @@ pub(crate) async fn run(
     loop {
         spool.write_all(&page.bytes)?;
         let Some(cursor) = page.next else { break };
-        page = into_page(request(client, options, scope.until_ms, 0, Some(cursor)).await?)?;
+        page = into_page(request(client, options, scope.until_ms, None, Some(cursor)).await?)?;
         let position = |cursor: Cursor| (cursor.sequence, cursor.frames);
         let advances = |next: Cursor| position(next) > position(cursor) && next.last == cursor.last;
         ensure!(page.next.is_none_or(advances), "the server's pages do not advance");
@@ -174,7 +175,7 @@ pub(crate) fn report(text: &str, file: Option<&Path>) -> Result<()> {
 
 /// Gets the first page. If the chain was quiet since the period ended, the server closes it first.
 async fn first_page(client: &Client, options: &Options) -> Result<Page> {
-    let mut response = request(client, options, options.until, 0, None).await?;
+    let mut response = request(client, options, options.until, options.margin, None).await?;
     let header = Header::read("".as_ref(), &response.body[..]);
     let is_open = header.is_ok_and(|header| header.scope.until_ms.is_none())
         || response.problem().is_some_and(|problem| problem.code == "period_not_reached");
@@ -182,7 +183,7 @@ async fn first_page(client: &Client, options: &Options) -> Result<Page> {
         let path = format!("/v1/periods:close?until={until}");
         let closed = client.post(&path, "application/json", "".into()).await;
         match closed.and_then(Answer::success) {
-            Ok(_) => response = request(client, options, options.until, 0, None).await?,
+            Ok(_) => response = request(client, options, options.until, options.margin, None).await?,
             Err(error) => {
                 eprintln!("cretoai: warning: to close the period, submit any payload: {error}")
             }
@@ -206,10 +207,10 @@ async fn fetch_anchors(
         result => result?,
     };
     if let (Some(text), Some(until)) = (&text, scope.until_ms) {
-        let margin = anchors::closing_time(text, until).map_or(0, |time| time - until + 1);
-        *page = into_page(
-            request(client, options, Some(until), margin.min(anchors::RECENT_MS), None).await?,
-        )?;
+        let closing = anchors::closing_time(text, until).map_or(0, |time| time - until + 1);
+        let closing = Duration::from_millis(closing.min(anchors::RECENT_MS));
+        let margin = options.margin.unwrap_or(anchors::DEFAULT_MARGIN).max(closing);
+        *page = into_page(request(client, options, Some(until), Some(margin), None).await?)?;
     }
     Ok(text)
 }
@@ -219,17 +220,13 @@ async fn request(
     client: &Client,
     options: &Options,
     until: Option<u64>,
-    least_margin_ms: u64,
+    margin: Option<Duration>,
     cursor: Option<Cursor>,
 ) -> Result<Answer> {
     let query = [
         options.since.map(|since| format!("since={since}")),
-        until.map(|until| {
-            format!(
-                "until={until}&margin={}",
-                options.margin.as_millis().max(least_margin_ms.into())
-            )
-        }),
+        until.map(|until| format!("until={until}")),
+        until.and(margin).map(|margin| format!("margin={}", margin.as_millis())),
         options.form.short.then(|| "form=short".to_owned()),
         cursor.map(|cursor| format!("cursor={cursor}")),
     ];

@@ -12,6 +12,8 @@ use tokio::time::{Instant, sleep};
 
 /// After this time, an idle chain's anchors close a period by themselves.
 pub(super) const RECENT_MS: u64 = 20 * 60_000;
+/// Covers slower witnesses than the first, and a monitor.
+pub(super) const DEFAULT_MARGIN: Duration = Duration::from_mins(6);
 
 #[derive(clap::Args)]
 pub(super) struct Source {

@@ -43,8 +43,10 @@ const FIELD_COLUMNS: [&str; 4] = ["actor", "action", "outcome", "eventTime"];
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Format {
     Jsonl,
-    /// For spreadsheets: formulas are escaped, and long cells are cut.
+    /// Formulas are escaped.
     Csv,
+    /// For Excel: formulas are escaped, and cells that are too long for it are cut.
+    CsvExcel,
     /// For programs: every value is unchanged.
     CsvExact,
 }
@@ -108,14 +110,13 @@ const FORMULA: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
 const MAX_CELL: usize = 32_000;
 const CUT_MARK: &str = " [cut]";
 
-/// Cuts a cell that is too long, and returns whether it was.
-fn cut(text: &mut String) -> bool {
+/// The offset at which a cell becomes too long for Excel.
+fn excess(text: &str) -> Option<usize> {
     let mut units = 0;
-    let excess = text.char_indices().find(|(_, c)| {
+    text.char_indices().find_map(|(at, c)| {
         units += c.len_utf16();
-        units > MAX_CELL
-    });
-    excess.map(|(at, _)| text.replace_range(at.., CUT_MARK)).is_some()
+        (units > MAX_CELL).then_some(at)
+    })
 }
 
 /// Escapes a CSV cell. An apostrophe precedes text that a spreadsheet would evaluate or convert,
@@ -158,9 +159,9 @@ pub(super) struct Rows<W> {
     bytes: usize,
     /// The number of rows that hold less than their whole event.
     fragments: u64,
-    /// The numbers of CSV cells that differ from their values.
-    pub(super) escaped: u64,
-    pub(super) cut: u64,
+    /// The numbers of CSV cells that were escaped, and that are too long for Excel.
+    escaped: u64,
+    long: u64,
 }
 
 impl<W: Write> Rows<W> {
@@ -172,7 +173,7 @@ impl<W: Write> Rows<W> {
         let columns = [&COLUMNS[..], if rules.is_some() { &FIELD_COLUMNS } else { &[] }].concat();
         if format != Format::Jsonl {
             // Excel reads UTF-8 only after a byte order mark.
-            let mark = if format == Format::Csv { "\u{feff}" } else { "" };
+            let mark = if format == Format::CsvExact { "" } else { "\u{feff}" };
             write!(out, "{mark}{}\r\n", columns.join(","))?;
         }
         Ok(Self {
@@ -184,7 +185,7 @@ impl<W: Write> Rows<W> {
             bytes: 0,
             fragments: 0,
             escaped: 0,
-            cut: 0,
+            long: 0,
         })
     }
 
@@ -213,6 +214,22 @@ impl<W: Write> Rows<W> {
             self.write_oldest_part()?;
         }
         Ok(self.fragments)
+    }
+
+    /// Describes the cells that a spreadsheet will not show as they are.
+    pub(super) fn warning(&self) -> Option<String> {
+        let Self { escaped, long, .. } = self;
+        let fate = if self.format == Format::Csv && *long > 0 {
+            "are too long for Excel, which needs --format csv-excel"
+        } else {
+            "were cut"
+        };
+        (escaped + long > 0).then(|| {
+            format!(
+                "for spreadsheets, {escaped} cells were escaped and {long} {fate}; --format \
+                 csv-exact and jsonl change nothing"
+            )
+        })
     }
 
     fn add_entry(&mut self, payload: &Extracted, entry: Entry) -> io::Result<()> {
@@ -280,7 +297,12 @@ impl<W: Write> Rows<W> {
         let is_exact = self.format == Format::CsvExact;
         let mut text = if is_exact { value.to_owned() } else { escape(value) };
         self.escaped += u64::from(text.len() != value.len());
-        self.cut += u64::from(!is_exact && cut(&mut text));
+        if !is_exact && let Some(at) = excess(&text) {
+            self.long += 1;
+            if self.format == Format::CsvExcel {
+                text.replace_range(at.., CUT_MARK);
+            }
+        }
         format!("\"{}\"", text.replace('"', "\"\""))
     }
 

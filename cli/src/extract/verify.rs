@@ -78,7 +78,7 @@ impl Export {
         let extension = entries.and_then(Path::extension).unwrap_or_default();
         let is_workbook =
             ["xlsx", "xls", "ods"].iter().any(|it| extension.eq_ignore_ascii_case(it));
-        ensure!(!is_workbook || self.format.is_some(), "for a spreadsheet, name a .csv file");
+        ensure!(!is_workbook || self.format.is_some(), "for a spreadsheet, name a .csv file, with --format csv-excel");
         let is_csv = extension.eq_ignore_ascii_case("csv");
         let format = self.format.unwrap_or(if is_csv { Format::Csv } else { Format::Jsonl });
         let genesis = read_genesis(genesis)?;
@@ -89,10 +89,8 @@ impl Export {
         let mut scan = evidence.scan(checks, (path, reader), &genesis, |payload| {
             rows.as_mut().map_or(Ok(()), |rows| rows.add(payload))
         })?;
-        let (escaped, cut, fragments) = match rows.as_mut() {
-            Some(rows) => rows.finish().map(|fragments| (rows.escaped, rows.cut, fragments))?,
-            None => (0, 0, 0),
-        };
+        let fragments = rows.as_mut().map_or(Ok(0), Rows::finish)?;
+        let warning = rows.as_ref().and_then(Rows::warning);
         scan.summary.report.verified =
             remembered::check_epochs(home, scan.summary.report.verified, checks.pin)
                 .with_context(|| format!("{} proves nothing", path.display()))?;
@@ -104,11 +102,8 @@ impl Export {
             &audit.scan.points(),
         );
         let committed = spool.map(Spool::commit).transpose();
-        if escaped + cut > 0 {
-            eprintln!(
-                "cretoai: warning: for spreadsheets, {escaped} cells were escaped and {cut} were \
-                 cut; --format csv-exact and jsonl change nothing"
-            );
+        if let Some(warning) = warning {
+            eprintln!("cretoai: warning: {warning}");
         }
         if fragments > 0 {
             eprintln!(

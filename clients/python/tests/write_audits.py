@@ -217,7 +217,7 @@ def main() -> None:
     part = b'{"specversion":"1.0","type":"ai.creto.entry.part.v1","id":"a.0","data_base64":"YQ=="}'
     table = base.add(20, *map(event, cells), b"\xff", part).add(61)
     case("cells", 3, "holds 9 entries", save("cells.extract", table.file()))
-    for form in ("csv", "csv-exact"):
+    for form in ("csv", "csv-excel", "csv-exact"):
         given = {"file": "cells.extract", "genesis": "chain.genesis"}
         run(given, f"--entries=cells.{form}", f"--format={form}")
     lines = [f"{json.dumps(name)}: {json.dumps(value)}" for name, value in index.items()]

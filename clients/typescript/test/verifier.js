@@ -69,7 +69,7 @@ test("a restore is on the timeline and prints on one page, until an input change
 
 test("entries are saved as the shared CSV files, and filtered", async () => {
   await verify(cases.cells.given);
-  for (const form of ["csv", "csv-exact"]) {
+  for (const form of ["csv-excel", "csv-exact"]) {
     const [download] = await Promise.all([page.waitForEvent("download"), page.click(`#${form}`)]);
     assert.ok(readFileSync(await download.path()).equals(readFileSync(vector(`cells.${form}`))));
   }

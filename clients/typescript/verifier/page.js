@@ -164,7 +164,7 @@ filter.addEventListener("input", () => list(0));
 at("previous").addEventListener("click", () => list(offset - PAGE_ROWS));
 at("next").addEventListener("click", () => list(offset + PAGE_ROWS));
 at("print").addEventListener("click", () => print());
-for (const id of ["csv", "csv-exact"]) {
+for (const id of ["csv-excel", "csv-exact"]) {
   at(id).addEventListener("click", () => {
     at("status").textContent = "Saving…";
     worker?.postMessage({ save: { filter: filter.value, isExact: id === "csv-exact" } });

@@ -25,7 +25,7 @@ use cretoai_verify::{
     extract::{Content, Cursor, RecordHead, Scope},
 };
 use serde::Deserialize;
-use std::{sync::Arc, time::Duration};
+use std::{sync::{Arc, atomic::Ordering}, time::Duration};
 use tokio::time::{Instant, sleep_until};
 use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
@@ -71,6 +71,7 @@ async fn anchor(
     caller: Option<Extension<Caller>>,
 ) -> Result<Response, ApiError> {
     let (sequence, payload) = if text.as_ref().is_ok_and(|Path(text)| text == "latest") {
+        api.is_monitored.store(true, Ordering::Relaxed);
         let (record, id) = last_record(&api, api.ledger.first()?, newest(&api)?.next()).await?;
         (Sequence(record.sequence), Some(id))
     } else {

@@ -24,7 +24,7 @@ use cretoai_serve::Caller;
 use cretoai_types::{Genesis, Hash, Receipt, Sequence, Topic};
 use cretoai_verify::extract::{Cursor, Page, Scope, write_header};
 use serde::Deserialize;
-use std::{sync::Arc, time::Duration};
+use std::{sync::{Arc, atomic::Ordering}, time::Duration};
 use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
@@ -32,6 +32,8 @@ use utoipa_axum::{router::OpenApiRouter, routes};
 const SEARCHED: usize = 4_096;
 /// A week.
 const MAX_MARGIN_MS: u64 = 604_800_000;
+/// The default margin of a server that a monitor polls. It exceeds the verifiers' default delay.
+const MONITORED_MARGIN_MS: u64 = 360_000;
 /// How far a correct chain's time can be ahead of this server's clock.
 const CLOCK_SKEW_MS: u64 = 1_000;
 
@@ -103,8 +105,11 @@ async fn extract(
     let is_relative = period(ends, 0) != Ok([since, until_ms]);
     let clock = if is_relative { format!("@{now_ms}") } else { String::new() };
     let form = Form::parse(query.form.as_deref())?;
-    let margin =
-        query.margin.as_deref().map_or(Ok(0), |it| number("margin", it, 0..=MAX_MARGIN_MS))?;
+    let margin = match query.margin.as_deref() {
+        Some(text) => number("margin", text, 0..=MAX_MARGIN_MS)?,
+        None if api.is_monitored.load(Ordering::Relaxed) => MONITORED_MARGIN_MS,
+        None => 0,
+    };
     let page = match pinned.map(|(cursor, _)| cursor).or(query.cursor.as_deref()) {
         Some(text) => {
             let cursor = text.parse().map_err(|_| bad("cursor", text, "an X-Creto-Cursor"))?;

@@ -39,6 +39,8 @@ pub(crate) struct Api {
     pub(crate) oversized_epoch: AtomicU64,
     /// When the next marker may close a period.
     pub(crate) next_marker: tokio::sync::Mutex<tokio::time::Instant>,
+    /// Whether a monitor has requested an anchor.
+    pub(crate) is_monitored: std::sync::atomic::AtomicBool,
 }
 
 impl Api {
@@ -53,6 +55,7 @@ impl Api {
             intake: Capacity::default(),
             oversized_epoch: AtomicU64::new(u64::MAX),
             next_marker: tokio::time::Instant::now().into(),
+            is_monitored: false.into(),
         }
     }
 

@@ -19,7 +19,7 @@ from .history import Conflict, kept_through
 from .policy import text_of
 from .proof import verify_proof
 from .receipt import chain_hashes, decode, genesis_of, verify
-from .rows import Rows
+from .rows import FORMATS, Rows
 
 UNITS = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000}
 SIGNERS = "chain_id epoch pin signers validators is_epoch_closed"
@@ -51,7 +51,7 @@ def parser() -> ArgumentParser:
     add("--max-delay", type=duration, default="15m", help="the longest time without an anchor")
     add("--strict", action="store_true", help="exit with 3 on a gap")
     add("--entries", help="where to write the entries of an extract; - is standard output")
-    add("--format", choices=["jsonl", "csv", "csv-exact"], help="the format of --entries")
+    add("--format", choices=FORMATS, help="the format of --entries")
     add("-o", "--output", choices=["human", "json"], default="human")
     return parser
 
@@ -143,10 +143,13 @@ def check_extract(flags: Namespace, source: Path | bytes, shared: dict[str, Any]
         elif flags.entries:
             with open(flags.entries, "wb") as out:
                 shutil.copyfileobj(spool, out)
-    if rows.escaped or rows.cut:
+    if rows.escaped or rows.long:
+        fate = "were cut"
+        if rows.form == "csv" and rows.long:
+            fate = "are too long for Excel, which needs --format csv-excel"
         print(
-            f"cretoai: warning: for spreadsheets, {rows.escaped} cells were escaped and {rows.cut} "
-            "were cut; --format csv-exact and jsonl change nothing",
+            f"cretoai: warning: for spreadsheets, {rows.escaped} cells were escaped and "
+            f"{rows.long} {fate}; --format csv-exact and jsonl change nothing",
             file=sys.stderr,
         )
     names = "topic since_ms until_ms payloads first_sequence last_sequence last_time_ms"

@@ -8,6 +8,7 @@ from typing import IO
 from .entries import Entry
 from .receipt import date
 
+FORMATS = ("jsonl", "csv", "csv-excel", "csv-exact")
 COLUMNS = (
     "sequence,index,time,id,kind,envelope,sender,subject,contentType,attributes,digest,data,"
     "dataBase64,otlpJson"
@@ -41,13 +42,13 @@ def compact(value: object) -> str:
 
 
 class Rows:
-    """Writes the format `jsonl`, `csv` or `csv-exact`, and counts the cells that it changes."""
+    """Writes one of `FORMATS`, and counts the cells that it changes."""
 
     def __init__(self, out: IO[bytes], form: str) -> None:
         self.out, self.form = out, form
-        self.escaped = self.cut = 0
+        self.escaped = self.long = 0
         if form != "jsonl":
-            out.write(f"{COLUMNS}\r\n".encode("utf-8-sig" if form == "csv" else "utf-8"))
+            out.write(f"{COLUMNS}\r\n".encode("utf-8" if form == "csv-exact" else "utf-8-sig"))
 
     def add(self, entry: Entry) -> None:
         fields = row(entry)
@@ -61,10 +62,11 @@ class Rows:
         if value is None or isinstance(value, int):
             return "" if value is None else str(value)
         text = exact = value if isinstance(value, str) else compact(value)
-        if self.form == "csv":
+        if self.form != "csv-exact":
             text = ("'" if INTERPRETED.match(exact) else "") + INNER_CELL.sub("'", exact)
             self.escaped += text != exact
             if len(units := text.encode("utf-16-le")) > 2 * MAX_CELL:
-                text = units[: 2 * MAX_CELL].decode("utf-16-le", errors="ignore") + " [cut]"
-                self.cut += 1
+                self.long += 1
+                if self.form == "csv-excel":
+                    text = units[: 2 * MAX_CELL].decode("utf-16-le", errors="ignore") + " [cut]"
         return '"' + text.replace('"', '""') + '"'
