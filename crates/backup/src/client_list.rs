@@ -12,7 +12,7 @@ fn revision(list: &str) -> Option<u64> {
     list.split_once(' ')?.0.parse().ok()
 }
 
-fn parse(name: &str) -> Option<(u64, Object)> {
+pub(crate) fn parse_revision(name: &str) -> Option<(u64, Object)> {
     let mut parts = name.split(['-', '.']);
     let (revision, bytes) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
     let hash = parts.next()?.parse().ok()?;
@@ -29,7 +29,8 @@ impl Repository {
         let malformed = || BackupError::Settings("the client list has no revision".to_owned());
         let (revision, object) =
             (revision(list).ok_or_else(malformed)?, self.describe(list.as_bytes()));
-        let path = self.client_list_path(&format!("{revision}-{}-{}", object.bytes, object.name()));
+        let path =
+            self.path_in("clients", &format!("{revision}-{}-{}", object.bytes, object.name()));
         if self.get_at(path.clone(), &object).await.is_err() {
             self.write_at(path, object, list.to_owned().into()).await?;
         }
@@ -42,11 +43,11 @@ impl Repository {
     /// Those of [`Self::get`].
     pub async fn client_list(&self) -> Result<Option<String>, BackupError> {
         let listed = self.list("clients").await?;
-        let parsed = listed.iter().filter_map(|(name, _)| Some((parse(name)?, name)));
+        let parsed = listed.iter().filter_map(|(name, _)| Some((parse_revision(name)?, name)));
         let newest =
             parsed.max_by_key(|((revision, object), _)| (*revision, self.decrypts(object.key)));
         let Some(((named, object), name)) = newest else { return Ok(None) };
-        let path = self.client_list_path(name);
+        let path = self.path_in("clients", name);
         let list = String::from_utf8_lossy(&self.get_at(path.clone(), &object).await?).into_owned();
         if revision(&list) != Some(named) {
             let why = "it has another revision than its name".to_owned();

@@ -5,7 +5,10 @@ use crate::{
     point::Point,
 };
 use cretoai_archive::ArchiveError;
-use cretoai_control::client::ControlError;
+use cretoai_control::{
+    archiver::{CUTOFF_TOPIC, Cutoff},
+    client::ControlError,
+};
 use cretoai_types::EpochPin;
 
 /// An error of a backup.
@@ -48,6 +51,14 @@ pub enum BackupError {
          backup that starts later needs protocol 2, so raise the protocol"
     )]
     Pruned(u64),
+    /// The request reaches before the cutoff.
+    #[error(
+        "records up to sequence {} have expired, as logged in the topic {CUTOFF_TOPIC}; choose a \
+         period from {} on",
+        .0.sequence,
+        jiff::Timestamp::from_millisecond(.0.before_ms.cast_signed()).unwrap_or_default()
+    )]
+    Expired(Box<Cutoff>),
     /// Continuously archived records are lost.
     #[error(
         "the archive is intact up to sequence {sequence}, but increment {next} is damaged or \

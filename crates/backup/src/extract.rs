@@ -104,6 +104,11 @@ pub async fn extract_with_margin(
         if std::mem::take(&mut lacks_start)
             && let Some(first) = content.proposals().next().filter(|it| it.time_ms >= since_ms)
         {
+            if let Ok(Some(cutoff)) = repository.cutoff(&manifest.cluster).await
+                && first.sequence.0 <= cutoff.sequence.saturating_add(1)
+            {
+                return Err(BackupError::Expired(Box::new(cutoff)));
+            }
             let time = i64::try_from(first.time_ms).ok();
             let time = time.and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
             return Err(BackupError::Settings(format!(

@@ -92,6 +92,7 @@ impl Repository {
         &self,
         first: u64,
     ) -> Result<Vec<IncrementName>, BackupError> {
+        let first = first.max(self.first_increment());
         let offset = (first > 0).then(|| format!("{first:020}"));
         let listed = self.list_after(INCREMENTS, offset).await?.into_iter();
         let mut names: Vec<_> =

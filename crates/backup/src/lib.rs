@@ -30,6 +30,7 @@ pub mod bucket;
 mod client_list;
 mod content;
 pub mod create;
+mod cutoff;
 pub mod environment;
 mod error;
 pub mod extract;

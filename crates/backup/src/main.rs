@@ -66,7 +66,7 @@ enum Command {
     Archive(commands::archive::Arguments),
     /// Write a topic's payloads with the proof that none is missing, from the bucket alone.
     Extract(commands::extract::Arguments),
-    /// Remove old backups, at most 32 per run. Each cluster is counted separately and keeps its
+    /// Remove old backups, at most 32 scheduled ones per run. Each cluster is counted separately and keeps its
     /// newest verified backup.
     Prune {
         #[command(flatten)]

@@ -5,12 +5,12 @@
 //! which only verified backups take part. The newest verified one, all newer ones, the longest one
 //! and held ones always stay, as does a backup whose manifest cannot be read. An object is removed
 //! once no manifest and no unfinished backup names it, and an increment once a verified backup has
-//! its records. Containment is decided by chain hashes.
+//! its records. Containment is decided by chain hashes, and is not required of expired records.
 
 use crate::{
     BackupError,
     history::{self, Records},
-    manifest::Manifest,
+    manifest::{Manifest, is_merged},
     repository::{Listed, Repository, age},
 };
 use jiff::{SignedDuration, Timestamp};
@@ -145,14 +145,16 @@ async fn contained<'a>(
         }
         checked => checked?,
     }
-    let is_trusted = trust.supports(&anchor);
+    let (is_trusted, is_merged) = (trust.supports(&anchor), is_merged(&anchor.cluster));
     let witness_id = if is_trusted { plan.anchor } else { plan.longest };
     let mut witness = (witness_id, repository.manifest(witness_id).await?);
     if repository.key_of(&witness.1.lineage).is_err() {
         witness = (plan.anchor, anchor);
     }
     repository.check_present(&witness.1).await?;
+    let expired = repository.expired(&witness.1.cluster).await?;
     let (witness, mut records) = (witness.0, Records::new(repository, &witness.1));
+    records.expired = expired;
     records.check(witness, plan.anchor).await?;
     let mut contained = Vec::new();
     for id in &plan.outdated {
@@ -169,7 +171,8 @@ async fn contained<'a>(
             }
             _ => pruned.warn(&format!("kept backup {id}: backup {witness} does not contain it")),
         }
-        if contained.len() == AT_A_TIME {
+        // The operator does not track merged backups, and a retention policy releases many at once.
+        if contained.len() == AT_A_TIME && !is_merged {
             break;
         }
     }
@@ -238,7 +241,9 @@ async fn remove(
     // A backup is there before its note goes, so that looking in this order misses neither.
     for (name, found) in repository.notes().await? {
         if age(&found, now) > UNFINISHED.as_secs() {
-            repository.remove_note(&name).await?;
+            if let Err(error) = repository.remove_note(&name).await {
+                tracing::warn!(%error, "cannot remove an old resume marker");
+            }
             continue;
         }
         match repository.noted(&name).await {
@@ -268,16 +273,30 @@ async fn remove(
             }
         }
     }
-    for id in gone.into_iter().take(AT_A_TIME.saturating_sub(pruned.backups.len())) {
+    let (has_conflict, mut room) =
+        (pruned.failure.is_some(), AT_A_TIME.saturating_sub(pruned.backups.len()));
+    for id in gone {
         let manifest = repository.manifest(id).await.ok();
-        repository.withdraw(id).await?;
+        let is_merged = manifest.as_ref().is_some_and(|it| is_merged(&it.cluster));
+        if !is_merged {
+            let Some(left) = room.checked_sub(1) else { continue };
+            room = left;
+        }
+        if let Err(error) = repository.withdraw(id).await {
+            pruned.fail(&error);
+            // A retention policy also refuses to overwrite the mark of an earlier attempt.
+            if is_merged && let Err(error) = repository.mark_superseded(id).await {
+                tracing::debug!(%error, "cannot mark the backup as superseded");
+            }
+            continue;
+        }
         pruned.backups.push(id.to_owned());
         for object in manifest.iter().flat_map(Manifest::objects) {
             named.entry(object.name()).and_modify(|count| *count = count.saturating_sub(1));
         }
     }
-    if pruned.failure.is_none() {
-        remove_increments(repository, &backups, pruned).await?;
+    if !has_conflict && let Err(error) = remove_increments(repository, &backups, pruned).await {
+        pruned.fail(&error);
     }
     if let Some(Listed { id, .. }) = backups.iter().find(|backup| backup.manifest.is_err()) {
         pruned.warn(&format!(
@@ -286,10 +305,13 @@ async fn remove(
         ));
         return Ok(());
     }
-    if !all_known {
+    if !all_known || !repository.hidden().await?.is_empty() {
         return Ok(());
     }
-    for (name, found) in repository.objects().await? {
+    // Oldest first, because a retention policy releases them in that order.
+    let mut objects = Vec::from_iter(repository.objects().await?);
+    objects.sort_by_key(|(_, found)| found.last_modified);
+    for (name, found) in objects {
         let is_named = named.get(&name).is_some_and(|count| *count > 0);
         if !is_named && age(&found, now) > ON_ITS_WAY.as_secs() {
             repository.remove_object(&name).await?;
@@ -310,6 +332,13 @@ async fn remove_increments(
         let Ok(summary) = &backup.manifest else { continue };
         if pruned.backups.contains(&backup.id) || summary.key != repository.key_id() {
             continue;
+        }
+        if names.first().is_some_and(|name| name.first < summary.first) {
+            let expired = repository.expired(&summary.cluster).await?;
+            for name in Vec::from_iter(names.extract_if(.., |name| name.last <= expired)) {
+                repository.remove_increment(&name).await?;
+                pruned.objects += 1;
+            }
         }
         let within =
             names.extract_if(.., |it| summary.first <= it.first && it.last <= summary.sequence);

@@ -16,6 +16,7 @@
 //! | `GET /v1/archiver/snapshot` | control, archiver | | the encoded snapshot; empty if there is none |
 //! | `GET /v1/archiver/increment?after=N&epoch=E` | control, archiver | | the encoded increment; 404 `pruned` |
 //! | `PUT /v1/archiver/watermark` | control, archiver | [`SetWatermark`] | [`PruningStatus`] |
+//! | `POST /v1/archiver/cutoff` | control, archiver | [`Cutoff`] | 204 once it is final |
 //! | `PUT /v1/restore` | control | [`OpenRestore`] | 204: the node takes an archive of this chain from this writer |
 //! | `GET /v1/restore` | control | | [`Restored`]; 404 before there is one |
 //! | `PUT /v1/restore/lineage` | writer | the encoded lineage | [`Restored`]: up to where the node has it already |
@@ -28,7 +29,7 @@
 
 use crate::{
     api::{CONTROL_ALPN, MAX_BODY, Problem},
-    archiver::{PruningStatus, SetWatermark},
+    archiver::{Cutoff, PruningStatus, SetWatermark},
     client::{ControlError, connect},
     keys::SecretKey,
     tls::{self, Expect},
@@ -63,6 +64,8 @@ pub const ARCHIVER_SNAPSHOT_PATH: &str = "/v1/archiver/snapshot";
 pub const INCREMENT_PATH: &str = "/v1/archiver/increment";
 /// The path that takes the archive watermark.
 pub const WATERMARK_PATH: &str = "/v1/archiver/watermark";
+/// The path that logs a cutoff in the chain.
+pub const CUTOFF_PATH: &str = "/v1/archiver/cutoff";
 /// The path that takes the plan of a restore.
 pub const RESTORE_PLAN_PATH: &str = "/v1/restore/plan";
 /// The path that takes segment blocks.
@@ -300,6 +303,15 @@ impl ArchiveClient {
     ) -> Result<Option<PruningStatus>, ControlError> {
         let response = self.call(Method::PUT, WATERMARK_PATH, self.json(request)?, MAX_BODY).await;
         if_supported(response)?.map(|body| self.read_json(&body)).transpose()
+    }
+
+    /// Logs a cutoff in the chain. Returns false for a node before 0.3.
+    ///
+    /// # Errors
+    /// [`ControlError`].
+    pub async fn log_cutoff(&self, cutoff: &Cutoff) -> Result<bool, ControlError> {
+        let response = self.call(Method::POST, CUTOFF_PATH, self.json(cutoff)?, MAX_BODY).await;
+        Ok(if_supported(response)?.is_some())
     }
 
     /// Revokes the archiver's access. Requires the control key.

@@ -71,3 +71,33 @@ pub struct PruningStatus {
     /// Whether a retention limit is exceeded, and the oldest records are not covered.
     pub blocked: bool,
 }
+
+/// The topic in which a [`Cutoff`] is logged.
+pub const CUTOFF_TOPIC: &str = "creto.expiry";
+
+/// The point up to which a cluster deletes records from its bucket.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Cutoff {
+    /// The chain, 64 hexadecimal digits.
+    pub chain_id: String,
+    /// The cluster whose backups it applies to.
+    pub cluster: String,
+    /// The last sequence that expires.
+    pub sequence: u64,
+    /// The chain hash after it, 64 hexadecimal digits.
+    pub chain_hash: String,
+    /// All records from this time on stay, in Unix milliseconds, and so does the one before.
+    pub before_ms: u64,
+    /// The configured age.
+    pub max_age_seconds: u64,
+}
+
+impl Cutoff {
+    /// Its form in the chain and in the bucket.
+    #[must_use]
+    pub fn to_json(&self) -> Vec<u8> {
+        // A struct of strings and numbers always serializes.
+        serde_json::to_vec(self).unwrap_or_default()
+    }
+}

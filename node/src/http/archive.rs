@@ -11,14 +11,14 @@ use axum::{
     extract::{Query, State, rejection::BytesRejection},
     http::StatusCode,
     response::{IntoResponse, Response},
-    routing::{get, put},
+    routing::{get, post, put},
 };
 use cretoai_control::archive::{
     ARCHIVE_PATH, ARCHIVER_LINEAGE_PATH, ARCHIVER_PATH, ARCHIVER_SNAPSHOT_PATH, ArchiveInfo,
-    BLOCKS_PATH, INCREMENT_PATH, INFO_PATH, LINEAGE_PATH, OpenArchive, RECORDS_PATH, Read,
-    SNAPSHOT_PATH, WATERMARK_PATH,
+    BLOCKS_PATH, CUTOFF_PATH, INCREMENT_PATH, INFO_PATH, LINEAGE_PATH, OpenArchive, RECORDS_PATH,
+    Read, SNAPSHOT_PATH, WATERMARK_PATH,
 };
-use cretoai_control::archiver::{PruningStatus, SetWatermark};
+use cretoai_control::archiver::{CUTOFF_TOPIC, Cutoff, PruningStatus, SetWatermark};
 use cretoai_store::Watermark;
 use cretoai_types::{Epoch, Genesis, Hash, Sequence, encode};
 use futures::stream;
@@ -45,6 +45,7 @@ pub(super) fn routes() -> Router<Arc<ServerState>> {
         .route(ARCHIVER_SNAPSHOT_PATH, get(live_snapshot))
         .route(INCREMENT_PATH, get(increment))
         .route(WATERMARK_PATH, put(set_watermark))
+        .route(CUTOFF_PATH, post(log_cutoff))
 }
 
 type Parameters = HashMap<String, String>;
@@ -231,6 +232,16 @@ async fn set_watermark(
     let set = tokio::task::spawn_blocking(move || archiver.set_watermark(source, watermark)).await;
     let failed = |error: String| ApiError::internal(format!("reading the store failed: {error}"));
     set.map_err(|error| failed(error.to_string()))?.map(Json).map_err(|it| failed(it.to_string()))
+}
+
+async fn log_cutoff(
+    State(server): State<Arc<ServerState>>,
+    bytes: Result<Bytes, BytesRejection>,
+) -> Result<StatusCode, ApiError> {
+    let cutoff: Cutoff = serde_json::from_slice(&body(bytes)?)
+        .map_err(|error| ApiError::new(StatusCode::BAD_REQUEST, "bad_cutoff", error.to_string()))?;
+    super::client_api::log(server, CUTOFF_TOPIC, cutoff.to_json()).await?;
+    Ok(StatusCode::NO_CONTENT)
 }
 
 async fn live_lineage(State(server): State<Arc<ServerState>>) -> Result<Vec<u8>, ApiError> {

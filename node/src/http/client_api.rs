@@ -72,6 +72,19 @@ pub fn router_with(
     api.within(move |api, request| door::guard(Arc::clone(&server), api, request))
 }
 
+/// Submits a payload on the node's own behalf, and waits until it is final.
+pub(super) async fn log(
+    server: Arc<ServerState>,
+    topic: &str,
+    data: Vec<u8>,
+) -> Result<(), ApiError> {
+    let own = LocalBackend { server, permits: Permits::new(1), rules: None, index: None };
+    let topic = Some(Topic::new(topic).map_err(|error| ApiError::internal(error.to_string()))?);
+    let payload =
+        Payload { key: rand::random(), valid_until_ms: own.time_ms()? + 10_000, topic, data };
+    own.commit(&[payload], Duration::from_secs(5)).await.map(drop)
+}
+
 /// The node's own ledger.
 struct LocalBackend {
     server: Arc<ServerState>,

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use cretoai_archive::{Blocks, Increment, Lineage};
 use cretoai_control::{
     archive::{ArchiveClient, ArchiveInfo},
-    archiver::{PruningStatus, SetWatermark},
+    archiver::{Cutoff, PruningStatus, SetWatermark},
     client::ControlError,
     keys::SecretKey,
 };
@@ -40,6 +40,10 @@ pub trait LiveSource: Send + Sync {
     async fn set_watermark(&self, _: &SetWatermark) -> Result<Option<PruningStatus>, ControlError> {
         Ok(None)
     }
+    /// Logs a cutoff in the chain. Returns false if the node does not support that.
+    async fn log_cutoff(&self, _: &Cutoff) -> Result<bool, ControlError> {
+        Ok(false)
+    }
 }
 
 #[async_trait]
@@ -61,6 +65,10 @@ impl LiveSource for ArchiveClient {
         request: &SetWatermark,
     ) -> Result<Option<PruningStatus>, ControlError> {
         Self::set_watermark(self, request).await
+    }
+
+    async fn log_cutoff(&self, cutoff: &Cutoff) -> Result<bool, ControlError> {
+        Self::log_cutoff(self, cutoff).await
     }
 }
 

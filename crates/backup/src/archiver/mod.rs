@@ -6,6 +6,7 @@
 //! resets only when the bucket reaches the checkpoints of a majority of the nodes.
 
 mod anchoring;
+mod expiry;
 mod live;
 pub mod serve;
 pub mod watermark;
@@ -13,6 +14,7 @@ pub mod watermark;
 use crate::{
     BackupError,
     create::{Created, Subject, create},
+    cutoff::expired_segments,
     history::{LATEST, claimed_hash},
     key::OLD_KEYS,
     manifest::{MERGED, Summary, owner},
@@ -48,6 +50,7 @@ const MERGE_BYTES: u64 = 128 << 20;
 const MERGE_AGE: SignedDuration = SignedDuration::from_hours(24);
 /// The least interval between merges that the size of the increments does not call for.
 const MERGE_INTERVAL: Duration = Duration::from_secs(60);
+const SWEEP_INTERVAL: Duration = Duration::from_hours(24);
 /// Rounds within the permitted lag. One may fail without exceeding it.
 const ROUNDS: u32 = 3;
 /// Rounds between two checks that the bucket still has the objects behind the watermark.
@@ -86,6 +89,13 @@ struct State {
     rollback: Option<String>,
     lock_warning: Option<String>,
     prune_warning: Option<String>,
+    expiry_warning: Option<String>,
+    /// Whether `base` starts before the cutoff.
+    has_expired_segments: bool,
+    /// The name after which the next audit lists objects.
+    audited: String,
+    /// The last time that pruning included superseded backups and old increments.
+    swept_at: Option<Instant>,
     /// The client list, until it is in the bucket.
     client_list: Option<String>,
     /// The timeline as of the last round.
@@ -102,6 +112,8 @@ pub struct Archiver {
     cluster: String,
     max_lag: Duration,
     state: Mutex<State>,
+    /// Held during a round.
+    round: tokio::sync::Mutex<()>,
     needs_merge: Notify,
     merged: Notify,
 }
@@ -119,12 +131,13 @@ impl Archiver {
         max_lag: Duration,
     ) -> Self {
         Self {
-            repository,
+            repository: repository.without_superseded(),
             nodes: Box::new(nodes),
             chain_id,
             cluster: format!("{cluster}{MERGED}"),
             max_lag,
             state: Mutex::default(),
+            round: tokio::sync::Mutex::default(),
             needs_merge: Notify::new(),
             merged: Notify::new(),
         }
@@ -153,6 +166,7 @@ impl Archiver {
             &state.gap,
             &state.lock_warning,
             &state.prune_warning,
+            &state.expiry_warning,
         ];
         let mut errors: Vec<&str> = errors.into_iter().flatten().map(String::as_str).collect();
         errors.dedup();
@@ -223,6 +237,7 @@ impl Archiver {
     /// # Errors
     /// The bucket failed, or too few nodes responded.
     pub async fn round(&self) -> Result<bool, BackupError> {
+        let _round = self.round.lock().await;
         let result = self.try_round().await;
         // Whatever keeps a round from reading the bucket may also have destroyed the backup.
         let base = self.state().base.clone().filter(|_| result.is_ok());
@@ -238,6 +253,7 @@ impl Archiver {
         }
         let is_due = base.is_some_and(|base| {
             base.key != self.repository.key_id()
+                || state.has_expired_segments
                 || Timestamp::now().duration_since(base.made_at) >= MERGE_AGE
                 || (is_blocked && state.sequence > Some(base.sequence))
         });
@@ -301,20 +317,30 @@ impl Archiver {
         Ok(None)
     }
 
-    /// Checks that no lifecycle rule or person has removed an object of a backup.
-    async fn audit(&self, id: &str) -> Result<crate::manifest::Manifest, BackupError> {
-        let base = self.repository.manifest(id).await?;
-        self.repository.check_present(&base).await?;
-        self.state().rounds_cached = 0;
-        Ok(base)
+    /// Checks that no lifecycle rule or person has removed an object of a backup. Consecutive calls
+    /// cover all objects, one page of the listing each.
+    async fn audit(&self, id: &str) -> Result<(), BackupError> {
+        let (base, after) = (self.repository.manifest(id).await?, self.state().audited.clone());
+        let audited = self.repository.check_page(&base, &after).await?;
+        let mut state = self.state();
+        (state.audited, state.rounds_cached) = (audited, 0);
+        Ok(())
     }
 
     async fn open(&self) -> Result<Timeline, BackupError> {
         let timeline = Timeline::open_buffered(&self.repository, LATEST, 0).await?;
-        let base = self.audit(&timeline.id).await?;
-        let gap = self.gap_before(base.first()).await?;
+        let manifest = self.repository.manifest(&timeline.id).await?;
+        self.repository.check_present(&manifest).await?;
+        let (mut base, expired) =
+            (manifest.summary(), self.repository.expired(&self.cluster).await?);
+        // Expired records are no gap, and nodes need not wait for a backup of them.
+        if base.first <= expired.saturating_add(1) {
+            base.first = 1;
+        }
+        let gap = self.gap_before(base.first).await?;
         let mut state = self.state();
-        (state.gap, state.base) = (gap, Some(base.summary()));
+        (state.gap, state.base, state.rounds_cached) = (gap, Some(base), 0);
+        state.has_expired_segments = expired_segments(&manifest, expired) > 0;
         Ok(timeline)
     }
 
@@ -544,11 +570,7 @@ impl Archiver {
                 }
                 return Err(failure);
             }
-            let retention = Retention { count: Some(1), max_age: None };
-            let pruned = prune(repository, retention, Some(&id), &[]).await;
-            if let Some(error) = &pruned.failure {
-                warn!(error, "merged increments were not removed");
-            }
+            let prune_warning = self.prune(&id).await;
             let mut lock_warning = warnings.into_iter().find(|it| it.starts_with(LOCK_WARNING));
             // Only the first merge of a day extends the locks by itself.
             if lock_warning.is_none() && self.state().lock_warning.is_some() {
@@ -557,11 +579,29 @@ impl Archiver {
             }
             let mut state = self.state();
             (state.timeline, state.needs_merge, state.is_stuck) = (None, false, false);
-            (state.lock_warning, state.prune_warning) = (lock_warning, pruned.failure);
+            (state.lock_warning, state.prune_warning) = (lock_warning, prune_warning);
             state.merged_at = Some(Instant::now());
             return Ok(());
         }
         Err(too_few(0, count, error))
+    }
+
+    /// Removes what the merged backup `id` replaces, and returns the reason if that fails. What the
+    /// bucket refused to delete earlier is tried again once a day.
+    async fn prune(&self, id: &str) -> Option<String> {
+        let sweeps = self.state().swept_at.is_none_or(|at| at.elapsed() >= SWEEP_INTERVAL);
+        let mut repository = self.repository.clone();
+        if sweeps {
+            (repository, self.state().swept_at) =
+                (repository.with_superseded(), Some(Instant::now()));
+        }
+        let retention = Retention { count: Some(1), max_age: None };
+        let failure = prune(&repository, retention, Some(id), &[]).await.failure;
+        failure.iter().for_each(|error| warn!(error, "merged increments were not removed"));
+        // Another archiver's increments may overlap the new backup, but not the one before.
+        let merged = self.state().base.as_ref().filter(|_| failure.is_some()).map(|it| it.sequence);
+        self.repository.skip_increments_before(merged.unwrap_or(0));
+        failure
     }
 }
 

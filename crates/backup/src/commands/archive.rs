@@ -16,6 +16,8 @@ use tokio::signal::unix::{SignalKind, signal};
 
 /// The time for the last round. Kubernetes allows 30 seconds by default.
 const SHUTDOWN: Duration = Duration::from_secs(15);
+/// The time to notice a wrong clock or a mistyped age before anything expires.
+const EXPIRY_DELAY: Duration = Duration::from_hours(6);
 
 #[derive(Args)]
 pub struct Arguments {
@@ -34,6 +36,10 @@ pub struct Arguments {
     /// The name of the cluster, as for `create`.
     #[arg(long, default_value = "")]
     cluster: String,
+    /// Delete records from the bucket once they are this many days old. The default keeps all.
+    #[arg(long, env = "CRETO_RECORDS_MAX_AGE_DAYS", value_name = "DAYS",
+        value_parser = clap::value_parser!(u64).range(1..=36_500))]
+    max_age_days: Option<u64>,
     #[command(flatten)]
     anchoring: Witnesses,
     /// Serve /status and /metrics at this address.
@@ -53,7 +59,8 @@ fn max_lag(text: &str) -> Result<Duration, &'static str> {
 }
 
 pub async fn run(arguments: Arguments) -> Result<Value> {
-    let Arguments { place, nodes, reader, max_lag, cluster, anchoring, listen } = arguments;
+    let Arguments { place, nodes, reader, max_lag, cluster, max_age_days, anchoring, listen } =
+        arguments;
     let nodes = Addresses { hosts: nodes, key: key(&reader)? };
     let (repository, interval) = (place.open()?, anchoring.anchor_interval);
     let anchorer = match anchoring.anchorer(&repository) {
@@ -77,10 +84,17 @@ pub async fn run(arguments: Arguments) -> Result<Value> {
             None => std::future::pending().await,
         }
     };
+    let expiry = async {
+        match max_age_days {
+            Some(days) => archiver.run_expiry(Duration::from_hours(24 * days), EXPIRY_DELAY).await,
+            None => std::future::pending().await,
+        }
+    };
     let mut terminate = signal(SignalKind::terminate())?;
     tokio::select! {
         () = archiver.run() => {}
         () = anchors => {}
+        () = expiry => {}
         _ = terminate.recv() => {}
         _ = tokio::signal::ctrl_c() => {}
     }

@@ -12,6 +12,7 @@ mod upload;
 
 use crate::{
     BackupError,
+    cutoff::expired_segments,
     manifest::{Manifest, Object, VERSION, is_merged},
     repository::{Repository, note_of},
     reuse::{Writer, known},
@@ -140,6 +141,9 @@ pub async fn create(
     repository.trust().check_pin("the node's archive", &lineage)?;
     let info = tried(|| node.info()).await?;
     let (blocks, first) = info.map_or((false, 1), |info| (info.blocks, info.first));
+    // A node may still have records that have expired in the bucket.
+    let mut expired = if blocks { repository.expired(&subject.cluster).await? } else { 0 };
+    let first = first.max(expired.saturating_add(1));
     let writer = Writer { blocks, is_archiver: is_merged(&subject.cluster) };
     let mut known = awake(node, AWAKE, known(repository, &lineage, writer)).await?;
     let lineage = completed(repository, &known.lineages, lineage).await?;
@@ -163,6 +167,7 @@ pub async fn create(
     };
     let upload = Upload { node, blocks, first, repository, lineage: &lineage, empty };
     let Made { mut manifest, mut new_data } = upload.run(&mut known).await?;
+    manifest.skip(expired_segments(&manifest, expired));
     new_data += awake(node, AWAKE, reencrypt(repository, &mut manifest, known.doubt)).await?;
     let signed_by = lineage.0.last().and_then(|chain| {
         let epoch = chain.checkpoint.as_ref()?.state.epoch;
@@ -176,6 +181,12 @@ pub async fn create(
         manifest.snapshot = Some(object);
         new_data += if new { object.stored } else { 0 };
     }
+    // The cutoff may have moved during the upload. Writing it again moves it to the current key.
+    if blocks && let Some(cutoff) = repository.cutoff(&manifest.cluster).await? {
+        manifest.skip(expired_segments(&manifest, cutoff.sequence));
+        repository.put_cutoff(&cutoff).await?;
+        expired = cutoff.sequence;
+    }
     manifest.set_version();
     let id = repository.publish(&manifest).await?;
     info!(id, sequence = manifest.sequence, "backup created");
@@ -184,7 +195,7 @@ pub async fn create(
         Some(_) => format!("an object was lost: {lost}"),
     });
     let mut warnings = Vec::from_iter(lost);
-    warnings.extend(manifest.start.map(|_| {
+    warnings.extend(manifest.start.filter(|start| start.sequence > expired).map(|_| {
         format!("the backup starts at sequence {}; earlier records are pruned", manifest.first())
     }));
     // That takes a request per object, and an archiver may merge every few minutes.

@@ -240,11 +240,13 @@ pub(crate) struct Records<'a> {
     manifest: &'a Manifest,
     /// The chain hash after each sequence, from the segment that was read last.
     cached: Vec<(u64, Hash)>,
+    /// The records up to this sequence need not be contained.
+    pub(crate) expired: u64,
 }
 
 impl<'a> Records<'a> {
     pub(crate) const fn new(repository: &'a Repository, manifest: &'a Manifest) -> Self {
-        Self { repository, manifest, cached: Vec::new() }
+        Self { repository, manifest, cached: Vec::new(), expired: 0 }
     }
 
     async fn chain_hash(&mut self, sequence: u64) -> Result<Option<Hash>, BackupError> {
@@ -291,11 +293,14 @@ impl<'a> Records<'a> {
             Err(error) if error.is_lost() => return Ok(false),
             theirs => theirs?,
         };
-        let Some(ours) = self.chain_hash(theirs.sequence).await? else { return Ok(false) };
+        let Some(ours) = self.chain_hash(theirs.sequence).await? else {
+            return Ok((1..=self.expired).contains(&theirs.sequence));
+        };
         if ours != theirs.chain_hash && certified(self.repository, other).await?.is_some() {
             let why = format!("their chain hashes differ at sequence {}", theirs.sequence);
             return Err(conflict(id, other, why));
         }
-        Ok(ours == theirs.chain_hash && self.manifest.first() <= theirs.first())
+        let needed = theirs.first().max(self.expired.saturating_add(1));
+        Ok(ours == theirs.chain_hash && self.manifest.first() <= needed)
     }
 }

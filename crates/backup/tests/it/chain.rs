@@ -91,10 +91,14 @@ impl Chain {
 
     /// Appends records with one payload of `content` each, and signs a checkpoint.
     pub fn grow(&mut self, records: u64, content: u8) -> &mut Self {
+        self.append(records, &[content; 100])
+    }
+
+    pub fn append(&mut self, records: u64, data: &[u8]) -> &mut Self {
         let domain = Domain { chain_id: self.id, epoch: self.validators.epoch };
         for _ in 0..records {
             let sequence = Sequence(self.records.len() as u64 + 1);
-            let (key, data) = ([content; 16], vec![content; 100]);
+            let (key, data) = ([data[0]; 16], data.to_vec());
             let topic = self.topic.clone();
             let payloads = vec![Payload { key, valid_until_ms: sequence.0, topic, data }];
             let (author, tip) = (NodeId(0), self.tip);

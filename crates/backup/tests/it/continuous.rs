@@ -55,7 +55,7 @@ impl Cluster {
         (0..4).for_each(|node| self.set(node, chain.clone()));
     }
 
-    fn set(&self, node: u8, source: impl LiveSource + 'static) {
+    pub fn set(&self, node: u8, source: impl LiveSource + 'static) {
         self.0.lock().unwrap().insert(node.to_string(), Arc::new(source));
     }
 

@@ -157,23 +157,59 @@ async fn idle_archiver_extends_locks_after_a_day_and_reports_a_refusal() {
 }
 
 #[tokio::test]
-async fn refused_deletes_are_reported_and_add_no_requests_between_merges() {
+async fn refused_deletes_are_reported_and_add_no_requests() {
     let mock = Mock::start("access-key").await;
     let repository = bucket("chains", &mock.url).repository(Chain::new().id).unwrap();
     let (mut chain, nodes, archiver) = started(&repository).await;
     mock.state().refuses_deletes = true;
-    let mut requests = Vec::new();
-    for _ in 0..3 {
+    let (mut rounds, mut cycles) = (Vec::new(), Vec::new());
+    for _ in 0..7 {
+        mock.state().requests = 0;
         for round in 0..6 {
             nodes.serve(chain.grow(1, 0));
-            mock.state().requests = 0;
+            // Short pages would show a round that lists old increments.
+            mock.state().has_long_pages = round != 2;
+            let before = mock.state().requests;
             assert!(archiver.round().await.unwrap());
-            requests.extend((round == 2).then(|| mock.state().requests));
+            rounds.extend((round == 2).then(|| mock.state().requests - before));
         }
         archiver.merge().await.unwrap();
+        cycles.push(mock.state().requests);
     }
-    assert_eq!(requests, [requests[0]; 3]);
+    assert_eq!(rounds, [rounds[0]; 7]);
+    assert!(cycles[6] <= cycles[2], "{cycles:?}");
     assert!(archiver.status().error.unwrap().contains("retention policy refuses deletes"));
+    assert_eq!((ids(&repository).await.len(), restored(&repository).await), (8, (44, 44)));
+
+    mock.state().refuses_deletes = false;
+    nodes.archiver(&repository).merge().await.unwrap();
+    assert_eq!((ids(&repository).await.len(), restored(&repository).await), (1, (44, 44)));
+    let is_left = |key: &String| key.contains("/superseded/") || key.contains("/continuous/");
+    assert!(!mock.state().objects.keys().any(is_left));
+}
+
+#[tokio::test]
+async fn rounds_take_the_same_requests_with_more_objects_and_still_notice_a_loss() {
+    let mock = Mock::start("access-key").await;
+    mock.state().has_long_pages = true;
+    let repository = bucket("chains", &mock.url).repository(Chain::new().id).unwrap();
+    let (_chain, _nodes, archiver) = started(&repository).await;
+    archiver.round().await.unwrap();
+    let own = mock.state().objects.keys().find(|it| it.contains("/objects/")).unwrap().clone();
+    let audit = async || {
+        mock.state().requests = 0;
+        for _ in 0..31 {
+            archiver.round().await.unwrap();
+        }
+        mock.state().requests
+    };
+    let few = audit().await;
+    let directory = own.rsplit_once('/').unwrap().0;
+    mock.state().objects.extend((0..1500).map(|n| (format!("{directory}/{n:064}"), "".into())));
+    mock.state().objects.remove(&own);
+    assert_eq!(audit().await, few);
+    audit().await;
+    assert_eq!(archiver.status().sequence, None);
 }
 
 #[tokio::test]

@@ -41,6 +41,10 @@ pub struct State {
     pub object_reads: usize,
     pub refuses_deletes: bool,
     pub requests: usize,
+    /// Use the page size of real servers.
+    pub has_long_pages: bool,
+    /// The number of writes and deletes after which every request is refused.
+    pub writes_left: Option<usize>,
 }
 
 #[derive(Clone)]
@@ -155,6 +159,11 @@ fn token(head: &Parts, body: &[u8]) -> Option<Response<Bytes>> {
 impl State {
     fn store(&mut self, head: &Parts, body: Bytes) -> Response<Bytes> {
         self.requests += 1;
+        match &mut self.writes_left {
+            Some(0) => return error(403, "AccessDenied"),
+            Some(left) if ["PUT", "DELETE"].contains(&head.method.as_str()) => *left -= 1,
+            _ => {}
+        }
         let query = head.uri.query().unwrap_or_default();
         if !header(head, "authorization").contains(self.credential)
             && !query.contains(self.credential)
@@ -228,7 +237,8 @@ impl State {
         }
         let matches =
             |(key, _): &(&String, &Bytes)| key.starts_with(prefix) && key.as_str() > after;
-        let page: Vec<_> = self.objects.iter().filter(matches).take(PAGE).collect();
+        let size = if self.has_long_pages { 1000 } else { PAGE };
+        let page: Vec<_> = self.objects.iter().filter(matches).take(size).collect();
         let mut xml = String::from("<ListBucketResult>");
         for (key, content) in &page {
             xml += &format!(
@@ -237,7 +247,7 @@ impl State {
                 content.len()
             );
         }
-        if let Some((last, _)) = page.get(PAGE - 1) {
+        if let Some((last, _)) = page.get(size - 1) {
             xml += &format!("<NextContinuationToken>{last}</NextContinuationToken>");
         }
         respond(200, xml + "</ListBucketResult>")

@@ -10,7 +10,11 @@
 //! PREFIX/CHAIN/clients/NAME       a revision of the client list, likewise
 //! PREFIX/CHAIN/held/ID            there while the backup is exempt from retention
 //! PREFIX/CHAIN/unfinished/NAME    the segments that a cluster's unfinished backup has
+//! PREFIX/CHAIN/cutoffs/NAME       the point up to which records have expired; encrypted
+//! PREFIX/CHAIN/superseded/ID      there if the bucket refused to delete an outdated backup
 //! ```
+
+mod superseded;
 
 use crate::{
     BackupError,
@@ -24,7 +28,7 @@ use crate::{
 };
 use bytes::Bytes;
 use cretoai_types::Hash;
-use futures::TryStreamExt;
+use futures::{StreamExt, TryStreamExt};
 use jiff::Timestamp;
 use object_store::{
     Error, Extensions, GetOptions, ObjectMeta, ObjectStore, ObjectStoreExt, PutMode, PutOptions,
@@ -45,6 +49,8 @@ const FRESH_SECONDS: i64 = 12 * 3600;
 /// The number of reads after which an object is called damaged. Before that, the answer may have
 /// been damaged on its way.
 const READS: usize = 3;
+/// The names in one response of a listing.
+const PAGE: usize = 1000;
 /// The most that a manifest may have.
 const MAX_MANIFEST: u64 = 256 << 20;
 
@@ -75,6 +81,8 @@ pub struct Repository {
     old_keys: Vec<BackupKey>,
     s3: Option<Arc<S3Api>>,
     bytes_read: Arc<AtomicU64>,
+    /// Set in the archiver's view: the sequence from which it lists increments.
+    first_increment: Option<Arc<AtomicU64>>,
 }
 
 impl Repository {
@@ -99,6 +107,7 @@ impl Repository {
             old_keys: Vec::new(),
             s3: None,
             bytes_read,
+            first_increment: None,
         }
     }
 
@@ -213,8 +222,12 @@ impl Repository {
         self.root.clone().join("unfinished").join(name)
     }
 
-    pub(crate) fn client_list_path(&self, name: &str) -> Path {
-        self.root.clone().join("clients").join(name)
+    pub(crate) fn path_in(&self, directory: &str, name: &str) -> Path {
+        self.root.clone().join(directory).join(name)
+    }
+
+    pub(crate) fn is_of_chain(&self, chain_id: &str) -> bool {
+        self.root.filename() == Some(chain_id)
     }
 
     pub(crate) fn increment_path(&self, name: &str) -> Path {
@@ -419,7 +432,7 @@ impl Repository {
         let damaged = |why| BackupError::Damaged { object: self.shown(path), why };
         let manifest = Manifest::read(id, bytes).map_err(damaged)?;
         let chain = manifest.chain_id.to_string();
-        if self.root.filename() != Some(chain.as_str()) {
+        if !self.is_of_chain(&chain) {
             return Err(damaged(format!("it is of chain {chain}")));
         }
         Ok(manifest)
@@ -511,7 +524,9 @@ impl Repository {
         let ids: BTreeSet<&str> =
             listed.iter().filter_map(|(name, _)| name.strip_suffix(".json")).collect();
         let mut backups = Vec::new();
-        for id in ids {
+        // A superseded backup is the only one left if its successor was lost.
+        let (hidden, newest) = (self.hidden().await?, ids.iter().rfind(|id| marks.contains(**id)));
+        for &id in ids.iter().filter(|id| Some(*id) == newest || !hidden.contains(**id)) {
             let verified = marks.contains(id);
             let manifest = match self.manifest(id).await {
                 Ok(manifest) => {
@@ -558,10 +573,8 @@ impl Repository {
     /// Records that a backup does not verify, because an object is lost or damaged.
     pub(crate) async fn mark_damaged(&self, id: &str) -> Result<(), BackupError> {
         // Without this mark, the next backup would trust what an older one shares with this one.
-        let path = self.damaged_path(id);
-        let written = self.store.put(&path, Timestamp::now().to_string().into()).await;
-        let unmarked = self.remove(&self.verified_path(id)).await;
-        unmarked.and(written.map(drop).map_err(|error| self.failed("writing", &path, &error)))
+        let written = self.mark(&self.damaged_path(id)).await;
+        self.remove(&self.verified_path(id)).await.and(written)
     }
 
     /// Whether one of `backups` was found damaged, and has not been verified since.
@@ -577,9 +590,20 @@ impl Repository {
     /// Those of [`Self::manifest`].
     pub async fn hold(&self, id: &str) -> Result<(), BackupError> {
         self.manifest(id).await?;
-        let path = self.hold_path(id);
-        let written = self.store.put(&path, Timestamp::now().to_string().into()).await;
-        written.map(drop).map_err(|error| self.failed("writing", &path, &error))
+        self.mark(&self.hold_path(id)).await
+    }
+
+    async fn mark(&self, path: &Path) -> Result<(), BackupError> {
+        let written = self.store.put(path, Timestamp::now().to_string().into()).await;
+        written.map(drop).map_err(|error| self.failed("writing", path, &error))
+    }
+
+    /// The time at which a manifest was written, by the bucket's clock.
+    pub(crate) async fn published_at(&self, id: &str) -> Result<Timestamp, BackupError> {
+        let path = self.manifest_path(id);
+        let found = self.store.head(&path).await;
+        let found = found.map_err(|error| self.failed("looking for", &path, &error))?;
+        Ok(Timestamp::from_second(found.last_modified.timestamp()).unwrap_or_default())
     }
 
     /// Subjects a backup to retention again.
@@ -632,6 +656,26 @@ impl Repository {
         absent.map_or(Ok(()), |object| Err(self.missing(object)))
     }
 
+    /// Like [`Self::check_present`], for the one page of the listing after the name `after`.
+    /// Returns the value for the next call.
+    pub(crate) async fn check_page(
+        &self,
+        manifest: &Manifest,
+        after: &str,
+    ) -> Result<String, BackupError> {
+        let path = self.root.clone().join("objects");
+        let page = self.store.list_with_offset(Some(&path), &self.object(after.max("0")));
+        let page = page.take(PAGE).map_ok(|it| it.location.filename().unwrap_or("").to_owned());
+        let page: BTreeSet<String> =
+            page.try_collect().await.map_err(|error| self.failed("listing", &path, &error))?;
+        let end = page.last().filter(|_| page.len() == PAGE);
+        let absent = manifest.objects().find(|object| {
+            let name = object.name();
+            *name > *after && end.is_none_or(|end| name < *end) && !page.contains(&name)
+        });
+        absent.map_or_else(|| Ok(end.cloned().unwrap_or_default()), |it| Err(self.missing(it)))
+    }
+
     /// Removes a backup: its manifest first, so that it never looks whole. Its objects stay.
     ///
     /// # Errors
@@ -639,6 +683,7 @@ impl Repository {
     pub async fn withdraw(&self, id: &str) -> Result<(), BackupError> {
         self.remove(&self.manifest_path(id)).await?;
         self.remove(&self.verified_path(id)).await?;
+        self.remove(&self.path_in(superseded::DIRECTORY, id)).await?;
         self.remove(&self.damaged_path(id)).await
     }
 

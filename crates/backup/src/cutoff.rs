@@ -1,0 +1,89 @@
+//! The point up to which a cluster's records have expired.
+//!
+//! A cutoff is the only permission to drop records that no other backup has. Backups start after
+//! it, and [`crate::prune`] requires containment only from there on. Invariant: a cutoff that cannot
+//! be read or authenticated does not count, so a fault keeps more and never less.
+
+use crate::{
+    BackupError,
+    client_list::parse_revision,
+    manifest::{Manifest, Object, owner},
+    repository::Repository,
+};
+use cretoai_control::archiver::Cutoff;
+use std::cmp::Reverse;
+use tracing::warn;
+
+const DIRECTORY: &str = "cutoffs";
+
+/// The number of a backup's segments that end at or before the sequence `cutoff`. The last one
+/// never counts, because it ties the backup to its certificate.
+pub(crate) fn expired_segments(manifest: &Manifest, cutoff: u64) -> usize {
+    let count = manifest.segments.partition_point(|segment| segment.last <= cutoff);
+    count.min(manifest.segments.len().saturating_sub(1))
+}
+
+impl Repository {
+    /// The newest cutoff of the cluster that a manifest names.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn cutoff(&self, cluster: &str) -> Result<Option<Cutoff>, BackupError> {
+        Ok(self.find_cutoff(cluster).await?.map(|(cutoff, ..)| cutoff))
+    }
+
+    /// The last sequence that has expired, or 0.
+    pub(crate) async fn expired(&self, cluster: &str) -> Result<u64, BackupError> {
+        Ok(self.cutoff(cluster).await?.map_or(0, |cutoff| cutoff.sequence))
+    }
+
+    async fn find_cutoff(
+        &self,
+        cluster: &str,
+    ) -> Result<Option<(Cutoff, String, Object)>, BackupError> {
+        let listed = self.list(DIRECTORY).await?.into_iter();
+        let mut names: Vec<_> =
+            listed.filter_map(|(name, _)| Some((parse_revision(&name)?, name))).collect();
+        // Anybody who can write to the bucket can add an unencrypted one.
+        names.retain(|((_, object), _)| {
+            self.decrypts(object.key) && (object.key.is_some() || self.key_id().is_none())
+        });
+        names.sort_by_key(|((sequence, it), _)| Reverse((*sequence, it.key == self.key_id())));
+        for ((_, object), name) in names {
+            let content = match self.get_at(self.path_in(DIRECTORY, &name), &object).await {
+                Err(error) if error.is_lost() => {
+                    warn!(%error, "ignoring a cutoff");
+                    continue;
+                }
+                content => content?,
+            };
+            if let Ok(cutoff) = serde_json::from_slice::<Cutoff>(&content)
+                && cutoff.cluster == owner(cluster)
+                && self.is_of_chain(&cutoff.chain_id)
+            {
+                return Ok(Some((cutoff, name, object)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Stores a cutoff in the place of the previous one, unless that is later.
+    pub(crate) async fn put_cutoff(&self, cutoff: &Cutoff) -> Result<(), BackupError> {
+        let previous = self.find_cutoff(&cutoff.cluster).await?;
+        if previous.as_ref().is_some_and(|(old, _, object)| {
+            (old.sequence, object.key == self.key_id()) >= (cutoff.sequence, true)
+        }) {
+            return Ok(());
+        }
+        let content = cutoff.to_json();
+        let object = self.describe(&content);
+        let name = format!("{}-{}-{}", cutoff.sequence, object.bytes, object.name());
+        self.write_at(self.path_in(DIRECTORY, &name), object, content.into()).await?;
+        if let Some((_, name, _)) = previous
+            && let Err(error) = self.remove(&self.path_in(DIRECTORY, &name)).await
+        {
+            warn!(%error, "the previous cutoff was not removed");
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,182 @@
+//! Expiry of the oldest records. Record N of a [`Chain`] has the time 1000 + N milliseconds.
+
+use crate::{
+    KEEP_ONE, bucket,
+    chain::Chain,
+    continuous::{Cluster, restored},
+    mock::Mock,
+};
+use async_trait::async_trait;
+use bytes::Bytes;
+use cretoai_backup::{
+    BackupError,
+    archiver::{Archiver, LiveSource},
+    bucket::Bucket,
+    extract::extract,
+    prune::prune,
+    repository::Repository,
+    timeline::Timeline,
+};
+use cretoai_control::{
+    archiver::{CUTOFF_TOPIC, Cutoff, PruningStatus, SetWatermark, Watermark},
+    client::ControlError,
+};
+use cretoai_verify::extract::Scope;
+use jiff::Timestamp;
+use std::{sync::Arc, time::Duration};
+use tokio::sync::Mutex;
+
+/// Keeps the records from 9 on, and the object with 7 and 8 before them.
+const MAX_AGE: Duration = Duration::from_millis(3);
+
+#[derive(Clone)]
+struct Node {
+    chain: Arc<Mutex<Chain>>,
+    watermark: Arc<Mutex<Option<Watermark>>>,
+    is_byzantine: bool,
+}
+
+#[async_trait]
+impl LiveSource for Node {
+    async fn live_lineage(&self) -> Result<Bytes, ControlError> {
+        self.chain.lock().await.live_lineage().await
+    }
+
+    async fn increment(&self, after: u64, epoch: u64) -> Result<Bytes, ControlError> {
+        self.chain.lock().await.increment(after, epoch).await
+    }
+
+    async fn set_watermark(
+        &self,
+        it: &SetWatermark,
+    ) -> Result<Option<PruningStatus>, ControlError> {
+        self.watermark.lock().await.clone_from(&it.watermark);
+        Ok(None)
+    }
+
+    async fn log_cutoff(&self, cutoff: &Cutoff) -> Result<bool, ControlError> {
+        let mut chain = self.chain.lock().await;
+        chain.topic = Some(CUTOFF_TOPIC.parse().unwrap());
+        chain.append(1, &if self.is_byzantine { b"{}".to_vec() } else { cutoff.to_json() });
+        Ok(true)
+    }
+}
+
+/// Twelve records of two epochs, in a merged backup.
+struct World {
+    mock: Mock,
+    repository: Repository,
+    node: Node,
+}
+
+impl World {
+    async fn new() -> Self {
+        let (mock, mut chain) = (Mock::start("access-key").await, Chain::raised());
+        mock.state().has_long_pages = true;
+        chain.rotate(2).grow(2, 0).grow(2, 0).grow(2, 0).grow(2, 0).grow(2, 0);
+        let repository = bucket("chains", &mock.url).repository(chain.id).unwrap();
+        let node =
+            Node { chain: Arc::new(chain.into()), watermark: Arc::default(), is_byzantine: false };
+        let world = Self { mock, repository, node };
+        world.archiver().merge().await.unwrap();
+        world
+    }
+
+    fn archiver(&self) -> Archiver {
+        let nodes = Cluster::default();
+        nodes.set(0, self.node.clone());
+        nodes.archiver(&self.repository)
+    }
+
+    async fn expire(&self) -> anyhow::Result<()> {
+        let archiver = self.archiver();
+        archiver.expire(MAX_AGE, Timestamp::from_millisecond(1012)?).await?;
+        Ok(archiver.merge().await?)
+    }
+
+    async fn latest(&self) -> Timeline {
+        Timeline::open(&self.repository, "latest").await.unwrap()
+    }
+
+    async fn scheduled_backup(&self) -> String {
+        self.node.chain.lock().await.verified_backup(&self.repository, "prod").await
+    }
+}
+
+#[tokio::test]
+async fn expiry_is_logged_shrinks_the_bucket_and_is_named_by_extracts() {
+    let world = World::new().await;
+    let (repository, scheduled) = (&world.repository, world.scheduled_backup().await);
+    let oldest = world.latest().await.manifest.segments[0].object;
+    world.expire().await.unwrap();
+    assert_eq!(restored(repository).await, (13, 7));
+    repository.get(&oldest).await.expect("a backup within its retention stays whole");
+    // The node still has all records, and must not bring them back.
+    let next = world.scheduled_backup().await;
+    assert_eq!(prune(repository, KEEP_ONE, Some(&next), &[]).await.backups, [scheduled]);
+    assert!(repository.get(&oldest).await.unwrap_err().is_lost());
+
+    let archiver = world.archiver();
+    assert!(archiver.round().await.unwrap());
+    assert_eq!(archiver.status().error, None);
+    assert_eq!(world.node.watermark.lock().await.as_ref().unwrap().first, 1);
+
+    let (timeline, directory) = (world.latest().await, tempfile::tempdir().unwrap());
+    let since = async |since_ms| {
+        let scope = Scope { topic: CUTOFF_TOPIC.parse().unwrap(), since_ms, until_ms: None };
+        extract(repository, &timeline, scope, &directory.path().join("extract")).await
+    };
+    let Err(BackupError::Expired(cutoff)) = since(1005).await else { panic!("not expired") };
+    assert_eq!((cutoff.sequence, cutoff.before_ms), (6, 1009));
+    assert!(since(1009).await.unwrap().summary.contains(": 1, "));
+}
+
+#[tokio::test]
+async fn one_clock_that_is_ahead_expires_nothing() {
+    let archiver = World::new().await.archiver();
+    let local_is_ahead = archiver.expire(Duration::from_millis(20), Timestamp::MAX).await;
+    let chain_is_ahead = archiver.expire(MAX_AGE, Timestamp::from_second(1).unwrap()).await;
+    assert_eq!((local_is_ahead.unwrap(), chain_is_ahead.unwrap()), (None, None));
+}
+
+#[tokio::test]
+async fn hold_or_missing_log_entry_blocks_expiry() {
+    let mut world = World::new().await;
+    let id = world.latest().await.id;
+    world.repository.hold(&id).await.unwrap();
+    assert!(world.expire().await.unwrap_err().to_string().contains("is held"));
+    world.repository.release(&id).await.unwrap();
+    world.node.is_byzantine = true;
+    assert!(world.expire().await.unwrap_err().to_string().contains("did not log"));
+    assert_eq!(world.repository.cutoff("prod").await.unwrap(), None);
+}
+
+#[tokio::test]
+async fn cutoff_counts_only_for_its_cluster_and_under_its_key() {
+    let world = World::new().await;
+    world.expire().await.unwrap();
+    assert_eq!(world.repository.cutoff("other").await.unwrap(), None);
+    let keyed =
+        Bucket { encryption_key: Some("5e".repeat(32)), ..bucket("chains", &world.mock.url) };
+    assert_eq!(keyed.repository(Chain::new().id).unwrap().cutoff("prod").await.unwrap(), None);
+}
+
+#[tokio::test]
+async fn kill_after_any_write_leaves_latest_restorable() {
+    let world = World::new().await;
+    let (chain, objects) =
+        (world.node.chain.lock().await.clone(), world.mock.state().objects.clone());
+    for writes in 1.. {
+        *world.node.chain.lock().await = chain.clone();
+        world.mock.state().objects = objects.clone();
+        world.mock.state().writes_left = Some(writes);
+        let result = world.expire().await;
+        let was_killed = world.mock.state().writes_left.take() == Some(0);
+        assert!([(13, 13), (13, 7)].contains(&restored(&world.repository).await), "{writes}");
+        world.expire().await.unwrap();
+        assert_eq!(world.latest().await.manifest.first(), 7, "{writes}");
+        if !was_killed {
+            return result.unwrap();
+        }
+    }
+}
