@@ -58,6 +58,9 @@ pub struct Backup {
     /// defaults. Needs a node image of 0.2.0 or later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub continuous: Option<Continuous>,
+    /// Expiry of the oldest records in the bucket. Without it, all records are kept.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub records: Option<BackupRecords>,
     /// CPU and memory of each pod that schedules, archives, uploads, verifies or restores. The
     /// default is small requests with the limits of a node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -89,6 +92,17 @@ impl Backup {
     pub fn key_ring(cluster: &str) -> String {
         format!("{cluster}-backup-keyring")
     }
+}
+
+/// The records that the bucket keeps.
+#[derive(KubeSchema, Clone, Debug, Deserialize, Serialize, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub struct BackupRecords {
+    /// Records older than this are deleted from the bucket for good, unless a backup is held. Needs
+    /// `continuous`, and images of 0.3.0 or later.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 36_500))]
+    pub max_age_days: Option<i32>,
 }
 
 /// Continuous archiving.

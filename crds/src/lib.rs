@@ -27,9 +27,9 @@ mod status;
 pub use admin::{Admin, AdminSigner};
 pub use anchoring::{Anchoring, Witness};
 pub use backup::{
-    ArchiveStatus, Backup, BackupFailure, BackupResources, BackupSummary, BackupVariable,
-    Bootstrap, Continuous, CretoBackup, CretoBackupSpec, CretoBackupStatus, HOLD_ANNOTATION,
-    LastBackup, Recovery, Restored, Retention, SecretKeyRef, VariableSource,
+    ArchiveStatus, Backup, BackupFailure, BackupRecords, BackupResources, BackupSummary,
+    BackupVariable, Bootstrap, Continuous, CretoBackup, CretoBackupSpec, CretoBackupStatus,
+    HOLD_ANNOTATION, LastBackup, Recovery, Restored, Retention, SecretKeyRef, VariableSource,
 };
 pub use destination::{Access, Azure, Destination, Gcs, S3, Store};
 pub use gateway::client::ApiClient;

@@ -1,14 +1,14 @@
 //! What a recovery file has to hold. The plugin saves it, and the operator tells when it changes.
 
 use crate::{Backup, CretoClusterSpec, client_list::seed_secret};
-use k8s_openapi::api::core::v1::Secret;
+use k8s_openapi::api::core::v1::{ConfigMap, Secret};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Annotation on a CretoCluster: the [`Digests`] of its last recovery file, as JSON.
 pub const ANNOTATION: &str = "cretoai.io/recovery-file";
 
-/// A digest for `spec`, and one for each `Secret NAME`.
+/// A digest for `spec`, and one for each `Secret NAME` and `ConfigMap NAME`.
 pub type Digests = BTreeMap<String, String>;
 
 /// The objects that a cluster depends on, by name.
@@ -69,10 +69,17 @@ fn lasting(spec: &CretoClusterSpec) -> Value {
     json!(spec)
 }
 
-/// The digests of a spec and its Secrets. A Secret's UID salts its digest, so that reading the
+/// The digests of a spec and its objects. A Secret's UID salts its digest, so that reading the
 /// CretoCluster does not allow guessing a password.
 #[must_use]
-pub fn digests(spec: &CretoClusterSpec, secrets: &[Secret]) -> Digests {
+pub fn digests(spec: &CretoClusterSpec, secrets: &[Secret], config_maps: &[ConfigMap]) -> Digests {
+    let config_maps =
+        config_maps.iter().map(|ConfigMap { metadata, data, binary_data, .. }| {
+            (
+                format!("ConfigMap {}", metadata.name.as_deref().unwrap_or_default()),
+                json!([data, binary_data]),
+            )
+        });
     let secrets = secrets.iter().map(|Secret { metadata, data, .. }| {
         (
             format!("Secret {}", metadata.name.as_deref().unwrap_or_default()),
@@ -84,6 +91,7 @@ pub fn digests(spec: &CretoClusterSpec, secrets: &[Secret]) -> Digests {
         blake3::hash(value.to_string().as_bytes()).to_string().chars().take(16).collect()
     };
     secrets
+        .chain(config_maps)
         .chain([("spec".to_owned(), lasting(spec))])
         .map(|(part, it)| (part, digest(it)))
         .collect()

@@ -205,6 +205,10 @@ pub struct CretoClusterSpec {
 
     /// Backups of the chain. If omitted, there are none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[x_kube(validation = (
+        "!has(self.records) || !has(self.records.maxAgeDays) || has(self.continuous)",
+        "spec.backup.records.maxAgeDays needs the archiver; set spec.backup.continuous to {}"
+    ))]
     pub backup: Option<Backup>,
 
     /// What to do if preflight checks find slow disks, clock skew or UDP packet loss.

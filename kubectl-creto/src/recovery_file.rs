@@ -136,7 +136,8 @@ pub async fn save(scope: &Scope, wanted: &Save) -> Result<String, Error> {
         chain_id.ok_or_else(|| failed("the cluster has no chain yet; wait until it is Ready"))?;
     let references = References::of(name, &spec);
     let mut secrets = fetch(scope, references.secrets).await?;
-    let saved = serde_json::to_string(&digests(&spec, &secrets))?;
+    let config_maps = fetch(scope, references.config_maps).await?;
+    let saved = serde_json::to_string(&digests(&spec, &secrets, &config_maps))?;
     let list = spec.api.iter().any(|api| api.authenticates()).then(|| list_secret(name));
     secrets.extend(fetch(scope, list).await?);
     let file = RecoveryFile {
@@ -145,7 +146,7 @@ pub async fn save(scope: &Scope, wanted: &Save) -> Result<String, Error> {
         name: name.clone(),
         chain_id,
         secrets,
-        config_maps: fetch(scope, references.config_maps).await?,
+        config_maps,
         service_accounts: fetch(scope, backup.destination.service_account_name.clone()).await?,
         genesis: fetch(scope, [format!("{name}-genesis")]).await?.pop(),
         admin_key: limited(

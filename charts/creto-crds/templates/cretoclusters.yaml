@@ -999,6 +999,13 @@ spec:
                   rule: >-
                     has(self.tokens) || has(self.clients) || !has(self.service) ||
                     (!has(self.service.route) && (!has(self.service.type) || self.service.type == 'ClusterIP'))
+                - fieldPath: .clients
+                  message: >-
+                    removing spec.api.clients would admit everybody; to revoke the last client, set
+                    it to [], which can then be removed
+                  rule: >-
+                    has(self.clients) || has(self.tokens) || !has(oldSelf.clients) ||
+                    oldSelf.clients.size() == 0
               backup:
                 description: Backups of the chain. If omitted, there are none.
                 nullable: true
@@ -1333,6 +1340,20 @@ spec:
                       `NAME-backup-key`. Nothing is pruned until `kubectl creto recovery-file` has saved the key.
                     nullable: true
                     type: boolean
+                  records:
+                    description: Expiry of the oldest records in the bucket. Without it, all records are kept.
+                    nullable: true
+                    properties:
+                      maxAgeDays:
+                        description: |-
+                          Records older than this are deleted from the bucket for good, unless a backup is held. Needs
+                          `continuous`, and images of 0.3.0 or later.
+                        format: int32
+                        maximum: 36500.0
+                        minimum: 1.0
+                        nullable: true
+                        type: integer
+                    type: object
                   rereadLimitMb:
                     description: |-
                       The most MiB of older objects that one verification re-reads. If that is too little for
@@ -1438,6 +1459,11 @@ spec:
                 required:
                 - destination
                 type: object
+                x-kubernetes-validations:
+                - message: >-
+                    spec.backup.records.maxAgeDays needs the archiver; set spec.backup.continuous
+                    to {}
+                  rule: "!has(self.records) || !has(self.records.maxAgeDays) || has(self.continuous)"
               bootstrap:
                 description: |-
                   How the chain is bootstrapped. The default is an empty chain. Once the chain exists, this

@@ -20,6 +20,10 @@ use std::collections::BTreeMap;
     .message("spec.api.tokens must name a Secret before spec.api.service.type is NodePort or \
         LoadBalancer, and before there is a spec.api.service.route: without tokens everybody who \
         reaches it may submit; spec.api.clients works too").field_path(".tokens"))]
+#[x_kube(validation = Rule::new("has(self.clients) || has(self.tokens) || \
+    !has(oldSelf.clients) || oldSelf.clients.size() == 0")
+    .message("removing spec.api.clients would admit everybody; to revoke the last client, set it \
+        to [], which can then be removed").field_path(".clients"))]
 pub struct Gateway {
     /// Number of pods. With two, one may be unavailable at any time.
     #[serde(default = "default_replicas")]

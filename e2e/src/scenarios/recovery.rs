@@ -15,20 +15,28 @@ use crate::{
 use anyhow::{Context, Result, ensure};
 use cretoai_client::{Credentials, Server};
 use k8s_openapi::{
-    api::core::v1::{Pod, Secret},
+    api::core::v1::{Pod, Secret, Service},
     jiff::Timestamp,
 };
 use kube::api::ListParams;
 use serde_json::{Value, json};
-use std::{cell::Cell, net::SocketAddr, time::Duration};
-use tokio::{process::Command, time::sleep};
+use std::{
+    cell::Cell,
+    net::{IpAddr, SocketAddr},
+    time::Duration,
+};
+use tokio::{
+    process::Command,
+    task::JoinSet,
+    time::{interval, sleep},
+};
 
 const LIMIT: Duration = Duration::from_secs(180);
 const REQUEST: Duration = Duration::from_secs(30);
 const INTAKE: &str = "/v1/intake/audit";
 
 /// The content of a client's Secret.
-#[derive(PartialEq)]
+#[derive(Clone, PartialEq)]
 struct Client {
     url: String,
     token: String,
@@ -76,23 +84,42 @@ fn plugin(lab: &Lab, namespace: &str, arguments: &[&str]) -> Command {
     command
 }
 
-/// Tries to write and read anonymously at every pod, and returns only if that succeeds.
+/// Tries to write and read anonymously at every pod and Service, and returns only if that succeeds.
 async fn probe(cluster: &Cluster) -> Result<()> {
+    let (all, mut ticks) = (ListParams::default(), interval(Duration::from_millis(100)));
+    let mut attempts = JoinSet::new();
     loop {
-        for ip in cluster.api::<Pod>().list(&ListParams::default()).await?.iter().filter_map(pod_ip)
-        {
-            let server = Server::new(
-                &format!("http://{}", SocketAddr::new(ip, API_PORT)),
-                &Credentials::default(),
-            )?;
-            let limit = Duration::from_millis(500);
-            let write = server.post(INTAKE, b"anonymous".to_vec(), 1 << 20, limit).await;
-            for response in [write, server.get("/v1/records/1", limit).await].into_iter().flatten()
-            {
-                ensure!(!response.status.is_success(), "{ip} served an anonymous client");
-            }
+        ticks.tick().await;
+        let mut ips: Vec<_> =
+            cluster.api::<Pod>().list(&all).await?.iter().filter_map(pod_ip).collect();
+        let services = cluster.api::<Service>().list(&all).await?;
+        ips.extend(
+            services.into_iter().filter_map(|it| it.spec?.cluster_ip?.parse::<IpAddr>().ok()),
+        );
+        let has_service = cluster.api::<Service>().get_opt("prod-api").await?.is_some();
+        let plain =
+            ips.into_iter().map(|ip| (format!("http://{}", SocketAddr::new(ip, API_PORT)), None));
+        let ca = cluster.api::<Secret>().get_opt("prod-api-ca").await?.filter(|_| has_service);
+        let tls = ca.and_then(|it| it.data?.remove("ca.crt")).map(|ca| {
+            (
+                format!("https://prod-api.{}.svc.cluster.local:{API_PORT}", cluster.namespace),
+                Some(ca.0),
+            )
+        });
+        for (url, authorities) in plain.chain(tls) {
+            let server = Server::new(&url, &Credentials { token: None, authorities })?;
+            attempts.spawn(async move {
+                let limit = Duration::from_millis(500);
+                let write = server.post(INTAKE, b"anonymous".to_vec(), 1 << 20, limit).await;
+                let responses = [write, server.get("/v1/records/1", limit).await];
+                let is_open = responses.iter().flatten().any(|it| it.status.is_success());
+                ensure!(!is_open, "{url} served an anonymous client");
+                Ok(())
+            });
         }
-        sleep(Duration::from_millis(100)).await;
+        while let Some(attempt) = attempts.try_join_next() {
+            attempt??;
+        }
     }
 }
 
@@ -108,6 +135,17 @@ async fn started(cluster: &Cluster) -> Result<()> {
     Ok(())
 }
 
+/// Waits until the status says that all events so far are in the bucket.
+async fn archived(cluster: &Cluster) -> Result<()> {
+    // The status rounds to seconds.
+    let sent = Timestamp::now() + Duration::from_secs(2);
+    until(LIMIT, "the archive", || async {
+        let time = cluster.get().await?.status.and_then(|it| it.archive?.archived_until);
+        Ok(if time.is_some_and(|time| time.0 > sent) { Ok(()) } else { Err("it lags".to_owned()) })
+    })
+    .await
+}
+
 fn shipper(generation: u8) -> Value {
     let roles = ["submit", "read", "extract"];
     json!({ "name": "shipper", "roles": roles, "tokenGeneration": generation })
@@ -117,21 +155,31 @@ fn shipper(generation: u8) -> Value {
 /// Returns the number of events.
 async fn rotate(lab: &Lab, cluster: &Cluster, old: &Client) -> Result<usize> {
     let (is_done, count) = (Cell::new(false), Cell::new(0));
+    let served = cluster.condition("CertificateValid", "True", LIMIT).await?;
+    // 50 requests a second, however slow the responses are.
     let load = async {
-        let mut ticks = tokio::time::interval(Duration::from_millis(100));
+        let (mut ticks, mut requests) = (interval(Duration::from_millis(100)), JoinSet::new());
         while !is_done.get() {
             ticks.tick().await;
             let client = Client::of(cluster, "shipper").await?;
-            let statuses = futures::future::try_join_all([(); 5].map(|()| client.ship())).await?;
-            ensure!(statuses == [200; 5], "requests failed during the rotation: {statuses:?}");
-            count.set(count.get() + 5);
-            is_done.set(client.token != old.token);
+            for client in vec![client.clone(); 5] {
+                requests.spawn(async move { client.ship().await });
+            }
+            // The message has the end of the served certificate.
+            is_done.set(
+                client.token != old.token
+                    && cluster.condition("CertificateValid", "True", LIMIT).await? != served,
+            );
+        }
+        for status in requests.join_all().await {
+            ensure!(matches!(status, Ok(200)), "a request failed during the rotation: {status:?}");
+            count.set(count.get() + 1);
         }
         anyhow::Ok(())
     };
     let api = json!({ "clients": [shipper(2)], "tls": { "hosts": ["ledger.example"] } });
     cluster.change(&json!({ "api": api })).await?;
-    let published = until(LIMIT, "the new token", || async {
+    let published = until(LIMIT, "the new token and certificate", || async {
         // The kubelet refreshes mounted Secrets at once when their pod changes.
         let (selector, note) =
             ("app.kubernetes.io/name=cretoai-api", format!("refresh={}", Timestamp::now()));
@@ -141,7 +189,7 @@ async fn rotate(lab: &Lab, cluster: &Cluster, old: &Client) -> Result<usize> {
         )
         .await?;
         sleep(Duration::from_secs(2)).await;
-        Ok(if is_done.get() { Ok(()) } else { Err("the Secret has the old one".to_owned()) })
+        Ok(if is_done.get() { Ok(()) } else { Err("an old one is in use".to_owned()) })
     });
     tokio::try_join!(load, published)?;
     ensure!(old.ship().await? == 200, "the old token has no overlap");
@@ -188,10 +236,14 @@ pub(super) async fn play(
     let current = Client::of(&cluster, "shipper").await?;
     cluster.condition("RecoveryFileCurrent", "False", LIMIT).await?;
 
-    for _ in 0..2 {
-        // Hibernation drains into the archive, so not one event may be missing afterwards.
-        cluster.change(&json!({ "hibernate": true })).await?;
-        cluster.condition("Hibernated", "True", LIMIT).await?;
+    for hibernates in [true, false] {
+        if hibernates {
+            // Hibernation drains into the archive, so not one event may be missing afterwards.
+            cluster.change(&json!({ "hibernate": true })).await?;
+            cluster.condition("Hibernated", "True", LIMIT).await?;
+        } else {
+            archived(&cluster).await?;
+        }
         operator.uninstall(&lab.settings).await?;
         delete_namespace(&lab.client, namespace, LIMIT).await?;
         program(&mut plugin(lab, namespace, &["restore", "--recovery-file", file])).await?;

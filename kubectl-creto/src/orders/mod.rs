@@ -9,6 +9,7 @@ mod bucket;
 mod ceremony;
 mod cost;
 mod destination;
+mod existing;
 mod protocol;
 mod recover;
 mod replace;

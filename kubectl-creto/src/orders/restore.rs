@@ -41,6 +41,12 @@ pub struct Restore {
     /// Admit the clients in the recovery file, even those that were revoked since.
     #[arg(long, requires = "recovery_file")]
     pub clients_from_file: bool,
+    /// Keeps a seed, CA or tokens file of the namespace that differs from the saved one.
+    #[arg(long, requires = "recovery_file")]
+    pub keep_secrets: bool,
+    /// Restores a copy without backups, which a later restore cannot mistake for the original.
+    #[arg(long, requires = "recovery_file")]
+    pub drill: bool,
     /// Restore this chain although a newer one continues it, without the newer one's records.
     #[arg(long)]
     pub roll_back: bool,

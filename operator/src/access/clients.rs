@@ -136,6 +136,8 @@ pub(super) async fn reconcile(
         result = hash.map(|hash| hashes.push(hash)).with_context(|| {
             format!("create Secret {secret} with {key}; running gateways keep their last tokens")
         });
+        // So does a restore.
+        list.tokens_file = list.tokens_file.or_else(|| before.tokens_file.clone());
     }
     let file = tokens_file(&list.clients);
     if declared.is_some() {

@@ -17,14 +17,29 @@ use crate::{
 };
 use cretoai_crds::CretoClusterStatus;
 use gateways::Gateways;
-use k8s_openapi::jiff::Timestamp;
+use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::Client;
+
+/// The kubelet refreshes a mounted Secret within two minutes.
+const DEADLINE: SignedDuration = SignedDuration::from_mins(5);
 
 /// Status, reason and message of a condition.
 type Finding = (&'static str, &'static str, String);
 
 fn failed(error: anyhow::Error) -> Finding {
     ("False", "ReconcileFailed", format!("{error:#}"))
+}
+
+/// A change that has not reached all gateways in time is a failure: a revoked token still works.
+fn check_deadline(finding: Finding, status: &CretoClusterStatus, now: Timestamp) -> Finding {
+    let before = status::find(&status.conditions, condition::CREDENTIALS);
+    let since = before.filter(|it| it.status == "False").map(|it| it.last_transition_time.0);
+    if finding.1 != "Propagating" || since.is_none_or(|it| now.duration_since(it) < DEADLINE) {
+        return finding;
+    }
+    let why =
+        "a gateway still admits the earlier callers; check spec.paused and the gateway's rollout";
+    ("False", "NotApplied", why.to_owned())
 }
 
 /// Maintains the generated Secrets, and sets the conditions about them.
@@ -41,7 +56,7 @@ pub(crate) async fn reconcile(client: &Client, cluster: &Cluster, status: &mut C
     if cluster.authenticates() || status::find(&status.conditions, condition::CREDENTIALS).is_some()
     {
         credentials = match clients::reconcile(&secrets, cluster, &gateways, now).await {
-            Ok(finding) => cluster.authenticates().then_some(finding),
+            Ok(finding) => cluster.authenticates().then(|| check_deadline(finding, status, now)),
             Err(error) => Some(failed(error)),
         };
     }
@@ -52,4 +67,18 @@ pub(crate) async fn reconcile(client: &Client, cluster: &Cluster, status: &mut C
     status::set(status, condition::CERTIFICATE, certificate);
     status::set(status, condition::CREDENTIALS, credentials);
     status::set(status, condition::RECOVERY_FILE, recovery);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn revocation_that_does_not_propagate_becomes_a_failure() {
+        let (mut status, finding) =
+            (CretoClusterStatus::default(), ("False", "Propagating", String::new()));
+        status::set(&mut status, condition::CREDENTIALS, Some(finding.clone()));
+        let after = |delay| check_deadline(finding.clone(), &status, Timestamp::now() + delay).1;
+        assert_eq!((after(DEADLINE / 2), after(DEADLINE)), ("Propagating", "NotApplied"));
+    }
 }

@@ -4,7 +4,7 @@ use super::Finding;
 use crate::{backup::keyring, cluster::validate::Cluster, secrets::Secrets};
 use anyhow::Result;
 use cretoai_crds::recovery_file::{References, digests};
-use kube::Client;
+use kube::{Api, Client};
 
 /// Compares the last recovery file with the cluster, if there is one or the cluster needs one.
 pub(super) async fn check(client: &Client, cluster: &Cluster) -> Result<Option<Finding>> {
@@ -14,11 +14,17 @@ pub(super) async fn check(client: &Client, cluster: &Cluster) -> Result<Option<F
     let Some(backup) = cluster.spec.backup.as_ref().filter(|_| is_needed) else { return Ok(None) };
     keyring::update(client, cluster).await?;
     let (name, mut secrets) = (&cluster.names.cluster, Vec::new());
-    for secret in References::of(name, &cluster.spec).secrets {
+    let (references, mut config_maps) = (References::of(name, &cluster.spec), Vec::new());
+    for name in references.config_maps {
+        config_maps.extend(
+            Api::namespaced(client.clone(), &cluster.names.namespace).get_opt(&name).await?,
+        );
+    }
+    for secret in references.secrets {
         secrets.extend(Secrets::new(client, cluster).get(&secret).await?);
     }
     let saved = cluster.recovery_file.clone().unwrap_or_default();
-    let current = digests(&cluster.spec, &secrets).into_iter();
+    let current = digests(&cluster.spec, &secrets, &config_maps).into_iter();
     let changed: Vec<_> =
         current.filter(|(part, it)| saved.get(part) != Some(it)).map(|it| it.0).collect();
     let key = backup.destination.encryption_secret.as_ref().map(|name| format!("Secret {name}"));

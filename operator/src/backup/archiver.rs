@@ -8,12 +8,14 @@ use super::{
     access::{control_key, made_key},
     anchoring,
     environment::variables,
+    expiry,
     jobs::{Frame, PLACE},
     keyring, labels,
     lag::{Lag, Observed},
     objects::{image, keep, read},
     runs::trouble,
     schedule::{Wanted, wanted},
+    watch::of_cluster,
 };
 use crate::{
     cluster::{
@@ -46,7 +48,7 @@ use futures::future::join_all;
 use k8s_openapi::{
     api::{
         apps::v1::{Deployment, DeploymentSpec},
-        core::v1::{Pod, Secret, Service, ServicePort, ServiceSpec},
+        core::v1::{EnvVar, Pod, Secret, Service, ServicePort, ServiceSpec},
     },
     jiff::Timestamp,
 };
@@ -87,6 +89,7 @@ pub(super) fn objects(
     frame: &Frame<'_>,
     spec: &Continuous,
     (reader, inputs): (Hash, Hash),
+    expiry: Option<&EnvVar>,
 ) -> [Wanted; 3] {
     let (cluster, names) = (frame.cluster, &frame.cluster.names);
     let (name, selector) = (name(cluster), selector(cluster));
@@ -107,10 +110,9 @@ pub(super) fn objects(
         pod.restart_policy = Some("Always".into());
         pod.priority_class_name.clone_from(&cluster.spec.pod_template.priority_class_name);
         for container in &mut pod.containers {
-            container
-                .env
-                .get_or_insert_default()
-                .extend(spec.anchoring.iter().flat_map(anchoring::variables));
+            container.env.get_or_insert_default().extend(
+                spec.anchoring.iter().flat_map(anchoring::variables).chain(expiry.cloned()),
+            );
             container.ports = Some(vec![container_port("status", METRICS_PORT, "TCP")]);
             container.liveness_probe = Some(probe(ARCHIVER_STATUS_PATH, 20, 10, 6));
             container.termination_message_policy = Some("FallbackToLogsOnError".into());
@@ -223,7 +225,7 @@ async fn check(
         Ok(pods) => pods,
         Err(error) => return Observed { cause: Some(error.to_string()), ..Observed::default() },
     };
-    let mut current = None;
+    let (mut current, mut note) = (None, None);
     let applied = async {
         let seed = seed(context, frame).await?;
         let reader = SecretKey::from_seed(&seed)?.public_key().fingerprint();
@@ -231,7 +233,19 @@ async fn check(
         current = Some(inputs.to_string());
         let authorized = authorize(context, cluster, &pods, Some(reader)).await;
         let mut refusal = None;
-        for wanted in objects(frame, spec, (reader, inputs)) {
+        let mut setting = None;
+        if let Some(days) = expiry::max_age_days(cluster) {
+            let backups = of_cluster(&context.client, &cluster.names).await;
+            match expiry::setting(
+                cluster,
+                days,
+                &backups.map_err(api_error("listing CretoBackups"))?,
+            ) {
+                Ok(variable) => setting = Some(variable),
+                Err(reason) => note = Some(reason),
+            }
+        }
+        for wanted in objects(frame, spec, (reader, inputs), setting.as_ref()) {
             let live = read(&context.client, cluster, &wanted.key).await?;
             let live = keep(&context.client, cluster, &wanted, live, notices).await?;
             refusal = refusal.or(live.as_ref().and_then(why_no_pod));
@@ -255,6 +269,7 @@ async fn check(
     let anchored = own().filter_map(ip).filter(|_| spec.anchoring.is_some());
     let anchors = join_all(anchored.map(|ip| anchoring::report(ip, TIMEOUT))).await;
     Observed {
+        note,
         anchors: anchors.into_iter().flatten().collect(),
         reports: reports.into_iter().flatten().collect(),
         cause: cause.or_else(|| own().find_map(trouble)).or(unreachable),

@@ -25,6 +25,8 @@ pub(super) struct Observed {
     pub(super) reports: Vec<ArchiverStatus>,
     /// The reason why a pod does not run or cannot read from the validators.
     pub(super) cause: Option<String>,
+    /// Something that the condition says without being False for it.
+    pub(super) note: Option<String>,
     pub(super) anchors: Vec<anchoring::Report>,
 }
 
@@ -77,6 +79,7 @@ impl Lag {
             }
             _ => format!("nothing is archived in {} yet", status.place),
         };
+        let state = observed.note.map_or(state.clone(), |note| format!("{state}; {note}"));
         let is_stopped = cluster.hibernates() || cluster.status.chain_id.is_none();
         let finding = match (status.lag_seconds, cause) {
             _ if is_stopped => ("Unknown", "NotRunning", format!("no chain runs; {state}")),

@@ -32,6 +32,7 @@ mod anchoring;
 mod archiver;
 pub mod board;
 mod environment;
+mod expiry;
 mod first;
 pub mod health;
 pub mod jobs;

@@ -272,7 +272,8 @@ impl Pass<'_> {
                 let (id, chain_hash) = (&created.id, &created.chain_hash);
                 let backups = watch::of_cluster(&self.context.client, &cluster.names).await?;
                 let held = held(&backups);
-                let may_prune = self.against_pruning(&witness, &created, &held).await?.is_none();
+                let may_prune =
+                    self.against_pruning(&cluster, &witness, &created, &held).await?.is_none();
                 let retention = may_prune.then_some(&target.retention);
                 let mut job = frame.verify(number, id, chain_hash, retention);
                 job.annotations_mut().extend([
@@ -289,7 +290,7 @@ impl Pass<'_> {
             Next::Complete { node, created, checked } => {
                 uploaded(status, node, &created, destination);
                 let held = held(&watch::of_cluster(&self.context.client, &cluster.names).await?);
-                let kept = self.against_pruning(&witness, &created, &held).await?;
+                let kept = self.against_pruning(&cluster, &witness, &created, &held).await?;
                 let kept =
                     kept.map(|why| format!("the backup is verified; outdated ones stay {why}"));
                 status.phase = Some(COMPLETED.into());
@@ -318,12 +319,15 @@ impl Pass<'_> {
     /// Why no backup may be pruned in favour of `created`, as the end of a sentence.
     async fn against_pruning(
         &self,
+        cluster: &Cluster,
         witness: &Witness,
         created: &Created,
         held: &[String],
     ) -> Result<Option<String>, kube::Error> {
         Ok(if let Some(name) = self.restoring().await? {
             Some(format!("as long as CretoCluster {name} is being restored"))
+        } else if cluster.has_unsaved_key() {
+            Some("until `kubectl creto recovery-file` has saved the backup key".to_owned())
         } else if witness.verdict(created) != Some(true) {
             Some("because the live validators did not confirm its chain hash".to_owned())
         } else if !held.is_empty() && created.version.is_none() {

@@ -267,8 +267,10 @@ impl Cluster {
     /// Whether backups carry the client list.
     #[must_use]
     pub fn backs_up_clients(&self) -> bool {
-        self.spec.api.iter().any(|api| api.clients.is_some())
-            || (self.authenticates() && self.recovery_file.is_some())
+        // The condition survives `kubectl replace`, which drops the annotation.
+        let has_file = self.recovery_file.is_some()
+            || self.status.conditions.iter().any(|it| it.type_ == "RecoveryFileCurrent");
+        self.spec.api.iter().any(|api| api.clients.is_some()) || (self.authenticates() && has_file)
     }
 
     /// Whether the nodes have a retention limit.

@@ -377,6 +377,20 @@ fn a_restored_chain_keeps_its_old_records_until_its_first_backup() {
 }
 
 #[test]
+fn pausing_and_resuming_pruning_restarts_nobody() {
+    let records = json!({ "maxSizeMb": 500, "requireArchived": true });
+    let mut cluster = cluster(json!({ "replicas": 4, "storage": { "records": records } }));
+    let [paused, resumed] = [None, Some("0.3.0".to_owned())].map(|version| {
+        cluster.status.version = version;
+        objects_of(&cluster)
+    });
+    let config = |objects| get(objects, Kind::ConfigMap, "prod-config");
+    assert_ne!(config(&paused), config(&resumed));
+    let template = |objects| &get(objects, Kind::StatefulSet, "prod")["spec"]["template"];
+    assert_eq!(template(&paused), template(&resumed));
+}
+
+#[test]
 fn another_number_of_validators_restarts_nobody() {
     let (four, seven) = (objects(json!({"replicas": 4})), objects(json!({"replicas": 7})));
     let set =

@@ -669,25 +669,90 @@ spec:
                         - key
                         - name
                         type: object
+                      senders:
+                        description: >-
+                          Senders that write regularly. The alert SenderSilent fires when one pauses for
+                          longer.
+                        items:
+                          description: A sender that writes regularly.
+                          properties:
+                            expectedInterval:
+                              description: Its longest normal pause, such as 90s, 15m, 2h or 7d.
+                              maxLength: 6
+                              pattern: ^[1-9][0-9]*[smhd]$
+                              type: string
+                            name:
+                              description: Name of the sender, as its entries have it.
+                              maxLength: 512
+                              minLength: 1
+                              pattern: ^[^$\n]+$
+                              type: string
+                          required:
+                          - expectedInterval
+                          - name
+                          type: object
+                        maxItems: 128
+                        type: array
+                        x-kubernetes-list-map-keys:
+                        - name
+                        x-kubernetes-list-type: map
                       topics:
                         description: Topics that are reserved for the intake. Raw writes to them are refused.
                         items:
                           description: A topic that is reserved for the intake.
                           properties:
+                            action:
+                              description: >-
+                                Where an event has its action, in the form of subject. It also applies to
+                                stored entries.
+                              maxLength: 256
+                              nullable: true
+                              pattern: ^/[^$\n]*$
+                              type: string
+                            actor:
+                              description: >-
+                                Where an event has its actor, in the form of subject. It also applies to stored
+                                entries.
+                              maxLength: 256
+                              nullable: true
+                              pattern: ^/[^$\n]*$
+                              type: string
                             digestOnly:
                               description: Store only salted digests of each event and its subject, for personal data.
                               nullable: true
                               type: boolean
+                            events:
+                              description: Where a JSON document has its array of events, such as /Records for CloudTrail.
+                              maxLength: 256
+                              nullable: true
+                              pattern: ^/[^$\n]*$
+                              type: string
                             name:
                               description: Name of the topic.
                               maxLength: 64
                               minLength: 1
                               pattern: ^[-A-Za-z0-9._:/]+$
                               type: string
+                            outcome:
+                              description: >-
+                                Where an event has its outcome, in the form of subject. It also applies to
+                                stored entries.
+                              maxLength: 256
+                              nullable: true
+                              pattern: ^/[^$\n]*$
+                              type: string
                             subject:
                               description: |-
                                 Where an event has its subject: a JSON Pointer such as /order/id, or for OTLP a slash and
                                 an attribute's key. The default is /subject, and the object of a Kubernetes audit event.
+                              maxLength: 256
+                              nullable: true
+                              pattern: ^/[^$\n]*$
+                              type: string
+                            time:
+                              description: >-
+                                Where an event has its time, in the form of subject. It also applies to stored
+                                entries.
                               maxLength: 256
                               nullable: true
                               pattern: ^/[^$\n]*$
@@ -935,6 +1000,13 @@ spec:
                   rule: >-
                     has(self.tokens) || has(self.clients) || !has(self.service) ||
                     (!has(self.service.route) && (!has(self.service.type) || self.service.type == 'ClusterIP'))
+                - fieldPath: .clients
+                  message: >-
+                    removing spec.api.clients would admit everybody; to revoke the last client, set
+                    it to [], which can then be removed
+                  rule: >-
+                    has(self.clients) || has(self.tokens) || !has(oldSelf.clients) ||
+                    oldSelf.clients.size() == 0
               backup:
                 description: Backups of the chain. If omitted, there are none.
                 nullable: true
@@ -1269,6 +1341,20 @@ spec:
                       `NAME-backup-key`. Nothing is pruned until `kubectl creto recovery-file` has saved the key.
                     nullable: true
                     type: boolean
+                  records:
+                    description: Expiry of the oldest records in the bucket. Without it, all records are kept.
+                    nullable: true
+                    properties:
+                      maxAgeDays:
+                        description: |-
+                          Records older than this are deleted from the bucket for good, unless a backup is held. Needs
+                          `continuous`, and images of 0.3.0 or later.
+                        format: int32
+                        maximum: 36500.0
+                        minimum: 1.0
+                        nullable: true
+                        type: integer
+                    type: object
                   rereadLimitMb:
                     description: |-
                       The most MiB of older objects that one verification re-reads. If that is too little for
@@ -1374,6 +1460,11 @@ spec:
                 required:
                 - destination
                 type: object
+                x-kubernetes-validations:
+                - message: >-
+                    spec.backup.records.maxAgeDays needs the archiver; set spec.backup.continuous
+                    to {}
+                  rule: "!has(self.records) || !has(self.records.maxAgeDays) || has(self.continuous)"
               bootstrap:
                 description: |-
                   How the chain is bootstrapped. The default is an empty chain. Once the chain exists, this

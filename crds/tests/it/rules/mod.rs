@@ -525,3 +525,22 @@ fn an_admin_key_is_brought_in_a_secret_or_behind_a_signer() {
     let admin = json!({ "signer": signer("https://a", 3488) });
     refused(&with(admin), None, &["spec.keys.admin.signer.publicKey", "last 2592 bytes"]);
 }
+
+#[test]
+fn revoking_the_last_client_does_not_open_the_gateway() {
+    let with = |api| cluster("prod", json!({ "replicas": 4, "api": api }));
+    let one = with(json!({ "clients": [{ "name": "shipper", "roles": ["submit"] }] }));
+    let (none, open) = (with(json!({ "clients": [] })), with(json!({})));
+    refused(&open, Some(&one), &["admit everybody"]);
+    assert_eq!((refusal(&none, Some(&one)), refusal(&open, Some(&none))), (None, None));
+}
+
+#[test]
+fn expiry_needs_the_archiver() {
+    let destination = json!({ "s3": { "bucket": "chains", "credentialsSecret": "bucket" } });
+    let backup = json!({ "destination": destination, "records": { "maxAgeDays": 400 } });
+    let mut new = cluster("prod", json!({ "replicas": 4, "backup": backup }));
+    refused(&new, None, &["spec.backup.continuous"]);
+    new["spec"]["backup"]["continuous"] = json!({});
+    assert_eq!(refusal(&new, None), None);
+}

@@ -100,8 +100,12 @@ fn archiver_has_the_credentials_and_its_own_key() {
     let (cluster, settings) = (cluster(spec), settings());
     let continuous = cluster.spec.backup.as_ref().unwrap().continuous.as_ref().unwrap();
     let frame = frame(&cluster, &settings);
-    let objects =
-        crate::backup::archiver::objects(&frame, continuous, [cretoai_types::Hash::ZERO; 2].into());
+    let objects = crate::backup::archiver::objects(
+        &frame,
+        continuous,
+        [cretoai_types::Hash::ZERO; 2].into(),
+        None,
+    );
     let deployment = objects[0].object.as_ref().unwrap();
     let pod = &deployment["spec"]["template"];
     assert_eq!(pod["spec"]["restartPolicy"], "Always");

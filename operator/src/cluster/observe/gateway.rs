@@ -9,19 +9,15 @@ use crate::{
     names::METRICS_PORT,
     resources,
 };
+use cretoai_client::{Credentials, Server};
 use k8s_openapi::api::core::v1::Pod;
 use kube::{Api, Client};
 use std::{net::SocketAddr, time::Duration};
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
-};
 
 const METRIC: &str = "cretoai_api_config_warnings ";
 /// Gateways export it from 0.3 on.
 const RECENT_METRIC: &str = "cretoai_intake_refused_requests_total";
 const TIMEOUT: Duration = Duration::from_secs(2);
-const MAX_RESPONSE: u64 = 1 << 20;
 
 /// Notes the OIDC entries with a shared issuer, and whether the gateway knows all intake rules.
 pub(super) async fn observe(client: &Client, view: &mut View) -> Result<(), kube::Error> {
@@ -56,7 +52,7 @@ async fn metrics(client: &Client, view: &View) -> Result<Option<String>, kube::E
         Some(SocketAddr::new(status.pod_ip.as_ref()?.parse().ok()?, METRICS_PORT))
     });
     let Some(address) = address else { return Ok(None) };
-    Ok(tokio::time::timeout(TIMEOUT, scrape(address)).await.ok().flatten())
+    Ok(scrape(address).await)
 }
 
 /// Whether a draining cluster still has a gateway pod. A terminating one serves for a while.
@@ -70,12 +66,9 @@ pub(super) async fn remains(client: &Client, cluster: &Cluster) -> Result<bool, 
 }
 
 async fn scrape(address: SocketAddr) -> Option<String> {
-    let mut stream = TcpStream::connect(address).await.ok()?;
-    // An HTTP/1.0 response is not chunked, and ends when the connection closes.
-    let request = format!("GET /metrics HTTP/1.0\r\nHost: {address}\r\n\r\n");
-    stream.write_all(request.as_bytes()).await.ok()?;
-    let mut response = String::new();
-    stream.take(MAX_RESPONSE).read_to_string(&mut response).await.ok()?;
+    let server = Server::new(&format!("http://{address}"), &Credentials::default()).ok()?;
+    let response =
+        String::from_utf8(server.get("/metrics", TIMEOUT).await.ok()?.body.into()).ok()?;
     response.contains("cretoai_api_").then_some(response)
 }
 
