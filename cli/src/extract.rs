@@ -183,7 +183,9 @@ async fn first_page(client: &Client, options: &Options) -> Result<Page> {
         let path = format!("/v1/periods:close?until={until}");
         let closed = client.post(&path, "application/json", "".into()).await;
         match closed.and_then(Answer::success) {
-            Ok(_) => response = request(client, options, options.until, options.margin, None).await?,
+            Ok(_) => {
+                response = request(client, options, options.until, options.margin, None).await?
+            }
             Err(error) => {
                 eprintln!("cretoai: warning: to close the period, submit any payload: {error}")
             }

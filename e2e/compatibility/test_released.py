@@ -106,3 +106,14 @@ def test_stored_proofs_extracts_and_archive_give_the_same_results(programs, save
         archived = audit_trail.archived(programs, [*bucket, "--chain-id", chain_id], genesis)
     for new in (archived, audit_trail.entries(programs, saved / "long.extract", genesis)):
         assert list(differences(rows, new, stable=True)) == []
+
+
+@pytest.mark.parametrize("release", ["23c1703a"])
+def test_extract_ends_with_its_period_until_a_monitor_polls(programs, saved, tmp_path):
+    first = json.loads((saved / "entries.json").read_text())[0]
+    command = ["cretoai", "-o", "json", "extract", "--topic=audit", f"--until={first['time']}"]
+    command += ["--file", tmp_path / "new.extract"]
+    with programs.chain(saved / "chain"):
+        assert json.loads(programs.run(*command))["lastSequence"] == first["sequence"]
+        assert request("GET", f"{API}/v1/anchors/latest", {}).status == 200
+        assert json.loads(programs.run(*command))["lastSequence"] > first["sequence"]

@@ -15,8 +15,6 @@ use std::{
     time::Duration,
 };
 
-/// How often the files are looked at.
-const LOOK: Duration = Duration::from_secs(5);
 /// The largest file: a Secret has at most 1 MiB.
 const LARGEST: u64 = 1 << 20;
 
@@ -121,9 +119,9 @@ impl<T: Send + Sync + 'static> Kept<T> {
     }
 
     /// Follows the files until the task is dropped.
-    pub(crate) async fn follow(self: Arc<Self>, metrics: Arc<Metrics>) {
+    pub(crate) async fn follow(self: Arc<Self>, interval_ms: u64, metrics: Arc<Metrics>) {
         loop {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(Duration::from_millis(interval_ms)).await;
             let files = Arc::clone(&self);
             match tokio::task::spawn_blocking(move || files.renew()).await {
                 Ok(Ok(false)) => {}

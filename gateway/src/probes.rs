@@ -32,6 +32,8 @@ pub(crate) struct Probes {
     pub(crate) keys: Option<Arc<Keys>>,
     pub(crate) tokens: Option<Arc<Kept<Tokens>>>,
     pub(crate) certificate: Option<Arc<Kept<CertifiedKey>>>,
+    /// Until then the gateway is not ready, so that a rollout keeps the pods that have one.
+    pub(crate) had_valid_certificate: AtomicBool,
     /// Whether the gateway was told to stop.
     pub(crate) stopping: Arc<AtomicBool>,
 }
@@ -41,8 +43,12 @@ impl Probes {
     fn hindrance(&self) -> Option<String> {
         let stopping = self.stopping.load(Ordering::Relaxed);
         let asks = self.keys.as_ref().is_some_and(|keys| !keys.were_asked());
+        let is_valid = self.certificate.as_ref().is_none_or(|it| tls::is_valid(&it.get()));
+        let was_valid =
+            self.had_valid_certificate.fetch_or(is_valid, Ordering::Relaxed) || is_valid;
         stopping
             .then(|| "is stopping".to_owned())
+            .or_else(|| (!was_valid).then(|| "has no certificate that is valid now".to_owned()))
             .or_else(|| self.chain.hindrance())
             .or_else(|| asks.then(|| "is fetching the keys of its OIDC issuers".to_owned()))
     }

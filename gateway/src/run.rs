@@ -152,6 +152,10 @@ pub struct Arguments {
     /// Log every API request with its caller, URI and status.
     #[arg(long, env = "CRETO_ACCESS_LOG")]
     pub access_log: bool,
+    /// The interval at which token, certificate and pin files are checked for changes.
+    #[arg(long, env = "CRETO_RELOAD_INTERVAL_MS", value_name = "MS", default_value_t = 5000,
+        value_parser = clap::value_parser!(u64).range(10..=3_600_000))]
+    pub reload_interval_ms: u64,
     /// The rules of intake topics.
     #[command(flatten)]
     pub intake: IntakeArguments,
@@ -272,7 +276,8 @@ pub async fn run_until(
     let pin = match arguments.pin_file {
         Some(file) => {
             let pin = Kept::open("pin", vec![file], PinSource::parse).context("--pin-file")?;
-            tasks.spawn(Arc::clone(&pin).follow(Arc::clone(&metrics)));
+            tasks
+                .spawn(Arc::clone(&pin).follow(arguments.reload_interval_ms, Arc::clone(&metrics)));
             PinSource::File(pin)
         }
         None => PinSource::Fixed(arguments.pin),
@@ -284,7 +289,7 @@ pub async fn run_until(
     let tokens = tokens.transpose().context("--tokens")?;
     let keys = Arc::<Keys>::default();
     if let Some(tokens) = &tokens {
-        tasks.spawn(Arc::clone(tokens).follow(Arc::clone(&metrics)));
+        tasks.spawn(Arc::clone(tokens).follow(arguments.reload_interval_ms, Arc::clone(&metrics)));
         tasks.spawn(renew(Arc::clone(&keys), Arc::clone(tokens), Arc::clone(&metrics)));
     }
     let limits = Limits {
@@ -302,7 +307,9 @@ pub async fn run_until(
     });
     let certificate = certificate.transpose().context("--tls-certificate")?;
     if let Some(certificate) = certificate.clone() {
-        tasks.spawn(Arc::clone(&certificate).follow(Arc::clone(&metrics)));
+        tasks.spawn(
+            Arc::clone(&certificate).follow(arguments.reload_interval_ms, Arc::clone(&metrics)),
+        );
         tasks.spawn(show(Arc::clone(&certificate), Arc::clone(&metrics)));
         clients = clients.with_tls(tls::config(certificate, tokens.clone())?);
     }
@@ -338,6 +345,7 @@ pub async fn run_until(
         chain: Arc::clone(&chain),
         metrics: Arc::clone(&metrics),
         keys: asked,
+        had_valid_certificate: false.into(),
         certificate,
         tokens,
         stopping: Arc::clone(&stopping),

@@ -54,13 +54,17 @@ pub(crate) fn validity(certified: &CertifiedKey) -> Option<(u64, u64)> {
 
 /// Keeps a certificate that is valid now from being replaced by one that is not.
 pub(crate) fn admit(current: &CertifiedKey, new: &CertifiedKey) -> Result<()> {
-    let now = UnixTime::now().as_secs();
-    let is_valid = |it| validity(it).is_none_or(|(from, until)| (from..=until).contains(&now));
     ensure!(
         is_valid(new) || !is_valid(current),
         "the certificate has expired, or is not valid yet"
     );
     Ok(())
+}
+
+/// Whether the present time is within the certificate's validity.
+pub(crate) fn is_valid(certificate: &CertifiedKey) -> bool {
+    validity(certificate)
+        .is_none_or(|(from, until)| (from..=until).contains(&UnixTime::now().as_secs()))
 }
 
 /// Shows the newest certificate.

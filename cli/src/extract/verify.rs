@@ -78,7 +78,10 @@ impl Export {
         let extension = entries.and_then(Path::extension).unwrap_or_default();
         let is_workbook =
             ["xlsx", "xls", "ods"].iter().any(|it| extension.eq_ignore_ascii_case(it));
-        ensure!(!is_workbook || self.format.is_some(), "for a spreadsheet, name a .csv file, with --format csv-excel");
+        ensure!(
+            !is_workbook || self.format.is_some(),
+            "for a spreadsheet, name a .csv file, with --format csv-excel"
+        );
         let is_csv = extension.eq_ignore_ascii_case("csv");
         let format = self.format.unwrap_or(if is_csv { Format::Csv } else { Format::Jsonl });
         let genesis = read_genesis(genesis)?;

@@ -25,7 +25,10 @@ use cretoai_verify::{
     extract::{Content, Cursor, RecordHead, Scope},
 };
 use serde::Deserialize;
-use std::{sync::{Arc, atomic::Ordering}, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 use tokio::time::{Instant, sleep_until};
 use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};

@@ -24,7 +24,10 @@ use cretoai_serve::Caller;
 use cretoai_types::{Genesis, Hash, Receipt, Sequence, Topic};
 use cretoai_verify::extract::{Cursor, Page, Scope, write_header};
 use serde::Deserialize;
-use std::{sync::{Arc, atomic::Ordering}, time::Duration};
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
 use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
 

@@ -5,9 +5,7 @@
 
 use super::{
     init::{self, ADMIN_KEY, CONTROL_KEY, Host, Layout},
-    print,
-    probe::ask,
-    protocol,
+    print, probe, protocol,
 };
 use crate::{
     config::Config,
@@ -322,11 +320,8 @@ async fn raise_protocol(
 async fn ready(place: &Place, end: Instant) -> anyhow::Result<()> {
     let metrics = place.metrics;
     loop {
-        let answer = tokio::task::spawn_blocking(move || ask(metrics, "/ready"))
-            .await
-            .context("asking for readiness")?;
-        let waits = match answer {
-            Ok((status, _)) if status == "200" => return Ok(()),
+        let waits = match probe::get(metrics, "/ready").await {
+            Ok((200, _)) => return Ok(()),
             Ok((_, sentence)) => sentence,
             Err(error) => format!("{error:#}"),
         };

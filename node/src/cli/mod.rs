@@ -24,7 +24,6 @@ use cretoai_verify::{decode_genesis, read_genesis};
 use db::DbArguments;
 use dev::DevArguments;
 use init::InitArguments;
-use probe::ask;
 use protocol::ProtocolArguments;
 use std::{
     io::{IsTerminal, Read, Write},
@@ -131,6 +130,10 @@ pub struct RunArguments {
     /// The file of the projected ServiceAccount token that attestation hands out.
     #[arg(long, env = "CRETO_TOKEN_PATH")]
     pub token_path: Option<PathBuf>,
+    /// The interval at which the configuration file is checked for changes.
+    #[arg(long, env = "CRETO_RELOAD_INTERVAL_MS", value_name = "MS", default_value_t = 5000,
+        value_parser = clap::value_parser!(u64).range(10..=3_600_000))]
+    reload_interval_ms: u64,
 }
 
 /// Arguments of `health` and `ready`.
@@ -242,7 +245,8 @@ pub fn main() -> anyhow::Result<()> {
 }
 
 fn run(arguments: RunArguments) -> anyhow::Result<()> {
-    let (config, file) = ConfigFile::open(arguments.config, arguments.pod_name)?;
+    let (config, mut file) = ConfigFile::open(arguments.config, arguments.pod_name)?;
+    file.interval = Duration::from_millis(arguments.reload_interval_ms);
     log(&config.node.log_level)?;
     raise_file_limit()?;
     // The variable may be set for another program, so it is parsed only where it takes effect.
@@ -365,14 +369,15 @@ fn verify_evidence(file: &Path, genesis: Option<&Path>) -> anyhow::Result<()> {
 
 /// Exit 0 if the metrics port answers 200.
 fn probe(address: SocketAddr, path: &str) -> anyhow::Result<()> {
-    let (status, sentence) = ask(address, path).with_context(|| {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let (status, sentence) = runtime.block_on(probe::get(address, path)).with_context(|| {
         format!(
             "no response from {address}{path}; is the node running there? --address names its \
              metrics port"
         )
     })?;
-    match status.as_str() {
-        "200" => print(&format!("{sentence}\n")),
+    match status {
+        200 => print(&format!("{sentence}\n")),
         _ => bail!("{sentence}"),
     }
 }

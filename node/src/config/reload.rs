@@ -12,7 +12,7 @@ use std::{path::PathBuf, sync::Arc, time::Duration};
 use tokio::sync::watch;
 
 /// How often the file is looked at. The kubelet renews a mounted ConfigMap within two minutes.
-const LOOK: Duration = Duration::from_secs(5);
+const DEFAULT_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Copies from `newest` into `running` the settings that a running node can take up, one line for
 /// each. A change of any other setting needs a restart.
@@ -60,6 +60,8 @@ enum NotTakenUp {
 pub struct ConfigFile {
     path: PathBuf,
     pod_name: Option<String>,
+    /// The time between two reads.
+    pub(crate) interval: Duration,
     /// The content when the file was last read.
     seen: String,
     /// The newest content that was judged, whether or not the node took it up.
@@ -74,7 +76,7 @@ impl ConfigFile {
     pub fn open(path: PathBuf, pod_name: Option<String>) -> Result<(Config, Self), ConfigError> {
         let read = super::read(&path)?;
         let config = Config::parse(&read, pod_name.as_deref())?;
-        Ok((config, Self { path, pod_name, seen: read.clone(), read }))
+        Ok((config, Self { path, pod_name, interval: DEFAULT_INTERVAL, seen: read.clone(), read }))
     }
 
     /// The hash of the newest content that was judged.
@@ -104,7 +106,7 @@ impl ConfigFile {
     /// Follows the file until the task is dropped.
     pub(crate) async fn follow(mut self, running: watch::Sender<Config>, server: Arc<ServerState>) {
         loop {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(self.interval).await;
             let bytes = tokio::fs::read(&self.path).await;
             let read = match bytes.and_then(|bytes| crate::text_file::decode(&bytes)) {
                 Ok(read) => read,

@@ -18,7 +18,7 @@ use cretoai_serve::{Caller, PeerCertificate};
 use cretoai_types::{Hash, PublicKey};
 use std::{
     fs::{self, File},
-    io::{self, Write},
+    io,
     net::IpAddr,
     path::{Path, PathBuf},
     sync::{Arc, Mutex},
@@ -78,13 +78,7 @@ impl Door {
         }
         let path = self.folder.join(FILE);
         match gateway {
-            Some(key) => {
-                let temporary = self.folder.join("gateway.new");
-                let mut file = File::create(&temporary)?;
-                writeln!(file, "{key}")?;
-                file.sync_all()?;
-                fs::rename(&temporary, &path)?;
-            }
+            Some(key) => cretoai_control::files::replace(&path, format!("{key}\n").as_bytes())?,
             None => match fs::remove_file(&path) {
                 // Somebody removed it by hand.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -174,7 +168,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let door = Arc::new(Door::open(folder.path()).unwrap());
         // Whoever opens a pipe without a reader waits, as for a disk that hangs.
-        let pipe = folder.path().join("gateway.new");
+        let pipe = folder.path().join("gateway.tmp");
         mknodat(CWD, pipe.as_path(), FileType::Fifo, Mode::RWXU, 0).unwrap();
         let admitting = Arc::clone(&door);
         thread::spawn(move || admitting.admit(Some(Hash([7; 32]))));

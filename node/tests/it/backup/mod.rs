@@ -36,8 +36,10 @@ const BUCKET: &str = "backups";
 
 /// The S3 server. `make tools` installs it.
 struct S3 {
-    process: Child,
+    /// `None` for the server at `CRETO_TEST_S3`, which all tests of `make test` share.
+    process: Option<Child>,
     address: SocketAddr,
+    prefix: String,
     _folder: tempfile::TempDir,
 }
 
@@ -46,7 +48,9 @@ impl S3 {
         let folder = tempfile::tempdir().unwrap();
         let free: Vec<SocketAddr> =
             addresses(3).iter().flat_map(|a| [a.control, a.clients, a.metrics, a.quic]).collect();
-        let address = free[0];
+        let shared = std::env::var("CRETO_TEST_S3").ok().map(|it| it.parse().unwrap());
+        let (address, prefix) =
+            (shared.unwrap_or(free[0]), format!("some/{:x}", rand::random::<u64>()));
         let mut command =
             Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/lib/s3-server"));
         command
@@ -58,8 +62,8 @@ impl S3 {
             .env("AWS_SECRET_ACCESS_KEY", "secret")
             .stdout(Stdio::null())
             .stderr(Stdio::null());
-        let process = command.spawn().unwrap();
-        let server = Self { process, address, _folder: folder };
+        let process = shared.is_none().then(|| command.spawn().unwrap());
+        let server = Self { process, address, prefix, _folder: folder };
         // Retries would back off for up to 15 seconds while the server starts.
         let probe = Bucket { retry: std::time::Duration::ZERO, ..server.bucket() };
         let repository = probe.repository(Hash::ZERO).unwrap();
@@ -70,7 +74,7 @@ impl S3 {
     fn bucket(&self) -> Bucket {
         Bucket {
             bucket: BUCKET.into(),
-            prefix: "some/where".into(),
+            prefix: self.prefix.clone(),
             endpoint: Some(format!("http://{}", self.address)),
             region: "us-east-1".into(),
             ca: None,
@@ -92,8 +96,10 @@ impl S3 {
 
 impl Drop for S3 {
     fn drop(&mut self) {
-        self.process.kill().unwrap();
-        self.process.wait().unwrap();
+        if let Some(process) = &mut self.process {
+            process.kill().unwrap();
+            process.wait().unwrap();
+        }
     }
 }
 

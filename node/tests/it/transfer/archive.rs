@@ -138,6 +138,19 @@ async fn protocol_2_serves_blocks_and_increments_without_a_frozen_copy() {
         (posted.0 == 200).then_some(())
     })
     .await;
+    let cutoff = cretoai_control::archiver::Cutoff {
+        chain_id: chain_id.to_string(),
+        cluster: "prod".into(),
+        sequence: 1,
+        chain_hash: String::new(),
+        before_ms: 0,
+        max_age_seconds: 1,
+    };
+    assert!(archiver.log_cutoff(&cutoff).await.unwrap());
+    let logged =
+        http(all[0].clients, &format!("GET /v1/records?from={RECORDS}&topic=creto.expiry"), b"")
+            .await;
+    assert!(String::from_utf8_lossy(logged.1.as_ref()).contains("executed"), "{logged:?}");
     let grown = until("its certificate", async || {
         Some(increment(0).await).filter(|it| it.checkpoint != lineage.0[0].checkpoint)
     })
