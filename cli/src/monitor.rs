@@ -106,7 +106,11 @@ impl Monitor<'_> {
         if let Some(previous) = previous.filter(|it| it.time_ms > 0) {
             let sequence = previous.sequence;
             let why = format!("the server's history lacks the anchored record {sequence}");
-            if self.kept_of(&genesis, previous.chain_id).await? < Some(sequence) {
+            let kept = self.kept_of(&genesis, previous.chain_id).await?;
+            // A restore makes a new chain. Here the server has returned to an older one.
+            if kept.is_none() && genesis.created_ms <= previous.time_ms {
+                return Ok(Poll::Conflict(why, head));
+            } else if kept < Some(sequence) {
                 eprintln!(
                     "cretoai: warning: lost: the restored chain {chain_id} lacks record {sequence}"
                 );

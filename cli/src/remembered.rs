@@ -30,12 +30,16 @@ pub(crate) fn points(home: &Path) -> Vec<(String, Point)> {
         let (chain_id, pin): (Hash, EpochPin) =
             (line.chain_id.parse().ok()?, line.pin.parse().ok()?);
         let (sequence, chain_hash) = (Sequence(line.sequence), line.chain_hash.parse().ok()?);
-        let known =
-            chains.entry(chain_id).or_insert_with(|| known_epochs::of_chain(home, chain_id));
-        let is_forged = known.as_ref().is_some_and(|known| {
-            (pin.epoch <= known.newest().epoch && known.check_pin(pin).is_err())
-                || known.end(pin.epoch).is_some_and(|end| end.sequence < sequence)
+        let (known, times) = chains.entry(chain_id).or_insert_with(|| {
+            (known_epochs::of_chain(home, chain_id), epoch_times(Some(home), chain_id))
         });
+        let mut ends = times.iter().flatten().filter(|end| end.epoch == pin.epoch);
+        let is_after_epoch = ends.any(|end| line.time_ms > Some(end.proposal.time_ms));
+        let is_forged = is_after_epoch
+            || known.as_ref().is_some_and(|known| {
+                (pin.epoch <= known.newest().epoch && known.check_pin(pin).is_err())
+                    || known.end(pin.epoch).is_some_and(|end| end.sequence < sequence)
+            });
         let name = format!("{} (remembered in {})", line.file, path.display());
         let point = Point { chain_id, sequence, chain_hash, time_ms: line.time_ms };
         Some((!is_forged).then_some((name, point)))

@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use cretoai_client::api::{OutcomeWord, executed_at};
 use cretoai_types::{Genesis, Topic};
 use cretoai_verify::{
-    Error, FileError, Match, Report, Restored, TrustFile,
+    Error, FileError, Match, Proof, Report, Restored, TrustFile,
     anchor::{RECORD_MAGIC, RecordProof},
     audit::History,
     read_file, read_genesis,
@@ -70,7 +70,12 @@ fn verify(options: &Options, home: Option<&Path>, json: bool) -> Result<()> {
     report.verified = remembered::check_epochs(home, report.verified, checks.pin)
         .with_context(|| format!("{} proves nothing", receipt.display()))?;
     let (verified, evidence) = (&report.verified, flags.load(receipt, home)?);
-    let history = History::of_receipt(verified, &genesis);
+    // Only the proof file has the record's time, which exposes a fork that ends before it.
+    let beside =
+        Some(Proof::path_beside(receipt)).filter(|it| verified.time_ms().is_none() && it.is_file());
+    let dated = beside.and_then(|path| checks.verify(&path, &genesis).ok()).map(|it| it.verified);
+    let dated = dated.filter(|it| it.receipt() == verified.receipt());
+    let history = History::of_receipt(dated.as_ref().unwrap_or(verified), &genesis);
     let mut remarks = evidence.compare(checks, receipt, &history)?;
     if let Some(time_ms) = verified.time_ms() {
         remarks.warnings.extend(evidence.time_warnings(verified, time_ms));

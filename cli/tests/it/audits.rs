@@ -77,3 +77,15 @@ fn all_forms_of_csv_equal_the_shared_files() {
         assert_eq!(text.contains("[cut]"), form == "csv-excel");
     }
 }
+
+#[test]
+fn remembered_receipt_takes_its_time_from_the_proof_beside_it() {
+    let home = tempfile::tempdir().unwrap();
+    let proof = fs::read(Path::new(VECTORS).join("event.proof")).unwrap();
+    let receipt = home.path().join("event.receipt");
+    fs::write(&receipt, cretoai_verify::Proof::decode(&proof).unwrap().receipt.encode()).unwrap();
+    fs::write(receipt.with_extension("proof"), proof).unwrap();
+    let run = |file: &str| verify(home.path(), &format!("{file} --genesis=chain.genesis"));
+    assert_eq!(run(receipt.to_str().unwrap()).0, 0);
+    assert!(run("shortened.extract").2.contains("conflict with"));
+}

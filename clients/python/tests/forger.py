@@ -73,9 +73,10 @@ class Fork(Ledger):
                 is_selected = topic == "audit" and since <= record.time_ms < until
                 yield leaf + option(KEY + number(VALID_UNTIL) + blob(data) if is_selected else None)
 
-    def file(self, since: float = 10, until: float = 60, first: int = 1) -> bytes:
-        head = [scope("audit", at(since), at(until)), self.receipt(self.records[-1])]
-        return join([*head, vector(self.geneses()), *self.frames(at(since), at(until), first)])
+    def file(self, since: float = 10, until: float | None = 60, first: int = 1) -> bytes:
+        end = None if until is None else at(until)
+        head = [scope("audit", at(since), end), self.receipt(self.records[-1])]
+        return join([*head, vector(self.geneses()), *self.frames(at(since), end or 2**63, first)])
 
 
 class Signer:

@@ -150,7 +150,7 @@ def test_a_batch_without_an_answer_can_be_sent_again() -> None:
         sent.append(json.loads(request.content)["payloads"])
         raise httpx.ReadError("the server is gone")
 
-    payloads = [{"data": "YQ==", "validUntil": int(time.time() * 1000) + 300}]
+    payloads = [{"data": "YQ==", "validUntil": int(time.time() * 1000) + 1500}]
     with client(answer) as ledger:
         for _ in range(2):
             with pytest.raises(Unreachable):

@@ -94,6 +94,17 @@ def histories(base: Fork, true: Fork, steady: Seen) -> None:
     case("quiet end", 0, "verdict: witnessed", honest, anchors=anchors)
     logged("log cut before its close", 3, "verdict: unwitnessed", honest, witnessed(quiet, ONE))
 
+    idle = Fork(base.chain).add(1)
+    hidden = idle.add(50, event("export")).add(61).add(62)
+    stale = idle.seen(*range(2, 62, 9), 61) + hidden.seen(62)
+    both("stale head until the end", "unwitnessed", short, stale)
+    both("idle head in conflict", "unwitnessed", short, idle.add(2).add(3).seen(*range(4, 99, 10)))
+    ahead = [*idle.seen(7), (8, idle.add(20).head(20)), *idle.seen(*range(9, 99, 10))]
+    logged("leaf dated ahead", 3, "verdict: unwitnessed", short, witnessed(ahead, ONE, start=2))
+    anchors = save("open.anchors", monitored(steady))
+    opened = save("open.extract", base.file(10, None))
+    case("open end", 3, "anchors past the end", opened, anchors=anchors)
+
     new = base.restore(40).add(41).add(45, event("logout")).add(61)
     restored = save("restored.extract", new.file())
     genesis = save("restored.genesis", new.chain.genesis)
@@ -138,7 +149,7 @@ def logs(steady: Seen) -> None:
     other = witnessed(steady, ONE, log=Signer(ORIGIN, 1, "other"))
     logged("other log key", 1, "did not sign", honest, other)
     logged("unknown witness", 3, "verdict: unwitnessed", honest, witnessed(steady, TWO))
-    ranged = witnessed(steady[:1] * 5 + steady, ONE, start=5)
+    ranged = witnessed([(-6, steady[0][1])] * 6 + steady, ONE, start=5)
     logged("range", 0, "not post-quantum", honest, ranged)
     logged("wrong range", 1, "line 2", honest, ranged.replace("audit 5", "audit 4"))
     logged("hidden start", 3, "verdict: unwitnessed", honest, witnessed(steady, ONE, start=1))

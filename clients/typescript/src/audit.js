@@ -141,6 +141,9 @@ export async function auditExtract(extract, genesis, options = {}) {
     if (file.policy?.hasDisjointQuorums) {
       warnings.push("the policy has disjoint quorums, which can vouch for two histories");
     }
+    if (coverage.isPastEnd && !scan.extract.untilMs) {
+      warnings.push(`${file.name} has anchors past the end of this open-ended extract`);
+    }
     return own;
   });
   const [gaps, { restores }, isAnchored] = [normalize(found, scan), scan.extract, files.length > 0];

@@ -64,13 +64,13 @@ export class Coverage {
     this.anchors = anchors;
     this.delay = delay;
     this.lost = restores.map((it) => gap("lost", it.fromMs, it.toMs));
-    let isPastEnd = false;
+    this.isPastEnd = false;
     for (const anchor of anchors.leaves) {
       const { timeMs } = anchor;
       let relation = scan.history.relate(anchor);
       // By time, because a fork chooses its own sequences.
       if (timeMs < Math.max(sinceMs, 1)) {
-        if (relation !== "foreign") relation = "outside";
+        relation = ["foreign", "conflict"].includes(relation) ? "foreign" : "outside";
       } else if (relation === "lost" && (timeMs < scan.end || restores.length > 0)) {
         const restore = restores.findLast((it) => it.fromMs <= timeMs);
         this.lost.push(gap("lost", restore?.fromMs ?? 0, timeMs + 1));
@@ -78,9 +78,9 @@ export class Coverage {
         throw new Conflict(name, anchor);
       } else if (relation !== "same") {
         // It may commit to other entries of the period, so nothing from here on vouches.
-        isPastEnd = true;
+        this.isPastEnd = true;
       }
-      if (!isPastEnd) this.#relations.push(relation);
+      if (!this.isPastEnd) this.#relations.push(relation);
     }
   }
 
@@ -98,8 +98,10 @@ export class Coverage {
       }
       if (relations[count - 1] === "foreign" || covered.timeMs > seenMs + CLOCK_SKEW_MS) continue;
       const seen = Math.max(seenMs, covered.timeMs + 1, previous);
-      // Leaves that the file omits may be of the period, unless they were seen before it.
-      if ((!previous && !anchors.isFromStart) || seen - (previous || scan.start) > delay) {
+      if (!previous && !anchors.isFromStart) {
+        // A leaf that the file omits may be dated up to the delay ahead, and still count.
+        gaps.push(gap("unwitnessed", 0, seen + delay));
+      } else if (seen - (previous || scan.start) > delay) {
         // Entries that were not yet overdue when the outage began are part of it.
         const pending = Math.min(runs.at(-1)?.fromMs ?? previous, previous);
         gaps.push(gap("unwitnessed", Math.max(pending, previous - delay), seen));
@@ -111,8 +113,8 @@ export class Coverage {
       }
       isClosed = covered.timeMs >= scan.end || covered.sequence === scan.last.sequence;
     }
-    // The owner chooses where a witnessed range ends, and the next leaf may still be in time.
-    const observed = previous - (anchors.policy && !isClosed ? delay : 0);
+    // The owner chooses where a range and an extract end, and the next leaf may be in time.
+    const observed = previous - ((anchors.policy || this.isPastEnd) && !isClosed ? delay : 0);
     gaps.push(gap("unwitnessed", Math.min(observed, runs.at(-1)?.fromMs ?? observed), scan.end));
     return normalize(gaps, scan);
   }

@@ -35,7 +35,7 @@ use utoipa_axum::{router::OpenApiRouter, routes};
 const SEARCHED: usize = 4_096;
 /// A week.
 const MAX_MARGIN_MS: u64 = 604_800_000;
-/// The default margin of a server that a monitor polls. It exceeds the verifiers' default delay.
+/// The default margin of a server that a monitor polls. It suits a poll every five minutes.
 const MONITORED_MARGIN_MS: u64 = 360_000;
 /// How far a correct chain's time can be ahead of this server's clock.
 const CLOCK_SKEW_MS: u64 = 1_000;

@@ -22,6 +22,7 @@ mod lab;
 mod machine;
 mod members;
 mod mistake;
+mod monitored;
 mod monitoring;
 mod objects;
 mod operator;
@@ -133,7 +134,7 @@ const ALL: &[Scenario] = &[
         about: "kubectl creto on live nodes: status, rotate, restart, logs, verify, and a report \
             without secrets",
         limit: Duration::from_secs(300),
-        play: |lab| plugin::typed(lab).boxed_local(),
+        play: |lab| monitored::during(lab, async |lab| plugin::typed(lab).await).boxed_local(),
     },
     Scenario {
         name: "mistake",
@@ -202,7 +203,7 @@ const ALL: &[Scenario] = &[
         about: "kubectl scale from 4 to 5 and back under load: no write fails, no other pod is \
             restarted",
         limit: Duration::from_secs(300),
-        play: |lab| members::scaled(lab).boxed_local(),
+        play: |lab| monitored::during(lab, async |lab| members::scaled(lab).await).boxed_local(),
     },
     Scenario {
         name: "replace",

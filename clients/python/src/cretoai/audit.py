@@ -141,6 +141,8 @@ def audit_extract(
         notes.append(f"{name} has the anchors of {who}; {delay}")
         if file.policy and file.policy.has_disjoint_quorums:
             warnings.append("the policy has disjoint quorums, which can vouch for two histories")
+        if coverage.is_past_end and scan.extract.until_ms is None:
+            warnings.append(f"{name} has anchors past the end of this open-ended extract")
         gaps = normalize(gaps + own, scan)
     if scan.start < scan.began_ms:
         warnings.append(f"the period starts before the chain began, at {date(scan.began_ms)}")

@@ -54,14 +54,14 @@ class Coverage:
 
     def __init__(self, scan: Scan, name: str, anchors: Anchors, max_delay_ms: int) -> None:
         self.scan, self.anchors, self.delay = scan, anchors, max_delay_ms
-        restores, is_past_end = scan.extract.restores, False
+        restores, self.is_past_end = scan.extract.restores, False
         self.lost = [Gap("lost", it.from_ms, it.to_ms) for it in restores]
         self.relations: list[Relation] = []
         for anchor in anchors.leaves:
             relation, time = scan.history.relate(anchor), anchor.time_ms
             # By time, because a fork chooses its own sequences.
             if time < max(scan.extract.since_ms, 1):
-                relation = "foreign" if relation == "foreign" else "outside"
+                relation = "foreign" if relation in ("foreign", "conflict") else "outside"
             elif relation == "lost" and (time < scan.end or restores):
                 start = max((it.from_ms for it in restores if it.from_ms <= time), default=0)
                 self.lost.append(Gap("lost", start, time + 1))
@@ -69,8 +69,8 @@ class Coverage:
                 raise conflict_with(name, anchor)
             elif relation != "same":
                 # It may commit to other entries of the period, so nothing from here on vouches.
-                is_past_end = True
-            if not is_past_end:
+                self.is_past_end = True
+            if not self.is_past_end:
                 self.relations.append(relation)
 
     def _observe(self, sightings: list[tuple[int, int]]) -> list[Gap]:
@@ -86,9 +86,10 @@ class Coverage:
             if self.relations[count - 1] == "foreign" or covered[1] > clock + CLOCK_SKEW_MS:
                 continue
             seen = max(clock, covered[1] + 1, previous)
-            # Leaves that the file omits may be of the period, unless they were seen before it.
-            is_hidden = not previous and not self.anchors.is_from_start
-            if is_hidden or seen - (previous or scan.start) > self.delay:
+            if not previous and not self.anchors.is_from_start:
+                # A leaf that the file omits may be dated up to the delay ahead, and still count.
+                gaps.append(Gap("unwitnessed", 0, seen + self.delay))
+            elif seen - (previous or scan.start) > self.delay:
                 # Entries that were not yet overdue when the outage began are part of it.
                 pending = min(runs[0][1], previous) if runs else previous
                 gaps.append(Gap("unwitnessed", max(pending, previous - self.delay), seen))
@@ -97,8 +98,9 @@ class Coverage:
                 _, start, end = runs.popleft()
                 gaps.append(Gap("late", start, min(end, seen - self.delay)))
             is_closed = covered[1] >= scan.end or covered[0] == scan.last.sequence
-        # The owner chooses where a witnessed range ends, and the next leaf may still be in time.
-        observed = previous - (self.delay if self.anchors.policy and not is_closed else 0)
+        # The owner chooses where a range and an extract end, and the next leaf may be in time.
+        has_next = self.anchors.policy or self.is_past_end
+        observed = previous - (self.delay if has_next and not is_closed else 0)
         gaps.append(Gap("unwitnessed", min(observed, runs[0][1]) if runs else observed, scan.end))
         return normalize(gaps, scan)
 

@@ -78,6 +78,8 @@ pub(super) struct Coverage<'a> {
     /// Those of the leaves before the first one that is past the extract's end. That one may commit
     /// to other entries of the period, so nothing from there on vouches for this extract.
     relations: Vec<Relation>,
+    /// Whether there is such a leaf.
+    pub(super) is_past_end: bool,
     lost: Vec<Gap>,
 }
 
@@ -96,7 +98,9 @@ impl<'a> Coverage<'a> {
             let mut relation = scan.history.relate(anchor.into());
             match relation {
                 // By time, because a fork chooses its own sequences.
-                Relation::Foreign if anchor.time_ms < since => {}
+                Relation::Foreign | Relation::Conflict if anchor.time_ms < since => {
+                    relation = Relation::Foreign;
+                }
                 _ if anchor.time_ms < since => relation = Relation::Outside,
                 Relation::Same => {}
                 Relation::Lost if anchor.time_ms < end || !restores.is_empty() => {
@@ -114,7 +118,7 @@ impl<'a> Coverage<'a> {
                 relations.push(relation);
             }
         }
-        Ok(Self { scan, anchors, max_delay_ms, relations, lost })
+        Ok(Self { scan, anchors, max_delay_ms, relations, is_past_end, lost })
     }
 
     /// The gaps of one observer.
@@ -122,7 +126,6 @@ impl<'a> Coverage<'a> {
         let (scan, delay) = (self.scan, self.max_delay_ms);
         let (start, end) = scan.period();
         let (mut gaps, mut runs) = (Vec::new(), scan.tally.runs.iter().peekable());
-        // Leaves that the file omits may be of the period, unless they were seen before it.
         let (mut previous, mut read) = (None, 0);
         let (mut covered, mut covered_ms, mut is_closed) = (Sequence(0), 0, false);
         for &(count, seen_ms) in sightings.iter().take_while(|it| it.0 <= self.relations.len()) {
@@ -139,9 +142,11 @@ impl<'a> Coverage<'a> {
             }
             let seen_ms = seen_ms.max(covered_ms + 1).max(previous.unwrap_or(0));
             let from_ms = previous.or(self.anchors.is_from_start.then_some(start));
-            if from_ms.is_none_or(|from_ms| seen_ms.saturating_sub(from_ms) > delay) {
+            if from_ms.is_none() {
+                // A leaf that the file omits may be dated up to the delay ahead, and still count.
+                gaps.push(gap(GapKind::Unwitnessed, 0, seen_ms.saturating_add(delay)));
+            } else if let Some(began) = from_ms.filter(|it| seen_ms.saturating_sub(*it) > delay) {
                 // Entries that were not yet overdue when the outage began are part of it.
-                let began = from_ms.unwrap_or(0);
                 let pending = runs.peek().map_or(began, |run| run.from_ms);
                 let from_ms = pending.clamp(began.saturating_sub(delay), began);
                 gaps.push(gap(GapKind::Unwitnessed, from_ms, seen_ms));
@@ -153,8 +158,9 @@ impl<'a> Coverage<'a> {
             }
             is_closed = covered_ms >= end || covered == scan.last.sequence;
         }
-        // The owner chooses where a witnessed range ends, and the next leaf may still be in time.
-        let margin = if is_closed || !self.anchors.is_witnessed() { 0 } else { delay };
+        // The owner chooses where a range and an extract end, and the next leaf may be in time.
+        let has_next = self.anchors.is_witnessed() || self.is_past_end;
+        let margin = if has_next && !is_closed { delay } else { 0 };
         let observed = previous.unwrap_or(0).saturating_sub(margin);
         let from_ms = runs.next().map_or(observed, |run| run.from_ms.min(observed));
         gaps.push(gap(GapKind::Unwitnessed, from_ms, end));

@@ -61,6 +61,10 @@ impl Evidence {
                     "the policy has disjoint quorums, which can vouch for two histories".into(),
                 );
             }
+            if coverage.is_past_end && scan.summary.scope.until_ms.is_none() {
+                warnings
+                    .push(format!("{name} has anchors past the end of this open-ended extract"));
+            }
             gaps.extend(own);
         }
         let gaps = normalize(gaps, scan.period());
