@@ -2,12 +2,12 @@
 //!
 //! A cutoff is the only permission to drop records that no other backup has. Backups start after
 //! it, and [`crate::prune`] requires containment only from there on. Invariant: a cutoff that cannot
-//! be read or authenticated does not count, so a fault keeps more and never less.
+//! be read, is not authentic or has another chain hash does not count, so a fault keeps more.
 
 use crate::{
     BackupError,
     client_list::parse_revision,
-    manifest::{Manifest, Object, owner},
+    manifest::{Manifest, Object, Position, Segment, owner},
     repository::Repository,
 };
 use cretoai_control::archiver::Cutoff;
@@ -15,6 +15,21 @@ use std::cmp::Reverse;
 use tracing::warn;
 
 const DIRECTORY: &str = "cutoffs";
+
+/// The cutoff's sequence if a backup with this start and these segments has its chain hash, or 0.
+pub(crate) fn expired(
+    cutoff: Option<&Cutoff>,
+    start: Option<Position>,
+    segments: &[Segment],
+) -> u64 {
+    let mut positions = start.into_iter().chain(segments.iter().map(Segment::end));
+    let matches = |cutoff: &&Cutoff| {
+        positions.any(|it| {
+            it.sequence == cutoff.sequence && it.chain_hash.to_string() == cutoff.chain_hash
+        })
+    };
+    cutoff.filter(matches).map_or(0, |cutoff| cutoff.sequence)
+}
 
 /// The number of a backup's segments that end at or before the sequence `cutoff`. The last one
 /// never counts, because it ties the backup to its certificate.

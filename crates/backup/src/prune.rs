@@ -145,16 +145,16 @@ async fn contained<'a>(
         }
         checked => checked?,
     }
-    let (is_trusted, is_merged) = (trust.supports(&anchor), is_merged(&anchor.cluster));
+    let is_trusted = trust.supports(&anchor);
     let witness_id = if is_trusted { plan.anchor } else { plan.longest };
     let mut witness = (witness_id, repository.manifest(witness_id).await?);
     if repository.key_of(&witness.1.lineage).is_err() {
         witness = (plan.anchor, anchor);
     }
     repository.check_present(&witness.1).await?;
-    let expired = repository.expired(&witness.1.cluster).await?;
+    let cutoff = repository.cutoff(&witness.1.cluster).await?;
     let (witness, mut records) = (witness.0, Records::new(repository, &witness.1));
-    records.expired = expired;
+    records.cutoff = cutoff;
     records.check(witness, plan.anchor).await?;
     let mut contained = Vec::new();
     for id in &plan.outdated {
@@ -170,10 +170,6 @@ async fn contained<'a>(
                 return Err(error);
             }
             _ => pruned.warn(&format!("kept backup {id}: backup {witness} does not contain it")),
-        }
-        // The operator does not track merged backups, and a retention policy releases many at once.
-        if contained.len() == AT_A_TIME && !is_merged {
-            break;
         }
     }
     Ok(contained)
@@ -273,19 +269,18 @@ async fn remove(
             }
         }
     }
-    let (has_conflict, mut room) =
-        (pruned.failure.is_some(), AT_A_TIME.saturating_sub(pruned.backups.len()));
+    let has_conflict = pruned.failure.is_some();
     for id in gone {
         let manifest = repository.manifest(id).await.ok();
         let is_merged = manifest.as_ref().is_some_and(|it| is_merged(&it.cluster));
-        if !is_merged {
-            let Some(left) = room.checked_sub(1) else { continue };
-            room = left;
+        // The operator does not track merged backups, and a retention policy releases many at once.
+        if !is_merged && pruned.backups.len() >= AT_A_TIME {
+            continue;
         }
         if let Err(error) = repository.withdraw(id).await {
             pruned.fail(&error);
             // A retention policy also refuses to overwrite the mark of an earlier attempt.
-            if is_merged && let Err(error) = repository.mark_superseded(id).await {
+            if let Err(error) = repository.mark_superseded(id).await {
                 tracing::debug!(%error, "cannot mark the backup as superseded");
             }
             continue;
@@ -294,6 +289,9 @@ async fn remove(
         for object in manifest.iter().flat_map(Manifest::objects) {
             named.entry(object.name()).and_modify(|count| *count = count.saturating_sub(1));
         }
+    }
+    if let Err(error) = repository.remove_stale_marks(&backups).await {
+        pruned.fail(&error);
     }
     if !has_conflict && let Err(error) = remove_increments(repository, &backups, pruned).await {
         pruned.fail(&error);
@@ -332,13 +330,6 @@ async fn remove_increments(
         let Ok(summary) = &backup.manifest else { continue };
         if pruned.backups.contains(&backup.id) || summary.key != repository.key_id() {
             continue;
-        }
-        if names.first().is_some_and(|name| name.first < summary.first) {
-            let expired = repository.expired(&summary.cluster).await?;
-            for name in Vec::from_iter(names.extract_if(.., |name| name.last <= expired)) {
-                repository.remove_increment(&name).await?;
-                pruned.objects += 1;
-            }
         }
         let within =
             names.extract_if(.., |it| summary.first <= it.first && it.last <= summary.sequence);

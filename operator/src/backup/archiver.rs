@@ -245,6 +245,9 @@ async fn check(
                 Err(reason) => note = Some(reason),
             }
         }
+        if setting.is_none() {
+            note = pods.iter().find_map(expiry::still_enabled).or(note.take());
+        }
         for wanted in objects(frame, spec, (reader, inputs), setting.as_ref()) {
             let live = read(&context.client, cluster, &wanted.key).await?;
             let live = keep(&context.client, cluster, &wanted, live, notices).await?;

@@ -2,8 +2,22 @@
 
 use crate::{cluster::validate::Cluster, resources::parts::variable};
 use cretoai_crds::{CretoBackup, HOLD_ANNOTATION};
-use k8s_openapi::api::core::v1::EnvVar;
+use k8s_openapi::api::core::v1::{EnvVar, Pod};
 use kube::ResourceExt;
+
+const VARIABLE: &str = "CRETO_RECORDS_MAX_AGE_DAYS";
+
+/// Any value but "false" holds: a typo must not delete a backup.
+pub(super) fn is_held(backup: &CretoBackup) -> bool {
+    backup.annotations().get(HOLD_ANNOTATION).is_some_and(|value| value != "false")
+}
+
+/// A warning about a pod that still has the setting after it was withheld.
+pub(super) fn still_enabled(pod: &Pod) -> Option<String> {
+    let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
+    containers.flat_map(|it| it.env.iter().flatten()).find(|it| it.name == VARIABLE)?;
+    Some(format!("{} still expires records; check spec.paused and its rollout", pod.name_any()))
+}
 
 pub(super) fn max_age_days(cluster: &Cluster) -> Option<i32> {
     cluster.spec.backup.as_ref()?.records.as_ref()?.max_age_days
@@ -16,18 +30,16 @@ pub(super) fn setting(
     days: i32,
     backups: &[CretoBackup],
 ) -> Result<EnvVar, String> {
-    let is_held =
-        |it: &&CretoBackup| it.annotations().get(HOLD_ANNOTATION).is_some_and(|it| it == "true");
-    if let Some(held) = backups.iter().find(is_held) {
+    if let Some(held) = backups.iter().find(|it| is_held(it)) {
         return Err(format!("no records expire: CretoBackup {} is held", held.name_any()));
     }
     if cluster.has_unsaved_key() {
         return Err("no records expire until the recovery file is saved".to_owned());
     }
-    if !cluster.nodes_support_watermarks() {
-        return Err("no records expire until all nodes run 0.3.0 or later".to_owned());
+    if !cluster.nodes_support_watermarks() || cluster.status.protocol_version < Some(2) {
+        return Err("no records expire until all nodes run 0.3.0 and protocol 2".to_owned());
     }
-    Ok(variable("CRETO_RECORDS_MAX_AGE_DAYS", days.to_string()))
+    Ok(variable(VARIABLE, days.to_string()))
 }
 
 #[cfg(test)]
@@ -43,10 +55,12 @@ mod tests {
         cluster.status.version = Some("0.2.0".into());
         assert!(setting(&cluster, 400, &[]).unwrap_err().contains("0.3.0"));
         cluster.status.version = Some("0.3.0".into());
+        setting(&cluster, 400, &[]).unwrap_err();
+        cluster.status.protocol_version = Some(2);
         let spec = serde_json::from_value(json!({ "cluster": "prod" })).unwrap();
         let mut backups = [CretoBackup::new("case-17", spec)];
         assert_eq!(setting(&cluster, 400, &backups).unwrap().value.unwrap(), "400");
-        backups[0].annotations_mut().insert(HOLD_ANNOTATION.into(), "true".into());
+        backups[0].annotations_mut().insert(HOLD_ANNOTATION.into(), "yes".into());
         assert!(setting(&cluster, 400, &backups).unwrap_err().contains("case-17 is held"));
     }
 }

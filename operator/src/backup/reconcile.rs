@@ -660,11 +660,11 @@ fn listed(backups: &[CretoBackup], status: &CretoBackupStatus) -> Vec<String> {
 
 /// The IDs of the backups that are exempt from retention.
 fn held(backups: &[CretoBackup]) -> Vec<String> {
-    // Any value but "false" holds: a typo must not delete a backup.
-    let is_held = |backup: &&CretoBackup| {
-        backup.annotations().get(HOLD_ANNOTATION).is_some_and(|value| value != "false")
-    };
-    backups.iter().filter(is_held).filter_map(|backup| backup.status.as_ref()?.id.clone()).collect()
+    backups
+        .iter()
+        .filter(|it| super::expiry::is_held(it))
+        .filter_map(|backup| backup.status.as_ref()?.id.clone())
+        .collect()
 }
 
 /// A Job's annotation that holds JSON.

@@ -44,6 +44,7 @@ impl Archiver {
             return Ok(None);
         };
         self.check_holds().await?;
+        self.check_exclusive().await?;
         self.log_cutoff(&cutoff, timeline.manifest.sequence).await?;
         self.check_holds().await?;
         self.repository.put_cutoff(&cutoff).await?;
@@ -60,6 +61,23 @@ impl Archiver {
     async fn check_holds(&self) -> Result<()> {
         if let Some(id) = self.repository.held().await?.first() {
             bail!("backup {id} is held");
+        }
+        Ok(())
+    }
+
+    /// Clusters that share a key build on each other's backups, and would inherit the cutoff.
+    async fn check_exclusive(&self) -> Result<()> {
+        for backup in self.repository.backups().await? {
+            if let Ok(it) = backup.manifest
+                && owner(&it.cluster) != owner(&self.cluster)
+                && self.repository.decrypts(it.key)
+            {
+                bail!(
+                    "backup {} is of cluster {:?}; give each cluster its own prefix",
+                    backup.id,
+                    it.cluster
+                );
+            }
         }
         Ok(())
     }

@@ -14,7 +14,7 @@ pub mod watermark;
 use crate::{
     BackupError,
     create::{Created, Subject, create},
-    cutoff::expired_segments,
+    cutoff::{expired, expired_segments},
     history::{LATEST, claimed_hash},
     key::OLD_KEYS,
     manifest::{MERGED, Summary, owner},
@@ -331,8 +331,8 @@ impl Archiver {
         let timeline = Timeline::open_buffered(&self.repository, LATEST, 0).await?;
         let manifest = self.repository.manifest(&timeline.id).await?;
         self.repository.check_present(&manifest).await?;
-        let (mut base, expired) =
-            (manifest.summary(), self.repository.expired(&self.cluster).await?);
+        let (mut base, cutoff) = (manifest.summary(), self.repository.cutoff(&self.cluster).await?);
+        let expired = expired(cutoff.as_ref(), manifest.start, &manifest.segments);
         // Expired records are no gap, and nodes need not wait for a backup of them.
         if base.first <= expired.saturating_add(1) {
             base.first = 1;

@@ -12,7 +12,7 @@ mod upload;
 
 use crate::{
     BackupError,
-    cutoff::expired_segments,
+    cutoff::{self, expired_segments},
     manifest::{Manifest, Object, VERSION, is_merged},
     repository::{Repository, note_of},
     reuse::{Writer, known},
@@ -141,11 +141,12 @@ pub async fn create(
     repository.trust().check_pin("the node's archive", &lineage)?;
     let info = tried(|| node.info()).await?;
     let (blocks, first) = info.map_or((false, 1), |info| (info.blocks, info.first));
-    // A node may still have records that have expired in the bucket.
-    let mut expired = if blocks { repository.expired(&subject.cluster).await? } else { 0 };
-    let first = first.max(expired.saturating_add(1));
     let writer = Writer { blocks, is_archiver: is_merged(&subject.cluster) };
     let mut known = awake(node, AWAKE, known(repository, &lineage, writer)).await?;
+    let cutoff = if blocks { repository.cutoff(&subject.cluster).await? } else { None };
+    let mut expired = cutoff::expired(cutoff.as_ref(), known.start, &known.segments);
+    // A node may still have records that have expired in the bucket.
+    let first = first.max(expired.saturating_add(1));
     let lineage = completed(repository, &known.lineages, lineage).await?;
     let certificates = Bytes::from(encode(&lineage));
     let snapshot = if blocks { tried(|| node.snapshot()).await? } else { None };
@@ -167,6 +168,7 @@ pub async fn create(
     };
     let upload = Upload { node, blocks, first, repository, lineage: &lineage, empty };
     let Made { mut manifest, mut new_data } = upload.run(&mut known).await?;
+    expired = cutoff::expired(cutoff.as_ref(), manifest.start, &manifest.segments);
     manifest.skip(expired_segments(&manifest, expired));
     new_data += awake(node, AWAKE, reencrypt(repository, &mut manifest, known.doubt)).await?;
     let signed_by = lineage.0.last().and_then(|chain| {
@@ -183,9 +185,9 @@ pub async fn create(
     }
     // The cutoff may have moved during the upload. Writing it again moves it to the current key.
     if blocks && let Some(cutoff) = repository.cutoff(&manifest.cluster).await? {
-        manifest.skip(expired_segments(&manifest, cutoff.sequence));
+        expired = cutoff::expired(Some(&cutoff), manifest.start, &manifest.segments);
+        manifest.skip(expired_segments(&manifest, expired));
         repository.put_cutoff(&cutoff).await?;
-        expired = cutoff.sequence;
     }
     manifest.set_version();
     let id = repository.publish(&manifest).await?;

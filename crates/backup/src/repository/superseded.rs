@@ -4,7 +4,7 @@
 //! superseded, and the archiver reads neither again. Every other reader ignores the marks, so
 //! nobody can hide a backup from a restore with them.
 
-use super::Repository;
+use super::{Listed, Repository};
 use crate::BackupError;
 use std::{
     collections::BTreeSet,
@@ -39,6 +39,19 @@ impl Repository {
             return Ok(BTreeSet::new());
         }
         Ok(self.list(DIRECTORY).await?.into_iter().map(|(id, _)| id).collect())
+    }
+
+    /// Removes the marks of backups that are gone. A retention policy releases a mark later than
+    /// its backup.
+    pub(crate) async fn remove_stale_marks(&self, backups: &[Listed]) -> Result<(), BackupError> {
+        if self.first_increment.is_none() {
+            for (id, _) in self.list(DIRECTORY).await? {
+                if backups.iter().all(|backup| backup.id != id) {
+                    self.remove(&self.path_in(DIRECTORY, &id)).await?;
+                }
+            }
+        }
+        Ok(())
     }
 
     /// Records that another backup has all records of this one.

@@ -8,6 +8,7 @@ pub use crate::trust::Trust;
 use crate::{
     BackupError,
     content::Content,
+    cutoff::expired,
     increment::{IncrementName, extend_lineage},
     key::OLD_KEYS,
     manifest::{Manifest, Summary, owner},
@@ -15,7 +16,7 @@ use crate::{
     verify::lineage,
 };
 use cretoai_archive::{Increment, Lineage, Replay};
-use cretoai_control::keys::MlDsa87;
+use cretoai_control::{archiver::Cutoff, keys::MlDsa87};
 use cretoai_types::{Hash, Sequence, decode};
 use std::sync::Arc;
 use tracing::{info, warn};
@@ -240,13 +241,13 @@ pub(crate) struct Records<'a> {
     manifest: &'a Manifest,
     /// The chain hash after each sequence, from the segment that was read last.
     cached: Vec<(u64, Hash)>,
-    /// The records up to this sequence need not be contained.
-    pub(crate) expired: u64,
+    /// The records up to it need not be contained.
+    pub(crate) cutoff: Option<Cutoff>,
 }
 
 impl<'a> Records<'a> {
     pub(crate) const fn new(repository: &'a Repository, manifest: &'a Manifest) -> Self {
-        Self { repository, manifest, cached: Vec::new(), expired: 0 }
+        Self { repository, manifest, cached: Vec::new(), cutoff: None }
     }
 
     async fn chain_hash(&mut self, sequence: u64) -> Result<Option<Hash>, BackupError> {
@@ -293,14 +294,18 @@ impl<'a> Records<'a> {
             Err(error) if error.is_lost() => return Ok(false),
             theirs => theirs?,
         };
+        let expired = expired(self.cutoff.as_ref(), self.manifest.start, &self.manifest.segments);
         let Some(ours) = self.chain_hash(theirs.sequence).await? else {
-            return Ok((1..=self.expired).contains(&theirs.sequence));
+            // It may be a fork, so its own age has to count.
+            let made_ms = theirs.made_at.as_millisecond().unsigned_abs();
+            let is_old = self.cutoff.iter().any(|cutoff| made_ms < cutoff.before_ms);
+            return Ok(is_old && theirs.sequence < expired);
         };
         if ours != theirs.chain_hash && certified(self.repository, other).await?.is_some() {
             let why = format!("their chain hashes differ at sequence {}", theirs.sequence);
             return Err(conflict(id, other, why));
         }
-        let needed = theirs.first().max(self.expired.saturating_add(1));
+        let needed = theirs.first().max(expired.saturating_add(1));
         Ok(ours == theirs.chain_hash && self.manifest.first() <= needed)
     }
 }

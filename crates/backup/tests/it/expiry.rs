@@ -140,7 +140,7 @@ async fn one_clock_that_is_ahead_expires_nothing() {
 }
 
 #[tokio::test]
-async fn hold_or_missing_log_entry_blocks_expiry() {
+async fn hold_missing_log_entry_or_shared_prefix_blocks_expiry() {
     let mut world = World::new().await;
     let id = world.latest().await.id;
     world.repository.hold(&id).await.unwrap();
@@ -148,7 +148,19 @@ async fn hold_or_missing_log_entry_blocks_expiry() {
     world.repository.release(&id).await.unwrap();
     world.node.is_byzantine = true;
     assert!(world.expire().await.unwrap_err().to_string().contains("did not log"));
+    world.node.chain.lock().await.verified_backup(&world.repository, "other").await;
+    assert!(world.expire().await.unwrap_err().to_string().contains("its own prefix"));
     assert_eq!(world.repository.cutoff("prod").await.unwrap(), None);
+}
+
+#[tokio::test]
+async fn cutoff_of_another_history_drops_no_record() {
+    let world = World::new().await;
+    world.expire().await.unwrap();
+    world.mock.state().objects.retain(|key, _| key.contains("/cutoffs/"));
+    *world.node.chain.lock().await = Chain::raised().grow(6, 7).grow(2, 7).clone();
+    world.archiver().merge().await.unwrap();
+    assert_eq!(restored(&world.repository).await, (8, 8));
 }
 
 #[tokio::test]
