@@ -63,6 +63,17 @@ def test_async_client_pages_and_resumes(tmp_path: Path) -> None:
     asyncio.run(run())
 
 
+def test_relative_time_stays_fixed_while_following() -> None:
+    with Client(*SERVERS) as ledger:
+        ledger.log(1, "python-relative")
+        live = ledger.follow(topic="python-relative", since="3s")
+        assert next(live).event == 1
+        ledger.log(2, "python-relative")
+        time.sleep(3.5)
+        ledger.log(3, "python-relative")
+        assert next(live).event == 2
+
+
 def test_root_handler_stores_records_but_not_its_requests(caplog: pytest.LogCaptureFixture) -> None:
     with Client(*SERVERS) as ledger, caplog.at_level(logging.DEBUG):
         handler = LedgerHandler(ledger, "python-handler")

@@ -178,8 +178,21 @@ export class Events {
     if (follows && !query.since && !query.cursor) {
       query.from = (await this.#get("/v1/status", {}, json("sequence"), signal)).sequence + 1;
     }
+    /** @type {Parser} */
+    const parse = (body, type, head) => {
+      // A relative time must not move from page to page.
+      const times = new URLSearchParams(head?.get("x-creto-times") ?? "");
+      times.forEach((time, name) => (query[name] = time));
+      return json("entries")(body, type);
+    };
+    const get = () => this.#get("/v1/entries", query, parse, signal);
     for (let hasWarned = false; ; ) {
-      const page = await this.#get("/v1/entries", query, json("entries"), signal);
+      const page = await get().catch(async (error) => {
+        const isOld = ["bad_query", "older_nodes"].includes(error.problem?.code);
+        if (!isOld || !query.related) throw error;
+        delete query.related;
+        return { warning: "before 0.3, servers match only the exact subject", ...(await get()) };
+      });
       if ((page.warning || !page.complete) && !hasWarned) {
         onWarning(page.warning ?? `the server holds no records before ${page.from}`);
         hasWarned = true;

@@ -131,6 +131,8 @@ impl Api {
             None if period[0].max(search.event.since_ms) > Some(unix_ms()) => {
                 Some("the period starts in the future".into())
             }
+            // Clients then name the pruned records.
+            None if !is_held => None,
             None => hidden_topic(&search, &self.rules()).map(|topic| {
                 format!("topic {topic:?} stores digests only; search it by the HMAC of a subject")
             }),
@@ -185,10 +187,27 @@ async fn search_entries(
         search.limit = number("limit", &limit, 1..=MAX_LIMIT)? as usize;
     }
     let period = period([("since", since.as_deref()), ("until", until.as_deref())], unix_ms())?;
+    let resolved =
+        resolved_times([period[0], period[1], search.event.since_ms, search.event.until_ms]);
     let page = match api.page(search.clone(), period).await {
         // Retention advanced during the search.
         Err(error) if error.code() == "pruned" => api.page(search, period).await,
         page => page,
     };
-    api.json(caller, &page?)
+    let mut response = api.json(caller, &page?)?;
+    if let Some(value) = resolved.parse().ok().filter(|_| !resolved.is_empty()) {
+        response.headers_mut().insert("x-creto-times", value);
+    }
+    Ok(response)
+}
+
+/// The times of a search as query parameters, so that a relative one stays fixed across pages.
+fn resolved_times(times: [Option<u64>; 4]) -> String {
+    /// Other numbers are refused as implausible.
+    const MILLISECONDS: std::ops::Range<u64> = 1_000_000_000_000..4_000_000_000_000;
+    let named = ["since", "until", "eventSince", "eventUntil"].into_iter().zip(times);
+    let pairs = named.filter_map(|(name, ms)| {
+        Some(format!("{name}={}", ms.filter(|it| MILLISECONDS.contains(it))?))
+    });
+    pairs.collect::<Vec<_>>().join("&")
 }

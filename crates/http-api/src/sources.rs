@@ -110,12 +110,13 @@ async fn list_sources(
         list => list,
     }?;
     for (sender, interval_ms) in rules.expected_intervals.iter() {
+        if search.sender.as_ref().is_some_and(|wanted| wanted != sender) {
+            continue;
+        }
+        let checked = check_sender(&*api.ledger, sender, *interval_ms, rights.as_deref()).await?;
         // A caller does not learn who writes to other topics.
-        let is_visible = search.topics.is_none()
-            || list.sources.iter().any(|it| it.sender.as_ref() == Some(sender));
-        if is_visible && search.sender.as_ref().is_none_or(|wanted| wanted == sender) {
-            list.expected
-                .push(check_sender(&*api.ledger, sender, *interval_ms, rights.as_deref()).await?);
+        if rights.is_none() || checked.last_ms.is_some() {
+            list.expected.push(checked);
         }
     }
     api.json(caller, &list)

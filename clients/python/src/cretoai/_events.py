@@ -127,11 +127,24 @@ class EventCalls(Calls):
 
     def _next_entry(self, pages: Pages) -> Call[LogEntry | None]:
         """The next entry, or `None` at the current end of the ledger."""
+
+        def parse(response: httpx.Response) -> Any:
+            # A relative time must not move from page to page.
+            pages.query.update(httpx.QueryParams(response.headers.get("x-creto-times", "")))
+            return document("entries")(response)
+
         while not pages.views:
             if pages.is_at_end:
                 pages.is_at_end = False
                 return None
-            page = yield from self._query("/v1/entries", document("entries"), pages.query)
+            try:
+                page = yield from self._query("/v1/entries", parse, pages.query)
+            except Refused as refused:
+                is_old = refused.problem["code"] in ("bad_query", "older_nodes")
+                if not is_old or not pages.query.pop("related", None):
+                    raise
+                page = yield from self._query("/v1/entries", parse, pages.query)
+                page.setdefault("warning", "before 0.3, servers match only the exact subject")
             if page.get("warning") or not page["complete"]:
                 pruned = f"the server holds no records before {page['from']}"
                 warnings.warn(page.get("warning") or pruned, IncompleteResult, stacklevel=4)

@@ -59,7 +59,13 @@ impl Entries {
     }
 
     async fn fetch(&mut self, mut query: Query) -> Result<(), Error> {
-        let page: EntryPage = match self.client.get(&format!("/v1/entries?{query}")).await?.json() {
+        let response = self.client.get(&format!("/v1/entries?{query}")).await?;
+        // A relative time must not move from page to page.
+        let times = response.header("x-creto-times").unwrap_or_default().split('&');
+        for (name, time) in times.filter_map(|pair| pair.split_once('=')) {
+            query = query.with(name, time);
+        }
+        let page: EntryPage = match response.json() {
             Err(Error::Refused { code, .. })
                 if query.get("related").is_some()
                     && matches!(&*code, "bad_query" | "older_nodes") =>

@@ -48,6 +48,11 @@ impl Client {
     /// # Errors
     /// The request is refused, or the event is not known to be final within its validity.
     pub async fn log(&self, topic: &str, event: &LogEvent) -> Result<String, Error> {
+        let own = cretoai_entry::json::pointer(&event.json, "/0/subject")
+            .and_then(cretoai_entry::json::scalar);
+        if own.zip(event.subject.as_deref()).is_some_and(|(own, given)| own != given) {
+            return Err(Error::Request("the event has another subject, which would win".into()));
+        }
         let mut path = format!("/v1/intake/{}?ids=true", encoded(topic));
         path.extend(event.subject.as_ref().map(|it| format!("&subject={}", encoded(it))));
         let (key, until) = (hex::encode(event.naming.key), event.naming.valid_until_ms.to_string());
