@@ -7,6 +7,7 @@
 
 mod auth;
 mod client;
+mod history;
 mod kept;
 mod metrics;
 mod probes;

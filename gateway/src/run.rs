@@ -13,6 +13,7 @@ use crate::{
         rejection::LogThrottle,
         tokens::Tokens,
     },
+    history::{HistoryClient, TieredBackend},
     kept::Kept,
     metrics::Metrics,
     probes::{self, Probes},
@@ -29,7 +30,7 @@ use axum::body::Body;
 use clap::Parser;
 use cretoai_client::{Credentials, Server};
 use cretoai_control::keys::{MlDsa87, SecretKey};
-use cretoai_http_api::{Description, Hosts, Layered, router};
+use cretoai_http_api::{ApiBackend, Description, Hosts, Layered, router};
 use cretoai_intake::IntakeArguments;
 use cretoai_serve::{Arriving, Limits, Listener, Watch};
 use cretoai_types::{EpochPin, SignedGenesis};
@@ -146,6 +147,12 @@ pub struct Arguments {
     /// The URL of the archiver's --listen address. The gateway relays its witnessed anchors.
     #[arg(long, env = "CRETO_ANCHOR_LOG", value_name = "URL")]
     pub anchor_log: Option<String>,
+    /// The https URL of `cretoai-backup serve`, which serves the records that nodes have pruned.
+    #[arg(long, env = "CRETO_HISTORY", value_name = "URL", requires = "history_key")]
+    pub history: Option<String>,
+    /// The file with the 32 random bytes that the gateway shares with that server.
+    #[arg(long, env = "CRETO_HISTORY_KEY", value_name = "FILE", requires = "history")]
+    pub history_key: Option<PathBuf>,
     /// The name of this gateway in its responses.
     #[arg(long, env = "POD_NAME", default_value = "gateway")]
     pub name: String,
@@ -339,6 +346,16 @@ pub async fn run_until(
     });
     let backend = Arc::new(backend);
     tasks.spawn(senders::watch(backend.clone(), Arc::clone(&metrics)));
+    let backend: Arc<dyn ApiBackend> = match arguments.history.zip(arguments.history_key) {
+        Some((url, key)) => {
+            let key = own_key(&key).context("--history-key")?;
+            let history = HistoryClient::new(&url, &key, Arc::clone(&backend));
+            let history = Arc::new(history.context("--history")?);
+            tasks.spawn(Arc::clone(&history).follow());
+            Arc::new(TieredBackend { live: backend, history })
+        }
+        None => backend,
+    };
     let api = router(backend, arguments.wait_ms, description);
     let api = api.within(move |api, request| guard(Arc::clone(&state), api, request));
     let probes = Arc::new(Probes {

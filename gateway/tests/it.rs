@@ -8,6 +8,7 @@ mod connections;
 mod entries;
 mod epochs;
 mod extracts;
+mod history;
 mod partial_history;
 mod process;
 mod world;

@@ -14,6 +14,7 @@
 //! | [`increment`] | the small objects that it writes |
 //! | [`timeline`] | a backup, and the increments that continue it |
 //! | [`extract`] | proves a topic's payloads from a bucket alone |
+//! | [`reader`] | serves archived records to a gateway |
 //! | [`restore`] | brings a backup into empty nodes |
 //! | [`point`] | finds the place in a backup up to which it is restored |
 //! | [`prune`] | removes old backups, and objects that no manifest names |
@@ -42,6 +43,7 @@ pub mod manifest;
 mod pack;
 pub mod point;
 pub mod prune;
+pub mod reader;
 pub mod repository;
 pub mod request;
 pub mod restore;

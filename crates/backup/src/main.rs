@@ -4,6 +4,7 @@ mod commands {
     pub mod archive;
     pub mod extract;
     pub mod restore;
+    pub mod serve;
     pub mod witnesses;
 }
 
@@ -66,6 +67,8 @@ enum Command {
     Archive(commands::archive::Arguments),
     /// Write a topic's payloads with the proof that none is missing, from the bucket alone.
     Extract(commands::extract::Arguments),
+    /// Serve archived records to gateways, until terminated. Needs only read access.
+    Serve(commands::serve::Arguments),
     /// Remove old backups, at most 32 scheduled ones per run. Each cluster is counted separately and keeps its
     /// newest verified backup.
     Prune {
@@ -356,6 +359,7 @@ async fn run(command: Command) -> Result<Value> {
         }
         Command::Restore(arguments) => commands::restore::run(arguments).await?,
         Command::Archive(arguments) => commands::archive::run(arguments).await?,
+        Command::Serve(arguments) => commands::serve::run(arguments).await?,
         Command::Extract(arguments) => commands::extract::run(arguments).await?,
         Command::Prune { place, keep } => {
             let pruned =

@@ -49,6 +49,8 @@ impl<'a> Programs<'a> {
 pub struct Setup {
     /// Additional lines of the table `[consensus]`.
     pub consensus: String,
+    /// Additional lines of the table `[storage]`.
+    pub storage: String,
     /// The nodes whose peer traffic goes through the relay.
     pub relayed: Vec<usize>,
     /// Whether a new chain stays at protocol 1.
@@ -468,6 +470,7 @@ bootstrap_peers = [{peers}]
 [storage]
 backend = "rocksdb"
 path = "{home}/db"
+{storage}
 cache_size_mb = 128
 write_buffer_mb = 64
 
@@ -482,6 +485,7 @@ port = 9090
 endpoint = "/metrics"
 "#,
         consensus = setup.consensus,
+        storage = setup.storage,
         name = name(index),
         home = home.display(),
         address = address(index),

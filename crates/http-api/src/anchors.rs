@@ -65,7 +65,7 @@ fn newest(api: &Api) -> Result<Sequence, ApiError> {
     responses(
         (status = 200, description = "The record proof",
             body = inline(Binary), content_type = "application/octet-stream"),
-        Refusal<400>, Refusal<404>, Refusal<500>, Refusal<503>,
+        Refusal<400>, Refusal<404>, Refusal<410>, Refusal<500>, Refusal<503>,
     )
 )]
 async fn anchor(

@@ -3,6 +3,7 @@
 use crate::{
     ApiError, Rights, Search, Topics,
     filter::{Filter, cursor},
+    history::ends_stream,
     openapi::Refusal,
     request::{Api, of},
     search::unreadable,
@@ -53,7 +54,7 @@ pub(crate) fn documented() -> OpenApiRouter<Arc<Api>> {
     responses(
         (status = 200, description = "The stream",
             body = String, content_type = "text/event-stream"),
-        Refusal<400>, Refusal<404>, Refusal<503>,
+        Refusal<400>, Refusal<404>, Refusal<410>, Refusal<503>,
     )
 )]
 async fn follow_entries(
@@ -77,7 +78,7 @@ async fn follow_entries(
     };
     let first = api.ledger.first()?;
     if position < end_of(first.0.saturating_sub(1)) {
-        return Err(ApiError::pruned("from", first));
+        return Err(api.ledger.pruned_error("from", first));
     }
     position = position.max(end_of(0));
     let place = api.streams.take(of(caller));
@@ -141,6 +142,7 @@ impl Follower {
                 match self.read(newest).await {
                     Ok(events) if events.is_empty() => {}
                     Ok(events) => return Ok(events),
+                    Err(error) if ends_stream(&error) => return Err(error.code()),
                     Err(error) if error.status() == StatusCode::SERVICE_UNAVAILABLE => {}
                     Err(error) if error.code() == "pruned" => {
                         return Err("the next record is pruned here");

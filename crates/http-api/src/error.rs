@@ -45,6 +45,11 @@ impl ApiError {
         self.code
     }
 
+    /// Whether the request reaches before the oldest record.
+    pub(crate) fn is_before_first(&self) -> bool {
+        matches!(self.code, "pruned" | "records_expired")
+    }
+
     /// Turns a temporary failure into 503 with `Retry-After`, which all log shippers retry.
     #[must_use]
     pub fn retryable(mut self) -> Self {

@@ -84,7 +84,7 @@ struct ExtractQuery {
         (status = 200, description = "The next bytes of the file",
             body = inline(Binary), content_type = "application/octet-stream",
             headers(("X-Creto-Cursor" = String))),
-        Refusal<400>, Refusal<404>, Refusal<500>, Refusal<503>,
+        Refusal<400>, Refusal<404>, Refusal<410>, Refusal<500>, Refusal<503>,
     )
 )]
 async fn extract(
@@ -165,7 +165,7 @@ async fn first_page(
     let until = passed(until);
     let start = if since_ms == 0 { kept } else { api.ledger.first_since(kept, since_ms).await? };
     if start <= kept && earliest.is_none_or(|earliest| since_ms < earliest) {
-        return Err(ApiError::pruned("since", kept).fix(
+        return Err(api.ledger.pruned_error("since", kept).fix(
             "an extract needs its period and the record before it; choose a later start, or make \
              it from a backup",
         ));

@@ -1,13 +1,16 @@
 //! The interface of port 8080 to the ledger behind it.
 
 use crate::{ApiError, Found, IntakeMetrics, Search, commit::resubmit_until_final};
-use cretoai_client::api::{EvidenceList, NodeStatus, Place, RecordPage, VertexView};
+use cretoai_client::api::{
+    EvidenceList, NodeStatus, OrderedPayload, OutcomeWord, Place, RecordPage, VertexView,
+    executed_at,
+};
 use cretoai_control::report::NodeReport;
 use cretoai_entry::SourceList;
 use cretoai_intake::Rules;
 use cretoai_types::{
-    Epoch, EpochStep, Hash, Height, NodeId, Payload, Proposal, Receipt, Sequence, SignedGenesis,
-    Topic,
+    Epoch, EpochStep, Hash, Height, NodeId, OutcomeLeaf, Payload, Proposal, Receipt, Sequence,
+    SignedGenesis, Topic,
 };
 use cretoai_verify::extract::{Cursor, Page, Scope};
 use futures::{
@@ -158,6 +161,11 @@ pub trait ApiBackend: Send + Sync + 'static {
         Ok(None)
     }
 
+    /// The error for a record before `first`.
+    fn pruned_error(&self, field: &'static str, first: Sequence) -> ApiError {
+        ApiError::pruned(field, first)
+    }
+
     /// The answer about a payload that is not here.
     fn unknown_payload(&self, id: &Hash) -> ApiError {
         let unknown = ApiError::unknown_payload(id);
@@ -247,4 +255,16 @@ pub struct Tally(pub Arc<dyn Fn(usize) + Send + Sync>);
 /// Whether a caller may use a topic.
 pub(crate) fn allowed(topics: Option<&Topics>, topic: Option<&str>) -> bool {
     topics.is_none_or(|Topics(topics)| topic.is_some_and(|topic| topics.contains(topic)))
+}
+
+/// A payload of a record as clients see it.
+#[must_use]
+pub fn ordered_payload(leaf: OutcomeLeaf) -> OrderedPayload {
+    OrderedPayload {
+        index: leaf.index,
+        id: leaf.payload.to_string(),
+        topic: leaf.topic.map(String::from),
+        outcome: OutcomeWord::from(leaf.outcome),
+        executed_at: executed_at(leaf.outcome),
+    }
 }

@@ -19,6 +19,7 @@ mod event;
 mod evidence;
 mod extracts;
 mod filter;
+pub mod history;
 mod hosts;
 mod intake;
 mod json;
@@ -54,7 +55,7 @@ pub use layer::Layered;
 pub use ledger::ApiBackend as Ledger;
 pub use ledger::{
     Answer, ApiBackend, EPOCHS_BYTES, Lookup, PAGE_PAYLOADS, Progress, Rights, Submitted, Tally,
-    Topics,
+    Topics, ordered_payload,
 };
 pub use metrics::IntakeMetrics;
 pub use openapi::Description;

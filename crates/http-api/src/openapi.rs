@@ -72,7 +72,10 @@ impl<const STATUS: u16> IntoResponses for Refusal<STATUS> {
             403 => ("The token does not allow this", None),
             404 => ("The server does not have it, or not yet", again),
             408 => ("The body arrived too slowly", None),
-            410 => ("The payload was ordered too late and will never execute", outcome),
+            410 => (
+                "The payload was ordered too late and will never execute, or the records have expired",
+                outcome,
+            ),
             413 => ("The body is too large", None),
             415 => ("The body has another content type", None),
             429 => ("Too many payloads are pending, or this caller sends too many requests", again),

@@ -37,7 +37,7 @@ pub(crate) fn documented() -> OpenApiRouter<Arc<Api>> {
             body = inline(Binary), content_type = "application/octet-stream",
             headers(("ETag" = String))),
         (status = 304, description = "Not modified"),
-        Refusal<400>, Refusal<404>, Refusal<500>, Refusal<503>,
+        Refusal<400>, Refusal<404>, Refusal<410>, Refusal<500>, Refusal<503>,
     )
 )]
 async fn proposal(

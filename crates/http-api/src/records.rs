@@ -9,6 +9,7 @@
 use crate::{
     ApiError, Rights, Topics,
     caching::tagged,
+    history::ends_stream,
     ledger::allowed,
     openapi::Refusal,
     parameters::{LARGEST, bad_path, bad_query, number, readable_topic, sequence, time, vertex},
@@ -117,7 +118,7 @@ fn narrow(page: &mut RecordPage, topics: Option<&Topics>, wanted: Option<&Topic>
 /// the two questions.
 fn is_kept(api: &Api, field: &'static str, from: Option<Sequence>) -> Result<(), ApiError> {
     match api.ledger.pruned()?.filter(|first| from.is_some_and(|from| from < *first)) {
-        Some(first) => Err(ApiError::pruned(field, first)),
+        Some(first) => Err(api.ledger.pruned_error(field, first)),
         None => Ok(()),
     }
 }
@@ -135,7 +136,7 @@ fn is_kept(api: &Api, field: &'static str, from: Option<Sequence>) -> Result<(),
         (status = 200, description = "At most 256 records, and the next sequence",
             body = RecordPage, headers(("ETag" = String))),
         (status = 304, description = "Not modified"),
-        Refusal<400>, Refusal<404>, Refusal<500>, Refusal<503>,
+        Refusal<400>, Refusal<404>, Refusal<410>, Refusal<500>, Refusal<503>,
     )
 )]
 async fn list(
@@ -205,7 +206,7 @@ pub(crate) fn path_sequence(
 /// Refuses a sequence before the first record of this server.
 pub(crate) fn check_retained(api: &Api, sequence: Sequence) -> Result<(), ApiError> {
     let first = api.ledger.first()?;
-    if sequence < first { Err(ApiError::pruned("sequence", first)) } else { Ok(()) }
+    if sequence < first { Err(api.ledger.pruned_error("sequence", first)) } else { Ok(()) }
 }
 
 /// Returns one record, once it is decided.
@@ -220,7 +221,7 @@ pub(crate) fn check_retained(api: &Api, sequence: Sequence) -> Result<(), ApiErr
     responses(
         (status = 200, description = "The record", body = RecordView, headers(("ETag" = String))),
         (status = 304, description = "Not modified"),
-        Refusal<400>, Refusal<404>, Refusal<500>, Refusal<503>,
+        Refusal<400>, Refusal<404>, Refusal<410>, Refusal<500>, Refusal<503>,
     )
 )]
 async fn one_record(
@@ -259,7 +260,7 @@ async fn one_record(
         (status = 200, description = "The vertex, with the outcomes of its payloads",
             body = VertexView, headers(("ETag" = String))),
         (status = 304, description = "Not modified"),
-        Refusal<400>, Refusal<404>, Refusal<500>, Refusal<503>,
+        Refusal<400>, Refusal<404>, Refusal<410>, Refusal<500>, Refusal<503>,
     )
 )]
 async fn one_vertex(
@@ -310,7 +311,7 @@ async fn one_vertex(
     responses(
         (status = 200, description = "The stream",
             body = String, content_type = "text/event-stream"),
-        Refusal<400>, Refusal<404>, Refusal<503>,
+        Refusal<400>, Refusal<404>, Refusal<410>, Refusal<503>,
     )
 )]
 async fn follow(
@@ -449,6 +450,7 @@ impl Follower {
             if self.next <= newest {
                 match self.records(newest).await {
                     Ok(events) => return Some(events),
+                    Err(error) if ends_stream(&error) => return Some(self.end(error.code())),
                     // The server reads or holds too much for others at the moment. The stream waits
                     // and leaves nothing out.
                     Err(error) if error.status() == StatusCode::SERVICE_UNAVAILABLE => {

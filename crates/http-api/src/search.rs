@@ -82,7 +82,7 @@ impl Api {
     async fn first_at(&self, first: Sequence, time_ms: u64) -> Result<u64, ApiError> {
         match self.ledger.first_since(first, time_ms).await {
             // A gateway's nodes refuse a time before their oldest record.
-            Err(error) if error.code() == "pruned" => Ok(self.ledger.first()?.0),
+            Err(error) if error.is_before_first() => Ok(self.ledger.first()?.0),
             found => Ok(found?.0),
         }
     }
@@ -107,7 +107,7 @@ impl Api {
         // Retention may have advanced meanwhile.
         let first = self.ledger.first()?.0;
         if (1..first).contains(&search.from) {
-            return Err(ApiError::pruned("from", Sequence(first)));
+            return Err(self.ledger.pruned_error("from", Sequence(first)));
         }
         let resumed = search.cursor.filter(|_| !search.descending).map_or(0, |at| at.sequence);
         let complete = first <= 1 || search.from.max(resumed) >= first || since > first;
@@ -159,7 +159,7 @@ impl Api {
     params(Filter, Paging),
     responses(
         (status = 200, description = "A page of entries", body = EntryPage),
-        Refusal<400>, Refusal<404>, Refusal<500>, Refusal<503>,
+        Refusal<400>, Refusal<404>, Refusal<410>, Refusal<500>, Refusal<503>,
     )
 )]
 async fn search_entries(
@@ -191,7 +191,7 @@ async fn search_entries(
         resolved_times([period[0], period[1], search.event.since_ms, search.event.until_ms]);
     let page = match api.page(search.clone(), period).await {
         // Retention advanced during the search.
-        Err(error) if error.code() == "pruned" => api.page(search, period).await,
+        Err(error) if error.is_before_first() => api.page(search, period).await,
         page => page,
     };
     let mut response = api.json(caller, &page?)?;

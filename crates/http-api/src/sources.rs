@@ -78,7 +78,7 @@ async fn count(
     ),
     responses(
         (status = 200, description = "The sources", body = SourceList),
-        Refusal<400>, Refusal<404>, Refusal<500>, Refusal<503>,
+        Refusal<400>, Refusal<404>, Refusal<410>, Refusal<500>, Refusal<503>,
     )
 )]
 async fn list_sources(
@@ -106,7 +106,7 @@ async fn list_sources(
     let attempt = || count(&api, search.clone(), period, interval.and_then(NonZeroU64::new));
     let mut list = match attempt().await {
         // Retention advanced meanwhile.
-        Err(error) if error.code() == "pruned" => attempt().await,
+        Err(error) if error.is_before_first() => attempt().await,
         list => list,
     }?;
     for (sender, interval_ms) in rules.expected_intervals.iter() {

@@ -237,7 +237,7 @@ impl Api {
         let earliest_ms = naming.valid_until_ms.saturating_sub(VALIDITY_WINDOW_MS);
         let since = match self.ledger.first_since(first, earliest_ms).await {
             // The nodes behind a gateway refuse to say it if older records may be meant.
-            Err(error) if error.status() == StatusCode::NOT_FOUND => first,
+            Err(error) if error.is_before_first() => first,
             since => since?,
         };
         // More records may have been deleted meanwhile.

@@ -25,6 +25,11 @@ pub struct IndexedRecord {
 }
 
 impl IndexedRecord {
+    /// Adds a key by which [`crate::records_with_key`] finds the record.
+    pub fn add_key(&mut self, key: &[u8]) {
+        self.postings.push((crate::keys::hash(&self.seed, key), 0));
+    }
+
     /// Adds an entry.
     pub fn add(&mut self, entry: EntryView) {
         let terms = terms(&entry, &Fields::of(&entry, &[]));

@@ -7,6 +7,7 @@
 mod builder;
 mod document;
 mod fields;
+mod keys;
 mod pager;
 mod query;
 mod sources;
@@ -16,6 +17,7 @@ mod terms;
 pub use builder::{Builder, IndexedRecord};
 pub use document::readable;
 pub use fields::{Fields, annotate};
+pub use keys::records_with_key;
 pub use pager::{Found, Pager};
 pub use query::{EventFilter, Search};
 pub use sources::Census;

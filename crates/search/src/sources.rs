@@ -76,6 +76,10 @@ impl<'a> Census<'a> {
         if let Some(bucket) = self.bucket(count.first_ms) {
             *self.buckets.entry(bucket).or_default() += count.entries;
         }
+        self.truncate();
+    }
+
+    fn truncate(&mut self) {
         self.truncated |= self.sources.len() > MAX_ROWS && self.sources.pop_last().is_some();
         self.truncated |= self.buckets.len() > MAX_ROWS && self.buckets.pop_first().is_some();
     }
@@ -83,6 +87,23 @@ impl<'a> Census<'a> {
     /// Adds an entry that is not indexed.
     pub fn add_entry(&mut self, entry: EntryView) {
         self.add(&(entry.topic, entry.sender), Count::at(entry.time_ms, 1));
+    }
+
+    /// Adds the result of the same search in other records.
+    pub fn merge(&mut self, other: SourceList) {
+        self.truncated |= other.truncated;
+        for Source { topic, sender, entries, first_ms, last_ms } in other.sources {
+            self.sources.entry((topic, sender)).or_insert(Count::NONE).add(Count {
+                entries,
+                first_ms,
+                last_ms,
+            });
+            self.truncate();
+        }
+        for Bucket { time_ms, entries } in other.histogram {
+            *self.buckets.entry(time_ms).or_default() += entries;
+            self.truncate();
+        }
     }
 
     /// The counts.

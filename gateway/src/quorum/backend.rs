@@ -54,7 +54,7 @@ const OVERHEAD: usize = 16 << 10;
 
 /// A ledger that believes only equal answers of `w` nodes.
 pub(crate) struct QuorumBackend {
-    pub(super) chain: Arc<Chain>,
+    pub(crate) chain: Arc<Chain>,
     pub(super) metrics: Arc<Metrics>,
     name: String,
     genesis: Vec<u8>,
@@ -62,7 +62,7 @@ pub(crate) struct QuorumBackend {
     turn: AtomicUsize,
     pub(crate) anchor_log: Option<cretoai_client::Server>,
     /// The first sequence that the latest unsuccessful lookup covered at `w` nodes.
-    pub(super) searched_since: AtomicU64,
+    pub(crate) searched_since: AtomicU64,
 }
 
 impl QuorumBackend {

@@ -9,6 +9,17 @@ use cretoai_verify::{
     verify_genesis,
 };
 
+pub(crate) fn page_path(scope: &Scope, cursor: Cursor) -> String {
+    let (topic, since) = (encoded(scope.topic.as_str()), scope.since_ms);
+    let until = scope.until_ms.map_or_else(String::new, |until| format!("&until={until}"));
+    format!("/v1/extracts/{topic}?cursor={cursor}&since={since}{until}")
+}
+
+pub(crate) fn parse_page(response: Answer) -> Option<Page> {
+    let next = response.header(Cursor::HEADER).map(str::parse).transpose().ok()?;
+    Some(Page { bytes: response.octets().ok()?.into(), next })
+}
+
 impl QuorumBackend {
     /// A page that `w` nodes return identically.
     pub(super) async fn agreed_page(&self, scope: Scope, cursor: Cursor) -> Result<Page, ApiError> {
@@ -16,14 +27,7 @@ impl QuorumBackend {
         if cursor.last.0 > self.chain.sequence() {
             return Err(ApiError::unknown_record(cursor.last));
         }
-        let (topic, since) = (encoded(scope.topic.as_str()), scope.since_ms);
-        let until = scope.until_ms.map_or_else(String::new, |until| format!("&until={until}"));
-        let path = format!("/v1/extracts/{topic}?cursor={cursor}&since={since}{until}");
-        let parse = |response: Answer| {
-            let next = response.header(Cursor::HEADER).map(str::parse).transpose().ok()?;
-            Some(Page { bytes: response.octets().ok()?.into(), next })
-        };
-        self.read_with(&path, parse, |page, _| Some(page)).await
+        self.read_with(&page_path(&scope, cursor), parse_page, |page, _| Some(page)).await
     }
 
     /// The genesis of an older chain. Its hash is the chain id, so one node suffices.

@@ -17,6 +17,16 @@ fn query(search: &Search) -> String {
     search.parameters().into_iter().map(pair).collect::<Vec<_>>().join("&")
 }
 
+pub(crate) fn entries_path(search: &Search) -> String {
+    let order = if search.descending { "desc" } else { "asc" };
+    format!("/v1/entries?{}&limit={}&order={order}", query(search), search.limit)
+}
+
+pub(crate) fn sources_path(search: &Search, interval_ms: Option<NonZeroU64>) -> String {
+    let interval = interval_ms.map(|ms| format!("&interval={ms}")).unwrap_or_default();
+    format!("/v1/sources?{}{interval}", query(search))
+}
+
 impl QuorumBackend {
     pub(super) async fn find_entries(&self, search: Search) -> Result<Found, ApiError> {
         let covering = |mut page: EntryPage, _| {
@@ -25,8 +35,7 @@ impl QuorumBackend {
             page.warning = None;
             (page.complete && (page.from, page.to) == (search.from, search.to)).then_some(page)
         };
-        let order = if search.descending { "desc" } else { "asc" };
-        let path = format!("/v1/entries?{}&limit={}&order={order}", query(&search), search.limit);
+        let path = entries_path(&search);
         let EntryPage { entries, next, .. } = self.read_if_supported(&path, covering).await?;
         let next = next.as_deref().map(str::parse).transpose().map_err(ApiError::internal)?;
         Ok(Found { entries, next, unreadable: None })
@@ -41,8 +50,7 @@ impl QuorumBackend {
             list.expected.clear();
             (list.complete && (list.from, list.to) == (search.from, search.to)).then_some(list)
         };
-        let interval = interval_ms.map(|ms| format!("&interval={ms}")).unwrap_or_default();
-        self.read_if_supported(&format!("/v1/sources?{}{interval}", query(&search)), covering).await
+        self.read_if_supported(&sources_path(&search, interval_ms), covering).await
     }
 
     /// As [`Self::read`], but names the cause if nodes do not know the request.

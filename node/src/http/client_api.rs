@@ -11,14 +11,13 @@ use crate::{
     storage::{Decided, Receipted},
 };
 use cretoai_client::api::{
-    EvidenceList, NodeStatus, OrderedPayload, OutcomeWord, RecordPage, RecordView, VertexView,
-    executed_at,
+    EvidenceList, NodeStatus, OrderedPayload, RecordPage, RecordView, VertexView,
 };
 use cretoai_control::report::NodeReport;
 use cretoai_entry::SourceList;
 use cretoai_http_api::{
     Answer, Description, EPOCHS_BYTES, Found, IntakeMetrics, Layered, Ledger, Lookup,
-    PAGE_PAYLOADS, Progress, Search, Submitted, router as serve,
+    PAGE_PAYLOADS, Progress, Search, Submitted, ordered_payload, router as serve,
 };
 use cretoai_intake::Rules;
 use cretoai_serve::timeout_at;
@@ -162,14 +161,7 @@ fn refused(error: SubmitError) -> ApiError {
 
 /// Payloads as clients see them.
 fn payloads(outcomes: Vec<OutcomeLeaf>) -> Vec<OrderedPayload> {
-    let view = |leaf: OutcomeLeaf| OrderedPayload {
-        index: leaf.index,
-        id: leaf.payload.to_string(),
-        topic: leaf.topic.map(String::from),
-        outcome: OutcomeWord::from(leaf.outcome),
-        executed_at: executed_at(leaf.outcome),
-    };
-    outcomes.into_iter().map(view).collect()
+    outcomes.into_iter().map(ordered_payload).collect()
 }
 
 /// A record as clients see it.

@@ -97,11 +97,6 @@ async fn cluster() -> Cluster {
     let (signed, keys) = birth(&control, &all, &admin).await;
     all_ready(&control, &all, &keys).await;
 
-    let token = |name: &str, topics: &str| {
-        let digest = sha256(name.as_bytes());
-        let roles = "['submit','read','extract']";
-        format!("[[token]]\nname='{name}'\nsha256='{digest}'\nroles={roles}\n{topics}\n")
-    };
     let (genesis, tokens) = (volume.path().join("genesis"), volume.path().join("tokens"));
     std::fs::write(&genesis, signed.encode()).unwrap();
     std::fs::write(&tokens, token("root", "") + &token("shop", "topics=['orders']")).unwrap();
@@ -135,6 +130,13 @@ async fn cluster() -> Cluster {
     let cluster = Cluster { gateway, metrics, all, running, admin, keys, volume };
     cluster.admit_gateway(true).await;
     cluster
+}
+
+/// An entry of the tokens file. The token is the name.
+pub(crate) fn token(name: &str, topics: &str) -> String {
+    let digest = sha256(name.as_bytes());
+    let roles = "['submit','read','extract']";
+    format!("[[token]]\nname='{name}'\nsha256='{digest}'\nroles={roles}\n{topics}\n")
 }
 
 impl Cluster {

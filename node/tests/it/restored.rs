@@ -28,7 +28,11 @@ pub(crate) fn archived(payloads: u32) -> Archived {
 
 /// The archive of a chain after `grow`.
 pub(crate) fn archived_with(grow: impl FnOnce(&mut Cluster)) -> Archived {
-    let mut cluster = Cluster::new(4);
+    archive_of(Cluster::new(4), grow)
+}
+
+/// The same for a new cluster whose first validator has the seed 1.
+pub(crate) fn archive_of(mut cluster: Cluster, grow: impl FnOnce(&mut Cluster)) -> Archived {
     let signed = SignedGenesis::sign(cluster.genesis.clone(), &[&admin()]);
     let owner = key_of(&[1; 32]).fingerprint();
     cluster.validators[0].storage.put_genesis(&signed, owner).unwrap();

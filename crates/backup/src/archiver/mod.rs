@@ -9,6 +9,7 @@ mod anchoring;
 mod expiry;
 mod live;
 pub mod serve;
+mod summaries;
 pub mod watermark;
 
 use crate::{

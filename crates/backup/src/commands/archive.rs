@@ -42,6 +42,9 @@ pub struct Arguments {
     max_age_days: Option<u64>,
     #[command(flatten)]
     anchoring: Witnesses,
+    /// Also write the search summaries that `serve` reads, for older objects too.
+    #[arg(long, env = "CRETO_SUMMARIES")]
+    summaries: bool,
     /// Serve /status and /metrics at this address.
     #[arg(long, value_name = "ADDRESS")]
     listen: Option<SocketAddr>,
@@ -59,8 +62,17 @@ fn max_lag(text: &str) -> Result<Duration, &'static str> {
 }
 
 pub async fn run(arguments: Arguments) -> Result<Value> {
-    let Arguments { place, nodes, reader, max_lag, cluster, max_age_days, anchoring, listen } =
-        arguments;
+    let Arguments {
+        place,
+        nodes,
+        reader,
+        max_lag,
+        cluster,
+        max_age_days,
+        anchoring,
+        summaries,
+        listen,
+    } = arguments;
     let nodes = Addresses { hosts: nodes, key: key(&reader)? };
     let (repository, interval) = (place.open()?, anchoring.anchor_interval);
     let anchorer = match anchoring.anchorer(&repository) {
@@ -95,6 +107,7 @@ pub async fn run(arguments: Arguments) -> Result<Value> {
         () = archiver.run() => {}
         () = anchors => {}
         () = expiry => {}
+        () = archiver.run_summaries(), if summaries => {}
         _ = terminate.recv() => {}
         _ = tokio::signal::ctrl_c() => {}
     }

@@ -8,6 +8,7 @@
 //! PREFIX/CHAIN/damaged/ID         there once a verification found an object lost or damaged
 //! PREFIX/CHAIN/continuous/NAME    an increment, compressed and encrypted like an object
 //! PREFIX/CHAIN/clients/NAME       a revision of the client list, likewise
+//! PREFIX/CHAIN/summaries/NAME     the search summary of an object, encrypted with its key
 //! PREFIX/CHAIN/held/ID            there while the backup is exempt from retention
 //! PREFIX/CHAIN/unfinished/NAME    the segments that a cluster's unfinished backup has
 //! PREFIX/CHAIN/cutoffs/NAME       the point up to which records have expired; encrypted
@@ -162,6 +163,15 @@ impl Repository {
         let mut parts = self.root.parts();
         parts.next_back();
         (Arc::clone(&self.store), parts.collect())
+    }
+
+    /// Another chain below the same prefix. Pins apply to one chain only.
+    pub(crate) fn of_chain(&self, chain: Hash) -> Self {
+        Self {
+            root: self.shared().1.join(chain.to_string()),
+            trust: Trust::default(),
+            ..self.clone().without_superseded()
+        }
     }
 
     /// The chains that have backups below `prefix`.
@@ -352,6 +362,27 @@ impl Repository {
         }
         self.bytes_read.fetch_add(found.meta.size, Ordering::Relaxed);
         found.bytes().await.map_err(failed)
+    }
+
+    /// Reads stored bytes as they are. The range may reach past their end.
+    pub(crate) async fn read_range(
+        &self,
+        path: &Path,
+        range: std::ops::Range<u64>,
+    ) -> Result<Bytes, BackupError> {
+        let failed = |error| self.failed("reading", path, &error);
+        let mut extensions = Extensions::new();
+        extensions.insert(Most(range.end - range.start));
+        let options = GetOptions::new().with_range(Some(range)).with_extensions(extensions);
+        let found = self.store.get_opts(path, options).await.map_err(failed)?;
+        self.bytes_read.fetch_add(found.range.end - found.range.start, Ordering::Relaxed);
+        found.bytes().await.map_err(failed)
+    }
+
+    /// Writes bytes as they are.
+    pub(crate) async fn write_raw(&self, path: &Path, bytes: Vec<u8>) -> Result<(), BackupError> {
+        let written = self.store.put(path, bytes.into()).await;
+        written.map(drop).map_err(|error| self.failed("writing", path, &error))
     }
 
     /// The objects that are there, by name.

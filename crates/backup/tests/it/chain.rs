@@ -14,8 +14,8 @@ use cretoai_backup::{
 use cretoai_control::{archive::ArchiveInfo, client::ControlError, keys::SecretKey};
 use cretoai_types::{
     AdminPolicy, CheckedVertex, CheckpointCertificate, CheckpointState, Domain, Epoch, EpochPin,
-    EpochStep, Genesis, GenesisMember, Hash, NodeId, Outcome, Payload, Proposal, Record, Sequence,
-    SignedGenesis, Tip, Topic, Validators, View, encode, outcome_leaves, outcomes_root,
+    EpochStep, Genesis, GenesisMember, Hash, NodeId, Origin, Outcome, Payload, Proposal, Record,
+    Sequence, SignedGenesis, Tip, Topic, Validators, View, encode, outcome_leaves, outcomes_root,
 };
 use jiff::{SignedDuration, Timestamp};
 use std::sync::{
@@ -38,6 +38,7 @@ pub struct Chain {
     validators: Validators,
     tip: Tip,
     proof: ChainProof,
+    ancestors: Vec<ChainProof>,
     records: Vec<(Domain, Vec<Frame>)>,
 }
 
@@ -72,6 +73,7 @@ impl Chain {
             validators,
             tip,
             proof,
+            ancestors: Vec::new(),
             records,
         }
     }
@@ -79,6 +81,26 @@ impl Chain {
     /// An empty chain at protocol 2.
     pub fn raised() -> Self {
         Self { is_raised: true, ..Self::new() }
+    }
+
+    /// A new chain that continues this one.
+    pub fn restored(&self) -> Self {
+        let (mut genesis, checkpoint) = (self.genesis().clone(), self.checkpoint(None));
+        genesis.origin = Some(Origin { chain_id: self.id, checkpoint, time_ms: 1_000 });
+        let (id, validators) = (genesis.chain_id(), genesis.validators());
+        let genesis = SignedGenesis::sign(genesis, &[&key(9)]);
+        let proof = ChainProof { genesis, epochs: Vec::new(), checkpoint: None };
+        let ancestors = self.ancestors.iter().chain([&self.proof]).cloned().collect();
+        Self {
+            id,
+            hash: id,
+            key: key(1),
+            validators,
+            tip: Tip::default(),
+            proof,
+            ancestors,
+            ..self.clone()
+        }
     }
 
     pub fn genesis(&self) -> &Genesis {
@@ -210,7 +232,7 @@ impl Chain {
 #[async_trait]
 impl ArchiveSource for Chain {
     async fn lineage(&self) -> Result<Bytes, ControlError> {
-        Ok(encode(&Lineage(vec![self.proof.clone()])).into())
+        Ok(encode(&Lineage(self.ancestors.iter().chain([&self.proof]).cloned().collect())).into())
     }
 
     async fn records(&self, from: u64) -> Result<Bytes, ControlError> {

@@ -14,6 +14,7 @@ use cretoai_backup::{
     bucket::Bucket,
     extract::extract,
     prune::prune,
+    reader::summarize,
     repository::Repository,
     timeline::Timeline,
 };
@@ -191,4 +192,20 @@ async fn kill_after_any_write_leaves_latest_restorable() {
             return result.unwrap();
         }
     }
+}
+
+#[tokio::test]
+async fn reader_starts_at_the_cutoff_and_summaries_go_with_their_objects() {
+    let world = World::new().await;
+    let repository = &world.repository;
+    world.scheduled_backup().await;
+    let oldest = world.latest().await.manifest.segments[0].object.name();
+    let copies = || world.mock.state().objects.keys().filter(|it| it.ends_with(&oldest)).count();
+    summarize(repository).await.unwrap();
+    world.expire().await.unwrap();
+    let range = crate::reader::Served::start(repository).await.range().await;
+    assert_eq!((range.first, range.expired, copies()), (7, true, 2));
+    prune(repository, KEEP_ONE, Some(&world.scheduled_backup().await), &[]).await;
+    summarize(repository).await.unwrap();
+    assert_eq!(copies(), 0);
 }

@@ -13,6 +13,7 @@ mod lifecycle;
 mod mock;
 mod network;
 mod process;
+mod reader;
 mod retention;
 mod rollback;
 mod segments;

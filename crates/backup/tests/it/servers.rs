@@ -67,21 +67,77 @@ async fn s3_request(request: http::request::Builder, body: &'static str) -> Opti
     send(request).await
 }
 
-#[tokio::test]
-async fn seaweedfs_passes_the_backup_cycle() {
+async fn seaweedfs() -> (Bucket, (Child, TempDir)) {
     let (ports, _sockets) = reserve_ports::<10>();
     let mut weed =
         Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../scripts/lib/s3-server"));
     weed.args(["127.0.0.1", ".", "chains"])
         .args(ports.map(|port| port.to_string()))
         .envs([("AWS_ACCESS_KEY_ID", "access-key"), ("AWS_SECRET_ACCESS_KEY", "secret-key")]);
-    let _server = start(&mut weed);
+    let server = start(&mut weed);
     let bucket = bucket("chains", &format!("http://127.0.0.1:{}", ports[0]));
-    let repository = bucket.repository(Chain::new().id).unwrap();
     // Retries would back off for up to 15 seconds while the server starts.
-    let probe = Bucket { retry: Duration::ZERO, ..bucket }.repository(Chain::new().id).unwrap();
+    let probe =
+        Bucket { retry: Duration::ZERO, ..bucket.clone() }.repository(Chain::new().id).unwrap();
     until("SeaweedFS", async || probe.backups().await.is_ok()).await;
-    exercise(&repository).await;
+    (bucket, server)
+}
+
+#[tokio::test]
+async fn seaweedfs_passes_the_backup_cycle() {
+    let (bucket, _server) = seaweedfs().await;
+    exercise(&bucket.repository(Chain::new().id).unwrap()).await;
+    let history = Bucket { prefix: "history".into(), ..bucket }.repository(Chain::new().id);
+    crate::reader::check_lookups(&history.unwrap(), 20).await;
+}
+
+#[tokio::test]
+#[ignore = "a benchmark"]
+async fn reader_memory_by_archive_size() {
+    let ((bucket, _server), chain_id) = (seaweedfs().await, Chain::new().id);
+    let key = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&key, [7; 32]).unwrap();
+    let mut peaks: Vec<f64> = Vec::new();
+    for objects in [100, 1_000] {
+        let bucket = Bucket { prefix: objects.to_string(), ..bucket.clone() };
+        crate::reader::check_lookups(&bucket.repository(chain_id).unwrap(), objects).await;
+        let (ports, _sockets) = reserve_ports::<2>();
+        let [api, probes] = ports.map(|port| ([127, 0, 0, 1], port).into());
+        let (process, _directory) = start(
+            Command::new(env!("CARGO_BIN_EXE_cretoai-backup"))
+                .args([
+                    "serve",
+                    "--bucket=chains",
+                    "--prefix",
+                    &bucket.prefix,
+                    "--endpoint",
+                    &bucket.endpoint.unwrap(),
+                ])
+                .args([
+                    format!("--chain-id={chain_id}"),
+                    format!("--listen={api}"),
+                    format!("--metrics-listen={probes}"),
+                ])
+                .arg("--history-key")
+                .arg(key.path())
+                .envs([
+                    ("AWS_ACCESS_KEY_ID", "access-key"),
+                    ("AWS_SECRET_ACCESS_KEY", "secret-key"),
+                ]),
+        );
+        let ready =
+            || Request::get(format!("http://{probes}/ready")).body(HttpRequestBody::empty());
+        until("the reader", async || send(ready().unwrap()).await.is_some()).await;
+        let reader = crate::reader::Served::at(api, probes);
+        assert_eq!(reader.sequences("subject=user/3").await, [3]);
+        assert_eq!(reader.sequences("").await, Vec::from_iter(1..=objects));
+        let status =
+            std::fs::read_to_string(format!("/proc/{}/status", process.id().unwrap())).unwrap();
+        let peak = status.split_whitespace().skip_while(|word| *word != "VmHWM:").nth(1).unwrap();
+        println!("{objects} objects: {peak} KiB");
+        peaks.push(peak.parse().unwrap());
+    }
+    println!("ratio: {:.2}", peaks[1] / peaks[0]);
 }
 
 #[tokio::test]

@@ -40,7 +40,7 @@ impl<'a> Bucket<'a> {
         Ok(Self { bench, s3: S3::start(program, Ipv4Addr::LOCALHOST.into(), directory).await? })
     }
 
-    fn command(&self, nodes: &Nodes<'_>, verb: &str) -> Result<Command> {
+    pub(super) fn command(&self, nodes: &Nodes<'_>, verb: &str) -> Result<Command> {
         let mut command = Command::new(self.bench.binary("cretoai-backup"));
         command
             .arg(verb)
@@ -129,7 +129,7 @@ impl<'a> Bucket<'a> {
 }
 
 /// Runs a command, and parses its output.
-async fn json(command: &mut Command) -> Result<Value> {
+pub(super) async fn json(command: &mut Command) -> Result<Value> {
     let output = command.output().await.context("starting cretoai-backup")?;
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     serde_json::from_slice(&output.stdout).context("parsing the output of cretoai-backup")

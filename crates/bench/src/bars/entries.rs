@@ -75,7 +75,7 @@ pub(super) async fn extracts_and_lookups(bench: &Bench<'_>) -> Result<()> {
 }
 
 /// Stores these lines, and waits until the last one is indexed.
-async fn fill(address: SocketAddr, numbers: Range<u64>) -> Result<()> {
+pub(super) async fn fill(address: SocketAddr, numbers: Range<u64>) -> Result<()> {
     let client = &Client::new(&[format!("http://{address}")], &Credentials::default())?;
     let ((step, in_flight), end) = (FILL, numbers.end);
     let post = async |first: u64| {

@@ -8,6 +8,7 @@ mod age;
 mod backups;
 mod before;
 mod entries;
+mod history;
 mod lasting;
 mod receipts;
 mod scale;
@@ -91,6 +92,8 @@ pub enum Part {
     Nightly,
     /// The p99 at --low-rate with continuous archiving against without.
     Archiving,
+    /// An extract of --payloads entries from the bucket against the same from nodes.
+    Bucket,
 }
 
 /// The settings of the bars.
@@ -184,6 +187,7 @@ pub async fn run(arguments: &Arguments, directory: &Path) -> Result<()> {
             Part::Replay => age::replay(&bench).await,
             Part::Age => age::age(&bench, false).await,
             Part::Nightly => age::age(&bench, true).await,
+            Part::Bucket => history::history(&bench).await,
             Part::Archiving => backups::archiving(&bench).await,
         };
         match result {

@@ -4,6 +4,7 @@
 mod bad_days;
 mod continuous;
 mod encrypted;
+mod history;
 mod last_copy;
 mod pruned;
 mod restore;

@@ -1,0 +1,154 @@
+//! An object that was replayed. It stays compressed, and is decoded one chunk at a time.
+
+use super::{
+    catalog::{Catalog, Span},
+    record::FullRecord,
+};
+use crate::{
+    BackupError,
+    content::{Content, Fault},
+};
+use cretoai_archive::{ArchiveError, Blocks, Frame, FrameError, Frames, Replay};
+use cretoai_control::keys::MlDsa87;
+use cretoai_types::{OutcomeLeaf, Sequence};
+use std::{ops::Range, sync::Arc};
+
+/// The size from which uncompressed frames start a new chunk.
+const CHUNK_BYTES: usize = 256 << 10;
+
+pub(super) struct Replayed {
+    pub(super) span: Span,
+    /// The last record that a certificate in this object covers, or 0.
+    pub(super) certified: u64,
+    /// The time of each record.
+    pub(super) times: Vec<u64>,
+    content: Content,
+    /// The first sequence and the bytes of each run of whole records.
+    chunks: Vec<(u64, Range<usize>)>,
+}
+
+impl From<FrameError> for Fault {
+    fn from(error: FrameError) -> Self {
+        Self::Damaged(error.to_string())
+    }
+}
+
+fn attribute(span: &Span, fault: Fault) -> BackupError {
+    match fault {
+        Fault::Damaged(why) => BackupError::Damaged { object: span.to_string(), why },
+        Fault::Refused(why) => BackupError::Refused { object: span.to_string(), why },
+    }
+}
+
+fn chunks(content: &Content) -> Result<Vec<(u64, Range<usize>)>, Fault> {
+    let (mut starts, mut offset) = (Vec::<(u64, usize)>::new(), 0);
+    if content.blocks {
+        for block in Blocks::new(&*content.bytes) {
+            let block = block?;
+            if block.info().starts_record() {
+                starts.push((block.info().first.0, offset));
+            }
+            offset += block.as_bytes().len();
+        }
+    } else {
+        while let Some((frame, length)) = Frame::read(&content.bytes[offset..])? {
+            if let Frame::Record(record) = frame
+                && starts.last().is_none_or(|(_, start)| offset - start >= CHUNK_BYTES)
+            {
+                starts.push((record.proposal.sequence.0, offset));
+            }
+            offset += length;
+        }
+    }
+    let ends = starts.iter().skip(1).map(|(_, start)| *start).chain([offset]);
+    Ok(starts.iter().zip(ends).map(|(&(first, start), end)| (first, start..end)).collect())
+}
+
+impl Replayed {
+    /// Checks that the content leads from the span's first chain hash to its last.
+    pub(super) fn new(
+        catalog: &Catalog,
+        span: &Span,
+        content: &Content,
+    ) -> Result<Self, BackupError> {
+        Self::replay(catalog, span, content).map_err(|fault| attribute(span, fault))
+    }
+
+    fn replay(catalog: &Catalog, span: &Span, content: &Content) -> Result<Self, Fault> {
+        let (last, mut times) = (Sequence(span.segment.last), Vec::new());
+        let content = content.clip(span.first..=last.0)?;
+        let eras = catalog.eras_from(span.first).iter().take_while(|era| era.opening < last);
+        let replay = Replay::of_eras(eras.cloned().collect(), Arc::new(MlDsa87));
+        let mut replay = replay.after(Sequence(span.first - 1), span.previous, 0);
+        content.replay(&mut replay, |taken| {
+            times.extend(taken.finished.map(|it| it.record.proposal.time_ms));
+        })?;
+        if (replay.sequence(), replay.chain_hash()) != (last, span.segment.chain_hash) {
+            return Err(ArchiveError::OtherHistory(last).into());
+        }
+        let certified = replay.certified().map_or(0, |sequence| sequence.0);
+        Ok(Self { span: span.clone(), certified, times, chunks: chunks(&content)?, content })
+    }
+
+    pub(super) fn size(&self) -> usize {
+        size_of::<Self>()
+            + self.content.bytes.len()
+            + size_of_val(&*self.times)
+            + size_of_val(&*self.chunks)
+    }
+
+    /// The first sequence of each chunk.
+    pub(super) fn chunk_starts(&self) -> impl Iterator<Item = u64> {
+        self.chunks.iter().map(|(first, _)| *first)
+    }
+
+    /// The records of the chunk that holds `sequence`.
+    pub(super) fn chunk(
+        &self,
+        catalog: &Catalog,
+        sequence: u64,
+    ) -> Result<Vec<FullRecord>, BackupError> {
+        self.decode(catalog, sequence).map_err(|fault| attribute(&self.span, fault))
+    }
+
+    fn decode(&self, catalog: &Catalog, sequence: u64) -> Result<Vec<FullRecord>, Fault> {
+        let unproven = || ArchiveError::Unproven(Sequence(sequence));
+        let (_, range) = self.chunks.iter().rfind(|it| it.0 <= sequence).ok_or_else(unproven)?;
+        let (bytes, mut frames) = (&self.content.bytes[range.clone()], Vec::new());
+        if self.content.blocks {
+            for block in Blocks::new(bytes) {
+                frames.extend(block?.frames()?);
+            }
+        } else {
+            frames = Frames::of(bytes).collect::<Result<_, _>>()?;
+        }
+        let mut records: Vec<FullRecord> = Vec::new();
+        for frame in frames {
+            match (frame, records.last_mut()) {
+                (Frame::Record(record), _) => records.push(FullRecord {
+                    domain: catalog.era(record.proposal.sequence.0).ok_or_else(unproven)?.domain,
+                    record,
+                    vertices: Vec::new(),
+                    payloads: Vec::new(),
+                    certificate: None,
+                }),
+                (Frame::Checkpoint(certificate), Some(open)) => {
+                    open.certificate = Some(*certificate)
+                }
+                (frame, open) => {
+                    let ((vertex, outcomes), open) =
+                        frame.into_vertex().zip(open).ok_or_else(unproven)?;
+                    let start = open.payloads.len();
+                    for (payload, outcome) in vertex.payloads.into_iter().zip(outcomes) {
+                        let (index, topic) = (open.payloads.len() as u32, payload.topic.clone());
+                        let id = payload.id(open.domain.chain_id);
+                        open.payloads
+                            .push((OutcomeLeaf { index, topic, payload: id, outcome }, payload));
+                    }
+                    open.vertices.push((vertex.header, start..open.payloads.len()));
+                }
+            }
+        }
+        Ok(records)
+    }
+}

@@ -1,0 +1,83 @@
+//! The reader's two ports: the API for gateways, and probes and metrics for everybody.
+
+use super::{
+    Reader,
+    backend::{BucketBackend, CATALOG},
+};
+use crate::{BackupError, archiver::serve::Unwatched};
+use axum::{
+    Json, Router,
+    body::Body,
+    extract::{Request, State},
+    response::{IntoResponse, Response},
+    routing::get,
+};
+use cretoai_control::{keys::SecretKey, tls::server_config};
+use cretoai_http_api::{ApiBackend, Description, Layered, history::HistoryRange, router};
+use cretoai_serve::{Arriving, Listener};
+use cretoai_types::PublicKey;
+use std::sync::{Arc, atomic::Ordering};
+use tokio::sync::watch;
+
+/// Serves the API until `closing` turns true, only to peers that prove the same `key`.
+///
+/// # Errors
+/// The key cannot be used for TLS.
+pub async fn serve(
+    listener: Listener,
+    reader: Arc<Reader>,
+    key: &SecretKey,
+    closing: watch::Receiver<bool>,
+) -> Result<(), BackupError> {
+    let own = key.public_key().clone();
+    let tls = server_config(key, Arc::new(move |peer: &PublicKey| *peer == own), b"http/1.1");
+    let tls = tls.map_err(|error| BackupError::Settings(error.to_string()))?;
+    let description = Description { title: "CretoAI history reader", tokens: false, rates: false };
+    let api = router(Arc::new(BucketBackend(Arc::clone(&reader))), 0, description);
+    let api = api.within(move |api, request| respond(Arc::clone(&reader), api, request));
+    listen(listener.with_tls(tls), api, closing).await;
+    Ok(())
+}
+
+async fn respond(reader: Arc<Reader>, api: Layered, request: Request) -> Response {
+    let needed = request.headers().get(HistoryRange::NEEDED);
+    let needed: u64 = needed.and_then(|it| it.to_str().ok()?.parse().ok()).unwrap_or_default();
+    // Nodes may prune as soon as a backup is verified.
+    if reader.catalog().is_ok_and(|catalog| catalog.range.last < needed) {
+        reader.refresh().await;
+    }
+    match reader.catalog() {
+        Ok(catalog) => {
+            let range = [(HistoryRange::HEADER, catalog.range.to_string())];
+            (range, CATALOG.scope(catalog, api.answer(request)).await).into_response()
+        }
+        Err(error) => error.into_response(),
+    }
+}
+
+/// Serves `/status`, `/ready` and `/metrics` until `closing` turns true.
+pub async fn serve_probes(listener: Listener, reader: Arc<Reader>, closing: watch::Receiver<bool>) {
+    let routes = Router::new()
+        .route(
+            "/status",
+            get(async |State(reader): State<Arc<Reader>>| Json(BucketBackend(reader).status())),
+        )
+        .route("/ready", get(async |State(reader): State<Arc<Reader>>| reader.catalog().map(drop)))
+        .route("/metrics", get(metrics));
+    listen(listener, routes.with_state(reader).into(), closing).await;
+}
+
+async fn metrics(State(reader): State<Arc<Reader>>) -> String {
+    [
+        ("creto_history_ready", "gauge", reader.catalog().is_ok().into()),
+        ("creto_history_downloads_total", "counter", reader.downloads.load(Ordering::Relaxed)),
+        ("creto_history_read_bytes_total", "counter", reader.repository.bytes_read()),
+    ]
+    .map(|(name, kind, value): (&str, &str, u64)| format!("# TYPE {name} {kind}\n{name} {value}\n"))
+    .concat()
+}
+
+async fn listen(listener: Listener, routes: Layered, closing: watch::Receiver<bool>) {
+    let service = move |request: Request<Arriving>| routes.answer(request.map(Body::new));
+    listener.serve(service, Arc::new(Unwatched), closing).await;
+}

@@ -1,0 +1,311 @@
+//! The history reader, and the summaries that it searches.
+
+use crate::{chain::Chain, continuous::Cluster};
+use cretoai_backup::{
+    key::BackupKey,
+    reader::{
+        Reader,
+        serve::{serve, serve_probes},
+        summarize,
+    },
+    repository::Repository,
+};
+use cretoai_client::{Answer, Credentials, Server};
+use cretoai_control::{
+    keys::{MlDsa87, SecretKey},
+    tls::Expect,
+};
+use cretoai_entry::{EntryPage, EntryView, Metadata};
+use cretoai_http_api::history::HistoryRange;
+use cretoai_serve::{Limits, Listener};
+use cretoai_types::Receipt;
+use futures::TryStreamExt;
+use object_store::{ObjectStore, ObjectStoreExt, memory::InMemory, path::Path};
+use std::{net::SocketAddr, sync::Arc, time::Duration};
+use tokio::sync::watch;
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+fn key(seed: u8) -> SecretKey {
+    SecretKey::from_seed(&[seed; 32]).unwrap()
+}
+
+/// A reader with empty caches.
+pub struct Served {
+    api: Server,
+    probes: Server,
+    close: watch::Sender<bool>,
+}
+
+impl Served {
+    pub fn at(api: SocketAddr, probes: SocketAddr) -> Self {
+        Self {
+            api: Server::known(&format!("https://{api}"), &key(7), Expect::Any).unwrap(),
+            probes: Server::new(&format!("http://{probes}"), &Credentials::default()).unwrap(),
+            close: watch::Sender::new(false),
+        }
+    }
+
+    pub async fn start(repository: &Repository) -> Self {
+        let bind = || Listener::bind(([127, 0, 0, 1], 0).into(), "reader", Limits::new(64));
+        let (api, probes) = (bind().await.unwrap(), bind().await.unwrap());
+        let served = Self::at(api.local_addr().unwrap(), probes.local_addr().unwrap());
+        let (reader, closing) =
+            (Reader::new(repository.clone(), 8 << 20), served.close.subscribe());
+        reader.refresh().await;
+        tokio::spawn(serve_probes(probes, Arc::clone(&reader), closing.clone()));
+        tokio::spawn(async move { serve(api, reader, &key(7), closing).await });
+        served
+    }
+
+    async fn get(&self, path: &str) -> Answer {
+        self.api.get(&format!("/v1/{path}"), TIMEOUT).await.unwrap()
+    }
+
+    pub async fn range(&self) -> HistoryRange {
+        let response = self.get("status").await.success().unwrap();
+        HistoryRange::parse(response.header(HistoryRange::HEADER).unwrap()).unwrap()
+    }
+
+    async fn code(&self, path: &str) -> String {
+        self.get(path).await.problem().expect(path).code
+    }
+
+    async fn downloads(&self) -> usize {
+        let body = self.probes.get("/metrics", TIMEOUT).await.unwrap().body;
+        let mut lines = str::from_utf8(&body).unwrap().lines();
+        lines
+            .find_map(|it| it.strip_prefix("creto_history_downloads_total ")?.parse().ok())
+            .unwrap()
+    }
+
+    async fn search(&self, query: &str) -> Vec<EntryView> {
+        let (mut entries, mut cursor) = (Vec::new(), String::new());
+        loop {
+            let before = self.downloads().await;
+            let page: EntryPage =
+                self.get(&format!("entries?{query}{cursor}")).await.json().unwrap();
+            assert!(page.complete && self.downloads().await - before <= 8);
+            entries.extend(page.entries);
+            let Some(next) = page.next else { return entries };
+            cursor = format!("&cursor={next}");
+        }
+    }
+
+    pub async fn sequences(&self, query: &str) -> Vec<u64> {
+        self.search(query).await.iter().map(|entry| entry.sequence).collect()
+    }
+
+    async fn verify_receipt(&self, entry: &EntryView, chain: &Chain) {
+        let bytes = self.get(&format!("receipts/{}", entry.id)).await.octets().unwrap();
+        Receipt::decode(&bytes).unwrap().verify(chain.genesis(), &MlDsa87).unwrap();
+    }
+}
+
+/// A chain whose backup has so many objects, each with one entry about the subject `user/N`.
+fn chain_of(objects: u64) -> Chain {
+    let mut chain = Chain::raised();
+    chain.topic = Some("audit".parse().unwrap());
+    for number in 1..=objects {
+        let metadata = Metadata {
+            id: number.to_string(),
+            sender: "shop".into(),
+            content_type: "text/plain".into(),
+            subject: Some(format!("user/{number}")),
+            attributes: [].into(),
+        };
+        chain.append(1, &metadata.inline(format!("event {number}").as_bytes()).unwrap());
+    }
+    chain
+}
+
+fn encrypted(store: &Arc<InMemory>, chain: &Chain) -> Repository {
+    let key = BackupKey::read(&"7".repeat(64)).unwrap();
+    Repository::new(store.clone(), "bucket", "", chain.id, Some(key))
+}
+
+async fn summaries(store: &InMemory, chain: &Chain) -> Vec<Path> {
+    let prefix = Path::from(format!("{}/summaries", chain.id));
+    store.list(Some(&prefix)).map_ok(|it| it.location).try_collect().await.unwrap()
+}
+
+/// Looks one entry up by subject, digest and id, each with a new reader.
+pub async fn check_lookups(repository: &Repository, objects: u64) {
+    chain_of(objects).verified_backup(repository, "prod").await;
+    assert_eq!(summarize(repository).await.unwrap() as u64, objects);
+    let readers = futures::future::join_all([repository; 3].map(Served::start)).await;
+    let found = readers[0].search("subject=user/3").await;
+    let [EntryView { id, sequence: 3, sha256: Some(digest), .. }] = &found[..] else {
+        panic!("{found:?}")
+    };
+    assert_eq!(readers[1].search(&format!("sha256={digest}")).await, found);
+    assert_eq!(readers[2].get(&format!("entries/{id}")).await.body, "event 3");
+    for reader in readers {
+        assert_eq!(reader.downloads().await, 1);
+    }
+}
+
+#[tokio::test]
+async fn lookup_among_a_thousand_objects_downloads_one() {
+    check_lookups(&encrypted(&Arc::default(), &Chain::new()), 1_000).await;
+}
+
+#[tokio::test]
+async fn results_are_the_same_with_missing_and_damaged_summaries() {
+    let (store, chain) = (Arc::default(), chain_of(30));
+    let repository = encrypted(&store, &chain);
+    chain.verified_backup(&repository, "prod").await;
+    let check = async || {
+        let mut newest_first = Served::start(&repository).await.sequences("order=desc").await;
+        newest_first.reverse();
+        assert_eq!(newest_first, Vec::from_iter(1..=30));
+        assert_eq!(Served::start(&repository).await.sequences("sender=shop").await, newest_first);
+        assert_eq!(Served::start(&repository).await.sequences("subject=user/29").await, [29]);
+    };
+    let unknown = format!("payloads/{}", chain.id);
+    check().await;
+    assert_eq!(Served::start(&repository).await.code(&unknown).await, "history_indexing");
+
+    let archiver = Cluster::of(&chain).archiver(&repository);
+    archiver.round().await.unwrap();
+    let written = async {
+        while summaries(&store, &chain).await.len() < 30 {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::select! {
+        () = archiver.run_summaries() => unreachable!(),
+        result = tokio::time::timeout(TIMEOUT, written) => result.unwrap(),
+    }
+    assert_eq!(summarize(&repository).await.unwrap(), 0);
+    assert_eq!(Served::start(&repository).await.code(&unknown).await, "unknown_payload");
+    check().await;
+
+    let paths = summaries(&store, &chain).await;
+    let sealed = store.get(&paths[0]).await.unwrap().bytes().await.unwrap();
+    assert!(!sealed.windows(5).any(|it| it == b"audit" || it == b"CRETO"));
+    store.copy(&paths[0], &paths[1]).await.unwrap();
+    store.put(&paths[2], sealed.slice(..100).into()).await.unwrap();
+    check().await;
+}
+
+#[tokio::test]
+async fn unreadable_objects_are_named_errors() {
+    let (store, mut chain) = (Arc::<InMemory>::default(), chain_of(3));
+    let (repository, mut fork) = (encrypted(&store, &chain), chain.clone());
+    let id = chain.grow(1, 1).grow(1, 1).verified_backup(&repository, "prod").await;
+    summarize(&repository).await.unwrap();
+    let mut manifest = repository.manifest(&id).await.unwrap();
+    // A certified object of a fork takes the place of the fourth.
+    let elsewhere = crate::in_memory(&chain);
+    let forked = fork.grow(1, 2).verified_backup(&elsewhere, "prod").await;
+    let forked = elsewhere.manifest(&forked).await.unwrap().segments[3].object;
+    manifest.segments[3].object =
+        repository.put(elsewhere.get(&forked).await.unwrap(), false).await.unwrap().0;
+    repository.mark_verified(&repository.publish(&manifest).await.unwrap()).await.unwrap();
+    repository.withdraw(&id).await.unwrap();
+    let path = |nth: usize| {
+        Path::from(format!("{}/objects/{}", chain.id, manifest.segments[nth].object.name()))
+    };
+    store.delete(&path(0)).await.unwrap();
+    store.put(&path(1), "rot".into()).await.unwrap();
+
+    let reader = Served::start(&repository).await;
+    for (at, code) in [(1, "history_missing"), (2, "history_damaged"), (4, "history_forked")] {
+        for path in [
+            format!("records/{at}"),
+            format!("entries?from={at}"),
+            format!("extracts/audit?cursor={at}.0.5"),
+        ] {
+            assert_eq!(reader.code(&path).await, code, "{path}");
+        }
+        let events = reader.get(&format!("stream?from={at}")).await;
+        assert!(events.message().contains(code), "{events:?}");
+    }
+    assert_eq!(reader.sequences("from=3&to=3").await, [3]);
+    let keyless = Repository::new(store, "bucket", "", chain.id, None);
+    assert_eq!(Served::start(&keyless).await.code("records/3").await, "history_encrypted");
+}
+
+#[tokio::test]
+async fn record_is_served_only_if_its_certificate_can_be_reached() {
+    let (mock, mut chain) = (crate::mock::Mock::start("access-key").await, Chain::new());
+    let repository = crate::bucket("chains", &mock.url).repository(chain.id).unwrap();
+    // Objects of protocol 1 have no certificates here, so only the last record has one.
+    let id = chain.grow(6, 0).verified_backup(&repository, "prod").await;
+    assert_eq!(Served::start(&repository).await.get("records/1").await.status, 200);
+    let last = repository.manifest(&id).await.unwrap().segments[2].object.name();
+    mock.state().archived.insert(format!("some/team a/{}/objects/{last}", chain.id));
+    assert_eq!(Served::start(&repository).await.code("records/1").await, "history_archived");
+}
+
+#[tokio::test]
+async fn restored_chain_reads_what_its_backups_lack_from_its_ancestor() {
+    let (store, mut old) = (Arc::default(), chain_of(2));
+    old.rotate(2);
+    old.verified_backup(&encrypted(&store, &old), "prod").await;
+    let mut new = old.grow(3, 1).restored();
+    // One increment has records 5 to 7, and two that the restore discarded.
+    Cluster::of(old.grow(2, 2)).archiver(&encrypted(&store, &old)).round().await.unwrap();
+    let repository = encrypted(&store, new.grow(2, 3));
+    for first in [8, 6, 3] {
+        new.first = first;
+        let id = new.verified_backup(&repository, "prod").await;
+        assert_eq!(repository.manifest(&id).await.unwrap().first(), first);
+        summarize(&repository).await.unwrap();
+        let reader = Served::start(&repository).await;
+        assert_eq!(reader.sequences("").await, Vec::from_iter(1..=9));
+        for entry in reader.search("").await {
+            reader.verify_receipt(&entry, if entry.sequence <= 7 { &old } else { &new }).await;
+        }
+        repository.withdraw(&id).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn reader_refreshes_for_records_that_the_nodes_have_pruned() {
+    let mut chain = chain_of(2);
+    let repository = crate::in_memory(&chain);
+    chain.verified_backup(&repository, "prod").await;
+    let reader = Served::start(&repository).await;
+    chain.grow(2, 0).verified_backup(&repository, "prod").await;
+    assert_eq!(reader.range().await.last, 2);
+    let request = http::Request::get("/v1/records/4").header(HistoryRange::NEEDED, 4);
+    let response = reader.api.call(request.body(bytes::Bytes::new()).unwrap(), TIMEOUT).await;
+    assert_eq!(response.unwrap().status, 200);
+}
+
+#[tokio::test]
+async fn reader_serves_only_its_own_key() {
+    let reader = Served::start(&crate::in_memory(&Chain::new())).await;
+    assert_eq!(reader.code("records/1").await, "history_unavailable");
+    let url = reader.api.address();
+    let plain = Server::new(&url.replace("https", "http"), &Credentials::default()).unwrap();
+    assert_eq!(plain.get("/v1/status", TIMEOUT).await.unwrap().status, 426);
+    Server::known(url, &key(8), Expect::Any).unwrap().get("/v1/status", TIMEOUT).await.unwrap_err();
+    assert_eq!(reader.probes.get("/v1/records/1", TIMEOUT).await.unwrap().status, 404);
+    assert_eq!(reader.probes.get("/ready", TIMEOUT).await.unwrap().status, 503);
+}
+
+#[tokio::test]
+async fn manifest_cannot_pass_a_fork_off_under_the_live_chain_hash() {
+    let (mut chain, mut fork) = (chain_of(1), chain_of(1));
+    let repository = crate::in_memory(&chain);
+    let id = fork.grow(1, 1).verified_backup(&repository, "prod").await;
+    let mut manifest = repository.manifest(&id).await.unwrap();
+    manifest.chain_hash = chain.grow(1, 2).hash;
+    repository.mark_verified(&repository.publish(&manifest).await.unwrap()).await.unwrap();
+    repository.withdraw(&id).await.unwrap();
+    assert_eq!(Served::start(&repository).await.code("records/2").await, "history_damaged");
+}
+
+#[tokio::test]
+async fn reader_with_a_key_ignores_unencrypted_summaries() {
+    let (store, chain) = (Arc::<InMemory>::default(), chain_of(3));
+    let plain = Repository::new(store.clone(), "bucket", "", chain.id, None);
+    chain.verified_backup(&plain, "prod").await;
+    summarize(&plain).await.unwrap();
+    let reader = Served::start(&encrypted(&store, &chain)).await;
+    assert_eq!((reader.sequences("subject=user/2").await, reader.downloads().await), (vec![2], 3));
+    assert_eq!(summarize(&encrypted(&store, &chain)).await.unwrap(), 3);
+}

@@ -1,0 +1,312 @@
+//! Routes each read to the nodes or, if they have pruned its records, to the history reader.
+
+use super::{HistoryClient, client::unavailable};
+use crate::quorum::{
+    backend::QuorumBackend,
+    extracts::{page_path, parse_page},
+};
+use cretoai_client::{
+    Server,
+    api::{EvidenceList, NodeStatus, PayloadStatus, RecordPage, VertexView},
+    encoded,
+};
+use cretoai_entry::SourceList;
+use cretoai_http_api::{
+    Answer, ApiBackend, ApiError, Found, IntakeMetrics, Lookup, Search, Submitted,
+};
+use cretoai_intake::Rules;
+use cretoai_types::{
+    Epoch, EpochStep, Hash, Height, NodeId, Payload, Proposal, Receipt, Sequence, SignedGenesis,
+    Topic, decode,
+};
+use cretoai_verify::extract::{Cursor, Page, Scope};
+use futures::{FutureExt, future::BoxFuture};
+use std::{
+    num::NonZeroU64,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+use tokio::sync::watch;
+
+pub(crate) struct TieredBackend {
+    pub(crate) live: Arc<QuorumBackend>,
+    pub(crate) history: Arc<HistoryClient>,
+}
+
+fn has_code(response: &cretoai_client::Answer, code: &str) -> bool {
+    response.problem().is_some_and(|problem| problem.code == code)
+}
+
+impl TieredBackend {
+    /// Calls `read` with the nodes' first sequence, and again if they have pruned more meanwhile.
+    async fn route<T, F: Future<Output = Result<T, ApiError>>>(
+        &self,
+        read: impl Fn(Sequence) -> F,
+    ) -> Result<T, ApiError> {
+        loop {
+            let boundary = self.live.first()?;
+            match read(boundary).await {
+                Err(error) if error.code() == "pruned" && self.live.first()? > boundary => {}
+                result => return result,
+            }
+        }
+    }
+
+    /// Asks the reader for a payload that the nodes do not know, if they lack any record.
+    async fn archived_payload(
+        &self,
+        path: &str,
+    ) -> Result<Option<cretoai_client::Answer>, ApiError> {
+        let searched = self.live.searched_since.load(Ordering::Relaxed);
+        if searched > self.live.first()?.0 {
+            self.live.chain.learn_first().await;
+        }
+        if searched.max(self.live.first()?.0) <= 1 {
+            return Ok(None);
+        }
+        Ok(Some(self.history.get(path).await?).filter(|it| !has_code(it, "unknown_payload")))
+    }
+
+    async fn archived_vertex(&self, lane: NodeId, height: Height) -> Result<VertexView, ApiError> {
+        let response = self.history.get(&format!("/v1/vertices/{lane}/{height}")).await?;
+        if has_code(&response, "unknown_vertex") {
+            return Err(self.pruned_error("vertex", self.first()?));
+        }
+        response.json().map_err(unavailable)
+    }
+}
+
+impl ApiBackend for TieredBackend {
+    fn search(&self, search: Search) -> Answer<'_, Found> {
+        async move { self.route(|boundary| self.find_entries(&search, boundary.0)).await }.boxed()
+    }
+
+    fn sources(&self, search: Search, interval_ms: Option<NonZeroU64>) -> Answer<'_, SourceList> {
+        async move { self.route(|it| self.count_sources(&search, interval_ms, it.0)).await }.boxed()
+    }
+
+    fn lookup(&self, id: Hash) -> Answer<'_, Option<Lookup>> {
+        async move {
+            if let Some(found) = self.live.lookup(id).await? {
+                return Ok(Some(found));
+            }
+            let Some(response) = self.archived_payload(&format!("/v1/payloads/{id}")).await? else {
+                return Ok(None);
+            };
+            if let Some(place) = response.place().filter(|_| !response.status.is_success()) {
+                return Ok(Some(Lookup::Void(place)));
+            }
+            let status: PayloadStatus = response.json().map_err(unavailable)?;
+            let place = status.place().ok_or_else(|| unavailable("it named no position"))?;
+            Ok(Some(
+                status
+                    .payload()
+                    .map_or(Lookup::Void(place), |payload| Lookup::Final { place, payload }),
+            ))
+        }
+        .boxed()
+    }
+
+    fn receipt(&self, id: Hash) -> Answer<'_, Box<Receipt>> {
+        async move {
+            match self.live.receipt(id).await {
+                Err(error) if error.code() == "unknown_payload" => {}
+                result => return result,
+            }
+            let response = self.archived_payload(&format!("/v1/receipts/{id}?form=short")).await?;
+            let bytes = response.ok_or_else(|| self.unknown_payload(&id))?.octets();
+            Receipt::decode(&bytes.map_err(unavailable)?).map(Box::new).map_err(unavailable)
+        }
+        .boxed()
+    }
+
+    fn proposal(&self, sequence: Sequence) -> Answer<'_, Option<Proposal>> {
+        self.route(move |boundary| async move {
+            if sequence >= boundary {
+                return self.live.proposal(sequence).await;
+            }
+            let response = self.history.get(&format!("/v1/records/{sequence}/proposal")).await?;
+            decode(&response.octets().map_err(unavailable)?).map(Some).map_err(unavailable)
+        })
+        .boxed()
+    }
+
+    fn extract_page(&self, scope: Scope, cursor: Cursor) -> Answer<'_, Page> {
+        self.route(move |boundary| {
+            let scope = scope.clone();
+            async move {
+                if cursor.sequence >= boundary {
+                    return self.live.extract_page(scope, cursor).await;
+                }
+                let response = self.history.get(&page_path(&scope, cursor)).await?;
+                parse_page(response.success().map_err(unavailable)?)
+                    .ok_or_else(|| unavailable("its page is malformed"))
+            }
+        })
+        .boxed()
+    }
+
+    fn older_genesis(&self, chain_id: Hash) -> Answer<'_, Option<SignedGenesis>> {
+        async move {
+            if let Some(genesis) = self.live.older_genesis(chain_id).await? {
+                return Ok(Some(genesis));
+            }
+            // An extract of recent records needs neither this genesis nor the reader.
+            let response = self.history.get(&format!("/v1/genesis?chain={chain_id}")).await;
+            let signed =
+                response.ok().and_then(|it| SignedGenesis::decode(&it.octets().ok()?).ok());
+            Ok(signed.filter(|signed| signed.genesis.chain_id() == chain_id))
+        }
+        .boxed()
+    }
+
+    fn records(
+        &self,
+        from: Sequence,
+        limit: usize,
+        topic: Option<Topic>,
+    ) -> Answer<'_, RecordPage> {
+        self.route(move |boundary| {
+            let topic = topic.clone();
+            async move {
+                if from >= boundary {
+                    return self.live.records(from, limit, topic).await;
+                }
+                let filter = topic.as_ref().map(|it| format!("&topic={}", encoded(it.as_str())));
+                let path =
+                    format!("/v1/records?from={from}&limit={limit}{}", filter.unwrap_or_default());
+                let page: RecordPage = self.history.json(&path).await?;
+                // Clients take an empty page for the end of the chain.
+                if page.records.is_empty() && page.next > from.0 {
+                    return self.records(Sequence(page.next), limit, topic).await;
+                }
+                Ok(page)
+            }
+        })
+        .boxed()
+    }
+
+    fn first_since(&self, from: Sequence, time_ms: u64) -> Answer<'_, Sequence> {
+        async move {
+            match self.live.first_since(from, time_ms).await {
+                Ok(found) if found == from || found > self.live.first()? => return Ok(found),
+                Err(error) if error.code() != "pruned" => return Err(error),
+                _ if from >= self.live.first()? => return Ok(from),
+                _ => {}
+            }
+            let path = format!("/v1/records?from={from}&time={time_ms}&limit=1");
+            let page: RecordPage = self.history.json(&path).await?;
+            Ok(Sequence(page.records.first().map_or(page.next, |record| record.sequence)))
+        }
+        .boxed()
+    }
+
+    fn ordered(&self, lane: NodeId, height: Height) -> Answer<'_, Sequence> {
+        async move {
+            match self.live.ordered(lane, height).await {
+                Err(error) if error.code() == "pruned" => {
+                    Ok(Sequence(self.archived_vertex(lane, height).await?.sequence))
+                }
+                result => result,
+            }
+        }
+        .boxed()
+    }
+
+    fn vertex(&self, lane: NodeId, height: Height) -> Answer<'_, Option<VertexView>> {
+        async move {
+            match self.live.vertex(lane, height).await {
+                Err(error) if error.code() == "pruned" => {
+                    self.archived_vertex(lane, height).await.map(Some)
+                }
+                result => result,
+            }
+        }
+        .boxed()
+    }
+
+    /// Until the reader has responded, no record counts as pruned.
+    fn first(&self) -> Result<Sequence, ApiError> {
+        Ok(self.live.first()?.min(Sequence(self.history.range().map_or(1, |range| range.first))))
+    }
+
+    fn pruned(&self) -> Result<Option<Sequence>, ApiError> {
+        Ok(Some(self.first()?).filter(|first| first.0 > 1))
+    }
+
+    fn pruned_error(&self, field: &'static str, first: Sequence) -> ApiError {
+        match self.history.range() {
+            Some(mut range) => {
+                range.first = first.0;
+                range.refusal(field)
+            }
+            None => ApiError::pruned(field, first),
+        }
+    }
+
+    fn status(&self) -> NodeStatus {
+        let status = self.live.status();
+        let first = self.history.range().map_or(status.first, |it| it.first.min(status.first));
+        NodeStatus { first, ..status }
+    }
+
+    fn time_ms(&self) -> Result<u64, ApiError> {
+        self.live.time_ms()
+    }
+
+    fn is_too_late(&self, payload: Payload) -> Answer<'_, bool> {
+        self.live.is_too_late(payload)
+    }
+
+    fn submit(&self, payload: Payload, wait: Duration) -> Answer<'_, Submitted> {
+        self.live.submit(payload, wait)
+    }
+
+    fn submit_all(
+        &self,
+        payloads: Vec<Payload>,
+        wait: Duration,
+    ) -> BoxFuture<'_, Vec<Result<Submitted, ApiError>>> {
+        self.live.submit_all(payloads, wait)
+    }
+
+    fn commit<'a>(&'a self, payloads: &'a [Payload], timeout: Duration) -> Answer<'a, Vec<Hash>> {
+        self.live.commit(payloads, timeout)
+    }
+
+    fn intake_rules(&self) -> Option<Rules> {
+        self.live.intake_rules()
+    }
+
+    fn intake_metrics(&self) -> Option<&IntakeMetrics> {
+        self.live.intake_metrics()
+    }
+
+    fn overhead(&self) -> usize {
+        self.live.overhead()
+    }
+
+    fn anchor_log(&self) -> Option<&Server> {
+        self.live.anchor_log()
+    }
+
+    fn genesis(&self) -> Result<Vec<u8>, ApiError> {
+        self.live.genesis()
+    }
+
+    fn older_id<'a>(&'a self, payload: &'a Payload) -> Answer<'a, Option<Hash>> {
+        self.live.older_id(payload)
+    }
+
+    fn epochs(&self, from: Epoch) -> Answer<'_, Vec<EpochStep>> {
+        self.live.epochs(from)
+    }
+
+    fn newest(&self) -> Result<watch::Receiver<Option<Sequence>>, ApiError> {
+        self.live.newest()
+    }
+
+    fn evidence(&self, first: usize, count: usize) -> Answer<'_, EvidenceList> {
+        self.live.evidence(first, count)
+    }
+}

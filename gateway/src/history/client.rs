@@ -1,0 +1,119 @@
+//! Requests to the history reader, and the check that its archive joins the live chain.
+
+use crate::quorum::backend::QuorumBackend;
+use cretoai_client::{Answer, Error, Server};
+use cretoai_control::{keys::SecretKey, tls::Expect};
+use cretoai_http_api::{
+    ApiBackend, ApiError,
+    history::{HistoryFault, HistoryRange},
+};
+use cretoai_types::Sequence;
+use hyper::{Request, header::ACCEPT};
+use serde::de::DeserializeOwned;
+use std::{fmt::Display, sync::Arc, time::Duration};
+use tokio::sync::watch;
+
+const TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_secs(10);
+
+pub(crate) struct HistoryClient {
+    server: Server,
+    live: Arc<QuorumBackend>,
+    /// The last archive that joined the live chain.
+    joined: watch::Sender<Option<HistoryRange>>,
+}
+
+pub(super) fn unavailable(why: impl Display) -> ApiError {
+    HistoryFault::Unavailable.error(format!("the history reader failed: {why}"))
+}
+
+impl HistoryClient {
+    /// Both sides prove the same `key`.
+    pub(crate) fn new(url: &str, key: &SecretKey, live: Arc<QuorumBackend>) -> Result<Self, Error> {
+        let server = Server::known(url, key, Expect::Key(key.public_key().clone()))?;
+        Ok(Self { server, live, joined: watch::Sender::new(None) })
+    }
+
+    pub(super) fn range(&self) -> Option<HistoryRange> {
+        *self.joined.borrow()
+    }
+
+    /// Keeps the range current until it is dropped.
+    pub(crate) async fn follow(self: Arc<Self>) {
+        loop {
+            if self.live.newest().is_err() {
+                tokio::time::sleep(POLL_INTERVAL / 100).await;
+                continue;
+            }
+            if let Err(error) = self.get("/v1/status").await {
+                tracing::warn!(?error, "pruned records cannot be served");
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    pub(super) async fn json<T: DeserializeOwned>(&self, path: &str) -> Result<T, ApiError> {
+        self.get(path).await?.json().map_err(unavailable)
+    }
+
+    /// A response from an archive that has all records up to the nodes' first.
+    pub(super) async fn get(&self, path: &str) -> Result<Answer, ApiError> {
+        let needed = self.live.first()?.0 - 1;
+        let request = Request::get(path).header(ACCEPT, "application/json");
+        let request = request.header(HistoryRange::NEEDED, needed).body(bytes::Bytes::new());
+        let response = self.server.call(request.map_err(unavailable)?, TIMEOUT).await;
+        let response = response.map_err(unavailable)?;
+        let problem = response.problem();
+        if let Some(problem) = &problem
+            && let Some(fault) = HistoryFault::of(&problem.code)
+        {
+            return Err(fault.error(&problem.detail));
+        }
+        let range = response.header(HistoryRange::HEADER).and_then(HistoryRange::parse);
+        let range = range.ok_or_else(|| unavailable(response.message()))?;
+        if range.last < needed {
+            return Err(gap(range));
+        }
+        if self.range() != Some(range) {
+            let joins = match self.joins(range).await {
+                // The nodes' first record is known now.
+                Err(error) if error.code() == "pruned" => self.joins(range).await,
+                joins => joins,
+            };
+            if !joins.map_err(|error| if error.code() == "pruned" { gap(range) } else { error })? {
+                let detail =
+                    format!("the validators have another record {} than the archive", range.last);
+                return Err(HistoryFault::Forked.error(detail));
+            }
+            self.joined.send_replace(Some(range));
+        }
+        match problem {
+            Some(it) if ["pruned", "records_expired"].contains(&&*it.code) => {
+                Err(range.refusal("from"))
+            }
+            _ => Ok(response),
+        }
+    }
+
+    async fn joins(&self, range: HistoryRange) -> Result<bool, ApiError> {
+        let (chain, last) = (&self.live.chain, Sequence(range.last));
+        // The genesis commits to the records before a restore, and the reader has checked them.
+        if range.chain_id != chain.id || last == chain.genesis.opening() {
+            return Ok(range.chain_id == chain.id);
+        }
+        if last < chain.first() {
+            let next = self.live.proposal(last.next()).await?;
+            return Ok(next.is_some_and(|next| next.prev == range.chain_hash));
+        }
+        let record = self.live.records(last, 1, None).await?.records.pop();
+        let record = record.ok_or_else(|| unavailable("its archive is ahead of the validators"))?;
+        Ok(record.chain_hash == range.chain_hash.to_string())
+    }
+}
+
+fn gap(range: HistoryRange) -> ApiError {
+    HistoryFault::Gap.error(format!(
+        "the archive ends at record {}, and the nodes have pruned later ones",
+        range.last
+    ))
+}

@@ -1,0 +1,78 @@
+//! Searches and counts whose range crosses the nodes' first record.
+
+use super::{TieredBackend, client::unavailable};
+use crate::quorum::search::{entries_path, sources_path};
+use cretoai_entry::{EntryPage, EntryView, SourceList};
+use cretoai_http_api::{ApiBackend, ApiError};
+use cretoai_search::{Census, Fields, Found, Pager, Search};
+use std::num::NonZeroU64;
+
+/// What is left of a search on each side of `boundary`, in its order.
+fn split(search: &Search, boundary: u64) -> Vec<Search> {
+    let mut parts = vec![
+        Search { to: search.to.min(boundary - 1), ..search.clone() },
+        Search { from: search.from.max(boundary), ..search.clone() },
+    ];
+    parts.retain(|part| !Pager::new(part).records().is_empty());
+    if search.descending {
+        parts.reverse();
+    }
+    parts
+}
+
+impl TieredBackend {
+    pub(super) async fn find_entries(
+        &self,
+        search: &Search,
+        boundary: u64,
+    ) -> Result<Found, ApiError> {
+        let mut entries: Vec<EntryView> = Vec::new();
+        for mut part in split(search, boundary) {
+            let next = entries.last().map(EntryView::cursor);
+            part.limit = search.limit.saturating_sub(entries.len());
+            let found = match part.limit {
+                0 => Ok(Found { next, ..Found::default() }),
+                _ if part.from < boundary => self.find_archived(&part).await,
+                _ => self.live.search(part).await,
+            };
+            // Recent entries stay readable without the bucket. The next page reports the error.
+            let mut found = match found {
+                Err(_) if next.is_some() => Found { next, ..Found::default() },
+                found => found?,
+            };
+            entries.append(&mut found.entries);
+            if found.next.is_some() {
+                return Ok(Found { entries, ..found });
+            }
+        }
+        Ok(Found { entries, ..Found::default() })
+    }
+
+    async fn find_archived(&self, search: &Search) -> Result<Found, ApiError> {
+        let EntryPage { mut entries, next, complete, to, .. } =
+            self.history.json(&entries_path(search)).await?;
+        if !complete || to != search.to {
+            return Err(unavailable("it searched only a part of the range"));
+        }
+        entries.iter_mut().for_each(|entry| Fields::default().assign_to(entry));
+        let next = next.as_deref().map(str::parse).transpose().map_err(unavailable)?;
+        Ok(Found { entries, next, unreadable: None })
+    }
+
+    pub(super) async fn count_sources(
+        &self,
+        search: &Search,
+        interval_ms: Option<NonZeroU64>,
+        boundary: u64,
+    ) -> Result<SourceList, ApiError> {
+        let mut census = Census::new(search, interval_ms);
+        for part in split(search, boundary) {
+            census.merge(if part.from < boundary {
+                self.history.json(&sources_path(&part, interval_ms)).await?
+            } else {
+                self.live.sources(part, interval_ms).await?
+            });
+        }
+        Ok(census.finish())
+    }
+}
