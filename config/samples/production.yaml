@@ -13,7 +13,10 @@ spec:
   storage:
     size: 50Gi # per node; can be increased but not decreased
     autoExpand:
-      maxSize: 500Gi
+      maxSize: 500Gi # reached only while the bucket is unavailable
+    records:
+      maxSizeMb: 25000 # older records are served from the bucket
+      requireArchived: true
   api:
     replicas: 2
     requestsPerSecond: 500
@@ -27,7 +30,8 @@ spec:
       - {name: auditor, roles: [read, extract]}
   backup:
     schedule: "0 2 * * *"
-    continuous: {}
+    continuous:
+      history: {replicas: 2}
     generateKey: true
     destination:
       s3:

@@ -117,6 +117,10 @@ pub struct Continuous {
     /// history. Needs images of 0.3.0 or later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub anchoring: Option<Anchoring>,
+    /// Has the gateway serve pruned records from the bucket. Needs `spec.api`, and node and gateway
+    /// images of 0.3.0 or later.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history: Option<crate::History>,
 }
 
 const fn default_max_lag() -> i32 {

@@ -17,6 +17,7 @@ pub mod client_list;
 mod destination;
 mod gateway;
 mod generate;
+mod history;
 mod members;
 pub mod recovery_file;
 mod resources;
@@ -39,6 +40,7 @@ pub use gateway::{
     ParentRef, Route, ServiceType, TrafficPolicy,
 };
 pub use generate::{MAX_YAML_BYTES, backup_crd, crd, files};
+pub use history::History;
 pub use members::{ExternalMember, Members};
 pub use resources::{GatewayResources, Resources};
 pub use spec::{

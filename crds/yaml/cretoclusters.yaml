@@ -1067,6 +1067,34 @@ spec:
                         - keySecret
                         - witnesses
                         type: object
+                      history:
+                        description: |-
+                          Has the gateway serve pruned records from the bucket. Needs `spec.api`, and node and gateway
+                          images of 0.3.0 or later.
+                        nullable: true
+                        properties:
+                          credentialsSecret:
+                            description: Secret with read-only credentials, used instead of the destination's identity.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                          replicas:
+                            default: 1
+                            description: Number of reader pods.
+                            format: int32
+                            maximum: 100.0
+                            minimum: 1.0
+                            type: integer
+                          serviceAccountName:
+                            description: >-
+                              ServiceAccount with read-only access, used instead of the destination's
+                              identity.
+                            maxLength: 253
+                            minLength: 1
+                            nullable: true
+                            type: string
+                        type: object
                       maxLagSeconds:
                         default: 60
                         description: Seconds within which a certified record reaches the bucket.

@@ -132,6 +132,12 @@ impl Names {
         format!("{}-archiver", self.cluster)
     }
 
+    /// Deployment, Service, NetworkPolicy and Secret of the history reader.
+    #[must_use]
+    pub fn history(&self) -> String {
+        format!("{}-history", self.cluster)
+    }
+
     /// Service for clients.
     #[must_use]
     pub fn api(&self) -> String {

@@ -213,7 +213,7 @@ pub(super) async fn play(
         "clients": [shipper(1), { "name": "former", "roles": ["submit"] }],
     });
     let backup = json!({
-        "destination": destination(s3), "continuous": { "maxLagSeconds": 15 },
+        "destination": destination(s3), "continuous": { "maxLagSeconds": 15, "history": {} },
         "generateKey": true, "resources": resources,
     });
     cluster.apply(&spec(&json!({ "replicas": 1, "api": api, "backup": backup }))).await?;
@@ -254,6 +254,7 @@ pub(super) async fn play(
         events += 1;
         cluster.condition("RecoveryFileCurrent", "True", LIMIT).await?;
     }
+    cluster.condition("HistoryAvailable", "True", LIMIT).await?;
     let mut extract = plugin(lab, namespace, &["connect", "prod", "--client", "shipper", "--"]);
     extract
         .arg(&lab.settings.client_binary)

@@ -384,6 +384,7 @@ fn waits(status: &CretoClusterStatus) -> Vec<Wait> {
         ("BackupHealthy", "True"),
         ("ContinuousArchiving", "True"),
         ("Witnessed", "True"),
+        ("HistoryAvailable", "True"),
         ("ConfigWarning", "False"),
         ("Monitored", "True"),
         ("FailureDomains", "True"),

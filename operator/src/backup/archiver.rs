@@ -8,7 +8,7 @@ use super::{
     access::{control_key, made_key},
     anchoring,
     environment::variables,
-    expiry,
+    expiry, history,
     jobs::{Frame, PLACE},
     keyring, labels,
     lag::{Lag, Observed},
@@ -27,7 +27,9 @@ use crate::{
     names::{CLUSTER, CONTROL_PORT, METRICS_PORT, SEED_KEY, label_selector},
     resources::{
         Key, Kind,
-        parts::{all_pods, container_port, metadata, owner, policy, probe, selecting, way_in},
+        parts::{
+            all_pods, container_port, metadata, owner, policy, probe, selecting, variable, way_in,
+        },
     },
     secrets::{Secrets, text},
 };
@@ -67,12 +69,12 @@ use tokio::time::timeout;
 const HEALTHY_INTERVAL: Duration = Duration::from_secs(20);
 const INTERVAL: Duration = Duration::from_secs(5);
 /// The timeout of a request to a pod.
-const TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
 /// Annotation on the archiver's pods: the fingerprint of their key.
 const READER: &str = "cretoai.io/reader";
 /// Annotation on the archiver's pods: a digest of the Secrets and the CA that they read at startup.
-const INPUTS: &str = "cretoai.io/inputs";
-const CONDITIONS: [&str; 2] = [condition::ARCHIVING, condition::WITNESSED];
+pub(super) const INPUTS: &str = "cretoai.io/inputs";
+const CONDITIONS: [&str; 3] = [condition::ARCHIVING, condition::WITNESSED, condition::HISTORY];
 
 fn name(cluster: &Cluster) -> String {
     cluster.names.archiver()
@@ -115,6 +117,8 @@ pub(super) fn objects(
             );
             container.ports = Some(vec![container_port("status", METRICS_PORT, "TCP")]);
             container.liveness_probe = Some(probe(ARCHIVER_STATUS_PATH, 20, 10, 6));
+            let summaries = spec.history.as_ref().map(|_| variable("CRETO_SUMMARIES", "true"));
+            container.env.get_or_insert_default().extend(summaries);
             container.termination_message_policy = Some("FallbackToLogsOnError".into());
         }
     }
@@ -196,6 +200,8 @@ pub(super) async fn reconcile(
                     owner: owner(cluster),
                 };
                 observed = check(context, &frame, spec, notices).await;
+                observed.history =
+                    history::reconcile(context, &frame, spec.history.as_ref(), notices).await;
             }
             let spec = (spec, backup.destination.place());
             let before = before.as_ref().map(|(lag, ..)| lag);
@@ -227,7 +233,7 @@ async fn check(
     };
     let (mut current, mut note) = (None, None);
     let applied = async {
-        let seed = seed(context, frame).await?;
+        let seed = seed(context, frame, name(cluster)).await?;
         let reader = SecretKey::from_seed(&seed)?.public_key().fingerprint();
         let inputs = inputs(context, frame, &seed).await?;
         current = Some(inputs.to_string());
@@ -276,19 +282,21 @@ async fn check(
         anchors: anchors.into_iter().flatten().collect(),
         reports: reports.into_iter().flatten().collect(),
         cause: cause.or_else(|| own().find_map(trouble)).or(unreachable),
+        history: None,
     }
 }
 
-/// The reason why the archiver's Deployment gets no pod, such as a quota.
-fn why_no_pod(deployment: &DynamicObject) -> Option<String> {
+/// The reason why a Deployment gets no pod, such as a quota.
+pub(super) fn why_no_pod(deployment: &DynamicObject) -> Option<String> {
     let conditions = deployment.data.pointer("/status/conditions")?.as_array()?;
     let failure =
         conditions.iter().find(|it| it["type"] == "ReplicaFailure" && it["status"] == "True")?;
     let message = failure.get("message")?.as_str()?;
-    Some(format!("the API server refuses the archiver's pod: {message}"))
+    Some(format!("the API server refuses the pod: {message}"))
 }
 
 async fn remove(context: &Context, cluster: &Cluster, notices: &mut Vec<Notice>) -> Result<()> {
+    history::remove(context, cluster, notices).await?;
     for kind in [Kind::Deployment, Kind::NetworkPolicy, Kind::Service] {
         let wanted = Wanted { key: Key { kind, name: name(cluster) }, object: None };
         let live = read(&context.client, cluster, &wanted.key).await?;
@@ -307,17 +315,17 @@ pub(super) async fn pods(context: &Context, cluster: &Cluster) -> Result<Vec<Pod
     Ok(listed.map_err(api_error("listing pods"))?.items)
 }
 
-fn has_labels(pod: &Pod, labels: &BTreeMap<String, String>) -> bool {
+pub(super) fn has_labels(pod: &Pod, labels: &BTreeMap<String, String>) -> bool {
     labels.iter().all(|(key, value)| pod.labels().get(key) == Some(value))
 }
 
-fn ip(pod: &Pod) -> Option<IpAddr> {
+pub(super) fn ip(pod: &Pod) -> Option<IpAddr> {
     let status = pod.status.as_ref().filter(|it| it.phase.as_deref() == Some("Running"))?;
     status.pod_ip.as_ref()?.parse().ok()
 }
 
 /// The value of [`INPUTS`]. The `salt` keeps it from confirming a guessed password.
-async fn inputs(context: &Context, frame: &Frame<'_>, salt: &[u8]) -> Result<Hash> {
+pub(super) async fn inputs(context: &Context, frame: &Frame<'_>, salt: &[u8]) -> Result<Hash> {
     let (cluster, destination) = (frame.cluster, frame.destination);
     keyring::update(&context.client, cluster).await?;
     let extra = cluster.spec.backup.as_ref().map_or(&[][..], |backup| &backup.env);
@@ -346,9 +354,8 @@ async fn inputs(context: &Context, frame: &Frame<'_>, salt: &[u8]) -> Result<Has
     Ok(Hash::of_bytes(&serde_json::to_vec(&(salt, values))?))
 }
 
-/// The seed of the archiver's key, which is created on first use.
-async fn seed(context: &Context, frame: &Frame<'_>) -> Result<[u8; 32]> {
-    let name = name(frame.cluster);
+/// The seed in the Secret `name`, which is created on first use.
+pub(super) async fn seed(context: &Context, frame: &Frame<'_>, name: String) -> Result<[u8; 32]> {
     let api: Api<Secret> = Api::namespaced(context.client.clone(), &frame.cluster.names.namespace);
     let secret = api.get_opt(&name).await.map_err(api_error(format!("reading Secret {name}")))?;
     let seed = match secret {

@@ -3,7 +3,7 @@
 //! Invariant: the lag shrinks only through a report about the present chain and destination, and
 //! only if the archive has the sequence that the validators had reached by then.
 
-use super::anchoring;
+use super::{anchoring, history};
 use crate::cluster::{
     status::{condition, since},
     validate::Cluster,
@@ -28,6 +28,7 @@ pub(super) struct Observed {
     /// Something that the condition says without being False for it.
     pub(super) note: Option<String>,
     pub(super) anchors: Vec<anchoring::Report>,
+    pub(super) history: Option<history::Finding>,
 }
 
 /// The state of a cluster's continuous archiving.
@@ -41,6 +42,7 @@ pub(super) struct Lag {
     /// Status, reason and message of the condition.
     finding: (&'static str, &'static str, String),
     /// The same for Witnessed, if there are witnesses.
+    history: Option<history::Finding>,
     witnessed: Option<(&'static str, &'static str, String)>,
 }
 
@@ -102,7 +104,14 @@ impl Lag {
         };
         let witnessed =
             spec.anchoring.as_ref().map(|_| anchoring::judge(&observed.anchors, is_stopped, now));
-        Self { status, pending, witnessed, limit: (!is_stopped).then_some(limit), finding }
+        Self {
+            status,
+            pending,
+            history: observed.history,
+            witnessed,
+            limit: (!is_stopped).then_some(limit),
+            finding,
+        }
     }
 
     pub(super) fn is_healthy(&self) -> bool {
@@ -128,6 +137,7 @@ impl Lag {
         let witnessed = self.witnessed.iter().map(|finding| (condition::WITNESSED, finding));
         let findings = [(condition::ARCHIVING, &self.finding)].into_iter().chain(witnessed);
         findings
+            .chain(self.history.iter().map(|finding| (condition::HISTORY, finding)))
             .map(|(kind, (status, reason, message))| Condition {
                 type_: kind.into(),
                 status: (*status).into(),
@@ -165,8 +175,10 @@ mod tests {
         }
 
         fn check(&mut self, second: i64, reports: Vec<ArchiverStatus>) -> (&str, &str) {
-            let spec =
-                (&Continuous { max_lag_seconds: 60, anchoring: None }, self.place.to_owned());
+            let spec = (
+                &Continuous { max_lag_seconds: 60, anchoring: None, history: None },
+                self.place.to_owned(),
+            );
             let (observed, now) = (
                 Observed { reports, ..Observed::default() },
                 Timestamp::from_second(second).unwrap(),

@@ -6,6 +6,7 @@
 //! | [`jobs`] | the two Jobs of a backup, and the Secret of the first |
 //! | `environment` | the variables of a Job |
 //! | `archiver` | the Deployment that archives continuously, and its reports |
+//! | `history` | the Deployment that serves pruned records; the condition HistoryAvailable |
 //! | `lag` | the condition ContinuousArchiving: pure |
 //! | `first` | the backup that a new chain takes at once |
 //! | `keyring` | the Secret with earlier backup keys |
@@ -35,6 +36,7 @@ mod environment;
 mod expiry;
 mod first;
 pub mod health;
+mod history;
 pub mod jobs;
 pub(crate) mod keyring;
 mod lag;

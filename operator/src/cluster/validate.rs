@@ -295,6 +295,15 @@ impl Cluster {
         is_settled && self.status.version.as_ref().is_some_and(|it| version::at_least(it, (0, 3)))
     }
 
+    /// Whether a history reader runs. It has the image that all nodes ran last.
+    #[must_use]
+    pub fn serves_history(&self) -> bool {
+        let continuous = self.spec.backup.as_ref().and_then(|it| it.continuous.as_ref());
+        continuous.is_some_and(|it| it.history.is_some())
+            && self.spec.api.is_some()
+            && self.status.version.as_ref().is_some_and(|it| version::at_least(it, (0, 3)))
+    }
+
     /// Name of the Secret with the admin key, unless a signer holds the key.
     #[must_use]
     pub fn admin_secret(&self) -> String {

@@ -303,7 +303,16 @@ fn volumes(blueprint: &Blueprint<'_>, gateway: &Gateway) -> Vec<Volume> {
     let tokens = gateway.tokens.iter().map(|tokens| secret_volume("tokens", &tokens.secret_name));
     let clients =
         gateway.clients.iter().map(|_| secret_volume("clients", &list_secret(&names.cluster)));
-    [genesis, key].into_iter().chain(tls).chain(tokens).chain(clients).chain(pin).collect()
+    let history =
+        blueprint.cluster.serves_history().then(|| secret_volume("history", &names.history()));
+    [genesis, key]
+        .into_iter()
+        .chain(tls)
+        .chain(tokens)
+        .chain(clients)
+        .chain(pin)
+        .chain(history)
+        .collect()
 }
 
 fn container(blueprint: &Blueprint<'_>, gateway: &Gateway) -> Container {
@@ -343,6 +352,11 @@ fn container(blueprint: &Blueprint<'_>, gateway: &Gateway) -> Container {
     if continuous.is_some_and(|it| it.anchoring.is_some()) {
         let url = format!("http://{}.{}.svc:{METRICS_PORT}", names.archiver(), names.namespace);
         env.push(variable("CRETO_ANCHOR_LOG", url));
+    }
+    if blueprint.cluster.serves_history() {
+        let url = format!("https://{}.{}.svc:{API_PORT}", names.history(), names.namespace);
+        env.push(variable("CRETO_HISTORY", url));
+        env.push(variable("CRETO_HISTORY_KEY", format!("/etc/cretoai/history/{SEED_KEY}")));
     }
     env.extend(super::intake::variables(gateway));
     env.extend(gateway.env.iter().map(user_variable));

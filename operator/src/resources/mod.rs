@@ -4,7 +4,7 @@
 //! applies them again.
 
 mod config;
-mod gateway;
+pub(crate) mod gateway;
 mod intake;
 pub mod key;
 mod monitoring;

@@ -142,3 +142,35 @@ fn schedule_without_a_time_zone_runs_in_utc() {
     spec["backup"]["timeZone"] = Value::Null;
     assert_eq!(object(spec, "CronJob").unwrap()["spec"]["timeZone"], "Etc/UTC");
 }
+
+#[test]
+fn history_reader_has_its_own_credentials_and_admits_only_the_gateway() {
+    use crate::backup::{history, jobs::Frame};
+    let mut spec = spec();
+    spec["api"] = json!({});
+    spec["backup"]["continuous"] =
+        json!({ "history": { "replicas": 3, "credentialsSecret": "read-only" } });
+    let (mut cluster, settings) = (cluster(spec), settings());
+    for (version, serves) in [("0.2.0", false), ("0.3.0", true)] {
+        cluster.status.version = Some(version.into());
+        assert_eq!(cluster.serves_history(), serves);
+    }
+    let backup = cluster.spec.backup.clone().unwrap();
+    let spec = backup.continuous.unwrap().history.unwrap();
+    let destination = &history::destination(&backup.destination, &spec);
+    let frame = Frame { destination, ..frame(&cluster, &settings) };
+    let [policy, deployment, service] =
+        history::objects(&frame, &spec, cretoai_types::Hash::ZERO).map(|it| it.object.unwrap());
+    assert_eq!(deployment["spec"]["replicas"], 3);
+    let found = variables(&deployment).join(" ");
+    assert!(
+        found.contains("AWS_SECRET_ACCESS_KEY<read-only") && !found.contains("<bucket"),
+        "{found}"
+    );
+    assert_eq!(service["spec"]["selector"], deployment["spec"]["selector"]["matchLabels"]);
+    assert_eq!(policy["spec"]["podSelector"], deployment["spec"]["selector"]);
+    let (rule, gateway) =
+        (&policy["spec"]["ingress"][0], crate::resources::gateway::selector(&cluster.names));
+    assert_eq!(rule["from"], json!([{ "podSelector": { "matchLabels": gateway } }]));
+    assert_eq!(rule["ports"][0]["port"], service["spec"]["ports"][0]["port"]);
+}

@@ -179,8 +179,9 @@ pub fn without_view(
     let has_backups = find(&previous.conditions, condition::BACKUP).is_some();
     findings.extend(has_backups.then(|| finding(condition::BACKUP, "False")));
     findings.extend(previous.archive.as_ref().map(|_| finding(condition::ARCHIVING, "Unknown")));
-    let witnessed = find(&previous.conditions, condition::WITNESSED);
-    findings.extend(witnessed.map(|_| finding(condition::WITNESSED, "Unknown")));
+    for kind in [condition::WITNESSED, condition::HISTORY] {
+        findings.extend(find(&previous.conditions, kind).map(|_| finding(kind, "Unknown")));
+    }
     status.conditions = conditions(&previous.conditions, findings, generation, now);
     let mut summary = previous.summary.clone().unwrap_or_default();
     if let Some(quorum) = &status.quorum {

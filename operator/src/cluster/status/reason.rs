@@ -36,6 +36,8 @@ pub mod condition {
     pub const ARCHIVING: &str = "ContinuousArchiving";
     /// All witnesses cosigned a recent anchor.
     pub const WITNESSED: &str = "Witnessed";
+    /// A reader serves the records in the bucket.
+    pub const HISTORY: &str = "HistoryAvailable";
     /// Nodes keep more than `spec.storage.records` allows, because no backup has those records.
     pub const PRUNING: &str = "PruningBlocked";
     /// Every gateway has loaded the current tokens and clients.
@@ -71,6 +73,7 @@ pub mod condition {
         BACKUP,
         ARCHIVING,
         WITNESSED,
+        HISTORY,
         PRUNING,
         CREDENTIALS,
         CERTIFICATE,
