@@ -5,12 +5,12 @@
 //! shows as a growing lag.
 
 use super::{
-    access::{control_key, made_key},
+    access::control_key,
     anchoring,
-    environment::variables,
+    deployments::{INPUTS, TIMEOUT, has_labels, inputs, ip, pods, seed, why_no_pod},
     expiry, history,
     jobs::{Frame, PLACE},
-    keyring, labels,
+    labels,
     lag::{Lag, Observed},
     objects::{image, keep, read},
     runs::trouble,
@@ -24,16 +24,15 @@ use crate::{
         validate::{Cluster, control_address},
     },
     context::Context,
-    names::{CLUSTER, CONTROL_PORT, METRICS_PORT, SEED_KEY, label_selector},
+    names::{CONTROL_PORT, METRICS_PORT, SEED_KEY},
     resources::{
         Key, Kind,
         parts::{
             all_pods, container_port, metadata, owner, policy, probe, selecting, variable, way_in,
         },
     },
-    secrets::{Secrets, text},
 };
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use cretoai_client::{Credentials, Server};
 use cretoai_control::{
     archive::ArchiveClient,
@@ -41,25 +40,19 @@ use cretoai_control::{
     client::ControlError,
     keys::SecretKey,
 };
-use cretoai_crds::{
-    Continuous, CretoClusterStatus,
-    client_list::{LIST_KEY, list_secret},
-};
+use cretoai_crds::{Continuous, CretoClusterStatus};
 use cretoai_types::Hash;
 use futures::future::join_all;
 use k8s_openapi::{
     api::{
         apps::v1::{Deployment, DeploymentSpec},
-        core::v1::{EnvVar, Pod, Secret, Service, ServicePort, ServiceSpec},
+        core::v1::{EnvVar, Pod, Service, ServicePort, ServiceSpec},
     },
     jiff::Timestamp,
 };
-use kube::{
-    Api, ResourceExt,
-    api::{DynamicObject, ListParams},
-};
+use kube::ResourceExt;
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeMap,
     net::{IpAddr, SocketAddr},
     time::{Duration, Instant},
 };
@@ -68,12 +61,8 @@ use tokio::time::timeout;
 /// The interval between checks of a healthy archiver, and of any other.
 const HEALTHY_INTERVAL: Duration = Duration::from_secs(20);
 const INTERVAL: Duration = Duration::from_secs(5);
-/// The timeout of a request to a pod.
-pub(super) const TIMEOUT: Duration = Duration::from_secs(2);
 /// Annotation on the archiver's pods: the fingerprint of their key.
 const READER: &str = "cretoai.io/reader";
-/// Annotation on the archiver's pods: a digest of the Secrets and the CA that they read at startup.
-pub(super) const INPUTS: &str = "cretoai.io/inputs";
 const CONDITIONS: [&str; 3] = [condition::ARCHIVING, condition::WITNESSED, condition::HISTORY];
 
 fn name(cluster: &Cluster) -> String {
@@ -286,15 +275,6 @@ async fn check(
     }
 }
 
-/// The reason why a Deployment gets no pod, such as a quota.
-pub(super) fn why_no_pod(deployment: &DynamicObject) -> Option<String> {
-    let conditions = deployment.data.pointer("/status/conditions")?.as_array()?;
-    let failure =
-        conditions.iter().find(|it| it["type"] == "ReplicaFailure" && it["status"] == "True")?;
-    let message = failure.get("message")?.as_str()?;
-    Some(format!("the API server refuses the pod: {message}"))
-}
-
 async fn remove(context: &Context, cluster: &Cluster, notices: &mut Vec<Notice>) -> Result<()> {
     history::remove(context, cluster, notices).await?;
     for kind in [Kind::Deployment, Kind::NetworkPolicy, Kind::Service] {
@@ -306,63 +286,6 @@ async fn remove(context: &Context, cluster: &Cluster, notices: &mut Vec<Notice>)
         tracing::warn!(%error, "the archiver's key was not revoked");
     }
     Ok(())
-}
-
-pub(super) async fn pods(context: &Context, cluster: &Cluster) -> Result<Vec<Pod>> {
-    let api: Api<Pod> = Api::namespaced(context.client.clone(), &cluster.names.namespace);
-    let labels = [(CLUSTER.to_owned(), cluster.names.cluster.clone())].into();
-    let listed = api.list(&ListParams::default().labels(&label_selector(&labels))).await;
-    Ok(listed.map_err(api_error("listing pods"))?.items)
-}
-
-pub(super) fn has_labels(pod: &Pod, labels: &BTreeMap<String, String>) -> bool {
-    labels.iter().all(|(key, value)| pod.labels().get(key) == Some(value))
-}
-
-pub(super) fn ip(pod: &Pod) -> Option<IpAddr> {
-    let status = pod.status.as_ref().filter(|it| it.phase.as_deref() == Some("Running"))?;
-    status.pod_ip.as_ref()?.parse().ok()
-}
-
-/// The value of [`INPUTS`]. The `salt` keeps it from confirming a guessed password.
-pub(super) async fn inputs(context: &Context, frame: &Frame<'_>, salt: &[u8]) -> Result<Hash> {
-    let (cluster, destination) = (frame.cluster, frame.destination);
-    keyring::update(&context.client, cluster).await?;
-    let extra = cluster.spec.backup.as_ref().map_or(&[][..], |backup| &backup.env);
-    let variables = variables(&cluster.names, destination, frame.chain_id, extra).into_iter();
-    let witnessed =
-        cluster.spec.backup.iter().flat_map(|it| &it.continuous).flat_map(|it| &it.anchoring);
-    let variables = variables.chain(witnessed.flat_map(anchoring::variables));
-    let sources: Vec<_> = variables.filter_map(|it| it.value_from?.secret_key_ref).collect();
-    let mut values = Vec::new();
-    for name in sources.iter().map(|source| &source.name).collect::<BTreeSet<_>>() {
-        let secret = Secrets::new(&context.client, cluster).get(name).await?;
-        let keys = sources.iter().filter(|source| source.name == *name);
-        values.extend(keys.map(|source| text(secret.as_ref(), &source.key)));
-    }
-    if cluster.backs_up_clients() {
-        let list = Secrets::new(&context.client, cluster)
-            .get(&list_secret(&cluster.names.cluster))
-            .await?;
-        values.push(text(list.as_ref(), LIST_KEY));
-    }
-    if let Some(name) = destination.store().ca_config_map {
-        let ca = read(&context.client, cluster, &Key { kind: Kind::ConfigMap, name: name.into() })
-            .await?;
-        values.extend(ca.map(|ca| ca.data["data"]["ca.crt"].to_string()));
-    }
-    Ok(Hash::of_bytes(&serde_json::to_vec(&(salt, values))?))
-}
-
-/// The seed in the Secret `name`, which is created on first use.
-pub(super) async fn seed(context: &Context, frame: &Frame<'_>, name: String) -> Result<[u8; 32]> {
-    let api: Api<Secret> = Api::namespaced(context.client.clone(), &frame.cluster.names.namespace);
-    let secret = api.get_opt(&name).await.map_err(api_error(format!("reading Secret {name}")))?;
-    let seed = match secret {
-        Some(secret) => super::access::seed(&secret, frame),
-        None => made_key(&context.client, frame, &name).await?,
-    };
-    seed.with_context(|| format!("Secret {name} has another owner; delete it"))
 }
 
 /// Tells every node which key may read its records; a node forgets that when it restarts. Fails

@@ -4,7 +4,7 @@
 //! them. That key opens nothing at the validators.
 
 use super::{
-    archiver::{INPUTS, TIMEOUT, has_labels, inputs, ip, pods, seed, why_no_pod},
+    deployments::{INPUTS, TIMEOUT, has_labels, inputs, ip, pods, seed, why_no_pod},
     jobs::Frame,
     labels,
     objects::{keep, read},
@@ -38,7 +38,7 @@ use std::{
 };
 
 /// The status, reason and message of the condition HistoryAvailable.
-pub(super) type Finding = (&'static str, &'static str, String);
+type Finding = (&'static str, &'static str, String);
 
 fn selector(cluster: &Cluster) -> BTreeMap<String, String> {
     let mut labels = labels(&cluster.names);

@@ -3,7 +3,7 @@
 //! Invariant: the lag shrinks only through a report about the present chain and destination, and
 //! only if the archive has the sequence that the validators had reached by then.
 
-use super::{anchoring, history};
+use super::anchoring;
 use crate::cluster::{
     status::{condition, since},
     validate::Cluster,
@@ -28,7 +28,7 @@ pub(super) struct Observed {
     /// Something that the condition says without being False for it.
     pub(super) note: Option<String>,
     pub(super) anchors: Vec<anchoring::Report>,
-    pub(super) history: Option<history::Finding>,
+    pub(super) history: Option<(&'static str, &'static str, String)>,
 }
 
 /// The state of a cluster's continuous archiving.
@@ -42,7 +42,7 @@ pub(super) struct Lag {
     /// Status, reason and message of the condition.
     finding: (&'static str, &'static str, String),
     /// The same for Witnessed, if there are witnesses.
-    history: Option<history::Finding>,
+    history: Option<(&'static str, &'static str, String)>,
     witnessed: Option<(&'static str, &'static str, String)>,
 }
 

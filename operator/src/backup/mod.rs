@@ -32,6 +32,7 @@ mod access;
 mod anchoring;
 mod archiver;
 pub mod board;
+mod deployments;
 mod environment;
 mod expiry;
 mod first;

@@ -2,9 +2,7 @@
 //! PruningBlocked from their responses. The archiver sends a watermark of its own.
 
 use super::{
-    archiver::{node_clients, pods},
-    board::Finding,
-    health::newest_verified,
+    archiver::node_clients, board::Finding, deployments::pods, health::newest_verified,
     phase::FAILED,
 };
 use crate::{cluster::validate::Cluster, context::Context, nodes::ANSWER_LIMIT};
