@@ -39,9 +39,4 @@ impl ScrubMetrics {
             )?,
         })
     }
-
-    /// Shows when the last pass completed, in Unix milliseconds.
-    pub fn show_completed(&self, time_ms: Option<u64>) {
-        self.completed.set(i64::try_from(time_ms.unwrap_or(0) / 1_000).unwrap_or(i64::MAX));
-    }
 }

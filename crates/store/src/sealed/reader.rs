@@ -57,15 +57,6 @@ impl History {
         lock(&self.segments.catalog).containing(info.last).is_some_and(|it| **it == *info)
     }
 
-    /// Whether the vertex that was ordered at a height of a lane is in a segment. Reads no file.
-    ///
-    /// # Errors
-    /// When the genesis cannot be read.
-    pub fn is_height_sealed(&self, author: NodeId, height: Height) -> Result<bool, StorageError> {
-        let Some(chain_id) = self.chain_id()? else { return Ok(false) };
-        Ok(lock(&self.segments.catalog).with_height(chain_id, author, height).is_some())
-    }
-
     fn is_pruned(&self, sequence: Sequence) -> bool {
         self.pruned().is_some_and(|first| sequence < first)
     }
