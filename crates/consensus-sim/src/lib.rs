@@ -36,6 +36,7 @@
 )]
 
 pub mod admin;
+pub mod bootstrap;
 pub mod byzantine;
 pub mod clocks;
 pub mod compaction;

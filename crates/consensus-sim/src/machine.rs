@@ -27,6 +27,7 @@ pub const LIMITS: Limits = Limits {
     lane_payloads: 2_000,
     lane_bytes: 8 << 20,
     replayed: Some(16),
+    initial_replay: None,
     keeps_history: false,
 };
 

@@ -5,11 +5,11 @@ use cretoai_consensus::Engine;
 use cretoai_types::{NodeId, Sequence};
 
 /// The member that is absent.
-const NODE: usize = 3;
+pub(crate) const NODE: usize = 3;
 /// The member that it asks first. As an attacker, even one without a strategy, it does not prune.
 const FIRST_ASKED: usize = 1;
 
-fn with_attacker(seed: u64, strategies: &[Strategy]) -> Scenario {
+pub(crate) fn with_attacker(seed: u64, strategies: &[Strategy]) -> Scenario {
     let attacker = (NodeId(FIRST_ASKED as u32), strategies.iter().copied().collect());
     Scenario { attackers: [attacker].into(), ..Scenario::with_absence(4, seed, NODE) }
 }
@@ -40,14 +40,14 @@ pub fn old_snapshots(seed: u64) -> Result<(), Broken> {
 }
 
 /// A world in which the absent member has no retention.
-fn without_retention(scenario: Scenario) -> World {
+pub(crate) fn without_retention(scenario: Scenario) -> World {
     let mut world = World::new(scenario);
     let limits = &mut world.machines[NODE].limits;
     (limits.keeps_history, limits.replayed) = (true, None);
     world
 }
 
-fn has_first_record(world: &World) -> bool {
+pub(crate) fn has_first_record(world: &World) -> bool {
     world.machines[NODE].disk.chain_hash(Sequence(1)).is_some()
 }
 

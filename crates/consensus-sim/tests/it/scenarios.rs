@@ -2,6 +2,7 @@
 
 use cretoai_consensus::engine::Role;
 use cretoai_consensus_sim::{
+    bootstrap,
     joining::{join, late},
     outage::{BAR, Outages},
     pruning,
@@ -269,4 +270,16 @@ fn node_without_retention_replays_from_the_one_member_that_has_not_pruned() {
 #[test]
 fn empty_node_without_retention_joins_after_a_partial_replay() {
     pruning::empty_node(1).unwrap();
+}
+
+#[test]
+fn replacement_starts_from_a_snapshot_only_if_it_can_backfill() {
+    (0..4).for_each(|seed| bootstrap::replacement(seed, 2).unwrap());
+    bootstrap::replacement(0, 1).unwrap();
+}
+
+#[test]
+fn node_with_records_takes_a_snapshot_only_with_a_current_permission() {
+    (0..2)
+        .for_each(|seed| bootstrap::laggard(seed).and_then(|()| bootstrap::rejoin(seed)).unwrap());
 }

@@ -84,6 +84,9 @@ pub struct Limits {
     /// from the snapshot and holds no older record. Without this limit a node replays everything
     /// that others still have.
     pub replayed: Option<u64>,
+    /// The default of `replayed` for a node that started empty and has not caught up yet. It
+    /// applies to snapshots from protocol 2 on, below which the driver can backfill.
+    pub initial_replay: Option<u64>,
     /// The node deletes no record by itself: if the others have pruned the next one, it waits
     /// instead of joining from a snapshot. `replayed` overrides this.
     pub keeps_history: bool,
@@ -102,6 +105,7 @@ impl Default for Limits {
             lane_payloads: 40_000,
             lane_bytes: 64 << 20,
             replayed: None,
+            initial_replay: None,
             keeps_history: false,
         }
     }

@@ -15,7 +15,7 @@
 //! that is too new to judge from only where the records that it lacks are pruned.
 //!
 //! A snapshot replaces all older records. A node that is to keep its history therefore takes none
-//! until an operator allows it.
+//! until an operator allows it. An empty node has nothing to lose, and prefers a snapshot.
 //!
 //! The rule: a node that begins at a snapshot does what it would do after a restart on the store
 //! that it then has. So it asks the others what it signed before it signs anything.
@@ -29,7 +29,7 @@ use crate::{
 };
 use cretoai_types::{
     CheckedVertex, CheckpointCertificate, EpochStep, Hash, Height, NodeId, Opening, Outcome,
-    REMEMBERED_MS, Sequence, Snapshot, Tip, Validators,
+    PROTOCOL_2, REMEMBERED_MS, Sequence, Snapshot, Tip, Validators,
     mutants::{mutant, rule},
     outcome_leaves, outcomes_root, unpack_outcomes,
 };
@@ -61,6 +61,8 @@ pub(in crate::engine) struct Joining {
     has_executed: bool,
     /// Whether the store had records at the start, or this node has caught up since.
     has_history: bool,
+    /// The executed sequence at which an operator allowed a snapshot.
+    allowed_at: Option<Sequence>,
 }
 
 /// An epoch whose validators are proven, though this node did not execute the records before it.
@@ -157,8 +159,10 @@ impl Engine {
         self.note_history(now);
         let others = self.other_members();
         let first_round = self.is_first_round();
-        let is_allowed = self.config.limits.replayed.is_some() && self.left_behind().is_some();
-        if !self.is_far_behind() && !self.may_join() && !is_allowed {
+        let is_allowed = self.replay_limit().is_some() && self.left_behind().is_some();
+        // A learner's first requests may be lost, because the members have not admitted it yet.
+        let is_new_learner = self.epoch.own.is_none() && self.initial_limit().is_some();
+        if !self.is_far_behind() && !self.may_join() && !is_allowed && !is_new_learner {
             // Members may now and then claim to be far ahead. Start another search for a snapshot
             // only after this node was up to date. Otherwise such claims would always keep it from
             // asking for records.
@@ -181,9 +185,30 @@ impl Engine {
         self.send(Recipient::One(peer), Message::FetchSnapshot { epoch, above });
     }
 
+    /// Lets this node give up its records for one snapshot, as long as `executed` is its newest.
+    pub fn allow_snapshot(&mut self, executed: Sequence) {
+        let joining = &mut self.process.joining;
+        if executed == self.chain.state.sequence && joining.allowed_at != Some(executed) {
+            (joining.allowed_at, joining.vain) = (Some(executed), 0);
+        }
+    }
+
+    /// The most records to replay, if an operator has set a limit or allowed a snapshot.
+    fn replay_limit(&self) -> Option<u64> {
+        let is_current = |at: Sequence| at == self.chain.state.sequence;
+        let is_allowed = self.process.joining.allowed_at.is_some_and(is_current);
+        is_allowed.then_some(0).or(self.config.limits.replayed)
+    }
+
+    /// The limit that applies otherwise, while this node has no history.
+    fn initial_limit(&self) -> Option<u64> {
+        let is_empty = !self.process.joining.has_history;
+        self.config.limits.initial_replay.filter(|_| is_empty && self.replay_limit().is_none())
+    }
+
     /// Whether this node lacks more records than it is to replay, as far as it knows.
     fn is_far_behind(&self) -> bool {
-        let Some(most) = self.config.limits.replayed else { return false };
+        let Some(most) = self.replay_limit().or(self.initial_limit()) else { return false };
         // Nobody tells a learner how long the chain is, so it asks each member once.
         let is_untold = self.epoch.own.is_none() || self.peers.reported.is_empty();
         self.reported_by_enough().0.saturating_sub(self.chain.state.sequence.0) > most
@@ -242,9 +267,8 @@ impl Engine {
     }
 
     fn guards_history(&self) -> bool {
-        let limits = &self.config.limits;
-        limits.keeps_history
-            && limits.replayed.is_none()
+        self.config.limits.keeps_history
+            && self.replay_limit().is_none()
             && self.process.joining.has_history
             && !mutant!(HistoryDeleted)
     }
@@ -252,7 +276,12 @@ impl Engine {
     /// Records count as history once this node has caught up with them. A Byzantine member could
     /// otherwise keep an empty node out by serving it the first records of a pruned chain.
     fn note_history(&mut self, now: Now) {
+        let is_empty = self.initial_limit().is_some();
         let joining = &mut self.process.joining;
+        // The first record shows that the members respond by now, so each is asked once more.
+        if is_empty && !joining.has_executed && !self.turn.executions.is_empty() {
+            joining.vain = 0;
+        }
         joining.has_executed |= !self.turn.executions.is_empty();
         if joining.has_history || !joining.has_executed {
             return;
@@ -347,7 +376,8 @@ impl Engine {
     ) {
         let validators = self.trusted();
         let state = &snapshot.certificate.state;
-        let least = match self.config.limits.replayed {
+        let can_backfill = validators.protocol >= PROTOCOL_2;
+        let least = match self.replay_limit().or(self.initial_limit().filter(|_| can_backfill)) {
             _ if self.may_join() => 0,
             Some(most) if is_old_enough(&snapshot, now) => most,
             _ => return,
