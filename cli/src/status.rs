@@ -42,6 +42,9 @@ fn describe(report: &NodeReport) -> String {
     if let Some(protocol) = report.chain_protocol {
         text += &format!("the chain runs protocol version {protocol}\n");
     }
+    if let Some(backfill) = report.backfill {
+        text += &format!("history: incomplete, {}% backfilled\n", backfill.percent());
+    }
     if let Some(storage) = &report.storage {
         text += &format!("disk: {}\n", disk(storage));
     }

@@ -6,6 +6,7 @@
 //! | `POST /v1/datagrams` | [`DatagramsRequest`] | [`Datagrams`]; 409 once the node has a genesis |
 //! | `PUT /v1/genesis` | `SignedGenesis::encode`, application/octet-stream | 204; 409 if the volume holds another chain |
 //! | `PUT /v1/genesis?as=learner` | the same, for a node that the genesis does not name | 204 |
+//! | `PUT /v1/rejoin` | the node's newest sequence | 204: it may give up its records for one snapshot |
 //! | `PUT /v1/learners` | [`Learners`] | 204: these keys may connect to this node and fetch for an hour |
 //! | `PUT /v1/gateway` | [`Gateway`] | 204: port 8080 serves only the holder of this key, or everybody |
 //! | `POST /v1/consent` | [`ConsentRequest`] | [`Consent`]: the node agrees to a change that concerns its key |
@@ -33,6 +34,8 @@ pub const GENESIS_PATH: &str = "/v1/genesis";
 pub const LEARNER_GENESIS_PATH: &str = "/v1/genesis?as=learner";
 /// The path that takes the learners to admit.
 pub const LEARNERS_PATH: &str = "/v1/learners";
+/// The path that lets a node rejoin from a snapshot. The body is its newest sequence, in JSON.
+pub const REJOIN_PATH: &str = "/v1/rejoin";
 /// The path that says whom port 8080 serves.
 pub const GATEWAY_PATH: &str = "/v1/gateway";
 /// The path that asks a node to agree to a change.

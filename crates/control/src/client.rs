@@ -8,8 +8,8 @@ use crate::{
         ATTEST_PATH, AttestRequest, Attestation, AttestationError, CONSENT_PATH, CONTROL_ALPN,
         Consent, ConsentRequest, DATAGRAMS_PATH, Datagrams, DatagramsRequest, EPOCHS_PATH,
         GATEWAY_PATH, GENESIS_PATH, Gateway, LEARNER_GENESIS_PATH, LEARNERS_PATH, Learners,
-        MAX_BODY, MAX_STATUS, NodeStatus, Problem, RECONFIG_PATH, ROTATE_PATH, RotateRequest,
-        Rotated, STATUS_PATH, decode_base64, encode_base64,
+        MAX_BODY, MAX_STATUS, NodeStatus, Problem, RECONFIG_PATH, REJOIN_PATH, ROTATE_PATH,
+        RotateRequest, Rotated, STATUS_PATH, decode_base64, encode_base64,
     },
     keys::{MlDsa87, SecretKey},
     report::NodeReport,
@@ -260,6 +260,21 @@ impl ControlClient {
         let body = serde_json::to_vec(&Gateway { key: gateway.map(|key| key.to_string()) })
             .map_err(|e| ControlError::Http { address, reason: e.to_string() })?;
         self.call(address, expect, Method::PUT, GATEWAY_PATH, "application/json", body).await?;
+        Ok(())
+    }
+
+    /// Lets the node give up its records for a snapshot, while `sequence` is its newest.
+    ///
+    /// # Errors
+    /// [`ControlError::Refused`] with status 409 if it is at another sequence, and every other kind.
+    pub async fn rejoin(
+        &self,
+        address: SocketAddr,
+        expect: &PublicKey,
+        sequence: u64,
+    ) -> Result<(), ControlError> {
+        let (expect, body) = (Expect::Key(expect.clone()), sequence.to_string().into_bytes());
+        self.call(address, expect, Method::PUT, REJOIN_PATH, "application/json", body).await?;
         Ok(())
     }
 

@@ -20,11 +20,33 @@ pub struct NodeReport {
     /// The node's volume.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub storage: Option<StorageStatus>,
+    /// Present while the node's history is incomplete. The node may vote meanwhile.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backfill: Option<BackfillStatus>,
 }
 
 impl From<NodeStatus> for NodeReport {
     fn from(status: NodeStatus) -> Self {
         Self { status, ..Self::default() }
+    }
+}
+
+/// The progress of a node that copies older records from its peers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "camelCase")]
+pub struct BackfillStatus {
+    /// The records copied so far.
+    pub copied_records: u64,
+    /// The older records. Retention may end the copy before it has them all.
+    pub remaining_records: u64,
+}
+
+impl BackfillStatus {
+    /// The share of copied records. It stays at 99 while they are indexed.
+    #[must_use]
+    pub fn percent(self) -> u8 {
+        percent(self.copied_records, self.remaining_records).min(99)
     }
 }
 
@@ -68,8 +90,11 @@ impl Conversion {
     /// The share of sealed records, rounded down.
     #[must_use]
     pub fn percent(self) -> u8 {
-        let sealed = u128::from(self.sealed_records);
-        let percent = (sealed * 100).checked_div(sealed + u128::from(self.remaining_records));
-        percent.and_then(|percent| u8::try_from(percent).ok()).unwrap_or(100)
+        percent(self.sealed_records, self.remaining_records)
     }
+}
+
+fn percent(done: u64, remaining: u64) -> u8 {
+    let percent = (u128::from(done) * 100).checked_div(u128::from(done) + u128::from(remaining));
+    percent.and_then(|percent| u8::try_from(percent).ok()).unwrap_or(100)
 }

@@ -12,7 +12,7 @@ use axum::{
     routing::get,
 };
 use cretoai_client::api::Problem;
-use cretoai_control::report::{Conversion, NodeReport, StorageStatus};
+use cretoai_control::report::{BackfillStatus, Conversion, NodeReport, StorageStatus};
 use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
 use utoipa::{
     IntoResponses, OpenApi, PartialSchema, ToSchema,
@@ -42,7 +42,7 @@ use utoipa_swagger_ui::Config;
         (name = "evidence", description = "Proofs that a validator broke a rule"),
         (name = "status", description = "The status that one server reports"),
     ),
-    components(schemas(Problem, StorageStatus, Conversion)),
+    components(schemas(Problem, StorageStatus, Conversion, BackfillStatus)),
 )]
 struct Document;
 

@@ -209,6 +209,10 @@ pub struct History {
     last_with_topic: AtomicU64,
     /// The sequence of that place, or 0 if no record is missing.
     pruned: AtomicU64,
+    /// The newest record that a backfill copies, or 0 if none is pending.
+    backfill_end: AtomicU64,
+    /// Whether the records of older chains are missing although there is no base yet.
+    awaits_lineage: AtomicBool,
     /// The first damage that anything which reads or writes here came upon.
     damage: Mutex<Option<String>>,
     /// The chains whose records a restore brought, the oldest first, with their ids; nothing until
@@ -331,6 +335,8 @@ impl Storage {
                 chain_id: OnceLock::new(),
                 last_with_topic: AtomicU64::new(u64::MAX),
                 pruned: AtomicU64::default(),
+                backfill_end: AtomicU64::default(),
+                awaits_lineage: AtomicBool::default(),
                 damage: Mutex::default(),
                 past: OnceLock::new(),
                 adopted_past: OnceLock::new(),

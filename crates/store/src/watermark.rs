@@ -52,7 +52,9 @@ impl Storage {
         let watermarks = lock(&self.watermarks).by_source.clone();
         let (first, mut archived) = (self.first()?, None);
         let current = watermarks.values().filter(|it| it.1.elapsed() < LEASE).map(|it| it.0);
-        for watermark in current.filter(|it| (it.first..=it.last).contains(&first)) {
+        // Pruning ends a backfill, so the backup must also have what is still to be copied.
+        let oldest = if self.backfill_base()?.is_some() { Sequence(1) } else { first };
+        for watermark in current.filter(|it| it.first <= oldest && first <= it.last) {
             let own = match self.decision(watermark.last) {
                 Err(error) if error.is_damage() => None,
                 own => own?,

@@ -20,8 +20,9 @@ use cretoai_control::{
     api::{
         ATTEST_PATH, AttestRequest, Attestation, CONSENT_PATH, CONTROL_ALPN, Consent,
         ConsentRequest, DATAGRAMS_PATH, Datagrams, DatagramsRequest, EPOCHS_PATH, GATEWAY_PATH,
-        GENESIS_PATH, Gateway, LEARNERS_PATH, Learners, MAX_BODY, RECONFIG_PATH, ROTATE_PATH,
-        RotateRequest, Rotated, STATUS_PATH, attest_message, decode_base64, encode_base64,
+        GENESIS_PATH, Gateway, LEARNERS_PATH, Learners, MAX_BODY, RECONFIG_PATH, REJOIN_PATH,
+        ROTATE_PATH, RotateRequest, Rotated, STATUS_PATH, attest_message, decode_base64,
+        encode_base64,
     },
     archive::{
         ARCHIVE_PATH, ARCHIVER_LINEAGE_PATH, ARCHIVER_SNAPSHOT_PATH, BLOCKS_PATH, CUTOFF_PATH,
@@ -35,7 +36,7 @@ use cretoai_control::{
 };
 use cretoai_serve::PeerCertificate;
 use cretoai_types::{
-    Change, Epoch, Genesis, Hash, MAX_MEMBERS, NodeId, PROTOCOL, PublicKey, Reconfig,
+    Change, Epoch, Genesis, Hash, MAX_MEMBERS, NodeId, PROTOCOL, PublicKey, Reconfig, Sequence,
     SignedGenesis, SignedReconfig, decode, encode,
 };
 use std::{collections::HashMap, sync::Arc};
@@ -47,7 +48,7 @@ const PATHS: &str = "POST /v1/attest, POST /v1/datagrams, GET and PUT /v1/genesi
     GET /v1/archive/snapshot, PUT and DELETE /v1/archiver, GET /v1/archiver/lineage, \
     GET /v1/archiver/snapshot, GET /v1/archiver/increment, PUT /v1/archiver/watermark, \
     POST /v1/archiver/cutoff, \
-    GET and PUT /v1/restore, \
+    PUT /v1/rejoin, GET and PUT /v1/restore, \
     PUT /v1/restore/lineage, PUT /v1/restore/plan, PUT /v1/restore/records and \
     PUT /v1/restore/blocks";
 /// A projected token has about 1 KiB.
@@ -141,6 +142,7 @@ pub fn router(server: Arc<ServerState>) -> Router {
         .route(GENESIS_PATH, get(genesis).put(put_genesis))
         .route(LEARNERS_PATH, put(admit_learners))
         .route(GATEWAY_PATH, put(admit_gateway))
+        .route(REJOIN_PATH, put(rejoin))
         .route(CONSENT_PATH, post(consent))
         .route(ROTATE_PATH, post(rotate))
         .route(RECONFIG_PATH, post(reconfigure))
@@ -295,6 +297,25 @@ async fn admit_learners(
     let keys: Option<Vec<PublicKey>> = learners.keys.iter().map(key).collect();
     let keys = keys.ok_or_else(|| bad("a key is not base64 of an ML-DSA-87 public key".into()))?;
     ledger(&server)?.admit_learners(keys);
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Allows one snapshot. The sequence keeps a repeated request from deleting later records.
+async fn rejoin(
+    State(server): State<Arc<ServerState>>,
+    bytes: Result<Bytes, BytesRejection>,
+) -> Result<StatusCode, ApiError> {
+    let sequence: u64 = serde_json::from_slice(&body(bytes)?).map_err(|error| {
+        let message = format!("{error}; send the node's newest sequence as a number");
+        ApiError::new(StatusCode::BAD_REQUEST, "bad_sequence", message)
+    })?;
+    let ledger = ledger(&server)?;
+    let executed = ledger.status().sequence;
+    if executed != sequence {
+        let message = format!("this node is at sequence {executed}, not {sequence}");
+        return Err(ApiError::new(StatusCode::CONFLICT, "other_sequence", message));
+    }
+    ledger.allow_snapshot(Sequence(sequence));
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -69,6 +69,8 @@ pub struct Metrics {
     pub first_sequence: IntGauge,
     /// `cretoai_pruning_blocked`.
     pub pruning_blocked: IntGauge,
+    /// `cretoai_backfill_remaining_records`.
+    pub backfill_remaining: IntGauge,
     /// `cretoai_storage_until_full_seconds`.
     pub until_full: IntGauge,
     /// This node's clock less the median of the members', in seconds.
@@ -260,6 +262,11 @@ impl Metrics {
                 r,
                 "cretoai_pruning_blocked",
                 "1 while retention waits for a verified backup",
+            )?,
+            backfill_remaining: gauge(
+                r,
+                "cretoai_backfill_remaining_records",
+                "Older records that are still to be copied; 0 once the history is complete",
             )?,
             until_full: gauge(
                 r,

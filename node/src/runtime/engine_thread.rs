@@ -165,6 +165,10 @@ impl EngineThread {
             Event::Reconfigure(order) => Input::Reconfigure(order),
             Event::MoveTime => Input::MoveTime,
             Event::Checkpoint(sequence) => Input::Checkpoint(sequence),
+            Event::AllowSnapshot(executed) => {
+                self.engine.allow_snapshot(executed);
+                return true;
+            }
             Event::Resign => Input::Resign,
             Event::Stop => return false,
         };

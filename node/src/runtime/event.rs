@@ -34,6 +34,8 @@ pub(super) enum Event {
     Reconfigure(Box<SignedReconfig>),
     /// A client waits for the chain's time to move on.
     MoveTime,
+    /// An operator allows a snapshot while this sequence is the newest.
+    AllowSnapshot(Sequence),
     /// A receipt waits for a proof of this sequence.
     Checkpoint(Sequence),
     /// Another node should lead.

@@ -200,6 +200,9 @@ pub trait NodeHandle: Send + Sync + 'static {
     /// Lets the holders of these keys connect and fetch.
     fn admit_learners(&self, keys: Vec<PublicKey>);
 
+    /// Lets the node give up its records for a snapshot, while `executed` is its newest.
+    fn allow_snapshot(&self, executed: Sequence);
+
     /// The status that this node reports. Never waits for the disk, because probes are answered on
     /// the threads that ask for it.
     fn status(&self) -> NodeStatus;

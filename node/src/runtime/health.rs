@@ -294,6 +294,8 @@ impl Watch {
                 }
                 Err(error) => tracing::debug!(%error, "cannot read the free disk space"),
             }
+            let remaining = storage.backfill_status().map_or(0, |it| it.remaining_records.max(1));
+            metrics.backfill_remaining.set(number(remaining));
             metrics.pruning_blocked.set(storage.is_pruning_blocked().into());
             vitals.read_only(storage.is_read_only());
             if let Some(what) = storage.damage() {

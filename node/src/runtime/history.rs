@@ -1,17 +1,16 @@
-//! The thread that fetches history from peers: the restored records for a node that joined after
-//! the restore, and the records of damaged segments. The node votes and serves clients meanwhile.
+//! The thread that fetches history from peers: older records for a backfill, and the records of
+//! damaged segments. The node votes and serves clients meanwhile.
 
 use super::safety::{or_stop, stop_for_safety};
 use crate::{
     config::trusted_checkpoint::{OtherHistory, TrustedCheckpoint},
     metrics::Metrics,
-    storage::{
-        Backfill, CertificateGap, Healing, History, PeerLacksRecords, Storage, StorageError,
-    },
+    storage::{Backfill, CertificateGap, Healing, History, Storage, StorageError},
     transport::Transport,
 };
 use anyhow::{anyhow, ensure};
 use cretoai_archive::SegmentInfo;
+use cretoai_types::Genesis;
 use rand::seq::SliceRandom;
 use std::{
     collections::{HashMap, VecDeque},
@@ -24,12 +23,12 @@ use std::{
 use tokio::{runtime::Builder, sync::oneshot};
 
 /// The backoff after no peer could help. It is long in the end, since all may lack the records.
-const MIN_BACKOFF: Duration = Duration::from_millis(500);
+pub(super) const MIN_BACKOFF: Duration = Duration::from_millis(500);
 const MAX_BACKOFF: Duration = Duration::from_secs(600);
 /// How long one peer is used at most, so that a slow one cannot keep the others from being asked.
-const PEER_TIME: Duration = Duration::from_secs(300);
-/// How often the thread looks for damaged segments.
-const POLL: Duration = Duration::from_millis(500);
+pub(super) const PEER_TIME: Duration = Duration::from_secs(300);
+/// How often the thread looks for work.
+pub(super) const POLL: Duration = Duration::from_millis(500);
 
 pub(super) struct HistoryThread {
     thread: JoinHandle<()>,
@@ -37,17 +36,17 @@ pub(super) struct HistoryThread {
 }
 
 impl HistoryThread {
-    pub(super) fn spawn(fetcher: Fetcher, backfill: Option<Backfill>) -> io::Result<Self> {
+    pub(super) fn spawn(
+        fetcher: Fetcher,
+        genesis: Genesis,
+        backfill: Option<Backfill>,
+    ) -> io::Result<Self> {
         // Its own runtime: a timer of the caller's would panic if that one shut down first.
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
         let (stop, stopped) = oneshot::channel();
         // The thread exists so that its futures may block on the store.
         let run = move || {
-            let backfill = async {
-                if let Some(backfill) = backfill {
-                    fetcher.backfill(backfill).await;
-                }
-            };
+            let backfill = fetcher.backfill_all(&genesis, backfill);
             runtime.block_on(async {
                 tokio::select! {
                     biased;
@@ -93,70 +92,24 @@ pub(super) struct Fetcher {
 }
 
 impl Fetcher {
-    fn peers(&self) -> Vec<SocketAddr> {
+    pub(super) fn peers(&self) -> Vec<SocketAddr> {
         let mut peers = self.transport.member_addresses();
         peers.shuffle(&mut rand::rng());
         peers
     }
 
-    /// Sends a request, if there is one, and passes the response to `step`. `free` is the space
+    /// Sends a request, and passes the response to `step`. `free` is the space
     /// that the disk must have left.
-    async fn exchange<T>(
+    pub(super) async fn exchange<T>(
         &self,
         peer: SocketAddr,
-        request: Option<Vec<u8>>,
+        request: &[u8],
         free: u64,
         step: impl FnOnce(&[u8]) -> anyhow::Result<T>,
     ) -> anyhow::Result<T> {
         ensure!(self.storage.free_bytes()? >= free, "less than {} MiB are free", free >> 20);
-        let response = match request {
-            Some(request) => self.transport.fetch_history(peer, &request).await?,
-            None => Vec::new(),
-        };
-        let began = Instant::now();
-        let result = step(&response);
-        // Use at most half of a CPU.
-        tokio::time::sleep(began.elapsed()).await;
-        result
-    }
-
-    async fn backfill(&self, mut backfill: Backfill) {
-        tracing::info!("copying the records from before the restore from the other validators");
-        let mut backoff = MIN_BACKOFF;
-        loop {
-            let (before, mut failure, mut lacking) = (self.storage.pruned(), None, 0);
-            for peer in self.peers() {
-                backfill.reset();
-                failure = self.backfill_from(peer, &mut backfill).await.err();
-                lacking +=
-                    usize::from(failure.as_ref().is_some_and(|it| it.is::<PeerLacksRecords>()));
-                if backfill.is_done() {
-                    let first = self.storage.first().ok().map(|first| first.0);
-                    return tracing::info!(first, "finished copying the restored records");
-                }
-            }
-            if self.storage.pruned() != before {
-                backoff = MIN_BACKOFF;
-            } else if lacking > 0 && lacking == self.transport.member_count() {
-                backfill.skip_missing();
-                backoff = MIN_BACKOFF;
-            } else if let Some(error) = failure {
-                backoff = MAX_BACKOFF.min(backoff * 2);
-                tracing::warn!(%error, ?backoff, "cannot copy the restored records; retrying");
-            }
-            tokio::time::sleep(backoff).await;
-        }
-    }
-
-    async fn backfill_from(&self, peer: SocketAddr, backfill: &mut Backfill) -> anyhow::Result<()> {
-        let began = Instant::now();
-        // Twice the reserve, so that old records never make the node reject new payloads.
-        let free = self.reserve.saturating_mul(2);
-        while !backfill.is_done() && began.elapsed() < PEER_TIME {
-            let request = backfill.request();
-            self.exchange(peer, request, free, |it| backfill.step(&self.storage, it)).await?;
-        }
-        Ok(())
+        let response = self.transport.fetch_history(peer, request).await?;
+        throttled(|| step(&response)).await
     }
 
     async fn heal_all(&self) {
@@ -250,7 +203,7 @@ impl Fetcher {
         'page: while began.elapsed() < PEER_TIME {
             let mut failure = anyhow!("no other validator is connected");
             for peer in &attempt.peers {
-                let request = Some(healing.request());
+                let request = &healing.request();
                 let step = |response: &[u8]| Ok(healing.step(&self.storage, response));
                 match self.exchange(*peer, request, free, step).await {
                     Ok(Ok(true)) => return Ok(()),
@@ -263,6 +216,14 @@ impl Fetcher {
         }
         Err(anyhow!("the peers are too slow"))
     }
+}
+
+/// Runs `work` and then sleeps for as long, so that the thread uses at most half of a CPU.
+pub(super) async fn throttled<T>(work: impl FnOnce() -> T) -> T {
+    let began = Instant::now();
+    let result = work();
+    tokio::time::sleep(began.elapsed()).await;
+    result
 }
 
 /// The sources of one attempt to heal a segment.

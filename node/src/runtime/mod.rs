@@ -7,7 +7,7 @@
 //! | `creto-serve` | answers peers' fetches from the store, within a rate |
 //! | `creto-watch`, `creto-disk` | watch the engine's progress and the free space |
 //! | `creto-seal`, `creto-prune` | seal certified records into segments; apply retention |
-//! | `creto-history` | fetches restored history and the records of damaged segments from peers |
+//! | `creto-history` | fetches older history and the records of damaged segments from peers |
 //! | `creto-scrub` | reads segments back to find damage |
 //! | `creto-log` | writes the log |
 //! | `creto-net` | the members' network: reads, decodes and verifies their messages |
@@ -16,6 +16,7 @@
 //! The rule of the engine is kept in one place, `engine_thread`: a turn's writes are durable
 //! before its messages leave, and a write that fails ends the process.
 
+mod backfill;
 mod engine_thread;
 mod event;
 pub(crate) mod fair_queue;
@@ -72,6 +73,9 @@ use std::{
     time::{Duration, Instant},
 };
 use tokio::sync::watch;
+
+/// An empty node starts from a snapshot if that spares it more records than this.
+const INITIAL_REPLAY: u64 = 256;
 
 /// The runtime of a real node.
 pub struct NodeRuntime;
@@ -237,6 +241,12 @@ impl Runtime for NodeRuntime {
                 },
                 limits: engine::Limits {
                     replayed: config.storage.max_replay,
+                    // A snapshot may be too new to be compared with a trusted checkpoint.
+                    initial_replay: config
+                        .consensus
+                        .trusted_checkpoint
+                        .is_none()
+                        .then_some(INITIAL_REPLAY),
                     ..engine::Limits::default()
                 },
                 seed: rand::random(),
@@ -252,7 +262,7 @@ impl Runtime for NodeRuntime {
         let node = Node::new(
             running.clone(),
             key,
-            genesis,
+            genesis.clone(),
             store,
             Arc::clone(&metrics),
             Arc::clone(&transport),
@@ -271,7 +281,7 @@ impl Runtime for NodeRuntime {
             reserve: config.storage.reserve_mb << 20,
             unchecked,
         };
-        let history = HistoryThread::spawn(fetcher, backfill)?;
+        let history = HistoryThread::spawn(fetcher, genesis, backfill)?;
         let scrub = ScrubThread::spawn(Arc::clone(&storage), &config.storage)?;
         let thread = EngineThread {
             engine,

@@ -394,8 +394,9 @@ impl Snapshot {
             "this node needs record {next}, but other validators have pruned the records before \
              {first}; it has no retention limit, so it keeps its own records and does not join \
              from a snapshot, which would delete them; unless another validator still has record \
-             {next}, copy this node's volume if you need its records, then set storage.max_replay \
-             to 1 and restart it (docs/how-to/retention.md, \"Rejoin from a snapshot\")"
+             {next}, copy this node's volume if you need its records, then run `kubectl creto \
+             rejoin`, or set storage.max_replay to 1 and restart it \
+             (docs/how-to/retention.md, \"Rejoin from a snapshot\")"
         ))
     }
 
@@ -405,9 +406,9 @@ impl Snapshot {
         let (next, epoch) = (self.sequence.next(), self.epoch());
         format!(
             "; this node needs record {next}, and the reachable validators of epoch {epoch} keep \
-             none before {first}; if the others have left permanently, set storage.max_replay to \
-             1 and restart this node: it then starts from a certified snapshot and has no older \
-             record"
+             none before {first}; if the others have left permanently, run `kubectl creto \
+             rejoin`, or set storage.max_replay to 1 and restart this node: it then gives up its \
+             records for a certified snapshot"
         )
     }
 

@@ -182,7 +182,7 @@ fn backfill_under_protocol_2_writes_segments_down_to_the_peers_first_record() {
             let response = backfill.request().map(|it| restored.serve_history(&it).unwrap());
             if let Err(error) = backfill.step(&joined, &response.unwrap_or_default()) {
                 assert!(first > 1 && error.is::<PeerLacksRecords>(), "{error}");
-                backfill.skip_missing();
+                backfill.skip_missing(&joined).unwrap();
             }
         }
         assert!(Backfill::resume(&joined, &genesis).unwrap().is_none());
@@ -204,7 +204,7 @@ fn backfill_under_protocol_2_writes_segments_down_to_the_peers_first_record() {
 }
 
 #[test]
-fn joining_at_a_snapshot_ends_the_backfill() {
+fn snapshot_under_protocol_1_ends_the_backfill() {
     let (old, directory) = (archived(20), tempfile::tempdir().unwrap());
     let (genesis, restored, joined) = stores(&old, directory.path());
     let mut backfill = Backfill::resume(&joined, &genesis).unwrap().unwrap();

@@ -381,6 +381,8 @@ impl Ledger for Fake {
         if self.has_moved.load(Ordering::SeqCst) { now_ms() } else { 0 }
     }
 
+    fn allow_snapshot(&self, _: Sequence) {}
+
     fn move_time(&self) {
         self.has_moved.store(!self.lacks_quorum.load(Ordering::SeqCst), Ordering::SeqCst);
     }

@@ -5,12 +5,14 @@ use crate::{
     cluster::{addresses, http, until as soon},
     http::now_ms,
     process::{self, Process, start_member},
-    store::{Cluster, admin, key_of, payload},
+    store::{Cluster, admin, genesis, key_of, payload},
 };
 use cretoai_consensus::{Message, engine::Role};
 use cretoai_control::{client::ControlClient, keys::SecretKey};
 use cretoai_node::storage::{Receipted, Retention};
-use cretoai_types::{Change, Epoch, Hash, Height, NodeId, Payload, Sequence, SignedGenesis, Topic};
+use cretoai_types::{
+    Change, Epoch, Genesis, Hash, Height, NodeId, Payload, Sequence, SignedGenesis, Topic,
+};
 use std::{path::Path, time::Duration};
 
 fn topic() -> Topic {
@@ -203,22 +205,27 @@ fn retention_deletes_old_records_and_leaves_what_a_joining_node_needs() {
 /// A chain of ten minutes ago in the volumes of the first three of four members. The fourth has
 /// nothing but its key. Returns the keys, the genesis and the oldest payload.
 pub(crate) fn inherited(volume: &Path) -> (Vec<SecretKey>, SignedGenesis, Payload) {
-    inherited_by(3, volume)
+    inherited_by(3, 1, volume)
 }
 
 /// The same with so many volumes. The fourth ends after the record of the oldest payload.
-fn inherited_by(volumes: usize, volume: &Path) -> (Vec<SecretKey>, SignedGenesis, Payload) {
+fn inherited_by(
+    volumes: usize,
+    protocol: u32,
+    volume: &Path,
+) -> (Vec<SecretKey>, SignedGenesis, Payload) {
     let home = |n: usize| volume.join(format!("node-{n}"));
     let keys: Vec<SecretKey> =
         (0..4).map(|n| SecretKey::create(home(n).join("keys/identity.key")).unwrap()).collect();
     let began = now_ms() - 600_000;
-    let mut cluster = Cluster::beginning_at(began, keys.iter().map(|key| *key.seed()).collect());
+    let seeds: Vec<_> = keys.iter().map(|key| *key.seed()).collect();
+    let mut cluster = Cluster::on(Genesis { protocol, ..genesis(&seeds, began) }, seeds, |_| ());
     cluster.validators[3].down = volumes < 4;
     let large = |valid_s: u64| {
         let data = (0..8_192).map(|_| rand::random()).collect();
         Payload { valid_until_ms: began + valid_s * 1_000, data, ..payload(0, 0) }
     };
-    let oldest = large(40);
+    let oldest = Payload { topic: Some(topic()), ..large(40) };
     decide(&mut cluster, [oldest.clone()].into_iter());
     cluster.validators[3].down = true;
     decide(&mut cluster, (1..330).map(|_| large(40)));
@@ -302,8 +309,17 @@ async fn an_empty_member_and_a_new_node_join_others_that_deleted_the_beginning()
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn node_without_retention_keeps_its_records_until_a_snapshot_is_allowed() {
+    waits_and_rejoins(false).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn rejoin_request_needs_no_restart_and_is_followed_by_a_backfill() {
+    waits_and_rejoins(true).await;
+}
+
+async fn waits_and_rejoins(by_request: bool) {
     let volume = tempfile::tempdir().unwrap();
-    let (_, signed, oldest) = inherited_by(4, volume.path());
+    let (keys, signed, oldest) = inherited_by(4, if by_request { 2 } else { 1 }, volume.path());
     let (all, control) = (addresses(4), process::admin());
     let start = |n, storage| start_member(n, volume.path(), &all, &control, storage);
     let status = async |n: usize| {
@@ -332,6 +348,14 @@ async fn node_without_retention_keeps_its_records_until_a_snapshot_is_allowed() 
     let read = format!("GET /v1/payloads/{}", oldest.id(signed.genesis.chain_id()));
     assert_eq!(http(all[3].clients, &read, b"").await, (200, oldest.data));
 
+    if by_request {
+        let (client, sequence) =
+            (ControlClient::new(&control).unwrap(), waiting["sequence"].as_u64().unwrap());
+        client.rejoin(all[3].control, keys[3].public_key(), sequence).await.unwrap();
+        archive.ready().await;
+        let is_complete = |it: serde_json::Value| it["first"] == 257 && it["backfill"].is_null();
+        return soon("the backfill", async || is_complete(status(3).await).then_some(())).await;
+    }
     drop(archive);
     let allowed = start(3, "max_replay = 1");
     allowed.ready().await;
@@ -349,4 +373,53 @@ fn retention_needs_the_local_clock_but_no_checkpoint_on_the_interval() {
     assert!(!storage.prune_at(retention, crate::store::WALL + age_ms).unwrap());
     assert!(storage.prune_at(retention, crate::store::WALL + 2 * age_ms).unwrap());
     assert_eq!(storage.pruned(), Some(Sequence(257)));
+}
+
+/// Two peers have pruned, and the one with the oldest records is down at first.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn empty_node_votes_first_and_backfills_from_the_last_copy_after_a_kill() {
+    let volume = tempfile::tempdir().unwrap();
+    let (keys, signed, oldest) = inherited_by(3, 2, volume.path());
+    let (all, control) = (addresses(4), process::admin());
+    let start = |n, storage| start_member(n, volume.path(), &all, &control, storage);
+    let client = ControlClient::new(&control).unwrap();
+    let report = async |n: usize| Some(client.report(all[n].control).await.ok()?.1);
+    let post =
+        async |n: usize| http(all[n].clients, "POST /v1/payloads?wait=20000", b"new").await.0;
+    let (archive, pruning) = (start(0, ""), [1, 2].map(|n| start(n, "retention_mb = 1")));
+    for process in pruning.iter().chain([&archive]) {
+        process.ready().await;
+    }
+    assert_eq!(post(0).await, 200);
+    for n in [1, 2] {
+        soon("pruning", async || report(n).await.filter(|it| it.status.first == 257)).await;
+    }
+    drop(archive);
+
+    let (empty, address, key) = (start(3, ""), all[3].control, keys[3].public_key());
+    soon("the genesis", async || client.put_genesis(address, key, &signed).await.ok()).await;
+    empty.ready().await;
+    assert_eq!(post(3).await, 200, "the quorum needs its vote");
+    let waits = async || report(3).await?.backfill.filter(|it| it.remaining_records == 256);
+    assert_eq!(soon("the records of the pruned peers", waits).await.copied_records, 128);
+    assert!(client.rejoin(address, key, 1).await.is_err(), "it is at another sequence");
+    drop(empty);
+
+    let restarted = start(3, "");
+    restarted.ready().await;
+    assert!(waits().await.is_some());
+    let _archive = start(0, "");
+    let complete =
+        soon("the backfill", async || report(3).await.filter(|it| it.backfill.is_none()));
+    assert_eq!(complete.await.status.first, 1);
+    let id = oldest.id(signed.genesis.chain_id()).to_string();
+    assert_eq!(
+        http(all[3].clients, &format!("GET /v1/payloads/{id}"), b"").await,
+        (200, oldest.data)
+    );
+    soon("a search of the oldest record", async || {
+        let page = http(all[3].clients, "GET /v1/entries?topic=orders&from=1&to=1", b"").await.1;
+        String::from_utf8_lossy(&page).contains(&id).then_some(())
+    })
+    .await;
 }

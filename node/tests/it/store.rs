@@ -265,6 +265,16 @@ impl Cluster {
         self.restart_after(i, |_| {});
     }
 
+    /// Restarts a validator with an empty store.
+    pub(crate) fn wipe(&mut self, i: usize) {
+        let (seed, path) = (self.validators.remove(i).seed, self.folder.path().join(i.to_string()));
+        std::fs::remove_dir_all(&path).unwrap();
+        let storage = open_with(&path, self.options);
+        crate::sealed::put_genesis(&storage, &self.genesis);
+        let engine = start(&self.genesis, &seed, &storage);
+        self.validators.insert(i, Validator { engine, storage, seed, down: false });
+    }
+
     /// Restarts a validator, and calls `closed` with its directory in between.
     pub(crate) fn restart_after(&mut self, i: usize, closed: impl FnOnce(&Path)) {
         let old = self.validators.remove(i);
@@ -553,9 +563,8 @@ fn an_epoch_ends_on_disk_and_a_laggard_is_told_so() {
     cluster.run_until("the epoch goes on", |c| c.all_at_least(goal));
 }
 
-#[test]
-fn evidence_that_counted_is_kept_by_every_store() {
-    let mut cluster = Cluster::new(4);
+/// The fourth validator forks its lane and goes down. Returns once the evidence has counted.
+pub(crate) fn convict_fourth(cluster: &mut Cluster) {
     cluster.run_until("all know what they signed", |c| {
         c.validators.iter().all(|v| v.engine.role() == Role::Validator)
     });
@@ -581,6 +590,12 @@ fn evidence_that_counted_is_kept_by_every_store() {
     cluster.run_until("it counts", |c| {
         c.validators[..3].iter().all(|v| v.storage.evidence(0, 9).unwrap().1 == 1)
     });
+}
+
+#[test]
+fn evidence_that_counted_is_kept_by_every_store() {
+    let mut cluster = Cluster::new(4);
+    convict_fourth(&mut cluster);
     let found: Vec<_> =
         cluster.validators[..3].iter().map(|v| v.storage.evidence(0, 9).unwrap().0).collect();
     assert!(found.iter().all(|one| *one == found[0]));
@@ -594,7 +609,7 @@ fn evidence_that_counted_is_kept_by_every_store() {
 
     // The file verifies without anything else, and fails when a word in it is changed.
     let members = cluster.genesis.members();
-    let file = evidence_file::item(domain.chain_id, 0, counted, &members[3]);
+    let file = evidence_file::item(cluster.genesis.chain_id(), 0, counted, &members[3]);
     let file: EvidenceItem = serde_json::from_slice(&serde_json::to_vec(&file).unwrap()).unwrap();
     let proven = evidence_file::verify(&file, &MlDsa87).unwrap();
     assert!(

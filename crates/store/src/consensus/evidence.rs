@@ -9,7 +9,8 @@
 //! the number of keys.
 
 use crate::sync::lock;
-use crate::{CONSENSUS, ConsensusLog, History, StorageError, consensus::votes::STATE};
+use crate::{CONSENSUS, ConsensusLog, History, Storage, StorageError, consensus::votes::STATE};
+use anyhow::{Context, ensure};
 use borsh::{BorshDeserialize, BorshSerialize};
 use cretoai_consensus::engine::Execution;
 use cretoai_types::{ChainState, Evidence, Hash, Offence, Sequence, decode, encode};
@@ -102,6 +103,41 @@ impl History {
         let counted = listed.iter().rfind(|piece| piece.sequence <= state.sequence);
         Ok(counted.map_or(Hash::ZERO, |last| last.all) != state.evidence)
     }
+
+    /// The evidence up to `last` for a peer's backfill, unless some is missing here.
+    pub(crate) fn export_evidence(
+        &self,
+        last: Sequence,
+    ) -> Result<Option<Vec<(Sequence, Evidence)>>, StorageError> {
+        if self.lacks_evidence()? {
+            return Ok(None);
+        }
+        let all = self.evidence(0, usize::MAX)?.0.into_iter().map(|it| (it.sequence, it.evidence));
+        Ok(Some(all.take_while(|(sequence, _)| *sequence <= last).collect()))
+    }
+}
+
+impl Storage {
+    /// Stores the evidence before a snapshot, if it has the hash that the snapshot certifies.
+    pub(crate) fn import_evidence(
+        &self,
+        list: Vec<(Sequence, Evidence)>,
+        certified: Hash,
+    ) -> anyhow::Result<()> {
+        let hash = list.iter().fold(Hash::ZERO, |hash, (at, it)| it.counted_after(hash, *at));
+        ensure!(hash == certified, "the evidence does not match the snapshot");
+        let mut batch = WriteBatch::default();
+        for of_record in list.chunk_by(|a, b| a.0 == b.0) {
+            for (index, (sequence, evidence)) in (0..).zip(of_record.iter().cloned()) {
+                let offence = evidence.offence().context("the evidence proves no offence")?;
+                let counted = Counted { sequence, offence, evidence };
+                self.put(&mut batch, CONSENSUS, &key(sequence, index), &encode(&counted))?;
+            }
+        }
+        let mut listed = lock(&self.evidence);
+        listed.clear();
+        Ok(self.commit_alike(batch)?)
+    }
 }
 
 impl ConsensusLog<'_> {
@@ -124,7 +160,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
-    use crate::{Storage, StorageOptions, metrics::StoreMetrics};
+    use crate::{StorageOptions, metrics::StoreMetrics};
     use cretoai_types::{Ballot, Epoch, NodeId, OffenceKind, Phase, Signature, View, Vote};
     use std::sync::Arc;
 

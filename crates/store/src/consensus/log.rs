@@ -58,6 +58,7 @@ impl ConsensusLog<'_> {
         // A snapshot deletes vertices, so all rows before and after it keep their order.
         self.write_waiting()?;
         self.store.commit(self.batch(turn)?, turn.sync)?;
+        self.store.publish_join()?;
         self.store.free_segments(&pruning)?;
         self.store.free_vertex_files(&pruning)
     }

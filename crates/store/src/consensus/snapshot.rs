@@ -270,6 +270,7 @@ impl ConsensusLog<'_> {
         self.put_stable(batch, certificate)?;
         self.erase_votes(batch, turn, state.sequence)?;
         self.store.put(batch, CONSENSUS, &key(state.sequence), &encode(snapshot))?;
+        self.store.put_join(batch, snapshot)?;
         self.forget_recent(batch)?;
         self.forget_topics(batch)?;
         batch.delete_range_cf(&self.store.family(PAYLOADS)?, &[0; 32][..], &[u8::MAX; 33][..]);

@@ -32,6 +32,8 @@ pub(super) enum Request {
     /// A page of the blocks with the records `first..=last`, from this vertex of `first` on. A peer
     /// that lacks `first` starts at its own first record.
     Blocks { first: Sequence, vertex: u32, last: Sequence },
+    /// A page of the encoded list of the evidence that counted up to `last`, with its sequences.
+    Evidence { last: Sequence, offset: u64 },
 }
 
 /// The peer does not have the requested history.
@@ -51,12 +53,17 @@ pub(super) fn is_unavailable(error: &anyhow::Error) -> bool {
 /// The peer sent too many records without a certificate, from this one on.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error("no certificate covers record {0}")]
-pub struct CertificateGap(Sequence);
+pub struct CertificateGap(pub(super) Sequence);
 
 /// The page in a response, which is an encoded `Option`. A peer that fails to read sends nothing.
 pub(super) fn page(response: &[u8]) -> anyhow::Result<Vec<u8>> {
     ensure!(!response.is_empty(), PeerCannotRead);
     Ok(decode::<Option<Vec<u8>>>(response)?.ok_or(PeerLacksRecords)?)
+}
+
+fn page_at(value: &impl BorshSerialize, offset: u64) -> Vec<u8> {
+    let offset = usize::try_from(offset).unwrap_or(usize::MAX);
+    encode(value).into_iter().skip(offset).take(PAGE).collect()
 }
 
 impl History {
@@ -68,6 +75,9 @@ impl History {
         let page = match decode(request) {
             Ok(Request::Lineage { offset }) => self.lineage_page(offset)?,
             Ok(Request::Blocks { first, vertex, last }) => self.block_page(first, vertex, last)?,
+            Ok(Request::Evidence { last, offset }) => {
+                self.export_evidence(last)?.map(|list| page_at(&list, offset))
+            }
             Err(_) => return Ok(Vec::new()),
         };
         Ok(encode(&page))
@@ -75,9 +85,7 @@ impl History {
 
     fn lineage_page(&self, offset: u64) -> Result<Option<Vec<u8>>, StorageError> {
         let chains: Vec<_> = self.past()?.iter().map(|(_, chain)| chain.clone()).collect();
-        let offset = usize::try_from(offset).unwrap_or(usize::MAX);
-        let page = |chains| encode(&Lineage(chains)).into_iter().skip(offset).take(PAGE).collect();
-        Ok((!chains.is_empty()).then(|| page(chains)))
+        Ok((!chains.is_empty()).then(|| page_at(&Lineage(chains), offset)))
     }
 
     fn block_page(

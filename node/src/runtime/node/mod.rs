@@ -55,8 +55,6 @@ pub struct Node {
     snapshot: Mutex<Snapshot>,
     /// The newest measurement of the volume.
     volume: Mutex<Option<StorageStatus>>,
-    /// The first record, as long as none is pruned.
-    first: Sequence,
     /// The newest executed sequence, durable; nothing once the node stops.
     newest: watch::Sender<Option<Sequence>>,
 }
@@ -83,8 +81,6 @@ impl Node {
         metrics.show_reputation(
             snapshot.member_records.iter().map(|record| (record.id, record.reputation)),
         );
-        // A store that cannot be read fails the reads themselves.
-        let first = store.storage().first().unwrap_or_else(|_| genesis.opening().next());
         Arc::new(Self {
             facts: NodeFacts { name: config.node.id.clone(), key, chain_id },
             genesis,
@@ -100,7 +96,6 @@ impl Node {
             pending: Mutex::default(),
             snapshot: Mutex::new(snapshot),
             volume: Mutex::default(),
-            first,
             newest: watch::Sender::new(Some(engine.state().sequence)),
         })
     }

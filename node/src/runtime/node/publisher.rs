@@ -118,7 +118,7 @@ impl Node {
     /// This node goes on from a snapshot. It does not know what became of payloads in the records
     /// that it left out, so the clients that wait for them are told to ask again.
     fn joined(&self, sequence: Sequence) {
-        tracing::info!(%sequence, "resuming from a snapshot; older records are not kept here");
+        tracing::info!(%sequence, "resuming from a snapshot");
         *lock(&self.pending) = Pending::default();
     }
 

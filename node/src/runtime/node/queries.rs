@@ -206,7 +206,7 @@ impl NodeHandle for Node {
 
     fn first(&self) -> Sequence {
         let has_past = self.store.storage().has_past();
-        self.pruned().unwrap_or(if has_past { Sequence(1) } else { self.first })
+        self.pruned().unwrap_or(if has_past { Sequence(1) } else { self.genesis.opening().next() })
     }
 
     fn pruned(&self) -> Option<Sequence> {
@@ -278,6 +278,10 @@ impl NodeHandle for Node {
         self.transport.admit(keys);
     }
 
+    fn allow_snapshot(&self, executed: Sequence) {
+        self.events.push(Event::AllowSnapshot(executed));
+    }
+
     fn status(&self) -> NodeStatus {
         let connected = self.transport.connected();
         // Sorting and printing must not delay the engine's thread.
@@ -298,7 +302,8 @@ impl NodeHandle for Node {
     fn report(&self) -> NodeReport {
         let chain_protocol = Some(lock(&self.snapshot).validators.protocol);
         let storage = *lock(&self.volume);
-        NodeReport { status: self.status(), chain_protocol, storage }
+        let backfill = self.store.storage().backfill_status();
+        NodeReport { status: self.status(), chain_protocol, storage, backfill }
     }
 
     fn death(&self) -> Option<String> {

@@ -51,7 +51,7 @@ impl Node {
             config.storage.retention = Default::default();
         }
         let will_prune = config.storage.retention.age_ms.is_some() && self.pruned().is_none();
-        let oldest = will_prune.then(|| storage.decision(self.first).ok().flatten()).flatten();
+        let oldest = will_prune.then(|| storage.decision(self.first()).ok().flatten()).flatten();
         // In steady operation the backlog stays near one batch.
         let remaining_records = storage.seal_backlog();
         let is_converting = remaining_records / CONVERSION_BATCHES > config.storage.seal_records;

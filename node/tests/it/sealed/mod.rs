@@ -1,5 +1,6 @@
 //! Sealing moves certified records into segments, and no reader can tell.
 
+mod backfill;
 mod catch_up;
 mod damage;
 mod nodes;

@@ -1,0 +1,53 @@
+//! The final pass of a backfill. Whether a payload that did not execute gets a location depends on
+//! the records before it, so this pass goes forwards.
+
+use crate::{Storage, StorageError, index::Indexer, sync::lock};
+use cretoai_types::{Genesis, Outcome, Sequence};
+use rocksdb::WriteBatch;
+use std::sync::MutexGuard;
+
+/// The records in one step.
+const STEP: u64 = 256;
+
+pub(super) struct Locations {
+    next: Sequence,
+    last: Sequence,
+    /// The payloads of older chains so far.
+    pub(super) restored_payloads: u64,
+}
+
+impl Locations {
+    pub(super) const fn up_to(last: Sequence) -> Self {
+        Self { next: Sequence(1), last, restored_payloads: 0 }
+    }
+
+    /// Indexes the next records. Returns whether the pass is complete.
+    pub(super) fn step(
+        &mut self,
+        storage: &Storage,
+        genesis: &Genesis,
+        _pruning: &MutexGuard<'_, ()>,
+    ) -> Result<bool, StorageError> {
+        self.next = self.next.max(storage.first()?);
+        for sequence in (self.next.0..=self.last.0.min(self.next.0 + STEP)).map(Sequence) {
+            let finalized = storage.record(sequence)?;
+            let outcomes = finalized.outcomes.iter().flatten();
+            if outcomes.clone().any(|outcome| *outcome != Outcome::Executed) {
+                let (_, vertices) = storage.sound_decision(genesis.chain_id(), sequence, None)?;
+                let (mut batch, mut indexer) = (WriteBatch::default(), Indexer::default());
+                // A turn must not execute a payload between the read of its row and the write.
+                let unlogged = lock(&storage.unlogged);
+                for ((at, vertex), outcomes) in (0..).zip(&vertices).zip(&finalized.outcomes) {
+                    indexer.add(storage, (sequence, at), vertex.payloads(), outcomes)?;
+                }
+                indexer.flush(storage, &mut batch)?;
+                storage.write_alike(batch, &unlogged)?;
+            }
+            if sequence <= genesis.opening() {
+                self.restored_payloads += outcomes.count() as u64;
+            }
+            self.next = sequence.next();
+        }
+        Ok(self.next > self.last)
+    }
+}

@@ -1,0 +1,249 @@
+//! Copies older history into the store of a node that started from a snapshot, or that joined
+//! after a restore.
+//!
+//! The snapshot or the genesis fixes the chain hash at the end of that history. Ranges of records
+//! are copied backwards from there, so each is verified before it is stored, whichever peer sent it.
+//!
+//! Invariant: a store in the middle of a backfill looks as if retention had pruned the records that
+//! are still missing, so every reader, and any release, handles it.
+
+mod descent;
+mod locations;
+mod state;
+
+use super::{
+    range::{PAGE, PeerLacksRecords, Request, page},
+    restore::{LINEAGE, PROGRESS},
+};
+use crate::{Base, CONSENSUS, Progress, Storage, StorageError, sync::lock};
+use anyhow::{Context, ensure};
+use cretoai_archive::Lineage;
+use cretoai_control::keys::MlDsa87;
+use cretoai_types::{Genesis, Origin, Sequence, decode, encode};
+use descent::Descent;
+use locations::Locations;
+use rocksdb::WriteBatch;
+use std::sync::atomic::Ordering::Relaxed;
+
+/// The largest lineage or list of evidence that a peer can make this node hold.
+const MAX_PAGED: usize = 64 << 20;
+
+/// A backfill in progress. It does no I/O but that of the store.
+pub struct Backfill {
+    genesis: Genesis,
+    /// The newest record to copy. A later snapshot changes it.
+    end: Sequence,
+    stage: Stage,
+}
+
+enum Stage {
+    Records(Box<Descent>),
+    /// The pages so far of the lineage, which the records of older chains need.
+    Lineage(Vec<u8>),
+    /// The pages so far of the evidence before the snapshot, which outlives its records.
+    Evidence(Vec<u8>),
+    Locations(Locations),
+    Done,
+}
+
+impl Backfill {
+    /// Returns `None` if the store needs no backfill.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn resume(storage: &Storage, genesis: &Genesis) -> anyhow::Result<Option<Self>> {
+        let end = {
+            let _pruning = lock(&storage.pruning);
+            let is_new =
+                genesis.origin.is_some() && storage.past()?.is_empty() && storage.base()?.is_none();
+            let is_restored = is_new || storage.backfill_base()?.is_some();
+            let snapshot = storage.join()?.map(|join| join.certificate.state.sequence);
+            let end = snapshot.or(is_restored.then(|| genesis.opening()));
+            storage.awaits_lineage.store(is_new, Relaxed);
+            storage.backfill_end.store(end.unwrap_or_default().0, Relaxed);
+            end
+        };
+        let Some(end) = end else { return Ok(None) };
+        let mut backfill = Self { genesis: genesis.clone(), end, stage: Stage::Done };
+        backfill.stage = backfill.plan(storage)?;
+        Ok(Some(backfill))
+    }
+
+    /// Whether nothing is left to copy, or a later snapshot needs a backfill of its own.
+    #[must_use]
+    pub const fn is_done(&self) -> bool {
+        matches!(self.stage, Stage::Done)
+    }
+
+    /// The next request for a peer, or `None` if the next step needs no response.
+    #[must_use]
+    pub fn request(&self) -> Option<Vec<u8>> {
+        match &self.stage {
+            Stage::Records(descent) => Some(descent.fetch.request()),
+            Stage::Lineage(pages) => Some(encode(&Request::Lineage { offset: pages.len() as u64 })),
+            Stage::Evidence(pages) => {
+                Some(encode(&Request::Evidence { last: self.end, offset: pages.len() as u64 }))
+            }
+            Stage::Locations(_) | Stage::Done => None,
+        }
+    }
+
+    /// Discards what the last peer sent but did not prove. Call it before asking another peer.
+    pub fn reset(&mut self) {
+        match &mut self.stage {
+            Stage::Records(descent) => descent.restart(),
+            Stage::Lineage(pages) | Stage::Evidence(pages) => *pages = Vec::new(),
+            Stage::Locations(_) | Stage::Done => {}
+        }
+    }
+
+    /// Accepts long gaps between the certificates of the next range. This is the last resort,
+    /// because a peer could withhold its own.
+    pub fn allow_gaps(&mut self) {
+        if let Stage::Records(descent) = &mut self.stage {
+            descent.fetch.allows_gaps = true;
+        }
+    }
+
+    /// Gives up on the last request, because no other validator can serve it.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn skip_missing(&mut self, storage: &Storage) -> Result<(), StorageError> {
+        self.stage = match self.stage {
+            Stage::Records(_) | Stage::Lineage(_) => self.after_records(storage)?,
+            Stage::Evidence(_) => self.final_pass(storage)?,
+            Stage::Locations(_) | Stage::Done => return Ok(()),
+        };
+        Ok(())
+    }
+
+    /// Verifies the response to [`Self::request`], which is empty if there was none, and stores the
+    /// range that it completes.
+    ///
+    /// # Errors
+    /// When the peer lacks the records, its response is invalid, or the store fails. Then call
+    /// [`Self::reset`].
+    pub fn step(&mut self, storage: &Storage, response: &[u8]) -> anyhow::Result<()> {
+        let end = self.end;
+        let is_superseded = || storage.backfill_end.load(Relaxed) != end.0;
+        match &mut self.stage {
+            _ if is_superseded() => self.stage = Stage::Done,
+            // Retention has reached the copied records.
+            Stage::Records(_) if storage.backfill_base()?.is_none() => {
+                self.skip_missing(storage)?
+            }
+            Stage::Records(descent) => {
+                if let Some(segment) = descent.fetch.step(storage, response)?
+                    && !descent.store(storage, segment)?
+                {
+                    self.stage = self.plan(storage)?;
+                }
+            }
+            Stage::Lineage(pages) => {
+                if append_page(pages, response)? {
+                    let origin = self.genesis.origin.as_ref().context("the chain has no origin")?;
+                    put_lineage(storage, &decode(pages)?, origin)?;
+                    self.stage = self.plan(storage)?;
+                }
+            }
+            Stage::Evidence(pages) => {
+                // Release 0.2 does not know this request.
+                ensure!(!response.is_empty(), PeerLacksRecords);
+                if append_page(pages, response)? {
+                    let join = storage.join()?.context("the snapshot is missing")?;
+                    storage.import_evidence(decode(pages)?, join.evidence)?;
+                    self.stage = self.final_pass(storage)?;
+                }
+            }
+            Stage::Locations(pass) => {
+                let pruning = lock(&storage.pruning);
+                if !is_superseded() && pass.step(storage, &self.genesis, &pruning)? {
+                    let mut batch = WriteBatch::default();
+                    if let Some(origin) =
+                        self.genesis.origin.as_ref().filter(|_| storage.has_past())
+                    {
+                        let progress = progress(origin, pass.restored_payloads);
+                        storage.put(&mut batch, CONSENSUS, PROGRESS, &encode(&progress))?;
+                    }
+                    storage.delete_backfill(&mut batch)?;
+                    storage.commit(batch, true)?;
+                    storage.backfill_end.store(0, Relaxed);
+                    self.stage = Stage::Done;
+                }
+            }
+            Stage::Done => {}
+        }
+        Ok(())
+    }
+
+    /// The stage that the store's base calls for.
+    fn plan(&self, storage: &Storage) -> anyhow::Result<Stage> {
+        let lacks_lineage = self.genesis.origin.is_some() && storage.past()?.is_empty();
+        Ok(match storage.backfill_base()? {
+            None if lacks_lineage && storage.base()?.is_none() => Stage::Lineage(Vec::new()),
+            Some(base) if lacks_lineage && base.sequence <= self.genesis.opening() => {
+                Stage::Lineage(Vec::new())
+            }
+            Some(base) if base.sequence > Sequence(0) => {
+                Stage::Records(Box::new(Descent::new(storage, &self.genesis, base)?))
+            }
+            _ => self.after_records(storage)?,
+        })
+    }
+
+    fn after_records(&self, storage: &Storage) -> Result<Stage, StorageError> {
+        if storage.lacks_evidence()? {
+            return Ok(Stage::Evidence(Vec::new()));
+        }
+        self.final_pass(storage)
+    }
+
+    /// Payloads after a snapshot also lack their rows, if they might have executed before it.
+    fn final_pass(&self, storage: &Storage) -> Result<Stage, StorageError> {
+        let has_joined = self.end > self.genesis.opening();
+        let last = if has_joined { storage.state(&self.genesis)?.sequence } else { self.end };
+        Ok(Stage::Locations(Locations::up_to(last)))
+    }
+}
+
+/// Returns whether the response had the last page.
+fn append_page(pages: &mut Vec<u8>, response: &[u8]) -> anyhow::Result<bool> {
+    let page = page(response)?;
+    pages.extend_from_slice(&page);
+    ensure!(pages.len() <= MAX_PAGED, "the response exceeds {MAX_PAGED} bytes");
+    Ok(page.len() < PAGE)
+}
+
+fn progress(origin: &Origin, payloads: u64) -> Progress {
+    let end = &origin.checkpoint.state;
+    Progress {
+        sequence: end.sequence,
+        chain_hash: end.chain_hash,
+        payloads,
+        time_ms: origin.time_ms,
+    }
+}
+
+/// Stores a lineage that ends where the genesis continues, with all of its records missing.
+fn put_lineage(storage: &Storage, lineage: &Lineage, origin: &Origin) -> anyhow::Result<()> {
+    let end @ Progress { sequence, chain_hash, time_ms, .. } = progress(origin, 0);
+    let found = lineage.verify(origin.chain_id, &MlDsa87)?.pop().map(|it| (it.end, it.chain_hash));
+    ensure!(
+        found == Some((sequence, chain_hash)),
+        "the lineage does not end at the origin of this chain"
+    );
+    let _pruning = lock(&storage.pruning);
+    let mut batch = WriteBatch::default();
+    storage.put(&mut batch, CONSENSUS, LINEAGE, &encode(lineage))?;
+    storage.put(&mut batch, CONSENSUS, PROGRESS, &encode(&end))?;
+    if storage.base()?.is_none() {
+        let base = Base { sequence, chain_hash, time_ms, tips: Vec::new(), joined_ms: None };
+        storage.put_backfill_base(&mut batch, &base)?;
+    }
+    storage.commit_alike(batch)?;
+    storage.pruned.fetch_max(sequence.0, Relaxed);
+    storage.awaits_lineage.store(false, Relaxed);
+    storage.adopt_past(lineage);
+    Ok(())
+}

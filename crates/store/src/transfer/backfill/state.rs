@@ -1,0 +1,104 @@
+//! The durable state of a backfill.
+//!
+//! | key in `consensus` | value |
+//! |---|---|
+//! | `backfill` | [`Join`], after a snapshot |
+//! | `restored/backfill` | the sequence of the [`Base`], on a node that replays a restored chain |
+//!
+//! Both repeat the sequence of the base. Retention moves only the base, which ends the copy. A
+//! backfill therefore stops at the node's limits, under all the guards that pruning has.
+
+use crate::{Base, CONSENSUS, History, Storage, StorageError, consensus::snapshot::BASE};
+use borsh::{BorshDeserialize, BorshSerialize};
+use cretoai_control::report::BackfillStatus;
+use cretoai_types::{CheckpointCertificate, Hash, Sequence, Snapshot, encode};
+use rocksdb::WriteBatch;
+use std::sync::atomic::Ordering;
+
+const JOIN: &[u8] = b"backfill";
+const RESTORED: &[u8] = b"restored/backfill";
+
+/// The snapshot below which records are copied.
+#[derive(BorshSerialize, BorshDeserialize)]
+pub(super) struct Join {
+    /// The base as the backfill left it.
+    base: Sequence,
+    pub(super) certificate: CheckpointCertificate,
+    /// The hash over all evidence up to the snapshot.
+    pub(super) evidence: Hash,
+}
+
+impl History {
+    /// The progress, while the history is incomplete. Never waits for the disk.
+    #[must_use]
+    pub fn backfill_status(&self) -> Option<BackfillStatus> {
+        let end = self.backfill_end.load(Ordering::Relaxed);
+        let remaining_records = match self.pruned() {
+            Some(first) => first.0 - 1,
+            None if self.awaits_lineage.load(Ordering::Relaxed) => end,
+            None => 0,
+        };
+        let copied_records = end.saturating_sub(remaining_records);
+        (end > 0).then_some(BackfillStatus { copied_records, remaining_records })
+    }
+}
+
+impl Storage {
+    /// Schedules a backfill, in the batch that installs a snapshot.
+    pub(crate) fn put_join(
+        &self,
+        batch: &mut WriteBatch,
+        Snapshot { certificate, state }: &Snapshot,
+    ) -> Result<(), StorageError> {
+        let join = Join {
+            base: state.sequence,
+            certificate: certificate.clone(),
+            evidence: state.evidence,
+        };
+        self.put(batch, CONSENSUS, JOIN, &encode(&join))
+    }
+
+    /// Starts to report the backfill below a snapshot that was just written.
+    pub(crate) fn publish_join(&self) -> Result<(), StorageError> {
+        let end = self.join()?.map_or(0, |join| join.certificate.state.sequence.0);
+        self.backfill_end.store(end, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// `None` under protocol 1, whose stores have no segments.
+    pub(super) fn join(&self) -> Result<Option<Join>, StorageError> {
+        let Some(join) = self.get(CONSENSUS, JOIN)? else { return Ok(None) };
+        Ok(self.is_compact()?.then_some(join))
+    }
+
+    /// The base, if a backfill or its snapshot was the last to move it.
+    pub(crate) fn backfill_base(&self) -> Result<Option<Base>, StorageError> {
+        let noted = self.join()?.map(|join| join.base).or(self.get(CONSENSUS, RESTORED)?);
+        Ok(self.base()?.filter(|base| Some(base.sequence) == noted))
+    }
+
+    pub(super) fn put_backfill_base(
+        &self,
+        batch: &mut WriteBatch,
+        base: &Base,
+    ) -> Result<(), StorageError> {
+        self.put(batch, CONSENSUS, BASE, &encode(base))?;
+        match self.join()? {
+            Some(join) => {
+                self.put(batch, CONSENSUS, JOIN, &encode(&Join { base: base.sequence, ..join }))
+            }
+            None => self.put(batch, CONSENSUS, RESTORED, &encode(&base.sequence)),
+        }
+    }
+
+    pub(super) fn delete_backfill(&self, batch: &mut WriteBatch) -> Result<(), StorageError> {
+        let family = self.family(CONSENSUS)?;
+        batch.delete_cf(&family, JOIN);
+        batch.delete_cf(&family, RESTORED);
+        // After a snapshot the base stays, because a restart needs the snapshot's time.
+        if self.base()?.is_some_and(|it| it.sequence == Sequence(0) && it.joined_ms.is_none()) {
+            batch.delete_cf(&family, BASE);
+        }
+        Ok(())
+    }
+}

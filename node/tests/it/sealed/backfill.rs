@@ -1,0 +1,165 @@
+//! A node that started from a snapshot copies the older records.
+
+use super::{
+    EACH_INTERVAL, SEEDS, cluster, faults, put_genesis, seal_all, settle, short_intervals,
+};
+use crate::{
+    backfill::forged,
+    pruned::{decide, until},
+    restored::archived,
+    store::{Cluster, WALL, convict_fourth, genesis, payload},
+};
+use cretoai_archive::Frame;
+use cretoai_control::keys::MlDsa87;
+use cretoai_node::storage::{Backfill, PeerLacksRecords, Receipted, Retention, Storage, Watermark};
+use cretoai_types::{Change, Epoch, Payload, Sequence, encode};
+use std::time::Duration;
+
+/// Decides about `records` in two epochs without the fourth node, which then takes a snapshot.
+fn joined(mut cluster: Cluster, records: u32) -> Cluster {
+    cluster.validators[3].down = true;
+    let offset = (cluster.genesis.created_ms - WALL) / 1_000;
+    let valid = |seconds: u64| move |n: u32| until(offset + seconds, n);
+    let expired = Payload { valid_until_ms: 1, ..payload(7, 10) };
+    decide(&mut cluster, (0..20).map(valid(40)).chain([expired]));
+    cluster.order(Change::SetParameters(cluster.genesis.parameters));
+    cluster.run_until("epoch 1", |it| {
+        it.validators[..3].iter().all(|it| it.engine.epoch() == Epoch(1))
+    });
+    decide(&mut cluster, (20..records).map(valid(40)));
+    for (pause, seconds) in [(35, 80), (70, 150)] {
+        cluster.at += Duration::from_secs(pause);
+        decide(&mut cluster, (0..10).map(valid(seconds)));
+    }
+    let target = cluster.validators[0].engine.executed();
+    cluster.restart(3);
+    cluster.run_until("the fourth has caught up", |it| it.all_at_least(target));
+    settle(&mut cluster);
+    seal_all(&cluster.validators[0].storage, &EACH_INTERVAL);
+    let status = cluster.validators[3].storage.backfill_status().unwrap();
+    assert!(status.copied_records == 0 && status.remaining_records > records.into());
+    cluster
+}
+
+fn new_chain() -> Cluster {
+    cluster(&short_intervals(genesis(&SEEDS, WALL), 2))
+}
+
+fn step(backfill: &mut Backfill, from: &Storage, into: &Storage) {
+    let response = backfill.request().map(|request| from.serve_history(&request).unwrap());
+    backfill.step(into, &response.unwrap_or_default()).unwrap();
+}
+
+/// Backfills the fourth node, restarts it after each range, and compares it with the first.
+fn backfill_with_restarts(cluster: &mut Cluster) {
+    let (genesis, joined_ms) = (cluster.genesis.clone(), cluster.recover(3).joined_ms);
+    let mut ranges = 0;
+    while let Some(mut backfill) =
+        Backfill::resume(&cluster.validators[3].storage, &genesis).unwrap()
+    {
+        // One peer has segments and the other has rows.
+        let [peer, own] = [ranges % 2, 3].map(|n| &cluster.validators[n].storage);
+        let before = own.pruned();
+        while !backfill.is_done() && own.pruned() == before {
+            assert!(own.backfill_status().is_some());
+            step(&mut backfill, peer, own);
+        }
+        assert_eq!(own.backfill_status().is_none(), backfill.is_done());
+        let base = own.base().unwrap().unwrap();
+        let record =
+            peer.record_at(base.sequence).unwrap().filter(|_| base.sequence > genesis.opening());
+        let tips: Vec<_> = base.tips.iter().map(|(_, tip)| *tip).collect();
+        assert_eq!(tips, record.map(|it| it.record.proposal.cut).unwrap_or_default());
+        assert_eq!(faults(own, &genesis), Vec::<String>::new());
+        seal_all(own, &EACH_INTERVAL);
+        cluster.restart(3);
+        ranges += 1;
+    }
+    assert!(ranges > 2 && joined_ms.is_some() && cluster.recover(3).joined_ms == joined_ms);
+    let [peer, own] = [0, 3].map(|n| &cluster.validators[n].storage);
+    assert_eq!((own.first().unwrap(), own.pruned()), (Sequence(1), None));
+    assert_eq!(own.restored().unwrap(), peer.restored().unwrap());
+    for sequence in (1..=cluster.validators[3].engine.executed().0).map(Sequence) {
+        assert_eq!(own.finalized(sequence).unwrap(), peer.finalized(sequence).unwrap());
+        for leaf in peer.decided(genesis.chain_id(), sequence, None).unwrap().unwrap().outcomes {
+            assert_eq!(own.location(&leaf.payload).unwrap(), peer.location(&leaf.payload).unwrap());
+            let Receipted::Ready(receipt) = own.receipt(&genesis, &leaf.payload).unwrap() else {
+                panic!("record {sequence} has no receipt")
+            };
+            assert!(sequence <= genesis.opening() || receipt.verify(&genesis, &MlDsa87).is_ok());
+        }
+    }
+}
+
+#[test]
+fn backfilled_store_equals_its_peers_and_serves_a_full_replay() {
+    let mut cluster = joined(new_chain(), 140);
+    backfill_with_restarts(&mut cluster);
+    let target = cluster.validators[3].engine.executed();
+    cluster.drops = |it| matches!(it, cretoai_consensus::Message::FetchSnapshot { .. });
+    cluster.validators[..2].iter_mut().for_each(|it| it.down = true);
+    cluster.wipe(2);
+    cluster.run_until("a replay from the backfilled node", |it| it.all_at_least(target));
+}
+
+#[test]
+fn backfill_continues_into_the_chain_before_a_restore() {
+    let old = archived(20);
+    let genesis = short_intervals(old.successor(&SEEDS), 2);
+    let mut cluster = Cluster::on(genesis.clone(), SEEDS.to_vec(), |storage| {
+        old.restore(storage);
+        put_genesis(storage, &genesis);
+    });
+    cluster.wipe(3);
+    backfill_with_restarts(&mut joined(cluster, 50));
+}
+
+#[test]
+fn forged_records_and_withheld_evidence_are_rejected() {
+    let mut cluster = new_chain();
+    convict_fourth(&mut cluster);
+    let cluster = joined(cluster, 50);
+    let [peer, own] = [0, 3].map(|n| &cluster.validators[n].storage);
+    let mut backfill = Backfill::resume(own, &cluster.genesis).unwrap().unwrap();
+    let (first, page) = (own.pruned(), peer.serve_history(&backfill.request().unwrap()).unwrap());
+    let forgery = forged(&page, |frame| {
+        if let Frame::Record(record) = frame {
+            record.proposal.time_ms += 1;
+        }
+        true
+    });
+    assert!(backfill.step(own, &forgery).is_err() && own.pruned() == first);
+
+    // Evidence is copied even if every peer has pruned its record.
+    backfill.skip_missing(own).unwrap();
+    assert!(backfill.step(own, &[]).unwrap_err().is::<PeerLacksRecords>(), "release 0.2");
+    assert!(backfill.step(own, &encode(&Some(encode(&Vec::<u8>::new())))).is_err());
+    assert!(own.lacks_evidence().unwrap());
+    backfill.reset();
+    step(&mut backfill, peer, own);
+    assert!(!own.lacks_evidence().unwrap());
+    assert_eq!(own.evidence(0, 9).unwrap(), peer.evidence(0, 9).unwrap());
+}
+
+#[test]
+fn retention_ends_a_backfill_unless_the_older_records_are_not_archived() {
+    let cluster = joined(new_chain(), 400);
+    let [peer, own] = [0, 3].map(|n| &cluster.validators[n].storage);
+    let resume = || Backfill::resume(own, &cluster.genesis).unwrap();
+    // A restart keeps the ranges short.
+    while own.first().unwrap() > Sequence(129) {
+        step(&mut resume().unwrap(), peer, own);
+    }
+    let (mut backfill, engine) = (resume().unwrap(), &cluster.validators[3].engine);
+    for (first, prunes) in [(Sequence(100), false), (Sequence(1), true)] {
+        let (last, chain_hash) = (engine.executed(), engine.chain_hash());
+        own.set_watermark(0, Some(Watermark { first, last, chain_hash }));
+        let retention = Retention { age_ms: Some(60_000), bytes: None };
+        assert_eq!(own.prune_guarded(retention, u64::MAX, true).unwrap(), prunes);
+    }
+    while !backfill.is_done() {
+        step(&mut backfill, peer, own);
+    }
+    assert_eq!((own.first().unwrap(), own.backfill_status()), (Sequence(385), None));
+    assert!(resume().is_none() && faults(own, &cluster.genesis).is_empty());
+}
