@@ -8,10 +8,8 @@ use super::{
     verdict::{Known, Report, Tally, Verdict},
 };
 use axum::http::StatusCode;
-use cretoai_client::{
-    agree,
-    api::{NodeStatus, PayloadStatus},
-};
+use cretoai_client::{agree, api::PayloadStatus};
+use cretoai_control::report::NodeReport;
 use cretoai_http_api::{ApiError, Ledger, Lookup};
 use cretoai_types::{Hash, Payload};
 use futures::{StreamExt, stream::FuturesUnordered};
@@ -80,9 +78,12 @@ impl QuorumBackend {
     /// One node's knowledge, with the records that it holds. The status is read first, so the
     /// lookup covers at least the records up to its sequence.
     async fn report(&self, node: &Node, id: Hash, given: &Given) -> Option<Report> {
-        let status: NodeStatus = node.server.get("/v1/status", READ).await.ok()?.json().ok()?;
+        let NodeReport { status, backfill, .. } =
+            node.server.get("/v1/status", READ).await.ok()?.json().ok()?;
         let known = self.ask(node, id, given).await?;
-        Some(Report { known, holds: status.first.max(1)..=status.sequence })
+        // A node that still backfills may not have copied or indexed the payload yet.
+        let counts = backfill.is_none() || known != Known::Nothing;
+        counts.then(|| Report { known, holds: status.first.max(1)..=status.sequence })
     }
 
     /// Asks all nodes, and waits for slow ones only while they can change the verdict.

@@ -2,7 +2,7 @@
 
 use crate::world::{
     Gateway,
-    Manner::{self, Denies, Honest, Joined, Loaded, Pruned},
+    Manner::{self, Backfilling, Denies, Honest, Joined, Loaded, Pruned},
     PARTIAL, World, gateway, server,
 };
 use cretoai_client::{
@@ -36,7 +36,7 @@ async fn late_retry(gateway: &Gateway) -> Answer {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_slow_archive_nodes_outvote_two_fast_nodes_without_the_record() {
-    for other in [Pruned, Joined, Denies] {
+    for other in [Pruned, Joined, Denies, Backfilling] {
         let (_world, gateway, id) = setup([Pruned, other, Loaded, Loaded]).await;
         let response = get(&gateway, &format!("payloads/{id}")).await;
         assert_eq!(response.status, 200, "{other:?}: {}", response.message());
@@ -69,4 +69,12 @@ async fn nodes_that_never_held_old_records_do_not_shorten_a_list() {
             assert_eq!(page.records.first(), world.records().get(first - 1), "{query}");
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn unknown_from_a_backfilling_node_does_not_count() {
+    let (_world, gateway, id) = setup([Denies, Backfilling, Backfilling, Honest]).await;
+    assert_eq!(get(&gateway, &format!("payloads/{id}")).await.status, 503);
+    let absent = get(&gateway, &format!("payloads/{}", "0".repeat(64))).await;
+    assert_eq!(absent.status, 404, "two complete nodes suffice");
 }

@@ -17,6 +17,7 @@ use cretoai_client::{
         VertexView,
     },
 };
+use cretoai_control::report::NodeReport;
 use cretoai_control::{api::Role, keys::SecretKey, tls::server_config};
 use cretoai_entry::EntryView;
 use cretoai_gateway::{Arguments, Listening, run_until};
@@ -90,6 +91,8 @@ pub enum Manner {
     Pruned,
     /// The node joined a restored chain at [`PARTIAL`], and does not call older records pruned.
     Joined,
+    /// The node has backfilled down to [`PARTIAL`] so far.
+    Backfilling,
     /// The node claims the whole history, and denies every payload.
     Denies,
     /// The node takes 700 ms to look a payload up.
@@ -244,7 +247,7 @@ impl Node {
 
     fn first_held(&self) -> u64 {
         match self.manner {
-            Manner::Pruned | Manner::Joined => PARTIAL,
+            Manner::Pruned | Manner::Joined | Manner::Backfilling => PARTIAL,
             _ => self.shared.first.load(Ordering::SeqCst),
         }
     }
@@ -494,6 +497,11 @@ impl Ledger for Node {
         let chain_id = self.shared.genesis.chain_id().to_string();
         let total = if self.lies() { 5 } else { 0 };
         ready(Ok(EvidenceList { chain_id, total, items: Vec::new(), next: None }))
+    }
+
+    fn report(&self) -> NodeReport {
+        let backfill = (self.manner == Manner::Backfilling).then(Default::default);
+        NodeReport { backfill, ..self.status().into() }
     }
 
     fn status(&self) -> NodeStatus {
