@@ -55,3 +55,7 @@ pub use status::{
 
 /// The annotation of a CretoCluster by which a person asks for a higher protocol version.
 pub const PROTOCOL_VERSION: &str = "cretoai.io/protocol-version";
+
+/// The annotation of a node's pod that lets it rejoin from a snapshot. Its value is the node's
+/// newest sequence, so it has no effect once the node has moved on.
+pub const REJOIN_AT: &str = "cretoai.io/rejoin-at";

@@ -111,7 +111,7 @@ pub struct CretoClusterStatus {
     /// FailureDomains, BackupHealthy, Monitored, Routed, PreflightPassed, Paused, Hibernated,
     /// ConfigWarning, ContinuousArchiving, Witnessed, PruningBlocked,
     /// CredentialsApplied, CertificateValid, SearchAvailable, VolumesFilling, RecoveryFileCurrent,
-    /// and for kstatus Reconciling and Stalled.
+    /// HistoryComplete, and for kstatus Reconciling and Stalled.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]
@@ -210,6 +210,10 @@ pub struct MemberStatus {
     /// on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag: Option<i64>,
+    /// Share of the older records that the node has copied. Present only while its history is
+    /// incomplete; it may vote meanwhile.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backfill_percent: Option<i32>,
     /// Version of the node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,

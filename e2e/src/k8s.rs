@@ -267,6 +267,11 @@ impl Cluster {
                 .and_then(|status| status.quorum.clone())
                 .unwrap_or_default();
             let ready = condition(&resource, "Ready").is_some_and(|(status, _)| status == "True");
+            // A new validator is ready before it has the older records.
+            let history = condition(&resource, "HistoryComplete");
+            if let Some((_, why)) = history.filter(|(status, _)| status == "False") {
+                return Ok(Err(why));
+            }
             let pods = self.pods().await?;
             let running = pods.iter().filter(|pod| is_ready(pod)).count();
             let replicas = usize::try_from(resource.spec.replicas).unwrap_or_default();

@@ -88,6 +88,25 @@ pub enum Error {
         /// The validators that are left.
         why: String,
     },
+    /// The volume may hold the last copy of records that another validator is copying.
+    #[error(
+        "{other} is still copying older records, of which {pod} may hold the last copy; wait for \
+         the condition HistoryComplete, or pass --force"
+    )]
+    Backfilling {
+        /// The pod to replace.
+        pod: String,
+        /// The validator whose history is incomplete.
+        other: String,
+    },
+    /// The node does not wait for a snapshot.
+    #[error("{pod} cannot rejoin from a snapshot: {why}")]
+    CannotRejoin {
+        /// The pod.
+        pod: String,
+        /// The reason.
+        why: &'static str,
+    },
     /// The operator would not replace a validator that lost its volume.
     #[error(
         "spec.remediation.lostVolume of CretoCluster {0} is Alert, so {1} would stay without a vote; set it to Replace first"

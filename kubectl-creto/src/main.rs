@@ -25,7 +25,7 @@ use cretoai_types::PROTOCOL;
 use error::Error;
 use kube::{Api, ResourceExt, api::ListParams, core::DeserializeGuard};
 use logs::Logs;
-use orders::{Backup, Ceremony, Protocol, Replace, Restart, Restore, Rotate};
+use orders::{Backup, Ceremony, Protocol, Rejoin, Replace, Restart, Restore, Rotate};
 use report::Report;
 use seen::Seen;
 use std::{
@@ -69,6 +69,8 @@ enum Verb {
     Rotate(Rotate),
     /// Replaces a validator's volume and key. Its pod syncs the chain and comes back with new ones.
     Replace(Replace),
+    /// Lets a node that cannot catch up give up its records for a snapshot.
+    Rejoin(Rejoin),
     /// Makes a backup now.
     Backup(Backup),
     /// Makes a new cluster that continues the chain of a backup.
@@ -144,6 +146,7 @@ async fn run(arguments: &Arguments) -> Result<(), Error> {
         Verb::Logs(wanted) => logs::print(&scope, wanted).await,
         Verb::Restart(wanted) => orders::restart(&scope, wanted).await,
         Verb::Rotate(wanted) => orders::rotate(&scope, wanted).await,
+        Verb::Rejoin(wanted) => orders::rejoin(&scope, wanted).await,
         Verb::Replace(wanted) => orders::replace(&scope, wanted).await,
         Verb::Backup(wanted) => orders::backup(&scope, wanted).await,
         Verb::Restore(wanted) => match &wanted.recovery_file {

@@ -229,7 +229,7 @@ async fn answer(
         return refusal(StatusCode::TOO_MANY_REQUESTS, "it would violate the disruption budget");
     }
     match method {
-        Method::PATCH if path.contains("/configmaps/") || path.contains("/secrets/") => {
+        Method::PATCH if path.starts_with("/api/v1/") => {
             Json(json!({ "metadata": {} })).into_response()
         }
         Method::PATCH => Json(server.parts["cluster"].clone()).into_response(),
@@ -752,4 +752,31 @@ async fn wait_for_a_blocked_backup_reports_the_cause_and_not_the_timeout() {
 async fn an_error_of_the_api_server_does_not_end_the_wait_for_a_backup() {
     let world = World::new(None, with_backups).await;
     world.done(&["backup", "prod", "--wait"]).await;
+}
+
+#[tokio::test]
+async fn rejoin_annotates_an_unready_pod_with_its_sequence() {
+    let behind = |parts: &mut Value| {
+        parts["nodes"][1]["ready"] = json!(false);
+        parts["nodes"][1]["sequence"] = json!(7);
+    };
+    let world = World::new(None, behind).await;
+    assert!(world.refused(&["rejoin", "prod-0", "--yes"]).await.contains("caught up"));
+    assert!(world.refused(&["rejoin", "prod-1"]).await.contains("--yes"));
+    assert_eq!(world.writes(), []);
+    world.done(&["rejoin", "prod-1", "--yes"]).await;
+    let metadata =
+        json!({ "uid": "uid-of-prod-1", "annotations": { "cretoai.io/rejoin-at": "7" } });
+    assert_eq!(world.writes()[0].2["metadata"], metadata);
+}
+
+#[tokio::test]
+async fn replace_waits_for_the_backfill_of_another_validator() {
+    let copying =
+        |parts: &mut Value| parts["cluster"]["status"]["members"][2]["backfillPercent"] = json!(40);
+    let world = World::new(None, copying).await;
+    assert!(world.refused(&["replace", "prod-1", "--yes"]).await.contains("prod-2"));
+    assert_eq!(world.writes(), []);
+    world.done(&["replace", "prod-1", "--yes", "--force"]).await;
+    world.done(&["replace", "prod-2", "--yes"]).await;
 }

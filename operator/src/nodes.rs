@@ -84,6 +84,9 @@ pub trait NodeClient: Send + Sync {
     /// Lets the holders of `learners` connect to the node and copy the chain.
     async fn admit_learners(&self, to: &Contact, learners: &[PublicKey]) -> Result<(), NodeError>;
 
+    /// Lets the node give up its records for a snapshot, while `sequence` is its newest.
+    async fn rejoin(&self, to: &Contact, sequence: u64) -> Result<(), NodeError>;
+
     /// Has port 8080 of the node serve the holder of this key alone, or everybody.
     async fn admit_gateway(&self, to: &Contact, key: Option<Hash>) -> Result<(), NodeError>;
 
@@ -185,6 +188,10 @@ impl NodeClient for ControlClient {
 
     async fn admit_learners(&self, to: &Contact, learners: &[PublicKey]) -> Result<(), NodeError> {
         in_time(to.address, self.admit_learners(to.address, &to.key, learners)).await
+    }
+
+    async fn rejoin(&self, to: &Contact, sequence: u64) -> Result<(), NodeError> {
+        in_time(to.address, self.rejoin(to.address, &to.key, sequence)).await
     }
 
     async fn admit_gateway(&self, to: &Contact, key: Option<Hash>) -> Result<(), NodeError> {

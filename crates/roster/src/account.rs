@@ -40,6 +40,8 @@ pub struct Account {
     pub hears: Vec<Heard>,
     /// Whether it votes and takes no payloads, because little space is left on its disk.
     pub storage_low: bool,
+    /// The share of older records that it has copied, while its history is incomplete.
+    pub backfill_percent: Option<u8>,
     /// Whether it is a validator that hears a quorum and has caught up, and takes payloads.
     pub ready: bool,
     /// The reason why it waits.

@@ -7,6 +7,7 @@
 //!   one before takes part.
 //! - A validator that lost its volume, or whose volume is an older copy, is replaced before others
 //!   join or leave. Its old key never counts again.
+//! - No validator leaves while another one backfills, because it may hold the last copy.
 //! - While several owners are signing a change, no other change takes its place.
 //! - Validators leave from the highest ordinal down. If that one's leaving would stop the chain,
 //!   another surplus one goes first.
@@ -92,6 +93,9 @@ pub enum Obstacle {
     /// The validator that joined last has not taken part yet.
     #[error("{0}, which joined last, is not participating yet")]
     Joining(String),
+    /// A validator that stays has not copied all older records yet.
+    #[error("{0} is still copying older records ({1}%)")]
+    Backfilling(String, u8),
     /// A person decides about lost volumes.
     #[error(
         "its volume is new or an older copy; restore the original volume, or set \
@@ -212,7 +216,23 @@ fn hindrance(roll: &RollCall, wanted: &Wanted<'_>, task: Task) -> Option<Obstacl
         Task::Replace(id, _) => (Some(id), 1),
         Task::Remove(id) => (Some(id), 0),
     };
-    too_few(roll, goes, joins)
+    // The volume of a validator that is replaced is gone already.
+    too_few(roll, goes, joins).or_else(|| backfilling(roll, goes.filter(|_| joins == 0)?))
+}
+
+/// Whether another validator may still need the records of the one that `goes`.
+///
+/// A backfill waits for absent validators. One of those may therefore go, provided that a complete
+/// history stays.
+#[must_use]
+pub fn backfilling(roll: &RollCall, goes: NodeId) -> Option<Obstacle> {
+    let stay = || roll.ours().filter(|member| member.id != goes && !member.suspected);
+    let (member, percent) = stay().find_map(|it| Some((it, it.backfill_percent()?)))?;
+    let is_absent = roll.member(goes).is_none_or(|member| !member.votes());
+    let has_copy = stay().any(|member| member.votes() && member.backfill_percent().is_none());
+    let may_go = is_absent && (has_copy || planted!(LastCopyLeaves));
+    (!may_go && !planted!(BackfillIgnored))
+        .then(|| Obstacle::Backfilling(member.name.clone(), percent))
 }
 
 /// Whether too few of the validators take part now once this one is gone, and so many have joined

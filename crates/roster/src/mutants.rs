@@ -74,6 +74,10 @@ pub enum Mutant {
     AbsentCountsAfter,
     /// A change needs no more validators than the quorum before it.
     OldQuorumSuffices,
+    /// A validator leaves while another one still copies older records.
+    BackfillIgnored,
+    /// An absent validator leaves although no other one has the complete history.
+    LastCopyLeaves,
 }
 
 impl Mutant {

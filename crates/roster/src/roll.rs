@@ -123,6 +123,12 @@ impl Member {
         self.ordinal.is_some()
     }
 
+    /// The progress of its backfill, if it reports an incomplete history.
+    #[must_use]
+    pub fn backfill_percent(&self) -> Option<u8> {
+        self.account.as_ref()?.backfill_percent
+    }
+
     /// Whether the member surely votes. Both the member itself and the members that hear it must
     /// say so. We cannot ask a member of another owner, so for that one the others' reports
     /// suffice. A member whose disk is nearly full votes, but nobody may count on it.

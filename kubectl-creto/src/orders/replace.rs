@@ -14,6 +14,9 @@ use kube::ResourceExt;
 pub struct Replace {
     /// The pod of the validator.
     pub pod: String,
+    /// Replace it although another validator is still copying older records.
+    #[arg(long)]
+    pub force: bool,
     /// Skip the confirmation prompt.
     #[arg(long, short)]
     pub yes: bool,
@@ -32,6 +35,11 @@ pub async fn replace(scope: &Scope, wanted: &Replace) -> Result<(), Error> {
     let cost = Cost::of(&account, &name);
     if !cost.quorum_stays() {
         return Err(Error::Irreplaceable { pod: name, why: cost.sentence() });
+    }
+    let mut members = seen.cluster.status.iter().flat_map(|status| &status.members);
+    let copying = members.find(|member| member.name != name && member.backfill_percent.is_some());
+    if let Some(other) = copying.filter(|_| !wanted.force) {
+        return Err(Error::Backfilling { pod: name, other: other.name.clone() });
     }
     let claim = format!("data-{name}");
     let signed = match seen.cluster.spec.owners() {

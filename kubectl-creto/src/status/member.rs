@@ -239,6 +239,7 @@ fn about(
     if known.role != "Validator" && trouble.is_none() {
         notes.extend(known.message.clone());
     }
+    notes.extend(known.backfill_percent.map(|done| format!("copying older records ({done}%)")));
     let since = known.absent_since.as_ref();
     notes.extend(since.map(|since| format!("absent for {}", ago(seen.now, since.0))));
     notes

@@ -510,7 +510,14 @@ impl Pass<'_> {
         nodes.retain(|(_, status)| status.chain_id.as_deref() == Some(frame.chain_id));
         let before = &frame.cluster.status;
         let has_quorum = !has(&before.conditions, condition::QUORUM, "False");
-        let (source, opened_at) = match open(&nodes, tried, has_quorum, &control, &seed).await {
+        let sources = progress::sources(&nodes, has_quorum, |name| {
+            frame
+                .cluster
+                .names
+                .ordinal(name)
+                .is_some_and(|at| seen.view.backfills.contains_key(&at))
+        });
+        let (source, opened_at) = match open(&sources, tried, has_quorum, &control, &seed).await {
             Ok(opened) => opened,
             Err(why) => return Ok(Ended::Waits(why.to_string())),
         };

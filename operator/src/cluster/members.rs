@@ -150,10 +150,13 @@ fn newcomer_account(newcomer: &Newcomer) -> Account {
 }
 
 fn sighting(view: &View, ordinal: usize, name: &str) -> Sighting {
+    let backfill_percent = view.backfills.get(&ordinal).copied();
     let answer = match view.reports.get(&ordinal) {
-        Some(Report::Status(status)) => Some(Answer::Account(Box::new(account(status)))),
+        Some(Report::Status(status)) => {
+            Some(Answer::Account(Box::new(Account { backfill_percent, ..account(status) })))
+        }
         Some(Report::Newcomer(newcomer)) => {
-            let mut account = newcomer_account(newcomer);
+            let mut account = Account { backfill_percent, ..newcomer_account(newcomer) };
             if view.is_spent(&newcomer.key) {
                 account.waits_for = "it starts again with its next key".to_string();
             }
@@ -218,6 +221,7 @@ fn account(status: &NodeStatus) -> Account {
         suspected: status.suspected.clone(),
         hears: heard.collect(),
         storage_low: status.storage_low,
+        backfill_percent: None,
         ready: status.ready,
         waits_for: status.waiting_for.clone(),
         version: status.version.clone(),

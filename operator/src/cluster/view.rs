@@ -81,6 +81,8 @@ pub struct View {
     pub reports: BTreeMap<usize, Report>,
     /// The nodes' reports of their volumes, by ordinal.
     pub storage: BTreeMap<usize, StorageStatus>,
+    /// The progress in percent of each node whose history is incomplete.
+    pub backfills: BTreeMap<usize, u8>,
     /// From the questions to the last answer, by the operator's clock, in Unix milliseconds.
     pub answered_ms: Range<u64>,
 }
@@ -199,6 +201,8 @@ pub struct Pod {
     pub leaving_ms: Option<u64>,
     /// What keeps it although it is being deleted.
     pub finalizers: Vec<String>,
+    /// The sequence at which a person allows its node to rejoin from a snapshot.
+    pub rejoin_at: Option<u64>,
     /// Its fault, as Kubernetes tells it.
     pub trouble: Option<String>,
     /// When it was made, in Unix milliseconds.

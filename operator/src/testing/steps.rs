@@ -128,7 +128,7 @@ impl World {
                 );
                 disk.chain = Some(chain);
             }
-            Step::ExpandVolume { .. } => {}
+            Step::ExpandVolume { .. } | Step::Rejoin { .. } => {}
             Step::AdmitLearners { learners, .. } => {
                 self.admitted.extend(learners.iter().map(PublicKey::fingerprint));
             }

@@ -292,6 +292,7 @@ impl World {
                 .collect(),
             hears: hears.collect(),
             storage_low: false,
+            backfill_percent: None,
             ready: self.is_ready(at) && !node.looks_behind,
             waits_for: String::new(),
             version: "1".into(),

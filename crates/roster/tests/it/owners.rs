@@ -5,6 +5,7 @@ use cretoai_roster::{
     account::{Account, Answer, Heard, PodFacts, Role, Sighting},
     budget::{Allowance, Budget, Denial},
     membership::{Newcomer, Obstacle, Outlook, Task, Wanted, outlook},
+    mutants::{Mutant, is_caught},
     roll::{self, MemberState, RollCall},
     roster::Roster,
 };
@@ -54,6 +55,7 @@ impl Alice {
                 })
                 .collect(),
             storage_low: false,
+            backfill_percent: None,
             ready: true,
             waits_for: String::new(),
             version: "1".into(),
@@ -211,4 +213,27 @@ fn an_owner_with_more_members_than_may_be_faulty_is_named() {
     let seven = ["alice-0", "alice-1", "bob-0", "bob-1", "carol-0", "carol-1", "dave-0"];
     assert!(dominant(&seven).is_empty());
     assert!(dominant(&["alice-0", "alice-1", "alice-2"]).is_empty(), "a chain of one owner");
+}
+
+#[test]
+fn no_validator_leaves_with_records_that_another_still_copies() {
+    let test = || {
+        let leaves = |backfilling: &[u32], is_absent: bool| {
+            let mut alice = Alice::of(&["alice-0", "alice-1", "alice-2", "alice-3", "alice-4"]);
+            for id in backfilling {
+                alice.accounts.get_mut(&NodeId(*id)).unwrap().backfill_percent = Some(40);
+            }
+            if is_absent {
+                alice.accounts.remove(&NodeId(4));
+                alice.lose("alice-4");
+            }
+            outlook(&alice.roll(), &ours(4)).order == Some(Task::Remove(NodeId(4)))
+        };
+        assert!(leaves(&[], false) && leaves(&[4], false));
+        assert!(!leaves(&[1], false));
+        assert!(leaves(&[1], true), "the backfill would wait for it forever");
+        assert!(!leaves(&[0, 1, 2, 3], true));
+    };
+    test();
+    assert!(is_caught(Mutant::BackfillIgnored, test) && is_caught(Mutant::LastCopyLeaves, test));
 }

@@ -232,6 +232,17 @@ pub fn judged(run: Run, reaches: i64) -> Run {
     run
 }
 
+/// The nodes that a backup may read. One that still backfills is the last resort, except that
+/// without a quorum it may have the newest records.
+pub(super) fn sources(
+    nodes: &[(SocketAddr, NodeStatus)],
+    has_quorum: bool,
+    is_backfilling: impl Fn(&str) -> bool,
+) -> Vec<(SocketAddr, NodeStatus)> {
+    let complete: Vec<_> = nodes.iter().filter(|it| !is_backfilling(&it.1.name)).cloned().collect();
+    if has_quorum && !complete.is_empty() { complete } else { nodes.to_vec() }
+}
+
 /// The healthiest node to read from: one that votes and does not lead, that was not tried yet, and
 /// that is furthest. A leader or a node that was tried is better than none, and so is one whose disk
 /// is nearly full: it votes, although it takes no payloads. A node that began at a snapshot has no

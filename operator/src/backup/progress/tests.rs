@@ -147,3 +147,12 @@ fn figures_are_for_people() {
     assert_eq!([0, 1023, 1 << 20, 3 << 29].map(bytes), ["0 B", "1023 B", "1.0 MiB", "1.5 GiB"]);
     assert_eq!([5, 65, 3700].map(span), ["5s", "1m5s", "1h1m"]);
 }
+
+#[test]
+fn backfilling_node_is_read_only_as_the_last_resort() {
+    let nodes = [node("new", "old", 90, true), node("old", "old", 60, true)];
+    let is_new = |name: &str| name == "new";
+    assert_eq!(sources(&nodes, true, is_new), nodes[1..]);
+    assert_eq!(sources(&nodes[..1], true, is_new), nodes[..1]);
+    assert_eq!(sources(&nodes, false, is_new), nodes);
+}

@@ -221,6 +221,12 @@ pub async fn apply(
             admit_learners(seen, members, learners).await?;
             Ok(None)
         }
+        Step::Rejoin { to, sequence } => {
+            let nodes = seen.nodes.as_ref().ok_or(StepError::AdminKeyChanged)?;
+            let what = format!("letting {} rejoin, which needs release 0.3 or later", to.pod);
+            nodes.rejoin(to, *sequence).await.map_err(|source| StepError::Node { what, source })?;
+            Ok(None)
+        }
         Step::AdmitGateway { to, key } => {
             let nodes = seen.nodes.as_ref().ok_or(StepError::AdminKeyChanged)?;
             let what = || format!("configuring access to port 8080 of {}", to.pod);

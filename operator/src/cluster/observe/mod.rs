@@ -148,6 +148,7 @@ pub async fn observe(
         unordered: false,
         reports: BTreeMap::new(),
         storage: BTreeMap::new(),
+        backfills: BTreeMap::new(),
         answered_ms: 0..0,
         cluster,
     };
@@ -208,7 +209,9 @@ pub async fn observe(
             view.genesis = regained;
         }
         let asked_ms = now_ms();
-        (view.reports, view.storage, view.epoch) = ask(client, nodes.as_ref(), &view, known).await;
+        let responses = ask(client, nodes.as_ref(), &view, known).await;
+        (view.reports, view.epoch) = (responses.reports, responses.epoch);
+        (view.storage, view.backfills) = (responses.storage, responses.backfills);
         view.answered_ms = asked_ms..now_ms();
     }
     Ok(Observation { view, admin, nodes })

@@ -34,13 +34,22 @@ use tracing::debug;
 /// be asked for again.
 pub type KnownEpoch = Mutex<Option<Arc<ProvenEpoch>>>;
 
+/// The parts of a [`View`] that come from the nodes.
+#[derive(Default)]
+pub(super) struct Responses {
+    pub(super) reports: BTreeMap<usize, Report>,
+    pub(super) storage: BTreeMap<usize, StorageStatus>,
+    pub(super) backfills: BTreeMap<usize, u8>,
+    pub(super) epoch: Option<Arc<ProvenEpoch>>,
+}
+
 /// Asks all nodes at once. Returns the newest epoch that they prove, once there is a chain.
 pub(super) async fn ask(
     client: &Client,
     nodes: &dyn NodeClient,
     view: &View,
     known: &KnownEpoch,
-) -> (BTreeMap<usize, Report>, BTreeMap<usize, StorageStatus>, Option<Arc<ProvenEpoch>>) {
+) -> Responses {
     let pods =
         || view.pods.iter().filter_map(|(at, pod)| Some((*at, pod, control_address(pod.ip?))));
     let GenesisFound::Present { genesis, made_for, .. } = &view.genesis else {
@@ -50,7 +59,7 @@ pub(super) async fn ask(
         });
         let mut reports = join_all(attested).await.into_iter().collect();
         try_datagrams(nodes, view, &mut reports).await;
-        return (reports, BTreeMap::new(), None);
+        return Responses { reports, ..Responses::default() };
     };
     let questions = pods().map(|(ordinal, pod, address)| async move {
         (ordinal, pod, address, nodes.report(address).await)
@@ -69,7 +78,10 @@ pub(super) async fn ask(
         let (key, report) = answer.as_ref().ok()?;
         epoch.validators.by_key(key).and(report.storage).map(|storage| (*ordinal, storage))
     });
-    let storage = storage.collect();
+    let backfills = answers.iter().filter_map(|(ordinal, .., answer)| {
+        Some((*ordinal, answer.as_ref().ok()?.1.backfill?.percent()))
+    });
+    let (storage, backfills) = (storage.collect(), backfills.collect());
     let judge = &Judge { client, nodes, view, uid: made_for, epoch: &epoch };
     let reports = answers.into_iter().map(|(ordinal, pod, address, answer)| async move {
         let report = match answer {
@@ -79,7 +91,7 @@ pub(super) async fn ask(
         Some((ordinal, report))
     });
     let reports = join_all(reports).await.into_iter().flatten().collect();
-    (reports, storage, Some(epoch))
+    Responses { reports, storage, backfills, epoch: Some(epoch) }
 }
 
 /// Has the nodes find out by UDP whether they reach each other, once all of them wait for the

@@ -227,6 +227,7 @@ pub(super) fn read_pod(
         leaving: pod.metadata.deletion_timestamp.is_some(),
         leaving_ms: pod.metadata.deletion_timestamp.as_ref().and_then(unix_ms),
         finalizers: pod.finalizers().to_vec(),
+        rejoin_at: pod.annotations().get(cretoai_crds::REJOIN_AT).and_then(|it| it.parse().ok()),
         // That of another container keeps no node from voting.
         trouble: trouble(pod).filter(|_| !running || phase == Some("Failed")),
         made_ms: pod.metadata.creation_timestamp.as_ref().and_then(unix_ms),

@@ -12,6 +12,7 @@ use cretoai_crds::Byzantine;
 use cretoai_roster::{
     budget::{Allowance, Budget, Denial},
     epoch::ProvenEpoch,
+    membership::{Obstacle, backfilling},
     roll::Member,
 };
 
@@ -21,6 +22,9 @@ enum Waits {
     /// Another member has to stay, or to come back first.
     #[error(transparent)]
     Denied(#[from] Denial),
+    /// Its volume may hold records that another validator has not copied yet.
+    #[error(transparent)]
+    History(Obstacle),
     /// The pods of two members are never away at once.
     #[error("waiting until {0} has participated for long enough")]
     Returning(String),
@@ -40,7 +44,7 @@ impl Waits {
         match self {
             Self::Denied(denial) => denial.blocks(),
             Self::NoQuorum => true,
-            Self::Returning(_) | Self::Absent => false,
+            Self::Returning(_) | Self::Absent | Self::History(_) => false,
         }
     }
 }
@@ -102,6 +106,9 @@ fn may_go(budget: &Budget<'_>, member: &Member) -> Result<(), Waits> {
     let mut others = budget.roll.members.iter().filter(|other| other.id != member.id);
     if let Some(other) = others.find(|other| budget.is_returning(other)) {
         return Err(Waits::Returning(other.name.clone()));
+    }
+    if let Some(obstacle) = backfilling(budget.roll, member.id) {
+        return Err(Waits::History(obstacle));
     }
     match budget.allows(member.id)? {
         Allowance::QuorumStays => Ok(()),

@@ -18,7 +18,7 @@ use crate::{
 };
 use cretoai_roster::{
     epoch::ProvenEpoch,
-    membership::{Obstacle, too_few},
+    membership::{Obstacle, backfilling, too_few},
 };
 use cretoai_types::{Change, GenesisMember, Member, NodeId, PublicKey};
 
@@ -154,7 +154,10 @@ pub(super) fn next(
         let last = joined.filter(|id| joins > 0 && goes != Some(*id));
         let last = last.and_then(|id| roll.member(id)).filter(|last| !last.votes());
         let joining = last.map(|last| Obstacle::Joining(last.name.clone()));
-        let lacks = || joining.or_else(|| too_few(roll, goes, joins)).map(|it| it.to_string());
+        let history = || backfilling(roll, goes.filter(|_| joins == 0)?);
+        let lacks = || {
+            joining.or_else(|| too_few(roll, goes, joins)).or_else(history).map(|it| it.to_string())
+        };
         if let Some(why) = waits.or_else(lacks) {
             if next.waits.is_empty() {
                 next.waits = format!("before {told}: {why}");

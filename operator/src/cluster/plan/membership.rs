@@ -11,7 +11,7 @@
 //! chain from the other owners' validators, and hands in the order by which it becomes one.
 
 use super::{
-    byzantine, external, orders, owners, protocol, rotation,
+    byzantine, external, orders, owners, protocol, rejoin, rotation,
     step::{Order, Ordered, Removal, Step},
     volumes,
 };
@@ -72,6 +72,7 @@ pub(super) fn steps(
     let Some(epoch) = view.epoch.as_deref() else { return Default::default() };
     let mut steps = marks(view, epoch);
     let marked = steps.is_empty();
+    steps.extend(rejoin::steps(view, epoch));
     let newcomers = newcomers(view);
     let remediation = &view.cluster.spec.remediation;
     let replaces = remediation.lost_volume == LostVolume::Replace;

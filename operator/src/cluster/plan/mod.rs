@@ -16,6 +16,7 @@ mod membership;
 mod orders;
 mod owners;
 mod protocol;
+mod rejoin;
 mod rollout;
 mod rotation;
 pub(super) mod step;

@@ -77,6 +77,13 @@ pub enum Step {
         /// The learners' keys.
         learners: Vec<PublicKey>,
     },
+    /// Let a node give up its records for a snapshot.
+    Rejoin {
+        /// The node.
+        to: Contact,
+        /// Its newest sequence.
+        sequence: u64,
+    },
     /// Have port 8080 of a node serve the gateway alone, or everybody.
     AdmitGateway {
         /// The node.
@@ -235,6 +242,7 @@ impl Step {
             Self::RestoreGenesis { .. } => "restore_genesis",
             Self::PushGenesis { .. } => "push_genesis",
             Self::AdmitLearners { .. } => "admit_learners",
+            Self::Rejoin { .. } => "rejoin",
             Self::AdmitGateway { .. } => "admit_gateway",
             Self::Reconfigure(_) => "reconfigure",
             Self::AskOwners(_) => "ask_owners",
@@ -272,6 +280,7 @@ impl std::fmt::Display for Step {
             Self::AdmitLearners { learners, .. } => {
                 write!(f, "let {} learners copy the chain", learners.len())
             }
+            Self::Rejoin { to, .. } => write!(f, "let {} rejoin from a snapshot", to.pod),
             Self::AdmitGateway { to, key: Some(_) } => {
                 write!(f, "let port 8080 of {} serve the gateway alone", to.pod)
             }

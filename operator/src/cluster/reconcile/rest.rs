@@ -78,6 +78,10 @@ pub(super) struct Answers {
 impl Answers {
     /// Those of a pass, if all pods are validators that answered.
     pub(super) fn of(seen: &Observation) -> Option<Self> {
+        // The digest does not show the end of a backfill.
+        if !seen.view.backfills.is_empty() {
+            return None;
+        }
         let (mut addresses, mut answers) = (Vec::new(), Vec::new());
         for (ordinal, pod) in &seen.view.pods {
             let Some(Report::Status(status)) = seen.view.reports.get(ordinal) else { return None };

@@ -76,6 +76,10 @@ pub(super) fn member_status(
         role: member.state.as_str().to_string(),
         sequence,
         lag: head.zip(sequence).map(|(head, sequence)| head.saturating_sub(sequence).max(0)),
+        backfill_percent: match &member.account {
+            Some(account) => account.backfill_percent.map(i32::from),
+            None => before.and_then(|before| before.backfill_percent),
+        },
         version: member
             .version
             .clone()
@@ -127,6 +131,7 @@ pub(super) fn candidate_status(
         role: candidate.state.as_str().to_string(),
         sequence,
         lag: head.zip(sequence).map(|(head, sequence)| head.saturating_sub(sequence).max(0)),
+        backfill_percent: None,
         version: candidate.version.as_deref().map(|version| cut(version, 64)),
         last_seen: match sequence {
             Some(_) => seen_before.filter(fresh).or(Some(Time(now))),

@@ -48,6 +48,8 @@ pub mod condition {
     pub const RECOVERY_FILE: &str = "RecoveryFileCurrent";
     /// No node lacks the space for its search index.
     pub const SEARCH: &str = "SearchAvailable";
+    /// False while a validator copies older records.
+    pub const HISTORY: &str = "HistoryComplete";
     /// A volume is full within 14 days.
     pub const FILLING: &str = "VolumesFilling";
     /// `spec.hibernate` has stopped all pods.

@@ -2,7 +2,7 @@
 
 use crate::cluster::{plan::WARNING_DAYS, validate::Cluster};
 use cretoai_control::report::StorageStatus as Reported;
-use cretoai_crds::StorageStatus;
+use cretoai_crds::{MemberStatus, StorageStatus};
 
 /// Summarises the validators' reports. A figure stays as in `previous` until it is a tenth off, so
 /// that new measurements do not cause writes.
@@ -34,6 +34,18 @@ pub(super) fn search(reports: &[Reported]) -> Option<Finding> {
         reports.len()
     );
     (paused > 0).then_some(("False", "NoSpaceForIndex", why))
+}
+
+/// The condition HistoryComplete, once a validator has reported.
+pub(super) fn history(members: &[MemberStatus]) -> Option<Finding> {
+    members.iter().find_map(|member| member.sequence)?;
+    let progress = |it: &MemberStatus| Some(format!("{} ({}%)", it.name, it.backfill_percent?));
+    let copying: Vec<String> = members.iter().filter_map(progress).collect();
+    Some(if copying.is_empty() {
+        ("True", "AsExpected", "no validator is copying older records".to_owned())
+    } else {
+        ("False", "Backfilling", format!("copying older records: {}", copying.join(", ")))
+    })
 }
 
 /// The condition VolumesFilling, once a node has a forecast.
@@ -77,6 +89,18 @@ mod tests {
     fn figures(reports: &[Reported], previous: Option<&StorageStatus>) -> [Option<i64>; 2] {
         let status = summarise(reports, previous).unwrap();
         [status.growth_bytes_per_day, status.days_until_full]
+    }
+
+    #[test]
+    fn history_condition_names_the_backfilling_validators() {
+        let complete = MemberStatus { sequence: Some(9), ..MemberStatus::default() };
+        let copying =
+            MemberStatus { name: "prod-2".into(), backfill_percent: Some(7), ..complete.clone() };
+        let members = [MemberStatus::default(), complete, copying];
+        assert_eq!(history(&members[..1]), None);
+        assert_eq!(history(&members[..2]).unwrap().0, "True");
+        let (status, _, message) = history(&members).unwrap();
+        assert!(status == "False" && message.ends_with(": prod-2 (7%)"), "{message}");
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! Validators that join, leave and are replaced, and who counts as one.
 
 use super::*;
+use crate::{cluster::view::Report, testing::settings};
 use cretoai_crds::{Byzantine, LostVolume};
 use cretoai_types::{Epoch, NodeId};
 
@@ -236,4 +237,38 @@ fn an_operator_that_hears_only_a_node_of_an_earlier_epoch_lets_no_drain_take_the
     let view = world.view();
     assert_eq!(view.epoch.as_ref().unwrap().validators.members.len(), 5);
     assert_eq!((view.validators().len(), view.quorum().q), (7, 5));
+}
+
+#[test]
+fn scaling_down_and_byzantine_replacement_wait_for_a_backfill() {
+    let [mut shrinking, mut accusing] = [5, 4].map(World::alive);
+    scale(&mut shrinking, 4);
+    accusing.resource.spec.remediation.byzantine = Byzantine::Replace;
+    accusing.accused.insert(accusing.disks[&1].key.public_key().fingerprint());
+    let removes = |step: &Step| matches!(step, Step::Reconfigure(_) | Step::ReplacePod { .. });
+    for mut world in [shrinking, accusing] {
+        for _ in 0..40 {
+            let mut view = world.view();
+            view.backfills.insert(2, 40);
+            let steps = plan(&view, &settings(), world.now_ms).steps;
+            assert!(!steps.iter().any(removes), "{steps:?}");
+            steps.iter().for_each(|step| world.take(step));
+            world.tick();
+        }
+        assert!(world.plan().steps.iter().any(removes));
+    }
+}
+
+#[test]
+fn rejoin_annotation_applies_only_to_an_unready_node_at_its_sequence() {
+    let world = World::alive(4);
+    for (ready, offset, expected) in [(false, 0, true), (false, 1, false), (true, 0, false)] {
+        let mut view = world.view();
+        let Some(Report::Status(status)) = view.reports.get_mut(&2) else { panic!() };
+        status.ready = ready;
+        view.pods.get_mut(&2).unwrap().rejoin_at = Some(status.sequence + offset);
+        let steps = plan(&view, &settings(), world.now_ms).steps;
+        let rejoins = |step: &Step| matches!(step, Step::Rejoin { to, .. } if to.pod == "prod-2");
+        assert_eq!(steps.iter().any(rejoins), expected);
+    }
 }

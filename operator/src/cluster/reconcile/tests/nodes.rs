@@ -280,6 +280,10 @@ impl NodeClient for Nodes {
         Ok(())
     }
 
+    async fn rejoin(&self, _: &Contact, _: u64) -> Result<(), NodeError> {
+        Ok(())
+    }
+
     async fn admit_gateway(&self, _: &Contact, _: Option<Hash>) -> Result<(), NodeError> {
         Ok(())
     }

@@ -1,0 +1,30 @@
+//! Passes on a person's permission to rejoin from a snapshot, which `kubectl creto rejoin` writes.
+
+use super::{membership::validators, step::Step};
+use crate::{
+    cluster::{
+        validate::control_address,
+        view::{Report, View},
+    },
+    nodes::Contact,
+};
+use cretoai_roster::epoch::ProvenEpoch;
+
+/// A step for each unready node that is still at the sequence in its pod's annotation.
+pub(super) fn steps(view: &View, epoch: &ProvenEpoch) -> Vec<Step> {
+    let steps = view.pods.iter().filter_map(|(ordinal, pod)| {
+        let sequence = pod.rejoin_at?;
+        let (to, status) = match view.reports.get(ordinal)? {
+            Report::Status(status) => {
+                (validators(view, epoch).into_iter().find(|it| it.pod == pod.name)?, &**status)
+            }
+            Report::Newcomer(node) => {
+                let (address, key) = (control_address(pod.ip?), node.key.clone());
+                (Contact { pod: pod.name.clone(), address, key }, &node.status)
+            }
+            _ => return None,
+        };
+        (!status.ready && status.sequence == sequence).then_some(Step::Rejoin { to, sequence })
+    });
+    steps.collect()
+}
