@@ -449,6 +449,8 @@ fn node_toml(setup: &Setup, home: &Path, index: usize, count: usize) -> String {
         // Writing to a String does not fail.
         write!(peers, "\"/ip4/{ip}/udp/{PEER_PORT}/quic\", ").unwrap_or_default();
     }
+    // The node of `Nodes::join` measures a replay, so it must take no snapshot.
+    let max_replay = if index == count { 1_000_000_000 } else { 0 };
     format!(
         r#"[node]
 id = "{name}"
@@ -473,6 +475,7 @@ path = "{home}/db"
 {storage}
 cache_size_mb = 128
 write_buffer_mb = 64
+max_replay = {max_replay}
 
 [crypto]
 signature_algorithm = "ml-dsa-87"

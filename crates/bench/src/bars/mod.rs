@@ -11,6 +11,7 @@ mod entries;
 mod history;
 mod lasting;
 mod receipts;
+mod replacement;
 mod scale;
 pub(super) mod table;
 
@@ -88,6 +89,8 @@ pub enum Part {
     Replay,
     /// A chain of --payloads records against one with a tenth of them.
     Age,
+    /// Replacing a validator under --low-rate, with --payloads records against a tenth of them.
+    Replacement,
     /// As age, and nightly backups of both chains.
     Nightly,
     /// The p99 at --low-rate with continuous archiving against without.
@@ -185,6 +188,7 @@ pub async fn run(arguments: &Arguments, directory: &Path) -> Result<()> {
             Part::Bytes => lasting::bytes(&bench).await,
             Part::Receipts => receipts::receipts(&bench).await,
             Part::Replay => age::replay(&bench).await,
+            Part::Replacement => replacement::replacement(&bench).await,
             Part::Age => age::age(&bench, false).await,
             Part::Nightly => age::age(&bench, true).await,
             Part::Bucket => history::history(&bench).await,

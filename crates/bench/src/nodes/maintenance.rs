@@ -3,7 +3,7 @@
 use super::{CONTROL_PORT, Nodes, Programs, TIMEOUT, control, patiently, start_one, status};
 use anyhow::{Context, Result, ensure};
 use cretoai_control::{client::ControlClient, upgrade};
-use cretoai_types::{Change, Epoch, Genesis, PROTOCOL, Reconfig, SignedReconfig};
+use cretoai_types::{Change, Epoch, Genesis, NodeId, PROTOCOL, Reconfig, SignedReconfig};
 use std::{
     fs,
     path::PathBuf,
@@ -96,11 +96,7 @@ impl<'a> Nodes<'a> {
     pub async fn end_epoch(&self) -> Result<()> {
         let (genesis, client) = (self.genesis()?, ControlClient::new(&self.admin)?);
         let (key, before) = client.identify(control(0)).await?;
-        let now_ms = u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis())?;
-        let change = Change::SetParameters(genesis.parameters);
-        let reconfig = Reconfig::new(Epoch(before.epoch), now_ms + 600_000, change);
-        let order =
-            SignedReconfig::new(reconfig, genesis.chain_id(), &genesis.admins, &[&self.admin]);
+        let order = self.sign(Epoch(before.epoch), Change::SetParameters(genesis.parameters))?;
         client.reconfigure(control(0), &key, &order).await?;
         patiently(|| async {
             ensure!(status(0).await?.epoch > before.epoch, "epoch {} does not end", before.epoch);
@@ -108,6 +104,43 @@ impl<'a> Nodes<'a> {
         })
         .await?;
         self.ready().await
+    }
+
+    /// Deletes the volume of the last validator, and replaces it in the operator's steps. Returns
+    /// once the new node votes.
+    ///
+    /// # Errors
+    /// The node does not catch up, or the reconfiguration is refused.
+    pub async fn replace_last(&mut self) -> Result<()> {
+        let (count, client) = (self.children.len(), ControlClient::new(&self.admin)?);
+        let (last, address) = (count - 1, control(count - 1));
+        self.children[last].kill().await?;
+        fs::remove_dir_all(self.folder_of(last))?;
+        self.children[last] =
+            start_one(self.programs, &self.setup, &self.folder, (last, count), &self.admin)?;
+        let signed = self.genesis.as_ref().context("the nodes have no chain")?;
+        let (genesis, (key, _)) = (&signed.genesis, patiently(|| client.identify(address)).await?);
+        client.put_genesis_to_learner(address, &key, signed).await?;
+        for (index, member) in genesis.members.iter().enumerate().take(last) {
+            client.admit_learners(control(index), &member.key, std::slice::from_ref(&key)).await?;
+        }
+        let change = Change::Replace { id: NodeId(u32::try_from(last)?), key: key.clone() };
+        let epoch = Epoch(status(0).await?.epoch);
+        let (ready, consent) = patiently(|| async {
+            let lag = status(0).await?.sequence.saturating_sub(status(last).await?.sequence);
+            ensure!(lag <= genesis.parameters.checkpoint_interval, "it is {lag} records behind");
+            Ok(client.consent(address, &key, epoch, &change).await?)
+        })
+        .await?;
+        let order = SignedReconfig { ready, consents: vec![consent], ..self.sign(epoch, change)? };
+        client.reconfigure(control(0), &genesis.members[0].key, &order).await?;
+        self.ready().await
+    }
+
+    fn sign(&self, epoch: Epoch, change: Change) -> Result<SignedReconfig> {
+        let now_ms = u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis())?;
+        let (genesis, reconfig) = (self.genesis()?, Reconfig::new(epoch, now_ms + 600_000, change));
+        Ok(SignedReconfig::new(reconfig, genesis.chain_id(), &genesis.admins, &[&self.admin]))
     }
 
     /// Writes the seed of their control key to a file, for `cretoai-backup`.
