@@ -2619,7 +2619,7 @@ spec:
                   FailureDomains, BackupHealthy, Monitored, Routed, PreflightPassed, Paused, Hibernated,
                   ConfigWarning, ContinuousArchiving, Witnessed, PruningBlocked,
                   CredentialsApplied, CertificateValid, SearchAvailable, VolumesFilling, RecoveryFileCurrent,
-                  and for kstatus Reconciling and Stalled.
+                  HistoryComplete, and for kstatus Reconciling and Stalled.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API
@@ -2735,6 +2735,15 @@ spec:
                       format: date-time
                       nullable: true
                       type: string
+                    backfillPercent:
+                      description: |-
+                        Share of the older records that the node has copied. Present only while its history is
+                        incomplete; it may vote meanwhile.
+                      format: int32
+                      maximum: 2147483647.0
+                      minimum: -2147483648.0
+                      nullable: true
+                      type: integer
                     keyFingerprint:
                       description: BLAKE3 of the validator's public key, 64 hexadecimal digits.
                       nullable: true

@@ -527,6 +527,19 @@ export interface components {
             /** @description The validator's name. */
             name: string;
         };
+        /** @description The progress of a node that copies older records from its peers. */
+        BackfillStatus: {
+            /**
+             * Format: int64
+             * @description The records copied so far.
+             */
+            copiedRecords: number;
+            /**
+             * Format: int64
+             * @description The older records. Retention may end the copy before it has them all.
+             */
+            remainingRecords: number;
+        };
         /**
          * @description Several payloads.
          * @example {
@@ -831,6 +844,7 @@ export interface components {
         NodeStatus: {
             /** @description Whether that view has begun. Until then a view change is in progress. */
             active?: boolean;
+            backfill?: components["schemas"]["BackfillStatus"] | null;
             /** @description The chain hash after that sequence, 64 hex digits. */
             chainHash: string;
             /** @description The chain id, 64 hex digits, once there is a genesis. */

@@ -25,6 +25,21 @@ class Accused(TypedDict):
     """
 
 
+class BackfillStatus(TypedDict):
+    """
+    The progress of a node that copies older records from its peers.
+    """
+
+    copiedRecords: int
+    """
+    The records copied so far.
+    """
+    remainingRecords: int
+    """
+    The older records. Retention may end the copy before it has them all.
+    """
+
+
 class BatchedPayload(TypedDict):
     """
     A payload as JSON, alone or in a batch.
@@ -649,6 +664,7 @@ class NodeStatus(TypedDict):
     """
     Whether that view has begun. Until then a view change is in progress.
     """
+    backfill: NotRequired[BackfillStatus | None]
     chainHash: str
     """
     The chain hash after that sequence, 64 hex digits.

@@ -82,6 +82,7 @@ pub mod condition {
         RECOVERY_FILE,
         SEARCH,
         FILLING,
+        HISTORY,
         HIBERNATED,
         CONFIG_WARNING,
     ];
