@@ -3,6 +3,7 @@
 //! without the breakage keeps every rule.
 
 use crate::{
+    bootstrap,
     byzantine::Strategy,
     clocks, compaction,
     crypto::{admin_keys, member_key},
@@ -222,6 +223,15 @@ impl Breakage {
             Self::Engine(Mutant::SnapshotSourceRepeated) => return pruning::old_snapshots(seed),
             Self::Engine(Mutant::HistoryDeleted) => return pruning::archive_node(seed),
             Self::Engine(Mutant::PartialHistoryKept) => return pruning::empty_node(seed),
+            Self::Engine(Mutant::LaggardBootstraps | Mutant::RejoinNeverExpires) => {
+                return bootstrap::laggard(seed);
+            }
+            Self::Engine(Mutant::BootstrapWithoutBackfill) => {
+                return bootstrap::replacement(seed, 1);
+            }
+            Self::Engine(Mutant::BootstrapNotRetried) => {
+                return bootstrap::replacement(seed | 1, PROTOCOL_2);
+            }
             Self::Engine(Mutant::WayNeverLeft) => return scenes::past_snapshots(seed),
             Self::Engine(Mutant::FreshSnapshotTaken) => return scenes::fresh_snapshots(seed),
             Self::Engine(Mutant::NewestOutcomesWait) => {

@@ -195,14 +195,14 @@ impl Engine {
 
     /// The most records to replay, if an operator has set a limit or allowed a snapshot.
     fn replay_limit(&self) -> Option<u64> {
-        let is_current = |at: Sequence| at == self.chain.state.sequence;
+        let is_current = |at: Sequence| rule!(RejoinNeverExpires, at == self.chain.state.sequence);
         let is_allowed = self.process.joining.allowed_at.is_some_and(is_current);
         is_allowed.then_some(0).or(self.config.limits.replayed)
     }
 
     /// The limit that applies otherwise, while this node has no history.
     fn initial_limit(&self) -> Option<u64> {
-        let is_empty = !self.process.joining.has_history;
+        let is_empty = rule!(LaggardBootstraps, !self.process.joining.has_history);
         self.config.limits.initial_replay.filter(|_| is_empty && self.replay_limit().is_none())
     }
 
@@ -276,7 +276,7 @@ impl Engine {
     /// Records count as history once this node has caught up with them. A Byzantine member could
     /// otherwise keep an empty node out by serving it the first records of a pruned chain.
     fn note_history(&mut self, now: Now) {
-        let is_empty = self.initial_limit().is_some();
+        let is_empty = self.initial_limit().is_some() && !mutant!(BootstrapNotRetried);
         let joining = &mut self.process.joining;
         // The first record shows that the members respond by now, so each is asked once more.
         if is_empty && !joining.has_executed && !self.turn.executions.is_empty() {
@@ -376,7 +376,7 @@ impl Engine {
     ) {
         let validators = self.trusted();
         let state = &snapshot.certificate.state;
-        let can_backfill = validators.protocol >= PROTOCOL_2;
+        let can_backfill = rule!(BootstrapWithoutBackfill, validators.protocol >= PROTOCOL_2);
         let least = match self.replay_limit().or(self.initial_limit().filter(|_| can_backfill)) {
             _ if self.may_join() => 0,
             Some(most) if is_old_enough(&snapshot, now) => most,
