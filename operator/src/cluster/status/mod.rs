@@ -138,7 +138,7 @@ pub fn derive(
     let findings = findings(cluster, plan, errors, &status, now);
     status.conditions = conditions(&previous.conditions, findings, cluster.generation, now);
     let history = storage::history(&status.members);
-    set(&mut status, condition::HISTORY, history);
+    set(&mut status, condition::HISTORY_COMPLETE, history);
     set(&mut status, condition::SEARCH, storage::search(&plan.storage));
     set(&mut status, condition::FILLING, storage::filling(cluster, &plan.storage));
     status.summary = Some(Summary {

@@ -49,7 +49,7 @@ pub mod condition {
     /// No node lacks the space for its search index.
     pub const SEARCH: &str = "SearchAvailable";
     /// False while a validator copies older records.
-    pub const HISTORY: &str = "HistoryComplete";
+    pub const HISTORY_COMPLETE: &str = "HistoryComplete";
     /// A volume is full within 14 days.
     pub const FILLING: &str = "VolumesFilling";
     /// `spec.hibernate` has stopped all pods.
@@ -82,7 +82,7 @@ pub mod condition {
         RECOVERY_FILE,
         SEARCH,
         FILLING,
-        HISTORY,
+        HISTORY_COMPLETE,
         HIBERNATED,
         CONFIG_WARNING,
     ];
