@@ -373,7 +373,7 @@ fn chain(status: &CretoClusterStatus, heard: Heard) -> Chain {
 
 /// Conditions that are not as one wants them, the worst first, each sentence once.
 fn waits(status: &CretoClusterStatus) -> Vec<Wait> {
-    const WANTED: [(&str, &str); 14] = [
+    const WANTED: [(&str, &str); 15] = [
         ("QuorumAvailable", "True"),
         ("KeysValid", "True"),
         ("ByzantineSuspected", "False"),
