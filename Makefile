@@ -134,8 +134,8 @@ audit: ## known vulnerabilities, from the RustSec database or a copy in DB=DIREC
 
 ##@ Benchmarks
 
-bench: ## latency and throughput; traffic with up to 16 nodes; distance; writes target/bench/bench.json (8 min)
-	@scripts/bench/run && scripts/bench/run scale
+bench: ## log lines until searchable, beside PostgreSQL and VictoriaLogs; latency and throughput; up to 16 nodes; distance (15 min)
+	@scripts/bench/run trail && scripts/bench/run && scripts/bench/run scale
 
 years: ## lasting bytes per payload, and chains of 1 and 10 million records (20 min, 12 GB of disk)
 	@scripts/bench/run years

@@ -133,7 +133,7 @@ fn addresses(network: u8, port: u16) -> Vec<SocketAddr> {
     (1..=COUNT).map(|host| (Ipv4Addr::new(127, 0, network, host as u8), port).into()).collect()
 }
 
-fn start(program: &Path, arguments: &[String], log: &Path) -> Result<Child> {
+pub(super) fn start(program: &Path, arguments: &[String], log: &Path) -> Result<Child> {
     let log = File::create(log)?;
     Command::new(program)
         .args(arguments)

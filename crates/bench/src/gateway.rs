@@ -8,10 +8,12 @@ use super::{
     nodes::{COUNT, GENESIS, Nodes, Programs},
 };
 use anyhow::{Context, Result, bail};
+use cretoai_control::keys::SecretKey;
 use cretoai_e2e::{
     api::{API_PORT, Client, METRICS_PORT},
     figures::{median, milliseconds},
 };
+use cretoai_entry::sha256;
 use std::{
     fs::{self, File},
     net::{Ipv4Addr, SocketAddr},
@@ -22,16 +24,25 @@ use std::{
 use tokio::process::{Child, Command};
 
 /// The gateway's own loopback address.
-const ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 0, 9, 9);
+pub const ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 0, 9, 9);
 const PATIENCE: Duration = Duration::from_secs(20);
 
-/// Starts a gateway before the nodes, and waits until it serves.
-async fn start(program: &Path, nodes: &Nodes<'_>) -> Result<Child> {
+/// Starts a gateway before the nodes, and waits until it serves. With a token, the gateway requires
+/// it, and the nodes serve nobody else.
+pub async fn start(program: &Path, nodes: &Nodes<'_>, token: Option<&str>) -> Result<Child> {
     let folder = nodes.folder();
     let log = File::create(folder.join("gateway.log"))?;
     let key = folder.join("gateway.key");
-    fs::write(&key, rand::random::<[u8; 32]>()).context("writing the gateway's key")?;
+    let secret = SecretKey::generate()?;
+    fs::write(&key, secret.seed()).context("writing the gateway's key")?;
     let mut command = Command::new(program);
+    if let Some(token) = token {
+        let (tokens, digest) = (folder.join("tokens.toml"), sha256(token.as_bytes()));
+        let rights = "name = 'shipper'\nroles = ['submit', 'read']";
+        fs::write(&tokens, format!("[[token]]\n{rights}\nsha256 = '{digest}'\n"))?;
+        command.arg("--tokens").arg(tokens);
+        nodes.admit_gateway(secret.public_key().fingerprint()).await?;
+    }
     for (name, address) in nodes.names().zip(nodes.api_addresses()) {
         command.arg(format!("--node={name}=https://{address}"));
     }
@@ -71,7 +82,7 @@ pub async fn run(arguments: &Arguments, program: &Path, folder: &Path) -> Result
         let programs = Programs { node: &arguments.node, attacker: None };
         let mut nodes = Nodes::start(programs, COUNT, folder).await?;
         let measured = async {
-            let mut gateway = start(program, &nodes).await?;
+            let mut gateway = start(program, &nodes, None).await?;
             let targets = nodes.api_addresses();
             for number in 1..=arguments.runs {
                 let ways = [("directly", &targets[..]), ("gateway ", &through[..])];

@@ -424,7 +424,7 @@ fn start_one(
         .with_context(|| format!("writing {}", config.display()))?;
     let log = File::create(home.join("log"))?;
     Command::new(binary)
-        .args(["run", "--config"])
+        .args(["run", "--stop-grace-ms=0", "--config"])
         .arg(&config)
         .env("POD_NAME", name(index))
         .env("POD_UID", format!("bench-uid-{index}"))

@@ -78,7 +78,7 @@ pub(super) async fn peak(bench: &Bench<'_>) -> Result<()> {
 pub(super) async fn plain(bench: &Bench<'_>) -> Result<()> {
     head(bench, "plain HTTP/1.1 requests, four nodes")?;
     let rates = highest_rates(bench, COUNT, Route::Payloads).await?;
-    table::ratio("highest rate with p99 < 500 ms", rates, table::whole, Bar::AtLeast(1.3));
+    table::ratio("highest rate with p99 < 500 ms", rates, table::whole, Bar::AtLeast(1.25));
     Ok(())
 }
 

@@ -1,35 +1,25 @@
-//! The intake, extracts and searches.
+//! The intake and extracts.
 
 use super::{
-    Bench, Release, TIMEOUT,
+    Bench, Release,
     before::saturating,
-    elapsed_ms, middle, p99, server,
+    elapsed_ms, middle,
+    search::fill,
     table::{self, Bar},
+    trail::events::TOPIC,
 };
 use crate::nodes::{COUNT, GENESIS, Nodes, Programs};
 use anyhow::{Context, Result, ensure};
-use cretoai_client::{Client, Credentials, Server};
 use cretoai_e2e::{
-    load::{Route, Shape, lines},
+    load::{Route, Shape},
     process,
-    progress::Progress,
 };
-use cretoai_entry::{EntryPage, IntakeResult, sha256};
-use futures::{StreamExt, stream};
-use rand::{Rng, SeedableRng, rngs::SmallRng};
 use std::{
     net::SocketAddr,
-    ops::Range,
     process::Stdio,
     time::{Duration, Instant},
 };
 use tokio::{process::Command, time::sleep};
-
-const TOPIC: &str = "audit";
-/// Lines in a request, and requests in flight, while the ledger is filled.
-const FILL: (u64, usize) = (1_000, 4);
-/// The longest wait for the search index, which is built in the background.
-const INDEXING: Duration = Duration::from_secs(600);
 
 pub(super) async fn intake(bench: &Bench<'_>) -> Result<()> {
     table::head("log lines in a closed loop, four nodes", ["batch", "intake"]);
@@ -46,8 +36,8 @@ pub(super) async fn intake(bench: &Bench<'_>) -> Result<()> {
     Ok(())
 }
 
-/// One validator's ledger grows through all three sizes.
-pub(super) async fn extracts_and_lookups(bench: &Bench<'_>) -> Result<()> {
+/// One validator's ledger grows through both sizes.
+pub(super) async fn extracts(bench: &Bench<'_>) -> Result<()> {
     let node = bench.node(Release::New)?;
     let mut nodes = Nodes::start(Programs::honest(&node), 1, &bench.directory).await?;
     let address = nodes.api_addresses().first().copied().context("there is no node")?;
@@ -65,38 +55,10 @@ pub(super) async fn extracts_and_lookups(bench: &Bench<'_>) -> Result<()> {
         table::ratio("peak memory of extract", both(1), table::bytes, Bar::AtMost(1.5));
         table::ratio("peak memory of verify", both(2), table::bytes, Bar::AtMost(1.5));
         table::ratio("size", both(3), table::bytes, Bar::None);
-        fill(address, large..total).await?;
-        let stored = process::disk_usage(&bench.directory) as f64 / total as f64;
-        table::figure("disk per entry, before compaction", stored, table::bytes, Bar::None);
-        lookups(bench, &server(address)?, total).await
+        Ok(())
     };
     let measured = measured.await;
     nodes.end(measured).await
-}
-
-/// Stores these lines, and waits until the last one is indexed.
-pub(super) async fn fill(address: SocketAddr, numbers: Range<u64>) -> Result<()> {
-    let client = &Client::new(&[format!("http://{address}")], &Credentials::default())?;
-    let ((step, in_flight), end) = (FILL, numbers.end);
-    let post = async |first: u64| {
-        let body: Vec<String> = (first..end.min(first + step)).map(lines::line).collect();
-        let path = format!("/v1/intake/{TOPIC}");
-        let response = client.post(&path, "application/x-ndjson", body.join("\n").into()).await?;
-        anyhow::Ok(first + response.json::<IntakeResult>()?.entries)
-    };
-    let mut requests = stream::iter(numbers.step_by(step as usize)).map(post).buffered(in_flight);
-    let mut progress = Progress::new();
-    while let Some(stored) = requests.next().await {
-        progress.tell(&format!("{} % of {end} entries are stored", stored? * 5 / end * 20));
-    }
-    let (server, began) = (server(address)?, Instant::now());
-    while let Err(error) = search(&server, &by_digest(end.saturating_sub(1))).await {
-        ensure!(began.elapsed() < INDEXING, "the index does not catch up: {error:#}");
-        progress.tell("waiting for the search index");
-        sleep(Duration::from_millis(500)).await;
-    }
-    progress.done();
-    Ok(())
 }
 
 /// Makes and verifies an extract. Returns the time, the peak memory of both commands, and the size.
@@ -140,38 +102,4 @@ async fn peak_memory(command: &mut Command) -> Result<(u64, Vec<u8>)> {
             }
         }
     }
-}
-
-fn by_digest(number: u64) -> String {
-    format!("sha256={}", sha256(lines::line(number).as_bytes()))
-}
-
-/// The id of the first entry that a search finds, and the milliseconds that it took.
-async fn search(server: &Server, query: &str) -> Result<(String, f64)> {
-    let began = Instant::now();
-    let response = server.get(&format!("/v1/entries?{query}"), TIMEOUT).await?;
-    let took = elapsed_ms(began);
-    let found = response.json::<EntryPage>()?.entries.into_iter().next();
-    Ok((found.with_context(|| format!("no entry has {query}"))?.id, took))
-}
-
-/// Each lookup is for another random entry, and the three kinds alternate.
-async fn lookups(bench: &Bench<'_>, server: &Server, total: u64) -> Result<()> {
-    let mut random = SmallRng::seed_from_u64(total);
-    let mut ids = Vec::new();
-    for _ in 0..bench.arguments.bars.lookups {
-        ids.push(search(server, &by_digest(random.random_range(0..total))).await?.0);
-    }
-    let (mut id, mut subject, mut digest) = (Vec::new(), Vec::new(), Vec::new());
-    for known in ids {
-        id.push(super::timed(server, &format!("/v1/payloads/{known}")).await?);
-        let query = format!("subject={}", lines::subject(random.random_range(0..total)));
-        subject.push(search(server, &query).await?.1);
-        digest.push(search(server, &by_digest(random.random_range(0..total))).await?.1);
-    }
-    table::head(&format!("lookups among {total} entries"), ["by id", "search"]);
-    let id = p99(id);
-    table::ratio("p99 by subject", [id, p99(subject)], table::ms, Bar::AtMost(2.0));
-    table::ratio("p99 by digest", [id, p99(digest)], table::ms, Bar::AtMost(2.0));
-    Ok(())
 }

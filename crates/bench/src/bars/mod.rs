@@ -13,7 +13,9 @@ mod lasting;
 mod receipts;
 mod replacement;
 mod scale;
+mod search;
 pub(super) mod table;
+mod trail;
 
 use super::{
     Arguments, describe, measure,
@@ -35,6 +37,11 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// The table of all benchmarks.
 #[derive(clap::ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
+    /// Log lines through a gateway until they are searchable, beside --postgres, --victoria-logs
+    /// and the old binaries.
+    Trail,
+    /// Searches among --payloads entries, also against the old binaries.
+    Search,
     /// Latency and cost at each of --rates.
     Rates,
     /// The specification's figures, with three nodes and with four.
@@ -79,7 +86,7 @@ pub enum Part {
     Distance,
     /// The peak of the intake against that of the batch route.
     Intake,
-    /// Extracts of a hundredth and a tenth of --payloads entries, then lookups among all.
+    /// Extracts of a hundredth and a tenth of --payloads entries.
     Entries,
     /// Lasting bytes per payload at each of --rates, and in --etcd.
     Bytes,
@@ -141,6 +148,12 @@ pub struct Options {
     /// The binary of etcd.
     #[arg(long, value_name = "FILE")]
     etcd: Option<PathBuf>,
+    /// The directory with PostgreSQL's binaries.
+    #[arg(long, value_name = "DIRECTORY")]
+    postgres: Option<PathBuf>,
+    /// The binary of VictoriaLogs.
+    #[arg(long, value_name = "FILE")]
+    victoria_logs: Option<PathBuf>,
     /// The script that starts an S3 server.
     #[arg(long, value_name = "FILE", default_value = "scripts/lib/s3-server")]
     s3_server: PathBuf,
@@ -158,6 +171,8 @@ pub async fn run(arguments: &Arguments, directory: &Path) -> Result<()> {
         let began = Instant::now();
         let (scratch, options) = (&bench.directory, &arguments.bars);
         let result = match part {
+            Part::Trail => trail::run(&bench).await,
+            Part::Search => search::run(&bench).await,
             Part::Rates => crate::run_rates(arguments, scratch, |_| false).await.map(drop),
             Part::Specification => crate::specification::run(arguments, scratch).await,
             Part::HighestRate => crate::peak::run(arguments, scratch).await,
@@ -184,7 +199,7 @@ pub async fn run(arguments: &Arguments, directory: &Path) -> Result<()> {
             Part::Budget => scale::budget(&bench).await,
             Part::Distance => scale::distance(&bench).await,
             Part::Intake => entries::intake(&bench).await,
-            Part::Entries => entries::extracts_and_lookups(&bench).await,
+            Part::Entries => entries::extracts(&bench).await,
             Part::Bytes => lasting::bytes(&bench).await,
             Part::Receipts => receipts::receipts(&bench).await,
             Part::Replay => age::replay(&bench).await,

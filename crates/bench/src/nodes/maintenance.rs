@@ -3,7 +3,8 @@
 use super::{CONTROL_PORT, Nodes, Programs, TIMEOUT, control, patiently, start_one, status};
 use anyhow::{Context, Result, ensure};
 use cretoai_control::{client::ControlClient, upgrade};
-use cretoai_types::{Change, Epoch, Genesis, NodeId, PROTOCOL, Reconfig, SignedReconfig};
+use cretoai_e2e::process;
+use cretoai_types::{Change, Epoch, Genesis, Hash, NodeId, PROTOCOL, Reconfig, SignedReconfig};
 use std::{
     fs,
     path::PathBuf,
@@ -74,8 +75,13 @@ impl<'a> Nodes<'a> {
     /// The command fails.
     pub async fn compact(&mut self) -> Result<()> {
         self.certified().await?;
-        for index in 0..self.children.len() {
-            self.kill(index).await?;
+        // A node that is killed would not store the newest part of its search index.
+        for pid in self.pids() {
+            process::signal(pid, "TERM").await?;
+        }
+        for (index, child) in self.children.iter_mut().enumerate() {
+            child.wait().await?;
+            self.killed.push(index);
         }
         for index in 0..self.children.len() {
             let mut compact = Command::new(self.programs.node);
@@ -85,6 +91,18 @@ impl<'a> Nodes<'a> {
             let output = compact.kill_on_drop(true).output().await?;
             let errors = String::from_utf8_lossy(&output.stderr);
             ensure!(output.status.success(), "db compact failed: {errors}");
+        }
+        Ok(())
+    }
+
+    /// Has all of them serve only the gateway with this key.
+    ///
+    /// # Errors
+    /// A node does not respond.
+    pub async fn admit_gateway(&self, key: Hash) -> Result<()> {
+        let client = ControlClient::new(&self.admin)?;
+        for (index, member) in self.genesis()?.members.iter().enumerate() {
+            client.admit_gateway(control(index), &member.key, Some(key)).await?;
         }
         Ok(())
     }
