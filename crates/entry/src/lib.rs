@@ -15,7 +15,7 @@ mod view;
 pub use assemble::{Assembler, MissingPart};
 pub use envelope::{Content, Entry, Metadata, Part, Stored, is_reserved, read};
 pub use sources::{Bucket, ExpectedSender, Source, SourceList};
-pub use view::{Cursor, Delivery, EntryPage, EntryView, IntakeResult};
+pub use view::{Cursor, Delivery, EntryPage, EntryView, ExecutedPayload, IntakeResult};
 
 use aws_lc_rs::{digest, hmac};
 
@@ -29,13 +29,13 @@ pub const ANONYMOUS: &str = "anonymous";
 /// SHA-256 of `bytes`, in lowercase hexadecimal.
 #[must_use]
 pub fn sha256(bytes: &[u8]) -> String {
-    hex::encode(digest::digest(&digest::SHA256, bytes))
+    const_hex::encode(digest::digest(&digest::SHA256, bytes))
 }
 
 /// HMAC-SHA-256 of `bytes` with `salt` as the key, in lowercase hexadecimal.
 #[must_use]
 pub fn salted(salt: &[u8], bytes: &[u8]) -> String {
-    hex::encode(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, salt), bytes))
+    const_hex::encode(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, salt), bytes))
 }
 
 /// A subject as it is stored and searched: cut to [`MAX_SUBJECT_BYTES`].
@@ -47,6 +47,9 @@ pub fn clip_subject(subject: &str) -> &str {
 /// Whether a media type is `application/json` or ends in `+json`.
 #[must_use]
 pub fn is_json(content_type: &str) -> bool {
+    if content_type == "application/json" {
+        return true;
+    }
     let essence = content_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
     essence == "application/json" || essence.ends_with("+json")
 }

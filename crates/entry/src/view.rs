@@ -2,7 +2,7 @@
 
 use crate::{Content, Stored, read, sha256};
 use base64::{Engine, engine::general_purpose::STANDARD};
-use cretoai_types::Hash;
+use cretoai_types::{Hash, Payload};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt, str::FromStr};
 
@@ -120,27 +120,67 @@ pub struct EntryView {
     pub data: Option<String>,
 }
 
+/// A payload at the position where it executed.
+#[derive(Clone, Copy, Debug)]
+pub struct ExecutedPayload<'a> {
+    /// The chain that ordered it.
+    pub chain_id: Hash,
+    /// Its position.
+    pub at: Cursor,
+    /// The time of its record, Unix milliseconds.
+    pub time_ms: u64,
+    /// The payload.
+    pub payload: &'a Payload,
+}
+
+impl ExecutedPayload<'_> {
+    /// Its view, unless it is a part or has no topic.
+    #[must_use]
+    pub fn view(self) -> Option<EntryView> {
+        let Self { chain_id, at, time_ms, payload } = self;
+        let topic = payload.topic.as_ref()?.as_str();
+        EntryView::new(&payload.id(chain_id), at, time_ms, topic, &payload.data)
+    }
+
+    /// Its view without `id` and `data`, which are costly, and the bytes of `data`.
+    #[must_use]
+    pub fn parse(self) -> Option<(EntryView, Option<Vec<u8>>)> {
+        let topic = self.payload.topic.as_ref()?.as_str();
+        EntryView::parse(self.at, self.time_ms, topic, &self.payload.data)
+    }
+}
+
 impl EntryView {
     /// The view of an executed payload. A part has none.
     #[must_use]
     pub fn new(id: &Hash, at: Cursor, time_ms: u64, topic: &str, payload: &[u8]) -> Option<Self> {
-        let (id, topic, Cursor { sequence, index }) = (id.to_string(), topic.to_owned(), at);
-        let mut view = Self { id, sequence, index, time_ms, topic, ..Self::default() };
+        let (view, event) = Self::parse(at, time_ms, topic, payload)?;
+        Some(Self { id: id.to_string(), data: event.map(|event| STANDARD.encode(event)), ..view })
+    }
+
+    fn parse(
+        at: Cursor,
+        time_ms: u64,
+        topic: &str,
+        payload: &[u8],
+    ) -> Option<(Self, Option<Vec<u8>>)> {
+        let (topic, Cursor { sequence, index }) = (topic.to_owned(), at);
+        let mut view = Self { sequence, index, time_ms, topic, ..Self::default() };
         let entry = match read(payload) {
             Some(Stored::Entry(entry)) => entry,
             Some(Stored::Part(_)) => return None,
-            None => return Some(view.with_data(sha256(payload), payload)),
+            None => return Some(view.with_data(sha256(payload), payload.to_vec())),
         };
         view.sender = Some(entry.metadata.sender);
         view.subject = entry.metadata.subject;
         view.content_type = Some(entry.metadata.content_type);
         view.attributes = Some(entry.metadata.attributes).filter(|all| !all.is_empty());
         Some(match entry.content {
-            Content::Inline(event) => view.with_data(entry.digest, &event),
-            Content::Withheld => Self { hmac_sha256: Some(entry.digest), ..view },
+            Content::Inline(event) => view.with_data(entry.digest, event),
+            Content::Withheld => (Self { hmac_sha256: Some(entry.digest), ..view }, None),
             Content::Parts { size, ids } => {
                 let (size, parts) = (Some(size as u64), Some(ids.len() as u64));
-                Self { sha256: Some(entry.digest), size, parts, ..view }
+                (Self { sha256: Some(entry.digest), size, parts, ..view }, None)
             }
         })
     }
@@ -148,15 +188,18 @@ impl EntryView {
     /// The SHA-256 of the file that a raw payload of `cretoai notarize` stands for.
     #[must_use]
     pub fn notarized(&self) -> Option<String> {
-        const SIZE: usize = "sha256:".len() + 64;
-        let is_candidate = self.sender.is_none() && self.size == Some(SIZE as u64);
-        let text = String::from_utf8(is_candidate.then(|| self.event())??).ok()?;
-        text.strip_prefix("sha256:").map(str::to_owned)
+        self.notarized_in(&self.event()?).map(str::to_owned)
     }
 
-    fn with_data(self, digest: String, data: &[u8]) -> Self {
-        let (size, data) = (Some(data.len() as u64), Some(STANDARD.encode(data)));
-        Self { sha256: Some(digest), size, data, ..self }
+    /// As [`Self::notarized`], for a caller that has the bytes of `data`.
+    #[must_use]
+    pub fn notarized_in<'a>(&self, event: &'a [u8]) -> Option<&'a str> {
+        let digest = event.strip_prefix(b"sha256:")?;
+        str::from_utf8(digest).ok().filter(|digest| self.sender.is_none() && digest.len() == 64)
+    }
+
+    fn with_data(self, digest: String, data: Vec<u8>) -> (Self, Option<Vec<u8>>) {
+        (Self { sha256: Some(digest), size: Some(data.len() as u64), ..self }, Some(data))
     }
 
     /// Its position in the ledger.

@@ -32,8 +32,15 @@ impl IndexedRecord {
 
     /// Adds an entry.
     pub fn add(&mut self, entry: EntryView) {
-        let terms = terms(&entry, &Fields::of(&entry, &[]));
-        self.postings.extend(terms.iter().map(|term| (term.hash(&self.seed), entry.index)));
+        let event = entry.event();
+        self.add_event(entry, event.as_deref());
+    }
+
+    /// Adds an entry whose `data` is decoded already.
+    pub fn add_event(&mut self, entry: EntryView, event: Option<&[u8]>) {
+        let fields = Fields::indexed(&entry, event);
+        let terms = terms(&entry, event, &fields);
+        self.postings.extend(terms.map(|term| (term.hash(&self.seed), entry.index)));
         self.weight += 4 + entry.size.unwrap_or(0) / 1_024;
         let (origin, count) = ((entry.topic, entry.sender), Count::at(entry.time_ms, 1));
         match self.counts.binary_search_by(|(other, _)| other.cmp(&origin)) {
@@ -83,7 +90,9 @@ impl Builder {
         };
         extent.tip = extent.tip.max(Some((sequence, chain_hash)));
         if !record.postings.is_empty() {
-            record.postings.sort_unstable();
+            record
+                .postings
+                .sort_unstable_by_key(|&(hash, at)| u64::from(hash) << 32 | u64::from(at));
             record.postings.shrink_to_fit();
             record.counts.shrink_to_fit();
             self.records.insert(sequence, record);

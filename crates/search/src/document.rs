@@ -32,9 +32,10 @@ pub(crate) struct Document<'a> {
 const MAX_DEPTH: usize = 16;
 const MAX_KEY_BYTES: usize = 512;
 const MAX_VALUES: usize = 4_096;
+const USUAL_MEMBERS: usize = 24;
 
 /// The values at a path. An array stands for each of its elements, unless the path has an index.
-fn descend(value: &[u8], path: &[String], depth: usize, found: &mut Vec<String>) {
+fn descend(value: &[u8], path: &[&str], depth: usize, found: &mut Vec<String>) {
     match (value.first(), path.split_first()) {
         _ if depth > MAX_DEPTH => {}
         (Some(b'['), step) => {
@@ -59,10 +60,10 @@ fn descend(value: &[u8], path: &[String], depth: usize, found: &mut Vec<String>)
 }
 
 /// The rest of a path after a name, which spans several steps if it contains dots.
-fn after<'p>(mut path: &'p [String], mut name: &str) -> Option<&'p [String]> {
+fn after<'p>(mut path: &'p [&'p str], mut name: &str) -> Option<&'p [&'p str]> {
     loop {
         let (step, rest) = path.split_first()?;
-        match name.strip_prefix(step.as_str())? {
+        match name.strip_prefix(*step)? {
             "" => return Some(rest),
             more => (path, name) = (rest, more.strip_prefix('.')?),
         }
@@ -77,6 +78,7 @@ impl<'a> Document<'a> {
             document.add_record(Encoded::Protobuf(event));
             return document;
         }
+        document.members.reserve(USUAL_MEMBERS);
         document.members.extend(json::members(event).take(MAX_VALUES));
         let mut inner = [None; 2];
         if document.member("resourceLogs").is_some() {
@@ -147,20 +149,26 @@ impl<'a> Document<'a> {
 
     /// The strings, numbers and booleans at a JSON Pointer or a dotted path.
     pub(crate) fn values(&self, path: &str) -> Vec<String> {
-        let steps: Vec<String> = if path.starts_with('/') {
-            json::tokens(path).collect()
-        } else if self.may_have(path) {
-            path.split('.').map(Into::into).collect()
+        if path.starts_with('/') {
+            let tokens: Vec<String> = json::tokens(path).collect();
+            self.values_at(&tokens.iter().map(String::as_str).collect::<Vec<_>>())
+        } else if !self.may_have(path) {
+            Vec::new()
+        } else if path.contains('.') {
+            self.values_at(&path.split('.').collect::<Vec<_>>())
         } else {
-            return Vec::new();
-        };
-        let own = self.attributes.iter().filter(|(key, _)| after(&steps, key) == Some(&[]));
+            self.values_at(&[path])
+        }
+    }
+
+    fn values_at(&self, steps: &[&str]) -> Vec<String> {
+        let own = self.attributes.iter().filter(|(key, _)| after(steps, key) == Some(&[]));
         let mut found: Vec<String> = own.map(|(_, value)| value.clone()).collect();
         if let Some(body) = self.json_body() {
-            descend(body.as_bytes(), &steps, 0, &mut found);
+            descend(body.as_bytes(), steps, 0, &mut found);
         }
         for (name, value) in &self.members {
-            if let Some(rest) = after(&steps, name) {
+            if let Some(rest) = after(steps, name) {
                 descend(value, rest, 0, &mut found);
             }
         }
@@ -173,13 +181,14 @@ impl<'a> Document<'a> {
 
     /// Rules out most of the built-in paths without allocating.
     fn may_have(&self, path: &str) -> bool {
-        self.members.iter().any(|(name, _)| path.starts_with(&**name))
+        let ends_step = |at: usize| at == path.len() || path.as_bytes().get(at) == Some(&b'.');
+        self.members.iter().any(|(name, _)| ends_step(name.len()) && path.starts_with(&**name))
             || self.attributes.iter().any(|(key, _)| key == path)
             || self.json_body().is_some()
     }
 
     /// The first value at one of the paths that is not empty.
     pub(crate) fn first(&self, paths: &[&str]) -> Option<String> {
-        paths.iter().flat_map(|path| self.values(path)).find(|value| !value.is_empty())
+        paths.iter().find_map(|path| self.values(path).into_iter().find(|value| !value.is_empty()))
     }
 }

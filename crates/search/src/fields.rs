@@ -119,23 +119,28 @@ fn cloudtrail(event: &Document<'_>) -> Fields {
     }
 }
 
+/// All fields but the time.
+fn built_in(event: &Document<'_>) -> Fields {
+    if event.first(&["auditID", "objectRef.resource"]).is_some() {
+        kubernetes(event)
+    } else if event.first(&["eventSource", "eventVersion"]).is_some()
+        && event.first(&["eventName"]).is_some()
+    {
+        cloudtrail(event)
+    } else {
+        let [actor, action, outcome] = [ACTORS, ACTIONS, OUTCOMES].map(|it| event.first(it));
+        let message = event.first(&["message", "msg"]).or_else(|| event.body.clone());
+        Fields { actor, action, outcome, message, ..Fields::default() }
+    }
+}
+
 impl Fields {
     /// The fields of an event. A rule of its topic takes precedence where its path has a value.
     #[must_use]
     pub fn of_event(topic: &str, content_type: &str, event: &[u8], rules: &[FieldRule]) -> Self {
         let text = decoded(content_type, event);
         let event = Document::parse(content_type, &text);
-        let mut fields = if event.first(&["auditID", "objectRef.resource"]).is_some() {
-            kubernetes(&event)
-        } else if event.first(&["eventSource", "eventVersion"]).is_some()
-            && event.first(&["eventName"]).is_some()
-        {
-            cloudtrail(&event)
-        } else {
-            let [actor, action, outcome] = [ACTORS, ACTIONS, OUTCOMES].map(|it| event.first(it));
-            let message = event.first(&["message", "msg"]).or_else(|| event.body.clone());
-            Self { actor, action, outcome, message, ..Self::default() }
-        };
+        let mut fields = built_in(&event);
         fields.time_ms = TIMES.iter().find_map(|path| time_ms(&event.first(&[path])?));
         for rule in rules.iter().filter(|rule| rule.topic.as_str() == topic) {
             let Some(value) = event.first(&[&rule.pointer]) else { continue };
@@ -146,20 +151,35 @@ impl Fields {
                 Field::Time => fields.time_ms = time_ms(&value),
             }
         }
-        let Self { actor, action, outcome, object, message, .. } = &mut fields;
+        fields.clipped()
+    }
+
+    fn clipped(mut self) -> Self {
+        let Self { actor, action, outcome, object, message, .. } = &mut self;
         for text in [actor, action, outcome, object, message].into_iter().flatten() {
             text.truncate(clip_subject(text).len());
         }
-        fields
+        self
+    }
+
+    /// As [`Self::of`] without rules, but it may leave out the time, which is not indexed.
+    pub(crate) fn indexed(entry: &EntryView, event: Option<&[u8]>) -> Self {
+        let content_type = entry.content_type.as_deref().unwrap_or("");
+        let own = |event| built_in(&Document::parse(content_type, &decoded(content_type, event)));
+        Self::with_attributes(event.map(own).map(Self::clipped), entry)
     }
 
     /// The fields of an entry. One that holds only a digest has none.
     #[must_use]
     pub fn of(entry: &EntryView, rules: &[FieldRule]) -> Self {
+        let content_type = entry.content_type.as_deref().unwrap_or("");
+        let own = |event: Vec<u8>| Self::of_event(&entry.topic, content_type, &event, rules);
+        Self::with_attributes(entry.event().map(own), entry)
+    }
+
+    fn with_attributes(of_event: Option<Self>, entry: &EntryView) -> Self {
         let attribute = |name: &str| entry.attributes.as_ref()?.get(name).cloned();
-        let mut fields = if let Some(event) = entry.event() {
-            Self::of_event(&entry.topic, entry.content_type.as_deref().unwrap_or(""), &event, rules)
-        } else {
+        let mut fields = of_event.unwrap_or_else(|| {
             let [actor, action, outcome, time] = CARRIED.map(attribute);
             Self {
                 actor,
@@ -168,7 +188,7 @@ impl Fields {
                 time_ms: time.and_then(|time| time_ms(&time)),
                 ..Self::default()
             }
-        };
+        });
         // A CloudEvent in binary mode.
         fields.action = fields.action.or_else(|| attribute("type"));
         fields.time_ms = fields.time_ms.or_else(|| time_ms(&attribute("time")?));

@@ -5,14 +5,16 @@ use crate::{
     EventFilter, Fields, Part, Search,
     terms::{Term, clauses, terms},
 };
-use cretoai_entry::{Cursor, EntryView};
-use std::{io, ops::RangeInclusive};
+use cretoai_entry::{Assembler, Content, Cursor, EntryView, Stored, read};
+use cretoai_types::{Hash, Payload};
+use std::{convert::Infallible, io, ops::RangeInclusive};
 
 /// A page ends once its events have so many bytes. That is checked before each record, and after
 /// each group of matches in a record.
 const PAGE_BYTES: usize = 2 << 20;
 const GROUP: usize = 32;
 /// A page also ends once the filters without an index have rejected so many entries or bytes.
+/// An event in parts counts towards the bytes even if it matches.
 const SCAN_ENTRIES: usize = 2_000;
 const SCAN_BYTES: usize = 8 << 20;
 
@@ -30,11 +32,11 @@ pub struct Found {
 /// A page that is being filled.
 pub struct Pager<'a> {
     search: &'a Search,
-    clauses: Vec<Vec<Term>>,
+    clauses: Vec<Vec<Term<'a>>>,
     reads_events: bool,
     bytes: usize,
     rejected: usize,
-    rejected_bytes: usize,
+    scanned_bytes: usize,
     /// The page so far. It is full once it has a `next`.
     pub found: Found,
 }
@@ -50,7 +52,7 @@ impl<'a> Pager<'a> {
             reads_events,
             bytes: 0,
             rejected: 0,
-            rejected_bytes: 0,
+            scanned_bytes: 0,
             found: Found::default(),
         }
     }
@@ -101,25 +103,53 @@ impl<'a> Pager<'a> {
     }
 
     /// Takes the next entry in the order of the search. Entries that are no candidates may be
-    /// offered or left out: the page is the same.
+    /// offered or left out: the page is the same. An event in parts matches no filter on content.
     pub fn offer(&mut self, entry: EntryView) {
+        self.offer_with(entry, |_| Ok::<_, Infallible>(None));
+    }
+
+    /// As [`Self::offer`], but reads an event in parts if a filter needs it. `lookup` returns the
+    /// executed payload with an id, or `None` if it is pruned.
+    pub fn offer_with<E>(
+        &mut self,
+        entry: EntryView,
+        lookup: impl FnMut(Hash) -> Result<Option<Payload>, E>,
+    ) {
         if self.found.next.is_some() || !self.is_ahead(entry.cursor()) {
             return;
         }
         let fields = if self.reads_events { Fields::of(&entry, &[]) } else { Fields::default() };
-        let own = terms(&entry, &fields);
+        let mut event = entry.event();
+        let own: Vec<Term<'_>> = terms(&entry, event.as_deref(), &fields).collect();
         if !self.clauses.iter().all(|clause| clause.iter().any(|term| own.contains(term))) {
             return;
         }
         let size = entry.data.as_ref().map_or(0, String::len);
-        if !self.search.event.matches(&entry, fields) {
-            self.rejected += 1;
-            self.rejected_bytes += size;
-            if self.rejected >= SCAN_ENTRIES || self.rejected_bytes >= SCAN_BYTES {
-                self.found.next = Some(entry.cursor());
+        let (filter, at) = (&self.search.event, entry.cursor());
+        let mut is_match = filter.matches_fields(&entry, fields);
+        if is_match && filter.reads_content() {
+            if entry.parts.is_some() {
+                // As `size`, in Base64.
+                self.scanned_bytes += entry.size.unwrap_or(0) as usize / 3 * 4;
+                event = assemble(&entry, lookup).unwrap_or_else(|_| {
+                    self.found.unreadable.get_or_insert(at.sequence);
+                    None
+                });
             }
-            return;
+            is_match = event.is_some_and(|event| filter.matches_content(&entry, &event));
         }
+        if is_match {
+            self.push(entry, size);
+        } else {
+            self.rejected += 1;
+            self.scanned_bytes += size;
+        }
+        if self.rejected >= SCAN_ENTRIES || self.scanned_bytes >= SCAN_BYTES {
+            self.found.next.get_or_insert(at);
+        }
+    }
+
+    fn push(&mut self, entry: EntryView, size: usize) {
         let entries = &mut self.found.entries;
         let in_record =
             || entries.iter().rev().take_while(|it| it.sequence == entry.sequence).count();
@@ -134,9 +164,75 @@ impl<'a> Pager<'a> {
     }
 }
 
+/// The event of an entry that is stored in parts, unless one of them is pruned.
+fn assemble<E>(
+    view: &EntryView,
+    mut lookup: impl FnMut(Hash) -> Result<Option<Payload>, E>,
+) -> Result<Option<Vec<u8>>, E> {
+    // The caller may have no right to read other topics.
+    let is_own = |it: &Payload| it.topic.as_ref().is_some_and(|topic| topic.as_str() == view.topic);
+    let mut stored = |id| lookup(id).map(|found| read(&found.filter(is_own)?.data));
+    let Ok(id) = view.id.parse() else { return Ok(None) };
+    let Some(Stored::Entry(entry)) = stored(id)? else { return Ok(None) };
+    let Content::Parts { size, ids } = &entry.content else { return Ok(None) };
+    let (mut assembler, mut left) = (Assembler::default(), *size);
+    for id in ids {
+        match stored(*id)? {
+            Some(Stored::Part(part)) if part.data.len() <= left => {
+                left -= part.data.len();
+                assembler.add(*id, part);
+            }
+            _ => return Ok(None),
+        }
+    }
+    Ok(assembler.event(&entry).ok().flatten())
+}
+
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
+
     use super::*;
+    use cretoai_entry::Metadata;
+    use std::collections::HashMap;
+
+    #[test]
+    fn content_filters_read_parts_within_the_scan_limit_and_the_topic() {
+        let event = format!(r#"{{"pad":"{}","last":"Needle"}}"#, "x".repeat(200_000));
+        let mut stored = HashMap::new();
+        let mut store = |data: Vec<u8>| {
+            let (id, topic) = (Hash::of_bytes(&data), "t".parse().ok());
+            stored.insert(id, Payload { key: [0; 16], valid_until_ms: 0, topic, data });
+            id
+        };
+        let metadata = Metadata::default();
+        let parts: Vec<Hash> = metadata.parts(event.as_bytes()).map(&mut store).collect();
+        let id = store(metadata.in_parts(event.as_bytes(), &parts));
+        // `last` is the result of the lookup of the last part.
+        let page = |event: &EventFilter, count: u64, last: Result<Option<Payload>, ()>| {
+            let search = Search { event: event.clone(), limit: 100, ..Search::default() };
+            let mut pager = Pager::new(&search);
+            for sequence in 1..=count {
+                let at = Cursor { sequence, index: 0 };
+                let entry = EntryView::new(&id, at, 0, "t", &stored[&id].data).unwrap();
+                pager.offer_with(entry, |id| {
+                    if id == parts[2] { last.clone() } else { Ok(stored.get(&id).cloned()) }
+                });
+            }
+            let Found { entries, next, unreadable } = pager.found;
+            (entries.len(), next.map(|at| at.sequence), unreadable)
+        };
+        let text = |text: &str| EventFilter { contains: Some(text.into()), ..Default::default() };
+        let field =
+            EventFilter { values: vec![("last".into(), "Needle".into())], ..Default::default() };
+        let last = || stored[&parts[2]].clone();
+        assert_eq!(page(&text("needle"), 1, Ok(Some(last()))), (1, None, None));
+        assert_eq!(page(&text("absent"), 1, Ok(Some(last()))), (0, None, None));
+        assert_eq!(page(&field, 40, Ok(Some(last()))), (32, Some(32), None));
+        assert_eq!(page(&field, 1, Ok(Some(Payload { topic: None, ..last() }))), (0, None, None));
+        assert_eq!(page(&field, 1, Ok(None)), (0, None, None));
+        assert_eq!(page(&field, 1, Err(())), (0, None, Some(1)));
+    }
 
     fn end(search: &Search, per_record: u32, size: usize) -> (usize, Option<String>) {
         let mut pager = Pager::new(search);

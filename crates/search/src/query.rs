@@ -60,7 +60,7 @@ pub struct EventFilter {
 
 impl EventFilter {
     /// `fields` are the entry's by the built-in rules.
-    pub(crate) fn matches(&self, entry: &EntryView, mut fields: Fields) -> bool {
+    pub(crate) fn matches_fields(&self, entry: &EntryView, mut fields: Fields) -> bool {
         if !self.rules.is_empty() {
             fields = Fields::of(entry, &self.rules);
         }
@@ -76,16 +76,15 @@ impl EventFilter {
                 .subject_prefix
                 .as_ref()
                 .is_none_or(|prefix| subjects.any(|it| it.starts_with(prefix)))
-            && self.matches_content(entry)
     }
 
-    fn matches_content(&self, entry: &EntryView) -> bool {
-        if self.values.is_empty() && self.contains.is_none() {
-            return true;
-        }
-        let Some(event) = entry.event() else { return false };
+    pub(crate) const fn reads_content(&self) -> bool {
+        !self.values.is_empty() || self.contains.is_some()
+    }
+
+    pub(crate) fn matches_content(&self, entry: &EntryView, event: &[u8]) -> bool {
         let content_type = entry.content_type.as_deref().unwrap_or_default();
-        let text = decoded(content_type, &event);
+        let text = decoded(content_type, event);
         let document = Document::parse(content_type, &text);
         let contains = |wanted: String| {
             let has = |text: &str| text.to_lowercase().contains(&wanted);

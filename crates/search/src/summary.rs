@@ -24,7 +24,7 @@ use std::{
     ops::RangeInclusive,
 };
 
-const MAGIC: &[u8; 8] = b"CRETOSI1";
+const MAGIC: &[u8; 8] = b"CRETOSI2";
 const SPAN_BYTES: usize = 12;
 /// The slots of the header. The shards come first.
 const SOURCES: usize = 256;

@@ -3,6 +3,7 @@
 use crate::{Fields, Search};
 use cretoai_entry::EntryView;
 use cretoai_intake::{Field, canonical_object};
+use siphasher::sip::SipHasher13;
 
 /// Summaries depend on the order of the variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,30 +23,37 @@ enum Kind {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Term(Kind, String);
+pub(crate) struct Term<'a>(Kind, &'a str);
 
-impl Term {
+impl Term<'_> {
     /// The seed is secret and random, so that nobody can choose values that collide.
     pub(crate) fn hash(&self, seed: &[u8; 32]) -> u32 {
-        let mut key = *seed;
+        let mut key: [u8; 16] = std::array::from_fn(|at| seed[at]);
         key[0] = self.0 as u8;
-        let [a, b, c, d, ..] = *blake3::keyed_hash(&key, self.1.as_bytes()).as_bytes();
-        u32::from_le_bytes([a, b, c, d])
+        SipHasher13::new_with_key(&key).hash(self.1.as_bytes()) as u32
     }
 }
 
-fn present<const N: usize>(values: [(Kind, Option<&str>); N]) -> Vec<Term> {
-    values.into_iter().filter_map(|(kind, value)| Some(Term(kind, value?.into()))).collect()
+fn present<const N: usize>(values: [(Kind, Option<&str>); N]) -> impl Iterator<Item = Term<'_>> {
+    values.into_iter().filter_map(|(kind, value)| Some(Term(kind, value?)))
 }
 
-pub(crate) fn terms(entry: &EntryView, fields: &Fields) -> Vec<Term> {
+fn any_of<const N: usize>(values: [(Kind, Option<&str>); N]) -> Vec<Term<'_>> {
+    present(values).collect()
+}
+
+pub(crate) fn terms<'a>(
+    entry: &'a EntryView,
+    event: Option<&'a [u8]>,
+    fields: &'a Fields,
+) -> impl Iterator<Item = Term<'a>> {
     let subject = entry.subject.as_deref();
     let object = fields.object.as_deref().or(subject.map(canonical_object));
     present([
         (Kind::Any, Some("")),
         (Kind::Topic, Some(&entry.topic)),
         (Kind::Digest, entry.sha256.as_deref().or(entry.hmac_sha256.as_deref())),
-        (Kind::Digest, entry.notarized().as_deref()),
+        (Kind::Digest, event.and_then(|event| entry.notarized_in(event))),
         (Kind::Subject, subject),
         (Kind::Sender, entry.sender.as_deref()),
         (Kind::Actor, fields.actor.as_deref()),
@@ -57,12 +65,12 @@ pub(crate) fn terms(entry: &EntryView, fields: &Fields) -> Vec<Term> {
 }
 
 /// A match has a term of each clause. Clauses that are likely to be rare come first.
-pub(crate) fn clauses(search: &Search) -> Vec<Vec<Term>> {
+pub(crate) fn clauses<'a>(search: &'a Search) -> Vec<Vec<Term<'a>>> {
     let (event, subject) = (&search.event, search.subject.as_deref());
     let object = subject.filter(|_| event.related).map(canonical_object);
-    let topic = |name: &str| Term(Kind::Topic, name.into());
+    let topic = |name: &'a str| Term(Kind::Topic, name);
     // Only the built-in rules are indexed, so a topic with its own is scanned.
-    let derived = |kind, field, value: &Option<String>| {
+    let derived = |kind, field, value: &'a Option<String>| {
         let ruled = event.rules.iter().filter(|rule| value.is_some() && rule.field == field);
         ruled
             .map(|rule| topic(rule.topic.as_str()))
@@ -70,8 +78,8 @@ pub(crate) fn clauses(search: &Search) -> Vec<Vec<Term>> {
             .collect()
     };
     let mut clauses = vec![
-        present([(Kind::Digest, search.sha256.as_deref())]),
-        present([
+        any_of([(Kind::Digest, search.sha256.as_deref())]),
+        any_of([
             (Kind::Subject, subject),
             (Kind::Subject, object.filter(|_| object != subject)),
             (Kind::Object, object),
@@ -80,12 +88,12 @@ pub(crate) fn clauses(search: &Search) -> Vec<Vec<Term>> {
         derived(Kind::Actor, Field::Actor, &event.actor),
         derived(Kind::Action, Field::Action, &event.action),
         derived(Kind::Outcome, Field::Outcome, &event.outcome),
-        present([(Kind::Sender, search.sender.as_deref())]),
+        any_of([(Kind::Sender, search.sender.as_deref())]),
     ];
     clauses.retain(|clause| !clause.is_empty());
     clauses.extend(search.topics.as_ref().map(|all| all.iter().map(|name| topic(name)).collect()));
     if clauses.is_empty() {
-        clauses.push(present([(Kind::Any, Some(""))]));
+        clauses.push(any_of([(Kind::Any, Some(""))]));
     }
     clauses
 }

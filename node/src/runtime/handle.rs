@@ -10,7 +10,7 @@ use crate::{
 };
 use cretoai_client::api::{EvidenceList, NodeStatus};
 use cretoai_control::{keys::SecretKey, report::NodeReport};
-use cretoai_entry::EntryView;
+use cretoai_entry::{EntryView, ExecutedPayload};
 use cretoai_serve::Caller;
 use cretoai_types::{
     Epoch, EpochStep, Hash, Height, NodeId, Origin, Payload, Proposal, PublicKey, Ready, Sequence,
@@ -102,9 +102,22 @@ pub trait NodeHandle: Send + Sync + 'static {
     /// [`Unreadable`].
     fn entries(
         &self,
+        sequence: Sequence,
+        wanted: Option<&[u32]>,
+        each: &mut dyn FnMut(EntryView),
+    ) -> Result<Option<Hash>, Unreadable> {
+        self.executed(sequence, wanted, &mut |it| it.view().into_iter().for_each(&mut *each))
+    }
+
+    /// As [`crate::storage::History::executed`].
+    ///
+    /// # Errors
+    /// [`Unreadable`].
+    fn executed(
+        &self,
         _sequence: Sequence,
         _wanted: Option<&[u32]>,
-        _each: &mut dyn FnMut(EntryView),
+        _each: &mut dyn FnMut(ExecutedPayload<'_>),
     ) -> Result<Option<Hash>, Unreadable> {
         Ok(None)
     }

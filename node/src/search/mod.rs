@@ -222,9 +222,9 @@ impl SearchIndex {
             };
             self.prepare(side, edge)?;
             let mut record = self.read(|index| index.builders[side].record())?;
-            let read = source.read(sequence, None, &mut |entry| {
-                bytes += entry.data.as_ref().map_or(0, String::len) as u64 + 256;
-                record.add(entry);
+            let read = source.events(sequence, &mut |entry, event| {
+                bytes += event.as_ref().map_or(0, Vec::len) as u64 + 256;
+                record.add_event(entry, event.as_deref());
             });
             // Retention deleted the record while it was read, or the node stops.
             if source.held().is_none_or(|(first, _)| first > sequence) {

@@ -90,7 +90,9 @@ impl SearchIndex {
                 if search.descending {
                     entries.reverse();
                 }
-                entries.into_iter().for_each(|entry| pager.offer(entry));
+                for entry in entries {
+                    pager.offer_with(entry, |id| source.payload(id));
+                }
                 if pager.found.next.is_some() {
                     return Ok(pager.found);
                 }

@@ -1,8 +1,8 @@
 //! The ledger as the index sees it.
 
-use crate::runtime::handle::{NodeHandle, Unreadable};
+use crate::runtime::handle::{Lookup, NodeHandle, Unreadable};
 use cretoai_entry::EntryView;
-use cretoai_types::{Hash, Sequence};
+use cretoai_types::{Hash, Outcome, Payload, Sequence};
 
 /// The records from which the index is derived.
 pub(crate) trait Source {
@@ -19,6 +19,14 @@ pub(crate) trait Source {
         wanted: Option<&[u32]>,
         each: &mut dyn FnMut(EntryView),
     ) -> Result<Option<Hash>, Unreadable>;
+    /// All entries of a record, each with its event. The views may lack `id` and `data`.
+    fn events(
+        &self,
+        sequence: u64,
+        each: &mut dyn FnMut(EntryView, Option<Vec<u8>>),
+    ) -> Result<Option<Hash>, Unreadable>;
+    /// A payload that executed, unless it is pruned.
+    fn payload(&self, id: Hash) -> Result<Option<Payload>, Unreadable>;
 }
 
 impl Source for &dyn NodeHandle {
@@ -42,5 +50,26 @@ impl Source for &dyn NodeHandle {
         each: &mut dyn FnMut(EntryView),
     ) -> Result<Option<Hash>, Unreadable> {
         self.entries(Sequence(sequence), wanted, each)
+    }
+
+    fn events(
+        &self,
+        sequence: u64,
+        each: &mut dyn FnMut(EntryView, Option<Vec<u8>>),
+    ) -> Result<Option<Hash>, Unreadable> {
+        self.executed(Sequence(sequence), None, &mut |payload| {
+            if let Some((entry, event)) = payload.parse() {
+                each(entry, event);
+            }
+        })
+    }
+
+    fn payload(&self, id: Hash) -> Result<Option<Payload>, Unreadable> {
+        Ok(match self.lookup(&id)? {
+            Some(Lookup::Final { place, payload }) if place.outcome == Outcome::Executed => {
+                Some(payload)
+            }
+            _ => None,
+        })
     }
 }

@@ -5,7 +5,7 @@ use crate::runtime::handle::Unreadable;
 use cretoai_control::api::encode_base64;
 use cretoai_entry::{Cursor, EntryView, sha256};
 use cretoai_search::{EventFilter, Pager};
-use cretoai_types::Hash;
+use cretoai_types::{Hash, Payload};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, num::NonZeroU64};
@@ -110,6 +110,20 @@ impl Source for Records {
 
     fn is_full(&self) -> bool {
         self.is_full
+    }
+
+    fn events(
+        &self,
+        sequence: u64,
+        each: &mut dyn FnMut(EntryView, Option<Vec<u8>>),
+    ) -> Result<Option<Hash>, Unreadable> {
+        self.read(sequence, None, &mut |it| {
+            each(EntryView { data: None, ..it.clone() }, it.event())
+        })
+    }
+
+    fn payload(&self, _: Hash) -> Result<Option<Payload>, Unreadable> {
+        Ok(None)
     }
 
     fn read(

@@ -1,8 +1,9 @@
 //! The executed payloads of a record that have a topic, with their data.
 
 use crate::{History, StorageError};
-use cretoai_entry::{Cursor, EntryView};
-use cretoai_types::{EncodedVertex, Hash, Outcome, Sequence};
+use cretoai_archive::StoredVertex;
+use cretoai_entry::{Cursor, EntryView, ExecutedPayload};
+use cretoai_types::{EncodedVertex, Hash, Outcome, Payload, Sequence};
 use std::sync::atomic::Ordering;
 
 impl History {
@@ -19,16 +20,56 @@ impl History {
         wanted: Option<&[u32]>,
         each: &mut dyn FnMut(EntryView),
     ) -> Result<Option<Hash>, StorageError> {
+        self.executed(chain_id, sequence, wanted, &mut |it| {
+            it.view().into_iter().for_each(&mut *each)
+        })
+    }
+
+    /// As [`Self::entries`], with the payloads as they are stored.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn executed(
+        &self,
+        chain_id: Hash,
+        sequence: Sequence,
+        wanted: Option<&[u32]>,
+        each: &mut dyn FnMut(ExecutedPayload<'_>),
+    ) -> Result<Option<Hash>, StorageError> {
         let Some(stored) = self.record_at(sequence)? else { return Ok(None) };
         // The bound is read after the record, whose write raised it first.
         if sequence.0 > self.last_with_topic.load(Ordering::Acquire) {
             return Ok(Some(stored.chain_hash));
         }
-        let Some(finalized) = self.finalized(sequence)? else { return Ok(None) };
-        let chain_id = self.domain_of(chain_id, sequence, finalized.epoch)?.chain_id;
-        let time_ms = finalized.record.proposal.time_ms;
+        let chain_id = self.domain_of(chain_id, sequence, stored.epoch)?.chain_id;
+        let time_ms = stored.record.proposal.time_ms;
         let is_wanted = |index: u32| wanted.is_none_or(|all| all.binary_search(&index).is_ok());
+        let mut emit = |index: u32, outcome: Outcome, payload: &Payload| {
+            if outcome == Outcome::Executed && payload.topic.is_some() && is_wanted(index) {
+                let at = Cursor { sequence: sequence.0, index };
+                each(ExecutedPayload { chain_id, at, time_ms, payload });
+            }
+        };
         let mut end = 0;
+        if self.is_sealed(sequence) {
+            // A large record has several blocks. Those after the last wanted entry are not read.
+            for position in 0..stored.record.vertices.len() as u32 {
+                if wanted.is_some_and(|all| all.last().is_none_or(|last| *last < end)) {
+                    break;
+                }
+                let read = |it: &StoredVertex| {
+                    for (payload, outcome) in it.vertex.payloads.iter().zip(&it.outcomes) {
+                        emit(end, *outcome, payload);
+                        end += 1;
+                    }
+                };
+                if self.sealed_vertex_at(sequence, position, read)?.is_none() {
+                    return Ok(None);
+                }
+            }
+            return Ok(Some(stored.chain_hash));
+        }
+        let Some(finalized) = self.finalized(sequence)? else { return Ok(None) };
         for ((author, tip), outcomes) in finalized.places().zip(&finalized.outcomes) {
             let indexes = end..end + outcomes.len() as u32;
             end = indexes.end;
@@ -38,14 +79,8 @@ impl History {
             let bytes = self.encoded_vertex(sequence, author, tip)?;
             let vertex = EncodedVertex::parse(&bytes).map_err(|e| self.unreadable(&e))?;
             for ((payload, outcome), index) in vertex.payloads.iter().zip(outcomes).zip(indexes) {
-                let Some(topic) = &payload.topic else { continue };
-                if *outcome != Outcome::Executed || !is_wanted(index) {
-                    continue;
-                }
-                let data = payload.decode().map_err(|e| self.unreadable(&e))?.data;
-                let (id, at) = (payload.id(chain_id), Cursor { sequence: sequence.0, index });
-                if let Some(entry) = EntryView::new(&id, at, time_ms, topic.as_str(), &data) {
-                    each(entry);
+                if payload.topic.is_some() && is_wanted(index) {
+                    emit(index, *outcome, &payload.decode().map_err(|e| self.unreadable(&e))?);
                 }
             }
         }

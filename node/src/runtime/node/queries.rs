@@ -15,7 +15,7 @@ use bytes::Bytes;
 use cretoai_client::api::{EvidenceList, NodeStatus};
 use cretoai_consensus::Message;
 use cretoai_control::report::NodeReport;
-use cretoai_entry::EntryView;
+use cretoai_entry::ExecutedPayload;
 use cretoai_serve::Caller;
 use cretoai_types::{
     Epoch, EpochStep, Hash, Height, NodeId, Origin, Payload, Proposal, PublicKey, Ready, Sequence,
@@ -166,13 +166,13 @@ impl NodeHandle for Node {
         Ok(self.store.storage().decided(self.facts.chain_id, sequence, topic)?)
     }
 
-    fn entries(
+    fn executed(
         &self,
         sequence: Sequence,
         wanted: Option<&[u32]>,
-        each: &mut dyn FnMut(EntryView),
+        each: &mut dyn FnMut(ExecutedPayload<'_>),
     ) -> Result<Option<Hash>, Unreadable> {
-        Ok(self.store.storage().entries(self.facts.chain_id, sequence, wanted, each)?)
+        Ok(self.store.storage().executed(self.facts.chain_id, sequence, wanted, each)?)
     }
 
     fn is_low_on_space(&self) -> bool {
