@@ -47,7 +47,6 @@ mod read;
 mod socket;
 #[cfg(test)]
 mod testing;
-mod udp;
 
 use crate::{
     metrics::{Metrics, Port},

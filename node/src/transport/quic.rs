@@ -5,7 +5,6 @@ use super::{
     ALPN, EPOCHS_ALPN, HISTORY_ALPN, TransportError,
     nat::stun::Stun,
     socket::{LONGEST_PACKET, Socket as MembersSocket},
-    udp::Udp,
 };
 use aws_lc_rs::hmac;
 use cretoai_control::{
@@ -14,7 +13,7 @@ use cretoai_control::{
 };
 use quinn::{
     AckFrequencyConfig, AsyncUdpSocket, ConnectionError, EndpointConfig, IdleTimeout,
-    MtuDiscoveryConfig, TokioRuntime, TransportConfig, VarInt,
+    MtuDiscoveryConfig, Runtime, TokioRuntime, TransportConfig, VarInt,
     congestion::CubicConfig,
     crypto::rustls::{HandshakeData, QuicClientConfig, QuicServerConfig},
 };
@@ -190,9 +189,8 @@ fn initial_suite() -> Result<Suite, TransportError> {
 
 /// Binds the port of the members' network. The system never fragments what leaves by it.
 pub(super) fn socket(listen: SocketAddr) -> Result<Arc<dyn AsyncUdpSocket>, TransportError> {
-    let socket = bind(listen).and_then(Udp::new);
-    let socket = socket.map_err(|source| TransportError::Bind { address: listen, source })?;
-    Ok(Arc::new(socket))
+    let socket = bind(listen).and_then(|socket| TokioRuntime.wrap_udp_socket(socket));
+    socket.map_err(|source| TransportError::Bind { address: listen, source })
 }
 
 fn bind(listen: SocketAddr) -> io::Result<UdpSocket> {
