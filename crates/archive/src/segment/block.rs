@@ -18,8 +18,12 @@ const MAX_BODY: usize = MAX_FRAMES + (64 << 10);
 /// The largest block, in bytes.
 pub const MAX_BLOCK: usize = PREFIX + MAX_HEADER + MAX_BODY + MAX_FRAME;
 
-/// zstd's default. It passes over incompressible data at several hundred MB/s.
-const LEVEL: i32 = 3;
+/// The zstd level for a body of this size. Large blocks come from a busy chain, where sealing
+/// competes with clients. On them level 1 is several times faster than the default, above all on
+/// encrypted payloads, and entries get no larger.
+const fn level(bytes: usize) -> i32 {
+    if bytes < 64 << 10 { 3 } else { 1 }
+}
 
 /// The length and CRC-32 of a part of a block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
@@ -199,7 +203,7 @@ impl Block {
         }
         let plain = Frame::concat(&frames)?;
         let mut body = vec![0; zstd_safe::compress_bound(plain.len())];
-        let length = zstd_safe::compress(body.as_mut_slice(), &plain, LEVEL)
+        let length = zstd_safe::compress(body.as_mut_slice(), &plain, level(plain.len()))
             .map_err(|code| SegmentError::Invalid(zstd_safe::get_error_name(code).to_owned()))?;
         body.truncate(length);
         let certificate = certificate.map(|it| skippable(CERTIFICATE_MAGIC, &encode(it)));
