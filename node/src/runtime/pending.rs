@@ -7,7 +7,10 @@
 use super::handle::{Place, SubmitError, SubmitTicket};
 use cretoai_serve::Caller;
 use cretoai_types::{Hash, Payload};
-use std::{collections::HashMap, time::Instant};
+use std::{
+    collections::HashMap,
+    time::{Duration, Instant},
+};
 use tokio::sync::oneshot;
 
 /// The most bytes of all payloads. The engine may hold as many unsealed, so it never refuses an
@@ -19,6 +22,10 @@ const MOST: usize = 65_536;
 const MOST_CLIENTS: usize = 64;
 /// An address may hold so many times as much as it leaves free. A single one gets three quarters.
 const SHARE: usize = 3;
+/// The node is overloaded while payloads take this long and so many wait. A longer queue would
+/// add only latency, and end in timeouts that leave clients without an outcome.
+const OVERLOAD_LATENCY: Duration = Duration::from_secs(1);
+const OVERLOAD_BACKLOG: usize = 1_024;
 
 /// The payloads by their ids.
 #[derive(Default)]
@@ -28,6 +35,8 @@ pub(super) struct Pending {
     by_caller: HashMap<Option<Caller>, Held>,
     /// The time of the newest outcome, or else of the first payload, while any waits.
     waits_since: Option<Instant>,
+    /// How long the payload with the newest outcome waited, while any waits.
+    latency: Duration,
 }
 
 /// The payloads of one address.
@@ -83,7 +92,11 @@ impl Pending {
     /// Whether there is room for one more payload of this caller.
     fn has_room(&self, caller: Option<Caller>, bytes: usize) -> bool {
         let own = self.by_caller.get(&caller).copied().unwrap_or_default();
-        fits(own.bytes, self.bytes, bytes, MOST_BYTES)
+        let is_overloaded =
+            self.latency > OVERLOAD_LATENCY && self.payloads.len() >= OVERLOAD_BACKLOG;
+        let has_average_share = own.payloads * self.by_caller.len() >= self.payloads.len();
+        !(is_overloaded && has_average_share)
+            && fits(own.bytes, self.bytes, bytes, MOST_BYTES)
             && fits(own.payloads, self.payloads.len(), 1, MOST)
     }
 
@@ -114,6 +127,7 @@ impl Pending {
     pub(super) fn remove(&mut self, id: &Hash) -> Option<Waiting> {
         let waiting = self.payloads.remove(id)?;
         self.waits_since = (!self.payloads.is_empty()).then(Instant::now);
+        self.latency = self.waits_since.map_or(Duration::ZERO, |now| now - waiting.since);
         self.bytes -= waiting.bytes;
         if let Some(own) = self.by_caller.get_mut(&waiting.caller) {
             own.payloads -= 1;
@@ -129,7 +143,30 @@ impl Pending {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::{net::IpAddr, time::Duration};
+    use std::net::IpAddr;
+
+    #[test]
+    fn slow_backlog_refuses_its_heavy_callers_until_it_is_fast_or_short() {
+        let mut pending = Pending::default();
+        let [heavy, light] = [1, 2].map(|last| Some(Caller::from(IpAddr::from([10, 0, 0, last]))));
+        let id = |number: usize| Hash::of_bytes(&number.to_be_bytes());
+        for number in 0..OVERLOAD_BACKLOG + 2 {
+            pending.add(
+                id(number),
+                if number == 9 { light } else { heavy },
+                1,
+                oneshot::channel().0,
+            );
+        }
+        let mut finalize = |number: usize, latency: Duration| {
+            pending.payloads.entry(id(number)).and_modify(|it| it.since = Instant::now() - latency);
+            pending.remove(&id(number));
+            [heavy, light].map(|caller| pending.has_room(caller, 1))
+        };
+        assert_eq!(finalize(0, 2 * OVERLOAD_LATENCY), [false, true]);
+        assert_eq!(finalize(1, Duration::ZERO), [true, true]);
+        assert_eq!(finalize(2, 2 * OVERLOAD_LATENCY), [true, true]);
+    }
 
     #[test]
     fn payloads_wait_for_as_long_as_none_gets_its_outcome() {
