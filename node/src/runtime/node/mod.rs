@@ -2,6 +2,7 @@
 
 mod publisher;
 mod queries;
+mod record_cache;
 mod shutdown;
 mod volume;
 
@@ -21,6 +22,7 @@ use crate::{config::Config, metrics::Metrics, sync::lock, transport::Transport};
 use cretoai_consensus::engine::Engine;
 use cretoai_control::{keys::SecretKey, report::StorageStatus};
 use cretoai_types::{Genesis, Hash, Sequence};
+use record_cache::RecordCache;
 use std::{
     sync::{Arc, Mutex, OnceLock},
     thread::JoinHandle,
@@ -52,6 +54,7 @@ pub struct Node {
     traces: Mutex<Option<Traces>>,
     threads: OnceLock<Mutex<Option<Threads>>>,
     pending: Mutex<Pending>,
+    records: Mutex<RecordCache>,
     snapshot: Mutex<Snapshot>,
     /// The newest measurement of the volume.
     volume: Mutex<Option<StorageStatus>>,
@@ -94,6 +97,7 @@ impl Node {
             traces: Mutex::new(Traces::start(&config, chain_id)),
             threads: OnceLock::new(),
             pending: Mutex::default(),
+            records: Mutex::default(),
             snapshot: Mutex::new(snapshot),
             volume: Mutex::default(),
             newest: watch::Sender::new(Some(engine.state().sequence)),

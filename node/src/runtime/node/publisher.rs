@@ -10,7 +10,7 @@ use cretoai_consensus::{
     engine::{Engine, Execution, Turn, Write},
 };
 use cretoai_types::{Member, NodeId, Outcome, Sequence};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 impl Node {
     /// Notes how long a turn with events took, and how many events wait.
@@ -36,6 +36,7 @@ impl Node {
         if let Some(traces) = &*lock(&self.traces) {
             traces.turned(turn);
         }
+        lock(&self.records).update(Instant::now(), &turn.executions);
         let mut snapshot = lock(&self.snapshot);
         if let Some((left, reason)) = turn.left {
             let name = |view| {

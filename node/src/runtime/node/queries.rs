@@ -1,6 +1,6 @@
 //! The [`NodeHandle`] of a running node: submissions, lookups and status.
 
-use super::Node;
+use super::{Node, record_cache::CachedRecord};
 use crate::{
     cli::evidence_file,
     runtime::{
@@ -26,6 +26,11 @@ use std::ops::RangeInclusive;
 use tokio::sync::watch;
 
 impl Node {
+    fn cached(&self, sequence: Sequence) -> Option<CachedRecord> {
+        let cached = lock(&self.records).get(sequence);
+        cached.filter(|_| self.pruned().is_none_or(|first| first <= sequence))
+    }
+
     /// A payload that a decision ordered.
     fn stored(&self, id: &Hash) -> Result<Option<Lookup>, Unreadable> {
         let storage = self.store.storage();
@@ -163,6 +168,9 @@ impl NodeHandle for Node {
         sequence: Sequence,
         topic: Option<&Topic>,
     ) -> Result<Option<Decided>, Unreadable> {
+        if let Some(record) = self.cached(sequence) {
+            return Ok(Some(record.decided(topic)));
+        }
         Ok(self.store.storage().decided(self.facts.chain_id, sequence, topic)?)
     }
 
@@ -172,6 +180,11 @@ impl NodeHandle for Node {
         wanted: Option<&[u32]>,
         each: &mut dyn FnMut(ExecutedPayload<'_>),
     ) -> Result<Option<Hash>, Unreadable> {
+        if wanted.is_none()
+            && let Some(record) = self.cached(sequence)
+        {
+            return Ok(Some(record.executed(self.facts.chain_id, each)));
+        }
         Ok(self.store.storage().executed(self.facts.chain_id, sequence, wanted, each)?)
     }
 
