@@ -88,11 +88,13 @@ impl Lines {
     /// The next whole event. Its lines may come in pieces.
     fn event(&mut self) -> Option<Event> {
         let mut found = None;
-        while let Some(length) = self.unread.get(self.searched..)?.iter().position(|b| *b == b'\n')
-        {
+        while let Some(length) = memchr::memchr(b'\n', self.unread.get(self.searched..)?) {
             let end = self.searched + length;
             let line = self.unread.get(self.begin..end)?;
-            let line = String::from_utf8_lossy(line.strip_suffix(b"\r").unwrap_or(line));
+            let line = line.strip_suffix(b"\r").unwrap_or(line);
+            // The strict check is many times faster.
+            let line =
+                str::from_utf8(line).map_or_else(|_| String::from_utf8_lossy(line), Into::into);
             (self.begin, self.searched) = (end + 1, end + 1);
             if line.is_empty() {
                 if std::mem::take(&mut self.any) {

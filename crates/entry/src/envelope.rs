@@ -196,7 +196,11 @@ pub fn read(payload: &[u8]) -> Option<Stored> {
     if !payload.starts_with(PREFIX) {
         return None;
     }
-    let wire: Wire<'_> = serde_json::from_slice(payload).ok()?;
+    let wire: Wire<'_> = match str::from_utf8(payload) {
+        // One check of the whole is faster than one of each string.
+        Ok(text) => serde_json::from_str(text).ok()?,
+        Err(_) => serde_json::from_slice(payload).ok()?,
+    };
     match wire.r#type {
         ENTRY => read_entry(wire, payload).map(Stored::Entry),
         PART => {

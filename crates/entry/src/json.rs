@@ -9,11 +9,28 @@ use std::borrow::Cow;
 /// The deepest nesting that all common parsers accept.
 pub const MAX_DEPTH: usize = 100;
 
+/// Most strings are so short that a call of `memchr2` costs more than their search.
+fn quote_or_escape(text: &[u8]) -> Option<usize> {
+    const ONES: u128 = u128::MAX / 0xff;
+    if let Some(head) = text.first_chunk().copied().map(u128::from_le_bytes) {
+        // Its lowest set bit is in the first byte that is equal.
+        let equal = |byte: u8| {
+            let difference = head ^ (ONES * u128::from(byte));
+            difference.wrapping_sub(ONES) & !difference & (ONES << 7)
+        };
+        let found = equal(b'"') | equal(b'\\');
+        if found != 0 {
+            return Some(found.trailing_zeros() as usize / 8);
+        }
+    }
+    memchr::memchr2(b'"', b'\\', text)
+}
+
 /// The offset after the string that opens at `start`.
 fn string_end(json: &[u8], start: usize) -> Option<usize> {
     let mut at = start + 1;
     loop {
-        at += memchr::memchr2(b'"', b'\\', json.get(at..)?)?;
+        at += quote_or_escape(json.get(at..)?)?;
         if json[at] == b'"' {
             return Some(at + 1);
         }
@@ -132,7 +149,9 @@ pub fn scalar(json: &[u8]) -> Option<Cow<'_, str>> {
             serde_json::from_str(&String::from_utf8_lossy(json))
                 .map_or_else(|_| String::from_utf8_lossy(text), Cow::Owned),
         ),
-        [b'"', text @ .., b'"'] => Some(String::from_utf8_lossy(text)),
+        [b'"', text @ .., b'"'] => {
+            Some(str::from_utf8(text).map_or_else(|_| String::from_utf8_lossy(text), Cow::Borrowed))
+        }
         [b'-' | b'0'..=b'9', ..] => Some(String::from_utf8_lossy(json)),
         _ => None,
     }
@@ -160,4 +179,18 @@ pub fn pointer<'a>(json: &'a [u8], pointer: &str) -> Option<&'a [u8]> {
         b'[' => elements(value).nth(token.parse().ok()?),
         _ => member(value, &token),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn first_quote_or_escape_is_found_among_any_bytes() {
+        for (filler, at) in (0..=u8::MAX).flat_map(|byte| (0..20).map(move |at| (byte, at))) {
+            for wanted in *b"\"\\" {
+                let mut text = [filler; 20];
+                text[at] = wanted;
+                assert_eq!(super::quote_or_escape(&text), memchr::memchr2(b'"', b'\\', &text));
+            }
+        }
+    }
 }

@@ -8,7 +8,8 @@ use crate::{
     naming::BatchDefaults,
     openapi::Refusal,
     parameters::bad_query,
-    payloads::{BATCH, check_content_type, read_body},
+    payloads::{BATCH, BINARY_BATCH, check_content_type, has_type_of, read_body},
+    relay::{self, ACCEPT_POST, PAYLOAD_LIST},
     request::{Api, of},
     spelling::{SUBMIT, check_spelling},
     submit::Settled,
@@ -18,6 +19,7 @@ use axum::{
     Extension, Json,
     extract::{Query, Request, State, rejection::QueryRejection},
     http::{StatusCode, request::Parts},
+    response::{IntoResponse, Response},
     routing::post,
 };
 use cretoai_client::api::{Batch, BatchAnswer, BatchAnswers, Problem};
@@ -81,8 +83,12 @@ async fn submit_batch(
     writer: Writer,
     tally: Option<Extension<Tally>>,
     request: Request,
-) -> Result<Json<BatchAnswers>, ApiError> {
+) -> Result<Response, ApiError> {
     let caller = of(caller);
+    if writer.is_relay() && has_type_of(request.headers(), &BINARY_BATCH) {
+        let status = relay::submit(&api, caller, &writer, request).await;
+        return Ok(status.inspect_err(|_| api.ledger.count_refusal())?.into_response());
+    }
     let answers = async {
         let Query(query) = query.map_err(bad_query)?;
         check_spelling(request.uri(), SUBMIT)?;
@@ -104,7 +110,8 @@ async fn submit_batch(
     if answers.is_err() {
         api.ledger.count_refusal();
     }
-    answers.and_then(unless_not_ready).map(Json)
+    let offer = writer.is_relay().then_some([(ACCEPT_POST, PAYLOAD_LIST)]);
+    Ok((offer, Json(unless_not_ready(answers?)?)).into_response())
 }
 
 /// Refuses the whole batch if the server takes nothing now: clients and proxies turn to another one

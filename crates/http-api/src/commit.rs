@@ -21,7 +21,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-const WINDOW_PAYLOADS: usize = 1_024;
+pub(crate) const WINDOW_PAYLOADS: usize = 1_024;
 pub(crate) const WINDOW_BYTES: usize = 2 << 20;
 /// How long a window may take. OpenTelemetry exporters, the least patient shippers, wait 10 s.
 const TIMEOUT: Duration = Duration::from_secs(5);

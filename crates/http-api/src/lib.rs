@@ -36,6 +36,7 @@ mod payloads;
 mod proposals;
 mod receipts;
 mod records;
+mod relay;
 mod request;
 mod router;
 mod search;
@@ -59,6 +60,7 @@ pub use ledger::{
 };
 pub use metrics::IntakeMetrics;
 pub use openapi::Description;
+pub use relay::{ACCEPT_POST, PAYLOAD_LIST};
 pub use request::unix_ms;
 pub use router::router;
 pub use shipper::{Sender, is_hec_probe, is_intake_path};

@@ -43,6 +43,8 @@ pub(crate) const JSON: Form =
 /// Several payloads.
 pub(crate) const BATCH: Form =
     Form { what: "a batch", content_type: "application/json", most: 4 << 20 };
+/// Several payloads from a gateway.
+pub(crate) const BINARY_BATCH: Form = Form { content_type: crate::PAYLOAD_LIST, ..BATCH };
 /// The events of a log shipper, in any of the intake's types.
 pub(crate) const INTAKE: Form =
     Form { what: "a request", content_type: "*/*", most: cretoai_intake::MAX_BODY_BYTES };

@@ -58,6 +58,11 @@ impl Writer {
         Self { topics, rules: api.ledger.intake_rules(), relay }
     }
 
+    /// Whether the request relays entries, and may write to any topic.
+    pub(crate) fn is_relay(&self) -> bool {
+        self.relay != Relay::No && self.topics.is_none()
+    }
+
     /// Rejects a raw payload that a reader could mistake for an entry.
     pub(crate) fn check(&self, topic: Option<&Topic>, data: &[u8]) -> Result<(), ApiError> {
         let is_reserved = |topic: &&Topic| self.rules.iter().any(|all| all.get(topic).is_some());

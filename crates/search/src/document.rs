@@ -22,6 +22,8 @@ pub fn readable(content_type: &str, event: &[u8]) -> String {
 #[derive(Default)]
 pub(crate) struct Document<'a> {
     members: Vec<(Cow<'a, str>, &'a [u8])>,
+    /// The union of [`prefix_bit`] over their names.
+    prefixes: u128,
     /// Nested keys are joined by dots.
     attributes: Vec<(String, String)>,
     /// The text of an OTLP body or of a HEC event, which may be JSON itself.
@@ -56,6 +58,16 @@ fn descend(value: &[u8], path: &[&str], depth: usize, found: &mut Vec<String>) {
         }
         (Some(b't' | b'f'), None) => found.push(String::from_utf8_lossy(value).into()),
         (_, None) => found.extend(json::scalar(value).map(String::from)),
+    }
+}
+
+/// A bit that a dotted path shares with each name that it can begin with.
+const fn prefix_bit(name: &str) -> u128 {
+    match *name.as_bytes() {
+        [a, b, c, ..] if a != b'.' && b != b'.' && c != b'.' => {
+            1 << ((a as u32 * 49 + b as u32 * 7 + c as u32) % u128::BITS)
+        }
+        _ => 1,
     }
 }
 
@@ -94,6 +106,8 @@ impl<'a> Document<'a> {
         document
             .members
             .splice(..0, inner.into_iter().flatten().flat_map(json::members).take(MAX_VALUES));
+        document.prefixes =
+            document.members.iter().fold(0, |all, (name, _)| all | prefix_bit(name));
         document
     }
 
@@ -181,14 +195,17 @@ impl<'a> Document<'a> {
 
     /// Rules out most of the built-in paths without allocating.
     fn may_have(&self, path: &str) -> bool {
-        let ends_step = |at: usize| at == path.len() || path.as_bytes().get(at) == Some(&b'.');
-        self.members.iter().any(|(name, _)| ends_step(name.len()) && path.starts_with(&**name))
+        let bit = prefix_bit(path);
+        let has =
+            |(name, _): &(Cow<'_, str>, _)| prefix_bit(name) == bit && path.starts_with(&**name);
+        (self.prefixes & bit != 0 && self.members.iter().any(has))
             || self.attributes.iter().any(|(key, _)| key == path)
             || self.json_body().is_some()
     }
 
     /// The first value at one of the paths that is not empty.
     pub(crate) fn first(&self, paths: &[&str]) -> Option<String> {
-        paths.iter().find_map(|path| self.values(path).into_iter().find(|value| !value.is_empty()))
+        let mut paths = paths.iter().filter(|path| path.starts_with('/') || self.may_have(path));
+        paths.find_map(|path| self.values(path).into_iter().find(|value| !value.is_empty()))
     }
 }

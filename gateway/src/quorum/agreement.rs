@@ -96,14 +96,20 @@ impl Belief {
     }
 
     /// Notes a record of this many bytes that a validator reported.
-    pub(crate) fn tell(&mut self, node: NodeId, record: RecordView, bytes: usize) -> Heard {
+    pub(crate) fn tell(
+        &mut self,
+        node: NodeId,
+        record: impl Into<Arc<RecordView>>,
+        bytes: usize,
+    ) -> Heard {
+        let record = record.into();
         let mut heard = Heard::default();
         if !self.members.contains(&node) {
             return heard;
         }
         let sequence = record.sequence;
         if sequence < self.next {
-            if self.recent(sequence).is_some_and(|believed| **believed != record) {
+            if self.recent(sequence).is_some_and(|believed| *believed != record) {
                 heard.liars.insert(node);
             }
             return heard;
@@ -113,12 +119,11 @@ impl Belief {
         if versions.iter().any(|told| told.by.contains(&node)) {
             return heard;
         }
-        match versions.iter_mut().find(|told| *told.record == record) {
+        match versions.iter_mut().find(|told| told.record == record) {
             Some(version) => {
                 version.by.insert(node);
             }
             None => {
-                let record = Arc::new(record);
                 versions.push(Version { record, bytes, by: BTreeSet::from([node]) });
             }
         }

@@ -1,22 +1,21 @@
 //! Batched submission of entries.
 
 use super::{backend::QuorumBackend, members::Node};
-use axum::{
-    body::Bytes,
-    http::{Request, StatusCode, header},
+use axum::http::{Request, StatusCode, header};
+use cretoai_client::{
+    Answer,
+    api::{Batch, BatchAnswers, BatchedPayload, Problem},
 };
-use cretoai_client::api::{Batch, BatchAnswers, BatchedPayload, Problem};
 use cretoai_control::api::encode_base64;
-use cretoai_http_api::{ApiError, RELAYED, not_final};
-use cretoai_types::{Hash, Outcome, Payload};
-use futures::future::try_join_all;
+use cretoai_http_api::{ACCEPT_POST, ApiError, PAYLOAD_LIST, RELAYED, not_final};
+use cretoai_types::{Hash, Outcome, Payload, encode};
 use std::{
     sync::atomic::{AtomicBool, Ordering::Relaxed},
     time::Duration,
 };
 use tokio::time::{sleep, timeout};
 
-/// The most payloads in a batch.
+/// The most payloads in a JSON batch.
 const BATCH: usize = 256;
 /// The size of the largest response to a batch, in bytes.
 const RESPONSE_BYTES: usize = 1 << 20;
@@ -43,30 +42,48 @@ fn refused(problem: &Problem) -> Refused {
     })
 }
 
-fn batch_request(payloads: &[&Payload]) -> Option<Request<Bytes>> {
+fn json_batch(payloads: &[&Payload]) -> Option<Vec<u8>> {
     let batched = |payload: &&Payload| BatchedPayload {
         data: encode_base64(&payload.data),
         topic: payload.topic.clone().map(String::from),
         idempotency_key: Some(hex::encode(payload.key)),
         valid_until: Some(payload.valid_until_ms),
     };
-    let body = serde_json::to_vec(&Batch { payloads: payloads.iter().map(batched).collect() });
+    serde_json::to_vec(&Batch { payloads: payloads.iter().map(batched).collect() }).ok()
+}
+
+async fn post(node: &Node, content_type: &str, body: Vec<u8>) -> Result<Answer, Refused> {
     let request = Request::post("/v1/payloads:batch?wait=0")
-        .header(header::CONTENT_TYPE, "application/json")
+        .header(header::CONTENT_TYPE, content_type)
         .header(RELAYED, "1");
-    request.body(body.ok()?.into()).ok()
+    let request = request.body(body.into()).map_err(|_| Refused::Busy)?;
+    let _permit = node.submissions.acquire().await;
+    node.server.exchange(request, RESPONSE_BYTES, HEDGE).await.map_err(|error| {
+        // The node may return with an older release.
+        node.accepts_binary.store(false, Relaxed);
+        if error.may_have_arrived() {
+            Refused::Busy
+        } else {
+            Refused::Unavailable(error.to_string())
+        }
+    })
 }
 
 /// Sends payloads to one node, one batch after the other, so that its lane keeps their order.
 async fn relay(node: &Node, payloads: &[&Payload]) -> Result<(), Refused> {
+    if node.accepts_binary.load(Relaxed) {
+        match post(node, PAYLOAD_LIST, encode(&payloads)).await?.status {
+            StatusCode::ACCEPTED => return Ok(()),
+            StatusCode::TOO_MANY_REQUESTS => return Err(Refused::Busy),
+            // Every release takes JSON, and gives a result for each payload.
+            _ => {}
+        }
+    }
     for batch in payloads.chunks(BATCH) {
-        let request = batch_request(batch).ok_or(Refused::Busy)?;
-        let _permit = node.submissions.acquire().await;
-        let response = match node.server.exchange(request, RESPONSE_BYTES, HEDGE).await {
-            Ok(response) => response,
-            Err(error) if error.may_have_arrived() => return Err(Refused::Busy),
-            Err(error) => return Err(Refused::Unavailable(error.to_string())),
-        };
+        let response =
+            post(node, "application/json", json_batch(batch).ok_or(Refused::Busy)?).await?;
+        let is_offered = response.header(ACCEPT_POST.as_str()) == Some(PAYLOAD_LIST);
+        node.accepts_binary.store(is_offered, Relaxed);
         if let Some(problem) = response.problem() {
             return Err(refused(&problem));
         }
@@ -101,9 +118,17 @@ impl QuorumBackend {
                 is_final.then_some(id).ok_or_else(not_final)
             });
         }
+        // A lane keeps their order, so only the first of each record needs a wakeup.
+        let in_order = async {
+            let mut ids = Vec::with_capacity(payloads.len());
+            for outcome in outcomes {
+                ids.push(outcome.await?);
+            }
+            Ok(ids)
+        };
         tokio::select! {
             biased;
-            ids = timeout(limit, try_join_all(outcomes)) => ids.map_err(|_| not_final())?,
+            ids = timeout(limit, in_order) => ids.map_err(|_| not_final())?,
             error = self.relay_in_turn(payloads, &executed) => Err(error),
         }
     }

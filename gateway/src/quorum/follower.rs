@@ -28,7 +28,7 @@ use std::{
     },
     time::{Duration, Instant},
 };
-use stream::Followers;
+use stream::{Followers, Parser};
 use tokio::{
     sync::{Notify, oneshot, watch},
     time::{sleep, sleep_until},
@@ -76,6 +76,7 @@ pub(crate) struct Chain {
     members: watch::Sender<Arc<Members>>,
     trust: Mutex<Trust>,
     pub(super) pages: Pages,
+    parser: Parser,
     state: Mutex<Option<State>>,
     /// The nodes that run another chain, each with the id of that chain.
     elsewhere: Mutex<BTreeMap<NodeId, String>>,
@@ -111,6 +112,10 @@ impl Expected<'_> {
 
 impl Drop for Expected<'_> {
     fn drop(&mut self) {
+        // Its entry was removed when the place was sent.
+        if self.place.is_terminated() {
+            return;
+        }
         self.place.close();
         if let Some(state) = &mut *self.chain.state()
             && let Some(clients) = state.waiting.get_mut(&self.id)
@@ -148,6 +153,7 @@ impl Chain {
             members: watch::Sender::new(Arc::new(members)),
             trust: Mutex::new(Trust { steps: Steps::new(), epochs, distrust: None }),
             pages: Pages::default(),
+            parser: Parser::default(),
             forked: Mutex::default(),
             state: Mutex::new(None),
             elsewhere: Mutex::default(),

@@ -4,7 +4,12 @@ use cretoai_client::{Credentials, Error, Server};
 use cretoai_control::{keys::SecretKey, tls::Expect};
 use cretoai_types::{Member, NodeId, PublicKey, Validators};
 use hyper::Uri;
-use std::{collections::BTreeMap, str::FromStr, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    str::FromStr,
+    sync::{Arc, atomic::AtomicBool},
+    time::Duration,
+};
 use tokio::{net::lookup_host, sync::Semaphore, time::timeout};
 
 /// The most payloads on their way to one node. Each of them needs a connection of its own, and a
@@ -78,7 +83,7 @@ impl Addresses {
         let Member { id, name, key, .. } = member.clone();
         let server = self.server(&name, Expect::Key(key.clone()))?;
         let submissions = Arc::new(Semaphore::new(SUBMISSIONS));
-        Ok(Node { id, name, key, server, submissions })
+        Ok(Node { id, name, key, server, submissions, accepts_binary: Arc::default() })
     }
 }
 
@@ -122,6 +127,8 @@ pub(crate) struct Node {
     pub(crate) server: Server,
     /// The places for payloads on their way.
     pub(crate) submissions: Arc<Semaphore>,
+    /// Whether it has offered to take binary batches.
+    pub(crate) accepts_binary: Arc<AtomicBool>,
 }
 
 /// The reason why the validators cannot be reached.

@@ -5,7 +5,8 @@ use clap::Parser;
 use cretoai_client::{Answer, Client, Credentials, LogEvent, Query, Server};
 use cretoai_control::{api::encode_base64, client::ControlClient, keys::SecretKey};
 use cretoai_entry::{EntryPage, EntryView, Metadata, salted, sha256};
-use cretoai_types::PublicKey;
+use cretoai_http_api::{PAYLOAD_LIST, unix_ms};
+use cretoai_types::{Payload, PublicKey, encode};
 use hyper::{Request, client::conn::http2::handshake};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::{Value, json};
@@ -220,6 +221,9 @@ async fn large_binary_and_personal_events_are_stored_by_their_rules() {
     assert_eq!(entry.attributes.unwrap()["source"], "/shop");
     assert!(root.get(&format!("/v1/entries/{}", entry.id)).await.body == large);
 
+    assert_eq!(root.only("contains=0123456789").await.id, entry.id);
+    assert_eq!(root.search("contains=9876543210").await, []);
+
     root.ingest("people", &[TEXT], b"born 1970").await;
     let digest = salted(SALT.as_bytes(), b"born 1970");
     let entry = root.only(&format!("sha256={digest}")).await;
@@ -262,6 +266,14 @@ async fn raw_write_cannot_imitate_an_entry_and_a_bad_request_stores_nothing() {
         let results: Value = response.json().unwrap();
         assert_eq!(results["answers"][0]["problem"]["code"], "reserved_envelope");
     }
+    let valid_until_ms = unix_ms() + 40_000;
+    let list = |data| encode(&vec![Payload { key: [0; 16], valid_until_ms, topic: None, data }]);
+    let (path, binary) = ("/v1/payloads:batch", [("content-type", PAYLOAD_LIST), RELAYED]);
+    assert_eq!(code(&node.try_post(path, &binary, &list(forged)).await), reserved);
+    assert_eq!(root.try_post(path, &binary, &list(vec![1])).await.status, 415);
+    assert_eq!(node.try_post(path, &binary, &list(vec![1])).await.status, 202);
+    let response = node.try_post(path, &[JSON, RELAYED], batch.as_bytes()).await;
+    assert_eq!(response.header("accept-post"), Some(PAYLOAD_LIST));
     // A gateway that the nodes do not know cannot name a sender either.
     let response = root.try_post("/v1/intake/any", &[TEXT], b"x").await;
     assert!(response.status == 503 && response.message().contains("--key"), "{response:?}");
@@ -380,6 +392,25 @@ async fn shippers_are_answered_in_their_protocols_and_refusals_are_counted() {
     let shop = Caller::new(cluster.gateway, "shop");
     assert_eq!(shop.texts("").await, events);
     assert_eq!(shop.texts("subject=7").await, events[..1]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn large_records_are_the_same_from_the_cache_and_from_the_store() {
+    let cluster = cluster().await;
+    let root = Caller::new(cluster.gateway, "root");
+    let lines: Vec<String> = (0..400).map(|number| format!("line {number}")).collect();
+    // Each node gets its first batch as JSON, and its second in the binary form.
+    for request in lines.chunks(50) {
+        root.ingest("any", &[TEXT], request.join("\n").as_bytes()).await;
+    }
+    assert_eq!(root.texts("topic=any").await, lines);
+    let path = "/v1/records?topic=any";
+    let streamed: Value = root.get(path).await.json().unwrap();
+    cluster.admit_gateway(false).await;
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    let node = Caller::new(cluster.all[0].clients, "none");
+    node.ingest("other", &[TEXT], b"a later record").await;
+    assert_eq!(node.get(path).await.json::<Value>().unwrap()["records"], streamed["records"]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

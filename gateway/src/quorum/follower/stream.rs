@@ -6,12 +6,36 @@ use cretoai_client::{Error, api::RecordView};
 use cretoai_types::{NodeId, PublicKey};
 use futures::FutureExt;
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, VecDeque},
     panic::AssertUnwindSafe,
-    sync::Arc,
+    sync::{Arc, Mutex, PoisonError},
     time::{Duration, Instant},
 };
 use tokio::{task::JoinHandle, time::sleep};
+
+/// The number of parsed records that are kept, and the longest text of one.
+const PARSED: usize = 4;
+const PARSED_BYTES: usize = 1 << 20;
+
+/// Parses a record once, if several nodes send the same text at about the same time.
+#[derive(Default)]
+pub(super) struct Parser(Mutex<VecDeque<(String, Arc<RecordView>)>>);
+
+impl Parser {
+    fn parse(&self, text: String) -> Option<Arc<RecordView>> {
+        let recent = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, record)) = recent().iter().find(|(known, _)| *known == text) {
+            return Some(Arc::clone(record));
+        }
+        let record = Arc::new(serde_json::from_str::<RecordView>(&text).ok()?);
+        if text.len() <= PARSED_BYTES {
+            let mut recent = recent();
+            recent.push_front((text, Arc::clone(&record)));
+            recent.truncate(PARSED);
+        }
+        Some(record)
+    }
+}
 
 impl Chain {
     /// Follows one node, until the task is dropped.
@@ -83,13 +107,11 @@ impl Chain {
                 return true;
             }
             let bytes = event.data.len();
-            let record = serde_json::from_str::<RecordView>(&event.data);
-            // The record may have to wait, and the text of a large one has up to 35 MiB.
-            drop(event);
-            let Some(record) = record.ok().filter(|record| record.sequence == expected) else {
+            let record = self.parser.parse(event.data);
+            let Some(record) = record.filter(|record| record.sequence == expected) else {
                 return false;
             };
-            if !self.are_within_epochs(std::slice::from_ref(&record)) {
+            if !self.are_within_epochs(std::slice::from_ref(&*record)) {
                 self.metrics.dissent(node.id);
                 return false;
             }
