@@ -10,7 +10,7 @@ use cretoai_client::api::VertexView;
 use cretoai_entry::{Cursor, SourceList};
 use cretoai_http_api::ApiError;
 use cretoai_search::{Census, Found, Pager, Part, Search, records_with_key};
-use cretoai_types::{Hash, Height, NodeId, Outcome, Sequence};
+use cretoai_types::{Hash, Height, NodeId, Outcome, Payload, Sequence};
 use std::{num::NonZeroU64, rc::Rc};
 
 /// The recently used objects in which a lookup starts: most follow a search or another lookup.
@@ -36,10 +36,12 @@ impl<'a> Scan<'a> {
                     end = Cursor { sequence: span.first, index: 0 };
                 }
                 for at in candidates {
-                    scan.record(at.sequence)?
-                        .entry(at.index)
-                        .into_iter()
-                        .for_each(|it| pager.offer(it));
+                    let Some(entry) = scan.record(at.sequence)?.entry(at.index) else { continue };
+                    let mut result = Ok(());
+                    pager.offer_with(entry, |id| {
+                        scan.executed(id).map_err(|error| result = Err(error))
+                    });
+                    result?;
                     if pager.found.next.is_some() {
                         return Ok(pager.found.next);
                     }
@@ -92,6 +94,13 @@ impl<'a> Scan<'a> {
                 results.find_map(Result::transpose).transpose()
             },
         )
+    }
+
+    fn executed(&mut self, id: Hash) -> Result<Option<Payload>, ApiError> {
+        Ok(self.locate(id)?.and_then(|(record, index)| {
+            let (leaf, payload) = &record.payloads[index];
+            (leaf.outcome == Outcome::Executed).then(|| payload.clone())
+        }))
     }
 
     /// The record and index at which a payload executed, or else those of its newest outcome.

@@ -3,9 +3,9 @@
 use super::{
     Bench, Release, TIMEOUT,
     backups::Bucket,
-    elapsed_ms,
-    entries::fill,
-    middle, server,
+    elapsed_ms, middle,
+    search::fill,
+    server,
     table::{self, Bar},
 };
 use crate::nodes::{self, COUNT, GENESIS, Nodes, Programs, Setup, patiently, status};
