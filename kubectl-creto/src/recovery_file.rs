@@ -140,6 +140,11 @@ pub async fn save(scope: &Scope, wanted: &Save) -> Result<String, Error> {
     let saved = serde_json::to_string(&digests(&spec, &secrets, &config_maps))?;
     let list = spec.api.iter().any(|api| api.authenticates()).then(|| list_secret(name));
     secrets.extend(fetch(scope, list).await?);
+    let reader =
+        backup.continuous.iter().filter_map(|it| it.history.as_ref()?.service_account_name.clone());
+    let accounts = std::collections::BTreeSet::from_iter(
+        reader.chain(backup.destination.service_account_name.clone()),
+    );
     let file = RecoveryFile {
         version: VERSION,
         namespace: scope.namespace.clone(),
@@ -147,7 +152,7 @@ pub async fn save(scope: &Scope, wanted: &Save) -> Result<String, Error> {
         chain_id,
         secrets,
         config_maps,
-        service_accounts: fetch(scope, backup.destination.service_account_name.clone()).await?,
+        service_accounts: fetch(scope, accounts).await?,
         genesis: fetch(scope, [format!("{name}-genesis")]).await?.pop(),
         admin_key: limited(
             "reading the admin key",

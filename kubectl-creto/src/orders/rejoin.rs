@@ -1,6 +1,6 @@
 //! `kubectl creto rejoin POD`: annotates the pod, and the operator tells its node.
 
-use super::{Trial, confirm, node, status_of, tell_pause};
+use super::{Trial, confirm, node, replace::check_backfills, status_of, tell_pause};
 use crate::{
     access::{Scope, limited},
     error::Error,
@@ -15,6 +15,9 @@ use serde_json::json;
 pub struct Rejoin {
     /// The pod of the node that cannot catch up.
     pub pod: String,
+    /// Proceed although another validator is still copying older records.
+    #[arg(long)]
+    pub force: bool,
     /// Skip the confirmation prompt.
     #[arg(long, short)]
     pub yes: bool,
@@ -34,6 +37,9 @@ pub async fn rejoin(scope: &Scope, wanted: &Rejoin) -> Result<(), Error> {
         Some(Ok(status)) => (status.first, status.sequence),
         _ => return refuse("its node does not respond; see `kubectl creto status`"),
     };
+    if !wanted.force {
+        check_backfills(&seen.cluster, &name)?;
+    }
     let risk = format!(
         "{name} deletes its records {first} to {sequence} and continues from a snapshot, with the \
          same key. Records that neither another validator nor a backup has are lost."

@@ -24,6 +24,18 @@ pub struct Replace {
     pub trial: Trial,
 }
 
+/// Fails while another validator may still need the records of `pod`.
+pub(super) fn check_backfills(
+    cluster: &cretoai_crds::CretoCluster,
+    pod: &str,
+) -> Result<(), Error> {
+    let mut members = cluster.status.iter().flat_map(|status| &status.members);
+    let copying = members.find(|member| member.name != pod && member.backfill_percent.is_some());
+    copying.map_or(Ok(()), |other| {
+        Err(Error::Backfilling { pod: pod.into(), other: other.name.clone() })
+    })
+}
+
 /// Deletes the volume claim and the pod of a validator. The operator then lets a node with a new key
 /// take its place.
 pub async fn replace(scope: &Scope, wanted: &Replace) -> Result<(), Error> {
@@ -36,10 +48,8 @@ pub async fn replace(scope: &Scope, wanted: &Replace) -> Result<(), Error> {
     if !cost.quorum_stays() {
         return Err(Error::Irreplaceable { pod: name, why: cost.sentence() });
     }
-    let mut members = seen.cluster.status.iter().flat_map(|status| &status.members);
-    let copying = members.find(|member| member.name != name && member.backfill_percent.is_some());
-    if let Some(other) = copying.filter(|_| !wanted.force) {
-        return Err(Error::Backfilling { pod: name, other: other.name.clone() });
+    if !wanted.force {
+        check_backfills(&seen.cluster, &name)?;
     }
     let claim = format!("data-{name}");
     let signed = match seen.cluster.spec.owners() {

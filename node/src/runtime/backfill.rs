@@ -89,6 +89,7 @@ impl Fetcher {
             }
         }
         if lacking == members && members == self.transport.member_count() && failure.is_none() {
+            tracing::warn!(first = self.storage.first()?.0, "no validator has the older history");
             return Ok(backfill.skip_missing(&self.storage)?);
         }
         if has_gaps && asks_all {

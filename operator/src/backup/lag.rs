@@ -41,7 +41,7 @@ pub(super) struct Lag {
     limit: Option<i64>,
     /// Status, reason and message of the condition.
     finding: (&'static str, &'static str, String),
-    /// The same for Witnessed, if there are witnesses.
+    /// The same for HistoryAvailable and Witnessed, if the spec asks for them.
     history: Option<(&'static str, &'static str, String)>,
     witnessed: Option<(&'static str, &'static str, String)>,
 }

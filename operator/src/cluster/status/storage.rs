@@ -41,7 +41,12 @@ pub(super) fn history(members: &[MemberStatus]) -> Option<Finding> {
     members.iter().find_map(|member| member.sequence)?;
     let progress = |it: &MemberStatus| Some(format!("{} ({}%)", it.name, it.backfill_percent?));
     let copying: Vec<String> = members.iter().filter_map(progress).collect();
-    Some(if copying.is_empty() {
+    // Such a node may be empty, and has yet to say whether it will copy.
+    let is_joining = |it: &&MemberStatus| ["Waiting", "Learner", "Foreign"].contains(&&*it.role);
+    let joining = members.iter().find(is_joining).filter(|_| copying.is_empty());
+    Some(if let Some(member) = joining {
+        ("Unknown", "Joining", format!("{} has not joined yet", member.name))
+    } else if copying.is_empty() {
         ("True", "AsExpected", "no validator is copying older records".to_owned())
     } else {
         ("False", "Backfilling", format!("copying older records: {}", copying.join(", ")))
@@ -99,6 +104,8 @@ mod tests {
         let members = [MemberStatus::default(), complete, copying];
         assert_eq!(history(&members[..1]), None);
         assert_eq!(history(&members[..2]).unwrap().0, "True");
+        let learner = MemberStatus { role: "Learner".into(), ..members[1].clone() };
+        assert_eq!(history(&[learner]).unwrap().0, "Unknown");
         let (status, _, message) = history(&members).unwrap();
         assert!(status == "False" && message.ends_with(": prod-2 (7%)"), "{message}");
     }
