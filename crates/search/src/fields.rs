@@ -40,7 +40,8 @@ const TIMES: &[&str] = &[
     "observedTimeUnixNano",
 ];
 /// The attributes in which an entry whose event is in parts carries its fields.
-const CARRIED: [&str; 4] = ["creto.actor", "creto.action", "creto.outcome", "creto.time"];
+const CARRIED: [&str; 5] =
+    ["creto.actor", "creto.action", "creto.outcome", "creto.time", "creto.object"];
 
 /// What an event says about itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -121,10 +122,13 @@ fn cloudtrail(event: &Document<'_>) -> Fields {
 
 /// All fields but the time.
 fn built_in(event: &Document<'_>) -> Fields {
-    if event.first(&["auditID", "objectRef.resource"]).is_some() {
+    if event.first(&["auditID", "objectRef.resource"]).is_some()
+        && event.first(&["verb", "objectRef.resource"]).is_some()
+    {
         kubernetes(event)
     } else if event.first(&["eventSource", "eventVersion"]).is_some()
         && event.first(&["eventName"]).is_some()
+        && event.first(&["actor", "outcome", "result", "status", "user"]).is_none()
     {
         cloudtrail(event)
     } else {
@@ -180,11 +184,12 @@ impl Fields {
     fn with_attributes(of_event: Option<Self>, entry: &EntryView) -> Self {
         let attribute = |name: &str| entry.attributes.as_ref()?.get(name).cloned();
         let mut fields = of_event.unwrap_or_else(|| {
-            let [actor, action, outcome, time] = CARRIED.map(attribute);
+            let [actor, action, outcome, time, object] = CARRIED.map(attribute);
             Self {
                 actor,
                 action,
                 outcome,
+                object,
                 time_ms: time.and_then(|time| time_ms(&time)),
                 ..Self::default()
             }
@@ -197,7 +202,13 @@ impl Fields {
 
     /// The attributes for the entry of a large event, so that no search has to read its parts.
     pub fn into_attributes(self) -> impl Iterator<Item = (String, String)> {
-        let values = [self.actor, self.action, self.outcome, self.time_ms.map(|ms| ms.to_string())];
+        let values = [
+            self.actor,
+            self.action,
+            self.outcome,
+            self.time_ms.map(|ms| ms.to_string()),
+            self.object,
+        ];
         CARRIED.into_iter().zip(values).filter_map(|(name, value)| Some((name.into(), value?)))
     }
 
@@ -218,6 +229,27 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
+
+    #[test]
+    fn plain_event_is_not_mistaken_for_cloudtrail_or_kubernetes() {
+        for members in [r#""eventName":"refund","eventVersion":1"#, r#""auditID":"7""#] {
+            let event = format!(r#"{{{members},"actor":"u","outcome":"failure"}}"#);
+            let fields = Fields::of_event("t", "application/json", event.as_bytes(), &[]);
+            assert_eq!([fields.actor, fields.outcome].map(Option::unwrap), ["u", "failure"]);
+        }
+    }
+
+    #[test]
+    fn event_in_parts_keeps_its_object() {
+        let event =
+            br#"{"objectRef":{"resource":"pods"},"responseObject":{"metadata":{"name":"a"}}}"#;
+        let attributes =
+            Some(Fields::of_event("t", "application/json", event, &[]).into_attributes().collect());
+        assert_eq!(
+            Fields::of(&EntryView { attributes, ..EntryView::default() }, &[]).object.unwrap(),
+            "pods/a"
+        );
+    }
 
     #[test]
     fn each_format_names_actor_action_outcome_and_time() {
