@@ -44,6 +44,7 @@ export class Coverage {
     anchors: Anchors;
     delay: number;
     lost: Gap[];
+    isPastEnd: boolean;
     /** The intervals in which no quorum vouches. */
     gaps(onlyPostQuantum?: boolean): Gap[];
     #private;

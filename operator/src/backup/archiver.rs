@@ -12,10 +12,9 @@ use super::{
     jobs::{Frame, PLACE},
     labels,
     lag::{Lag, Observed},
-    objects::{image, keep, read},
+    objects::{image, keep, of_cluster, read},
     runs::trouble,
     schedule::{Wanted, wanted},
-    watch::of_cluster,
 };
 use crate::{
     cluster::{

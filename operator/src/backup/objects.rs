@@ -7,9 +7,15 @@ use crate::{
         validate::Cluster,
     },
     context::Context,
+    names::Names,
     resources::{self, Key, Kind, Owner},
 };
-use kube::{Api, Client, ResourceExt, api::DynamicObject};
+use cretoai_crds::CretoBackup;
+use kube::{
+    Api, Client, ResourceExt,
+    api::{DynamicObject, ListParams},
+    core::DeserializeGuard,
+};
 
 /// The image that all nodes ran last, which has the program for backups, too. A newer one in the spec
 /// may not even exist.
@@ -61,4 +67,16 @@ pub(super) async fn read(
     let api: Api<DynamicObject> =
         Api::namespaced_with(client.clone(), &cluster.names.namespace, &key.kind.resource());
     api.get_opt(&key.name).await.map_err(api_error(format!("reading {key}")))
+}
+
+/// The CretoBackups of a cluster that can be read.
+pub(super) async fn of_cluster(
+    client: &Client,
+    names: &Names,
+) -> Result<Vec<CretoBackup>, kube::Error> {
+    let backups: Api<DeserializeGuard<CretoBackup>> =
+        Api::namespaced(client.clone(), &names.namespace);
+    let listed = backups.list(&ListParams::default()).await?.items.into_iter();
+    let readable = listed.filter_map(|backup| backup.0.ok());
+    Ok(readable.filter(|backup| backup.spec.cluster == names.cluster).collect())
 }

@@ -5,7 +5,7 @@
 //! condition of the backups. Any other failure is logged and tried again, and the status keeps what
 //! it said.
 
-pub(super) use super::objects::image;
+pub(super) use super::objects::{image, of_cluster};
 use super::{
     archiver, first,
     health::{Due, Health, judge, newest_verified},
@@ -20,17 +20,12 @@ use crate::{
         validate::{Cluster, never_comes},
     },
     context::Context,
-    names::Names,
     resources::Kind,
 };
 use cretoai_crds::{CretoBackup, CretoClusterStatus};
 use futures::future::{join, join_all};
 use k8s_openapi::jiff::Timestamp;
-use kube::{
-    Api, Client,
-    api::{DynamicObject, ListParams},
-    core::{DeserializeGuard, Status},
-};
+use kube::{Client, api::DynamicObject, core::Status};
 use std::time::{Duration, Instant};
 use tracing::warn;
 
@@ -185,16 +180,4 @@ fn is_refusal(error: &StepError) -> bool {
         }
         _ => false,
     }
-}
-
-/// The CretoBackups of a cluster that can be read.
-pub(super) async fn of_cluster(
-    client: &Client,
-    names: &Names,
-) -> Result<Vec<CretoBackup>, kube::Error> {
-    let backups: Api<DeserializeGuard<CretoBackup>> =
-        Api::namespaced(client.clone(), &names.namespace);
-    let listed = backups.list(&ListParams::default()).await?.items.into_iter();
-    let readable = listed.filter_map(|backup| backup.0.ok());
-    Ok(readable.filter(|backup| backup.spec.cluster == names.cluster).collect())
 }

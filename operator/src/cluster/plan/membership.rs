@@ -72,7 +72,7 @@ pub(super) fn steps(
     let Some(epoch) = view.epoch.as_deref() else { return Default::default() };
     let mut steps = marks(view, epoch);
     let marked = steps.is_empty();
-    steps.extend(rejoin::steps(view, epoch));
+    steps.extend(rejoin::steps(view, &validators(view, epoch)));
     let newcomers = newcomers(view);
     let remediation = &view.cluster.spec.remediation;
     let replaces = remediation.lost_volume == LostVolume::Replace;

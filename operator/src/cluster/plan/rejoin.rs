@@ -1,6 +1,6 @@
 //! Passes on a person's permission to rejoin from a snapshot, which `kubectl creto rejoin` writes.
 
-use super::{membership::validators, step::Step};
+use super::step::Step;
 use crate::{
     cluster::{
         validate::control_address,
@@ -8,15 +8,14 @@ use crate::{
     },
     nodes::Contact,
 };
-use cretoai_roster::epoch::ProvenEpoch;
 
 /// A step for each unready node that is still at the sequence in its pod's annotation.
-pub(super) fn steps(view: &View, epoch: &ProvenEpoch) -> Vec<Step> {
+pub(super) fn steps(view: &View, validators: &[Contact]) -> Vec<Step> {
     let steps = view.pods.iter().filter_map(|(ordinal, pod)| {
         let sequence = pod.rejoin_at?;
         let (to, status) = match view.reports.get(ordinal)? {
             Report::Status(status) => {
-                (validators(view, epoch).into_iter().find(|it| it.pod == pod.name)?, &**status)
+                (validators.iter().find(|it| it.pod == pod.name)?.clone(), &**status)
             }
             Report::Newcomer(node) => {
                 let (address, key) = (control_address(pod.ip?), node.key.clone());
