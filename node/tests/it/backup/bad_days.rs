@@ -27,7 +27,7 @@ use tokio::{
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn whatever_breaks_off_leaves_nothing_that_looks_like_a_backup() {
-    let (s3, chain) = tokio::join!(S3::start(), Chain::born());
+    let (s3, chain) = tokio::join!(S3::exclusive(), Chain::born());
     chain.grow(3).await;
     let good = s3.repository(chain.id);
     let retry = Duration::from_millis(500);

@@ -46,10 +46,18 @@ struct S3 {
 
 impl S3 {
     async fn start() -> Self {
+        Self::at(std::env::var("CRETO_TEST_S3").ok().map(|it| it.parse().unwrap())).await
+    }
+
+    /// A server of its own, for a test that allows no slow response.
+    async fn exclusive() -> Self {
+        Self::at(None).await
+    }
+
+    async fn at(shared: Option<SocketAddr>) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let free: Vec<SocketAddr> =
             addresses(3).iter().flat_map(|a| [a.control, a.clients, a.metrics, a.quic]).collect();
-        let shared = std::env::var("CRETO_TEST_S3").ok().map(|it| it.parse().unwrap());
         let (address, prefix) =
             (shared.unwrap_or(free[0]), format!("some/{:x}", rand::random::<u64>()));
         let mut command =
