@@ -47,3 +47,18 @@ def test_csv_counts_its_changes_and_the_exact_form_has_none(tmp_path: Path) -> N
 def test_conflict_writes_no_entries(tmp_path: Path) -> None:
     assert run(INDEX["rollback"]["given"], f"--entries={tmp_path}/out.csv")[0] == 1
     assert not list(tmp_path.iterdir())
+
+
+@pytest.mark.parametrize("earlier", ["plain.receipt", "event.proof", "honest.extract"])
+def test_remembered_file_refuses_a_fork_and_is_lost_in_a_restore(earlier, tmp_path):
+    def verify(file, genesis="chain.genesis"):
+        return run({"file": file, "genesis": genesis, "home": tmp_path})
+
+    (tmp_path / "verified.jsonl").write_text('{"torn')
+    assert verify(earlier)[0] == 0
+    for fork in ["rolled-back.extract", "rotated.extract"] * 2:
+        code, text = verify(fork)
+        assert code == 1 and earlier in text and fork in text
+    code, text = verify("restored.extract", "restored.genesis")
+    assert code == 0 and "warning: lost" in text and earlier in text
+    assert verify("honest.extract")[0] == 0

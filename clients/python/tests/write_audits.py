@@ -8,6 +8,7 @@ import io
 import json
 import shutil
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 from builder import Chain, vector
 from cretoai.__main__ import main as command
@@ -35,7 +36,9 @@ def run(case: dict[str, str], *more: str) -> tuple[int, str]:
     """The exit code and the output of a case."""
     flags = [f"--{name}={value}" for name, value in case.items() if name != "file"]
     with contextlib.redirect_stdout(io.StringIO()) as out, contextlib.redirect_stderr(out):
-        return command(["verify", case["file"], *flags, *more]), out.getvalue()
+        with TemporaryDirectory() as home:
+            code = command(["verify", case["file"], f"--home={home}", *flags, *more])
+        return code, out.getvalue()
 
 
 def case(name: str, code: int, phrase: str, file: str, **flags: str) -> None:
@@ -82,6 +85,8 @@ def histories(base: Fork, true: Fork, steady: Seen) -> None:
     both("seen before its time", "unwitnessed", honest, [(t, true.head(61)) for t, _ in steady])
     both("started late", "unwitnessed", honest, steady[3:])
     both("earlier rollback", "witnessed", honest, Fork(base.chain).add(0.5).seen(1) + steady)
+    rotated = save("rotated.extract", base.rotate().add(45, event("logout")).add(61).file())
+    case("rollback before a rotation", 1, "conflict with", rotated, with_="event.proof")
     padded = Fork(base.chain).add(1, skip=99).add(61)
     both("padded fork", "conflict", save("padded.extract", padded.file()), steady)
     short = save("shortened.extract", Fork(base.chain).add(1).add(61).file())

@@ -2,6 +2,7 @@
 
 import io
 import json
+import os
 import re
 import shutil
 import sys
@@ -18,7 +19,9 @@ from .evidence import receipt_in
 from .history import Conflict, kept_through
 from .policy import text_of
 from .proof import verify_proof
-from .receipt import chain_hashes, decode, genesis_of, verify
+from .receipt import chain_hashes, date, decode, genesis_of, verify
+from .record_proof import RECORD_MAGIC, verify_record
+from .remembered import Remembered
 from .rows import FORMATS, Rows
 
 UNITS = {"ms": 1, "s": 1000, "m": 60_000, "h": 3_600_000}
@@ -39,7 +42,7 @@ def parser() -> ArgumentParser:
     add = parser.add_argument
     many: dict[str, Any] = {"type": Path, "default": [], "metavar": "FILE"}
     add("command", choices=["verify"])
-    add("file", type=Path, help="a receipt, proof file or extract; - is standard input")
+    add("file", type=Path, help="a receipt, proof, extract or record proof; - is standard input")
     add("--genesis", type=Path, required=True, help="the chain's genesis, or its ConfigMap")
     add("--pin", help="a trusted EPOCH:HASH")
     add("--epochs", type=Path, help="a trust file")
@@ -52,6 +55,8 @@ def parser() -> ArgumentParser:
     add("--strict", action="store_true", help="exit with 3 on a gap")
     add("--entries", help="where to write the entries of an extract; - is standard output")
     add("--format", choices=FORMATS, help="the format of --entries")
+    home = os.environ.get("CRETO_HOME") or os.path.expanduser("~/.config/cretoai")
+    add("--home", type=Path, default=home, help="the directory that remembers verified files")
     add("-o", "--output", choices=["human", "json"], default="human")
     return parser
 
@@ -105,6 +110,17 @@ def check_receipt(flags: Namespace, data: bytes, shared: dict[str, Any]) -> Resu
     )
     text = "\n".join([receipt.report, *notes, *(f"warning: {it}" for it in warnings)])
     return text, statement, flags.strict and bool(warnings)
+
+
+def check_record(flags: Namespace, data: bytes) -> Result:
+    others = "anchors policy strict earlier entries data epochs restored"
+    if any(fields(flags, others).values()):
+        raise ValueError("a record proof is verified with --genesis and --pin alone")
+    record = verify_record(data, flags.genesis.read_bytes(), pin=flags.pin)
+    hashes = {"chainId": record.chain_id.hex(), "chainHash": record.chain_hash.hex()}
+    signed = f"a quorum signed record {record.sequence} of {date(record.time_ms)}"
+    text = f"{signed} with chain hash {record.chain_hash.hex()}"
+    return text, fields(record, "sequence time_ms") | hashes, False
 
 
 def entries_format(flags: Namespace) -> str:
@@ -164,6 +180,8 @@ def check(flags: Namespace) -> Result:
     else:
         source = sys.stdin.buffer.read() if str(flags.file) == "-" else flags.file.read_bytes()
     (data, is_extract), restored = receipt_in(source), [it.read_bytes() for it in flags.restored]
+    if not is_extract and data.startswith(RECORD_MAGIC):
+        return check_record(flags, data)
     chain = kept_by(data, restored) if restored else None
     shared = {
         "genesis": flags.genesis.read_bytes(),
@@ -171,6 +189,7 @@ def check(flags: Namespace) -> Result:
         "epochs": flags.epochs and read_epochs(flags.epochs),
         "earlier": {str(path): proof_beside(path) for path in flags.earlier},
         "restored": restored,
+        "remembered": Remembered(flags.home, flags.file),
     }
     text, statement, fails = (
         check_extract(flags, source, shared) if is_extract else check_receipt(flags, data, shared)

@@ -11,6 +11,7 @@ from .evidence import File, compare, receipt_history, sequences_in, time_warning
 from .extract import Extract, Source
 from .policy import Policy
 from .receipt import date, genesis_of, verify
+from .remembered import Remembered
 from .scan import Scan, Sender
 
 REASONS = {
@@ -120,17 +121,21 @@ def audit_extract(
     max_delay_ms: int = 900_000,
     now_ms: int | None = None,
     on_entry: Callable[[Entry], object] | None = None,
+    remembered: Remembered | None = None,
 ) -> Audit:
     """Verifies an extract as `verify_extract` does, and compares it with other evidence.
 
     `earlier` maps names to receipts, proof files and extracts, and `anchors` to the contents of
     anchor files. Witnessed ones need `policy`. `restored` has the geneses of any newer chains that
     files in `earlier` are from. A contradiction raises `Conflict`; a gap only sets the verdict.
+    The extract is also compared with `remembered`, and added to it.
     """
     files, chain, trust = read_anchors(anchors or {}, policy), genesis_of(genesis), (pin, epochs)
     wanted = {leaf.sequence for file in files.values() for leaf in file.leaves} | {chain.opening}
+    wanted |= remembered.sequences if remembered else set()
     scan = Scan(extract, chain, trust, wanted | sequences_in(earlier or {}), on_entry)
     notes, warnings = compare(scan.history, earlier or {}, trust, list(map(genesis_of, restored)))
+    warnings += remembered.compare(scan.history) if remembered else []
     gaps: list[Gap] = []
     for name, file in files.items():
         coverage = Coverage(scan, name, file, max_delay_ms)
@@ -150,6 +155,8 @@ def audit_extract(
     is_complete = not (warnings or gaps or scan.extract.restores)
     if not scan.entries:
         warnings.append("the topic is empty in this period; check its spelling and case")
+    if remembered:
+        remembered.add(scan.extract.receipt.pin, [scan.inside, scan.last])
     return Audit(
         extract=scan.extract,
         verdict=gaps[0].kind if gaps else "witnessed" if files else "unanchored",
@@ -175,11 +182,15 @@ def audit_receipt(
     earlier: Mapping[str, File] | None = None,
     restored: Sequence[bytes] = (),
     now_ms: int | None = None,
+    remembered: Remembered | None = None,
 ) -> tuple[list[str], list[str]]:
     """As `audit_extract`, for a receipt or proof file. Returns the notes and the warnings."""
     verified, trust = verify(receipt, genesis, pin=pin, epochs=epochs), (pin, epochs)
     own = receipt_history(bytes(receipt), genesis_of(genesis), trust)
     notes, warnings = compare(own, earlier or {}, trust, list(map(genesis_of, restored)))
+    if remembered:
+        warnings += remembered.compare(own)
+        remembered.add(verified.pin, [own.points[verified.sequence]])
     if verified.time_ms is not None:
         warnings += time_warnings(verified, verified.time_ms, now_ms)
     return notes, warnings

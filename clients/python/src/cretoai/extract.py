@@ -230,8 +230,11 @@ def walk_extract(
     on_payload: Callable[[Extracted], object] | None,
     on_entry: Callable[[Entry], object] | None,
     on_record: Callable[[Anchor], object] = lambda _: None,
-) -> tuple[Extract, list[Genesis], Anchor, Anchor]:
-    """Verifies an extract. Also returns its chains, and its first and last record."""
+) -> tuple[Extract, list[Genesis], Anchor, Anchor, Anchor]:
+    """Verifies an extract.
+
+    Also returns its chains, its first record, the last before the period's end, and the last.
+    """
     if isinstance(extract, os.PathLike):
         with open(extract, "rb") as file:
             return walk_extract(file, anchor, trust, on_payload, on_entry, on_record)
@@ -256,6 +259,7 @@ def walk_extract(
     if not lineage.covers_start(since, proposal):
         refuse("its records do not reach back to the start of its period")
     first, payloads, previous_ms, restores = None, 0, since, list[Restore]()
+    inside: Anchor | None = None
     while True:
         tree, sequence = Tree(), proposal.sequence
         broken = f"record {sequence} was changed, or the next one is missing"
@@ -275,6 +279,8 @@ def walk_extract(
         if end and chain_id == anchor.chain_id and end.chain_hash != chain_hash:
             refuse(conflict(end.epoch))
         on_record(record)
+        if until is None or record.time_ms < until:
+            inside = record
         if since <= record.time_ms and (until is None or previous_ms < until):
             restores += lineage.restores(previous_ms, record)
         previous_ms = record.time_ms
@@ -298,4 +304,4 @@ def walk_extract(
         known.check_date(it.sequence, it.time_ms)
     span = first.sequence, last, record.time_ms
     result = Extract(frames.topic, since, until, payloads, *span, receipt, tuple(restores))
-    return result, lineage.chains, first, record
+    return result, lineage.chains, first, inside or first, record

@@ -53,7 +53,7 @@ class Scan:
                 points.append(record)
 
         walk = walk_extract(source, genesis, trust, self._add_payload, self._add_entry, sample)
-        self.extract, chains, self.first, self.last = walk
+        self.extract, chains, self.first, self.inside, self.last = walk
         self.history = History(chains, [self.first, *points, self.last], self.extract.restores)
         began = min(chains[-1].created_ms, self.first.time_ms)
         self.began_ms = began if self.first.sequence == 1 else 0
