@@ -58,7 +58,9 @@ pub(crate) fn now_ms() -> u64 {
 /// What earlier runs verified.
 pub(crate) fn of_home(home: Option<&Path>) -> Evidence {
     let mut evidence = Evidence::new(now_ms());
-    evidence.remembered = home.map(remembered::points).unwrap_or_default();
+    if let Some(home) = home {
+        remembered::load(home, &mut evidence);
+    }
     evidence
 }
 

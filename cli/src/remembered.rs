@@ -3,7 +3,11 @@
 use crate::{files, known_epochs, signed_points};
 use anyhow::Result;
 use cretoai_types::{EpochPin, Hash, Sequence, decode, encode};
-use cretoai_verify::{Verified, anchor::RecordHeader, audit::Point};
+use cretoai_verify::{
+    Verified,
+    anchor::RecordHeader,
+    audit::{Evidence, Point},
+};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fs, path::Path};
 
@@ -22,8 +26,12 @@ struct Line {
     pin: String,
 }
 
-/// The remembered records, without those that epochs verified since have shown to be forged.
-pub(crate) fn points(home: &Path) -> Vec<(String, Point)> {
+/// Adds the remembered records to `evidence`.
+///
+/// A record past the end of its epoch still counts, or the owner could hide a rollback by rotating
+/// a key. One whose validators a pin or a server has replaced only causes a warning.
+pub(crate) fn load(home: &Path, evidence: &mut Evidence) {
+    let Evidence { remembered: points, disputed, .. } = evidence;
     let (path, mut chains) = (home.join(FILE), BTreeMap::new());
     let mut parse = |text: &str| {
         let line: Line = serde_json::from_str(text).ok()?;
@@ -35,16 +43,17 @@ pub(crate) fn points(home: &Path) -> Vec<(String, Point)> {
         });
         let mut ends = times.iter().flatten().filter(|end| end.epoch == pin.epoch);
         let is_after_epoch = ends.any(|end| line.time_ms > Some(end.proposal.time_ms));
-        let is_forged = is_after_epoch
-            || known.as_ref().is_some_and(|known| {
-                (pin.epoch <= known.newest().epoch && known.check_pin(pin).is_err())
-                    || known.end(pin.epoch).is_some_and(|end| end.sequence < sequence)
-            });
+        let end = known.as_ref().and_then(|known| known.end(pin.epoch));
+        let is_replaced = known.as_ref().is_some_and(|known| {
+            pin.epoch <= known.newest().epoch && known.check_pin(pin).is_err()
+        });
         let name = format!("{} (remembered in {})", line.file, path.display());
         let point = Point { chain_id, sequence, chain_hash, time_ms: line.time_ms };
-        Some((!is_forged).then_some((name, point)))
+        if is_replaced || is_after_epoch || end.is_some_and(|end| end.sequence < sequence) {
+            disputed.push((name.clone(), point));
+        }
+        Some((!is_replaced).then_some((name, point)))
     };
-    let mut points = Vec::new();
     for line in String::from_utf8_lossy(&fs::read(&path).unwrap_or_default()).lines() {
         match parse(line) {
             Some(point) => points.extend(point),
@@ -58,7 +67,6 @@ pub(crate) fn points(home: &Path) -> Vec<(String, Point)> {
             points.push((name, Point { chain_id, sequence, chain_hash, time_ms: None }));
         }
     }
-    points
 }
 
 /// Remembers records of a verified file. A failure only causes a warning.

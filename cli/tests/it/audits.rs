@@ -89,3 +89,15 @@ fn remembered_receipt_takes_its_time_from_the_proof_beside_it() {
     assert_eq!(run(receipt.to_str().unwrap()).0, 0);
     assert!(run("shortened.extract").2.contains("conflict with"));
 }
+
+#[test]
+fn key_rotation_after_a_rollback_does_not_erase_a_remembered_file() {
+    let home = tempfile::tempdir().unwrap();
+    let run = |file: &str| verify(home.path(), &format!("{file} --genesis=chain.genesis"));
+    assert_eq!(run("event.proof").0, 0);
+    // The second run knows that the epoch ended before the remembered record.
+    for _ in 0..2 {
+        let (code, _, error) = run("rotated.extract");
+        assert!(code == 1 && error.contains("event.proof"), "{error}");
+    }
+}

@@ -27,6 +27,8 @@ pub struct Evidence {
     pub files: Vec<PathBuf>,
     /// Records of files that were verified earlier.
     pub remembered: Vec<(String, Point)>,
+    /// Records of such files that lie outside the epochs known now. Each causes a warning.
+    pub disputed: Vec<(String, Point)>,
     /// Files of anchors. Each of them must cover the period.
     pub anchors: Vec<(String, Anchors)>,
     /// The longest time that a record may go unanchored.
@@ -158,8 +160,8 @@ impl Evidence {
     /// No evidence, and a maximum delay of 15 minutes.
     #[must_use]
     pub fn new(now_ms: u64) -> Self {
-        let (files, remembered, anchors) = (Vec::new(), Vec::new(), Vec::new());
-        Self { files, remembered, anchors, max_delay_ms: 15 * 60_000, now_ms }
+        let (files, remembered, disputed, anchors) = Default::default();
+        Self { files, remembered, disputed, anchors, max_delay_ms: 15 * 60_000, now_ms }
     }
 
     /// Verifies an extract as [`Options::verify_extract`] does, and keeps the records that this
@@ -222,6 +224,14 @@ impl Evidence {
                 || (history.kept_through(point.chain_id).is_some() && point.time_ms > Some(start));
             if relate(name, *point)? == Relation::Lost && is_relevant {
                 result.warnings.push(lost(name));
+            }
+        }
+        for (name, point) in &self.disputed {
+            if history.kept_through(point.chain_id).is_some() {
+                result.warnings.push(format!(
+                    "{name} contradicts the known epochs: retired keys forged it, or the ledger \
+                     was rolled back"
+                ));
             }
         }
         result.warnings.dedup();
