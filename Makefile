@@ -3,6 +3,8 @@
 .PHONY: $(shell sed -n 's/^\([a-z0-9-]*\):.*\#\#.*/\1/p' $(lastword $(MAKEFILE_LIST)))
 quickstart demo demo-down docker-demo e2e clients compatibility: export CRETO_PROFILE ?= dev
 TEST_BINARIES := CRETO_ROCKSDB=$${CRETO_ROCKSDB:-prebuilt} scripts/build/binaries
+WITHOUT_RELEASE_SETTINGS := env -u CRETO_IMAGE_REPOSITORY -u COSIGN_KEY -u COSIGN_PRIVATE_KEY -u COSIGN_PASSWORD
+.NOTPARALLEL:
 
 help: ## this list
 	@awk -F ':.*## ' '/^##@/ {printf "\n%s\n", substr($$0, 5)} /^[a-z0-9-]+:.*## / && $$1 != "help" {printf "  make %-20s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
@@ -23,11 +25,10 @@ check: ## the quick loop: format, clippy, unit tests
 	@scripts/check/quick
 
 test: ## everything that CI runs; needs root
-	@scripts/check/all
+	@$(WITHOUT_RELEASE_SETTINGS) scripts/check/all
 
-test-release: ## the same, with release binaries for clients, images and scenarios; checks image sizes
-	@env -u CRETO_IMAGE_REPOSITORY -u COSIGN_KEY -u COSIGN_PRIVATE_KEY -u COSIGN_PASSWORD \
-		CRETO_PROFILE=release CRETO_ROCKSDB=tuned scripts/check/all
+test-release: ## its stages that run binaries or images, on release binaries; checks image sizes
+	@$(WITHOUT_RELEASE_SETTINGS) CRETO_PROFILE=release CRETO_ROCKSDB=tuned scripts/check/all
 
 build: ## the binaries, in target/release, with the tuned RocksDB
 	@scripts/build/binaries
@@ -160,5 +161,5 @@ images: ## the container images; loaded into the local Kubernetes if it is up
 plugin: ## kubectl creto with a krew manifest, in target/krew
 	@scripts/build/binaries && scripts/release/plugin
 
-release: test-release ## signed images, charts, archives and SBOMs in target/dist; pushed to CRETO_IMAGE_REPOSITORY if set
+release: test test-release ## signed images, charts, archives and SBOMs in target/dist; pushed to CRETO_IMAGE_REPOSITORY if set
 	@scripts/release/release
