@@ -140,6 +140,8 @@ const RARE: u64 = 50;
 const NARROW_UPLINKS: u64 = 18;
 /// A member returns to a pruned chain.
 const PRUNED: u64 = 48;
+/// A member of an old chain loses its volume. Other faults do strike while it is replaced.
+const REPLACED: u64 = 28;
 
 /// A member is down while the others prune the records that it lacks.
 #[derive(Clone, Copy, Debug)]
@@ -214,6 +216,9 @@ pub struct Scenario {
     pub uplinks: BTreeMap<usize, u64>,
     /// A member that has to rejoin from a snapshot.
     pub absence: Option<Absence>,
+    /// If set, nodes keep their history as real ones do by default, and an empty one takes a
+    /// snapshot that spares it more than so many records.
+    pub initial_replay: Option<u64>,
     /// Nothing in the trouble justifies a view change, so one fails the run.
     pub stable_leader: bool,
     /// A mistake of the driver.
@@ -245,7 +250,7 @@ impl Scenario {
 
     /// Most chains run protocol 2, from the genesis or from a raise among the faults.
     fn choose_protocol(&mut self, rng: &mut Rng) {
-        let is_short = self.absence.is_none();
+        let is_short = self.lull.is_empty();
         // A raise needs the consent of every member, and changes the leader.
         let may_raise = is_short && !self.stable_leader && self.seed % 10 != ATTACKED;
         match rng.below(5) {
@@ -271,6 +276,7 @@ impl Scenario {
         match seed % RARE {
             NARROW_UPLINKS => return Self::narrow_uplinks(seed),
             PRUNED => return Self::pruned(seed),
+            REPLACED => return Self::replaced(seed),
             _ => {}
         }
         let n = rng.pick(&[1, 3, 4, 4, 4, 4, 4, 5, 6, 7, 7, 10]);
@@ -337,6 +343,7 @@ impl Scenario {
             lull: 0..0,
             uplinks: BTreeMap::new(),
             absence: None,
+            initial_replay: None,
             stable_leader: false,
             broken: None,
             lax_senders: false,
@@ -419,6 +426,38 @@ impl Scenario {
             scenario.attackers.insert(attacker, strategies.iter().copied().collect());
         }
         scenario
+    }
+
+    /// A member loses its volume once snapshots are served. Nobody prunes, a member may misbehave
+    /// when it is asked for a snapshot, and faults strike while the replacement starts.
+    #[must_use]
+    pub fn replaced(seed: u64) -> Self {
+        use Fault as F;
+        let (mut rng, old) = (Rng::new(seed ^ 0x3333), Self::pruned(seed));
+        let lost = old.trouble;
+        let mut faults = vec![Planned { fault: F::LostVolume, from: lost, until: lost + 1 }];
+        for _ in 0..rng.below(4) {
+            let fault = rng.pick(&[
+                F::Split,
+                F::PartialCut,
+                F::Isolate,
+                F::Flap,
+                F::Pause,
+                F::KillLeader,
+                F::Blackout,
+                F::SlowDisk,
+            ]);
+            let from = lost + rng.below(500_000);
+            faults.push(Planned { fault, from, until: from + rng.range(30_000, 900_000) });
+        }
+        Self {
+            absence: None,
+            initial_replay: Some(4),
+            trouble: lost + 1_500_000,
+            payloads: 150,
+            faults,
+            ..old
+        }
     }
 
     /// A LAN whose member `node` stops early and returns when the others have pruned. A snapshot is

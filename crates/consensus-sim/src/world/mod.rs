@@ -267,6 +267,12 @@ impl World {
             let at = self.rng.below(trouble.max(1));
             self.schedule(at, Event::Backup);
         }
+        if let Some(most) = self.scenario.initial_replay {
+            for limits in self.machines.iter_mut().map(|machine| &mut machine.limits) {
+                (limits.initial_replay, limits.replayed) = (Some(most), None);
+                limits.keeps_history = true;
+            }
+        }
         if let Some(absence) = self.scenario.absence {
             self.machines[absence.node].limits.replayed = absence.max_replay;
             self.schedule(absence.from, Event::Leave(absence.node));

@@ -283,3 +283,10 @@ fn node_with_records_takes_a_snapshot_only_with_a_current_permission() {
     (0..2)
         .for_each(|seed| bootstrap::laggard(seed).and_then(|()| bootstrap::rejoin(seed)).unwrap());
 }
+
+#[test]
+fn random_seeds_start_replacements_from_snapshots() {
+    let scenarios = (0..200).map(Scenario::of_seed).filter(|it| it.initial_replay.is_some());
+    let snapshots: u64 = scenarios.map(|it| World::new(it).run().unwrap().snapshots).sum();
+    assert!(snapshots > 0);
+}
