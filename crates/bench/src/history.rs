@@ -28,6 +28,7 @@ const NAME: &str = "history";
 /// The time of the genesis, Unix milliseconds.
 const TIME_MS: u64 = 1_700_000_000_000;
 const RECORD_INTERVAL_MS: u64 = 100;
+const SPARSE_INTERVAL: u64 = 1_024;
 
 /// Stands in for a signature that is dropped anyway.
 struct Unsigned(PublicKey, Signature);
@@ -52,6 +53,8 @@ struct History {
     sequence: u64,
     chain_hash: Hash,
     tips: Vec<Tip>,
+    /// Up to this record, certificates are [`SPARSE_INTERVAL`] apart.
+    sparse: u64,
 }
 
 /// Consecutive blocks that end at a checkpoint.
@@ -82,6 +85,7 @@ impl History {
             domain: Domain { chain_id, epoch: Epoch(0) },
             random: SmallRng::seed_from_u64(0),
             sequence: 0,
+            sparse: 0,
             chain_hash: chain_id,
             tips: vec![Tip::default(); COUNT],
         })
@@ -148,6 +152,7 @@ impl History {
             blocks.extend(encoder.push(domain, Frame::Record(record))?);
             blocks.extend(encoder.push(domain, Frame::of_vertex(vertex, vec![Outcome::Executed]))?);
             let interval = self.genesis.genesis.parameters.checkpoint_interval;
+            let interval = if self.sequence < self.sparse { SPARSE_INTERVAL } else { interval };
             if !self.sequence.is_multiple_of(interval) && self.sequence < last {
                 continue;
             }
@@ -179,15 +184,40 @@ fn lineage(genesis: &SignedGenesis, end: &CheckpointCertificate) -> Lineage {
 pub async fn restore(
     nodes: &Nodes<'_>,
     records: u64,
+    each: impl FnMut(Hash),
+) -> Result<Option<Origin>> {
+    restore_into(nodes, nodes.pids().count(), History::new()?, records, each).await
+}
+
+/// As [`restore`], in a fraction of the time and space: one node restores, and the others share its
+/// files. Signing dominates the rest, so only the newest `dense` records get every certificate.
+///
+/// # Errors
+/// The node refuses the records, or its files cannot be cloned.
+pub async fn restore_once(
+    nodes: &mut Nodes<'_>,
+    records: u64,
+    dense: u64,
+) -> Result<Option<Origin>> {
+    let history = History { sparse: records.saturating_sub(dense), ..History::new()? };
+    let origin = restore_into(nodes, 1, history, records, drop).await?;
+    nodes.clone_first("db").await?;
+    Ok(origin)
+}
+
+async fn restore_into(
+    nodes: &Nodes<'_>,
+    count: usize,
+    mut history: History,
+    records: u64,
     mut each: impl FnMut(Hash),
 ) -> Result<Option<Origin>> {
     if records == 0 {
         return Ok(None);
     }
-    let mut history = History::new()?;
     let (genesis, chain_id) = (history.genesis.clone(), history.domain.chain_id);
     let mut archives = Vec::new();
-    for index in 0..nodes.pids().count() {
+    for index in 0..count {
         let archive = nodes.archive(index).await?;
         archive.open_restore(nodes.control_key(), chain_id).await?;
         archives.push(archive);

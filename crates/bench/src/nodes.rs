@@ -1,6 +1,7 @@
 //! The nodes' processes. They get their genesis as from the operator, and are ended by their ids in
 //! any case.
 
+mod cloning;
 mod maintenance;
 
 use anyhow::{Context, Result, bail};
@@ -131,7 +132,16 @@ impl<'a> Nodes<'a> {
         Self::empty(programs, Setup::default(), count, folder)
     }
 
-    fn empty(programs: Programs<'a>, setup: Setup, count: usize, folder: &Path) -> Result<Self> {
+    /// As [`Self::without_chain`], with another configuration.
+    ///
+    /// # Errors
+    /// A process cannot be started.
+    pub fn empty(
+        programs: Programs<'a>,
+        setup: Setup,
+        count: usize,
+        folder: &Path,
+    ) -> Result<Self> {
         if folder.exists() {
             fs::remove_dir_all(folder).with_context(|| format!("emptying {}", folder.display()))?;
         }

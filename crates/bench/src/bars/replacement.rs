@@ -1,7 +1,7 @@
 //! How soon a replaced validator votes, and what its backfill costs the clients.
 //!
 //! Most records are restored, because deciding millions takes hours. The chain then runs under load
-//! until it serves a snapshot, so the backfill covers both kinds.
+//! until it serves a snapshot, so the backfill covers both kinds. Only its start is measured.
 
 use super::{
     Bench, TIMEOUT, elapsed_ms, middle, server, slowest,
@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     PAYLOAD, history,
-    nodes::{COUNT, Nodes, Programs},
+    nodes::{COUNT, Nodes, Programs, Setup},
 };
 use anyhow::{Result, bail, ensure};
 use cretoai_control::report::NodeReport;
@@ -19,11 +19,12 @@ use std::time::{Duration, Instant};
 /// A snapshot is taken every 30 s, and served 61 s later.
 const SNAPSHOT_AGE: Duration = Duration::from_secs(100);
 const REPLACEMENT_TIMEOUT_SECONDS: u32 = 600;
-const STALL_TIMEOUT: Duration = Duration::from_secs(600);
+/// The measurement of a backfill ends after this time, or after so many records.
+const BACKFILL_TIME: Duration = Duration::from_secs(45);
+const BACKFILL_RECORDS: u64 = 1_000_000;
 
 struct Replaced {
     votes_ms: f64,
-    complete_ms: f64,
     /// The median p99 of the windows before the replacement, and of those during the backfill.
     p99_ms: [f64; 2],
 }
@@ -31,7 +32,9 @@ struct Replaced {
 pub(super) async fn replacement(bench: &Bench<'_>) -> Result<()> {
     let run = async |records: u64| {
         let programs = Programs::honest(&bench.arguments.node);
-        let mut nodes = Nodes::without_chain(programs, COUNT, &bench.directory)?;
+        // Merging the restored segments would give each node a copy of its own.
+        let setup = Setup { storage: "segment_mb = 16".into(), ..Setup::default() };
+        let mut nodes = Nodes::empty(programs, setup, COUNT, &bench.directory)?;
         let replaced = replace(bench, &mut nodes, records).await;
         nodes.end(replaced).await
     };
@@ -39,23 +42,40 @@ pub(super) async fn replacement(bench: &Bench<'_>) -> Result<()> {
     let (small, large, bar) = (run(few).await?, run(many).await?, Bar::AtMost(1.5));
     table::head("replacing a validator, by records", [&few.to_string(), &many.to_string()]);
     table::ratio("time until it votes", [small.votes_ms, large.votes_ms], table::ms, bar);
-    let complete = [small.complete_ms, large.complete_ms];
-    table::ratio("time until its history is complete", complete, table::ms, Bar::None);
     table::head("clients of the larger chain", ["before", "backfill"]);
     table::ratio("p99", large.p99_ms, table::ms, bar);
     Ok(())
 }
 
-async fn replace(bench: &Bench<'_>, nodes: &mut Nodes<'_>, records: u64) -> Result<Replaced> {
-    let origin = history::restore(nodes, records, drop).await?;
+/// Starts a chain that continues so many records. Indexing them would slow down the baseline, so
+/// the first node does it beforehand, for all.
+async fn prepare(nodes: &mut Nodes<'_>, records: u64) -> Result<()> {
+    let origin = history::restore_once(nodes, records, BACKFILL_RECORDS).await?;
     nodes.give_birth(origin).await?;
     let all = nodes.api_addresses();
-    for address in &all {
-        // Indexing the restored records would otherwise slow down the baseline.
-        while server(*address)?.get("/v1/entries?topic=none", TIMEOUT).await?.is_passing() {
+    let indexed = async |index: usize| {
+        while server(all[index])?.get("/v1/entries?topic=none", TIMEOUT).await?.is_passing() {
             tokio::time::sleep(Duration::from_millis(500)).await;
         }
+        anyhow::Ok(())
+    };
+    for index in 1..COUNT {
+        nodes.kill(index).await?;
     }
+    indexed(0).await?;
+    nodes.clone_first("search-index").await?;
+    nodes.ready().await?;
+    for index in 0..COUNT {
+        indexed(index).await?;
+    }
+    Ok(())
+}
+
+async fn replace(bench: &Bench<'_>, nodes: &mut Nodes<'_>, records: u64) -> Result<Replaced> {
+    let began = Instant::now();
+    prepare(nodes, records).await?;
+    println!("  {records} records: restored and indexed in {:.0?}", began.elapsed());
+    let all = nodes.api_addresses();
     let p99 = async |count: usize, seconds: u32| {
         let load = load::Arguments {
             targets: all[..count].to_vec(),
@@ -80,19 +100,19 @@ async fn replace(bench: &Bench<'_>, nodes: &mut Nodes<'_>, records: u64) -> Resu
         ended = p99(COUNT - 1, REPLACEMENT_TIMEOUT_SECONDS) => bail!("the load ended: {ended:?}"),
     }
     let (votes_ms, new) = (elapsed_ms(began), server(all[COUNT - 1])?);
-    let mut progress = (None, Instant::now());
-    loop {
-        let NodeReport { status, backfill, .. } = new.get("/v1/status", TIMEOUT).await?.json()?;
-        if backfill.is_none() {
-            ensure!(status.first == 1, "the backfill ended at record {}", status.first);
-            println!("  {records} records: p99 before {before:.0?} ms, during {during:.0?} ms");
-            let p99_ms = [before, during].map(middle);
-            return Ok(Replaced { votes_ms, complete_ms: elapsed_ms(began), p99_ms });
-        }
-        if backfill != progress.0 {
-            progress = (backfill, Instant::now());
-        }
-        ensure!(progress.1.elapsed() < STALL_TIMEOUT, "the backfill stalls at {backfill:?}");
+    let report = async || anyhow::Ok(new.get("/v1/status", TIMEOUT).await?.json::<NodeReport>()?);
+    let (began, first) = (Instant::now(), report().await?.status.first);
+    let copied = loop {
         during.push(p99(COUNT, window).await?);
-    }
+        let NodeReport { status, missing_records, .. } = report().await?;
+        ensure!(missing_records.is_none(), "the backfill ended at record {}", status.first);
+        let copied = first.saturating_sub(status.first);
+        if status.first == 1 || copied >= BACKFILL_RECORDS || began.elapsed() >= BACKFILL_TIME {
+            break copied;
+        }
+    };
+    ensure!(copied > 0, "nothing was backfilled; the node starts at record {first}");
+    println!("  backfilled {:.0} records/s", copied as f64 / began.elapsed().as_secs_f64());
+    println!("  p99 before {before:.0?} ms, during {during:.0?} ms");
+    Ok(Replaced { votes_ms, p99_ms: [before, during].map(middle) })
 }
