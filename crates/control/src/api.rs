@@ -1,19 +1,27 @@
 //! The JSON of port 9000, and the messages that an attestation signs.
 //!
-//! | request | body | answer |
-//! |---|---|---|
-//! | `POST /v1/attest` | [`AttestRequest`] | [`Attestation`] |
-//! | `POST /v1/datagrams` | [`DatagramsRequest`] | [`Datagrams`]; 409 once the node has a genesis |
-//! | `PUT /v1/genesis` | `SignedGenesis::encode`, application/octet-stream | 204; 409 if the volume holds another chain |
-//! | `PUT /v1/genesis?as=learner` | the same, for a node that the genesis does not name | 204 |
-//! | `PUT /v1/rejoin` | the node's newest sequence | 204: it may give up its records for one snapshot |
-//! | `PUT /v1/learners` | [`Learners`] | 204: these keys may connect to this node and fetch for an hour |
-//! | `PUT /v1/gateway` | [`Gateway`] | 204: port 8080 serves only the holder of this key, or everybody |
-//! | `POST /v1/consent` | [`ConsentRequest`] | [`Consent`]: the node agrees to a change that concerns its key |
-//! | `POST /v1/rotate` | [`RotateRequest`] | [`Rotated`]: the node makes its next key, and agrees with both keys to take it |
-//! | `POST /v1/reconfig` | an encoded `SignedReconfig`, application/octet-stream | 202; 409 and the reason why it is void, or how many admins have signed |
-//! | `GET /v1/epochs?from=N` | | the ends of epoch N and later ones, as many as fit: an encoded `Vec<EpochStep>` |
-//! | `GET /v1/status` | | [`NodeStatus`] |
+//! - `POST /v1/attest` takes [`AttestRequest`]. Returns [`Attestation`].
+//! - `POST /v1/datagrams` takes [`DatagramsRequest`]. Returns [`Datagrams`]; 409 once the node has
+//!   a genesis.
+//! - `PUT /v1/genesis` takes `SignedGenesis::encode`, application/octet-stream. Returns 204; 409 if
+//!   the volume holds another chain.
+//! - `PUT /v1/genesis?as=learner` takes the same, for a node that the genesis does not name.
+//!   Returns 204.
+//! - `PUT /v1/rejoin` takes the node's newest sequence. Returns 204: it may give up its records for
+//!   one snapshot.
+//! - `PUT /v1/learners` takes [`Learners`]. Returns 204: these keys may connect to this node and
+//!   fetch for an hour.
+//! - `PUT /v1/gateway` takes [`Gateway`]. Returns 204: port 8080 serves only the holder of this
+//!   key, or everybody.
+//! - `POST /v1/consent` takes [`ConsentRequest`]. Returns [`Consent`]: the node agrees to a change
+//!   that concerns its key.
+//! - `POST /v1/rotate` takes [`RotateRequest`]. Returns [`Rotated`]: the node makes its next key,
+//!   and agrees with both keys to take it.
+//! - `POST /v1/reconfig` takes an encoded `SignedReconfig`, application/octet-stream. Returns 202;
+//!   409 and the reason why it is void, or how many admins have signed.
+//! - `GET /v1/epochs?from=N` returns the ends of epoch N and later ones, as many as fit: an encoded
+//!   `Vec<EpochStep>`.
+//! - `GET /v1/status` returns [`NodeStatus`].
 //!
 //! Every answer that is not 2xx is a [`Problem`].
 

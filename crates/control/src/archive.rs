@@ -1,28 +1,37 @@
 //! The archive at port 9000: how a backup reads a node's chain, and how a restore writes one.
+//! The keys that may send a request are in parentheses.
 //!
-//! | request | who | body | answer |
-//! |---|---|---|---|
-//! | `PUT /v1/archive` | control | [`OpenArchive`] | 204: the node keeps a frozen copy of its database for this reader, once a checkpoint covers its records |
-//! | `GET /v1/archive` | control | | [`Read`]: how far the reader is; 409 without an open archive |
-//! | `DELETE /v1/archive` | control, reader | | 204: the copy is gone |
-//! | `GET /v1/archive/lineage` | reader | | the encoded lineage |
-//! | `GET /v1/archive/records?from=N` | reader | | frames: whole records from N on; 404 `pruned` if the node deleted record N; 409 `blocks_only` |
-//! | `GET /v1/archive/info` | reader | | [`ArchiveInfo`] |
-//! | `GET /v1/archive/blocks?from=N` | reader | | segment blocks: whole records from N on; 404 `pruned` |
-//! | `GET /v1/archive/snapshot` | reader | | the encoded snapshot; empty if there is none |
-//! | `PUT /v1/archiver` | control | [`OpenArchive`] | 204: this key may read the live database until the node restarts |
-//! | `DELETE /v1/archiver` | control | | 204 |
-//! | `GET /v1/archiver/lineage` | control, archiver | | the encoded lineage |
-//! | `GET /v1/archiver/snapshot` | control, archiver | | the encoded snapshot; empty if there is none |
-//! | `GET /v1/archiver/increment?after=N&epoch=E` | control, archiver | | the encoded increment; 404 `pruned` |
-//! | `PUT /v1/archiver/watermark` | control, archiver | [`SetWatermark`] | [`PruningStatus`] |
-//! | `POST /v1/archiver/cutoff` | control, archiver | [`Cutoff`] | 204 once it is final |
-//! | `PUT /v1/restore` | control | [`OpenRestore`] | 204: the node takes an archive of this chain from this writer |
-//! | `GET /v1/restore` | control | | [`Restored`]; 404 before there is one |
-//! | `PUT /v1/restore/lineage` | writer | the encoded lineage | [`Restored`]: up to where the node has it already |
-//! | `PUT /v1/restore/records` | writer | frames: whole records | [`Restored`] |
-//! | `PUT /v1/restore/plan` | writer | [`RestorePlan`] | [`Restored`]; 507 `no_space` |
-//! | `PUT /v1/restore/blocks` | writer | segment blocks: whole records | [`Restored`] |
+//! - `PUT /v1/archive` (control) takes [`OpenArchive`]. Returns 204: the node keeps a frozen copy
+//!   of its database for this reader, once a checkpoint covers its records.
+//! - `GET /v1/archive` (control) returns [`Read`]: how far the reader is; 409 without an open
+//!   archive.
+//! - `DELETE /v1/archive` (control, reader) returns 204: the copy is gone.
+//! - `GET /v1/archive/lineage` (reader) returns the encoded lineage.
+//! - `GET /v1/archive/records?from=N` (reader) returns frames: whole records from N on; 404
+//!   `pruned` if the node deleted record N; 409 `blocks_only`.
+//! - `GET /v1/archive/info` (reader) returns [`ArchiveInfo`].
+//! - `GET /v1/archive/blocks?from=N` (reader) returns segment blocks: whole records from N on; 404
+//!   `pruned`.
+//! - `GET /v1/archive/snapshot` (reader) returns the encoded snapshot; empty if there is none.
+//! - `PUT /v1/archiver` (control) takes [`OpenArchive`]. Returns 204: this key may read the live
+//!   database until the node restarts.
+//! - `DELETE /v1/archiver` (control) returns 204.
+//! - `GET /v1/archiver/lineage` (control, archiver) returns the encoded lineage.
+//! - `GET /v1/archiver/snapshot` (control, archiver) returns the encoded snapshot; empty if there
+//!   is none.
+//! - `GET /v1/archiver/increment?after=N&epoch=E` (control, archiver) returns the encoded
+//!   increment; 404 `pruned`.
+//! - `PUT /v1/archiver/watermark` (control, archiver) takes [`SetWatermark`]. Returns
+//!   [`PruningStatus`].
+//! - `POST /v1/archiver/cutoff` (control, archiver) takes [`Cutoff`]. Returns 204 once it is final.
+//! - `PUT /v1/restore` (control) takes [`OpenRestore`]. Returns 204: the node takes an archive of
+//!   this chain from this writer.
+//! - `GET /v1/restore` (control) returns [`Restored`]; 404 before there is one.
+//! - `PUT /v1/restore/lineage` (writer) takes the encoded lineage. Returns [`Restored`]: up to
+//!   where the node has it already.
+//! - `PUT /v1/restore/records` (writer) takes frames: whole records. Returns [`Restored`].
+//! - `PUT /v1/restore/plan` (writer) takes [`RestorePlan`]. Returns [`Restored`]; 507 `no_space`.
+//! - `PUT /v1/restore/blocks` (writer) takes segment blocks: whole records. Returns [`Restored`].
 //!
 //! The rule: reader and writer are keys that are made for one backup or one restore. Such a key
 //! admits to these paths and to nothing else, and it is no key of the chain.
@@ -247,8 +256,8 @@ impl ArchiveClient {
     /// Whole records from the sequence `from` on: one segment, or what is left.
     ///
     /// # Errors
-    /// [`ControlError::Refused`] with the code `pruned` if the node deleted that record. A segment that
-    /// did not arrive whole is an error, too.
+    /// [`ControlError::Refused`] with the code `pruned` if the node deleted that record. A segment
+    /// that did not arrive whole is an error, too.
     pub async fn records(&self, from: u64) -> Result<Bytes, ControlError> {
         let path = format!("{RECORDS_PATH}?from={from}");
         self.call(Method::GET, &path, Bytes::new(), MAX_SEGMENT).await
