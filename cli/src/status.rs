@@ -45,6 +45,9 @@ fn describe(report: &NodeReport) -> String {
     if let Some(backfill) = report.backfill {
         text += &format!("history: incomplete, {}% backfilled\n", backfill.percent());
     }
+    if let Some(missing) = report.missing_records {
+        text += &format!("history: no peer supplied the first {missing} records\n");
+    }
     if let Some(storage) = &report.storage {
         text += &format!("disk: {}\n", disk(storage));
     }

@@ -214,6 +214,12 @@ pub struct MemberStatus {
     /// incomplete; it may vote meanwhile.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backfill_percent: Option<i32>,
+    /// Oldest record that the node says it has.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_sequence: Option<i64>,
+    /// True if the node stopped copying older records because no peer supplied them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history_truncated: Option<bool>,
     /// Version of the node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,

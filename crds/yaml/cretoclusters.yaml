@@ -2742,6 +2742,15 @@ spec:
                       minimum: -2147483648.0
                       nullable: true
                       type: integer
+                    firstSequence:
+                      description: Oldest record that the node says it has.
+                      format: int64
+                      nullable: true
+                      type: integer
+                    historyTruncated:
+                      description: True if the node stopped copying older records because no peer supplied them.
+                      nullable: true
+                      type: boolean
                     keyFingerprint:
                       description: BLAKE3 of the validator's public key, 64 hexadecimal digits.
                       nullable: true

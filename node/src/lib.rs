@@ -14,12 +14,12 @@ pub mod process;
 pub mod run;
 pub mod runtime;
 pub mod search;
-mod sync;
 mod text_file;
 pub mod transport;
 
 #[doc(inline)]
 pub use cretoai_store as storage;
+use cretoai_store::sync;
 
 // The paths that these modules had in 0.1.
 pub use backup::{export as archive, import as restore};

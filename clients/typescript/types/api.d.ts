@@ -887,6 +887,11 @@ export interface components {
             leader?: string | null;
             /** @description The members of the epoch as the chain knows them, in order of their ids. */
             members?: components["schemas"]["MemberStatus"][];
+            /**
+             * Format: int64
+             * @description The number of older records that the backfill gave up, because no peer supplied them.
+             */
+            missingRecords?: number | null;
             /** @description The pod's name. */
             name: string;
             nat?: components["schemas"]["NatStatus"] | null;

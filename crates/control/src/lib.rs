@@ -12,6 +12,7 @@ pub mod api;
 pub mod archive;
 pub mod archiver;
 pub mod client;
+pub mod clock;
 pub mod files;
 pub mod forecast;
 pub mod gateway;

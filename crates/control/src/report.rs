@@ -23,6 +23,9 @@ pub struct NodeReport {
     /// Present while the node's history is incomplete. The node may vote meanwhile.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backfill: Option<BackfillStatus>,
+    /// The number of older records that the backfill gave up, because no peer supplied them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missing_records: Option<u64>,
 }
 
 impl From<NodeStatus> for NodeReport {

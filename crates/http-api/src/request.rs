@@ -8,12 +8,13 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use cretoai_client::LARGEST_ANSWER;
+pub use cretoai_control::clock::unix_ms;
 use cretoai_serve::{Budget, Caller};
 use serde::Serialize;
 use std::{
     net::{IpAddr, Ipv4Addr},
     sync::{Arc, atomic::AtomicU64},
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::Duration,
 };
 
 /// The longest that a request waits for an outcome.
@@ -97,14 +98,4 @@ impl Api {
 pub(crate) fn of(caller: Option<Extension<Caller>>) -> Caller {
     caller
         .map_or_else(|| Caller::from(IpAddr::V4(Ipv4Addr::UNSPECIFIED)), |Extension(caller)| caller)
-}
-
-/// This machine's clock, Unix milliseconds. The result is 0 before 1970.
-#[must_use]
-pub fn unix_ms() -> u64 {
-    SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .ok()
-        .and_then(|since| u64::try_from(since.as_millis()).ok())
-        .unwrap_or(0)
 }

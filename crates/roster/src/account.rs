@@ -40,8 +40,8 @@ pub struct Account {
     pub hears: Vec<Heard>,
     /// Whether it votes and takes no payloads, because little space is left on its disk.
     pub storage_low: bool,
-    /// The share of older records that it has copied, while its history is incomplete.
-    pub backfill_percent: Option<u8>,
+    /// The older records that it holds.
+    pub history: History,
     /// Whether it is a validator that hears a quorum and has caught up, and takes payloads.
     pub ready: bool,
     /// The reason why it waits.
@@ -55,6 +55,17 @@ impl Account {
     pub(crate) const fn has_caught_up(&self) -> bool {
         self.ready || self.storage_low
     }
+}
+
+/// The older records that a node holds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct History {
+    /// Its oldest record, if that is known.
+    pub first: Option<u64>,
+    /// The share of older records that it has copied, while it backfills.
+    pub backfill_percent: Option<u8>,
+    /// Whether its backfill ended because no peer supplied the records before `first`.
+    pub is_truncated: bool,
 }
 
 /// A node's connection to another member.
@@ -123,4 +134,6 @@ pub struct Sighting {
     pub was_suspected: bool,
     /// Whether it contradicted the others when it answered last.
     pub was_dissenting: bool,
+    /// The history that it reported last.
+    pub last_history: History,
 }

@@ -121,7 +121,7 @@ mod tests {
             suspected: Vec::new(),
             hears: Vec::new(),
             storage_low: false,
-            backfill_percent: None,
+            history: Default::default(),
             ready: true,
             waits_for: String::new(),
             version: "1".into(),

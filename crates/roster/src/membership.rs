@@ -222,15 +222,21 @@ fn hindrance(roll: &RollCall, wanted: &Wanted<'_>, task: Task) -> Option<Obstacl
 
 /// Whether another validator may still need the records of the one that `goes`.
 ///
-/// A backfill waits for absent validators. One of those may therefore go, provided that a complete
-/// history stays.
+/// A backfill waits for absent validators, and a Byzantine one can stall it. Those may therefore
+/// go, provided that a validator with all their records stays.
 #[must_use]
 pub fn backfilling(roll: &RollCall, goes: NodeId) -> Option<Obstacle> {
     let stay = || roll.ours().filter(|member| member.id != goes && !member.suspected);
-    let (member, percent) = stay().find_map(|it| Some((it, it.backfill_percent()?)))?;
-    let is_absent = roll.member(goes).is_none_or(|member| !member.votes());
-    let has_copy = stay().any(|member| member.votes() && member.backfill_percent().is_none());
-    let may_go = is_absent && (has_copy || planted!(LastCopyLeaves));
+    let (member, percent) = stay().find_map(|it| Some((it, it.history.backfill_percent?)))?;
+    let leaving = roll.member(goes)?;
+    // The records of a validator that runs elsewhere are not known, and it keeps its volume.
+    let oldest = if leaving.is_ours() { leaving.history.first.unwrap_or(1) } else { u64::MAX };
+    let has_copy = stay().filter(|it| it.serves_history()).any(|it| {
+        it.history.backfill_percent.is_none()
+            && it.history.first.is_some_and(|first| first <= oldest)
+    });
+    let is_unreliable = leaving.suspected || !leaving.serves_history();
+    let may_go = is_unreliable && (has_copy || planted!(LastCopyLeaves));
     (!may_go && !planted!(BackfillIgnored))
         .then(|| Obstacle::Backfilling(member.name.clone(), percent))
 }

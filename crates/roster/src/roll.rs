@@ -4,7 +4,7 @@
 //! is confirmed by the members that hear it.
 
 use crate::{
-    account::{Account, Answer, Heard, PodFacts, Role, Sighting},
+    account::{Account, Answer, Heard, History, PodFacts, Role, Sighting},
     agree::{self, Agreement},
     planted,
     roster::{Roster, Validator},
@@ -104,6 +104,8 @@ pub struct Member {
     pub message: Option<String>,
     /// Its account.
     pub account: Option<Account>,
+    /// The history that it reported last, in this poll or an earlier one.
+    pub history: History,
     /// Its version.
     pub version: Option<String>,
     /// Whether the chain holds proof of violations of it, as `w` nodes said last.
@@ -123,10 +125,10 @@ impl Member {
         self.ordinal.is_some()
     }
 
-    /// The progress of its backfill, if it reports an incomplete history.
-    #[must_use]
-    pub fn backfill_percent(&self) -> Option<u8> {
-        self.account.as_ref()?.backfill_percent
+    /// Whether peers can surely fetch records from it. A nearly full disk does not prevent that.
+    pub(crate) fn serves_history(&self) -> bool {
+        let is_full = self.account.as_ref().is_some_and(|account| account.storage_low);
+        self.votes() || (is_full && self.heard && self.state == MemberState::Participating)
     }
 
     /// Whether the member surely votes. Both the member itself and the members that hear it must
@@ -268,6 +270,8 @@ pub fn call(roster: &Roster, sightings: &BTreeMap<NodeId, Sighting>) -> RollCall
         };
         let told = agree::suspects(&accounts, quorum.w, &validator.name)
             .filter(|_| agreement.divided_at.is_none());
+        // A node that is still opening its store reports no history.
+        let running = account.as_ref().filter(|account| account.role != Role::Waiting);
         Member {
             id: validator.id,
             ordinal: validator.ordinal,
@@ -279,6 +283,7 @@ pub fn call(roster: &Roster, sightings: &BTreeMap<NodeId, Sighting>) -> RollCall
             suspected: told.unwrap_or(sighting.was_suspected),
             heard: judge.hearing(validator).0 >= judge.needed()
                 || account.as_ref().is_some_and(|account| judge.hears_others(account)),
+            history: running.map_or(sighting.last_history, |account| account.history),
             account,
             pod: sighting.pod.clone(),
             absent_since_ms: sighting.absent_since_ms,

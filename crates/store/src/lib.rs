@@ -17,7 +17,6 @@
 //! may come with a later turn: see `vertex_files`. From protocol 2 on, certified records move from
 //! this tail into segment files: see `sealed`.
 
-mod clock;
 mod consensus;
 mod db;
 mod error;
@@ -28,7 +27,8 @@ mod recovery;
 mod retention;
 mod retention_clock;
 mod sealed;
-mod sync;
+#[doc(hidden)]
+pub mod sync;
 mod tail;
 mod tools;
 mod transfer;
@@ -211,6 +211,8 @@ pub struct History {
     pruned: AtomicU64,
     /// The newest record that a backfill copies, or 0 if none is pending.
     backfill_end: AtomicU64,
+    /// The newest record that the last backfill found on no peer, or 0.
+    backfill_missing: AtomicU64,
     /// Whether the records of older chains are missing although there is no base yet.
     awaits_lineage: AtomicBool,
     /// The first damage that anything which reads or writes here came upon.
@@ -336,6 +338,7 @@ impl Storage {
                 last_with_topic: AtomicU64::new(u64::MAX),
                 pruned: AtomicU64::default(),
                 backfill_end: AtomicU64::default(),
+                backfill_missing: AtomicU64::default(),
                 awaits_lineage: AtomicBool::default(),
                 damage: Mutex::default(),
                 past: OnceLock::new(),

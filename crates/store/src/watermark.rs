@@ -27,6 +27,7 @@ pub struct Watermark {
 #[derive(Default)]
 pub(crate) struct Watermarks {
     required: bool,
+    is_backfill_stalled: bool,
     by_source: BTreeMap<u8, (Watermark, Instant)>,
     /// The end of the batch that the running call of `prune` was refused.
     refused: Option<Sequence>,
@@ -44,6 +45,12 @@ impl Storage {
         };
     }
 
+    /// Notes whether the backfill lacks space or peers. Retention may then end it even if no backup
+    /// has the records that are still to be copied: they stay on the peers, under the same guard.
+    pub fn set_backfill_stalled(&self, is_stalled: bool) {
+        lock(&self.watermarks).is_backfill_stalled = is_stalled;
+    }
+
     /// The sequence up to which a backup of this history has all records of this store.
     ///
     /// # Errors
@@ -53,7 +60,9 @@ impl Storage {
         let (first, mut archived) = (self.first()?, None);
         let current = watermarks.values().filter(|it| it.1.elapsed() < LEASE).map(|it| it.0);
         // Pruning ends a backfill, so the backup must also have what is still to be copied.
-        let oldest = if self.backfill_base()?.is_some() { Sequence(1) } else { first };
+        let is_copying =
+            self.backfill_base()?.is_some() && !lock(&self.watermarks).is_backfill_stalled;
+        let oldest = if is_copying { Sequence(1) } else { first };
         for watermark in current.filter(|it| it.first <= oldest && first <= it.last) {
             let own = match self.decision(watermark.last) {
                 Err(error) if error.is_damage() => None,

@@ -29,7 +29,10 @@ pub(super) fn check_backfills(
     cluster: &cretoai_crds::CretoCluster,
     pod: &str,
 ) -> Result<(), Error> {
-    let mut members = cluster.status.iter().flat_map(|status| &status.members);
+    let mut members = cluster.status.iter().flat_map(|status| {
+        // A Byzantine validator could claim a backfill forever.
+        status.members.iter().filter(|member| !status.suspected.contains(&member.name))
+    });
     let copying = members.find(|member| member.name != pod && member.backfill_percent.is_some());
     copying.map_or(Ok(()), |other| {
         Err(Error::Backfilling { pod: pod.into(), other: other.name.clone() })

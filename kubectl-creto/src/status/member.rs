@@ -240,6 +240,8 @@ fn about(
         notes.extend(known.message.clone());
     }
     notes.extend(known.backfill_percent.map(|done| format!("copying older records ({done}%)")));
+    let truncated = known.first_sequence.filter(|_| known.history_truncated == Some(true));
+    notes.extend(truncated.map(|first| format!("no peer supplied records before {first}")));
     let since = known.absent_since.as_ref();
     notes.extend(since.map(|since| format!("absent for {}", ago(seen.now, since.0))));
     notes

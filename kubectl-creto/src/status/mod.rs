@@ -232,7 +232,7 @@ fn said(status: &NodeStatus) -> Said {
         suspected: status.suspected.clone(),
         hears: Vec::new(),
         storage_low: status.storage_low,
-        backfill_percent: None,
+        history: Default::default(),
         ready: status.ready,
         waits_for: status.waiting_for.clone(),
         version: status.version.clone(),

@@ -266,7 +266,7 @@ impl Metrics {
             backfill_remaining: gauge(
                 r,
                 "cretoai_backfill_remaining_records",
-                "Older records that are still to be copied; 0 once the history is complete",
+                "Older records that are still to be copied; 0 once the backfill has ended",
             )?,
             until_full: gauge(
                 r,

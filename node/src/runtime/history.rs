@@ -92,7 +92,7 @@ pub(super) struct Fetcher {
 }
 
 impl Fetcher {
-    pub(super) fn peers(&self) -> Vec<SocketAddr> {
+    fn peers(&self) -> Vec<SocketAddr> {
         let mut peers = self.transport.member_addresses();
         peers.shuffle(&mut rand::rng());
         peers

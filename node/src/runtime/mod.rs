@@ -44,7 +44,7 @@ use crate::{
     guest::is_guest,
     identity::Identity,
     metrics::Metrics,
-    storage::{Backfill, Storage},
+    storage::{Backfill, Storage, run_nicer},
     transport::{Heard, Inbound, KnownEpochs, Seeker, Transport},
 };
 use anyhow::Context;
@@ -199,7 +199,9 @@ impl Runtime for NodeRuntime {
         transport.follow_epochs(key, known)?;
         let history = Arc::clone(&storage);
         let respond = move |request: &[u8]| {
-            history.serve_history(request).unwrap_or_else(|error| {
+            let serve = || history.serve_history(request);
+            let served = run_nicer("creto-serve-old", Backfill::NICE, serve);
+            served.unwrap_or_else(|_| serve()).unwrap_or_else(|error| {
                 tracing::debug!(%error, "cannot serve a peer's history request");
                 Vec::new()
             })

@@ -11,7 +11,7 @@ mod source;
 #[cfg(test)]
 mod tests;
 
-use crate::runtime::handle::NodeHandle;
+use crate::{runtime::handle::NodeHandle, storage::run_nicer, sync::lock};
 use cretoai_search::{Builder, Part, Search};
 use index::{BACKFILL, Index, TAIL, store};
 use source::Source;
@@ -21,7 +21,7 @@ use std::{
     ops::Range,
     path::{Path, PathBuf},
     sync::{
-        Arc, Mutex, MutexGuard, PoisonError, RwLock,
+        Arc, Mutex, PoisonError, RwLock,
         atomic::{AtomicBool, Ordering::Relaxed},
     },
     time::{Duration, Instant},
@@ -46,6 +46,10 @@ const STEP_BYTES: u64 = 4 << 20;
 /// The weight at which a builder is stored: 20,000 to 65,000 entries. A crash loses no more.
 const SUMMARY_WEIGHT: u64 = 1 << 18;
 
+/// Older records are indexed at a priority that is so much lower, unless so many new ones wait.
+const BACKFILL_NICE: i32 = 10;
+const MAX_TAIL_LAG: u64 = 32;
+
 /// The search index of a node.
 pub struct SearchIndex {
     directory: PathBuf,
@@ -60,10 +64,6 @@ pub struct SearchIndex {
     damaged: Mutex<BTreeSet<u64>>,
     wanted: Notify,
     is_closed: AtomicBool,
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 fn not_open() -> io::Error {
@@ -94,7 +94,7 @@ impl SearchIndex {
     pub async fn follow(self: Arc<Self>, ledger: Arc<dyn NodeHandle>) {
         while !self.is_closed.load(Relaxed) {
             let (index, source) = (Arc::clone(&self), Arc::clone(&ledger));
-            let error = match spawn_blocking(move || index.advance(&&*source)).await {
+            let error = match spawn_blocking(move || index.advance_in_background(&*source)).await {
                 Ok(Ok(true)) => continue,
                 Ok(Ok(false)) => {
                     timeout(INTERVAL, self.wanted.notified()).await.unwrap_or_default();
@@ -149,6 +149,16 @@ impl SearchIndex {
         let is_partial =
             source.held().is_some_and(|(first, _)| start.saturating_sub(first) > STEP_RECORDS);
         source.is_full() || (is_partial && !source.has_space())
+    }
+
+    /// As [`Self::advance`]. Indexing older records takes a whole CPU, so it yields to consensus.
+    fn advance_in_background(&self, source: &dyn NodeHandle) -> io::Result<bool> {
+        let covered = self.coverage.borrow().clone();
+        let is_backfill = source.held().is_some_and(|(first, newest)| {
+            first < covered.start && newest < covered.end + MAX_TAIL_LAG
+        });
+        let advance = || self.advance(&source);
+        if is_backfill { run_nicer("creto-index", BACKFILL_NICE, advance)? } else { advance() }
     }
 
     /// Does a bounded amount of work. Returns whether there may be more.

@@ -6,6 +6,7 @@
 use super::{HISTORY_ALPN, Shared, Transport, TransportError, lock, peers::Peer, quic};
 use crate::metrics::Port;
 use cretoai_control::{keys::SecretKey, tls::Expect};
+use cretoai_types::NodeId;
 use quinn::Connection;
 use std::{
     net::SocketAddr,
@@ -16,6 +17,8 @@ use std::{
 const MAX_REQUEST: usize = 64;
 /// A page of 1 MiB, and the block that ends it.
 const MAX_RESPONSE: usize = (1 << 20) + cretoai_archive::MAX_BLOCK + 64;
+/// Votes share the socket and the link, and queue behind what is in flight.
+const RECEIVE_WINDOW: u32 = 256 << 10;
 /// The time for a request with its response.
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// The delay before each response, which limits the share of disk and link that a peer can take.
@@ -37,6 +40,14 @@ impl History {
     }
 }
 
+/// Another member, as a source of history.
+pub(crate) struct HistoryPeer {
+    pub(crate) id: NodeId,
+    pub(crate) name: String,
+    /// `None` while it is not connected.
+    pub(crate) address: Option<SocketAddr>,
+}
+
 impl Transport {
     /// Serves peers' history requests with `respond`, and enables [`Self::fetch_history`].
     pub(crate) fn serve_history(
@@ -44,21 +55,24 @@ impl Transport {
         key: &SecretKey,
         respond: Respond,
     ) -> Result<(), TransportError> {
-        let client = quic::client(key, Expect::Any, HISTORY_ALPN, MAX_RESPONSE as u32)?;
+        let client = quic::client(key, Expect::Any, HISTORY_ALPN, RECEIVE_WINDOW)?;
         self.shared.history.get_or_init(|| History { client, respond: Mutex::new(Some(respond)) });
         Ok(())
     }
 
     /// The addresses of the members to which this node is connected.
     pub(crate) fn member_addresses(&self) -> Vec<SocketAddr> {
-        let members = self.shared.peers.members();
-        let connected = members.iter().filter(|peer| peer.is_reached(true));
-        connected.filter_map(|peer| *lock(&peer.address)).collect()
+        self.history_peers().into_iter().filter_map(|peer| peer.address).collect()
     }
 
-    /// The number of other members, connected or not.
-    pub(crate) fn member_count(&self) -> usize {
-        self.shared.peers.members().len()
+    /// The other members, connected or not.
+    pub(crate) fn history_peers(&self) -> Vec<HistoryPeer> {
+        let describe = |peer: &Arc<Peer>| HistoryPeer {
+            id: peer.id,
+            name: peer.name.clone(),
+            address: peer.is_reached(true).then(|| *lock(&peer.address)).flatten(),
+        };
+        self.shared.peers.members().iter().map(describe).collect()
     }
 
     /// Sends a history request, and returns the unverified response.

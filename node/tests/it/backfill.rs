@@ -187,6 +187,7 @@ fn backfill_under_protocol_2_writes_segments_down_to_the_peers_first_record() {
         }
         assert!(Backfill::resume(&joined, &genesis).unwrap().is_none());
         assert!(joined.segments().len() > 1);
+        assert_eq!(joined.missing_records(), (first > 1).then_some(first - 1));
         for storage in [&restored, &joined] {
             assert_eq!(storage.first().unwrap(), Sequence(first));
             assert_eq!(storage.verify(&genesis, |_, _| {}).unwrap().faults, Vec::<String>::new());

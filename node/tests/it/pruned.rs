@@ -353,7 +353,9 @@ async fn waits_and_rejoins(by_request: bool) {
             (ControlClient::new(&control).unwrap(), waiting["sequence"].as_u64().unwrap());
         client.rejoin(all[3].control, keys[3].public_key(), sequence).await.unwrap();
         archive.ready().await;
-        let is_complete = |it: serde_json::Value| it["first"] == 257 && it["backfill"].is_null();
+        let is_complete = |it: serde_json::Value| {
+            it["first"] == 257 && it["backfill"].is_null() && it["missingRecords"] == 256
+        };
         return soon("the backfill", async || is_complete(status(3).await).then_some(())).await;
     }
     drop(archive);

@@ -515,7 +515,8 @@ impl Pass<'_> {
                 .cluster
                 .names
                 .ordinal(name)
-                .is_some_and(|at| seen.view.backfills.contains_key(&at))
+                .and_then(|at| seen.view.histories.get(&at))
+                .is_some_and(|history| history.backfill_percent.is_some() || history.is_truncated)
         });
         let (source, opened_at) = match open(&sources, tried, has_quorum, &control, &seed).await {
             Ok(opened) => opened,

@@ -7,7 +7,7 @@ use crate::{
 use cretoai_control::api::{NodeStatus, Role};
 pub use cretoai_roster::roll::{Member, MemberState, RollCall};
 use cretoai_roster::{
-    account::{self, Account, Answer, Heard, PodFacts, Sighting},
+    account::{self, Account, Answer, Heard, History, PodFacts, Sighting},
     agree::Agreement,
     epoch::ProvenEpoch,
     roll,
@@ -150,13 +150,13 @@ fn newcomer_account(newcomer: &Newcomer) -> Account {
 }
 
 fn sighting(view: &View, ordinal: usize, name: &str) -> Sighting {
-    let backfill_percent = view.backfills.get(&ordinal).copied();
+    let history = view.histories.get(&ordinal).copied().unwrap_or_default();
     let answer = match view.reports.get(&ordinal) {
         Some(Report::Status(status)) => {
-            Some(Answer::Account(Box::new(Account { backfill_percent, ..account(status) })))
+            Some(Answer::Account(Box::new(Account { history, ..account(status) })))
         }
         Some(Report::Newcomer(newcomer)) => {
-            let mut account = Account { backfill_percent, ..newcomer_account(newcomer) };
+            let mut account = Account { history, ..newcomer_account(newcomer) };
             if view.is_spent(&newcomer.key) {
                 account.waits_for = "it starts again with its next key".to_string();
             }
@@ -173,6 +173,11 @@ fn sighting(view: &View, ordinal: usize, name: &str) -> Sighting {
         pod: view.pods.get(&ordinal).map(|pod| facts(view, pod)),
         answer,
         absent_since_ms: before.and_then(|member| unix_ms(member.absent_since.as_ref()?)),
+        last_history: before.map_or_else(History::default, |member| History {
+            first: member.first_sequence.and_then(|first| first.try_into().ok()),
+            backfill_percent: member.backfill_percent.and_then(|percent| percent.try_into().ok()),
+            is_truncated: member.history_truncated == Some(true),
+        }),
         was_suspected: status.suspected.iter().any(|suspect| suspect == name),
         was_dissenting: before
             .is_some_and(|member| member.role == MemberState::Dissenting.as_str()),
@@ -221,7 +226,7 @@ fn account(status: &NodeStatus) -> Account {
         suspected: status.suspected.clone(),
         hears: heard.collect(),
         storage_low: status.storage_low,
-        backfill_percent: None,
+        history: History::default(),
         ready: status.ready,
         waits_for: status.waiting_for.clone(),
         version: status.version.clone(),
@@ -257,6 +262,7 @@ fn unborn(view: &View) -> RollCall {
             state,
             message,
             account: None,
+            history: History::default(),
             version: attested.map(|attested| attested.version.clone()),
             suspected: false,
             heard: false,

@@ -81,8 +81,8 @@ pub struct View {
     pub reports: BTreeMap<usize, Report>,
     /// The nodes' reports of their volumes, by ordinal.
     pub storage: BTreeMap<usize, StorageStatus>,
-    /// The progress in percent of each node whose history is incomplete.
-    pub backfills: BTreeMap<usize, u8>,
+    /// The older records of each node that responded.
+    pub histories: BTreeMap<usize, cretoai_roster::account::History>,
     /// From the questions to the last answer, by the operator's clock, in Unix milliseconds.
     pub answered_ms: Range<u64>,
 }

@@ -170,7 +170,7 @@ impl World {
             bootstrap_version: None,
             gateway_remains: false,
             storage: BTreeMap::new(),
-            backfills: BTreeMap::new(),
+            histories: BTreeMap::new(),
             recovery_backup: None,
             pods_refused: None,
             gateway_trouble: None,

@@ -718,6 +718,10 @@ class NodeStatus(TypedDict):
     """
     The members of the epoch as the chain knows them, in order of their ids.
     """
+    missingRecords: NotRequired[int | None]
+    """
+    The number of older records that the backfill gave up, because no peer supplied them.
+    """
     name: str
     """
     The pod's name.

@@ -59,7 +59,7 @@ impl Chain {
                 })
                 .collect(),
             storage_low: false,
-            backfill_percent: None,
+            history: Default::default(),
             ready: true,
             waits_for: String::new(),
             version: "1".into(),

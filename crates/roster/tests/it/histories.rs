@@ -292,7 +292,7 @@ impl World {
                 .collect(),
             hears: hears.collect(),
             storage_low: false,
-            backfill_percent: None,
+            history: Default::default(),
             ready: self.is_ready(at) && !node.looks_behind,
             waits_for: String::new(),
             version: "1".into(),
@@ -312,6 +312,7 @@ impl World {
             Some(Answer::Account(Box::new(self.account(at))))
         };
         Sighting {
+            last_history: Default::default(),
             pod: Some(PodFacts {
                 running: up,
                 ready: node.ready_since.is_some(),

@@ -142,7 +142,7 @@ impl World {
             suspected: suspected.map(|other| format!("prod-{}", other.ordinal)).collect(),
             hears: hears.collect(),
             storage_low: false,
-            backfill_percent: None,
+            history: Default::default(),
             ready: votes && self.lives(),
             waits_for: String::new(),
             version: "1".into(),

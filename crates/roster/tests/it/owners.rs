@@ -2,9 +2,9 @@
 //! they hear from the others.
 
 use cretoai_roster::{
-    account::{Account, Answer, Heard, PodFacts, Role, Sighting},
+    account::{Account, Answer, Heard, History, PodFacts, Role, Sighting},
     budget::{Allowance, Budget, Denial},
-    membership::{Newcomer, Obstacle, Outlook, Task, Wanted, outlook},
+    membership::{Newcomer, Obstacle, Outlook, Task, Wanted, backfilling, outlook},
     mutants::{Mutant, is_caught},
     roll::{self, MemberState, RollCall},
     roster::Roster,
@@ -16,6 +16,10 @@ const NOW: u64 = 10_000_000;
 
 fn key(number: usize) -> PublicKey {
     PublicKey::from_slice(&[u8::try_from(number).unwrap(); 2592]).unwrap()
+}
+
+fn since(first: u64) -> History {
+    History { first: Some(first), ..History::default() }
 }
 
 /// The owner alice, whose nodes hear all others.
@@ -55,7 +59,7 @@ impl Alice {
                 })
                 .collect(),
             storage_low: false,
-            backfill_percent: None,
+            history: since(1),
             ready: true,
             waits_for: String::new(),
             version: "1".into(),
@@ -221,7 +225,7 @@ fn no_validator_leaves_with_records_that_another_still_copies() {
         let leaves = |backfilling: &[u32], is_absent: bool| {
             let mut alice = Alice::of(&["alice-0", "alice-1", "alice-2", "alice-3", "alice-4"]);
             for id in backfilling {
-                alice.accounts.get_mut(&NodeId(*id)).unwrap().backfill_percent = Some(40);
+                alice.accounts.get_mut(&NodeId(*id)).unwrap().history.backfill_percent = Some(40);
             }
             if is_absent {
                 alice.accounts.remove(&NodeId(4));
@@ -236,4 +240,24 @@ fn no_validator_leaves_with_records_that_another_still_copies() {
     };
     test();
     assert!(is_caught(Mutant::BackfillIgnored, test) && is_caught(Mutant::LastCopyLeaves, test));
+}
+
+#[test]
+fn only_an_absent_or_byzantine_validator_whose_records_stay_leaves_during_a_backfill() {
+    let leaves = |others_first: u64, change: fn(&mut roll::Member)| {
+        let mut roll = Alice::of(&["alice-0", "alice-1", "alice-2", "alice-3", "alice-4"]).roll();
+        roll.members.iter_mut().for_each(|member| member.history = since(others_first));
+        roll.members[1].history.backfill_percent = Some(40);
+        roll.members[4].history = since(10);
+        change(&mut roll.members[4]);
+        backfilling(&roll, NodeId(4)).is_none()
+    };
+    for (others_first, expected) in [(10, true), (11, false)] {
+        assert_eq!(leaves(others_first, |it| it.state = MemberState::Down), expected);
+        assert_eq!(leaves(others_first, |it| it.suspected = true), expected);
+    }
+    assert!(!leaves(10, |it| {
+        let account = it.account.as_mut().unwrap();
+        (account.ready, account.storage_low) = (false, true);
+    }));
 }

@@ -8,13 +8,13 @@
 //!
 //! Invariant: no file changes unless the whole database is recoverable.
 
-use crate::clock::unix_ms;
 use crate::{
     LOCK_PATIENCE, StorageError,
     recovery::files::{self, hold, numbered},
     recovery::manifest::Manifest,
     recovery::wal,
 };
+use cretoai_control::clock::unix_ms;
 use std::{
     collections::BTreeMap,
     fmt,

@@ -2,13 +2,13 @@
 //! history of an older store, and resume wherever a restart interrupted them.
 
 use super::{files::Staged, settings::Sealing};
-use crate::clock::unix_ms;
 use crate::sync::lock;
 use crate::{
     FINALIZED, Storage, StorageError, db::background, tail::lanes::Place, tail::lanes::place,
 };
 use cretoai_archive::{Era, Frame, Replay};
 use cretoai_consensus::MAX_RECORDS;
+use cretoai_control::clock::unix_ms;
 use cretoai_control::keys::MlDsa87;
 use cretoai_types::{
     CheckpointCertificate, Domain, Genesis, MAX_FRAME, PROTOCOL_2, Sequence, Validators, encode,

@@ -10,6 +10,9 @@
 //! A replayed record is only consistent with the one before it. [`Importer`] therefore collects
 //! records in a temporary segment, which callers use once a known chain hash or a certificate
 //! covers its end. `rows` is the other sink.
+//!
+//! Repair completes the unsealed tail with the engine's fetch messages instead. Blocks end at a
+//! peer's stable checkpoint, and cannot combine peers that each lack another vertex of a record.
 
 use crate::{Storage, StorageError, sealed::files::NewSegment};
 use cretoai_archive::{Block, Frame, Replay, SegmentError, Taken};

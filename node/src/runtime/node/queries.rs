@@ -316,7 +316,8 @@ impl NodeHandle for Node {
         let chain_protocol = Some(lock(&self.snapshot).validators.protocol);
         let storage = *lock(&self.volume);
         let backfill = self.store.storage().backfill_status();
-        NodeReport { status: self.status(), chain_protocol, storage, backfill }
+        let missing_records = self.store.storage().missing_records();
+        NodeReport { status: self.status(), chain_protocol, storage, backfill, missing_records }
     }
 
     fn death(&self) -> Option<String> {

@@ -78,6 +78,7 @@ fn backfill_with_restarts(cluster: &mut Cluster) {
     assert!(ranges > 2 && joined_ms.is_some() && cluster.recover(3).joined_ms == joined_ms);
     let [peer, own] = [0, 3].map(|n| &cluster.validators[n].storage);
     assert_eq!((own.first().unwrap(), own.pruned()), (Sequence(1), None));
+    assert_eq!(own.missing_records(), None);
     assert_eq!(own.restored().unwrap(), peer.restored().unwrap());
     for sequence in (1..=cluster.validators[3].engine.executed().0).map(Sequence) {
         assert_eq!(own.finalized(sequence).unwrap(), peer.finalized(sequence).unwrap());
@@ -141,25 +142,59 @@ fn forged_records_and_withheld_evidence_are_rejected() {
     assert_eq!(own.evidence(0, 9).unwrap(), peer.evidence(0, 9).unwrap());
 }
 
+fn copy_down_to(first: Sequence, cluster: &Cluster) -> Backfill {
+    let [peer, own] = [0, 3].map(|n| &cluster.validators[n].storage);
+    let resume = || Backfill::resume(own, &cluster.genesis).unwrap().unwrap();
+    // A restart keeps the ranges short.
+    while own.first().unwrap() > first {
+        step(&mut resume(), peer, own);
+    }
+    resume()
+}
+
 #[test]
-fn retention_ends_a_backfill_unless_the_older_records_are_not_archived() {
+fn retention_ends_a_backfill_that_is_stalled_or_whose_older_records_are_archived() {
     let cluster = joined(new_chain(), 400);
     let [peer, own] = [0, 3].map(|n| &cluster.validators[n].storage);
     let resume = || Backfill::resume(own, &cluster.genesis).unwrap();
-    // A restart keeps the ranges short.
-    while own.first().unwrap() > Sequence(129) {
-        step(&mut resume().unwrap(), peer, own);
-    }
-    let (mut backfill, engine) = (resume().unwrap(), &cluster.validators[3].engine);
-    for (first, prunes) in [(Sequence(100), false), (Sequence(1), true)] {
-        let (last, chain_hash) = (engine.executed(), engine.chain_hash());
-        own.set_watermark(0, Some(Watermark { first, last, chain_hash }));
+    let (mut backfill, engine) =
+        (copy_down_to(Sequence(129), &cluster), &cluster.validators[3].engine);
+    let (last, chain_hash) = (engine.executed(), engine.chain_hash());
+    let archive_from = |first: u64| {
+        own.set_watermark(0, Some(Watermark { first: Sequence(first), last, chain_hash }))
+    };
+    archive_from(1);
+    assert_eq!(own.archived().unwrap(), Some(last));
+    for (first, is_stalled, prunes) in [(100, false, false), (130, true, false), (100, true, true)]
+    {
+        archive_from(first);
+        own.set_backfill_stalled(is_stalled);
         let retention = Retention { age_ms: Some(60_000), bytes: None };
         assert_eq!(own.prune_guarded(retention, u64::MAX, true).unwrap(), prunes);
+        assert_eq!(backfill.skip_obsolete(own).unwrap(), prunes, "it needs no peer to end");
     }
     while !backfill.is_done() {
         step(&mut backfill, peer, own);
     }
     assert_eq!((own.first().unwrap(), own.backfill_status()), (Sequence(385), None));
+    assert_eq!(own.missing_records(), None);
     assert!(resume().is_none() && faults(own, &cluster.genesis).is_empty());
+}
+
+#[test]
+fn missing_records_are_reported_across_a_restart_until_retention_passes_them() {
+    let mut cluster = joined(new_chain(), 400);
+    let [peer, own] = [0, 3].map(|n| &cluster.validators[n].storage);
+    let mut backfill = copy_down_to(Sequence(129), &cluster);
+    backfill.skip_missing(own).unwrap();
+    while !backfill.is_done() {
+        step(&mut backfill, peer, own);
+    }
+    assert_eq!(own.missing_records(), Some(128));
+    cluster.restart(3);
+    let own = &cluster.validators[3].storage;
+    assert!(Backfill::resume(own, &cluster.genesis).unwrap().is_none());
+    assert_eq!(own.missing_records(), Some(128));
+    assert!(own.prune(Retention { age_ms: Some(60_000), bytes: None }).unwrap());
+    assert_eq!(own.missing_records(), None);
 }

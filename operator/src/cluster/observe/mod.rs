@@ -148,7 +148,7 @@ pub async fn observe(
         unordered: false,
         reports: BTreeMap::new(),
         storage: BTreeMap::new(),
-        backfills: BTreeMap::new(),
+        histories: BTreeMap::new(),
         answered_ms: 0..0,
         cluster,
     };
@@ -211,7 +211,7 @@ pub async fn observe(
         let asked_ms = now_ms();
         let responses = ask(client, nodes.as_ref(), &view, known).await;
         (view.reports, view.epoch) = (responses.reports, responses.epoch);
-        (view.storage, view.backfills) = (responses.storage, responses.backfills);
+        (view.storage, view.histories) = (responses.storage, responses.histories);
         view.answered_ms = asked_ms..now_ms();
     }
     Ok(Observation { view, admin, nodes })

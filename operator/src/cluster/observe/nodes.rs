@@ -14,6 +14,7 @@ use cretoai_control::{
     keys::MlDsa87,
     report::StorageStatus,
 };
+use cretoai_roster::account::History;
 use cretoai_roster::epoch::ProvenEpoch;
 use cretoai_types::PublicKey;
 use futures::{StreamExt, future::join_all, stream::FuturesUnordered};
@@ -39,7 +40,7 @@ pub type KnownEpoch = Mutex<Option<Arc<ProvenEpoch>>>;
 pub(super) struct Responses {
     pub(super) reports: BTreeMap<usize, Report>,
     pub(super) storage: BTreeMap<usize, StorageStatus>,
-    pub(super) backfills: BTreeMap<usize, u8>,
+    pub(super) histories: BTreeMap<usize, History>,
     pub(super) epoch: Option<Arc<ProvenEpoch>>,
 }
 
@@ -78,10 +79,16 @@ pub(super) async fn ask(
         let (key, report) = answer.as_ref().ok()?;
         epoch.validators.by_key(key).and(report.storage).map(|storage| (*ordinal, storage))
     });
-    let backfills = answers.iter().filter_map(|(ordinal, .., answer)| {
-        Some((*ordinal, answer.as_ref().ok()?.1.backfill?.percent()))
+    let histories = answers.iter().filter_map(|(ordinal, .., answer)| {
+        let (_, report) = answer.as_ref().ok()?;
+        let history = History {
+            first: Some(report.status.first).filter(|first| *first > 0),
+            backfill_percent: report.backfill.map(|backfill| backfill.percent()),
+            is_truncated: report.missing_records.is_some(),
+        };
+        Some((*ordinal, history))
     });
-    let (storage, backfills) = (storage.collect(), backfills.collect());
+    let (storage, histories) = (storage.collect(), histories.collect());
     let judge = &Judge { client, nodes, view, uid: made_for, epoch: &epoch };
     let reports = answers.into_iter().map(|(ordinal, pod, address, answer)| async move {
         let report = match answer {
@@ -91,7 +98,7 @@ pub(super) async fn ask(
         Some((ordinal, report))
     });
     let reports = join_all(reports).await.into_iter().flatten().collect();
-    Responses { reports, storage, backfills, epoch: Some(epoch) }
+    Responses { reports, storage, histories, epoch: Some(epoch) }
 }
 
 /// Has the nodes find out by UDP whether they reach each other, once all of them wait for the

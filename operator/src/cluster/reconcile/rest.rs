@@ -79,7 +79,7 @@ impl Answers {
     /// Those of a pass, if all pods are validators that answered.
     pub(super) fn of(seen: &Observation) -> Option<Self> {
         // The digest does not show the end of a backfill.
-        if !seen.view.backfills.is_empty() {
+        if seen.view.histories.values().any(|it| it.backfill_percent.is_some()) {
             return None;
         }
         let (mut addresses, mut answers) = (Vec::new(), Vec::new());

@@ -76,10 +76,9 @@ pub(super) fn member_status(
         role: member.state.as_str().to_string(),
         sequence,
         lag: head.zip(sequence).map(|(head, sequence)| head.saturating_sub(sequence).max(0)),
-        backfill_percent: match &member.account {
-            Some(account) => account.backfill_percent.map(i32::from),
-            None => before.and_then(|before| before.backfill_percent),
-        },
+        backfill_percent: member.history.backfill_percent.map(i32::from),
+        first_sequence: member.history.first.and_then(|first| first.try_into().ok()),
+        history_truncated: member.history.is_truncated.then_some(true),
         version: member
             .version
             .clone()
@@ -132,6 +131,8 @@ pub(super) fn candidate_status(
         sequence,
         lag: head.zip(sequence).map(|(head, sequence)| head.saturating_sub(sequence).max(0)),
         backfill_percent: None,
+        first_sequence: None,
+        history_truncated: None,
         version: candidate.version.as_deref().map(|version| cut(version, 64)),
         last_seen: match sequence {
             Some(_) => seen_before.filter(fresh).or(Some(Time(now))),

@@ -300,6 +300,7 @@ pub fn without_noise(status: &CretoClusterStatus) -> CretoClusterStatus {
     }
     for member in &mut status.members {
         (member.sequence, member.lag, member.last_seen, member.message) = (None, None, None, None);
+        member.first_sequence = None;
     }
     for condition in &mut status.conditions {
         condition.message.clear();

@@ -46,11 +46,32 @@ pub(super) fn history(members: &[MemberStatus]) -> Option<Finding> {
     let joining = members.iter().find(is_joining).filter(|_| copying.is_empty());
     Some(if let Some(member) = joining {
         ("Unknown", "Joining", format!("{} has not joined yet", member.name))
+    } else if let Some(missing) = missing_records(members).filter(|_| copying.is_empty()) {
+        ("False", "RecordsMissing", missing)
     } else if copying.is_empty() {
         ("True", "AsExpected", "no validator is copying older records".to_owned())
     } else {
         ("False", "Backfilling", format!("copying older records: {}", copying.join(", ")))
     })
+}
+
+/// Names the validators whose backfill gave up records. Nothing is missing if no validator has
+/// them, and one lacks them on purpose: it has pruned them, or was restored without them.
+fn missing_records(members: &[MemberStatus]) -> Option<String> {
+    let is_truncated = |it: &&MemberStatus| it.history_truncated == Some(true);
+    let expected = members
+        .iter()
+        .filter(|it| !is_truncated(it))
+        .filter_map(|it| it.first_sequence)
+        .min()
+        .unwrap_or(1);
+    let describe = |it: &MemberStatus| {
+        let first = it.first_sequence.filter(|first| *first > expected)?;
+        Some(format!("{} (before {first})", it.name))
+    };
+    let missing: Vec<String> = members.iter().filter(is_truncated).filter_map(describe).collect();
+    (!missing.is_empty())
+        .then(|| format!("no peer supplied older records to {}", missing.join(", ")))
 }
 
 /// The condition VolumesFilling, once a node has a forecast.
@@ -108,6 +129,20 @@ mod tests {
         assert_eq!(history(&[learner]).unwrap().0, "Unknown");
         let (status, _, message) = history(&members).unwrap();
         assert!(status == "False" && message.ends_with(": prod-2 (7%)"), "{message}");
+    }
+
+    #[test]
+    fn history_is_incomplete_if_a_backfill_gave_up_records_that_were_not_pruned() {
+        let member = |first: i64, history_truncated: Option<bool>| MemberStatus {
+            sequence: Some(900),
+            first_sequence: Some(first),
+            history_truncated,
+            ..MemberStatus::default()
+        };
+        let beside = |other: MemberStatus| history(&[member(257, Some(true)), other]).unwrap().1;
+        assert_eq!(beside(member(257, None)), "AsExpected");
+        assert_eq!(beside(member(1, None)), "RecordsMissing");
+        assert_eq!(beside(member(257, Some(true))), "RecordsMissing");
     }
 
     #[test]

@@ -1,7 +1,8 @@
 //! Copies the ranges below the base, newest first, and lowers the base with each.
 
+use super::{Backfill, THREAD};
 use crate::{
-    Base, Storage,
+    Base, Storage, run_nicer,
     sealed::files::NewSegment,
     sync::lock,
     transfer::{
@@ -11,18 +12,22 @@ use crate::{
     },
 };
 use anyhow::{Context, ensure};
-use cretoai_archive::{Decoded, Era, SegmentInfo};
+use cretoai_archive::{Block, Decoded, Era, SegmentInfo};
 use cretoai_control::keys::MlDsa87;
 use cretoai_types::{CheckpointCertificate, Genesis, Height, NodeId, Sequence, Tip};
-use std::{collections::BTreeMap, sync::atomic::Ordering};
+use std::{collections::BTreeMap, sync::atomic::Ordering, time::Duration};
 
 /// Ranges start after a multiple of this, where the range below has a certificate.
 const ALIGNMENT: u64 = 64;
 /// The intended size of a range that becomes a segment, and of one that becomes rows.
 const SEGMENT_BYTES: u64 = 32 << 20;
 const ROW_BYTES: u64 = 4 << 20;
-/// The intended payloads in a range. Votes wait while the batch with their index rows is written.
+/// The intended payloads in a range. Their index rows wait in memory.
 const RANGE_PAYLOADS: u64 = 8_192;
+/// Votes wait while a batch is written, so index rows go in batches of about this size.
+const BATCH_ROWS: usize = 256;
+/// Lets a waiting vote take the write lock, which is not fair.
+const BATCH_PAUSE: Duration = Duration::from_micros(200);
 
 pub(super) struct Descent {
     eras: Vec<Era>,
@@ -80,16 +85,20 @@ impl Descent {
              protocol 2"
         );
         let (mut import, mut rows) = (Import::descending(), BTreeMap::new());
-        let mut oldest = OldestRecord::default();
-        let staged = storage.stage_segment(segment, |block| {
+        let (mut oldest, mut index_batches) = (OldestRecord::default(), Vec::new());
+        let visit = |block: &Block| {
             if block.info().first == first {
                 oldest.add(&block.decode()?);
             }
             if is_compact {
+                if import.batch.len() >= BATCH_ROWS {
+                    index_batches.push(std::mem::take(&mut import.batch));
+                }
                 return import.indexer.add_block(storage, &mut import.batch, block);
             }
             decode_into(&mut rows, block)
-        })?;
+        };
+        let staged = run_nicer(THREAD, Backfill::NICE, || storage.stage_segment(segment, visit))??;
         rows.values().try_for_each(|record| import.add(storage, record))?;
         let (info, mut batch) = (staged.info.clone(), import.batch);
         let missing = Sequence(first.0 - 1);
@@ -104,6 +113,11 @@ impl Descent {
         let pruning = lock(&storage.pruning);
         if storage.backfill_base()?.as_ref() != Some(&self.base) {
             return Ok(false);
+        }
+        // Readers treat these rows as pruned until the base is lowered, also after a crash.
+        for batch in index_batches {
+            storage.commit_alike(batch)?;
+            std::thread::sleep(BATCH_PAUSE);
         }
         storage.put_backfill_base(&mut batch, &base)?;
         if is_compact {

@@ -15,7 +15,7 @@ use super::{
     range::{PAGE, PeerLacksRecords, Request, page},
     restore::{LINEAGE, PROGRESS},
 };
-use crate::{Base, CONSENSUS, Progress, Storage, StorageError, sync::lock};
+use crate::{Base, CONSENSUS, Progress, Storage, StorageError, run_nicer, sync::lock};
 use anyhow::{Context, ensure};
 use cretoai_archive::Lineage;
 use cretoai_control::keys::MlDsa87;
@@ -23,10 +23,11 @@ use cretoai_types::{Genesis, Origin, Sequence, decode, encode};
 use descent::Descent;
 use locations::Locations;
 use rocksdb::WriteBatch;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::Ordering::{Relaxed, Release};
 
 /// The largest lineage or list of evidence that a peer can make this node hold.
 const MAX_PAGED: usize = 64 << 20;
+const THREAD: &str = "creto-backfill";
 
 /// A backfill in progress. It does no I/O but that of the store.
 pub struct Backfill {
@@ -47,6 +48,9 @@ enum Stage {
 }
 
 impl Backfill {
+    /// How much nicer than consensus the threads are that serve and verify old records.
+    pub const NICE: i32 = 10;
+
     /// Returns `None` if the store needs no backfill.
     ///
     /// # Errors
@@ -59,6 +63,7 @@ impl Backfill {
             let is_restored = is_new || storage.backfill_base()?.is_some();
             let snapshot = storage.join()?.map(|join| join.certificate.state.sequence);
             let end = snapshot.or(is_restored.then(|| genesis.opening()));
+            storage.publish_missing()?;
             storage.awaits_lineage.store(is_new, Relaxed);
             storage.backfill_end.store(end.unwrap_or_default().0, Relaxed);
             end
@@ -73,6 +78,30 @@ impl Backfill {
     #[must_use]
     pub const fn is_done(&self) -> bool {
         matches!(self.stage, Stage::Done)
+    }
+
+    /// Whether the next step stores records, and so needs disk space.
+    #[must_use]
+    pub const fn is_copying(&self) -> bool {
+        matches!(self.stage, Stage::Records(_))
+    }
+
+    /// Drops the pending request if retention or a later snapshot has made it needless. Returns
+    /// whether it did.
+    ///
+    /// # Errors
+    /// When the store cannot be read.
+    pub fn skip_obsolete(&mut self, storage: &Storage) -> Result<bool, StorageError> {
+        if storage.backfill_end.load(Relaxed) != self.end.0 {
+            self.stage = Stage::Done;
+            return Ok(true);
+        }
+        let is_pruned = matches!(self.stage, Stage::Records(_) | Stage::Lineage(_))
+            && storage.backfill_base()? != storage.base()?;
+        if is_pruned {
+            self.skip_missing(storage)?;
+        }
+        Ok(is_pruned)
     }
 
     /// The next request for a peer, or `None` if the next step needs no response.
@@ -125,16 +154,15 @@ impl Backfill {
     /// When the peer lacks the records, its response is invalid, or the store fails. Then call
     /// [`Self::reset`].
     pub fn step(&mut self, storage: &Storage, response: &[u8]) -> anyhow::Result<()> {
+        if self.skip_obsolete(storage)? {
+            return Ok(());
+        }
         let end = self.end;
         let is_superseded = || storage.backfill_end.load(Relaxed) != end.0;
         match &mut self.stage {
-            _ if is_superseded() => self.stage = Stage::Done,
-            // Retention has reached the copied records.
-            Stage::Records(_) if storage.backfill_base()?.is_none() => {
-                self.skip_missing(storage)?
-            }
             Stage::Records(descent) => {
-                if let Some(segment) = descent.fetch.step(storage, response)?
+                if let Some(segment) =
+                    run_nicer(THREAD, Self::NICE, || descent.fetch.step(storage, response))??
                     && !descent.store(storage, segment)?
                 {
                     self.stage = self.plan(storage)?;
@@ -168,7 +196,8 @@ impl Backfill {
                     }
                     storage.delete_backfill(&mut batch)?;
                     storage.commit(batch, true)?;
-                    storage.backfill_end.store(0, Relaxed);
+                    storage.publish_missing()?;
+                    storage.backfill_end.store(0, Release);
                     self.stage = Stage::Done;
                 }
             }

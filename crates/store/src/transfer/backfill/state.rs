@@ -4,8 +4,9 @@
 //! |---|---|
 //! | `backfill` | [`Join`], after a snapshot |
 //! | `restored/backfill` | the sequence of the [`Base`], on a node that replays a restored chain |
+//! | `backfill/missing` | the newest record that the last backfill found on no peer, or 0 |
 //!
-//! Both repeat the sequence of the base. Retention moves only the base, which ends the copy. A
+//! All repeat the sequence of the base. Retention moves only the base, which ends the copy. A
 //! backfill therefore stops at the node's limits, under all the guards that pruning has.
 
 use crate::{Base, CONSENSUS, History, Storage, StorageError, consensus::snapshot::BASE};
@@ -17,6 +18,7 @@ use std::sync::atomic::Ordering;
 
 const JOIN: &[u8] = b"backfill";
 const RESTORED: &[u8] = b"restored/backfill";
+const MISSING: &[u8] = b"backfill/missing";
 
 /// The snapshot below which records are copied.
 #[derive(BorshSerialize, BorshDeserialize)]
@@ -29,6 +31,16 @@ pub(super) struct Join {
 }
 
 impl History {
+    /// The number of older records that the last backfill gave up, until retention passes them.
+    /// Never waits for the disk.
+    #[must_use]
+    pub fn missing_records(&self) -> Option<u64> {
+        let is_over = self.backfill_end.load(Ordering::Acquire) == 0;
+        let missing = self.backfill_missing.load(Ordering::Relaxed);
+        let is_wanted = self.pruned.load(Ordering::Relaxed) <= missing;
+        (is_over && missing > 0 && is_wanted).then_some(missing)
+    }
+
     /// The progress, while the history is incomplete. Never waits for the disk.
     #[must_use]
     pub fn backfill_status(&self) -> Option<BackfillStatus> {
@@ -65,6 +77,13 @@ impl Storage {
         Ok(())
     }
 
+    /// Starts to report what the last backfill gave up.
+    pub(super) fn publish_missing(&self) -> Result<(), StorageError> {
+        let missing = self.get(CONSENSUS, MISSING)?.unwrap_or_default();
+        self.backfill_missing.store(missing, Ordering::Relaxed);
+        Ok(())
+    }
+
     /// `None` under protocol 1, whose stores have no segments.
     pub(super) fn join(&self) -> Result<Option<Join>, StorageError> {
         let Some(join) = self.get(CONSENSUS, JOIN)? else { return Ok(None) };
@@ -92,6 +111,9 @@ impl Storage {
     }
 
     pub(super) fn delete_backfill(&self, batch: &mut WriteBatch) -> Result<(), StorageError> {
+        let is_pruned = self.backfill_base()? != self.base()?;
+        let missing = if is_pruned { 0 } else { self.first()?.0 - 1 };
+        self.put(batch, CONSENSUS, MISSING, &encode(&missing))?;
         let family = self.family(CONSENSUS)?;
         batch.delete_cf(&family, JOIN);
         batch.delete_cf(&family, RESTORED);

@@ -249,7 +249,7 @@ fn scaling_down_and_byzantine_replacement_wait_for_a_backfill() {
     for mut world in [shrinking, accusing] {
         for _ in 0..40 {
             let mut view = world.view();
-            view.backfills.insert(2, 40);
+            view.histories.entry(2).or_default().backfill_percent = Some(40);
             let steps = plan(&view, &settings(), world.now_ms).steps;
             assert!(!steps.iter().any(removes), "{steps:?}");
             steps.iter().for_each(|step| world.take(step));
@@ -270,5 +270,26 @@ fn rejoin_annotation_applies_only_to_an_unready_node_at_its_sequence() {
         let steps = plan(&view, &settings(), world.now_ms).steps;
         let rejoins = |step: &Step| matches!(step, Step::Rejoin { to, .. } if to.pod == "prod-2");
         assert_eq!(steps.iter().any(rejoins), expected);
+    }
+}
+
+#[test]
+fn backfill_guard_holds_while_the_node_misses_a_poll_or_opens_its_store() {
+    use crate::cluster::members::roll_call;
+    let world = World::alive(5);
+    let mut view = world.view();
+    view.cluster.status.members = vec![cretoai_crds::MemberStatus {
+        name: view.cluster.names.pod(2),
+        backfill_percent: Some(40),
+        ..Default::default()
+    }];
+    let (complete, opening) = (view.reports.remove(&2).unwrap(), Report::Status(Box::default()));
+    for (report, waits) in
+        [(Report::Silent("timeout".into()), true), (opening, true), (complete, false)]
+    {
+        view.reports.insert(2, report);
+        let roll = roll_call(&view, world.now_ms);
+        let obstacle = cretoai_roster::membership::backfilling(&roll, roll.members[4].id);
+        assert_eq!(obstacle.is_some(), waits);
     }
 }
