@@ -1,0 +1,153 @@
+//! Publishes, lists and removes backups. A backup exists exactly while its manifest does.
+
+use super::{Listed, Repository, io::whole, superseded};
+use crate::{
+    BackupError,
+    advice::reason,
+    manifest::{Manifest, Object},
+};
+use jiff::Timestamp;
+use object_store::{Error, ObjectStore, ObjectStoreExt, PutMode, PutOptions, path::Path};
+use std::collections::BTreeSet;
+
+/// The most that a manifest may have.
+pub(super) const MAX_MANIFEST: u64 = 256 << 20;
+
+impl Repository {
+    pub(super) fn manifest_path(&self, id: &str) -> Path {
+        self.root.clone().join("backups").join(format!("{id}.json"))
+    }
+
+    /// Writes the manifest, with which the backup exists. Returns its id.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`], and those of [`Self::manifest`].
+    pub async fn publish(&self, manifest: &Manifest) -> Result<String, BackupError> {
+        let id = manifest.id();
+        let path = self.manifest_path(&id);
+        let create = PutOptions { mode: PutMode::Create, ..PutOptions::default() };
+        match self.store.put_opts(&path, manifest.encode().into(), create).await {
+            Ok(_) => Ok(id),
+            // An answer was lost, and the write was tried again. Or the server refused this write
+            // because of another one that may yet fail.
+            Err(Error::AlreadyExists { .. }) => {
+                self.manifest(&id).await?;
+                Ok(id)
+            }
+            // Not every server knows conditions. The id names the content, so there is no other.
+            Err(error) if reason(&error).contains("NotImplemented") => {
+                let written = self.store.put(&path, manifest.encode().into()).await;
+                written.map_err(|error| self.failed("writing", &path, &error))?;
+                Ok(id)
+            }
+            Err(error) => Err(self.failed("writing", &path, &error)),
+        }
+    }
+
+    /// The time at which a manifest was written, by the bucket's clock.
+    pub(crate) async fn published_at(&self, id: &str) -> Result<Timestamp, BackupError> {
+        let path = self.manifest_path(id);
+        let found = self.store.head(&path).await;
+        let found = found.map_err(|error| self.failed("looking for", &path, &error))?;
+        Ok(Timestamp::from_second(found.last_modified.timestamp()).unwrap_or_default())
+    }
+
+    /// The manifest of a backup.
+    ///
+    /// # Errors
+    /// [`BackupError::Missing`], [`BackupError::Damaged`] or [`BackupError::Bucket`].
+    pub async fn manifest(&self, id: &str) -> Result<Manifest, BackupError> {
+        whole(|| self.manifest_once(id)).await
+    }
+
+    async fn manifest_once(&self, id: &str) -> Result<Manifest, BackupError> {
+        let path = self.manifest_path(id);
+        self.decoded(&path, id, &self.read(&path, MAX_MANIFEST).await?)
+    }
+
+    /// The manifest of the backup `id` of this chain, as it was read from `path`.
+    pub(super) fn decoded(
+        &self,
+        path: &Path,
+        id: &str,
+        bytes: &[u8],
+    ) -> Result<Manifest, BackupError> {
+        let damaged = |why| BackupError::Damaged { object: self.shown(path), why };
+        let manifest = Manifest::read(id, bytes).map_err(damaged)?;
+        let chain = manifest.chain_id.to_string();
+        if !self.is_of_chain(&chain) {
+            return Err(damaged(format!("it is of chain {chain}")));
+        }
+        Ok(manifest)
+    }
+
+    /// All backups, the oldest first.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn backups(&self) -> Result<Vec<Listed>, BackupError> {
+        self.look_through(|_, _| {}).await
+    }
+
+    /// All backups, oldest first, each with the name of its first missing object.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn inventory(&self) -> Result<Vec<(Listed, Option<String>)>, BackupError> {
+        let (objects, mut missing) = (self.objects().await?, Vec::new());
+        let look = |manifest: Manifest, _| {
+            let mut names = manifest.objects().map(Object::name);
+            missing.push(names.find(|name| !objects.contains_key(name)));
+        };
+        let backups = self.look_through(look).await?;
+        // `look` saw the readable manifests, in the same order.
+        let mut missing = missing.into_iter();
+        let pair = |backup: Listed| {
+            let missing = backup.manifest.as_ref().ok().and_then(|_| missing.next()?);
+            (backup, missing)
+        };
+        Ok(backups.into_iter().map(pair).collect())
+    }
+
+    /// Like [`Self::backups`], and gives each manifest to `look`, with whether that backup was
+    /// verified. There is one in memory at a time, unless `look` keeps it.
+    pub(crate) async fn look_through(
+        &self,
+        mut look: impl FnMut(Manifest, bool),
+    ) -> Result<Vec<Listed>, BackupError> {
+        let marks: BTreeSet<String> =
+            self.list("verified").await?.into_iter().map(|(id, _)| id).collect();
+        let listed = self.list("backups").await?;
+        // An id begins with the time.
+        let ids: BTreeSet<&str> =
+            listed.iter().filter_map(|(name, _)| name.strip_suffix(".json")).collect();
+        let mut backups = Vec::new();
+        // A superseded backup is the only one left if its successor was lost.
+        let (hidden, newest) = (self.hidden().await?, ids.iter().rfind(|id| marks.contains(**id)));
+        for &id in ids.iter().filter(|id| Some(*id) == newest || !hidden.contains(**id)) {
+            let verified = marks.contains(id);
+            let manifest = match self.manifest(id).await {
+                Ok(manifest) => {
+                    let summary = manifest.summary();
+                    look(manifest, verified);
+                    Ok(summary)
+                }
+                Err(error) if error.is_lost() => Err(error.to_string()),
+                Err(error) => return Err(error),
+            };
+            backups.push(Listed { id: id.to_owned(), manifest, verified });
+        }
+        Ok(backups)
+    }
+
+    /// Removes a backup: its manifest first, so that it never looks whole. Its objects stay.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn withdraw(&self, id: &str) -> Result<(), BackupError> {
+        self.remove(&self.manifest_path(id)).await?;
+        self.remove(&self.verified_path(id)).await?;
+        self.remove(&self.path_in(superseded::DIRECTORY, id)).await?;
+        self.remove(&self.damaged_path(id)).await
+    }
+}

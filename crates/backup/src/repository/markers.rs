@@ -1,0 +1,93 @@
+//! The markers of verified, damaged and held backups.
+
+use super::{Listed, Repository, io::is_immutable};
+use crate::BackupError;
+use jiff::Timestamp;
+use object_store::{ObjectStoreExt, path::Path};
+use std::collections::BTreeSet;
+
+impl Repository {
+    pub(super) fn verified_path(&self, id: &str) -> Path {
+        self.root.clone().join("verified").join(id)
+    }
+
+    pub(super) fn damaged_path(&self, id: &str) -> Path {
+        self.root.clone().join("damaged").join(id)
+    }
+
+    fn hold_path(&self, id: &str) -> Path {
+        self.root.clone().join("held").join(id)
+    }
+
+    pub(super) async fn mark(&self, path: &Path) -> Result<(), BackupError> {
+        let written = self.store.put(path, Timestamp::now().to_string().into()).await;
+        written.map(drop).map_err(|error| self.failed("writing", path, &error))
+    }
+
+    /// Notes that a backup was verified. One that was removed meanwhile is not.
+    ///
+    /// # Errors
+    /// Those of [`Self::manifest`].
+    pub async fn mark_verified(&self, id: &str) -> Result<(), BackupError> {
+        self.mark_reread(id, Timestamp::now()).await
+    }
+
+    /// Marks a backup as verified, with all re-reads done that were due up to `cursor`.
+    pub(crate) async fn mark_reread(&self, id: &str, cursor: Timestamp) -> Result<(), BackupError> {
+        self.manifest(id).await?;
+        let path = self.verified_path(id);
+        let written = self.store.put(&path, cursor.to_string().into_bytes().into()).await;
+        match written.map_err(|error| self.failed("writing", &path, &error)) {
+            // The marker of an earlier verification stays.
+            Err(error) if is_immutable(&error) => Ok(()),
+            written => written.map(drop),
+        }
+    }
+
+    /// The cursor of a verified backup, unless its marker is missing or unreadable.
+    pub(crate) async fn reread_cursor(&self, id: &str) -> Result<Option<Timestamp>, BackupError> {
+        match self.read(&self.verified_path(id), 64).await {
+            Err(error) if error.is_lost() => Ok(None),
+            text => Ok(String::from_utf8_lossy(&text?).parse().ok()),
+        }
+    }
+
+    /// Records that a backup does not verify, because an object is lost or damaged.
+    pub(crate) async fn mark_damaged(&self, id: &str) -> Result<(), BackupError> {
+        // Without this mark, the next backup would trust what an older one shares with this one.
+        let written = self.mark(&self.damaged_path(id)).await;
+        self.remove(&self.verified_path(id)).await.and(written)
+    }
+
+    /// Whether one of `backups` was found damaged, and has not been verified since.
+    pub(crate) async fn has_damaged(&self, backups: &[Listed]) -> Result<bool, BackupError> {
+        let marks: BTreeSet<String> =
+            self.list("damaged").await?.into_iter().map(|(id, _)| id).collect();
+        Ok(backups.iter().any(|backup| !backup.verified && marks.contains(&backup.id)))
+    }
+
+    /// Exempts a backup from retention.
+    ///
+    /// # Errors
+    /// Those of [`Self::manifest`].
+    pub async fn hold(&self, id: &str) -> Result<(), BackupError> {
+        self.manifest(id).await?;
+        self.mark(&self.hold_path(id)).await
+    }
+
+    /// Subjects a backup to retention again.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn release(&self, id: &str) -> Result<(), BackupError> {
+        self.remove(&self.hold_path(id)).await
+    }
+
+    /// The IDs of the backups that are exempt from retention.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn held(&self) -> Result<BTreeSet<String>, BackupError> {
+        Ok(self.list("held").await?.into_iter().map(|(id, _)| id).collect())
+    }
+}

@@ -1,0 +1,173 @@
+//! Content-addressed objects: compressed, encrypted, and checked against their hash.
+
+use super::{
+    Repository, age,
+    io::{is_immutable, whole},
+};
+use crate::{
+    BackupError,
+    key::ADDED,
+    manifest::{Manifest, Object},
+    pack::{most_packed, pack, unpack},
+};
+use bytes::Bytes;
+use cretoai_types::Hash;
+use futures::{StreamExt, TryStreamExt};
+use jiff::Timestamp;
+use object_store::{Error, ObjectMeta, ObjectStore, ObjectStoreExt, PutPayload, path::Path};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The age after which an object may be about to be pruned, so that it is written again. It is half
+/// of the time that [`crate::prune`] leaves to objects that nothing names.
+const FRESH_SECONDS: i64 = 12 * 3600;
+/// The names in one response of a listing.
+const PAGE: usize = 1000;
+
+impl Repository {
+    pub(super) fn object(&self, name: &str) -> Path {
+        self.root.clone().join("objects").join(name)
+    }
+
+    /// The error for an object that a listing lacks.
+    pub(crate) fn missing(&self, object: &Object) -> BackupError {
+        BackupError::Missing(self.shown(&self.object(&object.name())))
+    }
+
+    /// Writes content under its hash, if the bucket lacks it or `doubt` says that it may be damaged
+    /// there. Returns whether it was written.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn put(&self, content: Bytes, doubt: bool) -> Result<(Object, bool), BackupError> {
+        let object = self.describe(&content);
+        let path = self.object(&object.name());
+        let existing = match self.store.head(&path).await {
+            Ok(found) if is_fresh(&found) && !doubt => {
+                return Ok((Object { stored: found.size, ..object }, false));
+            }
+            Ok(found) => Some(Object { stored: found.size, ..object }),
+            // Ceph responds with 403 for a missing object if listing is limited to a prefix.
+            Err(Error::NotFound { .. } | Error::PermissionDenied { .. }) => None,
+            Err(error) => return Err(self.failed("looking for", &path, &error)),
+        };
+        match (self.write_at(path, object, content).await, existing) {
+            // What cannot be overwritten cannot be pruned either.
+            (Err(error), Some(existing)) if is_immutable(&error) => Ok((existing, false)),
+            (written, _) => Ok((written?, true)),
+        }
+    }
+
+    /// The object that `content` becomes, without its size in the bucket.
+    pub(crate) fn describe(&self, content: &[u8]) -> Object {
+        let (hash, bytes) = (Hash::of_bytes(content), content.len() as u64);
+        Object { hash, bytes, stored: 0, key: self.key_id() }
+    }
+
+    /// Compresses, encrypts and writes the content of `object`.
+    pub(crate) async fn write_at(
+        &self,
+        path: Path,
+        object: Object,
+        content: Bytes,
+    ) -> Result<Object, BackupError> {
+        let (hash, key) = (object.hash, self.key.clone());
+        let packed = tokio::task::spawn_blocking(move || {
+            let mut packed = pack(&content)?;
+            if let Some(key) = key {
+                key.seal(hash, &mut packed)?;
+            }
+            Ok(packed)
+        });
+        let packed = packed.await;
+        let packed =
+            packed.map_err(|error| error.to_string()).and_then(|packed| packed).map_err(|why| {
+                BackupError::Bucket { action: "packing", object: path.to_string(), why }
+            })?;
+        let stored = packed.len() as u64;
+        let written = self.store.put(&path, PutPayload::from(packed)).await;
+        written.map_err(|error| self.failed("writing", &path, &error))?;
+        Ok(Object { stored, ..object })
+    }
+
+    /// Reads content, and checks that it matches its hash.
+    ///
+    /// # Errors
+    /// [`BackupError::Key`], [`BackupError::Missing`], [`BackupError::Damaged`] or
+    /// [`BackupError::Bucket`].
+    pub async fn get(&self, object: &Object) -> Result<Bytes, BackupError> {
+        self.get_at(self.object(&object.name()), object).await
+    }
+
+    pub(crate) async fn get_at(&self, path: Path, object: &Object) -> Result<Bytes, BackupError> {
+        whole(|| self.get_once(path.clone(), object)).await
+    }
+
+    async fn get_once(&self, path: Path, object: &Object) -> Result<Bytes, BackupError> {
+        let key = self.key_of(object)?.cloned();
+        let (hash, length) = (object.hash, usize::try_from(object.bytes).unwrap_or(usize::MAX));
+        let packed = self.read(&path, most_packed(length) + ADDED).await?;
+        let damaged = |why| BackupError::Damaged { object: self.shown(&path), why };
+        let unpacked = tokio::task::spawn_blocking(move || {
+            let content = match key {
+                None => unpack(&packed, length)?,
+                Some(key) => unpack(key.open(hash, &mut Vec::from(packed))?, length)?,
+            };
+            if Hash::of_bytes(&content) != hash {
+                return Err("its content has another hash".to_owned());
+            }
+            Ok(content)
+        });
+        let unpacked = unpacked.await.map_err(|error| damaged(error.to_string()))?;
+        Ok(unpacked.map_err(damaged)?.into())
+    }
+
+    /// The objects that are there, by name.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn objects(&self) -> Result<BTreeMap<String, ObjectMeta>, BackupError> {
+        let ours = |name: &str| name.split('.').next().is_some_and(|it| it.parse::<Hash>().is_ok());
+        let listed = self.list("objects").await?.into_iter();
+        Ok(listed.filter(|(name, _)| ours(name)).collect())
+    }
+
+    /// Fails unless the bucket still lists every object of a backup.
+    pub(crate) async fn check_present(&self, manifest: &Manifest) -> Result<(), BackupError> {
+        let listed = self.objects().await?;
+        let absent = manifest.objects().find(|object| !listed.contains_key(&object.name()));
+        absent.map_or(Ok(()), |object| Err(self.missing(object)))
+    }
+
+    /// Like [`Self::check_present`], for the one page of the listing after the name `after`.
+    /// Returns the value for the next call.
+    pub(crate) async fn check_page(
+        &self,
+        manifest: &Manifest,
+        after: &str,
+    ) -> Result<String, BackupError> {
+        let path = self.root.clone().join("objects");
+        let page = self.store.list_with_offset(Some(&path), &self.object(after.max("0")));
+        let page = page.take(PAGE).map_ok(|it| it.location.filename().unwrap_or("").to_owned());
+        let page: BTreeSet<String> =
+            page.try_collect().await.map_err(|error| self.failed("listing", &path, &error))?;
+        let end = page.last().filter(|_| page.len() == PAGE);
+        let absent = manifest.objects().find(|object| {
+            let name = object.name();
+            *name > *after && end.is_none_or(|end| name < *end) && !page.contains(&name)
+        });
+        absent.map_or_else(|| Ok(end.cloned().unwrap_or_default()), |it| Err(self.missing(it)))
+    }
+
+    /// Removes an object.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn remove_object(&self, name: &str) -> Result<(), BackupError> {
+        self.remove(&self.object(name)).await
+    }
+}
+
+/// Whether no pruning takes the object soon.
+fn is_fresh(found: &ObjectMeta) -> bool {
+    age(found, Timestamp::now()) < FRESH_SECONDS
+}

@@ -1,0 +1,62 @@
+//! The progress of unfinished backups, from which the next attempt resumes.
+
+use super::{Repository, io::whole, manifests::MAX_MANIFEST};
+use crate::{BackupError, manifest::Manifest};
+use cretoai_types::Hash;
+use object_store::{ObjectMeta, ObjectStoreExt, path::Path};
+
+impl Repository {
+    fn note_path(&self, name: &str) -> Path {
+        self.root.clone().join("unfinished").join(name)
+    }
+
+    /// Notes what an unfinished backup has, in the place of what its cluster noted before. It is
+    /// written as a manifest with fewer segments, below the id that tells whether it is damaged.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn note(&self, unfinished: &Manifest) -> Result<(), BackupError> {
+        let path = self.note_path(&note_of(&unfinished.cluster));
+        let content = [unfinished.id().as_bytes(), b"\n".as_slice(), &unfinished.encode()].concat();
+        let written = self.store.put(&path, content.into()).await;
+        written.map_err(|error| self.failed("writing", &path, &error))?;
+        Ok(())
+    }
+
+    /// The names of what unfinished backups noted, and when they did.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn notes(&self) -> Result<Vec<(String, ObjectMeta)>, BackupError> {
+        self.list("unfinished").await
+    }
+
+    /// The note of an unfinished backup under this name.
+    ///
+    /// # Errors
+    /// Those of [`Self::manifest`].
+    pub async fn noted(&self, name: &str) -> Result<Manifest, BackupError> {
+        whole(|| self.noted_once(name)).await
+    }
+
+    async fn noted_once(&self, name: &str) -> Result<Manifest, BackupError> {
+        let path = self.note_path(name);
+        let content = self.read(&path, MAX_MANIFEST).await?;
+        let mut parts = content.splitn(2, |byte| *byte == b'\n');
+        let id = String::from_utf8_lossy(parts.next().unwrap_or_default());
+        self.decoded(&path, &id, parts.next().unwrap_or_default())
+    }
+
+    /// Removes what an unfinished backup noted.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn remove_note(&self, name: &str) -> Result<(), BackupError> {
+        self.remove(&self.note_path(name)).await
+    }
+}
+
+/// The name of what the unfinished backup of a cluster notes.
+pub(crate) fn note_of(cluster: &str) -> String {
+    Hash::of_bytes(cluster.as_bytes()).to_string()
+}
