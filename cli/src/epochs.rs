@@ -184,7 +184,7 @@ pub(crate) async fn fetch_record(
 ) -> Result<Option<RecordProof>> {
     let response = client.get_when_known(&format!("/v1/anchors/{which}"), false).await?;
     match response.problem().map(|problem| problem.code).as_deref() {
-        Some("pruned" | "period_not_reached") => Ok(None),
+        Some("pruned" | "records_expired" | "period_not_reached") => Ok(None),
         Some("no_such_path") => bail!("{} serves no anchors; upgrade it", response.server),
         _ => Ok(Some(RecordProof::decode(&response.octets()?)?)),
     }

@@ -47,9 +47,18 @@ impl Repository {
         Ok(self.find_cutoff(cluster).await?.map(|(cutoff, ..)| cutoff))
     }
 
-    /// The last sequence that has expired, or 0.
-    pub(crate) async fn expired(&self, cluster: &str) -> Result<u64, BackupError> {
-        Ok(self.cutoff(cluster).await?.map_or(0, |cutoff| cutoff.sequence))
+    /// As [`Self::cutoff`], and moves the cutoff to the current key.
+    pub(crate) async fn reencrypt_cutoff(
+        &self,
+        cluster: &str,
+    ) -> Result<Option<Cutoff>, BackupError> {
+        let Some((cutoff, name, object)) = self.find_cutoff(cluster).await? else {
+            return Ok(None);
+        };
+        if object.key != self.key_id() {
+            self.replace_cutoff(&cutoff, Some(name)).await?;
+        }
+        Ok(Some(cutoff))
     }
 
     async fn find_cutoff(
@@ -90,11 +99,19 @@ impl Repository {
         }) {
             return Ok(());
         }
+        self.replace_cutoff(cutoff, previous.map(|(_, name, _)| name)).await
+    }
+
+    async fn replace_cutoff(
+        &self,
+        cutoff: &Cutoff,
+        previous: Option<String>,
+    ) -> Result<(), BackupError> {
         let content = cutoff.to_json();
         let object = self.describe(&content);
         let name = format!("{}-{}-{}", cutoff.sequence, object.bytes, object.name());
         self.write_at(self.path_in(DIRECTORY, &name), object, content.into()).await?;
-        if let Some((_, name, _)) = previous
+        if let Some(name) = previous
             && let Err(error) = self.remove(&self.path_in(DIRECTORY, &name)).await
         {
             warn!(%error, "the previous cutoff was not removed");

@@ -1,6 +1,8 @@
 //! Writes an extract from a bucket alone, also for records that the nodes have pruned.
 
-use crate::{BackupError, repository::Repository, timeline::Timeline, verify::Check};
+use crate::{
+    BackupError, cutoff::expired, repository::Repository, timeline::Timeline, verify::Check,
+};
 use cretoai_archive::Taken;
 use cretoai_types::{Genesis, Hash, Outcome, Payload};
 use cretoai_verify::{
@@ -105,7 +107,7 @@ pub async fn extract_with_margin(
             && let Some(first) = content.proposals().next().filter(|it| it.time_ms >= since_ms)
         {
             if let Ok(Some(cutoff)) = repository.cutoff(&manifest.cluster).await
-                && first.sequence.0 <= cutoff.sequence.saturating_add(1)
+                && expired(Some(&cutoff), manifest.start, &manifest.segments) > 0
             {
                 return Err(BackupError::Expired(Box::new(cutoff)));
             }

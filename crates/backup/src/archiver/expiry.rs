@@ -98,8 +98,9 @@ impl Archiver {
         // An extract from the cutoff on needs the record before it, so one more object stays.
         let old = timeline.count_before(repository, before_ms).await?.min(merged);
         let last = old.checked_sub(2).and_then(|index| manifest.segments.get(index));
-        let expired = repository.expired(&self.cluster).await?;
-        Ok(last.filter(|segment| segment.last > expired).map(|segment| Cutoff {
+        // Only a later cutoff replaces the stored one, even if that is of another history.
+        let stored = repository.cutoff(&self.cluster).await?.map_or(0, |it| it.sequence);
+        Ok(last.filter(|segment| segment.last > stored).map(|segment| Cutoff {
             chain_id: self.chain_id.to_string(),
             cluster: owner(&self.cluster).to_owned(),
             sequence: segment.last,

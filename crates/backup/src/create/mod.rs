@@ -106,6 +106,9 @@ pub struct Created {
     pub id: String,
     /// Its first sequence.
     pub first: u64,
+    /// The last sequence that has expired in the bucket.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expired: Option<u64>,
     /// Its last sequence.
     pub sequence: u64,
     /// The chain hash there.
@@ -144,7 +147,7 @@ pub async fn create(
     let writer = Writer { blocks, is_archiver: is_merged(&subject.cluster) };
     let mut known = awake(node, AWAKE, known(repository, &lineage, writer)).await?;
     let cutoff = if blocks { repository.cutoff(&subject.cluster).await? } else { None };
-    let mut expired = cutoff::expired(cutoff.as_ref(), known.start, &known.segments);
+    let expired = cutoff::expired(cutoff.as_ref(), known.start, &known.segments);
     // A node may still have records that have expired in the bucket.
     let first = first.max(expired.saturating_add(1));
     let lineage = completed(repository, &known.lineages, lineage).await?;
@@ -168,7 +171,9 @@ pub async fn create(
     };
     let upload = Upload { node, blocks, first, repository, lineage: &lineage, empty };
     let Made { mut manifest, mut new_data } = upload.run(&mut known).await?;
-    expired = cutoff::expired(cutoff.as_ref(), manifest.start, &manifest.segments);
+    // The cutoff may have moved during the upload.
+    let cutoff = if blocks { repository.reencrypt_cutoff(&manifest.cluster).await? } else { None };
+    let expired = cutoff::expired(cutoff.as_ref(), manifest.start, &manifest.segments);
     manifest.skip(expired_segments(&manifest, expired));
     new_data += awake(node, AWAKE, reencrypt(repository, &mut manifest, known.doubt)).await?;
     let signed_by = lineage.0.last().and_then(|chain| {
@@ -182,12 +187,6 @@ pub async fn create(
         let (object, new) = repository.put(snapshot, known.doubt).await?;
         manifest.snapshot = Some(object);
         new_data += if new { object.stored } else { 0 };
-    }
-    // The cutoff may have moved during the upload. Writing it again moves it to the current key.
-    if blocks && let Some(cutoff) = repository.cutoff(&manifest.cluster).await? {
-        expired = cutoff::expired(Some(&cutoff), manifest.start, &manifest.segments);
-        manifest.skip(expired_segments(&manifest, expired));
-        repository.put_cutoff(&cutoff).await?;
     }
     manifest.set_version();
     let id = repository.publish(&manifest).await?;
@@ -218,6 +217,7 @@ pub async fn create(
         size: manifest.stored(),
         new_data,
         first: manifest.first(),
+        expired: (expired > 0).then_some(expired),
         restore_size: manifest.restore_size(),
         signed_by,
         warnings,

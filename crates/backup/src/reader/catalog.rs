@@ -6,6 +6,7 @@
 use crate::{
     BackupError,
     content::Content,
+    cutoff::expired,
     history::{LATEST, select},
     increment::IncrementName,
     key::BackupKey,
@@ -133,7 +134,8 @@ impl Catalog {
         manifest: &Manifest,
         increments: &[IncrementName],
     ) -> Result<(), BackupError> {
-        let cutoff = source.expired(&manifest.cluster).await?;
+        let cutoff = source.cutoff(&manifest.cluster).await?;
+        let cutoff = expired(cutoff.as_ref(), manifest.start, &manifest.segments);
         let (source, mut spans) = (Arc::new(source.clone()), Vec::new());
         for (index, segment) in manifest.segments.iter().enumerate().rev() {
             let start = manifest.before(index);
