@@ -44,6 +44,8 @@ pub struct Metrics {
     pub(crate) epoch: IntGauge,
     /// The newest believed sequence.
     pub(crate) sequence: IntGauge,
+    /// Whether the history reader passed its last check.
+    pub(crate) history_available: IntGauge,
 }
 
 impl Metrics {
@@ -147,6 +149,10 @@ impl Metrics {
             followed: gauge("cretoai_api_followed_nodes", "Nodes whose records are followed")?,
             epoch: gauge("cretoai_api_epoch", "Newest epoch that this gateway has proved")?,
             sequence: gauge("cretoai_api_sequence", "Newest sequence that enough nodes agree on")?,
+            history_available: gauge(
+                "cretoai_api_history_available",
+                "1 while a history reader responds with an archive that joins the live chain",
+            )?,
             intake: IntakeMetrics::register(&registry)?,
             registry,
         })

@@ -351,7 +351,7 @@ pub async fn run_until(
             let key = own_key(&key).context("--history-key")?;
             let history = HistoryClient::new(&url, &key, Arc::clone(&backend));
             let history = Arc::new(history.context("--history")?);
-            tasks.spawn(Arc::clone(&history).follow());
+            tasks.spawn(Arc::clone(&history).follow(metrics.history_available.clone()));
             Arc::new(TieredBackend { live: backend, history })
         }
         None => backend,

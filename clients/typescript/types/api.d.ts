@@ -1466,6 +1466,8 @@ export interface operations {
                 order?: string;
                 /** @description The most entries in the page. The default is 100. */
                 limit?: number;
+                /** @description Lets events in parts pass `field` and `contains` unread, for the caller to check. */
+                skipParts?: boolean;
             };
             header?: never;
             path?: never;

@@ -76,12 +76,14 @@ pub(crate) async fn resubmit_until_final<B: ApiBackend + ?Sized>(
 async fn executed_earlier(
     ledger: &dyn ApiBackend,
     payloads: &[Payload],
+    valid_until_ms: u64,
 ) -> Result<Vec<Hash>, ApiError> {
     let chain_id: Option<Hash> = ledger.status().chain_id.and_then(|id| id.parse().ok());
     let chain_id = chain_id.ok_or_else(|| ApiError::internal("the chain id is missing"))?;
     let ids: Vec<Hash> = payloads.iter().map(|payload| payload.id(chain_id)).collect();
     for group in ids.chunks(4) {
-        for found in try_join_all(group.iter().map(|id| ledger.lookup(*id))).await? {
+        let lookups = group.iter().map(|id| ledger.lookup_retry(*id, valid_until_ms));
+        for found in try_join_all(lookups).await? {
             match found {
                 Some(Lookup::Final { place, .. }) if place.outcome == Outcome::Executed => {}
                 Some(Lookup::Pending) => return Err(not_final()),
@@ -130,7 +132,7 @@ impl Window<'_> {
         let payloads: Vec<Payload> = self.data.drain(..).map(payload).collect();
         self.bytes = 0;
         if valid_until_ms <= now_ms {
-            return executed_earlier(self.ledger, &payloads).await;
+            return executed_earlier(self.ledger, &payloads, valid_until_ms).await;
         }
         self.ledger.commit(&payloads, TIMEOUT).await
     }

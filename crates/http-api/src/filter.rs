@@ -194,6 +194,7 @@ impl Filter {
             return Err(bad("sha256", text, "is not a digest", "send 64 hexadecimal digits"));
         }
         Ok(Search {
+            skip_parts: false,
             topics,
             event,
             subject: self.subject.as_deref().map(|subject| clip_subject(subject).to_owned()),

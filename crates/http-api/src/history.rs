@@ -32,6 +32,8 @@ impl HistoryRange {
     pub const HEADER: &str = "x-creto-history";
     /// The request header with the last sequence that the nodes have pruned.
     pub const NEEDED: &str = "x-creto-history-needed";
+    /// The request header that limits a lookup to the validity window with this end.
+    pub const VALID_UNTIL: &str = "x-creto-history-valid-until";
 
     /// Parses the header. Later versions may append words.
     #[must_use]

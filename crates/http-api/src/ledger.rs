@@ -90,6 +90,11 @@ pub trait ApiBackend: Send + Sync + 'static {
     /// The state of the payload with this id.
     fn lookup(&self, id: Hash) -> Answer<'_, Option<Lookup>>;
 
+    /// As [`Self::lookup`], but may skip the records outside the payload's validity window.
+    fn lookup_retry(&self, id: Hash, _valid_until_ms: u64) -> Answer<'_, Option<Lookup>> {
+        self.lookup(id)
+    }
+
     /// The receipt of a payload. It may be short if [`Self::epochs`] has its epochs.
     fn receipt(&self, id: Hash) -> Answer<'_, Box<Receipt>>;
 

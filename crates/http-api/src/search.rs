@@ -21,6 +21,7 @@ use cretoai_intake::Rules;
 use cretoai_search::{Found, Search, annotate};
 use cretoai_serve::Caller;
 use cretoai_types::Sequence;
+use cretoai_verify::time::parse_at;
 use std::{collections::BTreeSet, sync::Arc};
 use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
@@ -50,6 +51,9 @@ struct Paging {
     /// The most entries in the page. The default is 100.
     #[param(value_type = Option<u64>, minimum = 1, maximum = 1000)]
     limit: Option<String>,
+    /// Lets events in parts pass `field` and `contains` unread, for the caller to check.
+    #[param(rename = "skipParts", value_type = Option<bool>)]
+    skip_parts: Option<String>,
 }
 
 /// The failure of a reader that must not skip a record.
@@ -61,6 +65,13 @@ pub(crate) fn unreadable(sequence: u64) -> ApiError {
     )
     .fix("ask another server, or search without from to skip the record")
     .retry_after_ms(1_000)
+}
+
+/// Clients show a warning instead of their own about pruned records, so it names the `first` too.
+fn digest_warning(topic: &str, first: Option<u64>) -> String {
+    let pruned = first.map(|first| format!("the server holds no records before {first}, and "));
+    let pruned = pruned.unwrap_or_default();
+    format!("{pruned}topic {topic:?} stores digests only; search it by the HMAC of a subject")
 }
 
 impl Api {
@@ -127,15 +138,14 @@ impl Api {
         let warning = match found.unreadable {
             Some(sequence) if !may_skip => return Err(unreadable(sequence)),
             Some(sequence) => Some(format!("damaged records were skipped, first {sequence}")),
-            None if !found.entries.is_empty() || search.cursor.is_some() => None,
-            None if period[0].max(search.event.since_ms) > Some(unix_ms()) => {
+            None if search.cursor.is_some() => None,
+            None if found.entries.is_empty()
+                && period[0].max(search.event.since_ms) > Some(unix_ms()) =>
+            {
                 Some("the period starts in the future".into())
             }
-            // Clients then name the pruned records.
-            None if !is_held => None,
-            None => hidden_topic(&search, &self.rules()).map(|topic| {
-                format!("topic {topic:?} stores digests only; search it by the HMAC of a subject")
-            }),
+            None => hidden_topic(&search, &self.rules())
+                .map(|topic| digest_warning(topic, (!is_held).then_some(search.from))),
         };
         Ok(EntryPage {
             entries: found.entries,
@@ -168,13 +178,15 @@ async fn search_entries(
     caller: Option<Extension<Caller>>,
     rights: Option<Extension<Topics>>,
 ) -> Result<Response, ApiError> {
-    let Paging { mut since, mut until, mut to, mut order, mut limit } = Paging::default();
+    let Paging { mut since, mut until, mut to, mut order, mut limit, mut skip_parts } =
+        Paging::default();
     let mut paging = [
         ("since", &mut since),
         ("until", &mut until),
         ("to", &mut to),
         ("order", &mut order),
         ("limit", &mut limit),
+        ("skipParts", &mut skip_parts),
     ];
     let mut search = Filter::parse(&uri, &mut paging)?.search(rights.as_deref(), &api.rules())?;
     search.to = sequence("to", to.as_deref())?.map_or(LARGEST, |to| to.0);
@@ -183,6 +195,10 @@ async fn search_entries(
         Some("desc") => true,
         Some(other) => return Err(bad("order", other, "is not an order", "send asc or desc")),
     };
+    if let Some(text) = skip_parts {
+        let refusal = |_| bad("skipParts", &text, "is not a boolean", "send true or false");
+        search.skip_parts = text.parse().map_err(refusal)?;
+    }
     if let Some(limit) = limit {
         search.limit = number("limit", &limit, 1..=MAX_LIMIT)? as usize;
     }
@@ -203,11 +219,21 @@ async fn search_entries(
 
 /// The times of a search as query parameters, so that a relative one stays fixed across pages.
 fn resolved_times(times: [Option<u64>; 4]) -> String {
-    /// Other numbers are refused as implausible.
-    const MILLISECONDS: std::ops::Range<u64> = 1_000_000_000_000..4_000_000_000_000;
     let named = ["since", "until", "eventSince", "eventUntil"].into_iter().zip(times);
     let pairs = named.filter_map(|(name, ms)| {
-        Some(format!("{name}={}", ms.filter(|it| MILLISECONDS.contains(it))?))
+        // The client sends the number back, so it has to parse.
+        Some(format!("{name}={}", parse_at(&ms?.to_string(), 0).ok()?))
     });
     pairs.collect::<Vec<_>>().join("&")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn resolved_times_are_those_that_parse() {
+        let times = [Some(800_000_000_000), Some(5_000_000_000_000), Some(86_400_000), None];
+        assert_eq!(resolved_times(times), "since=800000000000&until=5000000000000");
+    }
 }

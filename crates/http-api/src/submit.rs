@@ -163,7 +163,9 @@ impl Api {
             // Another copy of the payload may have executed. The first outcome counts.
             Some(Outcome::Expired | Outcome::Duplicate { .. } | Outcome::Early) | None => {
                 // The client may not know the name of its payload, and needs it to ask again.
-                let Ok(first) = self.first(id).await else { return Err(not_kept(&id, naming)) };
+                let Ok(first) = self.first(id, naming).await else {
+                    return Err(not_kept(&id, naming));
+                };
                 first.or(told)
             }
         };
@@ -178,8 +180,8 @@ impl Api {
     }
 
     /// The place where a payload executed, for a client that submitted it once more.
-    async fn first(&self, id: Hash) -> Result<Option<Place>, ApiError> {
-        Ok(match self.ledger.lookup(id).await? {
+    async fn first(&self, id: Hash, naming: Naming) -> Result<Option<Place>, ApiError> {
+        Ok(match self.ledger.lookup_retry(id, naming.valid_until_ms).await? {
             Some(Lookup::Final { place, .. }) if place.outcome == Outcome::Executed => {
                 Some(repeated(place))
             }
@@ -200,12 +202,12 @@ impl Api {
         let named = |status: PayloadStatus| status.named(naming.key, naming.valid_until_ms);
         let executed = |place: Place| (StatusCode::OK, named(PayloadStatus::ordered(&id, &place)));
         // Such a payload needs no decision that tells whether it is too late.
-        if let Some(place) = self.first(id).await? {
+        if let Some(place) = self.first(id, naming).await? {
             return Ok(executed(place));
         }
         // A payload that executes after this question is found by the lookup.
         let is_too_late = self.ledger.is_too_late(payload).await?;
-        let place = match self.ledger.lookup(id).await? {
+        let place = match self.ledger.lookup_retry(id, naming.valid_until_ms).await? {
             Some(Lookup::Pending) => {
                 return Ok((StatusCode::ACCEPTED, named(PayloadStatus::pending(&id))));
             }

@@ -21,4 +21,4 @@ pub use keys::records_with_key;
 pub use pager::{Found, Pager};
 pub use query::{EventFilter, Search};
 pub use sources::Census;
-pub use summary::{Extent, Part, ReadAt, Summary};
+pub use summary::{Extent, Part, ReadAt, SUMMARY_FORMAT, Summary};

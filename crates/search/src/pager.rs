@@ -127,7 +127,8 @@ impl<'a> Pager<'a> {
         let size = entry.data.as_ref().map_or(0, String::len);
         let (filter, at) = (&self.search.event, entry.cursor());
         let mut is_match = filter.matches_fields(&entry, fields);
-        if is_match && filter.reads_content() {
+        let is_skipped = self.search.skip_parts && entry.parts.is_some();
+        if is_match && filter.reads_content() && !is_skipped {
             if entry.parts.is_some() {
                 // As `size`, in Base64.
                 self.scanned_bytes += entry.size.unwrap_or(0) as usize / 3 * 4;
@@ -147,6 +148,20 @@ impl<'a> Pager<'a> {
         if self.rejected >= SCAN_ENTRIES || self.scanned_bytes >= SCAN_BYTES {
             self.found.next.get_or_insert(at);
         }
+    }
+
+    /// As [`Self::offer_with`], for callers that must not skip an event.
+    ///
+    /// # Errors
+    /// That of `lookup`.
+    pub fn try_offer<E>(
+        &mut self,
+        entry: EntryView,
+        mut lookup: impl FnMut(Hash) -> Result<Option<Payload>, E>,
+    ) -> Result<(), E> {
+        let mut result = Ok(());
+        self.offer_with(entry, |id| lookup(id).map_err(|error| result = Err(error)));
+        result
     }
 
     fn push(&mut self, entry: EntryView, size: usize) {

@@ -21,6 +21,8 @@ pub struct Search {
     pub sha256: Option<String>,
     /// The filters that 0.2 does not know.
     pub event: EventFilter,
+    /// Whether events in parts pass the filters on content unread, for the caller to check.
+    pub skip_parts: bool,
     /// The first sequence.
     pub from: u64,
     /// The last sequence.
@@ -78,7 +80,9 @@ impl EventFilter {
                 .is_none_or(|prefix| subjects.any(|it| it.starts_with(prefix)))
     }
 
-    pub(crate) const fn reads_content(&self) -> bool {
+    /// Whether a filter needs the event itself.
+    #[must_use]
+    pub const fn reads_content(&self) -> bool {
         !self.values.is_empty() || self.contains.is_some()
     }
 
@@ -87,13 +91,27 @@ impl EventFilter {
         let text = decoded(content_type, event);
         let document = Document::parse(content_type, &text);
         let contains = |wanted: String| {
-            let has = |text: &str| text.to_lowercase().contains(&wanted);
+            let is_in = |text: &str| text.to_lowercase().contains(&wanted);
+            let has = |text: &str| is_in(text) || strip_colours(text).is_some_and(|it| is_in(&it));
             has(&readable("", &text))
                 || (text.contains(&b'\\') && json::strings(&text).any(|it| has(&it)))
         };
         self.values.iter().all(|(path, value)| document.values(path).contains(value))
             && self.contains.as_deref().map(str::to_lowercase).is_none_or(contains)
     }
+}
+
+/// The text without ANSI colour codes, or `None` if it has no control sequence. `grep --color`
+/// follows each code with "erase in line", so that is removed too.
+fn strip_colours(text: &str) -> Option<String> {
+    const CSI: &str = "\x1b[";
+    let (start, rest) = text.split_once(CSI)?;
+    let mut plain = start.to_owned();
+    for piece in rest.split(CSI) {
+        let command = piece.trim_start_matches(|it| matches!(it, '0'..='9' | ':' | ';'));
+        plain.extend(command.strip_prefix(['m', 'K']).map_or([CSI, piece], |text| ["", text]));
+    }
+    Some(plain)
 }
 
 impl Search {
@@ -116,6 +134,7 @@ impl Search {
             ("eventUntil", event.until_ms.map(|ms| ms.to_string())),
             ("subjectPrefix", event.subject_prefix),
             ("contains", event.contains),
+            ("skipParts", self.skip_parts.then(|| "true".into())),
         ];
         single
             .into_iter()
@@ -124,5 +143,25 @@ impl Search {
             .chain(event.values.iter().map(|(path, value)| ("field", format!("{path}={value}"))))
             .chain(event.rules.iter().map(|rule| ("rule", rule.to_string())))
             .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn contains_ignores_colour_codes() {
+        let filter = EventFilter { contains: Some("error: disk".into()), ..Default::default() };
+        for (event, expected) in [
+            ("\x1b[1;31mERROR\x1b[0m: disk full", true),
+            ("error: \x1b[38:5:9m\x1b[Kdisk\x1b[m", true),
+            (r#"{"log":"\u001b[31merror\u001b[0m: disk"}"#, true),
+            ("error[0m: disk", false),
+            ("error: \x1b[1disk\x1b[", false),
+        ] {
+            let found = filter.matches_content(&EntryView::default(), event.as_bytes());
+            assert_eq!(found, expected, "{event:?}");
+        }
     }
 }

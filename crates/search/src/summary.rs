@@ -33,6 +33,9 @@ const MAX_BLOCK_BYTES: u32 = 256 << 20;
 /// The longest list inside a shard. The length 0 stands for a span.
 const INLINE_BYTES: usize = 64;
 
+/// Names the encoding and the terms of a summary, in ASCII letters and digits.
+pub const SUMMARY_FORMAT: &[u8] = MAGIC;
+
 /// The records that a part of an index covers.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Extent {

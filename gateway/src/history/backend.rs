@@ -7,7 +7,7 @@ use crate::quorum::{
 };
 use cretoai_client::{
     Server,
-    api::{EvidenceList, NodeStatus, PayloadStatus, RecordPage, VertexView},
+    api::{EvidenceList, NodeStatus, RecordPage, VertexView},
     encoded,
 };
 use cretoai_entry::SourceList;
@@ -21,19 +21,16 @@ use cretoai_types::{
 };
 use cretoai_verify::extract::{Cursor, Page, Scope};
 use futures::{FutureExt, future::BoxFuture};
-use std::{
-    num::NonZeroU64,
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::{num::NonZeroU64, sync::Arc, time::Duration};
 use tokio::sync::watch;
 
+#[derive(Clone)]
 pub(crate) struct TieredBackend {
     pub(crate) live: Arc<QuorumBackend>,
     pub(crate) history: Arc<HistoryClient>,
 }
 
-fn has_code(response: &cretoai_client::Answer, code: &str) -> bool {
+pub(super) fn has_code(response: &cretoai_client::Answer, code: &str) -> bool {
     response.problem().is_some_and(|problem| problem.code == code)
 }
 
@@ -50,21 +47,6 @@ impl TieredBackend {
                 result => return result,
             }
         }
-    }
-
-    /// Asks the reader for a payload that the nodes do not know, if they lack any record.
-    async fn archived_payload(
-        &self,
-        path: &str,
-    ) -> Result<Option<cretoai_client::Answer>, ApiError> {
-        let searched = self.live.searched_since.load(Ordering::Relaxed);
-        if searched > self.live.first()?.0 {
-            self.live.chain.learn_first().await;
-        }
-        if searched.max(self.live.first()?.0) <= 1 {
-            return Ok(None);
-        }
-        Ok(Some(self.history.get(path).await?).filter(|it| !has_code(it, "unknown_payload")))
     }
 
     async fn archived_vertex(&self, lane: NodeId, height: Height) -> Result<VertexView, ApiError> {
@@ -86,25 +68,11 @@ impl ApiBackend for TieredBackend {
     }
 
     fn lookup(&self, id: Hash) -> Answer<'_, Option<Lookup>> {
-        async move {
-            if let Some(found) = self.live.lookup(id).await? {
-                return Ok(Some(found));
-            }
-            let Some(response) = self.archived_payload(&format!("/v1/payloads/{id}")).await? else {
-                return Ok(None);
-            };
-            if let Some(place) = response.place().filter(|_| !response.status.is_success()) {
-                return Ok(Some(Lookup::Void(place)));
-            }
-            let status: PayloadStatus = response.json().map_err(unavailable)?;
-            let place = status.place().ok_or_else(|| unavailable("it named no position"))?;
-            Ok(Some(
-                status
-                    .payload()
-                    .map_or(Lookup::Void(place), |payload| Lookup::Final { place, payload }),
-            ))
-        }
-        .boxed()
+        self.find_payload(id, None).boxed()
+    }
+
+    fn lookup_retry(&self, id: Hash, valid_until_ms: u64) -> Answer<'_, Option<Lookup>> {
+        self.find_payload(id, Some(valid_until_ms)).boxed()
     }
 
     fn receipt(&self, id: Hash) -> Answer<'_, Box<Receipt>> {
@@ -113,7 +81,8 @@ impl ApiBackend for TieredBackend {
                 Err(error) if error.code() == "unknown_payload" => {}
                 result => return result,
             }
-            let response = self.archived_payload(&format!("/v1/receipts/{id}?form=short")).await?;
+            let response =
+                self.archived_payload(&format!("/v1/receipts/{id}?form=short"), None).await?;
             let bytes = response.ok_or_else(|| self.unknown_payload(&id))?.octets();
             Receipt::decode(&bytes.map_err(unavailable)?).map(Box::new).map_err(unavailable)
         }

@@ -9,6 +9,7 @@ use cretoai_http_api::{
 };
 use cretoai_types::Sequence;
 use hyper::{Request, header::ACCEPT};
+use prometheus::IntGauge;
 use serde::de::DeserializeOwned;
 use std::{fmt::Display, sync::Arc, time::Duration};
 use tokio::sync::watch;
@@ -38,14 +39,16 @@ impl HistoryClient {
         *self.joined.borrow()
     }
 
-    /// Keeps the range current until it is dropped.
-    pub(crate) async fn follow(self: Arc<Self>) {
+    /// Keeps the range and the gauge current until it is dropped.
+    pub(crate) async fn follow(self: Arc<Self>, available: IntGauge) {
         loop {
             if self.live.newest().is_err() {
                 tokio::time::sleep(POLL_INTERVAL / 100).await;
                 continue;
             }
-            if let Err(error) = self.get("/v1/status").await {
+            let checked = self.get("/v1/status").await;
+            available.set(checked.is_ok().into());
+            if let Err(error) = checked {
                 tracing::warn!(?error, "pruned records cannot be served");
             }
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -58,8 +61,20 @@ impl HistoryClient {
 
     /// A response from an archive that has all records up to the nodes' first.
     pub(super) async fn get(&self, path: &str) -> Result<Answer, ApiError> {
+        self.get_within(path, None).await
+    }
+
+    /// As [`Self::get`]. A lookup reads only the validity window that ends at `valid_until_ms`.
+    pub(super) async fn get_within(
+        &self,
+        path: &str,
+        valid_until_ms: Option<u64>,
+    ) -> Result<Answer, ApiError> {
         let needed = self.live.first()?.0 - 1;
-        let request = Request::get(path).header(ACCEPT, "application/json");
+        let mut request = Request::get(path).header(ACCEPT, "application/json");
+        if let Some(time) = valid_until_ms {
+            request = request.header(HistoryRange::VALID_UNTIL, time);
+        }
         let request = request.header(HistoryRange::NEEDED, needed).body(bytes::Bytes::new());
         let response = self.server.call(request.map_err(unavailable)?, TIMEOUT).await;
         let response = response.map_err(unavailable)?;

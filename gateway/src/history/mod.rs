@@ -5,6 +5,7 @@
 
 mod backend;
 mod client;
+mod lookup;
 mod search;
 
 pub(crate) use backend::TieredBackend;

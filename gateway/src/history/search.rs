@@ -3,9 +3,11 @@
 use super::{TieredBackend, client::unavailable};
 use crate::quorum::search::{entries_path, sources_path};
 use cretoai_entry::{EntryPage, EntryView, SourceList};
-use cretoai_http_api::{ApiBackend, ApiError};
+use cretoai_http_api::{ApiBackend, ApiError, Lookup};
 use cretoai_search::{Census, Fields, Found, Pager, Search};
+use cretoai_types::{Hash, Outcome, Payload};
 use std::num::NonZeroU64;
+use tokio::{runtime::Handle, task::spawn_blocking};
 
 /// What is left of a search on each side of `boundary`, in its order.
 fn split(search: &Search, boundary: u64) -> Vec<Search> {
@@ -33,7 +35,7 @@ impl TieredBackend {
             let found = match part.limit {
                 0 => Ok(Found { next, ..Found::default() }),
                 _ if part.from < boundary => self.find_archived(&part).await,
-                _ => self.live.search(part).await,
+                _ => self.find_live(part).await,
             };
             // Recent entries stay readable without the bucket. The next page reports the error.
             let mut found = match found {
@@ -46,6 +48,36 @@ impl TieredBackend {
             }
         }
         Ok(Found { entries, ..Found::default() })
+    }
+
+    /// Nodes may have pruned the parts of an entry that they still hold, each at its own time. So
+    /// the content of such events is matched here, where both tiers can be read.
+    async fn find_live(&self, search: Search) -> Result<Found, ApiError> {
+        if search.skip_parts || !search.event.reads_content() {
+            return self.live.search(search).await;
+        }
+        let candidates = self.live.search(Search { skip_parts: true, ..search.clone() }).await?;
+        if candidates.entries.iter().all(|entry| entry.parts.is_none()) {
+            return Ok(candidates);
+        }
+        let (backend, runtime) = (self.clone(), Handle::current());
+        let matched = spawn_blocking(move || {
+            let mut pager = Pager::new(&search);
+            for entry in candidates.entries {
+                pager.try_offer(entry, |id| runtime.block_on(backend.executed(id)))?;
+            }
+            Ok(Found { next: pager.found.next.or(candidates.next), ..pager.found })
+        });
+        matched.await.map_err(|error| ApiError::internal(error.to_string()))?
+    }
+
+    async fn executed(&self, id: Hash) -> Result<Option<Payload>, ApiError> {
+        Ok(match self.lookup(id).await? {
+            Some(Lookup::Final { place, payload }) if place.outcome == Outcome::Executed => {
+                Some(payload)
+            }
+            _ => None,
+        })
     }
 
     async fn find_archived(&self, search: &Search) -> Result<Found, ApiError> {

@@ -189,7 +189,18 @@ fn random_search(rng: &mut StdRng, records: &Records) -> Search {
         rules: Vec::from_iter(has_rule.then(|| "1=actor:/clerk".parse().unwrap())),
     };
     let (subject, sender, sha256) = (maybe(), maybe(), maybe());
-    Search { topics, subject, sender, sha256, event, from, to, cursor: None, descending, limit }
+    Search {
+        topics,
+        subject,
+        sender,
+        sha256,
+        event,
+        from,
+        to,
+        descending,
+        limit,
+        ..Search::default()
+    }
 }
 
 fn assert_counts(

@@ -230,6 +230,9 @@ async fn large_binary_and_personal_events_are_stored_by_their_rules() {
     assert_eq!((entry.data, entry.sha256), (None, None));
     let response = root.get(&format!("/v1/entries/{}", entry.id)).await;
     assert_eq!(code(&response), (404, "digest_only".into()));
+    let partial: cretoai_entry::EntryPage =
+        root.get("/v1/entries?contains=0123456789").await.json().unwrap();
+    assert!(partial.entries.len() == 1 && partial.warning.unwrap().contains("people"));
 
     cluster.admit_gateway(false).await;
     let node = Caller::new(cluster.all[0].clients, "none");

@@ -18,6 +18,8 @@ const PERMIT_TIMEOUT: Duration = Duration::from_secs(8);
 tokio::task_local! {
     /// The catalog of the current request, whose response names its range.
     pub(super) static CATALOG: Arc<Catalog>;
+    /// The end of the validity window, if the current request is the lookup for a retry.
+    pub(super) static VALID_UNTIL: Option<u64>;
 }
 
 pub(super) struct BucketBackend(pub(super) Arc<Reader>);
@@ -79,8 +81,9 @@ impl ApiBackend for BucketBackend {
     }
 
     fn lookup(&self, id: Hash) -> Answer<'_, Option<Lookup>> {
+        let valid_until_ms = VALID_UNTIL.try_with(|it| *it).ok().flatten();
         self.read(move |scan| {
-            Ok(scan.locate(id)?.map(|(record, index)| {
+            Ok(scan.locate(id, valid_until_ms)?.map(|(record, index)| {
                 let (leaf, payload) = &record.payloads[index];
                 Lookup::Final { place: record.place(leaf), payload: payload.clone() }
             }))
@@ -89,7 +92,8 @@ impl ApiBackend for BucketBackend {
 
     fn receipt(&self, id: Hash) -> Answer<'_, Box<Receipt>> {
         self.read(move |scan| {
-            let (record, index) = scan.locate(id)?.ok_or_else(|| ApiError::unknown_payload(&id))?;
+            let (record, index) =
+                scan.locate(id, None)?.ok_or_else(|| ApiError::unknown_payload(&id))?;
             scan.receipt(&record, index).map(Box::new)
         })
     }

@@ -10,8 +10,8 @@ use cretoai_client::api::VertexView;
 use cretoai_entry::{Cursor, SourceList};
 use cretoai_http_api::ApiError;
 use cretoai_search::{Census, Found, Pager, Part, Search, records_with_key};
-use cretoai_types::{Hash, Height, NodeId, Outcome, Payload, Sequence};
-use std::{num::NonZeroU64, rc::Rc};
+use cretoai_types::{Hash, Height, NodeId, Outcome, Payload, Sequence, VALIDITY_WINDOW_MS};
+use std::{num::NonZeroU64, ops::RangeInclusive, rc::Rc};
 
 /// The recently used objects in which a lookup starts: most follow a search or another lookup.
 const RECENT: usize = 7;
@@ -37,11 +37,7 @@ impl<'a> Scan<'a> {
                 }
                 for at in candidates {
                     let Some(entry) = scan.record(at.sequence)?.entry(at.index) else { continue };
-                    let mut result = Ok(());
-                    pager.offer_with(entry, |id| {
-                        scan.executed(id).map_err(|error| result = Err(error))
-                    });
-                    result?;
+                    pager.try_offer(entry, |id| scan.executed(id))?;
                     if pager.found.next.is_some() {
                         return Ok(pager.found.next);
                     }
@@ -74,21 +70,21 @@ impl<'a> Scan<'a> {
         Ok(total.finish())
     }
 
-    /// The first result of `check` among the records from `first` on that may have a key.
+    /// The first result of `check` among those `records` that may have a key.
     fn find_key<R>(
         &mut self,
         key: &[u8],
-        first: u64,
+        records: RangeInclusive<u64>,
         mut check: impl FnMut(Rc<FullRecord>) -> Option<R>,
     ) -> Result<Option<R>, ApiError> {
         let recent: Vec<u64> =
             self.reader.objects.recent(RECENT).iter().map(|it| it.span.first).collect();
         let mut spans: Vec<&'a Span> =
-            self.catalog.overlapping(first, u64::MAX).iter().rev().collect();
+            self.catalog.overlapping(*records.start(), *records.end()).iter().rev().collect();
         spans.sort_by_key(|span| recent.iter().position(|it| *it == span.first).unwrap_or(RECENT));
         self.find_map(
             spans,
-            |summary| records_with_key(summary, key, &(first..=u64::MAX)),
+            |summary| records_with_key(summary, key, &records),
             |scan, _, sequences| {
                 let mut results = sequences.into_iter().map(|it| scan.record(it).map(&mut check));
                 results.find_map(Result::transpose).transpose()
@@ -97,16 +93,29 @@ impl<'a> Scan<'a> {
     }
 
     fn executed(&mut self, id: Hash) -> Result<Option<Payload>, ApiError> {
-        Ok(self.locate(id)?.and_then(|(record, index)| {
+        Ok(self.locate(id, None)?.and_then(|(record, index)| {
             let (leaf, payload) = &record.payloads[index];
             (leaf.outcome == Outcome::Executed).then(|| payload.clone())
         }))
     }
 
     /// The record and index at which a payload executed, or else those of its newest outcome.
-    pub(super) fn locate(&mut self, id: Hash) -> Result<Option<(Rc<FullRecord>, usize)>, ApiError> {
+    /// With `valid_until_ms`, only the objects of its validity window are searched.
+    pub(super) fn locate(
+        &mut self,
+        id: Hash,
+        valid_until_ms: Option<u64>,
+    ) -> Result<Option<(Rc<FullRecord>, usize)>, ApiError> {
+        let mut records = 1..=u64::MAX;
+        if let Some(end) = valid_until_ms {
+            let Some(first) = self.span_since(end.saturating_sub(VALIDITY_WINDOW_MS))? else {
+                return Ok(None);
+            };
+            let last = self.span_since(end.saturating_add(1))?;
+            records = first.first..=last.map_or(u64::MAX, |span| span.segment.last);
+        }
         let mut newest = None;
-        let executed = self.find_key(&payload_key(id), 1, |record| {
+        let executed = self.find_key(&payload_key(id), records, |record| {
             let mut copies = record.leaves().filter(|leaf| leaf.payload == id);
             copies.find_map(|leaf| {
                 let at = Some((record.sequence(), leaf.index as usize));
@@ -124,11 +133,13 @@ impl<'a> Scan<'a> {
         height: Height,
     ) -> Result<Option<VertexView>, ApiError> {
         let opening = self.catalog.lineage.0.last().map_or(0, |it| it.genesis.genesis.opening().0);
-        self.find_key(&vertex_key(lane, height), opening + 1, |record| record.vertex(lane, height))
+        self.find_key(&vertex_key(lane, height), opening + 1..=u64::MAX, |record| {
+            record.vertex(lane, height)
+        })
     }
 
-    /// The first record that is not before a time, or the one after the last.
-    pub(super) fn first_since(&mut self, time_ms: u64) -> Result<Sequence, ApiError> {
+    /// The first span that does not end before a time.
+    fn span_since(&mut self, time_ms: u64) -> Result<Option<&'a Span>, ApiError> {
         let spans = &self.catalog.spans;
         let (mut low, mut high) = (0, spans.len());
         while low < high {
@@ -144,7 +155,14 @@ impl<'a> Scan<'a> {
                 high = middle;
             }
         }
-        let Some(span) = spans.get(low) else { return Ok(Sequence(self.catalog.range.last + 1)) };
+        Ok(spans.get(low))
+    }
+
+    /// The first record that is not before a time, or the one after the last.
+    pub(super) fn first_since(&mut self, time_ms: u64) -> Result<Sequence, ApiError> {
+        let Some(span) = self.span_since(time_ms)? else {
+            return Ok(Sequence(self.catalog.range.last + 1));
+        };
         let earlier = self.object(span.first)?.times.partition_point(|time| *time < time_ms);
         Ok(self.record(span.first + earlier as u64)?.record.proposal.sequence)
     }

@@ -2,7 +2,7 @@
 
 use super::{
     Reader,
-    backend::{BucketBackend, CATALOG},
+    backend::{BucketBackend, CATALOG, VALID_UNTIL},
 };
 use crate::{BackupError, archiver::serve::Unwatched};
 use axum::{
@@ -40,16 +40,18 @@ pub async fn serve(
 }
 
 async fn respond(reader: Arc<Reader>, api: Layered, request: Request) -> Response {
-    let needed = request.headers().get(HistoryRange::NEEDED);
-    let needed: u64 = needed.and_then(|it| it.to_str().ok()?.parse().ok()).unwrap_or_default();
+    let [needed, valid_until_ms]: [Option<u64>; 2] =
+        [HistoryRange::NEEDED, HistoryRange::VALID_UNTIL]
+            .map(|name| request.headers().get(name)?.to_str().ok()?.parse().ok());
     // Nodes may prune as soon as a backup is verified.
-    if reader.catalog().is_ok_and(|catalog| catalog.range.last < needed) {
+    if reader.catalog().is_ok_and(|catalog| Some(catalog.range.last) < needed) {
         reader.refresh().await;
     }
     match reader.catalog() {
         Ok(catalog) => {
             let range = [(HistoryRange::HEADER, catalog.range.to_string())];
-            (range, CATALOG.scope(catalog, api.answer(request)).await).into_response()
+            let response = VALID_UNTIL.scope(valid_until_ms, api.answer(request));
+            (range, CATALOG.scope(catalog, response).await).into_response()
         }
         Err(error) => error.into_response(),
     }

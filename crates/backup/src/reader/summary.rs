@@ -1,4 +1,4 @@
-//! The search summary of an object, as the bucket stores it: `summaries/SPAN-OBJECT`.
+//! The search summary of an object, as the bucket stores it: `summaries/FORMAT.LAYOUT.SPAN-OBJECT`.
 //!
 //! It is the time of the last record, then a summary as nodes write it, with keys for payloads,
 //! topics and vertices. Pages are sealed one by one with the object's key, so that a lookup reads
@@ -14,12 +14,14 @@ use crate::{
     key::{ADDED, BackupKey},
 };
 use bytes::Bytes;
-use cretoai_search::{Builder, ReadAt};
+use cretoai_search::{Builder, ReadAt, SUMMARY_FORMAT};
 use cretoai_types::{Hash, Height, NodeId, Topic, encode};
 use std::{collections::BTreeSet, io};
 use tokio::runtime::Handle;
 
 pub(super) const DIRECTORY: &str = "summaries";
+/// The version of what this module adds to a summary: its time, keys and pages.
+const LAYOUT: u8 = 1;
 const PAGE: usize = 4 << 10;
 const SEALED_PAGE: usize = PAGE + ADDED as usize;
 const TIME_BYTES: usize = 8;
@@ -27,10 +29,12 @@ const TIME_BYTES: usize = 8;
 /// so that one pass over the archive does not evict them.
 const HEADER_READ: usize = 128;
 
+/// Each format has its own name, so that readers of two releases can share a bucket.
 pub(super) fn name(span: &Span) -> String {
     let key = span.key().ok().flatten().map(|key| key.id().to_string());
     format!(
-        "{:.16}-{}",
+        "{}.{LAYOUT}.{:.16}-{}",
+        SUMMARY_FORMAT.escape_ascii(),
         Hash::of_bytes(&encode(&(span.id(), key))).to_string(),
         span.segment.object.name()
     )

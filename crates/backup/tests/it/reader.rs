@@ -18,7 +18,7 @@ use cretoai_control::{
 use cretoai_entry::{EntryPage, EntryView, Metadata};
 use cretoai_http_api::history::HistoryRange;
 use cretoai_serve::{Limits, Listener};
-use cretoai_types::Receipt;
+use cretoai_types::{Receipt, VALIDITY_WINDOW_MS};
 use futures::TryStreamExt;
 use object_store::{ObjectStore, ObjectStoreExt, memory::InMemory, path::Path};
 use std::{net::SocketAddr, sync::Arc, time::Duration};
@@ -308,4 +308,35 @@ async fn reader_with_a_key_ignores_unencrypted_summaries() {
     let reader = Served::start(&encrypted(&store, &chain)).await;
     assert_eq!((reader.sequences("subject=user/2").await, reader.downloads().await), (vec![2], 3));
     assert_eq!(summarize(&encrypted(&store, &chain)).await.unwrap(), 3);
+}
+
+#[tokio::test]
+async fn lookup_for_a_retry_reads_only_its_validity_window() {
+    // Without summaries, a lookup in all of these objects fails with `history_indexing`.
+    let chain = chain_of(30);
+    let repository = crate::in_memory(&chain);
+    chain.verified_backup(&repository, "prod").await;
+    let third = Served::start(&repository).await.search("from=3&to=3").await.remove(0);
+    let last_ms = third.time_ms + VALIDITY_WINDOW_MS;
+    for (valid_until_ms, status) in [(third.time_ms, 200), (1, 404), (last_ms + 20, 404)] {
+        let request = http::Request::get(format!("/v1/payloads/{}", third.id));
+        let request = request.header(HistoryRange::VALID_UNTIL, valid_until_ms);
+        let reader = Served::start(&repository).await;
+        let response = reader.api.call(request.body(bytes::Bytes::new()).unwrap(), TIMEOUT).await;
+        assert_eq!(response.unwrap().status, status, "{valid_until_ms}");
+    }
+}
+
+#[tokio::test]
+async fn summary_is_written_beside_one_of_another_format() {
+    let (store, chain) = (Arc::default(), chain_of(1));
+    let repository = encrypted(&store, &chain);
+    chain.verified_backup(&repository, "prod").await;
+    summarize(&repository).await.unwrap();
+    let own = summaries(&store, &chain).await.remove(0);
+    let format = str::from_utf8(cretoai_search::SUMMARY_FORMAT).unwrap();
+    let other = Path::from(own.as_ref().replace(format, "OTHER"));
+    store.rename(&own, &other).await.unwrap();
+    assert_eq!(summarize(&repository).await.unwrap(), 1);
+    assert_eq!(summaries(&store, &chain).await, [own, other]);
 }

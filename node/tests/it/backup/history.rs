@@ -14,11 +14,12 @@ use cretoai_backup::{
     reader::{Reader, serve::serve, summarize},
     repository::Repository,
 };
-use cretoai_client::{Answer, Credentials, Server};
+use cretoai_client::{Answer, Credentials, Server, api::PayloadStatus};
 use cretoai_control::{
     archive::ArchiveClient,
     keys::{MlDsa87, SecretKey},
 };
+use cretoai_entry::Metadata;
 use cretoai_serve::{Limits, Listener};
 use cretoai_types::{Genesis, Payload, Receipt, SignedGenesis};
 use cretoai_verify::{Options, extract::Cursor};
@@ -30,6 +31,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 const SEED: [u8; 32] = [77; 32];
 
 /// Three volumes with 440 payloads of 25 KiB, the first 40 from before a restore with new keys.
+/// One more event has its parts among the oldest records, and its entry among the newest.
 fn restored_volumes(directory: &Path) -> (Genesis, SignedGenesis) {
     let began = crate::http::now_ms() - 600_000;
     let large = |seconds: u64, n: u32| {
@@ -51,9 +53,15 @@ fn restored_volumes(directory: &Path) -> (Genesis, SignedGenesis) {
         storage.put_genesis(&signed, owner).unwrap();
     });
     cluster.validators[3].down = true;
+    let file = |seconds, data| Payload { data, topic: "files".parse().ok(), ..large(seconds, 0) };
+    let (metadata, event) = (Metadata::default(), "hay ".repeat(30_000) + "needle");
+    let parts: Vec<Payload> = metadata.parts(event.as_bytes()).map(|it| file(40, it)).collect();
+    let ids: Vec<_> = parts.iter().map(|part| part.id(signed.genesis.chain_id())).collect();
+    let entry = file(80, metadata.in_parts(event.as_bytes(), &ids));
+    decide(&mut cluster, parts.into_iter());
     decide(&mut cluster, (0..330).map(|n| large(40, n)));
     cluster.at += Duration::from_secs(35);
-    decide(&mut cluster, (0..70).map(|n| large(80, n)));
+    decide(&mut cluster, (0..70).map(|n| large(80, n)).chain([entry]));
     drop(cluster.validators);
     for n in 0..3 {
         std::fs::rename(cluster.folder.path().join(n.to_string()), home(n).join("db")).unwrap();
@@ -126,6 +134,14 @@ impl Client {
         self.get(path).await.problem().expect(path).code
     }
 
+    async fn submit(&self, payload: Payload) -> Answer {
+        let request = hyper::Request::post("/v1/payloads?topic=rare")
+            .header("content-type", cretoai_client::OCTETS)
+            .header("idempotency-key", hex::encode(payload.key))
+            .header("valid-until", payload.valid_until_ms);
+        self.0.call(request.body(payload.data.into()).unwrap(), TIMEOUT).await.unwrap()
+    }
+
     async fn search(&self, query: &str) -> Vec<Value> {
         let (mut entries, mut cursor) = (Vec::new(), String::new());
         loop {
@@ -171,6 +187,11 @@ impl Client {
         let digest = format!("sha256={}", rare[9]["sha256"].as_str().unwrap());
         for query in ["topic=rare&order=desc&limit=9", &period, &digest] {
             seen.push((query.to_owned(), self.search(query).await.into()));
+        }
+        for (text, count) in [("needle", 1), ("thread", 0)] {
+            let found = self.search(&format!("topic=files&contains={text}")).await;
+            assert_eq!(found.len(), count, "{text}");
+            seen.push((text.into(), found.into()));
         }
         let mut paths = vec![
             format!("/v1/sources?interval=1000&to={last}"),
@@ -260,7 +281,12 @@ async fn gateway_serves_pruned_records_across_a_restore_and_a_new_backup_key() {
     for path in &by_id {
         assert_eq!(shop.code(path).await, "unknown_payload");
     }
-    assert_eq!(shop.search("").await.len(), 44);
+    let rare = shop.search("").await;
+    assert_eq!(rare.len(), 44);
+    let pruned = shop.get(&format!("/v1/payloads/{}", rare[10]["id"].as_str().unwrap())).await;
+    let pruned = pruned.json::<PayloadStatus>().unwrap().payload().unwrap();
+    let retried: Value = shop.submit(pruned.clone()).await.json().unwrap();
+    assert_eq!(retried["sequence"], rare[10]["sequence"]);
     assert_eq!(root.code(&format!("/v1/payloads/{chain_id}")).await, "unknown_payload");
 
     repository.remove_object(&manifest.segments[0].object.name()).await.unwrap();
@@ -274,6 +300,9 @@ async fn gateway_serves_pruned_records_across_a_restore_and_a_new_backup_key() {
         (root.code(&by_id[0]).await == "history_unavailable").then_some(())
     })
     .await;
+    // The nodes have the whole validity window of this one.
+    let late = Payload { valid_until_ms: crate::http::now_ms() - 300_000, ..pruned };
+    assert_eq!(root.submit(late).await.problem().unwrap().code, "bad_header");
     let recent = root.json("/v1/entries?order=desc&topic=rare").await;
     assert!(recent["next"].is_string() && recent["entries"][0].is_object());
     root.0
