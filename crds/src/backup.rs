@@ -382,6 +382,9 @@ pub struct CretoBackupStatus {
     /// First sequence in the backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub first_sequence: Option<i64>,
+    /// Last sequence that had expired in the bucket when the backup was made.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expired_sequence: Option<i64>,
     /// ID of the key that encrypts the backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key_id: Option<String>,

@@ -57,6 +57,9 @@ pub struct CretoClusterStatus {
     /// Image that the nodes run, once all of them do: a cluster that names none keeps it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<String>,
+    /// Version of that image.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub image_version: Option<String>,
     /// Images that the nodes have run, the newest last.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8))]

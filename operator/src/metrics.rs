@@ -38,6 +38,8 @@ pub struct Metrics {
     pub archive_degraded: IntGaugeVec,
     /// Whether the condition Witnessed is False, by cluster.
     pub anchors_unwitnessed: IntGaugeVec,
+    /// Whether the condition HistoryAvailable is False, by cluster.
+    pub history_unavailable: IntGaugeVec,
     /// CretoClusters that wait for a person.
     pub clusters_stuck: IntGauge,
     /// 1 for each CretoCluster that hibernates.
@@ -117,6 +119,13 @@ impl Metrics {
                 ),
                 &["cluster_namespace", "cluster_name"],
             )?,
+            history_unavailable: IntGaugeVec::new(
+                Opts::new(
+                    "creto_operator_history_unavailable",
+                    "1 if the spec asks for a history reader, and none is ready",
+                ),
+                &["cluster_namespace", "cluster_name"],
+            )?,
             backup_max_age: IntGaugeVec::new(
                 Opts::new(
                     "creto_operator_backup_max_age_seconds",
@@ -151,6 +160,7 @@ impl Metrics {
         metrics.registry.register(Box::new(metrics.archive_max_lag.clone()))?;
         metrics.registry.register(Box::new(metrics.archive_degraded.clone()))?;
         metrics.registry.register(Box::new(metrics.anchors_unwitnessed.clone()))?;
+        metrics.registry.register(Box::new(metrics.history_unavailable.clone()))?;
         metrics.registry.register(Box::new(metrics.backup_max_age.clone()))?;
         metrics.registry.register(Box::new(metrics.clusters_stuck.clone()))?;
         metrics.registry.register(Box::new(metrics.log_lines_dropped.clone()))?;

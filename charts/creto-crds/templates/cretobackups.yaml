@@ -342,6 +342,11 @@ spec:
                 x-kubernetes-validations:
                 - message: a destination needs exactly one of s3, azure and gcs
                   rule: "(has(self.s3) ? 1 : 0) + (has(self.azure) ? 1 : 0) + (has(self.gcs) ? 1 : 0) == 1"
+              expiredSequence:
+                description: Last sequence that had expired in the bucket when the backup was made.
+                format: int64
+                nullable: true
+                type: integer
               failures:
                 description: Failed attempts, with their nodes and causes.
                 items:

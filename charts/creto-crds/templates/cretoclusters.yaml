@@ -2697,6 +2697,10 @@ spec:
                   type: object
                 maxItems: 8
                 type: array
+              imageVersion:
+                description: Version of that image.
+                nullable: true
+                type: string
               lastBackup:
                 description: Newest backup that was verified.
                 nullable: true

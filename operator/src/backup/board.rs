@@ -81,6 +81,7 @@ impl Board {
         metrics.archive_max_lag.reset();
         metrics.archive_degraded.reset();
         metrics.anchors_unwitnessed.reset();
+        metrics.history_unavailable.reset();
         for Seen { cluster, health, lag, .. } in clusters {
             if let Some((lag, ..)) = lag
                 && let Some((until, max_lag)) = lag.metrics()
@@ -90,6 +91,10 @@ impl Board {
                     .anchors_unwitnessed
                     .with_label_values(cluster)
                     .set(lag.is_unwitnessed().into());
+                metrics
+                    .history_unavailable
+                    .with_label_values(cluster)
+                    .set(lag.is_history_unavailable().into());
                 metrics.archived_until.with_label_values(cluster).set(until);
                 metrics.archive_max_lag.with_label_values(cluster).set(max_lag);
             }

@@ -133,6 +133,10 @@ impl Lag {
         self.witnessed.as_ref().is_some_and(|finding| finding.0 == "False")
     }
 
+    pub(super) fn is_history_unavailable(&self) -> bool {
+        self.history.as_ref().is_some_and(|finding| finding.0 == "False")
+    }
+
     pub(super) fn conditions(&self, before: &[Condition], generation: i64) -> Vec<Condition> {
         let witnessed = self.witnessed.iter().map(|finding| (condition::WITNESSED, finding));
         let findings = [(condition::ARCHIVING, &self.finding)].into_iter().chain(witnessed);

@@ -690,6 +690,7 @@ fn uploaded(status: &mut CretoBackupStatus, node: String, created: &Created, to:
     (status.place, status.destination) = (Some(to.place()), Some(to));
     status.sequence = Some(created.sequence);
     (status.first_sequence, status.key_id) = (created.first, created.key.clone());
+    status.expired_sequence = created.expired;
     status.chain_hash = Some(created.chain_hash.clone());
     status.payloads = Some(created.payloads);
     status.size_bytes = Some(created.size);

@@ -23,8 +23,11 @@ fn select(cluster: &Cluster, backups: &[CretoBackup], keys: &[String]) -> Option
     let status = backups.iter().find(|it| it.name_any() == last.name)?.status.as_ref()?;
     let is_readable = status.destination.as_ref()?.encryption_secret.is_none()
         || status.key_id.as_ref().is_some_and(|id| keys.contains(id));
+    // Nodes need not wait for a backup of expired records.
+    let first = status.first_sequence?;
+    let follows_cutoff = status.expired_sequence >= Some(first.saturating_sub(1));
     (is_readable && !has_failed).then_some(Watermark {
-        first: status.first_sequence?.try_into().ok()?,
+        first: if follows_cutoff { 1 } else { first.try_into().ok()? },
         sequence: last.sequence.try_into().ok()?,
         chain_hash: status.chain_hash.clone()?,
     })
@@ -114,6 +117,11 @@ mod tests {
         assert_eq!(select(&cluster, &backups[..1], &ring), Some(expected));
         assert_eq!(select(&cluster, &backups[..1], &ring[1..]), None);
         assert_eq!(select(&cluster, &backups, &ring), None);
+        for (expired, first) in [(1, 3), (2, 1)] {
+            let mut backup = backups[0].clone();
+            backup.status.as_mut().unwrap().expired_sequence = Some(expired);
+            assert_eq!(select(&cluster, &[backup], &ring).unwrap().first, first);
+        }
         cluster.spec.backup.as_mut().unwrap().destination.s3.as_mut().unwrap().prefix = None;
         assert_eq!(select(&cluster, &backups[..1], &ring), None);
     }

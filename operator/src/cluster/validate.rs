@@ -299,9 +299,12 @@ impl Cluster {
     #[must_use]
     pub fn serves_history(&self) -> bool {
         let continuous = self.spec.backup.as_ref().and_then(|it| it.continuous.as_ref());
+        let status = &self.status;
+        // A new cluster has no `status.image` yet, and runs the image of its spec.
+        let version = if status.image.is_some() { &status.image_version } else { &status.version };
         continuous.is_some_and(|it| it.history.is_some())
             && self.spec.api.is_some()
-            && self.status.version.as_ref().is_some_and(|it| version::at_least(it, (0, 3)))
+            && version.as_ref().is_some_and(|it| version::at_least(it, (0, 3)))
     }
 
     /// Name of the Secret with the admin key, unless a signer holds the key.

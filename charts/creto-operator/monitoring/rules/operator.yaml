@@ -108,6 +108,20 @@ groups:
           description: Writes continue, but an auditor may see this time as unwitnessed.
           runbook_url: docs/runbooks/AnchorsUnwitnessed.md
 
+      - alert: HistoryUnavailable
+        expr: |
+          max by (namespace, cluster_namespace, cluster_name) (
+            creto_operator_history_unavailable
+          ) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: No history reader of {{ $labels.cluster_namespace }}/{{ $labels.cluster_name }}
+            is ready
+          description: Writes continue, but pruned records cannot be read.
+          runbook_url: docs/runbooks/HistoryUnavailable.md
+
       - alert: OperatorWithoutLeader
         expr: max by (namespace) (creto_operator_leader) < 1
         for: 2m

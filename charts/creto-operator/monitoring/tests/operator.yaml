@@ -257,6 +257,28 @@ tests:
               description: 'Writes continue, but an auditor may see this time as unwitnessed.'
               runbook_url: 'docs/runbooks/AnchorsUnwitnessed.md'
               summary: 'A witness does not cosign apps/prod'
+  - name: the history readers fail after ten minutes
+    interval: 1m
+    input_series:
+      - series: 'creto_operator_history_unavailable{namespace="sys", cluster_namespace="apps",
+          cluster_name="prod"}'
+        values: '0x10 1x15'
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: HistoryUnavailable
+        exp_alerts: []
+      - eval_time: 25m
+        alertname: HistoryUnavailable
+        exp_alerts:
+          - exp_labels:
+              severity: 'warning'
+              namespace: 'sys'
+              cluster_namespace: 'apps'
+              cluster_name: 'prod'
+            exp_annotations:
+              description: 'Writes continue, but pruned records cannot be read.'
+              runbook_url: 'docs/runbooks/HistoryUnavailable.md'
+              summary: 'No history reader of apps/prod is ready'
   - name: an archiver finds a gap after ten minutes
     interval: 1m
     input_series:

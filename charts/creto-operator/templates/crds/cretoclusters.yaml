@@ -2698,6 +2698,10 @@ spec:
                   type: object
                 maxItems: 8
                 type: array
+              imageVersion:
+                description: Version of that image.
+                nullable: true
+                type: string
               lastBackup:
                 description: Newest backup that was verified.
                 nullable: true

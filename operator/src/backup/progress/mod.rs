@@ -63,6 +63,9 @@ pub struct Created {
     /// Its first sequence.
     #[serde(default)]
     pub first: Option<i64>,
+    /// The last sequence that has expired in the bucket.
+    #[serde(default)]
+    pub expired: Option<i64>,
     /// The ID of its key, from 0.3.0 on.
     #[serde(default)]
     pub key: Option<String>,

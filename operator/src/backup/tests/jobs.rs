@@ -155,6 +155,13 @@ fn history_reader_has_its_own_credentials_and_admits_only_the_gateway() {
         cluster.status.version = Some(version.into());
         assert_eq!(cluster.serves_history(), serves);
     }
+    // During a rollout, the nodes that respond may run another image than the reader.
+    cluster.status.image = Some("settled".into());
+    for (image, nodes, serves) in [("0.2.0", "0.3.0", false), ("0.3.0", "0.2.0, 0.3.0", true)] {
+        cluster.status.image_version = Some(image.into());
+        cluster.status.version = Some(nodes.into());
+        assert_eq!(cluster.serves_history(), serves);
+    }
     let backup = cluster.spec.backup.clone().unwrap();
     let spec = backup.continuous.unwrap().history.unwrap();
     let destination = &history::destination(&backup.destination, &spec);

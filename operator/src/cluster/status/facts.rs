@@ -37,6 +37,13 @@ pub(super) fn take_facts(status: &mut CretoClusterStatus, roll: &RollCall, now: 
     }
 }
 
+/// The version of the image that all our nodes run: the median, so that no faulty node decides it.
+pub(super) fn image_version(roll: &RollCall) -> Option<String> {
+    let mut versions: Vec<&str> = roll.ours().filter_map(|it| it.version.as_deref()).collect();
+    versions.sort_unstable();
+    versions.get(versions.len() / 2).map(|version| cut(version, 256))
+}
+
 /// The state that a restored chain continues. Its genesis names it.
 pub(super) fn restored(origin: &Origin) -> Option<Restored> {
     // The operator lets the new chain begin so much later.

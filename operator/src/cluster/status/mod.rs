@@ -115,6 +115,7 @@ pub fn derive(
         && let Some(image) = &plan.settled_image
     {
         status.image = Some(image.clone());
+        status.image_version = facts::image_version(roll);
     }
     if let Some((image, protocol)) = plan.settled_image.as_ref().zip(plan.supported_protocol) {
         let history = &mut status.image_history;

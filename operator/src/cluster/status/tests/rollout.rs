@@ -115,6 +115,7 @@ fn the_image_that_all_nodes_run_is_remembered_although_another_step_fails() {
     // Such as volumes that cannot grow.
     let status = status_of(&world.view(), &[Arc::new(StepError::AdminKeyChanged)], world.now());
     assert_eq!(status.image.as_deref(), Some("newer"));
+    assert_eq!(status.image_version.unwrap(), status.version.unwrap());
 }
 
 #[test]
