@@ -7,7 +7,7 @@ use super::{
     lab::Lab,
 };
 use crate::{
-    api::API_PORT,
+    api::{API_PORT, metric},
     install::Installation,
     k8s::{Cluster, delete_namespace, kubectl, pod_ip, program, restricted_namespace, until},
     s3::S3,
@@ -18,7 +18,7 @@ use k8s_openapi::{
     api::core::v1::{Pod, Secret, Service},
     jiff::Timestamp,
 };
-use kube::api::ListParams;
+use kube::{ResourceExt, api::ListParams};
 use serde_json::{Value, json};
 use std::{
     cell::Cell,
@@ -146,6 +146,27 @@ async fn archived(cluster: &Cluster) -> Result<()> {
     .await
 }
 
+/// Waits until the gateway has reached the history reader through its Service, with their shared
+/// key, and has found that the archive joins the live chain.
+async fn history_joined(cluster: &Cluster) -> Result<()> {
+    let gateways = ListParams::default().labels("app.kubernetes.io/name=cretoai-api");
+    until(LIMIT, "the gateway to reach the history reader", || async {
+        let mut state = "no gateway pod exists".to_owned();
+        for pod in cluster.api::<Pod>().list(&gateways).await? {
+            let name = pod.name_any();
+            state = match cluster.metrics(&name).await {
+                Ok(text) if metric(&text, "cretoai_api_history_available", "") > 0.0 => {
+                    return Ok(Ok(()));
+                }
+                Ok(_) => format!("the log of {name} has the cause"),
+                Err(error) => format!("{name}: {error:#}"),
+            };
+        }
+        Ok(Err(state))
+    })
+    .await
+}
+
 fn shipper(generation: u8) -> Value {
     let roles = ["submit", "read", "extract"];
     json!({ "name": "shipper", "roles": roles, "tokenGeneration": generation })
@@ -262,6 +283,7 @@ pub(super) async fn play(
         .arg(path.with_file_name("extract"));
     let summary = program(extract.env("CRETO_HOME", path.with_file_name("home"))).await?;
     ensure!(summary.contains(&format!(": {events}, ")), "{events} events were sent: {summary}");
+    history_joined(&cluster).await?;
     Ok(format!(
         "token, certificate and backup key rotated without a failed request; one recovery file \
          restored all {events} events twice, closed to anonymous and revoked clients"
