@@ -116,9 +116,8 @@ pub(crate) async fn run(
     }
     let evidence = evidence::of_home(home);
     let mut scan = evidence.scan(&checks, (&file, spool.read()?), &genesis, |_| Ok(()))?;
-    if let Some(times) = remembered::epoch_times(home, receipt.chain_id) {
-        scan.summary.report.verified = scan.summary.report.verified.with_epoch_times(&times)?;
-    }
+    let (verified, time_ms) = (scan.summary.report.verified, scan.summary.last_time_ms);
+    scan.summary.report.verified = remembered::check_dates(home, verified, Some(time_ms))?;
     let audit = match evidence.audit(&checks, &file, scan) {
         // Both files are evidence, and the earlier one may have this name.
         Err(error) if !spool.is_stream => {
@@ -140,6 +139,11 @@ pub(crate) async fn run(
     }
     remembered::note(home, &file, summary.report.verified.pin(), &audit.scan.points());
 
+    // Dates are for the reader of the file to check, with a trust file of their own.
+    let undated = evidence.time_warnings(&summary.report.verified, 0);
+    for warning in audit.warnings().iter().filter(|it| !undated.contains(it)) {
+        eprintln!("cretoai: warning: {warning}");
+    }
     if !chains.is_empty() {
         eprintln!(
             "cretoai: warning: the extract ends before a restore; verify it with that chain's \

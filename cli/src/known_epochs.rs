@@ -19,6 +19,8 @@ use std::{
 pub(crate) enum Source {
     /// From anybody.
     File,
+    /// From a file that other evidence may yet refuse, so nothing is stored.
+    UncheckedFile,
     /// From a server that the user configured.
     Server,
 }
@@ -106,7 +108,7 @@ fn reconcile<T>(
         )
     })?;
     // The file holds chains from the genesis only.
-    if new.oldest() > Epoch(0) {
+    if new.oldest() > Epoch(0) || source == Source::UncheckedFile {
         return Ok(subject);
     }
     if known != stored.1 {

@@ -5,6 +5,7 @@ use crate::{
     epochs::Form,
     files, print,
     prover::{Prover, build_proof, fetch_receipt},
+    remembered,
 };
 use anyhow::{Context, Result, ensure};
 use cretoai_client::{Client, Naming, Submission};
@@ -52,15 +53,23 @@ pub(crate) async fn run(
         .map(|path| async move { (path, notarize(client, prover, options, path).await) })
         .buffered(CONCURRENCY);
     let (mut failed, mut printed) = (0, Ok(()));
+    let mut newest: Option<(PathBuf, Verified)> = None;
     while let Some((path, result)) = results.next().await {
         match result {
             // A closed pipe must not stop the remaining files.
-            Ok(verified) => printed = printed.and(print(line(path, &verified, json).as_bytes())),
+            Ok(verified) => {
+                printed = printed.and(print(line(path, &verified, json).as_bytes()));
+                let both = newest.into_iter().chain([(proof_path(path), verified)]);
+                newest = both.max_by_key(|(_, it)| it.receipt().sequence);
+            }
             Err(error) => {
                 eprintln!("cretoai: {}: {error:#}", path.display());
                 failed += 1;
             }
         }
+    }
+    if let Some((file, verified)) = &newest {
+        remembered::note_receipt(home, file, verified, verified.time_ms());
     }
     ensure!(failed == 0, "{failed} of {} files have no new proof", options.files.len());
     printed

@@ -7,6 +7,7 @@ use crate::{
     epochs::{Form, lineage},
     files, print,
     prover::{Prover, build_proof, fetch_receipt},
+    remembered,
 };
 use anyhow::{Context, Result, bail, ensure};
 use cretoai_client::Client;
@@ -44,7 +45,7 @@ pub(crate) async fn run(
     let is_taken = |path: &PathBuf| *path == file || Some(path) == proof.as_ref();
     ensure!(!form.epochs.as_ref().is_some_and(is_taken), "--epochs must name a file of its own");
     let receipt = fetch_receipt(client, id, form.short).await?;
-    check(client, &receipt, home, *pin, form).await?;
+    let verified = check(client, &receipt, home, *pin, form).await?;
     files::write(&file, &receipt.encode())?;
     let is_stream = file.starts_with("/dev") || file.starts_with("/proc");
     let saved = match proof {
@@ -56,6 +57,13 @@ pub(crate) async fn run(
             saved.inspect_err(|error| eprintln!("cretoai: warning: {error:#}")).ok().map(|()| path)
         }
     };
+    if let Some(verified) = &verified {
+        let saved = saved.as_deref().filter(|path| path.is_file());
+        let proof = saved.and_then(|path| Proof::decode(&read_file(path).ok()?).ok());
+        let proof = proof.filter(|it| it.receipt.record == verified.receipt().record);
+        let time_ms = proof.and_then(|it| it.proposal).map(|it| it.time_ms);
+        remembered::note_receipt(home, &file, verified, time_ms);
+    }
     let (name, proof) = (file.display().to_string(), saved.map(|path| path.display().to_string()));
     // Scripts read the receipt's name from standard output, so the proof's is not added there.
     if let Some(proof) = proof.as_ref().filter(|_| !json) {
@@ -73,11 +81,11 @@ async fn check(
     home: Option<&Path>,
     pin: Option<EpochPin>,
     form: &Form,
-) -> Result<()> {
+) -> Result<Option<Verified>> {
     let why = match Prover::new(client, home, pin, form).await {
         Ok(prover) if prover.genesis.chain_id() == receipt.chain_id => {
             let verified = prover.verify(receipt).await;
-            return verified.map(drop).context("the server's receipt proves nothing");
+            return verified.map(Some).context("the server's receipt proves nothing");
         }
         Ok(prover) if prover.genesis.origin.is_none() => {
             bail!("the server sent a receipt of another chain, {}", receipt.chain_id)
@@ -85,7 +93,7 @@ async fn check(
         Ok(prover) => {
             let id = receipt.chain_id;
             match lineage(client, &prover.genesis, id).await.ok().and_then(|mut all| all.pop()) {
-                Some(genesis) => return check_older(receipt, &genesis, pin),
+                Some(genesis) => return check_older(receipt, &genesis, pin).map(|()| None),
                 None => format!("it needs the genesis of chain {id}, before the restore"),
             }
         }
@@ -94,7 +102,7 @@ async fn check(
     };
     ensure!(pin.is_none(), "cannot check the receipt against --pin: {why}");
     eprintln!("cretoai: warning: the receipt was not verified: {why}");
-    Ok(())
+    Ok(None)
 }
 
 /// Checks a receipt from before a restore, and says how others can.

@@ -1,19 +1,30 @@
 //! Records and epoch times that earlier runs verified, in the CLI's directory.
 
-use crate::{files, known_epochs, signed_points};
-use anyhow::Result;
-use cretoai_types::{EpochPin, Hash, Sequence, decode, encode};
+use crate::{
+    files,
+    known_epochs::{self, Source},
+    signed_points,
+};
+use anyhow::{Error, Result};
+use cretoai_types::{EpochPin, Hash, Receipt, Sequence, decode, encode};
 use cretoai_verify::{
-    Verified,
+    FileError, Verified,
     anchor::RecordHeader,
     audit::{Evidence, Point},
 };
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, fs, path::Path};
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::{Path, PathBuf},
+    time::{Duration, UNIX_EPOCH},
+};
 
 const FILE: &str = "verified.jsonl";
 /// Beyond this, the oldest lines are dropped.
 const MAX_LINES: usize = 10_000;
+/// How long after `cretoai epochs` the newest epoch is taken to be still open.
+const TIMES_VALIDITY: Duration = Duration::from_secs(15 * 60);
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -31,7 +42,7 @@ struct Line {
 /// A record past the end of its epoch still counts, or the owner could hide a rollback by rotating
 /// a key. One whose validators a pin or a server has replaced only causes a warning.
 pub(crate) fn load(home: &Path, evidence: &mut Evidence) {
-    let Evidence { remembered: points, disputed, .. } = evidence;
+    let Evidence { remembered: points, disputed, spans, .. } = evidence;
     let (path, mut chains) = (home.join(FILE), BTreeMap::new());
     let mut parse = |text: &str| {
         let line: Line = serde_json::from_str(text).ok()?;
@@ -51,6 +62,10 @@ pub(crate) fn load(home: &Path, evidence: &mut Evidence) {
         let point = Point { chain_id, sequence, chain_hash, time_ms: line.time_ms };
         if is_replaced || is_after_epoch || end.is_some_and(|end| end.sequence < sequence) {
             disputed.push((name.clone(), point));
+        }
+        if !is_replaced {
+            let span = spans.entry((chain_id, line.file.into())).or_insert(sequence..sequence);
+            *span = span.start.min(sequence)..span.end.max(sequence);
         }
         Some((!is_replaced).then_some((name, point)))
     };
@@ -99,27 +114,75 @@ pub(crate) fn note(home: Option<&Path>, file: &Path, pin: EpochPin, points: &[Po
     }
 }
 
+/// Remembers a verified receipt, with the time of its record if that is known.
+pub(crate) fn note_receipt(
+    home: Option<&Path>,
+    file: &Path,
+    verified: &Verified,
+    time_ms: Option<u64>,
+) {
+    let Receipt { chain_id, sequence, previous, ref record, .. } = *verified.receipt();
+    let chain_hash = record.chain_hash(previous, sequence);
+    note(home, file, verified.pin(), &[Point { chain_id, sequence, chain_hash, time_ms }]);
+}
+
+fn times_path(home: &Path, chain_id: Hash) -> PathBuf {
+    home.join("times").join(chain_id.to_string())
+}
+
 /// The last records of a chain's epochs, unverified.
 pub(crate) fn epoch_times(home: Option<&Path>, chain_id: Hash) -> Option<Vec<RecordHeader>> {
-    decode(&fs::read(home?.join("times").join(chain_id.to_string())).ok()?).ok()
+    decode(&fs::read(times_path(home?, chain_id)).ok()?).ok()
 }
 
 pub(crate) fn note_epoch_times(home: &Path, chain_id: Hash, times: &[RecordHeader]) {
-    let path = home.join("times").join(chain_id.to_string());
+    let path = times_path(home, chain_id);
     if let Err(error) = files::write_state(&path, &encode(&times)) {
         eprintln!("cretoai: warning: cannot store the epochs' times: {error:#}");
     }
 }
 
-/// Checks a file against the epochs and their times that earlier runs stored.
+/// Checks a file that reaches `time_ms` against the stored times of epochs.
+///
+/// An epoch that was open when they were fetched may have ended since, so they leave its later
+/// dates unchecked.
+pub(crate) fn check_dates(
+    home: Option<&Path>,
+    verified: Verified,
+    time_ms: Option<u64>,
+) -> Result<Verified> {
+    let chain_id = verified.receipt().chain_id;
+    let Some((home, times)) = home.zip(epoch_times(home, chain_id)) else { return Ok(verified) };
+    let checked = verified.clone().with_epoch_times(&times)?;
+    let fetched = times_path(home, chain_id).metadata()?.modified()?.duration_since(UNIX_EPOCH)?;
+    let is_stale = time_ms.map(Duration::from_millis) > Some(fetched + TIMES_VALIDITY);
+    Ok(if is_stale && !verified.is_epoch_closed() { verified } else { checked })
+}
+
+/// Checks a file against the epochs and their times that earlier runs stored. Only a pin stores
+/// its own epochs at once; otherwise [`note_epochs`] does, after all other checks.
 pub(crate) fn check_epochs(
+    home: Option<&Path>,
+    verified: &Verified,
+    pin: Option<EpochPin>,
+    time_ms: Option<u64>,
+) -> Result<Verified> {
+    let source = if pin.is_some() { Source::File } else { Source::UncheckedFile };
+    check_dates(home, known_epochs::check(home, verified.clone(), pin, source)?, time_ms)
+}
+
+pub(crate) fn note_epochs(
     home: Option<&Path>,
     verified: Verified,
     pin: Option<EpochPin>,
-) -> Result<Verified> {
-    let verified = known_epochs::check(home, verified, pin, known_epochs::Source::File)?;
-    match epoch_times(home, verified.receipt().chain_id) {
-        Some(times) => Ok(verified.with_epoch_times(&times)?),
-        None => Ok(verified),
+) -> Result<()> {
+    known_epochs::check(home, verified, pin, Source::File).map(drop)
+}
+
+/// Combines the error of [`check_epochs`] with that of a comparison, which names the other file.
+pub(crate) fn refusal(file: &Path, error: Error, comparison: Option<FileError>) -> Error {
+    match comparison {
+        Some(conflict) => Error::from(conflict).context(error),
+        None => error.context(format!("{} proves nothing", file.display())),
     }
 }

@@ -6,7 +6,7 @@ use crate::{
     monitor::describe,
     print, remembered, signed_points,
 };
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use cretoai_client::api::{OutcomeWord, executed_at};
 use cretoai_types::{Genesis, Topic};
 use cretoai_verify::{
@@ -67,16 +67,21 @@ fn verify(options: &Options, home: Option<&Path>, json: bool) -> Result<()> {
     let mut report = checks.verify(receipt, &genesis)?;
     ensure!(export.entries.is_none(), "--entries needs an extract, not a receipt or proof file");
     ensure!(!has_anchors, "anchors need an extract; verify one, and add this file with --with");
-    report.verified = remembered::check_epochs(home, report.verified, checks.pin)
-        .with_context(|| format!("{} proves nothing", receipt.display()))?;
-    let (verified, evidence) = (&report.verified, flags.load(receipt, home)?);
+    let verified = &report.verified;
+    let checked = remembered::check_epochs(home, verified, checks.pin, verified.time_ms());
+    let evidence = flags.load(receipt, home)?;
     // Only the proof file has the record's time, which exposes a fork that ends before it.
     let beside =
         Some(Proof::path_beside(receipt)).filter(|it| verified.time_ms().is_none() && it.is_file());
     let dated = beside.and_then(|path| checks.verify(&path, &genesis).ok()).map(|it| it.verified);
     let dated = dated.filter(|it| it.receipt() == verified.receipt());
     let history = History::of_receipt(dated.as_ref().unwrap_or(verified), &genesis);
-    let mut remarks = evidence.compare(checks, receipt, &history)?;
+    let (checked, mut remarks) = match (checked, evidence.compare(checks, receipt, &history)) {
+        (Ok(checked), remarks) => (checked, remarks?),
+        (Err(error), remarks) => return Err(remembered::refusal(receipt, error, remarks.err())),
+    };
+    remembered::note_epochs(home, std::mem::replace(&mut report.verified, checked), checks.pin)?;
+    let verified = &report.verified;
     if let Some(time_ms) = verified.time_ms() {
         remarks.warnings.extend(evidence.time_warnings(verified, time_ms));
     }

@@ -9,7 +9,7 @@ use crate::{
     evidence::{Flags, Incomplete},
     remembered,
 };
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use cretoai_intake::FieldRule;
 use cretoai_verify::{
     Restored,
@@ -94,10 +94,16 @@ impl Export {
         })?;
         let fragments = rows.as_mut().map_or(Ok(0), Rows::finish)?;
         let warning = rows.as_ref().and_then(Rows::warning);
-        scan.summary.report.verified =
-            remembered::check_epochs(home, scan.summary.report.verified, checks.pin)
-                .with_context(|| format!("{} proves nothing", path.display()))?;
+        let own = scan.summary.report.verified.clone();
+        match remembered::check_epochs(home, &own, checks.pin, Some(scan.summary.last_time_ms)) {
+            Ok(checked) => scan.summary.report.verified = checked,
+            Err(error) => {
+                let comparison = evidence.audit(checks, path, scan).err();
+                return Err(remembered::refusal(path, error, comparison));
+            }
+        }
         let audit = evidence.audit(checks, path, scan)?;
+        remembered::note_epochs(home, own, checks.pin)?;
         remembered::note(
             home,
             path,

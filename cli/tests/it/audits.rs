@@ -101,3 +101,36 @@ fn key_rotation_after_a_rollback_does_not_erase_a_remembered_file() {
         assert!(code == 1 && error.contains("event.proof"), "{error}");
     }
 }
+
+#[test]
+fn refused_file_leaves_no_epochs_behind() {
+    let home = tempfile::tempdir().unwrap();
+    for (file, code) in [("rotated", 1), ("honest", 0)] {
+        let flags = format!("{file}.extract --genesis=chain.genesis --anchors=honest.anchors");
+        assert_eq!(verify(home.path(), &flags).0, code);
+    }
+}
+
+#[test]
+fn receipt_from_the_middle_of_a_remembered_fork_names_it() {
+    for fork in ["rotation.extract", "rotated.extract"] {
+        let home = tempfile::tempdir().unwrap();
+        let run = |file| verify(home.path(), &format!("{file} --genesis=chain.genesis -ojson"));
+        assert_eq!(run(fork).0, 0);
+        let (code, text, error) = run("plain.receipt");
+        assert!(code == 1 && text.contains("conflict") && error.contains(fork), "{error}");
+    }
+}
+
+#[test]
+fn stored_epoch_times_do_not_vouch_for_dates_after_their_fetch() {
+    let home = tempfile::tempdir().unwrap();
+    let run = || verify(home.path(), "honest.extract --genesis=chain.genesis --strict -ojson");
+    let report: Value = run().1.parse().unwrap();
+    let times = home.path().join("times").join(report["chainId"].as_str().unwrap());
+    fs::create_dir(times.parent().unwrap()).unwrap();
+    fs::write(&times, [0; 4]).unwrap();
+    assert_eq!(run().0, 0);
+    fs::File::open(times).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
+    assert!(run().1.contains("dates are unchecked"));
+}

@@ -62,3 +62,10 @@ def test_remembered_file_refuses_a_fork_and_is_lost_in_a_restore(earlier, tmp_pa
     code, text = verify("restored.extract", "restored.genesis")
     assert code == 0 and "warning: lost" in text and earlier in text
     assert verify("honest.extract")[0] == 0
+
+
+def test_receipt_from_the_middle_of_a_remembered_fork_names_it(tmp_path):
+    given = {"genesis": "chain.genesis", "home": tmp_path}
+    assert run(given | {"file": "rotation.extract"})[0] == 0
+    code, text = run(given | {"file": "plain.receipt"})
+    assert code == 1 and "rotation.extract" in text

@@ -104,6 +104,9 @@ def check_receipt(flags: Namespace, data: bytes, shared: dict[str, Any]) -> Resu
     else:
         receipt = verify(data, **trust)
     notes, warnings = audit_receipt(data, **shared)
+    if flags.file.is_file() and (proof := proof_beside(flags.file)) != flags.file:
+        # Only the proof file has the record's time, which exposes a fork that ends before it.
+        audit_receipt(proof.read_bytes(), **shared)
     names = f"{SIGNERS} sequence index payload topic outcome executed_at is_final time_ms"
     statement = fields(receipt, f"{names} data_match") | (
         {"warnings": warnings} if warnings else {}

@@ -135,7 +135,7 @@ def audit_extract(
     wanted |= remembered.sequences if remembered else set()
     scan = Scan(extract, chain, trust, wanted | sequences_in(earlier or {}), on_entry)
     notes, warnings = compare(scan.history, earlier or {}, trust, list(map(genesis_of, restored)))
-    warnings += remembered.compare(scan.history) if remembered else []
+    warnings += remembered.compare(scan.history, trust) if remembered else []
     gaps: list[Gap] = []
     for name, file in files.items():
         coverage = Coverage(scan, name, file, max_delay_ms)
@@ -156,7 +156,7 @@ def audit_extract(
     if not scan.entries:
         warnings.append("the topic is empty in this period; check its spelling and case")
     if remembered:
-        remembered.add(scan.extract.receipt.pin, [scan.inside, scan.last])
+        remembered.add(scan.extract.receipt.pin, [scan.first, scan.inside, scan.last])
     return Audit(
         extract=scan.extract,
         verdict=gaps[0].kind if gaps else "witnessed" if files else "unanchored",
@@ -189,7 +189,7 @@ def audit_receipt(
     own = receipt_history(bytes(receipt), genesis_of(genesis), trust)
     notes, warnings = compare(own, earlier or {}, trust, list(map(genesis_of, restored)))
     if remembered:
-        warnings += remembered.compare(own)
+        warnings += remembered.compare(own, trust)
         remembered.add(verified.pin, [own.points[verified.sequence]])
     if verified.time_ms is not None:
         warnings += time_warnings(verified, verified.time_ms, now_ms)

@@ -3,8 +3,10 @@
 import json
 import sys
 from collections.abc import Iterable
+from contextlib import suppress
 from pathlib import Path
 
+from .evidence import Trust, history_of
 from .history import History, Point, conflict_with
 
 
@@ -47,13 +49,25 @@ class Remembered:
     def sequences(self) -> set[int]:
         return {point[1] for _, point in self._points}
 
-    def compare(self, history: History) -> list[str]:
+    def _reread(self, history: History, trust: Trust) -> list[tuple[str, Point]]:
+        """The shared records of each extract that `history` ends within, if its file remains."""
+        chain_id, last, *_ = history.points[max(history.points)]
+        records = [(file, point[1]) for file, point in self._points if point[0] == chain_id]
+        files = {file for file, at in records if at <= last} - {str(self._file)}
+        points: list[tuple[str, Point]] = []
+        for file in files & {file for file, at in records if at > last}:
+            with suppress(OSError, ValueError):
+                if Path(file).is_file() and (other := history_of(Path(file), history, trust, ())):
+                    points += [(file, point) for point in other.points.values()]
+        return points
+
+    def compare(self, history: History, trust: Trust) -> list[str]:
         """Returns a warning for each lost file, or raises `Conflict`."""
         start = next((it[3] for it in history.points.values() if it[3] is not None), 1 << 64)
         continued = {it.origin_id for it in history.chains}
         restored = {bytes.fromhex(it.chain_id) for it in history.restores}
         warnings = []
-        for file, point in self._points:
+        for file, point in self._points + self._reread(history, trust):
             name, relation = f"{file} (remembered in {self._path})", history.relate(point)
             if relation == "conflict":
                 raise conflict_with(name, point)

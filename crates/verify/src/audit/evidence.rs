@@ -11,11 +11,12 @@ use crate::{
     extract::{EXTRACT_MAGIC, Extracted, Header, Summary},
     read_file, read_genesis,
 };
-use cretoai_types::{Genesis, PROOF_MAGIC, Receipt, Sequence};
+use cretoai_types::{Genesis, Hash, PROOF_MAGIC, Receipt, Sequence};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs::File,
     io::{self, BufRead, BufReader, Read},
+    ops::Range,
     path::{Path, PathBuf},
 };
 
@@ -29,6 +30,9 @@ pub struct Evidence {
     pub remembered: Vec<(String, Point)>,
     /// Records of such files that lie outside the epochs known now. Each causes a warning.
     pub disputed: Vec<(String, Point)>,
+    /// By chain and path, the records that such files span. An extract is read again if the new file
+    /// ends within it.
+    pub spans: BTreeMap<(Hash, PathBuf), Range<Sequence>>,
     /// Files of anchors. Each of them must cover the period.
     pub anchors: Vec<(String, Anchors)>,
     /// The longest time that a record may go unanchored.
@@ -93,8 +97,8 @@ impl Scan {
 
     /// The records to remember, so that another extract of this period must agree.
     #[must_use]
-    pub fn points(&self) -> [Point; 2] {
-        [self.inside.into(), self.last.into()]
+    pub fn points(&self) -> [Point; 3] {
+        [self.first.into(), self.inside.into(), self.last.into()]
     }
 
     /// The period, without the time before the chain began if it has no start of its own.
@@ -160,8 +164,8 @@ impl Evidence {
     /// No evidence, and a maximum delay of 15 minutes.
     #[must_use]
     pub fn new(now_ms: u64) -> Self {
-        let (files, remembered, disputed, anchors) = Default::default();
-        Self { files, remembered, disputed, anchors, max_delay_ms: 15 * 60_000, now_ms }
+        let (files, remembered, disputed, spans, anchors) = Default::default();
+        Self { files, remembered, disputed, spans, anchors, max_delay_ms: 15 * 60_000, now_ms }
     }
 
     /// Verifies an extract as [`Options::verify_extract`] does, and keeps the records that this
@@ -224,6 +228,17 @@ impl Evidence {
                 || (history.kept_through(point.chain_id).is_some() && point.time_ms > Some(start));
             if relate(name, *point)? == Relation::Lost && is_relevant {
                 result.warnings.push(lost(name));
+            }
+        }
+        let last = history.points().last();
+        for ((chain_id, file), span) in &self.spans {
+            if last.is_some_and(|it| it.chain_id == *chain_id && span.contains(&it.sequence))
+                && file.is_file()
+                && std::path::absolute(path).is_ok_and(|own| own != *file)
+                && let Ok(Some(other)) = history_of(file, options, history)
+            {
+                let name = format!("{} (verified earlier)", file.display());
+                other.points().try_for_each(|point| relate(&name, point).map(drop))?;
             }
         }
         for (name, point) in &self.disputed {

@@ -91,6 +91,12 @@ fn entries(count: u64) -> String {
 }
 
 impl Audit {
+    /// The warnings that the report adds to the extract's summary.
+    #[must_use]
+    pub fn warnings(&self) -> &[String] {
+        &self.remarks.warnings
+    }
+
     fn genesis(&self) -> &Genesis {
         &self.scan.history.chains[0].1
     }
