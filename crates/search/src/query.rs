@@ -61,6 +61,11 @@ pub struct EventFilter {
 }
 
 impl EventFilter {
+    /// A second action that matches: an object may have been deleted with its collection.
+    pub(crate) fn related_action(&self) -> Option<&'static str> {
+        (self.related && self.action.as_deref() == Some("delete")).then_some("deletecollection")
+    }
+
     /// `fields` are the entry's by the built-in rules.
     pub(crate) fn matches_fields(&self, entry: &EntryView, mut fields: Fields) -> bool {
         if !self.rules.is_empty() {
@@ -70,7 +75,8 @@ impl EventFilter {
             |wanted: &Option<String>, value: &Option<String>| wanted.is_none() || wanted == value;
         let mut subjects = entry.subject.iter().chain(&fields.object);
         is(&self.actor, &fields.actor)
-            && is(&self.action, &fields.action)
+            && (is(&self.action, &fields.action)
+                || self.related_action().is_some_and(|it| fields.action.as_deref() == Some(it)))
             && is(&self.outcome, &fields.outcome)
             && self.since_ms.is_none_or(|since| fields.time_ms.is_some_and(|time| since <= time))
             && self.until_ms.is_none_or(|until| fields.time_ms.is_some_and(|time| time < until))

@@ -77,6 +77,8 @@ pub(crate) fn clauses<'a>(search: &'a Search) -> Vec<Vec<Term<'a>>> {
             .chain(present([(kind, value.as_deref())]))
             .collect()
     };
+    let mut actions: Vec<_> = derived(Kind::Action, Field::Action, &event.action);
+    actions.extend(present([(Kind::Action, event.related_action())]));
     let mut clauses = vec![
         any_of([(Kind::Digest, search.sha256.as_deref())]),
         any_of([
@@ -86,7 +88,7 @@ pub(crate) fn clauses<'a>(search: &'a Search) -> Vec<Vec<Term<'a>>> {
             (Kind::Collection, object.and_then(|object| Some(object.rsplit_once('/')?.0))),
         ]),
         derived(Kind::Actor, Field::Actor, &event.actor),
-        derived(Kind::Action, Field::Action, &event.action),
+        actions,
         derived(Kind::Outcome, Field::Outcome, &event.outcome),
         any_of([(Kind::Sender, search.sender.as_deref())]),
     ];

@@ -382,6 +382,8 @@ fn kubernetes_object_has_one_history_and_stored_subjects_keep_matching() {
         assert_eq!(indexes(&builder, &search), [exact]);
         search.event.related = true;
         assert_eq!(indexes(&builder, &search), related);
+        search.event.action = Some("delete".into());
+        assert_eq!(indexes(&builder, &search), related[1..]);
     }
 }
 
