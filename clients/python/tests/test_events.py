@@ -32,6 +32,8 @@ def test_events_are_logged_once_found_followed_and_extracted(tmp_path: Path) -> 
         assert ledger.sources(topic=topic)["sources"][0]["entries"] == len(events)
         file = tmp_path / "events.extract"
         assert ledger.extract(topic, file, since="1h", until=found[2].time).payloads == 2
+        quiet = time.time_ns() // 10**6
+        assert ledger.extract(topic, file, until=quiet, margin=timedelta(0)).until_ms == quiet
         with pytest.raises(InvalidReceipt):
             ledger.extract(topic, tmp_path / "unproved", genesis=b"another")
         assert list(tmp_path.iterdir()) == [file]

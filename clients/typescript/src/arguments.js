@@ -231,3 +231,15 @@ export function* parts(payloads) {
   }
   yield part;
 }
+
+/**
+ * @template {object} T
+ * @param {T | undefined} options
+ * @param {string[]} names
+ */
+export function only(options, names) {
+  const given = checkedOptions(options);
+  const unknown = Object.keys(given).find((name) => name !== "signal" && !names.includes(name));
+  if (unknown) throw new TypeError(`unknown option ${unknown}; use ${names.join(", ")}`);
+  return given;
+}

@@ -5,6 +5,7 @@
  */
 
 import { decodeAnchors } from "./anchors.js";
+import { only } from "./arguments.js";
 import { CLOCK_SKEW_MS, Coverage, normalize } from "./coverage.js";
 import { asBytes, quoted, refuse, rethrowAs } from "./encoding.js";
 import { compare, scanReceipt, sequencesIn } from "./evidence.js";
@@ -17,6 +18,8 @@ import { scanExtract } from "./scan.js";
 /** @import { Evidence } from "./evidence.js" */
 /** @import { Extract, Source } from "./extract.js" */
 /** @import { Restore } from "./record.js" */
+
+const EVIDENCE = ["pin", "epochs", "earlier", "restored", "nowMs"];
 
 /**
  * `anchors` maps names to the contents of anchor files. Witnessed ones need `policy`.
@@ -122,6 +125,7 @@ function readAnchors({ anchors = {}, policy }) {
  * @returns {Promise<Audit>} A contradiction rejects with `Conflict`; a gap only sets the verdict.
  */
 export async function auditExtract(extract, genesis, options = {}) {
+  only(options, [...EVIDENCE, "anchors", "policy", "maxDelayMs", "onEntry"]);
   const { maxDelayMs = 900_000, nowMs } = options;
   if (!Number.isSafeInteger(maxDelayMs)) throw new TypeError("maxDelayMs must be an integer");
   const [chain, files] = [verifiedGenesis(genesis), readAnchors(options)];
@@ -181,6 +185,7 @@ export async function auditExtract(extract, genesis, options = {}) {
  * @returns {Promise<{ notes: string[], warnings: string[] }>}
  */
 export async function auditReceipt(receipt, genesis, options = {}) {
+  only(options, EVIDENCE);
   const scan = scanReceipt(asBytes(receipt, "receipt"), verifiedGenesis(genesis), options);
   const [result, { timeMs }] = [await compare(scan.history, options), scan.receipt];
   if (timeMs !== undefined) {

@@ -15,6 +15,7 @@ import {
   checkedOptions,
   naming,
   onWire,
+  only,
   parts,
   payloadBytes,
   randomKey,
@@ -23,7 +24,7 @@ import {
 } from "./arguments.js";
 import { events, json, octets, payloadStatus } from "./bodies.js";
 import { Coalescer } from "./coalescing.js";
-import { Events, only } from "./events.js";
+import { Events } from "./events.js";
 import { verifyExtract } from "./extract.js";
 import { InvalidReceipt } from "./receipt.js";
 import { PAUSE, Rotation, bearer, parseServer } from "./servers.js";
@@ -326,16 +327,19 @@ export class Client {
 
   /**
    * Downloads and verifies the extract of a topic and period. The result has the period that is
-   * proved, and the `file`. The default `genesis` is the server's.
+   * proved, and the `file`. The default `genesis` is the server's. The records reach `marginMs`
+   * past `until`, so that they include an auditor's anchor.
    *
    * @param {string} topic
    * @param {Abortable & {
    *   since?: Time, until?: Time, genesis?: Uint8Array | ArrayBuffer | string, pin?: string,
+   *   marginMs?: number,
    * }} [options]
    */
   async extract(topic, options) {
-    const { genesis, pin, ...period } = only(options, ["since", "until", "genesis", "pin"]);
-    const file = await this.#events.download(topic, period);
+    const names = ["since", "until", "marginMs", "genesis", "pin"];
+    const { genesis, pin, marginMs: margin, ...period } = only(options, names);
+    const file = await this.#events.download(topic, { ...period, margin });
     const extract = await verifyExtract(file, genesis ?? (await this.genesis()), { pin });
     if (extract.topic !== topic) throw new InvalidReceipt("the server sent another topic");
     return Object.assign(extract, { file });

@@ -4,7 +4,7 @@
  * @module
  */
 
-import { checkedOptions, naming, payloadBytes, randomKey, text } from "./arguments.js";
+import { naming, only, payloadBytes, randomKey, text } from "./arguments.js";
 import { json, octets } from "./bodies.js";
 import { PAUSE } from "./servers.js";
 import { Refused, UnexpectedResponse, Unreachable, pause } from "./transport.js";
@@ -61,18 +61,6 @@ const FILTERS = [
 ];
 /** The codes of a server that lags behind the others. */
 const EARLY = ["receipt_not_ready", "unknown_record", "unknown_payload"];
-
-/**
- * @template {object} T
- * @param {T | undefined} options
- * @param {string[]} names
- */
-export function only(options, names) {
-  const given = checkedOptions(options);
-  const unknown = Object.keys(given).find((name) => name !== "signal" && !names.includes(name));
-  if (unknown) throw new TypeError(`unknown option ${unknown}; use ${names.join(", ")}`);
-  return given;
-}
 
 /**
  * @param {string} name
@@ -217,12 +205,17 @@ export class Events {
    * The bytes of an extract, unverified.
    *
    * @param {string} topic
-   * @param {Filters} options
+   * @param {Filters & { margin?: number }} options
    */
   async download(topic, { signal, ...period }) {
     const [path, query, parts] = [topicPath("extracts", topic), toQuery(period), [new Blob()]];
     /** @type {Parser} */
     const parse = (body, type, head) => octets(body, type) && [body, head?.get("x-creto-cursor")];
+    if (query.until) {
+      // A quiet chain needs a later record. Without one, the extract says that it is open.
+      const request = { method: "POST", query: { until: query.until }, signal };
+      await this.#ask({ path: "/v1/periods:close", ...request }, () => true, 0).catch(() => {});
+    }
     do {
       const [body, cursor] = await this.#get(path, query, parse, signal);
       parts.push(new Blob([body]));

@@ -35,6 +35,8 @@ test("events are logged once, found, followed and extracted", { skip }, async ()
 
   const { payloads, file } = await ledger.extract(topic, { since: "1h", until: found[2].time });
   assert.ok(payloads === 2 && file.size > 0);
+  const until = Date.now();
+  assert.equal((await ledger.extract(topic, { until, marginMs: 0 })).untilMs, until);
 });
 
 test("no option is dropped", async () => {

@@ -128,6 +128,10 @@ async function investigate(page) {
   await assertAccessible(page);
   await search(page, { text: "subject:prod/* responseStatus.code=403 CI Bot" });
   await listed(page, ["denied"]);
+  await search(page, { text: "user:alice" });
+  await page.getByText('"user:" was searched as text').waitFor();
+  await search(page, { text: 'Actor:"ci bot" contains:patch since:2026-01-01 09:00' });
+  await listed(page, ["denied"]);
 
   for (const [type, bytes] of [
     ["text/plain", "\x1b[31mred\x1b[0m alert\nK\xf6ln"],

@@ -2471,7 +2471,7 @@ export interface operations {
     close_period: {
         parameters: {
             query: {
-                /** @description The end of the period, which must have passed: Unix milliseconds or RFC 3339. */
+                /** @description The end of the period, which must have passed, in any form that a search takes. */
                 until: number;
             };
             header?: never;

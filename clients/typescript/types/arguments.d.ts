@@ -84,5 +84,11 @@ export function parts(payloads: BatchedPayload[]): Generator<{
     topic?: string | null;
     validUntil?: number | null;
 }[], void, unknown>;
+/**
+ * @template {object} T
+ * @param {T | undefined} options
+ * @param {string[]} names
+ */
+export function only<T extends object>(options: T | undefined, names: string[]): Partial<T>;
 export type BatchedPayload = components["schemas"]["BatchedPayload"];
 import type { components } from "./api.js";

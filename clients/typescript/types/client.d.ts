@@ -86,11 +86,13 @@ export class Client {
     sources(filters?: Pick<Filters, "topic" | "sender" | "since" | "until" | "signal">): Promise<components["schemas"]["SourceList"]>;
     /**
      * Downloads and verifies the extract of a topic and period. The result has the period that is
-     * proved, and the `file`. The default `genesis` is the server's.
+     * proved, and the `file`. The default `genesis` is the server's. The records reach `marginMs`
+     * past `until`, so that they include an auditor's anchor.
      *
      * @param {string} topic
      * @param {Abortable & {
      *   since?: Time, until?: Time, genesis?: Uint8Array | ArrayBuffer | string, pin?: string,
+     *   marginMs?: number,
      * }} [options]
      */
     extract(topic: string, options?: Abortable & {
@@ -98,6 +100,7 @@ export class Client {
         until?: Time;
         genesis?: Uint8Array | ArrayBuffer | string;
         pin?: string;
+        marginMs?: number;
     }): Promise<import("./extract.js").Extract & {
         file: Blob;
     }>;

@@ -1,9 +1,3 @@
-/**
- * @template {object} T
- * @param {T | undefined} options
- * @param {string[]} names
- */
-export function only<T extends object>(options: T | undefined, names: string[]): Partial<T>;
 /** The calls about entries. */
 export class Events {
     /** @param {Ask} ask */
@@ -26,9 +20,11 @@ export class Events {
      * The bytes of an extract, unverified.
      *
      * @param {string} topic
-     * @param {Filters} options
+     * @param {Filters & { margin?: number }} options
      */
-    download(topic: string, { signal, ...period }: Filters): Promise<Blob>;
+    download(topic: string, { signal, ...period }: Filters & {
+        margin?: number;
+    }): Promise<Blob>;
     #private;
 }
 export type EntryView = components["schemas"]["EntryView"];

@@ -9,7 +9,7 @@ import { quoted } from "../src/encoding.js";
 import { verifyProof } from "../src/proof.js";
 import { verify } from "../src/receipt.js";
 import { Csv, toRow } from "./csv.js";
-import { Store } from "./store.js";
+import { Store, textIn } from "./store.js";
 
 /** @import { Row } from "./csv.js" */
 /** @typedef {{ files: Record<string, File[]>, pin?: string, maxDelayMs: number }} Inputs */
@@ -52,9 +52,10 @@ async function check({ files, pin, maxDelayMs }) {
   const [file, data, genesis] = [files.file?.[0], files.data?.[0], await read("genesis")];
   if (!file || !genesis) throw new Error("Choose a file and its genesis.");
   const earlier = Object.fromEntries((files.with ?? []).map((it) => [it.name, it]));
-  const options = { pin, earlier, epochs: await read("epochs"), policy: await read("policy") };
+  const options = { pin, earlier, epochs: await read("epochs") };
+  const policy = await read("policy");
   if ((await file.slice(0, 13).text()) !== "creto extract") {
-    if (options.policy || files.anchors?.length) throw new Error("Anchors need an extract.");
+    if (policy || files.anchors?.length) throw new Error("Anchors need an extract.");
     const [bytes, envelope] = [await bytesOf(file), await read("envelope")];
     const receipt = data
       ? await verifyProof(bytes, genesis, withProgress(data), { ...options, envelope })
@@ -68,6 +69,7 @@ async function check({ files, pin, maxDelayMs }) {
   const anchors = (files.anchors ?? []).map(async (it) => [it.name, await bytesOf(it)]);
   const audit = await auditExtract(withProgress(file), genesis, {
     ...options,
+    policy,
     maxDelayMs,
     anchors: Object.fromEntries(await Promise.all(anchors)),
     onEntry(entry) {
@@ -86,7 +88,8 @@ async function check({ files, pin, maxDelayMs }) {
  * @param {Row} row
  */
 function shown([, , time, , kind, , sender, subject, , , digest, data, base64]) {
-  return [time, sender, subject, data ?? `(${kind}) ${base64 ?? digest}`].map((cell) => {
+  const content = data ?? (base64 ? `(not UTF-8) ${textIn(base64)}` : `(${kind}) ${digest}`);
+  return [time, sender, subject, content].map((cell) => {
     const text = cell ?? "";
     const visible = quoted(text.slice(0, SHOWN_CHARACTERS)).slice(1, -1);
     return visible.replace(/\\(["\\])/g, "$1") + (text.length > SHOWN_CHARACTERS ? " [cut]" : "");

@@ -7,7 +7,7 @@
 import { plain, withoutColours } from "./content.js";
 import { showHistogram } from "./histogram.js";
 import { ledger, searchEntries } from "./ledger.js";
-import { formatQuery, fragment, parseQuery } from "./query.js";
+import { formatQuery, fragment, hint, parseQuery } from "./query.js";
 import {
   at,
   count,
@@ -104,6 +104,7 @@ async function load(path, from) {
   const terms = [...filters].map(([name, value]) => ` ${name} ${JSON.stringify(value)}`).join();
   const notes = [
     !failure && !ids && !page.next && `No ${path.length ? "older " : ""}entries match${terms}.`,
+    !failure && !ids && hint(filters),
     page.next && page.entries.length < PAGE_SIZE && "The search paused here; Older continues it.",
     page.warning && `Note: ${page.warning}.`,
     page.complete === false && "This server lacks some records of this period.",
@@ -149,10 +150,12 @@ async function makeExtract() {
   show("waits", `Downloading and verifying ${name}`);
   try {
     const period = { since: query.get("since"), until: query.get("until") };
-    const { file, report, payloads, untilMs } = await ledger.extract(topic, period);
+    const { file, report, payloads, untilMs, restores } = await ledger.extract(topic, period);
     save(name, file);
     const scope = "Only the topic and the period apply. The genesis is this server's.";
-    return show(payloads && untilMs ? "good" : "waits", `Saved ${name}`, report, scope);
+    const empty = payloads ? "" : "The topic is empty in this period; check its spelling. ";
+    const state = payloads && untilMs && !restores.length ? "good" : "waits";
+    return show(state, `Saved ${name}`, report, empty + scope);
   } catch (error) {
     return show("bad", "No extract was made", error.message);
   }

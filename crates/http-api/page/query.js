@@ -7,12 +7,11 @@
 
 const NAMES = [
   ...["topic", "sender", "subject", "subjectPrefix", "actor", "action", "outcome", "sha256"],
-  ...["eventSince", "eventUntil", "since", "until", "field", "related"],
+  ...["eventSince", "eventUntil", "since", "until", "field", "related", "contains"],
 ];
-const TERM = new RegExp(
-  String.raw`(?:(${NAMES.join("|")}):\s*|([^\s"=]+)=)?("(?:[^"\\]|\\.)*"|\S+)`,
-  "g",
-);
+// A date and its time of day are one value.
+const VALUE = String.raw`"(?:[^"\\]|\\.)*"|\d{4}-\d\d-\d\d \d\d:\S+|\S+`;
+const TERM = new RegExp(String.raw`(?:(${NAMES.join("|")}):\s*|([^\s"=]+)=)?(${VALUE})`, "gi");
 
 function unquoted(word) {
   try {
@@ -25,9 +24,10 @@ function unquoted(word) {
 /** The parameters of `GET /v1/entries` that a text stands for. */
 export function parseQuery(text) {
   const [query, words] = [new URLSearchParams(), []];
-  for (const [, name, path, word] of text.matchAll(TERM)) {
+  for (const [, typed, path, word] of text.matchAll(TERM)) {
+    const name = NAMES.find((it) => it.toLowerCase() === typed?.toLowerCase());
     if (name === "subject" && word.endsWith("*")) query.append("subjectPrefix", word.slice(0, -1));
-    else if (name) query.append(name, unquoted(word));
+    else if (name && name !== "contains") query.append(name, unquoted(word));
     else if (path) query.append("field", `${path}=${unquoted(word)}`);
     else words.push(unquoted(word));
   }
@@ -44,6 +44,13 @@ export function formatQuery(query) {
     return isExact ? text : (name === "contains" ? "" : `${name}:`) + JSON.stringify(value);
   };
   return [...query].filter(([name]) => name !== "since" && name !== "until").map(term).join(" ");
+}
+
+/** For an empty result: how a term that may have been meant otherwise was understood. */
+export function hint(query) {
+  const [, unknown] = /(?:^| )([a-z]+):/i.exec(query.get("contains") ?? "") ?? [];
+  if (unknown) return `"${unknown}:" was searched as text. The filters are ${NAMES.join(", ")}.`;
+  return query.has("field") && "NAME=VALUE matches a JSON field. To find that text, use quotes.";
 }
 
 /** The fragment of a query with some parameters replaced. */

@@ -3,9 +3,9 @@
 use crate::{
     ApiError,
     commit::resubmit_until_final,
-    extracts::{await_receipt, executed_in, last_record},
+    extracts::{await_receipt, executed_in, last_record, time},
     openapi::{Binary, Refusal},
-    parameters::{bad, bad_query, timestamp},
+    parameters::{bad, bad_query},
     records::{check_retained, path_sequence},
     request::{Api, unix_ms},
 };
@@ -118,7 +118,7 @@ async fn record_header(api: &Api, sequence: Sequence) -> Result<RecordHeader, Ap
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 struct CloseQuery {
-    /// The end of the period, which must have passed: Unix milliseconds or RFC 3339.
+    /// The end of the period, which must have passed, in any form that a search takes.
     #[param(value_type = u64, minimum = 0)]
     until: String,
 }
@@ -142,7 +142,7 @@ async fn close_period(
     query: Result<Query<CloseQuery>, QueryRejection>,
 ) -> Result<StatusCode, ApiError> {
     let Query(CloseQuery { until }) = query.map_err(bad_query)?;
-    let until_ms = timestamp(&until).ok().filter(|until| *until <= unix_ms());
+    let until_ms = time("until", Some(&until))?.filter(|until| *until <= unix_ms());
     let until_ms = until_ms.ok_or_else(|| bad("until", &until, "a time that has passed"))?;
     let mut next_marker = api.next_marker.lock().await;
     // The leader's clock may be behind this one, and a gateway learns of the marker's record late.

@@ -5,7 +5,9 @@ use crate::{
     ApiError, Topics,
     epochs::own_genesis,
     openapi::{Binary, Refusal},
-    parameters::{LARGEST, bad, bad_path, bad_query, number, period, readable_topic, timestamp},
+    parameters::{
+        LARGEST, bad, bad_path, bad_query, number, period, readable_topic, timestamp, typed_time,
+    },
     receipts::Form,
     request::{Api, unix_ms},
     spelling::{EXTRACT, check_spelling},
@@ -127,8 +129,9 @@ async fn extract(
 }
 
 pub(crate) fn time(field: &'static str, text: Option<&str>) -> Result<Option<u64>, ApiError> {
-    let wanted = "Unix milliseconds or an RFC 3339 time with a zone";
-    text.map(|text| timestamp(text).map_err(|_| bad(field, text, wanted))).transpose()
+    let wanted = "a time such as 2026-03-01T09:00Z, yesterday or 1h, or Unix milliseconds";
+    let parse = |text| timestamp(text).or_else(|_| typed_time(text, unix_ms()));
+    text.map(|text| parse(text).map_err(|_| bad(field, text, wanted))).transpose()
 }
 
 /// An end in the future closes nothing: if chain time is ahead, its entries are yet to come.

@@ -125,6 +125,12 @@ async fn ingest(api: &Api, shipper: &Shipper, request: Request) -> Result<Respon
     let topic = permitted_topic(Some(&shipper.topic), parts.extensions.get::<Topics>())?;
     let topic = topic.ok_or_else(|| ApiError::internal("the path has no topic"))?;
     let Query(query) = Query::<IntakeQuery>::try_from_uri(&parts.uri).map_err(bad_query)?;
+    if query.ids == Some(true) && shipper.protocol != Protocol::Plain {
+        let detail = "the responses of OTLP and HEC have no place for ids";
+        return Err(ApiError::new(StatusCode::BAD_REQUEST, "bad_parameter", detail)
+            .field("ids")
+            .fix("leave out ids, or send the events to POST /v1/intake/{topic}"));
+    }
     let encoding = headers::encoding(&parts.headers)?;
     let (format, attributes) = headers::format(&parts.headers, shipper.protocol)?;
     let charset = charset(&headers::text(&parts.headers, header::CONTENT_TYPE));
@@ -166,7 +172,7 @@ async fn ingest(api: &Api, shipper: &Shipper, request: Request) -> Result<Respon
     }
     let mut result =
         IntakeResult { entries, opaque: (opaque > 0).then_some(opaque), ids: None, delivery };
-    if query.ids == Some(true) && shipper.protocol == Protocol::Plain {
+    if query.ids == Some(true) {
         result.ids = Some(ids.iter().map(ToString::to_string).collect());
         return api.json(Some(Extension(caller)), &result);
     }

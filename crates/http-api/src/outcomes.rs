@@ -70,8 +70,8 @@ pub(crate) fn maybe_pruned(id: &Hash, naming: Naming, first: Sequence) -> ApiErr
         naming.valid_until_ms
     );
     ApiError::new(StatusCode::BAD_REQUEST, "pruned", detail).field("Valid-Until").fix(
-        "ask a server that keeps older records; submit the bytes under a new Idempotency-Key only \
-         if they may execute twice",
+        "look the payload up on a server that keeps older records; a new Idempotency-Key submits \
+         it again, which stores it twice if the first attempt succeeded",
     )
 }
 

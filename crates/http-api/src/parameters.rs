@@ -103,7 +103,7 @@ pub(crate) fn period(
     }
 }
 
-fn typed_time(text: &str, now_ms: u64) -> Result<u64, String> {
+pub(crate) fn typed_time(text: &str, now_ms: u64) -> Result<u64, String> {
     // A query turns the unescaped plus sign of an offset into a space.
     parse_at(text, now_ms).or_else(|fix| {
         let restored = text.rsplit_once(' ').filter(|(time, _)| time.contains(':'));

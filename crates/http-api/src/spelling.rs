@@ -75,6 +75,8 @@ const FILTER: Guarded = Guarded {
         "contains",
         "field",
         "object",
+        "eventsince",
+        "eventuntil",
     ],
     fix: "an extract proves a whole topic and period; GET /v1/entries has filters",
 };

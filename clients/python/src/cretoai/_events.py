@@ -8,8 +8,8 @@ import time
 import warnings
 from collections import deque
 from collections.abc import Iterator
-from contextlib import contextmanager
-from datetime import date
+from contextlib import contextmanager, suppress
+from datetime import date, timedelta
 from decimal import Decimal
 from pathlib import Path
 from typing import Any, cast
@@ -165,11 +165,20 @@ class EventCalls(Calls):
         call = self._query("/v1/sources", document("sources"), parameters(filters))
         return cast(SourceList, (yield from call))
 
-    def _download(self, topic: str, period: Filters, file: Path) -> Call[None]:
+    def _download(
+        self, topic: str, period: Filters, margin: timedelta | None, file: Path
+    ) -> Call[None]:
         def parse(response: httpx.Response) -> tuple[bytes, str | None]:
             return octets(response), response.headers.get("x-creto-cursor")
 
         path, query = topic_path("extracts", topic), parameters(period)
+        if margin is not None:
+            query["margin"] = margin // timedelta(milliseconds=1)
+        if "until" in query:
+            # A quiet chain needs a later record. Without one, the extract says that it is open.
+            options = {"params": {"until": query["until"]}, "headers": {}}
+            with suppress(Refused, Unreachable):
+                yield from self._ask(Request("POST", "/v1/periods:close", options), bool, 0)
         with file.open("wb") as out:
             while query.get("cursor", "first page"):
                 content, query["cursor"] = yield from self._query(path, parse, query)

@@ -6,6 +6,7 @@ import os
 import time
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable
 from contextlib import suppress
+from datetime import timedelta
 from functools import partial
 from types import TracebackType
 from typing import Self, TypeVar, Unpack, cast
@@ -130,12 +131,13 @@ class AsyncClient(EventCalls):
         *,
         since: Time | None = None,
         until: Time | None = None,
+        margin: timedelta | None = None,
         genesis: bytes | str | None = None,
         pin: str | None = None,
     ) -> Extract:
         """As `Client.extract`."""
         with replacing(path) as file:
-            await self._run(self._download(topic, {"since": since, "until": until}, file))
+            await self._run(self._download(topic, {"since": since, "until": until}, margin, file))
             trusted = await self.genesis() if genesis is None else genesis
             return await asyncio.to_thread(verified, file, trusted, topic, pin)
 

@@ -13,6 +13,7 @@ import threading
 import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
+from datetime import timedelta
 from functools import partial
 from types import TracebackType
 from typing import Any, Self, TypeVar, Unpack, cast
@@ -254,15 +255,17 @@ class Client(EventCalls):
         *,
         since: Time | None = None,
         until: Time | None = None,
+        margin: timedelta | None = None,
         genesis: bytes | str | None = None,
         pin: str | None = None,
     ) -> Extract:
         """Writes the extract of a topic and period to `path`, if it verifies.
 
         The result names the period that is proved. The default `genesis` is the server's.
+        The records reach `margin` past `until`, so that they include an auditor's anchor.
         """
         with replacing(path) as file:
-            self._run(self._download(topic, {"since": since, "until": until}, file))
+            self._run(self._download(topic, {"since": since, "until": until}, margin, file))
             return verified(file, self.genesis() if genesis is None else genesis, topic, pin)
 
     def payload(self, id: str) -> PayloadStatus:

@@ -131,7 +131,8 @@ impl Client {
     }
 
     /// Writes the extract of a topic, unverified; `cretoai-verify` checks it. The query may have
-    /// `since` and `until`.
+    /// `since`, `until`, and `margin` in milliseconds. On a quiet chain the server closes the period
+    /// first. If it cannot, as before `until`, the extract is open-ended.
     ///
     /// # Errors
     /// Those of `out`, or one that wraps an [`Error`]. The bytes written so far prove nothing.
@@ -141,10 +142,15 @@ impl Client {
         mut period: Query,
         mut out: impl AsyncWrite + Unpin,
     ) -> io::Result<()> {
-        if let Some((name, _)) =
-            period.parameters().find(|(name, _)| !matches!(*name, "since" | "until" | "form"))
+        if let Some((name, _)) = period
+            .parameters()
+            .find(|(name, _)| !matches!(*name, "since" | "until" | "margin" | "form"))
         {
             return Err(io::Error::other(Error::Request(format!("an extract has no {name}"))));
+        }
+        if let Some((_, until)) = period.parameters().find(|(name, _)| *name == "until") {
+            let path = format!("/v1/periods:close?until={}", encoded(until));
+            drop(self.post(&path, "application/json", "".into()).await);
         }
         loop {
             let path = format!("/v1/extracts/{}?{period}", encoded(topic));
