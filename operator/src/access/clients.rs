@@ -65,6 +65,16 @@ fn tokens_file(clients: &[Issued]) -> String {
     lines.join("\n")
 }
 
+/// A client as a 0.2 gateway can load it: with only the token in its Secret, and without the role
+/// `monitor`. Such a gateway would otherwise reject the file, and with it every revocation.
+fn downgraded(client: &Issued) -> Option<Issued> {
+    let mut client = client.clone();
+    let oldest = std::mem::take(&mut client.retiring).into_iter().next();
+    client.sha256 = oldest.filter(|_| client.published_at.is_none()).unwrap_or(client.sha256);
+    client.spec.roles.retain(|role| json!(role) != "monitor");
+    (!client.spec.roles.is_empty()).then_some(client)
+}
+
 async fn seed(secrets: &Secrets<'_>, cluster: &Cluster) -> Result<Vec<u8>> {
     let name = seed_secret(&cluster.names.cluster);
     let live = secrets.get_owned(&name).await?;
@@ -139,7 +149,11 @@ pub(super) async fn reconcile(
         // So does a restore.
         list.tokens_file = list.tokens_file.or_else(|| before.tokens_file.clone());
     }
-    let file = tokens_file(&list.clients);
+    let file = if gateways.is_outdated() {
+        tokens_file(&list.clients.iter().filter_map(downgraded).collect::<Vec<_>>())
+    } else {
+        tokens_file(&list.clients)
+    };
     if declared.is_some() {
         let hash = Hash::of_bytes(file.as_bytes()).to_string();
         if gateways.have_loaded(&hash) {
@@ -186,6 +200,14 @@ mod tests {
         assert_eq!(advance(&spec(3), Some(&third), b"seed", 2_003_599), third);
         let settled = advance(&spec(3), Some(&third), b"seed", 2_003_600);
         assert_eq!((settled.retiring.len(), settled.sha256), (0, third.sha256));
+    }
+
+    #[test]
+    fn outdated_gateway_gets_the_published_token_and_no_new_syntax() {
+        let first = advance(&spec(1), None, b"seed", 0);
+        let mut second = advance(&spec(2), Some(&first), b"seed", 1);
+        second.spec.roles = serde_json::from_value(json!(["submit", "monitor"])).unwrap();
+        assert_eq!(tokens_file(downgraded(&second).as_slice()), tokens_file(&[first]));
     }
 
     #[test]

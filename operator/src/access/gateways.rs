@@ -17,6 +17,7 @@ use std::net::SocketAddr;
 
 /// A certificate is about to expire in its last 14 days, or the last fifth of a shorter life.
 const EXPIRY_WARNING_SECONDS: u64 = 14 * 86_400;
+const OUTDATED: &str = "that needs a gateway image of 0.3.0 or later";
 
 /// The reports of the running gateways, including terminating ones.
 #[derive(Debug, Default)]
@@ -30,7 +31,7 @@ async fn report(ip: &str) -> Result<LoadedConfig> {
     let address = format!("http://{}", SocketAddr::new(ip.parse()?, METRICS_PORT));
     let response =
         Server::new(&address, &Credentials::default())?.get_json(CONFIG_PATH, ANSWER_LIMIT).await?;
-    ensure!(response.status != 404, "that needs a gateway image of 0.3.0 or later");
+    ensure!(response.status != 404, OUTDATED);
     Ok(response.json()?)
 }
 
@@ -56,6 +57,7 @@ impl Gateways {
         for (pod, report) in join_all(requests.collect::<Vec<_>>()).await {
             match report {
                 Ok(report) => found.reports.push(report),
+                Err(_) if found.is_outdated() => {}
                 Err(error) => {
                     found.missing = Some(format!("{pod} does not report its files: {error}"))
                 }
@@ -67,6 +69,11 @@ impl Gateways {
     fn unknown(&self) -> Option<Finding> {
         let none = self.reports.is_empty().then(|| "no gateway pod runs".to_owned());
         Some(("Unknown", "NotReported", self.missing.clone().or(none)?))
+    }
+
+    /// Whether a gateway is known to be older than 0.3.
+    pub(super) fn is_outdated(&self) -> bool {
+        self.missing.as_ref().is_some_and(|why| why.ends_with(OUTDATED))
     }
 
     /// Whether every gateway has the tokens file with this hash in force.

@@ -1,7 +1,7 @@
 //! The condition RecoveryFileCurrent.
 
 use super::Finding;
-use crate::{backup::keyring, cluster::validate::Cluster, secrets::Secrets};
+use crate::{backup::keyring, cluster::validate::Cluster, secrets::Secrets, version};
 use anyhow::Result;
 use cretoai_crds::recovery_file::{References, digests};
 use kube::{Api, Client};
@@ -28,6 +28,8 @@ pub(super) async fn check(client: &Client, cluster: &Cluster) -> Result<Option<F
     let changed: Vec<_> =
         current.filter(|(part, it)| saved.get(part) != Some(it)).map(|it| it.0).collect();
     let key = backup.destination.encryption_secret.as_ref().map(|name| format!("Secret {name}"));
+    let is_outdated =
+        cluster.status.version.as_ref().is_some_and(|it| !version::at_least(it, (0, 3)));
     let fix = format!("run `kubectl creto recovery-file {name}`");
     Ok(Some(match key.filter(|key| cluster.generates_backup_key() && changed.contains(key)) {
         Some(key) => (
@@ -36,6 +38,13 @@ pub(super) async fn check(client: &Client, cluster: &Cluster) -> Result<Option<F
             format!("{fix}: only {key} has the backup key, so nothing is pruned"),
         ),
         None if saved.is_empty() => ("False", "NotSaved", format!("{fix}: none is saved yet")),
+        None if changed.is_empty() && cluster.backs_up_clients() && is_outdated => (
+            "False",
+            "WaitingForImage",
+            "backups include the client list from node image 0.3.0 on; until then a restore \
+             admits the clients in the recovery file, even revoked ones"
+                .to_owned(),
+        ),
         None if changed.is_empty() => ("True", "Saved", "the recovery file is current".to_owned()),
         None => (
             "False",

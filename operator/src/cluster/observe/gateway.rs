@@ -19,17 +19,19 @@ const METRIC: &str = "cretoai_api_config_warnings ";
 const RECENT_METRIC: &str = "cretoai_intake_refused_requests_total";
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Notes the OIDC entries with a shared issuer, and whether the gateway knows all intake rules.
+/// Notes the OIDC entries with a shared issuer, and whether the gateway supports all settings.
 pub(super) async fn observe(client: &Client, view: &mut View) -> Result<(), kube::Error> {
     let api = view.cluster.spec.api.as_ref();
     let has_tokens = api.is_some_and(|api| api.tokens.is_some());
-    let has_rules =
-        api.and_then(|api| api.intake.as_ref()).is_some_and(|it| it.needs_recent_gateway());
-    let metrics = if has_tokens || has_rules { metrics(client, view).await? } else { None };
+    let continuous = view.cluster.spec.backup.as_ref().and_then(|it| it.continuous.as_ref());
+    let needs_recent =
+        api.and_then(|api| api.intake.as_ref()).is_some_and(|it| it.needs_recent_gateway())
+            || api.and(continuous).is_some_and(|it| it.history.is_some() || it.anchoring.is_some());
+    let metrics = if has_tokens || needs_recent { metrics(client, view).await? } else { None };
     view.gateway_warnings =
         if has_tokens { metrics.as_deref().and_then(warnings) } else { Some(0) };
     view.gateway_is_outdated =
-        if has_rules { metrics.map(|text| !text.contains(RECENT_METRIC)) } else { Some(false) };
+        if needs_recent { metrics.map(|text| !text.contains(RECENT_METRIC)) } else { Some(false) };
     Ok(())
 }
 

@@ -37,8 +37,9 @@ pub(super) fn warning(cluster: &Cluster, plan: &Plan, status: &CretoClusterStatu
                        set allow_any_subject = true";
         warnings.push((Reason::SharedIssuer, message.to_owned()));
     }
-    let outdated = "senders, and a topic's events, actor, action, outcome and time in \
-                    spec.api.intake take effect once the gateway runs 0.3.0 or later; upgrade it";
+    let outdated = "upgrade the gateway to 0.3.0 or later: until then it serves no archived \
+                    history or anchors, and ignores senders and a topic's events, actor, action, \
+                    outcome and time in spec.api.intake";
     if plan.gateway_is_outdated.unwrap_or(before.is_some_and(|it| it.message.contains(outdated))) {
         warnings.push((Reason::GatewayOutdated, outdated.to_owned()));
     }
