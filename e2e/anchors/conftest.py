@@ -66,8 +66,8 @@ class Lab:
     def chain_id(self) -> str:
         return genesis_of(Path("chain/genesis").read_bytes()).chain_id.hex()
 
-    def init(self, nodes: int = 1) -> None:
-        self.hosts = [f"127.0.80.{nth + 1}" for nth in range(nodes)]
+    def init(self, nodes: int = 1, first_host: int = 1) -> None:
+        self.hosts = [f"127.0.80.{first_host + nth}" for nth in range(nodes)]
         hosts = ",".join(self.hosts)
         self.run("cretoai-node", "init", f"--nodes={nodes}", f"--host={hosts}", "chain")
         for nth in range(nodes):

@@ -1,12 +1,14 @@
 """An honest chain is witnessed, and its owner's rollback is a conflict."""
 
 import json
+from pathlib import Path
 
 from conftest import GATEWAY, HOST, get, now
+from cretoai.__main__ import main
 from harness import wait_for
 
 
-def test_honest_run_is_witnessed_and_volumes_put_back_are_a_conflict(lab):
+def test_honest_run_is_witnessed_and_volumes_put_back_are_a_conflict(lab, capsys):
     lab.init()
     lab.start()
     since = now()
@@ -29,6 +31,16 @@ def test_honest_run_is_witnessed_and_volumes_put_back_are_a_conflict(lab):
     assert lab.verdicts(since, wait="0s") == ["conflict"] * 2
     assert lab.attempt(*once).returncode == 1
     verify = "cretoai", "verify", "--genesis=chain/genesis", "-ojson"
-    files = (f"chain.anchors.conflict/{name}.record" for name in ("anchored", "served"))
+    files = [f"chain.anchors.conflict/{name}.record" for name in ("anchored", "served")]
     assert len({json.loads(lab.run(*verify, file))["chainHash"] for file in files}) == 2
+    for file in files:
+        capsys.readouterr()
+        assert main([*verify[1:], file]) == 0
+        assert json.loads(capsys.readouterr().out) == json.loads(lab.run(*verify, file))
+        # A byte of the previous chain hash, and one of a signature.
+        for offset in (30, -100):
+            damaged = bytearray(Path(file).read_bytes())
+            damaged[offset] ^= 1
+            Path("damaged").write_bytes(damaged)
+            assert main([*verify[1:], "damaged"]) == lab.attempt(*verify, "damaged").returncode == 1
     assert all(mock.statuses <= {200, 409} for mock in lab.mocks)
