@@ -42,8 +42,8 @@ pub(super) async fn s3(lab: &Lab) -> Result<S3> {
     let addresses = node.and_then(|node| node.status?.addresses).unwrap_or_default();
     let internal = addresses.iter().find(|address| address.type_ == "InternalIP");
     let ip = &internal.context("the Kubernetes node has no address")?.address;
-    let folder = std::env::temp_dir().join(format!("{}-s3", lab.cluster.namespace));
-    S3::start(&lab.settings.s3, ip.parse()?, folder).await
+    let name = format!("{}-s3-{:08x}", lab.cluster.namespace, rand::random::<u32>());
+    S3::start(&lab.settings.s3, ip.parse()?, std::env::temp_dir().join(name)).await
 }
 
 pub(super) fn destination(s3: &S3) -> Value {

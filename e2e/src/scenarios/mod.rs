@@ -90,9 +90,10 @@ struct Scenario {
 /// The scenario that makes the cluster which all others use.
 const FIRST: &str = "install";
 
-/// Two sequences of scenarios that run side by side, in the place of the first of them. Each
-/// scenario has its own chain, leaves the shared operator running, and measures no latency.
-const CONCURRENT: [&[&str]; 2] = [&["backup"], &["machine"]];
+/// Sequences of scenarios that run side by side, in the place of the first of them. None measures
+/// latency, and only those of the last sequence use the shared operator.
+const CONCURRENT: [&[&str]; 3] =
+    [&["archiving"], &["owners"], &["backup", "operator", "standby", "machine"]];
 
 /// The scenarios in the order in which they run. Each leaves the shared cluster whole.
 const ALL: &[Scenario] = &[
