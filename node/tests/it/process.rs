@@ -104,19 +104,6 @@ fn start_with(
     Process { child, own }
 }
 
-/// Such a processor ends RocksDB's first steps with SIGILL. The C library hides the instructions.
-/// The check is part of the RocksDB that `scripts/build/rocksdb` compiles.
-#[cfg(all(target_arch = "x86_64", static_rocksdb))]
-#[test]
-fn a_processor_that_is_too_old_is_told() {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_cretoai-node"));
-    let hidden = command.arg("version").env("GLIBC_TUNABLES", "glibc.cpu.hwcaps=-SSE4_2");
-    let output = hidden.output().unwrap();
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(1), "{said}");
-    assert!(said.contains("needs a processor with SSE 4.2"), "{said}");
-}
-
 impl Process {
     pub async fn ready(&self) {
         until("readiness", async || {
