@@ -104,7 +104,7 @@ use std::collections::BTreeMap;
         .field_path(".spec.members"),
     validation = Rule::new("!has(self.spec.members) || !has(self.spec.members.address) || \
         self.spec.replicas == 1")
-        .message("spec.members.address is that of one validator, and spec.replicas asks for more; \
+        .message("spec.members.address can name only one validator, but spec.replicas is above 1; \
             remove it, and have the other owners name all addresses in their spec.members.peers")
         .field_path(".spec.members.address"),
     validation = Rule::new("!has(self.spec.members) || !has(self.spec.members.expels) || \

@@ -25,7 +25,9 @@ pub enum ArchiveError {
         why: GenesisError,
     },
     /// A chain does not continue the one before it.
-    #[error("chain {chain} does not continue the chain and the sequence that come before it")]
+    #[error(
+        "chain {chain} was not restored from the preceding chain at its last archived sequence"
+    )]
     Origin {
         /// The chain.
         chain: Hash,

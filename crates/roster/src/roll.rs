@@ -354,7 +354,7 @@ impl Judge<'_> {
                 (MemberState::Unreachable, Some(message.to_string()))
             }
             Some(at) if at.saturating_add(MAX_SKEW) < head => {
-                let message = format!("it runs elsewhere, and it is at sequence {at}");
+                let message = format!("this remote validator lags at sequence {at}");
                 (MemberState::CatchingUp, Some(message))
             }
             Some(_) => (MemberState::Participating, None),

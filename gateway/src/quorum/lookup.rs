@@ -183,8 +183,8 @@ impl QuorumBackend {
              nodes still hold the records of that time"
         );
         Err(ApiError::new(StatusCode::BAD_REQUEST, "pruned", detail).field("Valid-Until").fix(
-            "ask a node that keeps older records; submit the bytes under a new Idempotency-Key \
-             only if they may execute twice",
+            "look the payload up on a node that keeps older records; a new Idempotency-Key submits \
+             it again, which stores it twice if the first attempt succeeded",
         ))
     }
 

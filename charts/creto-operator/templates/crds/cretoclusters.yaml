@@ -3045,7 +3045,7 @@ spec:
           rule: "!has(self.spec.members) || !has(self.spec.members.chain) || (!has(self.spec.api) && !has(self.spec.bootstrap) && (!has(self.spec.keys) || !has(self.spec.keys.admin) || (!has(self.spec.keys.admin.replaces) && !has(self.spec.keys.admin.replacesSigner))))"
         - fieldPath: .spec.members.address
           message: >-
-            spec.members.address is that of one validator, and spec.replicas asks for more;
+            spec.members.address can name only one validator, but spec.replicas is above 1;
             remove it, and have the other owners name all addresses in their
             spec.members.peers
           rule: "!has(self.spec.members) || !has(self.spec.members.address) || self.spec.replicas == 1"
