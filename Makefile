@@ -89,6 +89,9 @@ fuzz-api: ## random requests to the HTTP API; MINUTES=5, SEED
 install-test: ## cargo install from git with and without --locked, and a project that depends on the client (40 min)
 	@scripts/build/binaries && scripts/check/install --cargo
 
+cross-check: ## type-check the CLI for Windows and macOS, and the node for macOS
+	@scripts/long/cross-check
+
 rollback: ## build 0.1 and 0.2; each takes turns with this commit on one chain (50 min)
 	@scripts/long/released rollback
 

@@ -143,6 +143,7 @@ impl Service<Uri> for Tcp {
             let mut tcp = HttpConnector::new_with_resolver(service_fn(resolved));
             tcp.set_nodelay(true);
             tcp.set_connect_timeout(Some(timeout));
+            #[cfg(target_os = "linux")]
             tcp.set_tcp_user_timeout(this.user_timeout);
             let target: Uri = format!("http://{host}:{port}").parse()?;
             let connecting: Self::Future = Box::pin(tcp.call(target).err_into());

@@ -4,7 +4,6 @@
 
 use crate::{exchange::Exchange, limits::Limits, refusal};
 use bytes::{Buf, Bytes};
-use socket2::SockRef;
 use std::{
     io,
     pin::Pin,
@@ -93,8 +92,10 @@ impl<S: Socket> Guarded<S> {
         }
         self.span = span;
         // Otherwise the operating system would close the connection earlier.
-        let socket = SockRef::from(self.inner.tcp());
-        if let Err(error) = socket.set_tcp_user_timeout(Some(span)) {
+        #[cfg(target_os = "linux")]
+        if let Err(error) =
+            socket2::SockRef::from(self.inner.tcp()).set_tcp_user_timeout(Some(span))
+        {
             tracing::trace!(%error, "cannot give the reader of a stream more time");
         }
     }

@@ -17,7 +17,7 @@ use exemplars::Exemplars;
 use peers::PeerMetrics;
 use prometheus::{
     Encoder, Gauge, Histogram, HistogramOpts, IntCounter, IntCounterVec, IntGauge, IntGaugeVec,
-    Opts, Registry, TextEncoder, core::Collector, process_collector::ProcessCollector,
+    Opts, Registry, TextEncoder, core::Collector,
 };
 pub use scrub::ScrubMetrics;
 pub use segments::SegmentMetrics;
@@ -159,7 +159,8 @@ impl Metrics {
     /// [`MetricsError`].
     pub fn new() -> Result<Self, MetricsError> {
         let registry = Registry::new();
-        registry.register(Box::new(ProcessCollector::for_self()))?;
+        #[cfg(target_os = "linux")]
+        registry.register(Box::new(prometheus::process_collector::ProcessCollector::for_self()))?;
         let r = &registry;
         let build = labelled_gauge(
             r,

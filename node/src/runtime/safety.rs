@@ -4,7 +4,9 @@
 use crate::{process::termination, storage::StorageError};
 use cretoai_serve::logging;
 use futures::FutureExt;
-use rustix::process::{DumpableBehavior, Signal, getpid, kill_process, set_dumpable_behavior};
+#[cfg(target_os = "linux")]
+use rustix::process::{DumpableBehavior, set_dumpable_behavior};
+use rustix::process::{Signal, getpid, kill_process};
 use std::{
     panic::{AssertUnwindSafe, catch_unwind},
     time::Duration,
@@ -29,6 +31,7 @@ pub(super) fn stop_for_safety(reason: &str) -> ! {
 
 /// Has Linux write no core file after a fault, because the node's key is in memory.
 fn leave_no_core() {
+    #[cfg(target_os = "linux")]
     if let Err(error) = set_dumpable_behavior(DumpableBehavior::NotDumpable) {
         tracing::error!(%error, "cannot disable core dumps");
     }

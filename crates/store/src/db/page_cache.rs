@@ -10,7 +10,6 @@ use crate::{
     Storage, VERTICES,
     recovery::files::{BLOB, VERTEX_FILE, numbered},
 };
-use rustix::fs::{Advice, fadvise};
 use std::{collections::BTreeMap, fs::File, io, path::PathBuf};
 
 /// The number of files of each kind that stay, for readers and peers that are a little behind.
@@ -26,6 +25,17 @@ struct Kind {
     seen: u64,
     /// The highest number of a file that has left.
     up_to: u64,
+}
+
+/// Drops a file's clean pages from the page cache.
+#[cfg(target_os = "linux")]
+pub(crate) fn evict(file: &File) -> io::Result<()> {
+    Ok(rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed)?)
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn evict(_: &File) -> io::Result<()> {
+    Ok(())
 }
 
 impl Storage {
@@ -45,7 +55,7 @@ impl Storage {
             let paths = kind.next(numbered(self.path(), ending)?);
             // Retention may have deleted a file meanwhile.
             for file in paths.iter().filter_map(|path| File::open(path).ok()) {
-                fadvise(file, 0, None, Advice::DontNeed)?;
+                evict(&file)?;
             }
         }
         Ok(())

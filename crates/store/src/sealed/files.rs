@@ -10,7 +10,6 @@ use crate::{
 use cretoai_archive::{Block, Segment, SegmentError, SegmentInfo, Writer};
 use cretoai_types::{Sequence, decode, encode};
 use rocksdb::{IteratorMode, ReadOptions, WriteBatch};
-use rustix::fs::{Advice, fadvise};
 use std::{
     collections::BTreeSet,
     fs::{self, File},
@@ -188,7 +187,7 @@ impl Storage {
         let file = writer.into_inner().map_err(|e| self.in_folder(e.into_error()))?;
         file.sync_all().map_err(|e| self.in_folder(e))?;
         // Without the advice, the check reads the page cache, which is only less thorough.
-        fadvise(&file, 0, None, Advice::DontNeed).unwrap_or_default();
+        crate::db::page_cache::evict(&file).unwrap_or_default();
         Segment::open(file).and_then(|segment| segment.verify(check)).map_err(failed)?;
         Ok(Staged { info, path: new.path })
     }

@@ -131,7 +131,7 @@ impl Storage {
 }
 
 fn evict(file: &File) {
-    if let Err(error) = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed) {
+    if let Err(error) = crate::db::page_cache::evict(file) {
         tracing::debug!(%error, "cannot evict a segment from the page cache");
     }
 }
