@@ -213,7 +213,18 @@ pub async fn prune_tracked(
     verified: Option<&str>,
     tracked: Tracked<'_>,
 ) -> Pruned {
-    let (mut pruned, now) = (Pruned::default(), Timestamp::now());
+    prune_at(repository, retention, verified, tracked, Timestamp::now()).await
+}
+
+/// [`prune_tracked`], with the ages that backups and objects have at `now`.
+pub async fn prune_at(
+    repository: &Repository,
+    retention: Retention,
+    verified: Option<&str>,
+    tracked: Tracked<'_>,
+    now: Timestamp,
+) -> Pruned {
+    let mut pruned = Pruned::default();
     if let Err(error) = remove(repository, retention, verified, tracked, now, &mut pruned).await {
         pruned.fail(&error);
     }

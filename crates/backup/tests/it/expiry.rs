@@ -13,7 +13,8 @@ use cretoai_backup::{
     archiver::{Archiver, LiveSource},
     bucket::Bucket,
     extract::extract,
-    prune::prune,
+    key::BackupKey,
+    prune::{Tracked, prune, prune_at},
     reader::summarize,
     repository::Repository,
     timeline::Timeline,
@@ -64,18 +65,25 @@ impl LiveSource for Node {
 }
 
 /// Twelve records of two epochs, in a merged backup.
-struct World {
-    mock: Mock,
+struct World<M = Mock> {
+    mock: M,
     repository: Repository,
     node: Node,
 }
 
 impl World {
     async fn new() -> Self {
-        let (mock, mut chain) = (Mock::start("access-key").await, Chain::raised());
+        let mock = Mock::start("access-key").await;
         mock.state().has_long_pages = true;
+        Self::in_bucket(&bucket("chains", &mock.url), mock).await
+    }
+}
+
+impl<M: Sync> World<M> {
+    async fn in_bucket(bucket: &Bucket, mock: M) -> Self {
+        let mut chain = Chain::raised();
         chain.rotate(2).grow(2, 0).grow(2, 0).grow(2, 0).grow(2, 0).grow(2, 0);
-        let repository = bucket("chains", &mock.url).repository(chain.id).unwrap();
+        let repository = bucket.repository(chain.id).unwrap();
         let node =
             Node { chain: Arc::new(chain.into()), watermark: Arc::default(), is_byzantine: false };
         let world = Self { mock, repository, node };
@@ -106,7 +114,13 @@ impl World {
 
 #[tokio::test]
 async fn expiry_is_logged_shrinks_the_bucket_and_is_named_by_extracts() {
-    let world = World::new().await;
+    let mock = Mock::start("access-key").await;
+    mock.state().has_long_pages = true;
+    check_expiry(&bucket("chains", &mock.url)).await;
+}
+
+pub async fn check_expiry(bucket: &Bucket) {
+    let world = World::in_bucket(bucket, ()).await;
     let (repository, scheduled) = (&world.repository, world.scheduled_backup().await);
     let oldest = world.latest().await.manifest.segments[0].object;
     world.expire().await.unwrap();
@@ -114,7 +128,10 @@ async fn expiry_is_logged_shrinks_the_bucket_and_is_named_by_extracts() {
     repository.get(&oldest).await.expect("a backup within its retention stays whole");
     // The node still has all records, and must not bring them back.
     let next = world.scheduled_backup().await;
-    assert_eq!(prune(repository, KEEP_ONE, Some(&next), &[]).await.backups, [scheduled]);
+    // An object stays for a day after it was written.
+    let tomorrow = Timestamp::now() + Duration::from_hours(25);
+    let pruned = prune_at(repository, KEEP_ONE, Some(&next), Tracked::default(), tomorrow).await;
+    assert_eq!(pruned.backups, [scheduled]);
     assert!(repository.get(&oldest).await.unwrap_err().is_lost());
 
     let archiver = world.archiver();
@@ -130,6 +147,16 @@ async fn expiry_is_logged_shrinks_the_bucket_and_is_named_by_extracts() {
     let Err(BackupError::Expired(cutoff)) = since(1005).await else { panic!("not expired") };
     assert_eq!((cutoff.sequence, cutoff.before_ms), (6, 1009));
     assert!(since(1009).await.unwrap().summary.contains(": 1, "));
+
+    // A backup with a new key reports the cutoff, and moves it to that key.
+    let chain = world.node.chain.lock().await.clone();
+    let new_key = bucket.encryption_key.as_ref().map(|_| "6f".repeat(32));
+    let rotated =
+        Bucket { encryption_key: new_key, ..bucket.clone() }.repository(chain.id).unwrap();
+    let ring = bucket.encryption_key.iter().map(|key| BackupKey::read(key).unwrap()).collect();
+    let created = chain.backup(&rotated.clone().with_old_keys(ring), "prod").await.unwrap();
+    assert_eq!((created.first, created.expired), (7, Some(6)));
+    assert_eq!(rotated.cutoff("prod").await.unwrap(), Some(*cutoff));
 }
 
 #[tokio::test]
@@ -162,6 +189,8 @@ async fn cutoff_of_another_history_drops_no_record() {
     *world.node.chain.lock().await = Chain::raised().grow(6, 7).grow(2, 7).clone();
     world.archiver().merge().await.unwrap();
     assert_eq!(restored(&world.repository).await, (8, 8));
+    let range = crate::reader::Served::start(&world.repository).await.range().await;
+    assert_eq!((range.first, range.expired), (1, false));
 }
 
 #[tokio::test]

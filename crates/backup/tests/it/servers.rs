@@ -87,6 +87,9 @@ async fn seaweedfs() -> (Bucket, (Child, TempDir)) {
 async fn seaweedfs_passes_the_backup_cycle() {
     let (bucket, _server) = seaweedfs().await;
     exercise(&bucket.repository(Chain::new().id).unwrap()).await;
+    let encryption_key = Some("5e".repeat(32));
+    let expiring = Bucket { prefix: "expiry".into(), encryption_key, ..bucket.clone() };
+    crate::expiry::check_expiry(&expiring).await;
     let history = Bucket { prefix: "history".into(), ..bucket }.repository(Chain::new().id);
     crate::reader::check_lookups(&history.unwrap(), 20).await;
 }
