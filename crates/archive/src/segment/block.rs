@@ -18,11 +18,25 @@ const MAX_BODY: usize = MAX_FRAMES + (64 << 10);
 /// The largest block, in bytes.
 pub const MAX_BLOCK: usize = PREFIX + MAX_HEADER + MAX_BODY + MAX_FRAME;
 
-/// The zstd level for a body of this size. Large blocks come from a busy chain, where sealing
-/// competes with clients. On them level 1 is several times faster than the default, above all on
-/// encrypted payloads, and entries get no larger.
-const fn level(bytes: usize) -> i32 {
-    if bytes < 64 << 10 { 3 } else { 1 }
+/// A body of this size comes from a busy chain, where sealing competes with clients.
+const LARGE_BODY: usize = 64 << 10;
+/// The number and size of the samples that tell whether such a body compresses.
+const SAMPLES: usize = 8;
+const SAMPLE_BYTES: usize = 512;
+/// A zstd level that finds only long repetitions, at almost the speed of a copy.
+const SKIMMING: i32 = -64;
+
+/// The zstd level for a body. On a large one, level 1 is several times faster than the default, and
+/// entries get no larger. Encrypted or compressed payloads are not worth even that.
+fn level(body: &[u8]) -> i32 {
+    if body.len() < LARGE_BODY {
+        return 3;
+    }
+    let parts = body.chunks_exact(body.len() / SAMPLES);
+    let samples: Vec<&[u8]> = parts.map(|part| split_off_end(part, SAMPLE_BYTES).1).collect();
+    let (sample, mut output) = (samples.concat(), [0; 2 * SAMPLES * SAMPLE_BYTES]);
+    let length = zstd_safe::compress(output.as_mut_slice(), &sample, 1).unwrap_or_default();
+    if length < sample.len() - sample.len() / 16 { 1 } else { SKIMMING }
 }
 
 /// The length and CRC-32 of a part of a block.
@@ -203,7 +217,7 @@ impl Block {
         }
         let plain = Frame::concat(&frames)?;
         let mut body = vec![0; zstd_safe::compress_bound(plain.len())];
-        let length = zstd_safe::compress(body.as_mut_slice(), &plain, level(plain.len()))
+        let length = zstd_safe::compress(body.as_mut_slice(), &plain, level(&plain))
             .map_err(|code| SegmentError::Invalid(zstd_safe::get_error_name(code).to_owned()))?;
         body.truncate(length);
         let certificate = certificate.map(|it| skippable(CERTIFICATE_MAGIC, &encode(it)));
@@ -333,4 +347,19 @@ impl Block {
 
 fn split_off_end(bytes: &[u8], length: usize) -> (&[u8], &[u8]) {
     bytes.split_at(bytes.len().saturating_sub(length))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_large_body_that_is_random_throughout_is_skimmed() {
+        let mut random = vec![0; 2 * LARGE_BODY];
+        blake3::Hasher::new().finalize_xof().fill(&mut random);
+        let hexadecimal: Vec<u8> = random.iter().map(|byte| b'a' + byte % 16).collect();
+        let mixed = [random.clone(), b"text".repeat(LARGE_BODY / 8)].concat();
+        let small = random.iter().copied().take(LARGE_BODY - 1).collect();
+        assert_eq!([random, hexadecimal, mixed, small].map(|it| level(&it)), [SKIMMING, 1, 1, 3]);
+    }
 }
