@@ -85,7 +85,7 @@ pub enum Stored {
 }
 
 /// The JSON members, in the order in which they are written.
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Wire<'a> {
     specversion: &'a str,
@@ -132,6 +132,31 @@ impl Wire<'_> {
         }
         bytes
     }
+}
+
+/// Takes `opening`, and a string without escapes up to its closing quote, off the text.
+#[inline]
+fn take_string(text: &mut &str, opening: &str) -> Option<String> {
+    let rest = text.strip_prefix(opening)?;
+    let (value, rest) = rest.split_at(memchr::memchr2(b'"', b'\\', rest.as_bytes())?);
+    *text = rest.strip_prefix('"').filter(|_| value.bytes().fold(u8::MAX, u8::min) >= b' ')?;
+    Some(value.to_owned())
+}
+
+/// Parses the usual layout of an inline entry, which every node does for every event. Any other
+/// text is left to the general parser.
+fn parse_usual(mut text: &str) -> Option<Wire<'_>> {
+    const START: &str =
+        r#"{"specversion":"1.0","type":"ai.creto.entry.v1","source":"urn:creto:intake","id":""#;
+    let mut wire = Wire::new(ENTRY, take_string(&mut text, START)?);
+    wire.sender = take_string(&mut text, r#","sender":""#);
+    wire.subject = take_string(&mut text, r#","subject":""#);
+    wire.datacontenttype = take_string(&mut text, r#","datacontenttype":""#);
+    wire.sha256 = take_string(&mut text, r#","sha256":""#);
+    let (size, rest) = text.strip_prefix(r#","size":"#)?.split_once(',')?;
+    wire.size = serde_json::from_str(size).ok()?;
+    wire.data = serde_json::from_str(rest.strip_prefix(r#""data":"#)?.strip_suffix('}')?).ok()?;
+    Some(wire)
 }
 
 impl Metadata {
@@ -198,7 +223,7 @@ pub fn read(payload: &[u8]) -> Option<Stored> {
     }
     let wire: Wire<'_> = match str::from_utf8(payload) {
         // One check of the whole is faster than one of each string.
-        Ok(text) => serde_json::from_str(text).ok()?,
+        Ok(text) => parse_usual(text).or_else(|| serde_json::from_str(text).ok())?,
         Err(_) => serde_json::from_slice(payload).ok()?,
     };
     match wire.r#type {
@@ -277,6 +302,25 @@ mod tests {
     fn entry(payload: &[u8]) -> Entry {
         let Some(Stored::Entry(entry)) = read(payload) else { panic!("not an entry") };
         entry
+    }
+
+    #[test]
+    fn usual_layout_parses_as_with_the_general_parser_after_any_edit() {
+        let (sender, attributes) = ("s".into(), BTreeMap::new());
+        let plain = Metadata { sender, attributes, ..metadata("application/json") };
+        let original = String::from_utf8(plain.inline(br#"{"a":[1]}"#).unwrap()).unwrap();
+        assert!(parse_usual(&original).is_some());
+        for range in (0..original.len()).flat_map(|at| [at..at, at..at + 1]) {
+            for edit in ["", "\"", "\\", "\\n", "\n", " ", "0", "+", "}", ",", "ä", r#","id":"x""#]
+            {
+                let mut text = original.clone();
+                text.replace_range(range.clone(), edit);
+                if let Some(usual) = parse_usual(&text) {
+                    let general: Wire<'_> = serde_json::from_str(&text).unwrap();
+                    assert_eq!(format!("{usual:?}"), format!("{general:?}"));
+                }
+            }
+        }
     }
 
     #[test]

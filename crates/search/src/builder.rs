@@ -14,6 +14,9 @@ use std::{
     ops::RangeInclusive,
 };
 
+/// The leading bits of a hash that choose its bucket when postings are sorted.
+const BUCKET_BITS: u32 = 14;
+
 /// The terms of one record. It is filled without access to the builder, which stays searchable.
 pub struct IndexedRecord {
     seed: [u8; 32],
@@ -109,17 +112,37 @@ impl Builder {
     /// The bytes of its [`crate::Summary`].
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let (mut postings, mut sources) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+        let mut sources = BTreeMap::<_, Vec<_>>::new();
         for (&sequence, record) in &self.records {
-            postings.extend(
-                record.postings.iter().map(|&(hash, index)| (hash, Cursor { sequence, index })),
-            );
             for (origin, count) in &record.counts {
                 sources.entry(origin).or_default().push((sequence, *count));
             }
         }
-        postings.sort_by_key(|(hash, _)| *hash);
-        summary::write(&self.extent, &postings, sources)
+        summary::write(&self.extent, &self.sorted_postings(), sources)
+    }
+
+    /// All postings, by hash and position. Hashes are uniform, so a bucket sort leaves little to do.
+    fn sorted_postings(&self) -> Vec<(u32, Cursor)> {
+        let bucket = |hash: u32| (hash >> (u32::BITS - BUCKET_BITS)) as usize;
+        let (mut offsets, mut total) = (vec![0; 1 << BUCKET_BITS], 0);
+        for (hash, _) in self.records.values().flat_map(|record| &record.postings) {
+            offsets[bucket(*hash)] += 1;
+        }
+        for offset in &mut offsets {
+            total += std::mem::replace(offset, total);
+        }
+        let mut sorted = vec![(0, Cursor { sequence: 0, index: 0 }); total];
+        for (&sequence, record) in &self.records {
+            for &(hash, index) in &record.postings {
+                let offset = &mut offsets[bucket(hash)];
+                sorted[*offset] = (hash, Cursor { sequence, index });
+                *offset += 1;
+            }
+        }
+        for postings in sorted.chunk_by_mut(|a, b| bucket(a.0) == bucket(b.0)) {
+            postings.sort_by_key(|(hash, _)| *hash);
+        }
+        sorted
     }
 }
 

@@ -22,8 +22,8 @@ pub fn readable(content_type: &str, event: &[u8]) -> String {
 #[derive(Default)]
 pub(crate) struct Document<'a> {
     members: Vec<(Cow<'a, str>, &'a [u8])>,
-    /// The union of [`prefix_bit`] over their names.
-    prefixes: u128,
+    /// The slots of the paths that may have a value.
+    slots: Slots,
     /// Nested keys are joined by dots.
     attributes: Vec<(String, String)>,
     /// The text of an OTLP body or of a HEC event, which may be JSON itself.
@@ -61,13 +61,26 @@ fn descend(value: &[u8], path: &[&str], depth: usize, found: &mut Vec<String>) {
     }
 }
 
-/// A bit that a dotted path shares with each name that it can begin with.
-const fn prefix_bit(name: &str) -> u128 {
+/// A filter of paths. It rules out most of the built-in ones, which every event is asked for.
+struct Slots([bool; 256]);
+
+impl Default for Slots {
+    fn default() -> Self {
+        Self([true; 256])
+    }
+}
+
+/// The slot of JSON Pointers and short steps. It is always set.
+const UNFILTERED: usize = 0;
+
+/// A slot that a dotted path shares with each name that it can begin with.
+#[inline]
+const fn slot(name: &str) -> usize {
     match *name.as_bytes() {
-        [a, b, c, ..] if a != b'.' && b != b'.' && c != b'.' => {
-            1 << ((a as u32 * 49 + b as u32 * 7 + c as u32) % u128::BITS)
+        [a, b, c, ..] if a > b'/' && b != b'.' && c != b'.' => {
+            (a as usize * 49 + b as usize * 7 + c as usize) % 256
         }
-        _ => 1,
+        _ => UNFILTERED,
     }
 }
 
@@ -106,8 +119,12 @@ impl<'a> Document<'a> {
         document
             .members
             .splice(..0, inner.into_iter().flatten().flat_map(json::members).take(MAX_VALUES));
-        document.prefixes =
-            document.members.iter().fold(0, |all, (name, _)| all | prefix_bit(name));
+        if document.attributes.is_empty() && document.json_body().is_none() {
+            document.slots.0.fill(false);
+            for slot in document.members.iter().map(|(name, _)| slot(name)).chain([UNFILTERED]) {
+                document.slots.0[slot] = true;
+            }
+        }
         document
     }
 
@@ -166,8 +183,6 @@ impl<'a> Document<'a> {
         if path.starts_with('/') {
             let tokens: Vec<String> = json::tokens(path).collect();
             self.values_at(&tokens.iter().map(String::as_str).collect::<Vec<_>>())
-        } else if !self.may_have(path) {
-            Vec::new()
         } else if path.contains('.') {
             self.values_at(&path.split('.').collect::<Vec<_>>())
         } else {
@@ -181,8 +196,11 @@ impl<'a> Document<'a> {
         if let Some(body) = self.json_body() {
             descend(body.as_bytes(), steps, 0, &mut found);
         }
+        let initial = steps.first().and_then(|step| step.bytes().next());
         for (name, value) in &self.members {
-            if let Some(rest) = after(steps, name) {
+            if (initial.is_none() || name.bytes().next() == initial)
+                && let Some(rest) = after(steps, name)
+            {
                 descend(value, rest, 0, &mut found);
             }
         }
@@ -193,19 +211,10 @@ impl<'a> Document<'a> {
         self.body.as_deref().filter(|body| body.starts_with('{'))
     }
 
-    /// Rules out most of the built-in paths without allocating.
-    fn may_have(&self, path: &str) -> bool {
-        let bit = prefix_bit(path);
-        let has =
-            |(name, _): &(Cow<'_, str>, _)| prefix_bit(name) == bit && path.starts_with(&**name);
-        (self.prefixes & bit != 0 && self.members.iter().any(has))
-            || self.attributes.iter().any(|(key, _)| key == path)
-            || self.json_body().is_some()
-    }
-
     /// The first value at one of the paths that is not empty.
+    #[inline]
     pub(crate) fn first(&self, paths: &[&str]) -> Option<String> {
-        let mut paths = paths.iter().filter(|path| path.starts_with('/') || self.may_have(path));
+        let mut paths = paths.iter().filter(|path| self.slots.0[slot(path)]);
         paths.find_map(|path| self.values(path).into_iter().find(|value| !value.is_empty()))
     }
 }

@@ -28,9 +28,8 @@ pub(crate) struct Term<'a>(Kind, &'a str);
 impl Term<'_> {
     /// The seed is secret and random, so that nobody can choose values that collide.
     pub(crate) fn hash(&self, seed: &[u8; 32]) -> u32 {
-        let mut key: [u8; 16] = std::array::from_fn(|at| seed[at]);
-        key[0] = self.0 as u8;
-        SipHasher13::new_with_key(&key).hash(self.1.as_bytes()) as u32
+        let [low, high] = [0, 1].map(|word| u64::from_le_bytes(seed.as_chunks().0[word]));
+        SipHasher13::new_with_keys(low & !0xff | self.0 as u64, high).hash(self.1.as_bytes()) as u32
     }
 }
 

@@ -13,6 +13,8 @@ pub(crate) struct Indexer {
     executed_only: bool,
     /// The outcomes in the batch, which the database does not have yet.
     decided: HashMap<Hash, Outcome>,
+    /// Newer outcomes. They enter the map only for a payload that did not execute, which is rare.
+    unmapped: Vec<(Hash, Outcome)>,
     locations: Vec<(Hash, Location)>,
     /// The position of the next payload in its record.
     index: u32,
@@ -39,7 +41,7 @@ impl Indexer {
             if self.gets_row(storage, id, payload, outcome)? {
                 let location = Location { sequence, index: self.index, vertex, position, outcome };
                 self.locations.push((id, location));
-                self.decided.insert(id, outcome);
+                self.unmapped.push((id, outcome));
             }
             self.index = self.index.saturating_add(1);
         }
@@ -85,7 +87,7 @@ impl Indexer {
 
     /// Only an execution may replace a final outcome.
     fn gets_row(
-        &self,
+        &mut self,
         storage: &Storage,
         id: Hash,
         payload: &Payload,
@@ -94,6 +96,7 @@ impl Indexer {
         if self.executed_only || matches!(outcome, Outcome::Executed | Outcome::Duplicate { .. }) {
             return Ok(outcome == Outcome::Executed);
         }
+        self.decided.extend(self.unmapped.drain(..));
         let known = match self.decided.get(&id) {
             Some(known) => Some(*known),
             None => storage.location(&id)?.map(|known| known.outcome),
