@@ -7,6 +7,7 @@
 
 mod index;
 mod query;
+mod read_ahead;
 mod source;
 #[cfg(test)]
 mod tests;

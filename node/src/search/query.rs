@@ -1,15 +1,15 @@
 //! Searches and counts. The index is locked for one part at a time, never while records are read.
 
-use super::{SearchIndex, index::is_damage, lock, source::Source};
+use super::{SearchIndex, index::is_damage, lock, read_ahead::read_ahead, source::Source};
 use axum::http::StatusCode;
-use cretoai_entry::{EntryView, SourceList};
+use cretoai_entry::{Cursor, EntryView, SourceList};
 use cretoai_http_api::ApiError;
 use cretoai_search::{Census, Found, Pager, Part, Search};
 use cretoai_types::Sequence;
 use std::{
     io,
     num::NonZeroU64,
-    ops::{Range, RangeInclusive},
+    ops::{ControlFlow, Range, RangeInclusive},
 };
 
 /// The most entries that are read at a time.
@@ -80,12 +80,15 @@ impl SearchIndex {
             if search.descending {
                 reads.reverse();
             }
-            for (sequence, group) in reads {
+            let read = |&(sequence, group): &(u64, Option<&[Cursor]>)| {
                 let wanted: Option<Vec<u32>> =
                     group.map(|it| it.iter().map(|at| at.index).collect());
-                let Some(mut entries) = entries(source, sequence, wanted.as_deref()) else {
+                entries(source, sequence, wanted.as_deref())
+            };
+            let flow = read_ahead(&reads, read, |&(sequence, _), entries| {
+                let Some(mut entries) = entries else {
                     pager.found.unreadable.get_or_insert(sequence);
-                    continue;
+                    return ControlFlow::Continue(());
                 };
                 if search.descending {
                     entries.reverse();
@@ -93,9 +96,10 @@ impl SearchIndex {
                 for entry in entries {
                     pager.offer_with(entry, |id| source.payload(id));
                 }
-                if pager.found.next.is_some() {
-                    return Ok(pager.found);
-                }
+                pager.found.next.map_or(ControlFlow::Continue(()), |_| ControlFlow::Break(()))
+            });
+            if flow.is_break() {
+                break;
             }
         }
         Ok(pager.found)

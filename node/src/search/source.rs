@@ -5,7 +5,7 @@ use cretoai_entry::EntryView;
 use cretoai_types::{Hash, Outcome, Payload, Sequence};
 
 /// The records from which the index is derived.
-pub(crate) trait Source {
+pub(crate) trait Source: Sync {
     /// The first and the last sequence that the node holds; nothing once it stops.
     fn held(&self) -> Option<(u64, u64)>;
     /// Whether the disk has room for indexing older records.

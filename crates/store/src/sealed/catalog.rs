@@ -18,7 +18,7 @@ use std::{
 const OPEN_FILES: usize = 128;
 /// The bounds of the cache of decoded blocks, in bytes.
 const MIN_CACHE: usize = 4 << 20;
-const MAX_CACHE: usize = 32 << 20;
+const MAX_CACHE: usize = 64 << 20;
 
 /// The segments of a store. They do not overlap, but tail rows may lie between them.
 #[derive(Default)]
@@ -147,6 +147,6 @@ impl Default for Segments {
 impl Segments {
     /// Sizes the cache of decoded blocks after RocksDB's block cache.
     pub(crate) fn size_cache(&self, block_cache: usize) {
-        lock(&self.blocks).capacity = (block_cache / 8).clamp(MIN_CACHE, MAX_CACHE);
+        lock(&self.blocks).capacity = (block_cache / 4).clamp(MIN_CACHE, MAX_CACHE);
     }
 }
