@@ -1,7 +1,7 @@
 //! The life cycle of segment files: written under a temporary name, synced, read back, renamed,
 //! registered, and finally deleted.
 
-use super::catalog::records_in;
+use super::{catalog::records_in, output::Output};
 use crate::sync::lock;
 use crate::{
     FORMAT, History, METADATA, Storage, StorageError, db::background, recovery::files,
@@ -29,7 +29,7 @@ const WRITE_BUFFER: usize = 64 << 10;
 
 /// A segment that is being written. Dropping it deletes its file.
 pub(crate) struct NewSegment {
-    pub(crate) writer: Writer<BufWriter<File>>,
+    pub(crate) writer: Writer<BufWriter<Output>>,
     path: TempPath,
 }
 
@@ -165,7 +165,7 @@ impl Storage {
             let id = self.segments.next_id.fetch_add(1, Ordering::Relaxed);
             let path = self.segment_path(&format!("{id}{TEMPORARY}"));
             let file = File::options().read(true).write(true).create_new(true).open(&path)?;
-            let writer = Writer::new(BufWriter::with_capacity(WRITE_BUFFER, file));
+            let writer = Writer::new(BufWriter::with_capacity(WRITE_BUFFER, Output::new(file)));
             Ok(NewSegment { writer, path: TempPath::try_from_path(path)? })
         };
         create().map_err(|e| self.in_folder(e))
@@ -184,10 +184,8 @@ impl Storage {
     ) -> Result<Staged, StorageError> {
         let failed = |error| self.segment_write_failed(error);
         let (writer, info) = new.writer.finish().map_err(failed)?;
-        let file = writer.into_inner().map_err(|e| self.in_folder(e.into_error()))?;
-        file.sync_all().map_err(|e| self.in_folder(e))?;
-        // Without the advice, the check reads the page cache, which is only less thorough.
-        crate::db::page_cache::evict(&file).unwrap_or_default();
+        let output = writer.into_inner().map_err(|e| self.in_folder(e.into_error()))?;
+        let file = output.finish().map_err(|e| self.in_folder(e))?;
         Segment::open(file).and_then(|segment| segment.verify(check)).map_err(failed)?;
         Ok(Staged { info, path: new.path })
     }

@@ -18,6 +18,8 @@ pub(super) mod catalog;
 pub(super) mod files;
 mod merge;
 pub(super) mod orphans;
+mod output;
+mod pacer;
 pub(super) mod reader;
 pub(super) mod sealer;
 pub(super) mod settings;

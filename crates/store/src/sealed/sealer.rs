@@ -1,7 +1,7 @@
 //! Moves certified records from the tail into segments, oldest first. The same steps convert the
 //! history of an older store, and resume wherever a restart interrupted them.
 
-use super::{files::Staged, settings::Sealing};
+use super::{files::Staged, pacer::Pacer, settings::Sealing};
 use crate::sync::lock;
 use crate::{
     FINALIZED, Storage, StorageError, db::background, tail::lanes::Place, tail::lanes::place,
@@ -24,6 +24,8 @@ const ENDED_RECORDS: u64 = 64;
 /// A vertex keeps its signature if the next checkpoint certificate is further above its record. A
 /// peer that catches up could not verify it otherwise.
 const MAX_UNSIGNED_DISTANCE: u64 = 512;
+/// Sealing is paced while the tail is smaller than this many segments, and the disk has room for them.
+const PACED_SEGMENTS: u64 = 3;
 
 /// The epoch in which a run of tail records begins.
 struct Source {
@@ -158,7 +160,8 @@ impl Storage {
                 let is_due = is_forced
                     || backlog >= sealing.records
                     || (source.has_ended && from.0 - first.0 >= ENDED_RECORDS)
-                    || self.vertex_files.bytes() >= sealing.segment_bytes
+                    // Not all of these bytes are certified, and a small segment is merged later.
+                    || self.vertex_files.bytes() / 3 >= sealing.segment_bytes / 2
                     || self.time_of(first)?.saturating_add(sealing.age_ms) < unix_ms();
                 if !is_due {
                     from = stable.state.sequence.next();
@@ -253,7 +256,14 @@ impl Storage {
                 return Err(StorageError::Seal { path: self.path.clone(), what });
             }
             let Some(last) = certified.last() else { return Ok(None) };
-            let (staged, places) = self.write_segment(source, &certified, *last)?;
+            let max_tail = sealing.segment_bytes.saturating_mul(PACED_SEGMENTS);
+            let is_urgent = is_forced
+                || free / 2 < sealing.reserve.saturating_add(max_tail)
+                || self.seal_backlog() > STEP_RECORDS;
+            let tail = || self.vertex_files.bytes();
+            let mut pacer = Pacer::new(tail(), if is_urgent { 0 } else { max_tail });
+            let pace = |share: f64| pacer.wait((bytes as f64 * share) as u64, tail);
+            let (staged, places) = self.write_segment(source, &certified, *last, pace)?;
             Ok(Some(Sealed { staged, places, bytes }))
         };
         background::run(write).map_err(|e| self.in_folder(e))?
@@ -303,13 +313,17 @@ impl Storage {
         Ok((certified, bytes))
     }
 
-    /// Writes a segment, reads it back, and verifies it against its certificates.
+    /// Writes a segment, reads it back, and verifies it against its certificates. `progress` gets the
+    /// share of that work that is done.
     fn write_segment(
         &self,
         source: &Source,
         certified: &[Sequence],
         last: Sequence,
+        mut progress: impl FnMut(f64),
     ) -> Result<(Staged, Vec<Place>), StorageError> {
+        let records = (last.next().0 - source.first.0) as f64;
+        let share = |at: Sequence| at.0.saturating_sub(source.first.0) as f64 / records;
         let failed = |error| self.segment_write_failed(error);
         let tips = self.required_record(last)?.record.proposal.cut;
         let previous = self.required_record(source.first)?.record.proposal.prev;
@@ -318,6 +332,7 @@ impl Storage {
         let mut next = source.first;
         for end in certified.iter().copied() {
             for sequence in (next.0..=end.0).map(Sequence) {
+                progress(share(sequence) / 2.0);
                 let finalized = self.record(sequence)?;
                 push(Frame::Record(finalized.record.clone()))?;
                 for ((author, tip), outcomes) in finalized.places().zip(&finalized.outcomes) {
@@ -338,7 +353,10 @@ impl Storage {
         let opening = Sequence(source.first.0 - 1);
         let era = Era::open(source.domain, source.validators.clone(), opening, previous);
         let mut replay = Replay::of_eras(vec![era], Arc::new(MlDsa87));
-        let staged = self.stage_segment(new, |block| replay.take_block(block).map(drop))?;
+        let staged = self.stage_segment(new, |block| {
+            progress(0.5 + share(block.info().first) / 2.0);
+            replay.take_block(block).map(drop)
+        })?;
         if replay.certified() != Some(last) {
             let what = format!("no certificate covers record {last}");
             return Err(StorageError::Seal { path: self.path.clone(), what });
