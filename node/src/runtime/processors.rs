@@ -24,13 +24,13 @@ const STRETCH: f64 = 5.0;
 /// The overload interval is a multiple of this, because each change costs a heartbeat.
 const OVERLOAD_STEP: Duration = Duration::from_millis(4);
 /// The number of steps in the longest overload interval.
-const OVERLOAD_STEPS: f64 = 14.0;
+const OVERLOAD_STEPS: f64 = 20.0;
 /// The chain's decided payloads a second over which the overload interval grows.
 const HEAVY_LOAD: Range<f64> = 2_000.0..8_000.0;
 /// The share of time in the run queue over which the overload interval grows.
 const CPU_SHORTAGE: Range<f64> = 0.05..0.25;
 /// A decision of this many payloads costs little beside them, so the interval need not be longer.
-const PAYLOADS_PER_DECISION: f64 = 1_000.0;
+const PAYLOADS_PER_DECISION: f64 = 2_000.0;
 /// The weight of a sample in a moving average.
 const WEIGHT: f64 = 0.5;
 /// The weight of a sample that lowers the wait share. A longer interval itself lowers that share,
@@ -152,17 +152,17 @@ mod tests {
         assert_eq!(ms(2_000.0, 1.0), 0);
         assert_eq!(ms(100_000.0, 0.05), 0);
         assert_eq!(ms(0.0, 0.0), 0);
-        assert_eq!(ms(5_000.0, 0.25), 28);
-        assert_eq!(ms(8_000.0, 0.15), 28);
-        assert_eq!(ms(5_100.0, 0.15), 16);
-        assert_eq!(ms(8_000.0, 0.25), 56);
-        assert_eq!(ms(15_000.0, 7.0), 56);
+        assert_eq!(ms(5_000.0, 0.25), 40);
+        assert_eq!(ms(8_000.0, 0.15), 40);
+        assert_eq!(ms(5_100.0, 0.15), 20);
+        assert_eq!(ms(8_000.0, 0.25), 80);
+        assert_eq!(ms(15_000.0, 7.0), 80);
     }
 
     #[test]
-    fn overload_interval_collects_no_more_than_a_thousand_payloads() {
-        assert_eq!(overload_interval(25_000.0, 1.0).as_millis(), 40);
-        assert_eq!(overload_interval(50_000.0, 1.0).as_millis(), 20);
+    fn overload_interval_collects_no_more_than_two_thousand_payloads() {
+        assert_eq!(overload_interval(50_000.0, 1.0).as_millis(), 40);
+        assert_eq!(overload_interval(100_000.0, 1.0).as_millis(), 20);
     }
 
     #[test]
@@ -170,7 +170,7 @@ mod tests {
         let mut overload = Overload::default();
         let mut second = |rate| [rate; 4].map(|rate| overload.update(rate, 0.3).as_millis())[3];
         assert_eq!(second(1_000.0), 0);
-        assert_eq!(second(10_000.0), 56);
+        assert_eq!(second(10_000.0), 80);
         assert_eq!(second(1_000.0), 0);
     }
 
