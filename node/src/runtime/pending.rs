@@ -25,7 +25,8 @@ const SHARE: usize = 3;
 /// The node is overloaded while payloads take this long and so many wait. A longer queue would
 /// add only latency, and end in timeouts that leave clients without an outcome.
 const OVERLOAD_LATENCY: Duration = Duration::from_secs(1);
-const OVERLOAD_BACKLOG: usize = 1_024;
+/// Below one address's share of the connections, so that single requests can reach it.
+const OVERLOAD_BACKLOG: usize = 512;
 
 /// The payloads by their ids.
 #[derive(Default)]
@@ -60,14 +61,33 @@ fn fits(own: usize, all: usize, more: usize, most: usize) -> bool {
 }
 
 impl Pending {
+    /// Takes in the payloads of one request, and adds those that are not here yet to `new`. They need
+    /// room in this node's lane, too.
+    ///
+    /// An overload refuses all of them or none. At a limit of the memory, no payload is accepted
+    /// after a refused one, so that a retry keeps their order.
+    pub(super) fn take_in_all(
+        &mut self,
+        payloads: Vec<(Hash, Payload)>,
+        caller: Option<Caller>,
+        lane_has_room: bool,
+        new: &mut Vec<Payload>,
+    ) -> Vec<Result<SubmitTicket, SubmitError>> {
+        let mut admits = lane_has_room && !self.sheds(caller);
+        let take_in = |(id, payload)| {
+            self.take_in(id, payload, caller, admits, new).inspect_err(|_| admits = false)
+        };
+        payloads.into_iter().map(take_in).collect()
+    }
+
     /// Takes in a client that waits for a payload. The payload is added to `new`, unless it is here
-    /// already. A new one needs room in this node's lane, too.
+    /// already. Without `admits`, a new one is refused.
     pub(super) fn take_in(
         &mut self,
         id: Hash,
         payload: Payload,
         caller: Option<Caller>,
-        lane_has_room: bool,
+        admits: bool,
         new: &mut Vec<Payload>,
     ) -> Result<SubmitTicket, SubmitError> {
         let full = SubmitError::Full { retry_after_ms: 1_000 };
@@ -81,7 +101,7 @@ impl Pending {
             return Ok(SubmitTicket { id, outcome });
         }
         let bytes = payload.encoded_len();
-        if !lane_has_room || !self.has_room(caller, bytes) {
+        if !admits || !self.has_room(caller, bytes) {
             return Err(full);
         }
         self.add(id, caller, bytes, client);
@@ -89,14 +109,18 @@ impl Pending {
         Ok(SubmitTicket { id, outcome })
     }
 
+    /// Whether the node is overloaded, and this caller has at least an average share in that.
+    pub(super) fn sheds(&self, caller: Option<Caller>) -> bool {
+        let is_heavy = |own: &Held| own.payloads * self.by_caller.len() >= self.payloads.len();
+        self.latency > OVERLOAD_LATENCY
+            && self.payloads.len() >= OVERLOAD_BACKLOG
+            && self.by_caller.get(&caller).is_some_and(is_heavy)
+    }
+
     /// Whether there is room for one more payload of this caller.
     fn has_room(&self, caller: Option<Caller>, bytes: usize) -> bool {
         let own = self.by_caller.get(&caller).copied().unwrap_or_default();
-        let is_overloaded =
-            self.latency > OVERLOAD_LATENCY && self.payloads.len() >= OVERLOAD_BACKLOG;
-        let has_average_share = own.payloads * self.by_caller.len() >= self.payloads.len();
-        !(is_overloaded && has_average_share)
-            && fits(own.bytes, self.bytes, bytes, MOST_BYTES)
+        fits(own.bytes, self.bytes, bytes, MOST_BYTES)
             && fits(own.payloads, self.payloads.len(), 1, MOST)
     }
 
@@ -161,11 +185,35 @@ mod tests {
         let mut finalize = |number: usize, latency: Duration| {
             pending.payloads.entry(id(number)).and_modify(|it| it.since = Instant::now() - latency);
             pending.remove(&id(number));
-            [heavy, light].map(|caller| pending.has_room(caller, 1))
+            [heavy, light].map(|caller| !pending.sheds(caller))
         };
         assert_eq!(finalize(0, 2 * OVERLOAD_LATENCY), [false, true]);
         assert_eq!(finalize(1, Duration::ZERO), [true, true]);
         assert_eq!(finalize(2, 2 * OVERLOAD_LATENCY), [true, true]);
+    }
+
+    /// Submits new payloads of these sizes, and returns which of them were accepted.
+    fn submit(pending: &mut Pending, sizes: &[usize]) -> Vec<bool> {
+        let payload = |size: &usize| {
+            let data = vec![0; *size];
+            (Hash(rand::random()), Payload { key: [0; 16], valid_until_ms: 0, topic: None, data })
+        };
+        let payloads = sizes.iter().map(payload).collect();
+        let tickets = pending.take_in_all(payloads, None, true, &mut Vec::new());
+        tickets.iter().map(Result::is_ok).collect()
+    }
+
+    #[test]
+    fn overload_never_splits_a_batch() {
+        let mut pending = Pending { latency: 2 * OVERLOAD_LATENCY, ..Pending::default() };
+        submit(&mut pending, &[1; OVERLOAD_BACKLOG - 1]);
+        assert_eq!(submit(&mut pending, &[1; 3]), [true; 3]);
+        assert_eq!(submit(&mut pending, &[1; 3]), [false; 3]);
+    }
+
+    #[test]
+    fn small_payload_does_not_overtake_a_refused_one() {
+        assert_eq!(submit(&mut Pending::default(), &[1, MOST_BYTES, 1]), [true, false, false]);
     }
 
     #[test]

@@ -104,7 +104,8 @@ impl NodeHandle for Node {
         let id = payload.id(self.facts.chain_id);
         let mut new = Vec::with_capacity(1);
         let mut pending = lock(&self.pending);
-        let ticket = pending.take_in(id, payload, caller, has_room, &mut new)?;
+        let admits = has_room && !pending.sheds(caller);
+        let ticket = pending.take_in(id, payload, caller, admits, &mut new)?;
         if let Err(refusal) = self.to_engine(new) {
             pending.remove(&id);
             return Err(refusal);
@@ -126,8 +127,7 @@ impl NodeHandle for Node {
         let payloads: Vec<(Hash, Payload)> = payloads.into_iter().map(named).collect();
         let mut new = Vec::with_capacity(payloads.len());
         let mut pending = lock(&self.pending);
-        let take_in = |(id, payload)| pending.take_in(id, payload, caller, has_room, &mut new);
-        let tickets: Vec<_> = payloads.into_iter().map(take_in).collect();
+        let tickets = pending.take_in_all(payloads, caller, has_room, &mut new);
         let Err(refusal) = self.to_engine(new) else { return tickets };
         for ticket in tickets.iter().flatten() {
             pending.remove(&ticket.id);
