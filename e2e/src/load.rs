@@ -121,7 +121,7 @@ pub struct Outcome {
     pub due: u64,
     /// Those of them that became final.
     pub finalized: u64,
-    /// Those of them that were refused with 429.
+    /// Those of them that were refused with 429, or for the limit of connections.
     pub refused: u64,
     /// Those of them that did not become final for other reasons: errors, or no answer in time.
     pub failed: u64,

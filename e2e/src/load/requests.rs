@@ -145,8 +145,9 @@ impl Target {
     /// The answer to each payload of a request with so many.
     fn answers(&self, answer: Answer, count: usize) -> Result<Vec<BatchAnswer>> {
         let status = answer.status.as_u16();
-        if status == 429 {
-            return Ok(vec![BatchAnswer { status, payload: None, problem: None }; count]);
+        let is_over_limit = || answer.problem().is_some_and(|it| it.code == "too_many_connections");
+        if status == 429 || (status == 503 && is_over_limit()) {
+            return Ok(vec![BatchAnswer { status: 429, payload: None, problem: None }; count]);
         }
         if self.is_batched {
             return Ok(answer.json::<BatchAnswers>()?.answers);

@@ -138,7 +138,9 @@ async fn highest_rates(bench: &Bench<'_>, count: usize, route: Route) -> Result<
 }
 
 pub(super) async fn faults(bench: &Bench<'_>) -> Result<()> {
-    head(bench, &format!("{} plain requests/s, one fault", bench.arguments.bars.low_rate))?;
+    let rate = bench.arguments.bars.low_rate;
+    table::head(&format!("{rate} plain requests/s, one fault"), ["old", "new"]);
+    let bar = bench.node(Release::Old).map_or(Bar::None, |_| Bar::AtMost(1.1));
     let one = async |release| {
         let (node, relay) = (bench.node(release)?, Relay::start(COUNT).await?);
         let setup = Setup { relayed: vec![FAULTY], ..Setup::default() };
@@ -154,7 +156,7 @@ pub(super) async fn faults(bench: &Bench<'_>) -> Result<()> {
         "longest gap after the leader is killed",
     ];
     for (name, figures) in names.into_iter().zip(bench.interleaved(one).await?) {
-        table::ratio(name, figures, table::ms, Bar::AtMost(1.1));
+        table::ratio(name, figures, table::ms, bar);
     }
     Ok(())
 }

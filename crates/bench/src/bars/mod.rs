@@ -74,7 +74,7 @@ pub enum Part {
     Plain,
     /// The highest rate of submit calls on three nodes, against the old binaries.
     Submit,
-    /// Latency with a faulty validator, against the old binaries.
+    /// Latency with a faulty validator, also against the old binaries.
     Faults,
     /// Bytes and CPU per decision, for each of --validators.
     Validators,

@@ -40,7 +40,7 @@ pub(super) async fn run(bench: &Bench<'_>) -> Result<()> {
         let measured = measured.await;
         nodes.end(measured).await
     };
-    let [subject_p50, subject, digest_p50, digest, actor_p50, actor] =
+    let [subject_p50, subject, digest_p50, digest, actor_p50, actor, cold_p50, cold] =
         bench.interleaved(one).await?;
     let bar = bench.node(Release::Old).map_or(Bar::None, |_| Bar::AtMost(3.0));
     table::head(&format!("searches among {total} entries"), ["old", "new"]);
@@ -51,6 +51,8 @@ pub(super) async fn run(bench: &Bench<'_>) -> Result<()> {
     table::head("the first page of 100 by actor", ["subject", "actor"]);
     table::ratio("p50", [subject_p50[1], actor_p50[1]], table::ms, Bar::AtMost(5.0));
     table::ratio("p99", [subject[1], actor[1]], table::ms, Bar::AtMost(5.0));
+    table::ratio("p50 from a random record", [subject_p50[1], cold_p50[1]], table::ms, Bar::None);
+    table::ratio("p99 from a random record", [subject[1], cold[1]], table::ms, Bar::None);
     Ok(())
 }
 
@@ -92,15 +94,24 @@ async fn search(server: &Server, name: &str, value: &str) -> Result<f64> {
 }
 
 /// The p50 and p99 by subject, by digest and by actor. The kinds alternate, with random values.
-async fn lookups(bench: &Bench<'_>, release: Release, server: &Server) -> Result<[f64; 6]> {
+/// First pages share their blocks, so searches by actor from a random record follow.
+async fn lookups(bench: &Bench<'_>, release: Release, server: &Server) -> Result<[f64; 8]> {
     let mut random = SmallRng::seed_from_u64(0);
     let mut any = || random.random_range(0..bench.arguments.payloads);
-    let mut times = [Vec::new(), Vec::new(), Vec::new()];
+    let mut times = [const { Vec::new() }; 4];
     for _ in 0..bench.arguments.bars.lookups {
         times[0].push(search(server, "subject", &events::subject(any())).await?);
         times[1].push(search(server, "sha256", &digest(any())).await?);
         if release == Release::New {
             times[2].push(search(server, "actor", &events::actor(any())).await?);
+        }
+    }
+    if release == Release::New {
+        let page: EntryPage = server.get("/v1/entries?limit=1", TIMEOUT).await?.json()?;
+        for _ in 0..bench.arguments.bars.lookups {
+            let from = page.from + any() % page.to.div_ceil(2);
+            let value = format!("{}&order=asc&from={from}", events::actor(any()));
+            times[3].push(search(server, "actor", &value).await?);
         }
     }
     Ok(times.map(|times| [middle(times.clone()), p99(times)]).as_flattened().try_into()?)
