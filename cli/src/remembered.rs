@@ -59,7 +59,7 @@ pub(crate) fn load(home: &Path, evidence: &mut Evidence) {
             pin.epoch <= known.newest().epoch && known.check_pin(pin).is_err()
         });
         let name = format!("{} (remembered in {})", line.file, path.display());
-        let point = Point { chain_id, sequence, chain_hash, time_ms: line.time_ms };
+        let point = Point::new(chain_id, sequence, chain_hash, line.time_ms);
         if is_replaced || is_after_epoch || end.is_some_and(|end| end.sequence < sequence) {
             disputed.push((name.clone(), point));
         }
@@ -79,7 +79,7 @@ pub(crate) fn load(home: &Path, evidence: &mut Evidence) {
         let (chain_id, sequence, chain_hash) = (it.chain_id, it.sequence, it.chain_hash);
         if points.iter().all(|(_, known)| known.chain_hash != chain_hash) {
             let name = home.join(signed_points::FILE).display().to_string();
-            points.push((name, Point { chain_id, sequence, chain_hash, time_ms: None }));
+            points.push((name, Point::new(chain_id, sequence, chain_hash, None)));
         }
     }
 }
@@ -123,7 +123,7 @@ pub(crate) fn note_receipt(
 ) {
     let Receipt { chain_id, sequence, previous, ref record, .. } = *verified.receipt();
     let chain_hash = record.chain_hash(previous, sequence);
-    note(home, file, verified.pin(), &[Point { chain_id, sequence, chain_hash, time_ms }]);
+    note(home, file, verified.pin(), &[Point::new(chain_id, sequence, chain_hash, time_ms)]);
 }
 
 fn times_path(home: &Path, chain_id: Hash) -> PathBuf {

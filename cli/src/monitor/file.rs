@@ -72,7 +72,7 @@ impl AnchorFile {
         if let Some(proof) = proof.filter(|_| self.last.is_none_or(|last| last.anchor != anchor)) {
             files::write(&self.path.with_added_extension("record"), &proof.encode())?;
         }
-        let line = Observation { index: self.last.map_or(0, |it| it.index + 1), seen_ms, anchor };
+        let line = Observation::new(self.last.map_or(0, |it| it.index + 1), seen_ms, anchor);
         let written = self.file.write_all(format!("{line}\n").as_bytes());
         let written = written.and_then(|()| self.file.sync_data());
         written.with_context(|| format!("writing {}", self.path.display()))?;
@@ -105,12 +105,7 @@ mod tests {
     fn torn_line_is_replaced_and_any_other_file_is_left_alone() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("chain.anchors");
-        let anchor = Anchor {
-            chain_id: Hash::ZERO,
-            sequence: Sequence(1),
-            chain_hash: Hash::ZERO,
-            time_ms: 1,
-        };
+        let anchor = Anchor::new(Hash::ZERO, Sequence(1), Hash::ZERO, 1);
         let append = || AnchorFile::open(&path)?.append(anchor, 2, None).map(|line| line.index);
         assert_eq!([append().unwrap(), append().unwrap()], [0, 1]);
         let whole = fs::read_to_string(&path).unwrap();

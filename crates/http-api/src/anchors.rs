@@ -112,7 +112,7 @@ async fn record_header(api: &Api, sequence: Sequence) -> Result<RecordHeader, Ap
         cursor = page.next;
     }
     let RecordHead { epoch, proposal, vertices, .. } = head.ok_or_else(damaged)?;
-    Ok(RecordHeader { epoch, proposal, vertices, outcomes: merkle_root(&hashes) })
+    Ok(RecordHeader::new(epoch, proposal, vertices, merkle_root(&hashes)))
 }
 
 #[derive(Debug, Deserialize, IntoParams)]

@@ -7,6 +7,7 @@ use std::fmt;
 
 /// A commitment to a chain's history up to one record. As text: `CHAIN SEQUENCE TIME HASH`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+#[non_exhaustive]
 pub struct Anchor {
     /// The chain that decided the record.
     pub chain_id: Hash,
@@ -19,6 +20,12 @@ pub struct Anchor {
 }
 
 impl Anchor {
+    /// The anchor of a record.
+    #[must_use]
+    pub const fn new(chain_id: Hash, sequence: Sequence, chain_hash: Hash, time_ms: u64) -> Self {
+        Self { chain_id, sequence, chain_hash, time_ms }
+    }
+
     /// The anchor of a chain without records of its own.
     #[must_use]
     pub fn of_genesis(genesis: &Genesis) -> Self {
@@ -62,6 +69,7 @@ impl fmt::Display for Anchor {
 
 /// The preimage of a chain hash, which ties that hash to a time.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+#[non_exhaustive]
 pub struct RecordHeader {
     /// The epoch that decided the record.
     pub epoch: Epoch,
@@ -74,6 +82,12 @@ pub struct RecordHeader {
 }
 
 impl RecordHeader {
+    /// The header of a record.
+    #[must_use]
+    pub const fn new(epoch: Epoch, proposal: Proposal, vertices: Hash, outcomes: Hash) -> Self {
+        Self { epoch, proposal, vertices, outcomes }
+    }
+
     /// The record's anchor, if this chain decided it.
     #[must_use]
     pub fn anchor(&self, chain_id: Hash) -> Anchor {

@@ -155,7 +155,7 @@ impl Log {
             if let Some(writer) = self.writer().filter(|it| *it != anchor.chain_id) {
                 ensure!(Some(writer) == predecessor, "chain {writer} has taken the log over");
             }
-            let leaf = Observation { index: self.size() as u64, seen_ms, anchor };
+            let leaf = Observation::new(self.size() as u64, seen_ms, anchor);
             if self.create(&format!("leaves/{}", leaf.index), leaf.to_string()).await? {
                 self.tail.push(Entry { leaf, cosignatures: String::new() });
                 return Ok(leaf.index);

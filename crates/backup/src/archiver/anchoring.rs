@@ -82,7 +82,7 @@ impl Archiver {
                         let Proposal { sequence, time_ms, .. } = it.record.proposal;
                         let (chain_id, chain_hash) =
                             (it.domain.chain_id, it.record.chain_hash(&it.domain));
-                        newest = Some(Anchor { chain_id, sequence, chain_hash, time_ms });
+                        newest = Some(Anchor::new(chain_id, sequence, chain_hash, time_ms));
                     }
                 },
             )?;

@@ -23,7 +23,7 @@ fn repository(latency: Duration) -> Repository {
 
 fn anchor(chain: u8, number: u64) -> Anchor {
     let (chain_id, sequence) = (Hash([chain; 32]), Sequence(number));
-    Anchor { chain_id, sequence, chain_hash: Hash::ZERO, time_ms: number }
+    Anchor::new(chain_id, sequence, Hash::ZERO, number)
 }
 
 async fn open(

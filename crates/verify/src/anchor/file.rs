@@ -12,6 +12,7 @@ pub const WITNESSED_HEADER: &str = "creto witnessed anchors v1";
 
 /// A line of a monitor's file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Observation {
     /// The number of observations before it.
     pub index: u64,
@@ -22,6 +23,12 @@ pub struct Observation {
 }
 
 impl Observation {
+    /// The observation of an anchor.
+    #[must_use]
+    pub const fn new(index: u64, seen_ms: u64, anchor: Anchor) -> Self {
+        Self { index, seen_ms, anchor }
+    }
+
     /// Parses a line.
     #[must_use]
     pub fn parse(line: &str) -> Option<Self> {

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 /// A record that some file names. A plain receipt does not have its time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Point {
     /// The chain that decided it.
     pub chain_id: Hash,
@@ -15,6 +16,19 @@ pub struct Point {
     pub chain_hash: Hash,
     /// Its time in Unix milliseconds.
     pub time_ms: Option<u64>,
+}
+
+impl Point {
+    /// The point of a record.
+    #[must_use]
+    pub const fn new(
+        chain_id: Hash,
+        sequence: Sequence,
+        chain_hash: Hash,
+        time_ms: Option<u64>,
+    ) -> Self {
+        Self { chain_id, sequence, chain_hash, time_ms }
+    }
 }
 
 impl From<Anchor> for Point {
