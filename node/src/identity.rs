@@ -11,7 +11,7 @@ use cretoai_control::keys::{KeyError, SecretKey};
 use cretoai_types::Hash;
 use std::{
     fs::{self, File},
-    io::{self, Write},
+    io,
     path::{Path, PathBuf},
 };
 
@@ -195,15 +195,8 @@ fn read_chain(folder: &Path) -> anyhow::Result<Option<Hash>> {
 
 fn write_chain(folder: &Path, chain: Hash) -> anyhow::Result<()> {
     let path = folder.join(CHAIN_FILE);
-    let temporary = folder.join("chain.new");
-    let write = || -> io::Result<()> {
-        let mut file = File::create(&temporary)?;
-        writeln!(file, "{chain}")?;
-        file.sync_all()?;
-        fs::rename(&temporary, &path)?;
-        File::open(folder)?.sync_all()
-    };
-    write().with_context(|| format!("writing {}", path.display()))
+    cretoai_control::files::replace(&path, format!("{chain}\n").as_bytes())
+        .with_context(|| format!("writing {}", path.display()))
 }
 
 #[cfg(test)]

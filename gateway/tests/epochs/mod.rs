@@ -66,7 +66,9 @@ async fn status(gateway: &Gateway) -> NodeStatus {
 }
 
 async fn until(gateway: &Gateway, condition: impl Fn(NodeStatus) -> bool) {
+    let started = std::time::Instant::now();
     while !condition(status(gateway).await) {
+        assert!(started.elapsed() < Duration::from_secs(120), "the status did not change");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }

@@ -9,8 +9,7 @@ use crate::transport::{Shared, Transport, lock};
 use cretoai_types::Hash;
 use std::{
     collections::BTreeMap,
-    fs::{self, File},
-    io::{self, Write},
+    io,
     net::SocketAddr,
     path::{Path, PathBuf},
     sync::Arc,
@@ -63,15 +62,9 @@ async fn read(file: &Path) -> BTreeMap<Hash, SocketAddr> {
 }
 
 async fn write(file: PathBuf, known: BTreeMap<Hash, SocketAddr>) -> io::Result<()> {
-    let write = move || -> io::Result<()> {
-        let temporary = file.with_extension("new");
-        let mut new = File::create(&temporary)?;
-        for (member, address) in known {
-            writeln!(new, "{member} {address}")?;
-        }
-        new.sync_all()?;
-        fs::rename(&temporary, &file)
-    };
+    let text: String =
+        known.iter().map(|(member, address)| format!("{member} {address}\n")).collect();
+    let write = move || cretoai_control::files::replace(&file, text.as_bytes());
     tokio::task::spawn_blocking(write).await?
 }
 
