@@ -433,7 +433,11 @@ impl Scenario {
     #[must_use]
     pub fn replaced(seed: u64) -> Self {
         use Fault as F;
-        let (mut rng, old) = (Rng::new(seed ^ 0x3333), Self::pruned(seed));
+        let (mut rng, mut old) = (Rng::new(seed ^ 0x3333), Self::pruned(seed));
+        // The lost volume is one of the f faults.
+        if old.f() < 2 {
+            old.attackers.clear();
+        }
         let lost = old.trouble;
         let mut faults = vec![Planned { fault: F::LostVolume, from: lost, until: lost + 1 }];
         for _ in 0..rng.below(4) {
