@@ -99,6 +99,12 @@ pub enum Error {
         /// The validator whose history is incomplete.
         other: String,
     },
+    /// The volume holds the last copy of records that a backfill gave up.
+    #[error(
+        "only {0} has the oldest records; first replace a validator that misses them, which copies \
+         them again, or pass --force"
+    )]
+    OnlyCopy(String),
     /// The node does not wait for a snapshot.
     #[error("{pod} cannot rejoin from a snapshot: {why}")]
     CannotRejoin {

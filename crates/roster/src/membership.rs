@@ -96,6 +96,12 @@ pub enum Obstacle {
     /// A validator that stays has not copied all older records yet.
     #[error("{0} is still copying older records ({1}%)")]
     Backfilling(String, u8),
+    /// A backfill gave up records that only the leaving validator has.
+    #[error(
+        "only {0} has the oldest records; replace a validator that misses them, which copies them \
+        again, or give them up with `kubectl creto replace --force {0}`"
+    )]
+    OnlyCopy(String),
     /// A person decides about lost volumes.
     #[error(
         "its volume is new or an older copy; restore the original volume, or set \
@@ -123,7 +129,7 @@ impl Obstacle {
     /// Whether only a person, or the return of absent validators, takes it away.
     #[must_use]
     pub const fn blocks(&self) -> bool {
-        matches!(self, Self::Divided(_) | Self::ByHand | Self::TooFew { .. })
+        matches!(self, Self::Divided(_) | Self::OnlyCopy(_) | Self::ByHand | Self::TooFew { .. })
     }
 }
 
@@ -227,8 +233,16 @@ fn hindrance(roll: &RollCall, wanted: &Wanted<'_>, task: Task) -> Option<Obstacl
 #[must_use]
 pub fn backfilling(roll: &RollCall, goes: NodeId) -> Option<Obstacle> {
     let stay = || roll.ours().filter(|member| member.id != goes && !member.suspected);
-    let (member, percent) = stay().find_map(|it| Some((it, it.history.backfill_percent?)))?;
     let leaving = roll.member(goes)?;
+    let Some((member, percent)) = stay().find_map(|it| Some((it, it.history.backfill_percent?)))
+    else {
+        // A Byzantine validator could claim the last copy forever.
+        let first =
+            leaving.history.first.filter(|_| leaving.serves_history() && !leaving.suspected)?;
+        let is_only_copy = stay().any(|it| it.history.is_truncated)
+            && stay().all(|it| it.history.first.is_none_or(|own| own > first));
+        return is_only_copy.then(|| Obstacle::OnlyCopy(leaving.name.clone()));
+    };
     // The records of a validator that runs elsewhere are not known, and it keeps its volume.
     let oldest = if leaving.is_ours() { leaving.history.first.unwrap_or(1) } else { u64::MAX };
     let has_copy = stay().filter(|it| it.serves_history()).any(|it| {

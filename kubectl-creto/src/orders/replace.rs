@@ -33,6 +33,14 @@ pub(super) fn check_backfills(
         // A Byzantine validator could claim a backfill forever.
         status.members.iter().filter(|member| !status.suspected.contains(&member.name))
     });
+    let first = members.clone().find(|it| it.name == pod).and_then(|it| it.first_sequence);
+    let others = || members.clone().filter(|it| it.name != pod);
+    if let Some(first) = first
+        && others().any(|it| it.history_truncated == Some(true))
+        && others().all(|it| it.first_sequence.is_none_or(|own| own > first))
+    {
+        return Err(Error::OnlyCopy(pod.into()));
+    }
     let copying = members.find(|member| member.name != pod && member.backfill_percent.is_some());
     copying.map_or(Ok(()), |other| {
         Err(Error::Backfilling { pod: pod.into(), other: other.name.clone() })

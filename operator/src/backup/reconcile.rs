@@ -516,7 +516,7 @@ impl Pass<'_> {
                 .names
                 .ordinal(name)
                 .and_then(|at| seen.view.histories.get(&at))
-                .is_some_and(|history| history.backfill_percent.is_some() || history.is_truncated)
+                .is_some_and(|history| history.backfill_percent.is_some())
         });
         let (source, opened_at) = match open(&sources, tried, has_quorum, &control, &seed).await {
             Ok(opened) => opened,

@@ -261,3 +261,14 @@ fn only_an_absent_or_byzantine_validator_whose_records_stay_leaves_during_a_back
         (account.ready, account.storage_low) = (false, true);
     }));
 }
+
+#[test]
+fn validator_with_the_only_copy_of_missing_records_stays() {
+    let mut roll = Alice::of(&["alice-0", "alice-1", "alice-2", "alice-3", "alice-4"]).roll();
+    roll.members[..4].iter_mut().for_each(|member| member.history = since(10));
+    assert_eq!(backfilling(&roll, NodeId(4)), None, "the others have pruned them");
+    roll.members[1].history.is_truncated = true;
+    assert_eq!(backfilling(&roll, NodeId(4)), Some(Obstacle::OnlyCopy("alice-4".into())));
+    roll.members[2].history = since(1);
+    assert_eq!(backfilling(&roll, NodeId(4)), None);
+}
