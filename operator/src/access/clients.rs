@@ -67,12 +67,28 @@ fn tokens_file(clients: &[Issued]) -> String {
 
 /// A client as a 0.2 gateway can load it: with only the token in its Secret, and without the role
 /// `monitor`. Such a gateway would otherwise reject the file, and with it every revocation.
-fn downgraded(client: &Issued) -> Option<Issued> {
+fn downgraded(client: &Issued, published: &str) -> Option<Issued> {
     let mut client = client.clone();
-    let oldest = std::mem::take(&mut client.retiring).into_iter().next();
-    client.sha256 = oldest.filter(|_| client.published_at.is_none()).unwrap_or(client.sha256);
+    let published = hex::encode(digest(&SHA256, published.as_bytes()));
+    if std::mem::take(&mut client.retiring).contains(&published) {
+        client.sha256 = published;
+    }
     client.spec.roles.retain(|role| json!(role) != "monitor");
     (!client.spec.roles.is_empty()).then_some(client)
+}
+
+async fn downgraded_file(
+    secrets: &Secrets<'_>,
+    cluster: &Cluster,
+    clients: &[Issued],
+) -> Result<String> {
+    let mut older = Vec::new();
+    for client in clients {
+        let name = ApiClient::secret_name(&cluster.names.cluster, &client.spec.name);
+        let secret = if client.retiring.is_empty() { None } else { secrets.get(&name).await? };
+        older.extend(downgraded(client, &text(secret.as_ref(), "token")));
+    }
+    Ok(tokens_file(&older))
 }
 
 async fn seed(secrets: &Secrets<'_>, cluster: &Cluster) -> Result<Vec<u8>> {
@@ -149,11 +165,14 @@ pub(super) async fn reconcile(
         // So does a restore.
         list.tokens_file = list.tokens_file.or_else(|| before.tokens_file.clone());
     }
-    let file = if gateways.is_outdated() {
-        tokens_file(&list.clients.iter().filter_map(downgraded).collect::<Vec<_>>())
-    } else {
-        tokens_file(&list.clients)
-    };
+    let mut file = tokens_file(&list.clients);
+    if !gateways.is_reported() {
+        let older = downgraded_file(secrets, cluster, &list.clients).await?;
+        // A gateway that cannot load the file never starts, so it could not report its version.
+        if gateways.is_outdated() || older == text(live.as_ref(), TOKENS_KEY) {
+            file = older;
+        }
+    }
     if declared.is_some() {
         let hash = Hash::of_bytes(file.as_bytes()).to_string();
         if gateways.have_loaded(&hash) {
@@ -205,9 +224,13 @@ mod tests {
     #[test]
     fn outdated_gateway_gets_the_published_token_and_no_new_syntax() {
         let first = advance(&spec(1), None, b"seed", 0);
-        let mut second = advance(&spec(2), Some(&first), b"seed", 1);
-        second.spec.roles = serde_json::from_value(json!(["submit", "monitor"])).unwrap();
-        assert_eq!(tokens_file(downgraded(&second).as_slice()), tokens_file(&[first]));
+        let second = advance(&spec(2), Some(&first), b"seed", 1);
+        let mut third = advance(&spec(3), Some(&second), b"seed", 2);
+        third.spec.roles = serde_json::from_value(json!(["submit", "monitor"])).unwrap();
+        for published in [first, second] {
+            let file = tokens_file(downgraded(&third, &published.token(b"seed")).as_slice());
+            assert_eq!(file, tokens_file(&[Issued { retiring: Vec::new(), ..published }]));
+        }
     }
 
     #[test]

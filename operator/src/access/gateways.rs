@@ -71,6 +71,11 @@ impl Gateways {
         Some(("Unknown", "NotReported", self.missing.clone().or(none)?))
     }
 
+    /// Whether gateways run, and all of them report.
+    pub(super) fn is_reported(&self) -> bool {
+        self.unknown().is_none()
+    }
+
     /// Whether a gateway is known to be older than 0.3.
     pub(super) fn is_outdated(&self) -> bool {
         self.missing.as_ref().is_some_and(|why| why.ends_with(OUTDATED))
