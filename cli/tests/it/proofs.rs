@@ -282,12 +282,12 @@ fn notarize_saves_a_proof_and_never_replaces_one_unasked() {
         assert!(notarize().unwrap().starts_with(&id));
         assert_eq!(user.read("a.pdf.proof"), Some(bytes("digest.proof")));
     }
+    let remembered = String::from_utf8(user.read("home/verified.jsonl").unwrap()).unwrap();
+    assert!(remembered.contains("a.pdf.proof") && !remembered.contains("null"), "{remembered}");
     assert!(user.verify("a.pdf.proof", &["--data", "a.pdf"]).unwrap().contains(&digest));
     user.write("a.pdf", b"a later version");
     assert!(notarize().unwrap_err().contains("--force"));
     assert_eq!(user.read("a.pdf.proof"), Some(bytes("digest.proof")));
-    let remembered = String::from_utf8(user.read("home/verified.jsonl").unwrap()).unwrap();
-    assert!(remembered.contains("a.pdf.proof") && !remembered.contains("null"), "{remembered}");
 }
 
 #[test]

@@ -58,7 +58,9 @@ class Remembered:
         for file in files & {file for file, at in records if at > last}:
             with suppress(OSError, ValueError):
                 if Path(file).is_file() and (other := history_of(Path(file), history, trust, ())):
-                    points += [(file, point) for point in other.points.values()]
+                    # Another file may have taken its place.
+                    if (file, other.points[max(other.points)]) in self._points:
+                        points += [(file, point) for point in other.points.values()]
         return points
 
     def compare(self, history: History, trust: Trust) -> list[str]:

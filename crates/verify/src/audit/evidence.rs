@@ -236,6 +236,9 @@ impl Evidence {
                 && file.is_file()
                 && std::path::absolute(path).is_ok_and(|own| own != *file)
                 && let Ok(Some(other)) = history_of(file, options, history)
+                // Another file may have taken its place.
+                && let Some(end) = other.points().last()
+                && self.remembered.iter().any(|(_, point)| *point == end)
             {
                 let name = format!("{} (verified earlier)", file.display());
                 other.points().try_for_each(|point| relate(&name, point).map(drop))?;
