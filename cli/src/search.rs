@@ -125,22 +125,24 @@ struct Printer {
     table: bool,
     left: u64,
     last: Option<Cursor>,
-    has_warned: bool,
+    warned: Option<String>,
 }
 
 impl Printer {
     fn new(filter: &Filter, left: u64, json: bool) -> Result<Self> {
         ensure!(!(json && filter.table), "use either --table or -o json");
-        Ok(Self { json, table: filter.table, left, last: None, has_warned: false })
+        Ok(Self { json, table: filter.table, left, last: None, warned: None })
     }
 
     /// Prints entries until they end, or enough are printed.
     async fn print(&mut self, entries: &mut Entries) -> Result<()> {
         while self.left > 0 {
             let entry = entries.next().await?;
-            if let Some(warning) = entries.warning().filter(|_| !self.has_warned) {
+            if let Some(warning) =
+                entries.warning().filter(|it| self.warned.as_deref() != Some(*it))
+            {
                 eprintln!("cretoai: the result may be incomplete: {}", printable(warning));
-                self.has_warned = true;
+                self.warned = Some(warning.to_owned());
             }
             let Some(entry) = entry else { break };
             if self.table && self.last.is_none() {

@@ -174,16 +174,16 @@ export class Events {
       return json("entries")(body, type);
     };
     const get = () => this.#get("/v1/entries", query, parse, signal);
-    for (let hasWarned = false; ; ) {
+    for (const warned = new Set(); ; ) {
       const page = await get().catch(async (error) => {
         const isOld = ["bad_query", "older_nodes"].includes(error.problem?.code);
         if (!isOld || !query.related) throw error;
         delete query.related;
         return { warning: "before 0.3, servers match only the exact subject", ...(await get()) };
       });
-      if ((page.warning || !page.complete) && !hasWarned) {
+      if ((page.warning || !page.complete) && !warned.has(page.warning)) {
         onWarning(page.warning ?? `the server holds no records before ${page.from}`);
-        hasWarned = true;
+        warned.add(page.warning);
       }
       for (const view of page.entries) yield await this.#entry(view, signal);
       query.cursor = page.next ?? query.cursor;

@@ -78,7 +78,7 @@ impl Entries {
             page => page?,
         };
         let pruned = || format!("the server holds no records before {}", page.from);
-        self.warning = self.warning.take().or(page.warning).or((!page.complete).then(pruned));
+        self.warning = page.warning.or((!page.complete).then(pruned)).or(self.warning.take());
         self.is_idle = page.next.is_none();
         self.query = match page.next {
             Some(next) => Some(query.with("cursor", next)),
