@@ -15,7 +15,7 @@ use serde_json::json;
 pub struct Rejoin {
     /// The pod of the node that cannot catch up.
     pub pod: String,
-    /// Proceed although another validator is still copying older records.
+    /// Proceed although it may hold the last copy of older records.
     #[arg(long)]
     pub force: bool,
     /// Skip the confirmation prompt.

@@ -14,7 +14,7 @@ use kube::ResourceExt;
 pub struct Replace {
     /// The pod of the validator.
     pub pod: String,
-    /// Replace it although another validator is still copying older records.
+    /// Replace it although it may hold the last copy of older records.
     #[arg(long)]
     pub force: bool,
     /// Skip the confirmation prompt.
