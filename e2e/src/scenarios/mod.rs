@@ -92,8 +92,9 @@ const FIRST: &str = "install";
 
 /// Sequences of scenarios that run side by side, in the place of the first of them. None measures
 /// latency, and only those of the last sequence use the shared operator.
-const CONCURRENT: [&[&str]; 3] =
-    [&["archiving"], &["owners"], &["backup", "operator", "standby", "machine"]];
+///
+/// `archiving` runs alone: it expects no failed request at a fixed rate, which needs spare CPU.
+const CONCURRENT: [&[&str]; 2] = [&["owners"], &["backup", "operator", "standby", "machine"]];
 
 /// The scenarios in the order in which they run. Each leaves the shared cluster whole.
 const ALL: &[Scenario] = &[
