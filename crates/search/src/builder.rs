@@ -14,9 +14,6 @@ use std::{
     ops::RangeInclusive,
 };
 
-/// The leading bits of a hash that choose its bucket when postings are sorted.
-const BUCKET_BITS: u32 = 14;
-
 /// The terms of one record. It is filled without access to the builder, which stays searchable.
 pub struct IndexedRecord {
     seed: [u8; 32],
@@ -121,27 +118,16 @@ impl Builder {
         summary::write(&self.extent, &self.sorted_postings(), sources)
     }
 
-    /// All postings, by hash and position. Hashes are uniform, so a bucket sort leaves little to do.
+    /// All postings, by hash and position.
     fn sorted_postings(&self) -> Vec<(u32, Cursor)> {
-        let bucket = |hash: u32| (hash >> (u32::BITS - BUCKET_BITS)) as usize;
-        let (mut offsets, mut total) = (vec![0; 1 << BUCKET_BITS], 0);
-        for (hash, _) in self.records.values().flat_map(|record| &record.postings) {
-            offsets[bucket(*hash)] += 1;
-        }
-        for offset in &mut offsets {
-            total += std::mem::replace(offset, total);
-        }
-        let mut sorted = vec![(0, Cursor { sequence: 0, index: 0 }); total];
+        let mut sorted =
+            Vec::with_capacity(self.records.values().map(|it| it.postings.len()).sum());
         for (&sequence, record) in &self.records {
-            for &(hash, index) in &record.postings {
-                let offset = &mut offsets[bucket(hash)];
-                sorted[*offset] = (hash, Cursor { sequence, index });
-                *offset += 1;
-            }
+            sorted.extend(
+                record.postings.iter().map(|&(hash, index)| (hash, Cursor { sequence, index })),
+            );
         }
-        for postings in sorted.chunk_by_mut(|a, b| bucket(a.0) == bucket(b.0)) {
-            postings.sort_by_key(|(hash, _)| *hash);
-        }
+        sorted.sort_by_key(|(hash, _)| *hash);
         sorted
     }
 }
