@@ -1,10 +1,9 @@
 //! The executed payloads of a record that have a topic, with their data.
 
 use crate::{History, StorageError};
-use cretoai_archive::StoredVertex;
 use cretoai_entry::{Cursor, EntryView, ExecutedPayload};
 use cretoai_types::{EncodedVertex, Hash, Outcome, Payload, Sequence};
-use std::sync::atomic::Ordering;
+use std::{ops::Range, sync::atomic::Ordering};
 
 impl History {
     /// Calls `each` with the entries of a record, in order. With `wanted`, which is
@@ -50,30 +49,25 @@ impl History {
                 each(ExecutedPayload { chain_id, at, time_ms, payload });
             }
         };
-        let mut end = 0;
+        let overlaps = |indexes: Range<u32>| {
+            wanted.is_none_or(|all| all.iter().any(|index| indexes.contains(index)))
+        };
         if self.is_sealed(sequence) {
-            // A large record has several blocks. Those after the last wanted entry are not read.
-            for position in 0..stored.record.vertices.len() as u32 {
-                if wanted.is_some_and(|all| all.last().is_none_or(|last| *last < end)) {
-                    break;
+            let is_held = self.visit_sealed(sequence, overlaps, |first, it| {
+                for ((payload, outcome), index) in
+                    it.vertex.payloads.iter().zip(&it.outcomes).zip(first..)
+                {
+                    emit(index, *outcome, payload);
                 }
-                let read = |it: &StoredVertex| {
-                    for (payload, outcome) in it.vertex.payloads.iter().zip(&it.outcomes) {
-                        emit(end, *outcome, payload);
-                        end += 1;
-                    }
-                };
-                if self.sealed_vertex_at(sequence, position, read)?.is_none() {
-                    return Ok(None);
-                }
-            }
-            return Ok(Some(stored.chain_hash));
+            })?;
+            return Ok(is_held.then_some(stored.chain_hash));
         }
+        let mut end = 0;
         let Some(finalized) = self.finalized(sequence)? else { return Ok(None) };
         for ((author, tip), outcomes) in finalized.places().zip(&finalized.outcomes) {
             let indexes = end..end + outcomes.len() as u32;
             end = indexes.end;
-            if !indexes.clone().any(is_wanted) {
+            if !overlaps(indexes.clone()) {
                 continue;
             }
             let bytes = self.encoded_vertex(sequence, author, tip)?;

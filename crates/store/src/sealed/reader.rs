@@ -11,7 +11,7 @@ use cretoai_types::{CheckpointCertificate, Height, NodeId, Sequence, Tip};
 use std::{
     fs::File,
     io::ErrorKind,
-    ops::RangeInclusive,
+    ops::{Range, RangeInclusive},
     sync::{Arc, Mutex, atomic::Ordering},
 };
 
@@ -203,6 +203,43 @@ impl History {
             number += 1;
             block = self.decoded(&segment, number)?;
         }
+    }
+
+    /// Visits the vertices of a record whose range of payload indexes is wanted, each with its first
+    /// index. Of a record's later blocks, only those with such a vertex are decompressed. Returns
+    /// whether the record is sealed.
+    pub(crate) fn visit_sealed(
+        &self,
+        sequence: Sequence,
+        is_wanted: impl Fn(Range<u32>) -> bool,
+        mut visit: impl FnMut(u32, &StoredVertex),
+    ) -> Result<bool, StorageError> {
+        let Some(Start { segment, mut number, block }) = self.start_of(sequence)? else {
+            return Ok(false);
+        };
+        let mut visit_block = |mut index: u32, block: &Decoded| {
+            for stored in block.vertices_of(sequence) {
+                let end = index + stored.outcomes.len() as u32;
+                if is_wanted(index..end) {
+                    self.metrics.vertices_read.inc();
+                    visit(index, stored);
+                }
+                index = end;
+            }
+            index
+        };
+        let (mut index, mut is_last) = (visit_block(0, &block), block.info.ends_record());
+        while !is_last && is_wanted(index..u32::MAX) {
+            number += 1;
+            let info =
+                segment.block_info(number).map_err(|e| self.segment_failed(&segment.entry, e))?;
+            let end = index.saturating_add(info.payloads as u32);
+            if is_wanted(index..end) {
+                visit_block(index, &*self.decoded(&segment, number)?);
+            }
+            (index, is_last) = (end, info.ends_record());
+        }
+        Ok(true)
     }
 
     /// Reads the vertex at a position of a record.
