@@ -23,6 +23,7 @@ use crate::{
 use borsh::{BorshDeserialize, BorshSerialize};
 use cretoai_consensus::engine::{Turn, Write};
 use cretoai_types::{CheckedVertex, Height, NodeId, Sequence, Tip, decode, encode};
+use lz4::block::{self, CompressionMode};
 use rocksdb::{Direction, IteratorMode, ReadOptions, WriteBatch};
 use std::{
     collections::BTreeMap,
@@ -51,6 +52,8 @@ const LARGE_OF_OWN: usize = 64 << 10;
 const MOST_WAITING: usize = 8 << 20;
 /// The bytes of a vertex that tell whether it can be compressed.
 const SAMPLE: usize = 2 << 10;
+/// LZ4 trades size for speed here, because it runs on the engine's thread.
+const ACCELERATION: i32 = 8;
 
 /// The place of a vertex in the files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
@@ -207,9 +210,11 @@ fn key(number: u64) -> Vec<u8> {
 /// encrypted or compressed already then cost hardly any time.
 fn compressed(vertex: &[u8]) -> Option<Vec<u8>> {
     let sample = vertex.get(vertex.len() / 2..)?.get(..SAMPLE)?;
-    (lz4_flex::compress(sample).len() < SAMPLE - SAMPLE / 8)
-        .then(|| lz4_flex::compress_prepend_size(vertex))
-        .filter(|compressed| compressed.len() < vertex.len())
+    if block::compress(sample, None, false).ok()?.len() >= SAMPLE - SAMPLE / 8 {
+        return None;
+    }
+    let compressed = block::compress(vertex, Some(CompressionMode::FAST(ACCELERATION)), true);
+    compressed.ok().filter(|compressed| compressed.len() < vertex.len())
 }
 
 impl History {
@@ -224,7 +229,7 @@ impl History {
             Ok(()) if crc32fast::hash(&bytes) != extent.checksum => {
                 Err(damaged("the checksum of a vertex does not match".to_owned()))
             }
-            Ok(()) if extent.is_compressed => lz4_flex::decompress_size_prepended(&bytes)
+            Ok(()) if extent.is_compressed => block::decompress(&bytes, None)
                 .map(Some)
                 .map_err(|error| damaged(error.to_string())),
             Ok(()) => Ok(Some(bytes)),
