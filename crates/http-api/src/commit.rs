@@ -80,7 +80,7 @@ async fn executed_earlier(
 ) -> Result<Vec<Hash>, ApiError> {
     let chain_id: Option<Hash> = ledger.status().chain_id.and_then(|id| id.parse().ok());
     let chain_id = chain_id.ok_or_else(|| ApiError::internal("the chain id is missing"))?;
-    let ids: Vec<Hash> = payloads.iter().map(|payload| payload.id(chain_id)).collect();
+    let ids = Payload::ids(payloads, chain_id);
     for group in ids.chunks(4) {
         let lookups = group.iter().map(|id| ledger.lookup_retry(*id, valid_until_ms));
         for found in try_join_all(lookups).await? {

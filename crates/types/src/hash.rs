@@ -72,6 +72,18 @@ impl Tag {
     pub(crate) fn hasher(&self) -> TaggedHasher {
         TaggedHasher(blake3::Hasher::new_from_context_key(&self.0))
     }
+
+    /// The hash of each value.
+    pub(crate) fn hash_all(
+        &self,
+        values: impl ExactSizeIterator<Item: BorshSerialize>,
+    ) -> Vec<Hash> {
+        #[cfg(feature = "multi-buffer")]
+        if values.len() >= crate::multi_buffer::MIN_MESSAGES {
+            return crate::multi_buffer::hash_values(&self.0, values);
+        }
+        values.map(|value| self.hasher().with(&value).finish()).collect()
+    }
 }
 
 /// A hasher over the canonical encodings of values, within the domain of a tag. It has 2 KB, so it

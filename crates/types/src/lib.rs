@@ -41,6 +41,8 @@ mod header;
 mod ids;
 mod item;
 mod merkle;
+#[cfg(feature = "multi-buffer")]
+mod multi_buffer;
 pub mod mutants;
 mod offer;
 mod outcome;

@@ -24,11 +24,10 @@ fn root_of(top: &Hash, leaves: u64) -> Hash {
 
 /// The level above `level`.
 fn above(level: &[Hash]) -> Vec<Hash> {
-    let parent = |pair: &[Hash]| match pair {
-        [left, right] => node(left, right),
-        alone => alone.first().copied().unwrap_or(Hash::ZERO),
-    };
-    level.chunks(2).map(parent).collect()
+    let (pairs, alone) = level.as_chunks::<2>();
+    let mut parents = NODE.hash_all(pairs.iter());
+    parents.extend(alone);
+    parents
 }
 
 /// The root of the tree over `leaves`, in their order.

@@ -88,7 +88,7 @@ pub fn outcome_leaves<'v>(
 /// The root of the tree over a record's leaves.
 #[must_use]
 pub fn outcomes_root(leaves: &[OutcomeLeaf]) -> Hash {
-    merkle_root(&leaves.iter().map(OutcomeLeaf::hash).collect::<Vec<_>>())
+    merkle_root(&LEAF.hash_all(leaves.iter()))
 }
 
 /// The numbers that stand for outcomes other than duplicates, which have the numbers above them.

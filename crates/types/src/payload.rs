@@ -42,6 +42,12 @@ impl Payload {
         ID.hasher().with(&chain_id).with(self).finish()
     }
 
+    /// The [`Self::id`] of each payload.
+    #[must_use]
+    pub fn ids(payloads: &[Self], chain_id: Hash) -> Vec<Hash> {
+        ID.hash_all(payloads.iter().map(|payload| (chain_id, payload)))
+    }
+
     /// Whether its size is allowed.
     #[must_use]
     pub const fn has_valid_size(&self) -> bool {

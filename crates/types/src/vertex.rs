@@ -29,11 +29,11 @@ const OVERHEAD: usize = 8 * 1024;
 const PAYLOAD_OVERHEAD: usize = 128;
 
 pub(crate) fn payload_ids(payloads: &[Payload], domain: &Domain) -> Vec<Hash> {
-    let of = |payload: &Payload| payload.id(domain.chain_id);
+    let ids = Payload::ids(payloads, domain.chain_id);
     if mutant!(PayloadIdWithEpoch) {
-        return payloads.iter().map(|payload| domain.id("mutant", &of(payload))).collect();
+        return ids.iter().map(|id| domain.id("mutant", id)).collect();
     }
-    payloads.iter().map(of).collect()
+    ids
 }
 
 /// Checks a body against the size limits and the roots in its header. Returns the payload ids.

@@ -106,8 +106,7 @@ impl QuorumBackend {
     ) -> Result<Vec<Hash>, ApiError> {
         let executed: Vec<AtomicBool> = payloads.iter().map(|_| AtomicBool::new(false)).collect();
         let mut outcomes = Vec::with_capacity(payloads.len());
-        for (payload, executed) in payloads.iter().zip(&executed) {
-            let id = payload.id(self.chain.id);
+        for (id, executed) in Payload::ids(payloads, self.chain.id).into_iter().zip(&executed) {
             let expected = self.chain.expect(&id);
             let mut expected = expected
                 .ok_or_else(|| ApiError::not_ready("this gateway does not follow the chain yet"))?;

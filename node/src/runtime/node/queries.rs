@@ -123,8 +123,8 @@ impl NodeHandle for Node {
             Err(refusal) => return payloads.iter().map(|_| Err(refusal.clone())).collect(),
         };
         // The engine's thread needs the lock, and must not wait for the hashes.
-        let named = |payload: Payload| (payload.id(self.facts.chain_id), payload);
-        let payloads: Vec<(Hash, Payload)> = payloads.into_iter().map(named).collect();
+        let ids = Payload::ids(&payloads, self.facts.chain_id);
+        let payloads: Vec<(Hash, Payload)> = ids.into_iter().zip(payloads).collect();
         let mut new = Vec::with_capacity(payloads.len());
         let mut pending = lock(&self.pending);
         let tickets = pending.take_in_all(payloads, caller, has_room, &mut new);
