@@ -2,9 +2,8 @@
 
 use crate::{
     ApiError,
-    extracts::time,
     openapi::{Binary, Refusal},
-    parameters::{bad_query, number},
+    parameters::{bad_query, number, time},
     request::Api,
 };
 use axum::{
@@ -68,8 +67,10 @@ async fn witnessed_anchors(
             .fix("configure witnesses, and ask a gateway with --anchor-log"));
     };
     let Query(RangeQuery { since, until, cursor }) = query.map_err(bad_query)?;
-    let mut path = format!("/v1/anchors?since={}", time("since", since.as_deref())?.unwrap_or(0));
-    path.extend(time("until", until.as_deref())?.map(|until| format!("&until={until}")));
+    let since = since.map_or(Ok(0), |text| time("since", &text))?;
+    let until = until.map(|text| time("until", &text)).transpose()?;
+    let mut path = format!("/v1/anchors?since={since}");
+    path.extend(until.map(|until| format!("&until={until}")));
     if let Some(cursor) = cursor {
         path += &format!("&cursor={}", number("cursor", &cursor, 0..=u32::MAX.into())?);
     }

@@ -3,9 +3,9 @@
 use crate::{
     ApiError,
     commit::resubmit_until_final,
-    extracts::{await_receipt, executed_in, last_record, time},
+    extracts::{await_receipt, executed_in, last_record},
     openapi::{Binary, Refusal},
-    parameters::{bad, bad_query},
+    parameters::{bad, bad_query, time},
     records::{check_retained, path_sequence},
     request::{Api, unix_ms},
 };
@@ -142,8 +142,10 @@ async fn close_period(
     query: Result<Query<CloseQuery>, QueryRejection>,
 ) -> Result<StatusCode, ApiError> {
     let Query(CloseQuery { until }) = query.map_err(bad_query)?;
-    let until_ms = time("until", Some(&until))?.filter(|until| *until <= unix_ms());
-    let until_ms = until_ms.ok_or_else(|| bad("until", &until, "a time that has passed"))?;
+    let until_ms = time("until", &until)?;
+    if until_ms > unix_ms() {
+        return Err(bad("until", &until, "a time that has passed"));
+    }
     let mut next_marker = api.next_marker.lock().await;
     // The leader's clock may be behind this one, and a gateway learns of the marker's record late.
     for _ in 0..3 {

@@ -5,9 +5,7 @@ use crate::{
     ApiError, Topics,
     epochs::own_genesis,
     openapi::{Binary, Refusal},
-    parameters::{
-        LARGEST, bad, bad_path, bad_query, number, period, readable_topic, timestamp, typed_time,
-    },
+    parameters::{LARGEST, bad, bad_path, bad_query, number, period, readable_topic},
     receipts::Form,
     request::{Api, unix_ms},
     spelling::{EXTRACT, check_spelling},
@@ -126,12 +124,6 @@ async fn extract(
     let cursor = AppendHeaders(page.next.map(|next| (Cursor::HEADER, format!("{next}{clock}"))));
     let kind = [(header::CONTENT_TYPE, "application/octet-stream")];
     Ok((kind, cursor, api.held(caller, page.bytes)?).into_response())
-}
-
-pub(crate) fn time(field: &'static str, text: Option<&str>) -> Result<Option<u64>, ApiError> {
-    let wanted = "a time such as 2026-03-01T09:00Z, yesterday or 1h, or Unix milliseconds";
-    let parse = |text| timestamp(text).or_else(|_| typed_time(text, unix_ms()));
-    text.map(|text| parse(text).map_err(|_| bad(field, text, wanted))).transpose()
 }
 
 /// An end in the future closes nothing: if chain time is ahead, its entries are yet to come.

@@ -3,7 +3,7 @@
 //! The rule: a refusal names the parameter, shows a bounded part of its value, and says what to
 //! send instead.
 
-use crate::{ApiError, Topics, json::abridged, ledger::allowed};
+use crate::{ApiError, Topics, json::abridged, ledger::allowed, request::unix_ms};
 use axum::{
     extract::rejection::{PathRejection, QueryRejection},
     http::StatusCode,
@@ -103,7 +103,7 @@ pub(crate) fn period(
     }
 }
 
-pub(crate) fn typed_time(text: &str, now_ms: u64) -> Result<u64, String> {
+fn typed_time(text: &str, now_ms: u64) -> Result<u64, String> {
     // A query turns the unescaped plus sign of an offset into a space.
     parse_at(text, now_ms).or_else(|fix| {
         let restored = text.rsplit_once(' ').filter(|(time, _)| time.contains(':'));
@@ -113,14 +113,13 @@ pub(crate) fn typed_time(text: &str, now_ms: u64) -> Result<u64, String> {
     })
 }
 
-/// The parameter `time`.
-pub(crate) fn time(text: &str) -> Result<u64, ApiError> {
-    let now_ms = jiff::Timestamp::now().as_millisecond().unsigned_abs();
-    timestamp(text).or_else(|why| typed_time(text, now_ms).map_err(|_| why)).map_err(|why| {
+/// A parameter that names a point in time.
+pub(crate) fn time(field: &'static str, text: &str) -> Result<u64, ApiError> {
+    timestamp(text).or_else(|why| typed_time(text, unix_ms()).map_err(|_| why)).map_err(|why| {
         let shown: String = text.chars().take(80).collect();
-        ApiError::new(StatusCode::BAD_REQUEST, "bad_parameter", format!("time={shown:?} {why}"))
-            .field("time")
-            .fix("send Unix milliseconds, such as 1767225600000, or 2026-01-01T00:00:00Z")
+        ApiError::new(StatusCode::BAD_REQUEST, "bad_parameter", format!("{field}={shown:?} {why}"))
+            .field(field)
+            .fix("send Unix milliseconds, or a time such as 2026-01-01T00:00:00Z, yesterday or 1h")
     })
 }
 

@@ -156,7 +156,7 @@ async fn list(
     let is_oldest = from.is_none() && query.time.is_none() && query.vertex.is_none();
     let mut start = from.unwrap_or(Sequence(1)).max(first);
     if let Some(text) = &query.time {
-        let time_ms = time(text)?;
+        let time_ms = time("time", text)?;
         start = api.ledger.first_since(start, time_ms).await?;
         // Records before the oldest one that is here by now may be meant, too.
         let from = from.unwrap_or(Sequence(1));

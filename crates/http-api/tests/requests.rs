@@ -321,6 +321,8 @@ async fn time_takes_milliseconds_or_rfc_3339_but_not_seconds() {
     }
     api.get("/v1/records?time=1767225600").await.assert_error(400, "looks like seconds");
     api.get("/v1/records?time=01.01.2026").await.assert_error(400, "Unix milliseconds");
+    let closed = api.post("/v1/periods:close?until=1767225600", &[JSON], "").await;
+    closed.assert_error(400, "looks like seconds");
 }
 
 #[tokio::test]
