@@ -15,6 +15,7 @@
 //!   is to leave the chain. In a chain of one owner, validators that this owner does not run leave.
 
 use crate::{
+    account::History,
     planted,
     roll::{MAX_LAG, Member, RollCall, described},
 };
@@ -226,6 +227,14 @@ fn hindrance(roll: &RollCall, wanted: &Wanted<'_>, task: Task) -> Option<Obstacl
     too_few(roll, goes, joins).or_else(|| backfilling(roll, goes.filter(|_| joins == 0)?))
 }
 
+/// Whether `own` has older records than all `others`, one of which failed to backfill.
+#[must_use]
+pub fn is_only_copy(own: History, others: &[History]) -> bool {
+    let Some(oldest) = own.first else { return false };
+    others.iter().any(|it| it.is_truncated)
+        && others.iter().all(|it| it.first.is_none_or(|first| first > oldest))
+}
+
 /// Whether another validator may still need the records of the one that `goes`.
 ///
 /// A backfill waits for absent validators, and a Byzantine one can stall it. Those may therefore
@@ -236,12 +245,12 @@ pub fn backfilling(roll: &RollCall, goes: NodeId) -> Option<Obstacle> {
     let leaving = roll.member(goes)?;
     let Some((member, percent)) = stay().find_map(|it| Some((it, it.history.backfill_percent?)))
     else {
+        let others: Vec<_> = stay().map(|it| it.history).collect();
         // A Byzantine validator could claim the last copy forever.
-        let first =
-            leaving.history.first.filter(|_| leaving.serves_history() && !leaving.suspected)?;
-        let is_only_copy = stay().any(|it| it.history.is_truncated)
-            && stay().all(|it| it.history.first.is_none_or(|own| own > first));
-        return is_only_copy.then(|| Obstacle::OnlyCopy(leaving.name.clone()));
+        let must_stay = leaving.serves_history()
+            && !leaving.suspected
+            && is_only_copy(leaving.history, &others);
+        return must_stay.then(|| Obstacle::OnlyCopy(leaving.name.clone()));
     };
     // The records of a validator that runs elsewhere are not known, and it keeps its volume.
     let oldest = if leaving.is_ours() { leaving.history.first.unwrap_or(1) } else { u64::MAX };

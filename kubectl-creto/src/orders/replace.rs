@@ -5,7 +5,8 @@ use crate::{
     access::{Scope, limited},
     error::Error,
 };
-use cretoai_crds::LostVolume;
+use cretoai_crds::{LostVolume, MemberStatus};
+use cretoai_roster::{account::History, membership::is_only_copy};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::ResourceExt;
 
@@ -33,12 +34,13 @@ pub(super) fn check_backfills(
         // A Byzantine validator could claim a backfill forever.
         status.members.iter().filter(|member| !status.suspected.contains(&member.name))
     });
-    let first = members.clone().find(|it| it.name == pod).and_then(|it| it.first_sequence);
-    let others = || members.clone().filter(|it| it.name != pod);
-    if let Some(first) = first
-        && others().any(|it| it.history_truncated == Some(true))
-        && others().all(|it| it.first_sequence.is_none_or(|own| own > first))
-    {
+    let history = |member: &MemberStatus| History {
+        first: member.first_sequence.and_then(|first| first.try_into().ok()),
+        is_truncated: member.history_truncated == Some(true),
+        ..History::default()
+    };
+    let others: Vec<_> = members.clone().filter(|it| it.name != pod).map(history).collect();
+    if members.clone().any(|it| it.name == pod && is_only_copy(history(it), &others)) {
         return Err(Error::OnlyCopy(pod.into()));
     }
     let copying = members.find(|member| member.name != pod && member.backfill_percent.is_some());
@@ -85,4 +87,42 @@ pub async fn replace(scope: &Scope, wanted: &Replace) -> Result<(), Error> {
     limited(&format!("deleting pod {name}"), pods.delete(&name, &parameters)).await?;
     let what = format!("persistentvolumeclaim/{claim} and pod/{name} deleted");
     trial.done(&what, &status_of(scope, &account.name))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+    use serde_json::{Value, from_value, json};
+
+    /// Checks whether `a`, which has all records, may go while `b` is in this state.
+    fn check(mut other: Value, suspected: &[&str]) -> Result<(), Error> {
+        other["name"] = "b".into();
+        other["role"] = "Validator".into();
+        let own = json!({ "name": "a", "role": "Validator", "firstSequence": 1 });
+        let spec = from_value(json!({ "replicas": 4 })).unwrap();
+        let mut cluster = cretoai_crds::CretoCluster::new("prod", spec);
+        let status = cluster.status.get_or_insert_default();
+        status.members = vec![from_value(own).unwrap(), from_value(other).unwrap()];
+        status.suspected = suspected.iter().map(ToString::to_string).collect();
+        check_backfills(&cluster, "a")
+    }
+
+    #[test]
+    fn only_copy_stays_unless_pruned_or_suspected() {
+        let truncated = |first: i64| json!({ "firstSequence": first, "historyTruncated": true });
+        assert!(matches!(check(truncated(65), &[]), Err(Error::OnlyCopy(_))));
+        check(truncated(1), &[]).unwrap();
+        check(truncated(65), &["a"]).unwrap();
+        check(truncated(65), &["b"]).unwrap();
+        check(json!({ "firstSequence": 65 }), &[]).unwrap();
+    }
+
+    #[test]
+    fn backfill_blocks_unless_suspected() {
+        let copying = json!({ "backfillPercent": 40 });
+        assert!(matches!(check(copying.clone(), &[]), Err(Error::Backfilling { .. })));
+        check(copying, &["b"]).unwrap();
+    }
 }
