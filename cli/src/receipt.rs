@@ -49,20 +49,17 @@ pub(crate) async fn run(
     files::write(&file, &receipt.encode())?;
     let is_stream = file.starts_with("/dev") || file.starts_with("/proc");
     let saved = match proof {
-        Some(path) => save_proof(client, receipt, path).await.map(|()| Some(path.clone()))?,
+        Some(path) => Some((path.clone(), save_proof(client, receipt, path).await?)),
         None if is_stream && !file.starts_with("/dev/shm") => None,
         None => {
             let path = Proof::path_beside(&file);
             let saved = save_proof(client, receipt, &path).await;
-            saved.inspect_err(|error| eprintln!("cretoai: warning: {error:#}")).ok().map(|()| path)
+            Some(path).zip(saved.inspect_err(|error| eprintln!("cretoai: warning: {error:#}")).ok())
         }
     };
+    let (saved, time_ms) = saved.unzip();
     if let Some(verified) = &verified {
-        let saved = saved.as_deref().filter(|path| path.is_file());
-        let proof = saved.and_then(|path| Proof::decode(&read_file(path).ok()?).ok());
-        let proof = proof.filter(|it| it.receipt.record == verified.receipt().record);
-        let time_ms = proof.and_then(|it| it.proposal).map(|it| it.time_ms);
-        remembered::note_receipt(home, &file, verified, time_ms);
+        remembered::note_receipt(home, &file, verified, time_ms.flatten());
     }
     let (name, proof) = (file.display().to_string(), saved.map(|path| path.display().to_string()));
     // Scripts read the receipt's name from standard output, so the proof's is not added there.
@@ -117,7 +114,8 @@ fn check_older(receipt: &Receipt, genesis: &Genesis, pin: Option<EpochPin>) -> R
     Ok(())
 }
 
-async fn save_proof(client: &Client, receipt: Receipt, path: &Path) -> Result<()> {
+/// Returns the time of the receipt's record, if the proof file has it.
+async fn save_proof(client: &Client, receipt: Receipt, path: &Path) -> Result<Option<u64>> {
     let not_saved = || format!("saved the receipt, but not {}", path.display());
     ensure!(receipt.is_final(), "{}: this copy of the payload did not execute", not_saved());
     let (proof, data) = build_proof(client, receipt).await.with_context(not_saved)?;
@@ -126,7 +124,8 @@ async fn save_proof(client: &Client, receipt: Receipt, path: &Path) -> Result<()
         let old = old.with_context(|| format!("{}, which already exists", not_saved()))?;
         let is_same = old.receipt.leaf.payload == proof.receipt.leaf.payload;
         if is_same && old.proposal.is_some() && proof.proposal.is_none() {
-            return Ok(());
+            let is_same_record = old.receipt.record == proof.receipt.record;
+            return Ok(old.proposal.filter(|_| is_same_record).map(|it| it.time_ms));
         }
     }
     files::write(path, &proof.encode())?;
@@ -135,5 +134,5 @@ async fn save_proof(client: &Client, receipt: Receipt, path: &Path) -> Result<()
         files::write(&envelope, &data)?;
         eprintln!("cretoai: also saved {}, which ties the proof to the event", envelope.display());
     }
-    Ok(())
+    Ok(proof.proposal.map(|it| it.time_ms))
 }
