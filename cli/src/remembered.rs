@@ -1,6 +1,7 @@
 //! Records and epoch times that earlier runs verified, in the CLI's directory.
 
 use crate::{
+    evidence::now_ms,
     files,
     known_epochs::{self, Source, Update},
     signed_points,
@@ -17,14 +18,13 @@ use std::{
     collections::BTreeMap,
     fs,
     path::{Path, PathBuf},
-    time::{Duration, UNIX_EPOCH},
 };
 
 const FILE: &str = "verified.jsonl";
 /// Beyond this, the oldest lines are dropped.
 const MAX_LINES: usize = 10_000;
 /// How long after `cretoai epochs` the newest epoch is taken to be still open.
-const TIMES_VALIDITY: Duration = Duration::from_secs(15 * 60);
+const TIMES_VALIDITY_MS: u64 = 15 * 60 * 1000;
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -132,12 +132,18 @@ fn times_path(home: &Path, chain_id: Hash) -> PathBuf {
 
 /// The last records of a chain's epochs, unverified.
 pub(crate) fn epoch_times(home: Option<&Path>, chain_id: Hash) -> Option<Vec<RecordHeader>> {
-    decode(&fs::read(times_path(home?, chain_id)).ok()?).ok()
+    load_times(home, chain_id).map(|(times, _)| times)
+}
+
+/// The epochs' last records, and when they were fetched. A file without that time is stale.
+fn load_times(home: Option<&Path>, chain_id: Hash) -> Option<(Vec<RecordHeader>, u64)> {
+    let bytes = fs::read(times_path(home?, chain_id)).ok()?;
+    decode(&bytes).ok().or_else(|| Some((decode(&bytes).ok()?, 0)))
 }
 
 pub(crate) fn note_epoch_times(home: &Path, chain_id: Hash, times: &[RecordHeader]) {
     let path = times_path(home, chain_id);
-    if let Err(error) = files::write_state(&path, &encode(&times)) {
+    if let Err(error) = files::write_state(&path, &encode(&(times, now_ms()))) {
         eprintln!("cretoai: warning: cannot store the epochs' times: {error:#}");
     }
 }
@@ -152,10 +158,9 @@ pub(crate) fn check_dates(
     time_ms: Option<u64>,
 ) -> Result<Verified> {
     let chain_id = verified.receipt().chain_id;
-    let Some((home, times)) = home.zip(epoch_times(home, chain_id)) else { return Ok(verified) };
+    let Some((times, fetched_ms)) = load_times(home, chain_id) else { return Ok(verified) };
     let checked = verified.clone().with_epoch_times(&times)?;
-    let fetched = times_path(home, chain_id).metadata()?.modified()?.duration_since(UNIX_EPOCH)?;
-    let is_stale = time_ms.map(Duration::from_millis) > Some(fetched + TIMES_VALIDITY);
+    let is_stale = time_ms > Some(fetched_ms.saturating_add(TIMES_VALIDITY_MS));
     Ok(if is_stale && !verified.is_epoch_closed() { verified } else { checked })
 }
 

@@ -129,8 +129,13 @@ fn stored_epoch_times_do_not_vouch_for_dates_after_their_fetch() {
     let report: Value = run().1.parse().unwrap();
     let times = home.path().join("times").join(report["chainId"].as_str().unwrap());
     fs::create_dir(times.parent().unwrap()).unwrap();
+    let last_ms = report["lastTimeMs"].as_u64().unwrap();
+    for (minutes, code) in [(15_u64, 0), (16, 3)] {
+        let fetched_ms = last_ms - minutes * 60_000;
+        fs::write(&times, cretoai_types::encode(&(0_u32, fetched_ms))).unwrap();
+        assert_eq!(run().0, code, "{minutes}");
+    }
+    // A file without a fetch time.
     fs::write(&times, [0; 4]).unwrap();
-    assert_eq!(run().0, 0);
-    fs::File::open(times).unwrap().set_modified(std::time::UNIX_EPOCH).unwrap();
     assert!(run().1.contains("dates are unchecked"));
 }
