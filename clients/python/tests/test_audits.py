@@ -6,6 +6,7 @@ import json
 from pathlib import Path
 
 import pytest
+from cretoai.audit import audit_receipt
 from write_audits import AUDITS, run
 
 INDEX = json.loads((AUDITS / "index.json").read_text())
@@ -69,3 +70,26 @@ def test_receipt_from_the_middle_of_a_remembered_fork_names_it(tmp_path):
     assert run(given | {"file": "rotation.extract"})[0] == 0
     code, text = run(given | {"file": "plain.receipt"})
     assert code == 1 and "rotation.extract" in text
+
+
+def test_receipt_is_remembered_once_and_only_if_its_proof_passes(tmp_path):
+    def verify(file, home):
+        code, text = run({"file": str(file), "genesis": "chain.genesis", "home": tmp_path / home})
+        return code, text, (tmp_path / home / "verified.jsonl").read_text()
+
+    receipt, proof = tmp_path / "event.receipt", Path("event.proof").read_bytes()
+    version_and_chain = Path("plain.receipt").read_bytes()[:33]
+    receipt.write_bytes(proof[proof.index(version_and_chain) :])
+    receipt.with_suffix(".proof").write_bytes(proof)
+    code, text, lines = verify(receipt, "empty")
+    assert code == 0 and "warning" not in text and json.loads(lines)["timeMs"]
+    before = verify("shortened.extract", "forked")[2]
+    code, text, lines = verify(receipt, "forked")
+    assert code == 1 and "conflict" in text and lines == before
+
+
+def test_proof_of_another_receipt_is_refused():
+    names = "plain.receipt", "chain.genesis", "event.proof"
+    receipt, genesis, proof = (Path(name).read_bytes() for name in names)
+    with pytest.raises(ValueError, match="another receipt"):
+        audit_receipt(receipt, genesis, proof=proof)

@@ -103,10 +103,9 @@ def check_receipt(flags: Namespace, data: bytes, shared: dict[str, Any]) -> Resu
         receipt = verify_proof(data, data=document, envelope=envelope, **trust)
     else:
         receipt = verify(data, **trust)
-    notes, warnings = audit_receipt(data, **shared)
-    if flags.file.is_file() and (proof := proof_beside(flags.file)) != flags.file:
-        # Only the proof file has the record's time, which exposes a fork that ends before it.
-        audit_receipt(proof.read_bytes(), **shared)
+    # Only the proof file has the record's time, which exposes a fork that ends before it.
+    proof = proof_beside(flags.file).read_bytes() if flags.file.is_file() else data
+    notes, warnings = audit_receipt(data, proof=proof, **shared)
     names = f"{SIGNERS} sequence index payload topic outcome executed_at is_final time_ms"
     statement = fields(receipt, f"{names} data_match") | (
         {"warnings": warnings} if warnings else {}

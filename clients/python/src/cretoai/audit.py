@@ -10,7 +10,7 @@ from .entries import Entry
 from .evidence import File, compare, receipt_history, sequences_in, time_warnings
 from .extract import Extract, Source
 from .policy import Policy
-from .receipt import date, genesis_of, verify
+from .receipt import date, decode, genesis_of, verify
 from .remembered import Remembered
 from .scan import Scan, Sender
 
@@ -183,10 +183,16 @@ def audit_receipt(
     restored: Sequence[bytes] = (),
     now_ms: int | None = None,
     remembered: Remembered | None = None,
+    proof: bytes | None = None,
 ) -> tuple[list[str], list[str]]:
-    """As `audit_extract`, for a receipt or proof file. Returns the notes and the warnings."""
+    """As `audit_extract`, for a receipt or proof file. Returns the notes and the warnings.
+
+    `proof` is the receipt's proof file, which adds the record's time to the comparison.
+    """
+    if proof and decode(bytes(proof))[0] != decode(bytes(receipt))[0]:
+        refuse("the proof file is of another receipt")
     verified, trust = verify(receipt, genesis, pin=pin, epochs=epochs), (pin, epochs)
-    own = receipt_history(bytes(receipt), genesis_of(genesis), trust)
+    own = receipt_history(bytes(proof or receipt), genesis_of(genesis), trust)
     notes, warnings = compare(own, earlier or {}, trust, list(map(genesis_of, restored)))
     if remembered:
         warnings += remembered.compare(own, trust)
