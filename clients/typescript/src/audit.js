@@ -173,7 +173,9 @@ export async function auditExtract(extract, genesis, options = {}) {
     senders: scan.senders,
     isComplete, restores, gaps, notes, warnings,
   };
-  return { ...audit, report: describe(audit) };
+  // The text has this warning already, in the extract's own lines.
+  const openEnd = scan.extract.report.match(/\nwarning: (open-ended; .*)/)?.slice(1) ?? [];
+  return { ...audit, warnings: [...openEnd, ...warnings], report: describe(audit) };
 }
 
 /**

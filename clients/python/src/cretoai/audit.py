@@ -8,7 +8,7 @@ from .coverage import Coverage, Gap, normalize
 from .encoding import InvalidReceipt, quoted, refuse
 from .entries import Entry
 from .evidence import File, compare, receipt_history, sequences_in, time_warnings
-from .extract import Extract, Source
+from .extract import Extract, Source, open_end_warnings
 from .policy import Policy
 from .receipt import date, decode, genesis_of, verify
 from .remembered import Remembered
@@ -92,7 +92,7 @@ class Audit:
             "senders": rows("name entries silentFromMs silentToMs", senders),
             "restores": rows("chainId lastKept fromMs toMs", self.extract.restores),
             "gaps": rows("kind fromMs toMs", self.gaps),
-            "warnings": self.warnings,
+            "warnings": open_end_warnings(self.extract) + self.warnings,
         }
 
 

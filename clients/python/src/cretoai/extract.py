@@ -57,18 +57,19 @@ class Extract:
             f"{self.payloads}, in records {self.first_sequence} to {last} "
             f"of chain {self.receipt.chain_id}"
         )
-        lines = [statement]
-        if until is None:
-            lines.append(
-                f"warning: open-ended; nothing is proved after sequence {last}, "
-                f"recorded at {date(self.last_time_ms)}"
-            )
+        lines = [statement, *(f"warning: {it}" for it in open_end_warnings(self))]
         lines += (
             f"warning: a restore kept chain {it.chain_id} through record {it.last_kept}; entries "
             f"from {date(it.from_ms)} to {date(it.to_ms)} may have been discarded"
             for it in self.restores
         )
         return "\n".join(lines + self.receipt.report.split("\n")[1:])
+
+
+def open_end_warnings(extract: Extract) -> list[str]:
+    last, time = extract.last_sequence, date(extract.last_time_ms)
+    warning = f"open-ended; nothing is proved after sequence {last}, recorded at {time}"
+    return [warning] if extract.until_ms is None else []
 
 
 class Frames:

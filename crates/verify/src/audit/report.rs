@@ -115,6 +115,8 @@ impl Audit {
         });
         let gap =
             |it: &Gap| json!({"kind": it.kind.as_str(), "fromMs": it.from_ms, "toMs": it.to_ms});
+        let open_end = self.scan.summary.open_end_warning();
+        let warnings: Vec<_> = open_end.iter().chain(self.warnings()).collect();
         json!({
             "verdict": self.verdict,
             "isComplete": self.is_complete,
@@ -126,7 +128,7 @@ impl Audit {
             "senders": senders.collect::<Value>(),
             "restores": restores.collect::<Value>(),
             "gaps": self.gaps.iter().map(gap).collect::<Value>(),
-            "warnings": self.remarks.warnings,
+            "warnings": warnings,
         })
     }
 }

@@ -68,6 +68,13 @@ impl Summary {
     pub fn restores(&self) -> &[Restore] {
         &self.report.verified.restores
     }
+
+    pub(crate) fn open_end_warning(&self) -> Option<String> {
+        self.scope.until_ms.is_none().then(|| {
+            let (last, time) = (self.report.verified.receipt().sequence, date(self.last_time_ms));
+            format!("open-ended; nothing is proved after sequence {last}, recorded at {time}")
+        })
+    }
 }
 
 /// A verified extract, with what an audit needs besides its summary.
@@ -82,7 +89,7 @@ pub(crate) struct Walk {
 
 impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { scope, payloads, first, last_time_ms, report } = self;
+        let Self { scope, payloads, first, report, .. } = self;
         let receipt = report.verified.receipt();
         let (last, chain) = (receipt.sequence, receipt.chain_id);
         let (topic, since) = (quoted(scope.topic.as_str()), date(scope.since_ms));
@@ -92,12 +99,8 @@ impl fmt::Display for Summary {
             None => write!(f, "through sequence {last}")?,
         }
         writeln!(f, ": {payloads}, in records {first} to {last} of chain {chain}")?;
-        if scope.until_ms.is_none() {
-            writeln!(
-                f,
-                "warning: open-ended; nothing is proved after sequence {last}, recorded at {}",
-                date(*last_time_ms)
-            )?;
+        if let Some(warning) = self.open_end_warning() {
+            writeln!(f, "warning: {warning}")?;
         }
         for Restore { chain_id, last_kept, from_ms, to_ms } in self.restores() {
             writeln!(
