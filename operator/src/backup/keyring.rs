@@ -1,8 +1,10 @@
 //! Remembers each backup key, so that replacing one in its Secret strands no history.
 
+use super::health::Health;
 use crate::{
-    cluster::validate::Cluster,
+    cluster::{apply::Notice, validate::Cluster},
     secrets::{Secrets, text},
+    version,
 };
 use anyhow::Result;
 use cretoai_control::archiver::backup_key_id;
@@ -13,6 +15,9 @@ use kube::Client;
 pub(super) const KEY: &str = "CRETO_BACKUP_KEY";
 /// The variable, and the key of the ring's Secret, with the keys that decrypt.
 pub(super) const OLD_KEYS: &str = "CRETO_BACKUP_OLD_KEYS";
+
+const OUTDATED: &str = "the key ring needs a node image of 0.3.0 or later: until then only the \
+                        current backup key decrypts, and history is not re-encrypted";
 
 fn parse(text: &str) -> impl Iterator<Item = Hash> {
     text.split(|letter: char| !letter.is_ascii_hexdigit()).filter_map(|key| key.parse().ok())
@@ -51,4 +56,52 @@ pub(crate) async fn update(client: &Client, cluster: &Cluster) -> Result<Vec<Str
     }
     let ring = ring.iter().filter(|_| backup.is_some_and(|it| it.encryption_secret.is_some()));
     Ok(ring.map(|key| format!("{:016x}", backup_key_id(&key.0))).collect())
+}
+
+/// Adds a note to `health` if the ring has earlier keys that the node image ignores. Returns an
+/// Event unless the status has the note already.
+pub(super) fn check_image(
+    cluster: &Cluster,
+    key_count: usize,
+    health: &mut Health,
+) -> Option<Notice> {
+    if key_count < 2 || version::at_least(cluster.status.version.as_ref()?, (0, 3)) {
+        return None;
+    }
+    let (_, _, message) = health.finding.as_mut()?;
+    *message = format!("{message}; {OUTDATED}");
+    let is_new = !cluster.status.conditions.iter().any(|it| it.message.contains(OUTDATED));
+    is_new.then(|| Notice {
+        reason: "WaitingForImage",
+        action: "Backup",
+        note: OUTDATED.to_owned(),
+        warning: true,
+        related: None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use k8s_openapi::jiff::Timestamp;
+
+    #[test]
+    fn earlier_keys_warn_once_of_an_old_image() {
+        for (version, keys, warns) in [
+            (Some("0.2.0"), 2, true),
+            (Some("0.2.0, 0.3.0"), 2, true),
+            (Some("0.2.0"), 1, false),
+            (Some("0.3.0"), 2, false),
+            (None, 2, false),
+        ] {
+            let mut cluster = crate::testing::cluster(serde_json::json!({ "replicas": 4 }));
+            cluster.status.version = version.map(str::to_owned);
+            let finding = Some(("True", "BackupVerified", String::new()));
+            let mut health = Health { last: None, finding, deadline: None };
+            assert_eq!(check_image(&cluster, keys, &mut health).is_some(), warns, "{version:?}");
+            assert!(!health.is_ill());
+            cluster.status.conditions.extend(health.condition(&[], 1, Timestamp::UNIX_EPOCH));
+            assert_eq!(check_image(&cluster, keys, &mut health), None);
+        }
+    }
 }

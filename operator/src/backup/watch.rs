@@ -136,7 +136,9 @@ async fn refresh(
         refusals.push(format!("the time of spec.backup.schedule {text:?} never comes; correct it"));
     }
     let health = assess(client, cluster, cron_job.as_ref(), &backups, Timestamp::now()).await;
-    Ok(if refusals.is_empty() { health } else { health.without(&refusals) })
+    let mut health = if refusals.is_empty() { health } else { health.without(&refusals) };
+    notices.extend(keyring::check_image(cluster, keys.len(), &mut health));
+    Ok(health)
 }
 
 /// Judges the backups, and looks for the cause if a scheduled one is missing.
