@@ -20,6 +20,7 @@ use cretoai_client::{
         EvidenceList, NodeStatus, PayloadStatus, RecordPage, RecordView, ValidatorList, VertexView,
     },
 };
+use cretoai_test_support::poll::until_true;
 use cretoai_types::Genesis;
 use hyper::Request;
 use std::{
@@ -54,9 +55,7 @@ async fn metrics(gateway: &Gateway) -> String {
 /// Waits until the gateway follows so many nodes. It is ready before it follows all.
 async fn follows(gateway: &Gateway, nodes: usize) {
     let series = format!("cretoai_api_followed_nodes {nodes}\n");
-    while !metrics(gateway).await.contains(&series) {
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    until_true(&series, async || metrics(gateway).await.contains(&series)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -355,9 +354,7 @@ async fn a_list_begins_at_a_time_or_has_one_topic_whoever_keeps_its_records() {
     let page = async |query: &str| -> RecordPage {
         client.get(&format!("/v1/records?{query}")).await.unwrap().json().unwrap()
     };
-    while page("from=900").await.records.is_empty() {
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    until_true("record 900", async || !page("from=900").await.records.is_empty()).await;
     let (mut next, mut seen) = (1, Vec::new());
     loop {
         let page = page(&format!("topic=orders&limit=150&from={next}")).await;
@@ -726,9 +723,7 @@ async fn prometheus_hears_how_long_the_certificate_is_valid() {
     // The years 2020 and 2120.
     for (end, seconds) in [("not_before", 1_577_836_800_u64), ("not_after", 4_733_510_400)] {
         let series = format!("cretoai_api_certificate_{end}_timestamp_seconds {seconds}\n");
-        while !metrics(&gateway).await.contains(&series) {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+        until_true(&series, async || metrics(&gateway).await.contains(&series)).await;
     }
 }
 
@@ -739,9 +734,8 @@ async fn told_by_a_gateway_that_stops(manners: [Manner; 4]) -> PayloadStatus {
     let server = server(gateway.clients);
     let request = submission(1, None).request(Duration::from_secs(60)).unwrap();
     let waiting = tokio::spawn(async move { server.call(request, Duration::from_secs(60)).await });
-    while world.chosen().is_empty() && !waiting.is_finished() {
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    until_true("the submission", async || !world.chosen().is_empty() || waiting.is_finished())
+        .await;
     tokio::time::sleep(Duration::from_millis(500)).await;
     gateway.stop();
     waiting.await.unwrap().unwrap().json().unwrap()
@@ -780,9 +774,7 @@ async fn a_gateway_that_stops_is_not_ready_and_serves_on_for_the_grace() {
         assert!(text.contains(series), "{text}");
     }
     gateway.stop();
-    while get("/ready").await.status != 503 {
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    until_true("the end of readiness", async || get("/ready").await.status == 503).await;
     assert!(metrics(&gateway).await.contains("cretoai_api_ready 0"));
     let kept = server(gateway.clients).get("/v1/status", Duration::from_secs(5)).await.unwrap();
     assert_eq!((kept.status.as_u16(), kept.header("connection")), (200, Some("close")));

@@ -5,3 +5,5 @@
 pub mod linked;
 pub mod objects;
 pub mod own_process;
+#[cfg(feature = "poll")]
+pub mod poll;

@@ -8,6 +8,7 @@ use cretoai_client::{
     Answer,
     api::{NodeStatus, RecordPage},
 };
+use cretoai_test_support::poll::until_true;
 use cretoai_types::{EpochStep, Validators, decode};
 use std::time::Duration;
 
@@ -66,11 +67,7 @@ async fn status(gateway: &Gateway) -> NodeStatus {
 }
 
 async fn until(gateway: &Gateway, condition: impl Fn(NodeStatus) -> bool) {
-    let started = std::time::Instant::now();
-    while !condition(status(gateway).await) {
-        assert!(started.elapsed() < Duration::from_secs(120), "the status did not change");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    until_true("the status", async || condition(status(gateway).await)).await;
 }
 
 async fn assert_refuses(gateway: &Gateway, why: &str) {

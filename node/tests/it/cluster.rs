@@ -16,6 +16,7 @@ use cretoai_node::{
     run::{KILLED, Options, run_until},
     runtime::NodeRuntime,
 };
+pub(crate) use cretoai_test_support::poll::until;
 use cretoai_types::{
     AdminPolicy, Change, Epoch, Genesis, GenesisMember, NodeId, PublicKey, Reconfig, SignedGenesis,
     SignedReconfig,
@@ -160,6 +161,25 @@ pub(crate) fn run(n: usize, own: Addresses, node_toml: &str, admin: &SecretKey) 
     Running { stop: Some(stop), ended }
 }
 
+/// Sends one request on a new connection, and returns the bytes of the response.
+pub(crate) async fn round_trip(
+    to: SocketAddr,
+    line: &str,
+    headers: &str,
+    body: &[u8],
+) -> std::io::Result<Vec<u8>> {
+    let mut stream = TcpStream::connect(to).await?;
+    let head = format!(
+        "{line} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\
+         Content-Length: {}\r\n{headers}\r\n",
+        body.len()
+    );
+    stream.write_all(&[head.as_bytes(), body].concat()).await?;
+    let mut response = vec![];
+    stream.read_to_end(&mut response).await?;
+    Ok(response)
+}
+
 pub(crate) async fn http(to: SocketAddr, head: &str, body: &[u8]) -> (u16, Vec<u8>) {
     try_http(to, head, body).await.unwrap()
 }
@@ -167,30 +187,12 @@ pub(crate) async fn http(to: SocketAddr, head: &str, body: &[u8]) -> (u16, Vec<u
 /// Sends a request. The result is nothing if the other end is not there, or goes before its answer
 /// is whole.
 pub(crate) async fn try_http(to: SocketAddr, head: &str, body: &[u8]) -> Option<(u16, Vec<u8>)> {
-    let mut stream = TcpStream::connect(to).await.ok()?;
-    let head = format!(
-        "{head} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\
-         Content-Type: application/octet-stream\r\nContent-Length: {}\r\n\r\n",
-        body.len()
-    );
-    stream.write_all(&[head.as_bytes(), body].concat()).await.ok()?;
-    let mut answer = vec![];
-    stream.read_to_end(&mut answer).await.ok()?;
+    let headers = "Content-Type: application/octet-stream\r\n";
+    let mut answer = round_trip(to, head, headers, body).await.ok()?;
     let split = answer.windows(4).position(|w| w == b"\r\n\r\n")?;
     let status =
         String::from_utf8_lossy(&answer[..split]).split(' ').nth(1).unwrap().parse().unwrap();
     Some((status, answer.split_off(split + 4)))
-}
-
-pub(crate) async fn until<T>(what: &str, mut attempt: impl AsyncFnMut() -> Option<T>) -> T {
-    let started = Instant::now();
-    loop {
-        if let Some(value) = attempt().await {
-            return value;
-        }
-        assert!(started.elapsed() < Duration::from_secs(120), "{what} did not happen within 120 s");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
 }
 
 pub(crate) async fn all_ready(

@@ -1,6 +1,6 @@
 //! The intake and search on four real nodes behind a real gateway.
 
-use crate::cluster::{Addresses, Running, addresses, all_ready, birth, start, until};
+use crate::cluster::{Addresses, Running, addresses, all_ready, birth, round_trip, start, until};
 use clap::Parser;
 use cretoai_client::{Answer, Client, Credentials, LogEvent, Query, Server};
 use cretoai_control::{api::encode_base64, client::ControlClient, keys::SecretKey};
@@ -336,14 +336,7 @@ async fn without_a_quorum_the_intake_responds_503_and_a_deleted_index_is_rebuilt
 
 /// Sends the bytes of a request, and returns the response.
 async fn raw(at: SocketAddr, line: &str, headers: &str, body: &str) -> String {
-    let mut stream = TcpStream::connect(at).await.unwrap();
-    let head = format!("Host: localhost\r\nConnection: close\r\nContent-Length: {}", body.len());
-    stream
-        .write_all(format!("{line} HTTP/1.1\r\n{head}\r\n{headers}\r\n{body}").as_bytes())
-        .await
-        .unwrap();
-    let mut response = Vec::new();
-    stream.read_to_end(&mut response).await.unwrap();
+    let response = round_trip(at, line, headers, body.as_bytes()).await.unwrap();
     String::from_utf8_lossy(&response).into()
 }
 

@@ -13,6 +13,7 @@ use cretoai_node::{
     metrics::Metrics,
     transport::{ALPN, Budget, Class, Heard, Inbound, MAX_FRAME_BYTES, Transport, TransportError},
 };
+use cretoai_test_support::poll::within;
 use cretoai_types::{Epoch, Member, NodeId, PublicKey};
 use quinn::crypto::rustls::QuicClientConfig;
 use rustls::{
@@ -156,12 +157,8 @@ impl Node {
     }
 }
 
-pub async fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
-    let started = Instant::now();
-    while !holds() {
-        assert!(started.elapsed() < Duration::from_secs(15), "{what} did not happen within 15 s");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+pub async fn eventually(what: &str, holds: impl FnMut() -> bool) {
+    within(Duration::from_secs(15), what, holds).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

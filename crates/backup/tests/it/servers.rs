@@ -3,6 +3,7 @@
 use crate::{bucket, chain::Chain, continuous::restored, exercise, run};
 use base64::{Engine, prelude::BASE64_STANDARD};
 use cretoai_backup::{bucket::Bucket, environment::Environment, repository::Repository};
+use cretoai_test_support::poll::until_true;
 use futures::TryStreamExt;
 use http::{Request, response::Parts};
 use hyper_util::{client::legacy::Client, rt::TokioExecutor};
@@ -42,16 +43,6 @@ fn start(command: &mut Command) -> (Child, TempDir) {
     (child.unwrap_or_else(|error| panic!("{program}: {error}; run `make tools`")), directory)
 }
 
-async fn until(what: &str, is_done: impl AsyncFn() -> bool) {
-    for _ in 0..600 {
-        if is_done().await {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
-    panic!("timed out waiting for {what}");
-}
-
 /// The response, if the request succeeds.
 async fn send(request: HttpRequest) -> Option<Parts> {
     let response = Client::builder(TokioExecutor::new()).build_http().request(request).await;
@@ -79,7 +70,7 @@ async fn seaweedfs() -> (Bucket, (Child, TempDir)) {
     // Retries would back off for up to 15 seconds while the server starts.
     let probe =
         Bucket { retry: Duration::ZERO, ..bucket.clone() }.repository(Chain::new().id).unwrap();
-    until("SeaweedFS", async || probe.backups().await.is_ok()).await;
+    until_true("SeaweedFS", async || probe.backups().await.is_ok()).await;
     (bucket, server)
 }
 
@@ -130,7 +121,7 @@ async fn reader_memory_by_archive_size() {
         );
         let ready =
             || Request::get(format!("http://{probes}/ready")).body(HttpRequestBody::empty());
-        until("the reader", async || send(ready().unwrap()).await.is_some()).await;
+        until_true("the reader", async || send(ready().unwrap()).await.is_some()).await;
         let reader = crate::reader::Served::at(api, probes);
         assert_eq!(reader.sequences("subject=user/3").await, [3]);
         assert_eq!(reader.sequences("").await, Vec::from_iter(1..=objects));
@@ -155,7 +146,7 @@ async fn minio_with_object_lock_locks_reused_objects_and_recovers_deleted_ones()
     let endpoint = format!("http://127.0.0.1:{port}");
     let url = format!("{endpoint}/chains");
     let create = || Request::put(&url).header("x-amz-bucket-object-lock-enabled", "true");
-    until("MinIO", async || s3_request(create(), "").await.is_some()).await;
+    until_true("MinIO", async || s3_request(create(), "").await.is_some()).await;
     let rule = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule>\
         <DefaultRetention><Mode>COMPLIANCE</Mode><Days>30</Days></DefaultRetention></Rule>\
         </ObjectLockConfiguration>";
@@ -209,7 +200,7 @@ async fn azurite_passes_the_backup_cycle() {
     );
     let endpoint = format!("http://127.0.0.1:{port}/creto");
     let credential = AzureCredential::AccessKey(AzureAccessKey::try_new(&key).unwrap());
-    until("Azurite", async || {
+    until_true("Azurite", async || {
         let request = Request::put(format!("{endpoint}/chains?restype=container"));
         let mut request = request.body(HttpRequestBody::empty()).unwrap();
         AzureAuthorizer::new(&credential, "creto").try_authorize(&mut request).unwrap();

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use cretoai_serve::{Arriving, Limits, Listener, Watch};
+use cretoai_test_support::poll::within;
 use http_body_util::{BodyExt, Full};
 use hyper::{
     Request, Response, StatusCode,
@@ -136,12 +137,6 @@ pub async fn honest(last: u8, to: SocketAddr) {
 }
 
 /// Waits until `done`, at most 20 s.
-pub async fn until(what: &str, mut done: impl FnMut() -> bool) {
-    for _ in 0..2_000 {
-        if done() {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    panic!("{what} did not come within 20 s");
+pub async fn until(what: &str, done: impl FnMut() -> bool) {
+    within(Duration::from_secs(20), what, done).await;
 }

@@ -80,6 +80,9 @@ mod tests {
             testing::{ANY, key, start},
         },
     };
+    use cretoai_test_support::poll::within;
+
+    const TIMEOUT: Duration = Duration::from_secs(60);
 
     /// One of two members. It is told of no address.
     fn member(n: u8) -> Arc<Transport> {
@@ -90,15 +93,6 @@ mod tests {
         node
     }
 
-    async fn until(done: impl Fn() -> bool) {
-        let wait = async {
-            while !done() {
-                tokio::time::sleep(Duration::from_millis(10)).await;
-            }
-        };
-        tokio::time::timeout(Duration::from_secs(60), wait).await.unwrap();
-    }
-
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_node_that_starts_again_finds_members_although_nobody_names_them() {
         let folder = tempfile::tempdir().unwrap();
@@ -106,10 +100,10 @@ mod tests {
         node.remember(folder.path());
         let port = other.local_addr().unwrap().port();
         node.dial([format!("/ip4/127.0.0.1/udp/{port}/quic").parse().unwrap()]);
-        until(|| folder.path().join(FILE).exists()).await;
+        within(TIMEOUT, "the file", || folder.path().join(FILE).exists()).await;
         node.shutdown().await;
         let node = member(0);
         node.remember(folder.path());
-        until(|| node.shared.peers.missing().is_empty()).await;
+        within(TIMEOUT, "the other member", || node.shared.peers.missing().is_empty()).await;
     }
 }
