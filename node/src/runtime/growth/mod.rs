@@ -6,7 +6,10 @@
 mod history;
 
 use crate::{config::Config, search, storage::Retention};
-use cretoai_control::report::{Conversion, StorageStatus};
+use cretoai_control::{
+    files,
+    report::{Conversion, StorageStatus},
+};
 use cretoai_http_api::unix_ms;
 use history::{DAY_MS, History, Sample};
 use std::{fs, io, path::Path, time::Duration};
@@ -85,9 +88,7 @@ impl Meter {
 }
 
 fn save(history: &History, file: &Path) -> io::Result<()> {
-    let temporary = file.with_extension("tmp");
-    fs::write(&temporary, serde_json::to_vec(history)?)?;
-    fs::rename(temporary, file)
+    files::replace(file, &serde_json::to_vec(history)?)
 }
 
 /// The whole days that `available` lasts, unless retention ends the growth before.
