@@ -15,11 +15,12 @@ use serde_json::Value;
 use std::{
     net::SocketAddr,
     sync::{Arc, atomic::Ordering},
-    time::{Duration, Instant},
+    time::Duration,
 };
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
+    time::Instant,
 };
 
 /// A record with one payload, every third one filed under a topic.
@@ -485,6 +486,16 @@ async fn with_big_records() -> (Arc<Fake>, Ports) {
     (ledger, ports)
 }
 
+/// Lets `duration` pass on Tokio's clock in a tenth of the real time. A clock that stayed paused
+/// would jump to the next timeout whenever a task waits for a socket.
+async fn fast_forward(duration: Duration) {
+    let tenth = duration / 10;
+    tokio::time::pause();
+    tokio::time::advance(tenth * 9).await;
+    tokio::time::resume();
+    tokio::time::sleep(tenth).await;
+}
+
 #[tokio::test]
 async fn a_reader_that_took_nothing_for_half_a_minute_finds_where_to_go_on() {
     let (ledger, ports) = with_big_records().await;
@@ -492,7 +503,7 @@ async fn a_reader_that_took_nothing_for_half_a_minute_finds_where_to_go_on() {
     // The half minute begins once the sockets are full, and the stream reads no more records.
     let (mut read, mut since) = (0, Instant::now());
     while since.elapsed() < Duration::from_secs(32) {
-        tokio::time::sleep(Duration::from_millis(100)).await;
+        fast_forward(Duration::from_millis(100)).await;
         if ledger.most_decided() > read {
             (read, since) = (ledger.most_decided(), Instant::now());
         }
@@ -522,7 +533,7 @@ async fn a_reader_that_takes_a_large_event_slowly_is_not_taken_for_a_stalled_one
     let (began, mut buffer) = (Instant::now(), vec![0; 64 << 10]);
     while began.elapsed() < Duration::from_secs(32) {
         assert_ne!(slow.socket.read(&mut buffer).await.unwrap(), 0);
-        tokio::time::sleep(Duration::from_millis(250)).await;
+        fast_forward(Duration::from_millis(250)).await;
     }
     let mut last = Vec::new();
     let next = loop {
