@@ -222,9 +222,8 @@ async fn a_provider_may_sign_with_a_new_key() {
     let old = provider.token(&provider.key, &json!({}));
     assert_eq!(read(&gateway, old.clone()).await, 200);
     provider.renew();
-    while read(&gateway, provider.token(&provider.key, &json!({}))).await != 200 {
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    let accepts = async || read(&gateway, provider.token(&provider.key, &json!({}))).await == 200;
+    cretoai_test_support::poll::until_true("the new key", accepts).await;
     assert_ne!(read(&gateway, old).await, 200, "the provider has withdrawn that key");
 }
 

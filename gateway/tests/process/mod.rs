@@ -55,10 +55,11 @@ async fn neither_a_log_that_nobody_takes_nor_a_low_limit_of_files_hinders_a_gate
         let mut process = Process(started.unwrap());
         let probes = Server::new(&format!("http://{host}:9090"), &Credentials::default()).unwrap();
         let get = async |path: &str| probes.get(path, Duration::from_secs(5)).await;
-        while !get("/ready").await.is_ok_and(|answer| answer.status == 200) {
+        cretoai_test_support::poll::until_true("readiness", async || {
             assert_eq!(process.0.try_wait().unwrap(), None, "closed: {closed}");
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+            get("/ready").await.is_ok_and(|response| response.status == 200)
+        })
+        .await;
         let client = Client::new(&[format!("http://{host}:8080")], &Credentials::default());
         let client = client.unwrap();
         for number in 0..20 {

@@ -153,23 +153,24 @@ fn entry_of_a_record_with_several_blocks_is_read_from_its_vertex_alone() {
         cluster.submit(n as usize % 4, &Payload { topic, ..payload(n, 50_000) });
     }
     settle(&mut cluster);
-    let storage = &cluster.validators[0].storage;
+    let sequences = 1..=cluster.validators.remove(0).engine.executed().0;
+    let (path, metrics) = (cluster.folder.path().join("0"), Arc::new(Metrics::new().unwrap()));
+    let storage = Storage::open(&path, options(), Arc::clone(&metrics)).unwrap();
     let read = |sequence, wanted: Option<&[u32]>| {
         let mut found = Vec::new();
         let mut each = |entry: cretoai_entry::EntryView| found.push((entry.index, entry.id));
         storage.entries(genesis.chain_id(), Sequence(sequence), wanted, &mut each).unwrap();
         found
     };
-    let sequences = 1..=cluster.validators[0].engine.executed().0;
     let records = sequences.map(|sequence| (sequence, read(sequence, None)));
     let (sequence, all) = records.max_by_key(|(_, all)| all.len()).unwrap();
     assert!(all.len() > 10, "{} entries fill fewer than three blocks", all.len());
     assert!(storage.compact(&EACH_INTERVAL, |_, _| {}).unwrap() >= Some(Sequence(sequence)));
     assert_eq!(read(sequence, None), all);
     for entry in &all {
-        let before = storage.metrics().vertices_read.get();
+        let before = metrics.vertices_read.get();
         assert_eq!(read(sequence, Some(&[entry.0])), std::slice::from_ref(entry));
-        assert_eq!(storage.metrics().vertices_read.get(), before + 1);
+        assert_eq!(metrics.vertices_read.get(), before + 1);
     }
     let ends = [all[0].clone(), all[all.len() - 1].clone()];
     assert_eq!(read(sequence, Some(&[ends[0].0, ends[1].0])), ends);
