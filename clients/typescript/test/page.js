@@ -97,21 +97,18 @@ async function browseRecords(page, newest) {
 
 /** Who deleted a Secret, what else did they do, and which sender is silent? */
 async function investigate(page) {
-  const audit = (username, verb, name) => ({
-    auditID: `${verb}-${name}`,
-    verb,
-    user: { username },
-    objectRef: { namespace: "prod", resource: "secrets", name },
-    responseStatus: { code: verb === "patch" ? 403 : 200 },
-  });
-  const reads = Array.from({ length: 50 }, () => audit("system:node:a", "get", "db"));
-  const deeds = [audit("ci bot", "patch", "tls"), audit("ci bot", "deletecollection")];
+  // Three unedited lines that kube-apiserver 1.34.3 logged for kubectl requests, with RBAC and
+  // config/samples/shippers/kubernetes-audit-policy.yaml.
+  const log = readFileSync(new URL("kubernetes-audit.jsonl", import.meta.url), "utf8");
+  const [read, ...deeds] = log.trimEnd().split("\n").map((line) => JSON.parse(line));
+  // Copies of the read push the deletion off the first page.
+  const reads = Array(50).fill(read);
   await ingest("page-audit", [...deeds, ...reads]);
   await view(page, "Sources");
   await page.getByRole("row", { name: /billing.*never.*Silent/ }).waitFor();
   await assertAccessible(page);
   await page.locator("#source-rows").getByText("page-audit").click();
-  await listed(page, reads.map(() => "system:node:a"));
+  await listed(page, reads.map(() => "alicegetprod/secrets/dbsuccess"));
   await page.locator("#histogram").getByText("52 events").waitFor();
   await page.screenshot({ path: process.env.CRETO_PICTURE });
   await page.locator("#entries").getByText("prod/secrets/db", { exact: true }).first().click();
