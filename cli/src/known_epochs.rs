@@ -19,30 +19,14 @@ use std::{
 pub(crate) enum Source {
     /// From anybody.
     File,
+    /// From a file that other evidence may yet refuse, so nothing is stored.
+    UncheckedFile,
     /// From a server that the user configured.
     Server,
 }
 
 /// The confirmed epochs, and all known epochs, which extend them.
 type Stored = (Option<EpochChain>, Option<EpochChain>);
-
-/// A change to the stored epochs of a chain.
-pub(crate) struct Update {
-    file: PathBuf,
-    old: Option<Vec<u8>>,
-    new: Vec<u8>,
-}
-
-impl Update {
-    /// Does nothing if another run has changed the file, because its epochs may outrank these.
-    pub(crate) fn store(self) {
-        if fs::read(&self.file).ok() == self.old
-            && let Err(error) = files::write_state(&self.file, &self.new)
-        {
-            eprintln!("cretoai: warning: cannot store the verified epochs: {error:#}");
-        }
-    }
-}
 
 fn path(home: &Path, chain_id: Hash) -> PathBuf {
     home.join("epochs").join(chain_id.to_string())
@@ -67,14 +51,13 @@ pub(crate) fn of_chain(home: &Path, chain_id: Hash) -> Option<EpochChain> {
     load(&path(home, chain_id)).1
 }
 
-/// Checks a receipt against the known epochs, and stores its own if it passes. Other evidence may
-/// yet refuse a file without a pin, so the caller stores that update.
+/// Checks a receipt against the known epochs, and stores its own if it passes.
 pub(crate) fn check(
     home: Option<&Path>,
     verified: Verified,
     pin: Option<EpochPin>,
     source: Source,
-) -> Result<(Verified, Option<Update>)> {
+) -> Result<Verified> {
     let new = verified.epochs().clone();
     reconcile(home, &new, pin, source, verified, Verified::with_epochs)
 }
@@ -85,7 +68,7 @@ pub(crate) fn check_served(
     new: &EpochChain,
     pin: Option<EpochPin>,
 ) -> Result<()> {
-    reconcile(home, new, pin, Source::Server, (), |(), _| Ok(())).map(drop)
+    reconcile(home, new, pin, Source::Server, (), |(), _| Ok(()))
 }
 
 /// Compares `new` with each stored chain that it does not outrank, and passes `subject` through
@@ -97,10 +80,10 @@ fn reconcile<T>(
     source: Source,
     subject: T,
     check: impl Fn(T, &EpochChain) -> Result<T, Error>,
-) -> Result<(T, Option<Update>)> {
-    let Some(home) = home else { return Ok((subject, None)) };
+) -> Result<T> {
+    let Some(home) = home else { return Ok(subject) };
     let file = path(home, new.chain_id());
-    let (bytes, stored) = (fs::read(&file).ok(), load(&file));
+    let stored = load(&file);
     let satisfies_pin = |chain: &EpochChain| pin.is_some_and(|pin| chain.check_pin(pin).is_ok());
     let retain = |old: &Option<EpochChain>, is_outranked: bool| {
         old.clone().filter(|old| {
@@ -125,40 +108,24 @@ fn reconcile<T>(
         )
     })?;
     // The file holds chains from the genesis only.
-    if new.oldest() > Epoch(0) {
-        return Ok((subject, None));
+    if new.oldest() > Epoch(0) || source == Source::UncheckedFile {
+        return Ok(subject);
     }
     if known != stored.1 {
         eprintln!("cretoai: warning: replaced conflicting epochs in {}", file.display());
     }
     // Epochs that stop short of the pin may be forged, and add nothing to it.
     if pin.is_some() && !satisfies_pin(new) {
-        return Ok((subject, None));
+        return Ok(subject);
     }
     if source == Source::Server || pin == Some(new.newest()) {
         confirmed.get_or_insert_with(|| new.clone()).merge(new)?;
     }
     let updated = (confirmed, Some(merged));
-    let mut update =
-        (updated != stored).then(|| Update { file, old: bytes, new: encode(&updated) });
-    if let Some(update) = update.take_if(|_| source == Source::Server || pin.is_some()) {
-        update.store();
+    if updated != stored
+        && let Err(error) = files::write_state(&file, &encode(&updated))
+    {
+        eprintln!("cretoai: warning: cannot store the verified epochs: {error:#}");
     }
-    Ok((subject, update))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn late_update_keeps_the_epochs_of_another_run() -> Result<()> {
-        let home = tempfile::tempdir()?;
-        let file = path(home.path(), Hash::ZERO);
-        for new in [vec![1], vec![2]] {
-            Update { file: file.clone(), old: None, new }.store();
-        }
-        assert_eq!(fs::read(file)?, [1]);
-        Ok(())
-    }
+    Ok(subject)
 }

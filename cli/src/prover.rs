@@ -71,7 +71,7 @@ impl<'a> Prover<'a> {
         let verified = verified.with_pin(self.pin)?;
         // Unlike an old receipt, a server must have reached the pin.
         self.pin.map_or(Ok(()), |pin| trust.chain().check_pin(pin))?;
-        let (verified, _) = known_epochs::check(self.home, verified, self.pin, Source::Server)?;
+        let verified = known_epochs::check(self.home, verified, self.pin, Source::Server)?;
         self.trust_file.map_or(Ok(()), |path| epochs::save(path, trust))?;
         signed_points::note(self.home, &verified);
         Ok(verified)

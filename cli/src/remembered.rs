@@ -3,7 +3,7 @@
 use crate::{
     evidence::now_ms,
     files,
-    known_epochs::{self, Source, Update},
+    known_epochs::{self, Source},
     signed_points,
 };
 use anyhow::{Error, Result};
@@ -165,15 +165,23 @@ pub(crate) fn check_dates(
 }
 
 /// Checks a file against the epochs and their times that earlier runs stored. Only a pin stores
-/// its own epochs at once; otherwise the caller does, after all other checks.
+/// its own epochs at once; otherwise [`note_epochs`] does, after all other checks.
 pub(crate) fn check_epochs(
     home: Option<&Path>,
     verified: &Verified,
     pin: Option<EpochPin>,
     time_ms: Option<u64>,
-) -> Result<(Verified, Option<Update>)> {
-    let (checked, update) = known_epochs::check(home, verified.clone(), pin, Source::File)?;
-    Ok((check_dates(home, checked, time_ms)?, update))
+) -> Result<Verified> {
+    let source = if pin.is_some() { Source::File } else { Source::UncheckedFile };
+    check_dates(home, known_epochs::check(home, verified.clone(), pin, source)?, time_ms)
+}
+
+pub(crate) fn note_epochs(
+    home: Option<&Path>,
+    verified: Verified,
+    pin: Option<EpochPin>,
+) -> Result<()> {
+    known_epochs::check(home, verified, pin, Source::File).map(drop)
 }
 
 /// Combines the error of [`check_epochs`] with that of a comparison, which names the other file.

@@ -76,17 +76,11 @@ fn verify(options: &Options, home: Option<&Path>, json: bool) -> Result<()> {
     let dated = beside.and_then(|path| checks.verify(&path, &genesis).ok()).map(|it| it.verified);
     let dated = dated.filter(|it| it.receipt() == verified.receipt());
     let history = History::of_receipt(dated.as_ref().unwrap_or(verified), &genesis);
-    let ((checked, update), mut remarks) =
-        match (checked, evidence.compare(checks, receipt, &history)) {
-            (Ok(checked), remarks) => (checked, remarks?),
-            (Err(error), remarks) => {
-                return Err(remembered::refusal(receipt, error, remarks.err()));
-            }
-        };
-    if let Some(update) = update {
-        update.store();
-    }
-    report.verified = checked;
+    let (checked, mut remarks) = match (checked, evidence.compare(checks, receipt, &history)) {
+        (Ok(checked), remarks) => (checked, remarks?),
+        (Err(error), remarks) => return Err(remembered::refusal(receipt, error, remarks.err())),
+    };
+    remembered::note_epochs(home, std::mem::replace(&mut report.verified, checked), checks.pin)?;
     let verified = &report.verified;
     if let Some(time_ms) = verified.time_ms() {
         remarks.warnings.extend(evidence.time_warnings(verified, time_ms));

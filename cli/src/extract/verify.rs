@@ -94,19 +94,16 @@ impl Export {
         })?;
         let fragments = rows.as_mut().map_or(Ok(0), Rows::finish)?;
         let warning = rows.as_ref().and_then(Rows::warning);
-        let (own, time_ms) = (&scan.summary.report.verified, Some(scan.summary.last_time_ms));
-        let (checked, update) = match remembered::check_epochs(home, own, checks.pin, time_ms) {
-            Ok(passed) => passed,
+        let own = scan.summary.report.verified.clone();
+        match remembered::check_epochs(home, &own, checks.pin, Some(scan.summary.last_time_ms)) {
+            Ok(checked) => scan.summary.report.verified = checked,
             Err(error) => {
                 let comparison = evidence.audit(checks, path, scan).err();
                 return Err(remembered::refusal(path, error, comparison));
             }
-        };
-        scan.summary.report.verified = checked;
-        let audit = evidence.audit(checks, path, scan)?;
-        if let Some(update) = update {
-            update.store();
         }
+        let audit = evidence.audit(checks, path, scan)?;
+        remembered::note_epochs(home, own, checks.pin)?;
         remembered::note(
             home,
             path,
