@@ -2,7 +2,7 @@
 //!
 //! The `blake3` crate fills its lanes with the chunks of one message, so a message of one chunk gets
 //! a fraction of its speed. This module passes chunks of different messages to the same kernels.
-//! They are outside that crate's stable API, so only programs with a lock file should enable it.
+//! They are outside that crate's stable API, so whoever enables this module pins its version.
 
 use crate::Hash;
 use blake3::{
