@@ -48,8 +48,9 @@ export function formatQuery(query) {
 
 /** For an empty result: how a term that may have been meant otherwise was understood. */
 export function hint(query) {
-  const [, unknown] = /(?:^| )([a-z]+):/i.exec(query.get("contains") ?? "") ?? [];
+  const [, unknown] = /(?:^| )(-?[a-z]+):/i.exec(query.get("contains") ?? "") ?? [];
   if (unknown) return `"${unknown}:" was searched as text. The filters are ${NAMES.join(", ")}.`;
+  if (`${query}`.includes("*")) return "* is a wildcard only at the end of a subject.";
   return query.has("field") && "NAME=VALUE matches a JSON field. To find that text, use quotes.";
 }
 
