@@ -25,7 +25,7 @@ pub(crate) struct Filter {
     /// Only entries that were stored with exactly that subject.
     #[arg(long, requires = "subject")]
     exact: bool,
-    /// Only subjects that start with this.
+    /// Only subjects that start with this, and each deletecollection of their Kubernetes collection.
     #[arg(long, value_name = "TEXT")]
     subject_prefix: Option<String>,
     /// Only entries from this sender: the shipper or application that logged them.
@@ -101,7 +101,8 @@ impl Filter {
 
     fn narrow(&self, query: Query) -> Query {
         // Only the subject of a Kubernetes object, which has a slash, has related entries.
-        let is_related = !self.exact && self.subject.as_ref().is_some_and(|it| it.contains('/'));
+        let mut subjects = self.subject.iter().chain(&self.subject_prefix);
+        let is_related = !self.exact && subjects.any(|it| it.contains('/'));
         let pairs = [
             ("subject", self.subject.clone()),
             ("related", is_related.then(|| "true".into())),
@@ -169,6 +170,10 @@ fn no_match(query: &Query) -> String {
     text.extend(filters.map(|(name, value)| format!(" {name}={value:?}")));
     if text.contains('*') {
         text += "; * is no wildcard, use --subject-prefix or --contains";
+    }
+    if query.parameters().any(|(name, _)| name == "until") {
+        text +=
+            "; --until is about when an entry was recorded, --event-until about the event's time";
     }
     text
 }

@@ -83,7 +83,7 @@ function toQuery({ topic, fields, ...others }) {
   if (fields instanceof Map) throw new TypeError("fields must be a plain object");
   query.topic = [topic].flat().map((one) => text("topic", one));
   query.field = Object.entries(fields ?? {}).map(([at, value]) => `${at}=${parameter(at, value)}`);
-  if (query.subject?.includes("/")) query.related ??= true;
+  if ((query.subject ?? query.subjectPrefix)?.includes("/")) query.related ??= true;
   return query;
 }
 

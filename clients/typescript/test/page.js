@@ -125,6 +125,8 @@ async function investigate(page) {
   await assertAccessible(page);
   await search(page, { text: "subject:prod/* responseStatus.code=403 CI Bot" });
   await listed(page, ["denied"]);
+  await search(page, { text: "action:delete subject:prod/secrets/*" });
+  await listed(page, ["ci botdeletecollection"]);
   await search(page, { text: "user:alice" });
   await page.getByText('"user:" was searched as text').waitFor();
   await search(page, { text: 'Actor:"ci bot" contains:patch since:2026-01-01 09:00' });

@@ -1416,8 +1416,8 @@ export interface operations {
                 /** @description Only this subject. */
                 subject?: string;
                 /**
-                 * @description With `subject`: also other events of that Kubernetes object, and each `deletecollection` of
-                 *     its collection.
+                 * @description With `subject` or `subjectPrefix`: also other events of that Kubernetes object, and each
+                 *     `deletecollection` of its collection.
                  */
                 related?: boolean;
                 /** @description Only subjects that start with this. */
@@ -3028,8 +3028,8 @@ export interface operations {
                 /** @description Only this subject. */
                 subject?: string;
                 /**
-                 * @description With `subject`: also other events of that Kubernetes object, and each `deletecollection` of
-                 *     its collection.
+                 * @description With `subject` or `subjectPrefix`: also other events of that Kubernetes object, and each
+                 *     `deletecollection` of its collection.
                  */
                 related?: boolean;
                 /** @description Only subjects that start with this. */

@@ -53,9 +53,9 @@ impl Query {
         self.with("topic", value)
     }
 
-    /// Only subjects that start with this.
+    /// Only subjects that start with this, and the deletion of their Kubernetes collection.
     pub fn subject_prefix(self, value: &str) -> Self {
-        self.with("subjectPrefix", value)
+        self.with("subjectPrefix", value).with("related", true)
     }
 
     /// Only this sender.

@@ -24,7 +24,8 @@ async function get(path) {
 /** One page of the entries that match the query. */
 export async function searchEntries(query) {
   const exact = () => get(`v1/entries?${query}`);
-  if (!query.get("subject")?.includes("/") || query.has("related")) return (await exact()).json();
+  const subject = query.get("subject") ?? query.get("subjectPrefix");
+  if (!subject?.includes("/") || query.has("related")) return (await exact()).json();
   try {
     return await (await get(`v1/entries?${query}&related=true`)).json();
   } catch (error) {

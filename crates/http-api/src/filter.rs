@@ -29,8 +29,8 @@ pub(crate) struct Filter {
     topic: Vec<String>,
     /// Only this subject.
     subject: Option<String>,
-    /// With `subject`: also other events of that Kubernetes object, and each `deletecollection` of
-    /// its collection.
+    /// With `subject` or `subjectPrefix`: also other events of that Kubernetes object, and each
+    /// `deletecollection` of its collection.
     #[param(value_type = Option<bool>)]
     related: Option<String>,
     /// Only subjects that start with this.
@@ -144,6 +144,10 @@ impl Filter {
             return Err(bad("field", text, "is one too many", "send at most 16"));
         }
         let value = |text: &String| match text.split_once('=') {
+            Some((path, _)) if path.ends_with(['!', '<', '>']) && !path.starts_with('/') => {
+                let fix = "only = is supported; if the name really ends so, write a JSON Pointer";
+                Err(bad("field", text, "has an unsupported operator", fix))
+            }
             Some((path, value)) if !path.is_empty() => Ok((path.to_owned(), value.to_owned())),
             _ => Err(bad("field", text, "is not PATH=VALUE", "send one such as user.groups=ops")),
         };
@@ -163,7 +167,7 @@ impl Filter {
         });
         let clipped = |text: &Option<String>| text.as_deref().map(|text| clip_subject(text).into());
         Ok(EventFilter {
-            related: related && self.subject.is_some(),
+            related: related && (self.subject.is_some() || self.subject_prefix.is_some()),
             actor: clipped(&self.actor),
             action: clipped(&self.action),
             outcome: clipped(&self.outcome),

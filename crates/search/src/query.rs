@@ -38,7 +38,8 @@ pub struct Search {
 /// Filters on what an event says.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EventFilter {
-    /// Whether the subject also matches its Kubernetes object and the deletion of its collection.
+    /// Whether a subject or its prefix also matches its Kubernetes object and the deletion of its
+    /// collection.
     pub related: bool,
     /// The actor.
     pub actor: Option<String>,
@@ -73,6 +74,8 @@ impl EventFilter {
         }
         let is =
             |wanted: &Option<String>, value: &Option<String>| wanted.is_none() || wanted == value;
+        let deletes_collection =
+            self.related && fields.action.as_deref() == Some("deletecollection");
         let mut subjects = entry.subject.iter().chain(&fields.object);
         is(&self.actor, &fields.actor)
             && (is(&self.action, &fields.action)
@@ -80,10 +83,11 @@ impl EventFilter {
             && is(&self.outcome, &fields.outcome)
             && self.since_ms.is_none_or(|since| fields.time_ms.is_some_and(|time| since <= time))
             && self.until_ms.is_none_or(|until| fields.time_ms.is_some_and(|time| time < until))
-            && self
-                .subject_prefix
-                .as_ref()
-                .is_none_or(|prefix| subjects.any(|it| it.starts_with(prefix)))
+            && self.subject_prefix.as_deref().is_none_or(|prefix| {
+                let collection =
+                    prefix.rsplit_once('/').filter(|_| deletes_collection).map(|it| it.0);
+                subjects.any(|it| it.starts_with(prefix) || collection == Some(it))
+            })
     }
 
     /// Whether a filter needs the event itself.
@@ -155,6 +159,25 @@ impl Search {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn related_prefix_matches_the_deletion_of_its_collection() {
+        for (prefix, related, action, expected) in [
+            ("prod/secrets/", true, "deletecollection", true),
+            ("prod/secrets/db-", true, "deletecollection", true),
+            ("prod/", true, "deletecollection", true),
+            ("prod/secrets/", false, "deletecollection", false),
+            ("prod/secrets/", true, "list", false),
+            ("prod/secrets-2/", true, "deletecollection", false),
+        ] {
+            let filter =
+                EventFilter { related, subject_prefix: Some(prefix.into()), ..Default::default() };
+            let entry = EntryView { subject: Some("prod/secrets".into()), ..Default::default() };
+            let mut fields = Fields::default();
+            fields.action = Some(action.into());
+            assert_eq!(filter.matches_fields(&entry, fields), expected, "{filter:?} {action}");
+        }
+    }
 
     #[test]
     fn contains_ignores_colour_codes() {

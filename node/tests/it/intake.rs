@@ -461,7 +461,13 @@ async fn application_logs_and_asks_who_did_what_and_who_is_silent() {
     ] {
         assert!(caller.search(query).await.iter().map(|it| &it.id).eq(&ids[expected]), "{query}");
     }
-    for query in ["until=2027", "since=today&until=today", "since=1767225600000000", "field=a"] {
+    for query in [
+        "until=2027",
+        "since=today&until=today",
+        "since=1767225600000000",
+        "field=a",
+        "field=a!%3D1",
+    ] {
         assert_eq!(caller.get(&format!("/v1/entries?{query}")).await.status, 400, "{query}");
     }
     assert_eq!(caller.only("topic=people").await.actor, None);

@@ -123,6 +123,6 @@ def parameters(filters: Filters) -> dict[str, Any]:
         elif value is not None:
             first, _, second = name.partition("_")
             query[first + second.title()] = parameter(name, value)
-    if "/" in query.get("subject", ""):
+    if "/" in query.get("subject", query.get("subjectPrefix", "")):
         query.setdefault("related", "true")
     return query
