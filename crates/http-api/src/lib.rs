@@ -62,7 +62,7 @@ pub use metrics::IntakeMetrics;
 pub use openapi::Description;
 pub use relay::{ACCEPT_POST, PAYLOAD_LIST};
 pub use request::unix_ms;
-pub use router::router;
+pub use router::{internal_router, router};
 pub use shipper::{Sender, is_hec_probe, is_intake_path};
 pub use sources::check_sender;
 pub use writer::{AuthenticatedGateway, RELAYED};

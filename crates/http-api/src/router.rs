@@ -6,7 +6,7 @@ use crate::{
     proposals, receipts, records, request::Api, search, sources, submit,
 };
 use axum::{
-    Json,
+    Json, Router,
     extract::{Request, State},
     response::{IntoResponse, Response},
 };
@@ -31,8 +31,18 @@ pub fn router(
     default_wait_ms: u64,
     description: Description,
 ) -> Layered {
-    let api = Arc::new(Api::new(ledger, default_wait_ms));
-    let paths = OpenApiRouter::new()
+    let paths = openapi::with_documents(documented(), description).merge(page::router());
+    layered(paths, Api::new(ledger, default_wait_ms))
+}
+
+/// As [`router()`], for a server that only gateways call. It leaves out the explorer and Swagger UI,
+/// which add over 4 MB to a binary.
+pub fn internal_router(ledger: Arc<dyn ApiBackend>) -> Layered {
+    layered(documented().into(), Api::new(ledger, 0))
+}
+
+fn documented() -> OpenApiRouter<Arc<Api>> {
+    OpenApiRouter::new()
         .merge(submit::documented())
         .merge(batch::documented())
         .merge(lookup::documented())
@@ -49,9 +59,12 @@ pub fn router(
         .merge(entry_stream::documented())
         .merge(evidence::documented())
         .merge(epochs::documented())
-        .routes(routes!(status));
-    let paths = openapi::with_documents(paths, description)
-        .merge(page::router())
+        .routes(routes!(status))
+}
+
+fn layered(paths: Router<Arc<Api>>, api: Api) -> Layered {
+    let api = Arc::new(api);
+    let paths = paths
         .fallback(async |api, request| unrouted(api, request, ApiError::no_such_path(PATHS)))
         .method_not_allowed_fallback(async |api, request| {
             unrouted(api, request, ApiError::wrong_method(PATHS))

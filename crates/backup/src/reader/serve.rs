@@ -13,7 +13,7 @@ use axum::{
     routing::get,
 };
 use cretoai_control::{keys::SecretKey, tls::server_config};
-use cretoai_http_api::{ApiBackend, Description, Layered, history::HistoryRange, router};
+use cretoai_http_api::{ApiBackend, Layered, history::HistoryRange, internal_router};
 use cretoai_serve::{Arriving, Listener};
 use cretoai_types::PublicKey;
 use std::sync::{Arc, atomic::Ordering};
@@ -32,8 +32,7 @@ pub async fn serve(
     let own = key.public_key().clone();
     let tls = server_config(key, Arc::new(move |peer: &PublicKey| *peer == own), b"http/1.1");
     let tls = tls.map_err(|error| BackupError::Settings(error.to_string()))?;
-    let description = Description { title: "CretoAI history reader", tokens: false, rates: false };
-    let api = router(Arc::new(BucketBackend(Arc::clone(&reader))), 0, description);
+    let api = internal_router(Arc::new(BucketBackend(Arc::clone(&reader))));
     let api = api.within(move |api, request| respond(Arc::clone(&reader), api, request));
     listen(listener.with_tls(tls), api, closing).await;
     Ok(())
