@@ -92,7 +92,7 @@ install-test: ## cargo install from git with and without --locked, and a project
 cross-check: ## type-check the CLI for Windows and macOS, and the node for macOS
 	@scripts/long/cross-check
 
-rollback: ## build 0.1 and 0.2; each takes turns with this commit on one chain (50 min)
+rollback: ## build 0.1 and 0.2; each takes turns with this commit on one chain (20 min after make build)
 	@scripts/long/released rollback
 
 keycloak: ## the gateway's OIDC rules against a real Keycloak; needs Java 17 and Maven (3 min)
