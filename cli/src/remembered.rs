@@ -1,12 +1,12 @@
 //! Records and epoch times that earlier runs verified, in the CLI's directory.
 
 use crate::{
-    evidence::now_ms,
     files,
     known_epochs::{self, Source},
     signed_points,
 };
 use anyhow::{Error, Result};
+use cretoai_control::clock::unix_ms;
 use cretoai_types::{EpochPin, Hash, Receipt, Sequence, decode, encode};
 use cretoai_verify::{
     FileError, Verified,
@@ -143,7 +143,7 @@ fn load_times(home: Option<&Path>, chain_id: Hash) -> Option<(Vec<RecordHeader>,
 
 pub(crate) fn note_epoch_times(home: &Path, chain_id: Hash, times: &[RecordHeader]) {
     let path = times_path(home, chain_id);
-    if let Err(error) = files::write_state(&path, &encode(&(times, now_ms()))) {
+    if let Err(error) = files::write_state(&path, &encode(&(times, unix_ms()))) {
         eprintln!("cretoai: warning: cannot store the epochs' times: {error:#}");
     }
 }

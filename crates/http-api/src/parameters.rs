@@ -3,11 +3,12 @@
 //! The rule: a refusal names the parameter, shows a bounded part of its value, and says what to
 //! send instead.
 
-use crate::{ApiError, Topics, json::abridged, ledger::allowed, request::unix_ms};
+use crate::{ApiError, Topics, json::abridged, ledger::allowed};
 use axum::{
     extract::rejection::{PathRejection, QueryRejection},
     http::StatusCode,
 };
+use cretoai_control::clock::unix_ms;
 use cretoai_types::{Hash, Height, NodeId, Sequence, Topic};
 use cretoai_verify::time::parse_at;
 use std::ops::RangeInclusive;

@@ -1,6 +1,5 @@
 //! Remembers each backup key, so that replacing one in its Secret strands no history.
 
-use super::health::Health;
 use crate::{
     cluster::{apply::Notice, validate::Cluster},
     secrets::{Secrets, text},
@@ -58,17 +57,16 @@ pub(crate) async fn update(client: &Client, cluster: &Cluster) -> Result<Vec<Str
     Ok(ring.map(|key| format!("{:016x}", backup_key_id(&key.0))).collect())
 }
 
-/// Adds a note to `health` if the ring has earlier keys that the node image ignores. Returns an
-/// Event unless the status has the note already.
+/// Adds a note to a condition's message if the ring has earlier keys that the node image ignores.
+/// Returns an Event unless the status has the note already.
 pub(super) fn check_image(
     cluster: &Cluster,
     key_count: usize,
-    health: &mut Health,
+    message: &mut String,
 ) -> Option<Notice> {
     if key_count < 2 || version::at_least(cluster.status.version.as_ref()?, (0, 3)) {
         return None;
     }
-    let (_, _, message) = health.finding.as_mut()?;
     *message = format!("{message}; {OUTDATED}");
     let is_new = !cluster.status.conditions.iter().any(|it| it.message.contains(OUTDATED));
     is_new.then(|| Notice {
@@ -83,6 +81,7 @@ pub(super) fn check_image(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::backup::health::Health;
     use k8s_openapi::jiff::Timestamp;
 
     #[test]
@@ -96,12 +95,12 @@ mod tests {
         ] {
             let mut cluster = crate::testing::cluster(serde_json::json!({ "replicas": 4 }));
             cluster.status.version = version.map(str::to_owned);
-            let finding = Some(("True", "BackupVerified", String::new()));
-            let mut health = Health { last: None, finding, deadline: None };
-            assert_eq!(check_image(&cluster, keys, &mut health).is_some(), warns, "{version:?}");
-            assert!(!health.is_ill());
+            let mut message = String::new();
+            assert_eq!(check_image(&cluster, keys, &mut message).is_some(), warns, "{version:?}");
+            let finding = Some(("True", "BackupVerified", message));
+            let health = Health { last: None, finding, deadline: None };
             cluster.status.conditions.extend(health.condition(&[], 1, Timestamp::UNIX_EPOCH));
-            assert_eq!(check_image(&cluster, keys, &mut health), None);
+            assert_eq!(check_image(&cluster, keys, &mut String::new()), None);
         }
     }
 }

@@ -137,7 +137,9 @@ async fn refresh(
     }
     let health = assess(client, cluster, cron_job.as_ref(), &backups, Timestamp::now()).await;
     let mut health = if refusals.is_empty() { health } else { health.without(&refusals) };
-    notices.extend(keyring::check_image(cluster, keys.len(), &mut health));
+    if let Some((_, _, message)) = &mut health.finding {
+        notices.extend(keyring::check_image(cluster, keys.len(), message));
+    }
     Ok(health)
 }
 
