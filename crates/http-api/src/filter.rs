@@ -144,8 +144,8 @@ impl Filter {
             return Err(bad("field", text, "is one too many", "send at most 16"));
         }
         let value = |text: &String| match text.split_once('=') {
-            Some((path, _)) if path.ends_with(['!', '<', '>']) && !path.starts_with('/') => {
-                let fix = "only = is supported; if the name really ends so, write a JSON Pointer";
+            Some((path, _)) if path.ends_with(['!', '<', '>']) => {
+                let fix = "only = is supported; for a name that ends in !, < or >, use contains";
                 Err(bad("field", text, "has an unsupported operator", fix))
             }
             Some((path, value)) if !path.is_empty() => Ok((path.to_owned(), value.to_owned())),

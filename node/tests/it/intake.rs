@@ -467,6 +467,9 @@ async fn application_logs_and_asks_who_did_what_and_who_is_silent() {
         "since=1767225600000000",
         "field=a",
         "field=a!%3D1",
+        "field=/a!%3D1",
+        "field=/a%3C%3D1",
+        "field=/a%3E%3D1",
     ] {
         assert_eq!(caller.get(&format!("/v1/entries?{query}")).await.status, 400, "{query}");
     }
