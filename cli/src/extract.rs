@@ -39,11 +39,11 @@ pub(crate) struct Options {
     topic: Topic,
     /// The start of the period, inclusive: RFC 3339, or a date for its midnight in UTC. The
     /// default is the start of the chain.
-    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
     since: Option<u64>,
     /// The end of the period, exclusive: for all of March, give April 1. By default the extract is
     /// open-ended, and stops at the newest payload.
-    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
     until: Option<u64>,
     /// How far the records reach past --until, without their data. An anchor must fall into this
     /// time, so it should exceed the monitor's interval. The default is 6m if a monitor has polled

@@ -5,7 +5,7 @@ pub(crate) mod sources;
 
 use crate::print;
 use anyhow::{Result, ensure};
-use clap::Args;
+use clap::{ArgGroup, Args};
 use cretoai_client::{Client, Entries, Query};
 use cretoai_entry::Cursor;
 use cretoai_verify::extract::parse_time;
@@ -17,13 +17,14 @@ const BACKOFF: Duration = Duration::from_millis(200);
 
 /// The flags that `search` and `tail` share, beside the topic.
 #[derive(Args)]
+#[command(group(ArgGroup::new("subjects").args(["subject", "subject_prefix"]).multiple(true)))]
 pub(crate) struct Filter {
     /// Only entries with this subject. For a Kubernetes object, NAMESPACE/RESOURCE/NAME, that
     /// includes each deletecollection of its collection.
     #[arg(long)]
     subject: Option<String>,
-    /// Only entries that were stored with exactly that subject.
-    #[arg(long, requires = "subject")]
+    /// Only entries that were stored with that subject or prefix, and no related ones.
+    #[arg(long, requires = "subjects")]
     exact: bool,
     /// Only subjects that start with this, and each deletecollection of their Kubernetes collection.
     #[arg(long, value_name = "TEXT")]
@@ -51,13 +52,13 @@ pub(crate) struct Filter {
     sha256: Option<String>,
     /// Only entries from this time on: a date, a time (UTC unless it names a zone), an age such as
     /// 1h, yesterday, or Unix milliseconds.
-    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
     since: Option<u64>,
     /// Only events that name this time or a later one.
-    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
     event_since: Option<u64>,
     /// Only events that name an earlier time.
-    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
     event_until: Option<u64>,
     /// Prints time, actor, action, subject, outcome, event time and id instead of the event.
     #[arg(long)]
@@ -72,7 +73,7 @@ pub(crate) struct Options {
     #[command(flatten)]
     filter: Filter,
     /// Only entries before this time.
-    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
     until: Option<u64>,
     /// Prints the newest entry first.
     #[arg(long)]
@@ -229,6 +230,28 @@ mod tests {
     struct Command {
         #[command(flatten)]
         filter: Filter,
+    }
+
+    #[test]
+    fn exact_omits_related_entries_of_a_subject_or_prefix() {
+        let is_related = |arguments: &[&str]| {
+            let query = Command::try_parse_from(arguments).unwrap().filter.narrow(Query::new());
+            query.parameters().any(|(name, _)| name == "related")
+        };
+        for flag in ["--subject=a/b/c", "--subject-prefix=a/b/"] {
+            assert!(is_related(&["", flag]), "{flag}");
+            assert!(!is_related(&["", flag, "--exact"]), "{flag}");
+        }
+        assert!(is_related(&["", "--subject=a/b/c", "--subject-prefix=a/"]));
+        assert!(Command::try_parse_from(["", "--exact"]).is_err());
+    }
+
+    #[test]
+    fn age_may_have_a_minus_sign() {
+        let Command { filter } = Command::try_parse_from(["", "--since", "-1h"]).unwrap();
+        let around = parse_time("90m").unwrap()..parse_time("30m").unwrap();
+        assert!(around.contains(&filter.since.unwrap()));
+        assert!(Command::try_parse_from(["", "--since", "--table"]).is_err());
     }
 
     #[test]

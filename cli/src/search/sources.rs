@@ -18,10 +18,10 @@ pub(crate) struct Options {
     #[arg(long)]
     topic: Vec<String>,
     /// Counts entries from this time on.
-    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
     since: Option<u64>,
     /// Counts entries before this time.
-    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
     until: Option<u64>,
 }
 
