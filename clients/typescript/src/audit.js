@@ -9,6 +9,7 @@ import { only } from "./arguments.js";
 import { CLOCK_SKEW_MS, Coverage, normalize } from "./coverage.js";
 import { asBytes, quoted, refuse, rethrowAs } from "./encoding.js";
 import { compare, scanReceipt, sequencesIn } from "./evidence.js";
+import { openEndWarnings } from "./extract.js";
 import { Policy } from "./policy.js";
 import { date, verifiedGenesis } from "./receipt.js";
 import { scanExtract } from "./scan.js";
@@ -174,7 +175,7 @@ export async function auditExtract(extract, genesis, options = {}) {
     isComplete, restores, gaps, notes, warnings,
   };
   // The text has this warning already, in the extract's own lines.
-  const openEnd = scan.extract.report.match(/\nwarning: (open-ended; .*)/)?.slice(1) ?? [];
+  const openEnd = openEndWarnings(scan.extract);
   return { ...audit, warnings: [...openEnd, ...warnings], report: describe(audit) };
 }
 

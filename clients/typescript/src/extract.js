@@ -407,8 +407,10 @@ async function verifyFrames(frames, genesis, options) {
   const statement =
     `all payloads of topic ${quoted(topic)} from ${date(since)} ${end}: ${payloads}, ` +
     `in records ${first.sequence} to ${last} of chain ${receipt.chainId}`;
-  const open = `nothing is proved after sequence ${last}, recorded at ${date(head.timeMs)}`;
-  const warnings = until === undefined ? [`warning: open-ended; ${open}`] : [];
+  const untilMs = until === undefined ? undefined : Number(until);
+  const lastTimeMs = Number(head.timeMs);
+  const openEnd = openEndWarnings({ untilMs, lastSequence: last, lastTimeMs });
+  const warnings = openEnd.map((warning) => `warning: ${warning}`);
   for (const { chainId, lastKept, fromMs, toMs } of restores) {
     warnings.push(
       `warning: a restore kept chain ${chainId} through record ${lastKept}; entries from ` +
@@ -418,15 +420,27 @@ async function verifyFrames(frames, genesis, options) {
   const result = {
     topic,
     sinceMs: Number(since),
-    untilMs: until === undefined ? undefined : Number(until),
+    untilMs,
     payloads,
     firstSequence: first.sequence,
     lastSequence: last,
-    lastTimeMs: Number(head.timeMs),
+    lastTimeMs,
     receipt,
     restores,
     report: [statement, ...warnings, ...receipt.report.split("\n").slice(1)].join("\n"),
   };
   Object.defineProperty(result, "toJSON", { value: toJSON });
   return { extract: result, chains: lineage.chains, first, last: newest, areDatesChecked };
+}
+
+/**
+ * The warning about an extract's period, if that has no end.
+ *
+ * @param {Pick<Extract, "untilMs" | "lastSequence" | "lastTimeMs">} extract
+ * @returns {string[]}
+ */
+export function openEndWarnings({ untilMs, lastSequence, lastTimeMs }) {
+  if (untilMs !== undefined) return [];
+  const time = date(BigInt(lastTimeMs));
+  return [`open-ended; nothing is proved after sequence ${lastSequence}, recorded at ${time}`];
 }
