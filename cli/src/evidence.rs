@@ -2,11 +2,12 @@
 
 use crate::{read, remembered};
 use anyhow::{Context, Result, ensure};
+use cretoai_control::clock::unix_ms;
 use cretoai_verify::{
     anchor::{Anchors, Policy},
     audit::Evidence,
 };
-use jiff::{SignedDuration, Timestamp};
+use jiff::SignedDuration;
 use std::{
     fmt,
     path::{Path, PathBuf},
@@ -51,13 +52,9 @@ pub(crate) fn parse_duration(text: &str) -> Result<Duration, &'static str> {
     duration.ok_or("use a duration such as 30s, 15m or 24h")
 }
 
-pub(crate) fn now_ms() -> u64 {
-    Timestamp::now().as_millisecond().try_into().unwrap_or(0)
-}
-
 /// What earlier runs verified.
 pub(crate) fn of_home(home: Option<&Path>) -> Evidence {
-    let mut evidence = Evidence::new(now_ms());
+    let mut evidence = Evidence::new(unix_ms());
     if let Some(home) = home {
         remembered::load(home, &mut evidence);
     }

@@ -9,13 +9,14 @@ pub(crate) mod verify;
 
 use crate::{
     epochs::{Form, lineage},
-    evidence::{self, now_ms, parse_duration},
+    evidence::{self, parse_duration},
     files, print,
     prover::Prover,
     remembered,
 };
 use anyhow::{Context, Result, bail, ensure};
 use cretoai_client::{Answer, Client, encoded};
+use cretoai_control::clock::unix_ms;
 use cretoai_types::{EpochPin, Topic};
 use cretoai_verify::{
     Restored,
@@ -183,7 +184,7 @@ async fn first_page(client: &Client, options: &Options) -> Result<Page> {
     let header = Header::read("".as_ref(), &response.body[..]);
     let is_open = header.is_ok_and(|header| header.scope.until_ms.is_none())
         || response.problem().is_some_and(|problem| problem.code == "period_not_reached");
-    if let Some(until) = options.until.filter(|until| is_open && *until <= now_ms()) {
+    if let Some(until) = options.until.filter(|until| is_open && *until <= unix_ms()) {
         let path = format!("/v1/periods:close?until={until}");
         let closed = client.post(&path, "application/json", "".into()).await;
         match closed.and_then(Answer::success) {

@@ -8,12 +8,13 @@ mod metrics;
 
 use crate::{
     epochs::{self, fetch_genesis, fetch_record},
-    evidence::{Incomplete, now_ms, parse_duration},
+    evidence::{Incomplete, parse_duration},
     extract::date,
     print,
 };
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use cretoai_client::Client;
+use cretoai_control::clock::unix_ms;
 use cretoai_types::{EpochPin, Genesis, Hash, Sequence};
 use cretoai_verify::{
     TrustFile,
@@ -149,7 +150,7 @@ pub(crate) async fn run(client: &Client, options: &Options, json: bool) -> Resul
         let poll = timeout(POLL_TIMEOUT, monitor.poll(file.last.map(|it| it.anchor))).await;
         match poll.unwrap_or_else(|_| Err(anyhow!("the server is too slow"))) {
             Ok(Poll::Anchored(anchor, proof)) => {
-                metrics.anchored(&file.append(anchor, now_ms(), proof.as_ref())?);
+                metrics.anchored(&file.append(anchor, unix_ms(), proof.as_ref())?);
                 print(describe(anchor, "anchored", json).as_bytes())?;
             }
             Ok(Poll::Conflict(why, proof)) => {

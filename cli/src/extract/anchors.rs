@@ -1,8 +1,9 @@
 //! Fetches the witnessed anchors of a period. Only `verify --policy` can judge them.
 
-use crate::evidence::{MAX_ANCHORS, now_ms, parse_duration};
+use crate::evidence::{MAX_ANCHORS, parse_duration};
 use anyhow::{Result, ensure};
 use cretoai_client::{Client, Credentials};
+use cretoai_control::clock::unix_ms;
 use cretoai_verify::{
     anchor::{Anchor, WITNESSED_HEADER},
     extract::Cursor,
@@ -71,7 +72,7 @@ impl Source {
         let direct = direct.transpose()?;
         let (client, start) = (direct.as_ref().unwrap_or(server), Instant::now());
         let mut backoff = Duration::from_millis(500);
-        while let Some(end) = until.filter(|end| now_ms().saturating_sub(*end) < RECENT_MS)
+        while let Some(end) = until.filter(|end| unix_ms().saturating_sub(*end) < RECENT_MS)
             && start.elapsed() < self.wait
             && let Some(text) = download(client, end, until).await?
             && closing_time(&text, end).is_none()
