@@ -104,7 +104,8 @@ def check_receipt(flags: Namespace, data: bytes, shared: dict[str, Any]) -> Resu
     else:
         receipt = verify(data, **trust)
     # Only the proof file has the record's time, which exposes a fork that ends before it.
-    proof = proof_beside(flags.file).read_bytes() if flags.file.is_file() else data
+    path = proof_beside(flags.file) if flags.file.is_file() else flags.file
+    proof = None if path == flags.file else path.read_bytes()
     notes, warnings = audit_receipt(data, proof=proof, **shared)
     names = f"{SIGNERS} sequence index payload topic outcome executed_at is_final time_ms"
     statement = fields(receipt, f"{names} data_match") | (
