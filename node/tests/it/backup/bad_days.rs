@@ -329,14 +329,30 @@ fn content(message: &[u8]) -> Option<(usize, usize)> {
     Some((start, length.map_or(0, |length| length.trim().parse().unwrap())))
 }
 
-/// Passes one request on, and its answer back.
-async fn pass(mut client: TcpStream, to: SocketAddr, faults: Arc<Mutex<Faults>>) -> io::Result<()> {
-    let mut request = Vec::new();
-    while content(&request).is_none_or(|(start, length)| request.len() < start + length) {
-        if client.read_buf(&mut request).await? == 0 {
-            return Ok(());
+/// Whether the whole message is there. The response to HEAD has no body, whatever its headers say.
+fn is_complete(message: &[u8], has_body: bool) -> bool {
+    let Some((start, length)) = content(message) else { return false };
+    let head = String::from_utf8_lossy(&message[..start]).to_lowercase();
+    if has_body && head.contains("transfer-encoding: chunked") {
+        return message.ends_with(b"\r\n0\r\n\r\n");
+    }
+    !has_body || message.len() >= start + length
+}
+
+/// Reads by the message's framing: SeaweedFS sometimes closes a connection only at its idle timeout.
+async fn read_message(stream: &mut TcpStream, has_body: bool) -> io::Result<Vec<u8>> {
+    let mut message = Vec::new();
+    while !is_complete(&message, has_body) {
+        if stream.read_buf(&mut message).await? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
         }
     }
+    Ok(message)
+}
+
+/// Passes one request on, and its answer back.
+async fn pass(mut client: TcpStream, to: SocketAddr, faults: Arc<Mutex<Faults>>) -> io::Result<()> {
+    let request = read_message(&mut client, true).await?;
     let (start, _) = content(&request).unwrap();
     let head = String::from_utf8_lossy(&request[..start]).into_owned();
     let fault = {
@@ -344,19 +360,18 @@ async fn pass(mut client: TcpStream, to: SocketAddr, faults: Arc<Mutex<Faults>>)
         let always = faults.always.filter(|(word, _)| head.contains(word));
         always.map(|(_, fault)| fault).or_else(|| faults.next.pop())
     };
-    let mut answer = Vec::new();
-    if let Some(Fault::Says(status, code)) = fault {
+    let mut answer = if let Some(Fault::Says(status, code)) = fault {
         let body = format!("<Error><Code>{code}</Code></Error>");
         let head = format!("HTTP/1.1 {status}\r\nConnection: close\r\nContent-Length: ");
-        answer = format!("{head}{}\r\n\r\n{body}", body.len()).into_bytes();
+        format!("{head}{}\r\n\r\n{body}", body.len()).into_bytes()
     } else {
         let mut server = TcpStream::connect(to).await?;
         let line = request.windows(2).position(|part| part == b"\r\n").unwrap();
         server.write_all(&request[..line]).await?;
         server.write_all(b"\r\nConnection: close").await?;
         server.write_all(&request[line..]).await?;
-        server.read_to_end(&mut answer).await?;
-    }
+        read_message(&mut server, !head.starts_with("HEAD ")).await?
+    };
     match fault {
         Some(Fault::Silent) => return client.read_u8().await.map(drop),
         Some(Fault::Cut) => answer.truncate(answer.len() / 2),
