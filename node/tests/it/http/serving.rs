@@ -52,8 +52,10 @@ async fn stopping_lets_requests_at_work_finish_and_takes_no_new_ones() {
 
 #[tokio::test]
 async fn more_connections_than_places_wait_and_are_served_in_turn() {
-    let ledger = Arc::new(Fake::default());
-    let ports = ports(Some(ledger)).await;
+    // A full port evicts a connection that sends no request within the grace period. These clients
+    // share a thread with the server, so a busy host can delay them for longer than the default.
+    let limits = Limits { share: 64, grace: Duration::from_secs(60), ..Limits::new(64) };
+    let ports = ports_with(Some(Arc::default()), limits).await;
     let to = ports.clients;
     let clients: Vec<_> = (0..300_u32)
         .map(|n| {
