@@ -52,8 +52,6 @@ const CLIENTS: usize = 4_096;
 const PROBES: usize = 128;
 /// How long requests at work may go on when the ports close.
 const DRAIN: Duration = Duration::from_secs(10);
-/// How long a client on a loaded host may take to begin its TLS handshake, and to finish it.
-const HANDSHAKE: Duration = Duration::from_secs(10);
 /// How often Prometheus is told of the certificate, which may have been renewed.
 const SHOW: Duration = Duration::from_secs(10);
 
@@ -301,8 +299,8 @@ pub async fn run_until(
     }
     let limits = Limits {
         drain: DRAIN,
-        first_byte: HANDSHAKE,
-        handshake: HANDSHAKE,
+        first_byte: Limits::CLIENT_HANDSHAKE,
+        handshake: Limits::CLIENT_HANDSHAKE,
         http2_streams: Limits::HTTP2_STREAMS,
         head: Duration::from_millis(arguments.idle_timeout_ms),
         ipv6_prefix: arguments.ipv6_prefix,

@@ -57,6 +57,8 @@ impl Limits {
     pub const IPV6_PREFIX: u8 = 64;
     /// The value of [`Self::http2_streams`] for a port that serves clients.
     pub const HTTP2_STREAMS: u32 = 256;
+    /// The value of [`Self::handshake`] for a port that serves clients, whose hosts may be busy.
+    pub const CLIENT_HANDSHAKE: Duration = Duration::from_secs(10);
 
     /// Bounds for this many connections; a quarter of them for one address.
     #[must_use]

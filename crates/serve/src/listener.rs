@@ -34,6 +34,8 @@ use tokio_rustls::TlsAcceptor;
 
 /// The first byte of a TLS handshake. No request of HTTP begins with it.
 const HANDSHAKE: u8 = 0x16;
+/// The shortest accept queue.
+const MIN_BACKLOG: usize = 128;
 /// The pause in accepting connections after an error.
 const REST: Duration = Duration::from_millis(20);
 
@@ -65,11 +67,13 @@ impl Listener {
         key: &'static str,
         limits: Limits,
     ) -> Result<Self, BindError> {
-        let listener = TcpListener::bind(address).await.map_err(|source| BindError {
-            address,
-            key,
-            source,
-        })?;
+        let failed = |source| BindError { address, key, source };
+        let listener = TcpListener::bind(address).await.map_err(failed)?;
+        // A client that overflows the accept queue waits a second for its SYN to be retransmitted.
+        // A full port can evict all its idle connections once per grace period, so a queue of the
+        // same size does not let a flood delay others for longer than that.
+        let backlog = i32::try_from(limits.places.max(MIN_BACKLOG)).unwrap_or(i32::MAX);
+        SockRef::from(&listener).listen(backlog).map_err(failed)?;
         Ok(Self { listener, limits, tls: None, plain: true })
     }
 
@@ -401,6 +405,21 @@ mod tests {
 
     impl Watch for Nobody {
         fn refused(&self, _: &'static str) {}
+    }
+
+    /// Other systems limit the accept queue to 128 by default.
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn accept_queue_holds_a_burst_up_to_the_connection_limit() {
+        let any = "127.0.0.1:0".parse().unwrap();
+        let listener = Listener::bind(any, "--listen", Limits::new(300)).await.unwrap();
+        let mut clients = Vec::new();
+        while clients.len() < 300 {
+            let connect = TcpStream::connect(listener.local_addr().unwrap());
+            let connected = timeout(Duration::from_secs(10), connect).await;
+            assert!(connected.is_ok(), "the queue is full after {} connections", clients.len());
+            clients.push(connected.unwrap().unwrap());
+        }
     }
 
     #[tokio::test]

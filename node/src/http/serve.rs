@@ -37,7 +37,11 @@ impl Listening {
         let limits = match port {
             // One request to a connection.
             Port::Metrics => Limits { keep_alive: false, head: PROBE_HEAD_LIMIT, ..limits },
-            Port::Client => Limits { http2_streams: Limits::HTTP2_STREAMS, ..limits },
+            Port::Client => Limits {
+                http2_streams: Limits::HTTP2_STREAMS,
+                handshake: Limits::CLIENT_HANDSHAKE,
+                ..limits
+            },
             Port::Control | Port::Quic => limits,
         };
         Self::bind_with(address, key, port, limits).await
