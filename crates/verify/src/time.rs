@@ -14,7 +14,7 @@ fn split_zone(text: &str) -> Result<(&str, Option<TimeZone>), String> {
     let zone = if ["UTC", "GMT", "Z"].iter().any(|utc| name.eq_ignore_ascii_case(utc)) {
         Some(TimeZone::UTC)
     } else if name.contains('/') && name.starts_with(char::is_alphabetic) {
-        let unknown = |_| format!("zone {name:.40} is unknown here; use an offset such as +01:00");
+        let unknown = |_| format!("zone {name:.40} is unknown; use an offset such as +01:00");
         Some(TimeZone::get(name).map_err(unknown)?)
     } else {
         let parser = jiff::fmt::temporal::DateTimeParser::new();
@@ -77,6 +77,11 @@ mod tests {
     use super::*;
 
     #[test]
+    fn zone_names_need_no_system_database() {
+        assert!(jiff::tz::TimeZoneDatabase::bundled().get("Europe/Berlin").is_ok());
+    }
+
+    #[test]
     fn absolute_and_relative_forms_name_the_same_instant() {
         let (midnight, hour) = (1_772_323_200_000, 3_600_000);
         let parse = |text| parse_at(text, midnight + 36 * hour);
@@ -86,6 +91,7 @@ mod tests {
             "2026-03-01\u{a0}00:00:00.000 UTC",
             "2026-03-01 01:00 +01:00",
             "2026-02-28T19:00-0500",
+            "2026-03-01 01:00 Europe/Berlin",
             "Yesterday",
             "36h",
             "1d12h",
