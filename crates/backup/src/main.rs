@@ -18,6 +18,7 @@ use cretoai_backup::{
     file,
     history::{Trust, resolve},
     increment::continued_to,
+    point::parse_timestamp,
     prune::{Retention, Tracked, prune_tracked},
     repository::Repository,
     request::{SERVICE_ACCOUNT, request},
@@ -87,9 +88,9 @@ enum Command {
     Undelete {
         #[command(flatten)]
         place: Place,
-        /// Only what was deleted at or after this time, such as 2026-12-17T16:45:00Z. Without it,
-        /// pruned backups return too.
-        #[arg(long, value_name = "TIME")]
+        /// Only what was deleted at or after this time, such as 2026-12-17T16:45:00Z or 2h.
+        /// Without it, pruned backups return too.
+        #[arg(long, value_name = "TIME", value_parser = parse_timestamp)]
         since: Option<Timestamp>,
     },
     /// List the backups.

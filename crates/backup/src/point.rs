@@ -7,6 +7,7 @@
 use crate::{BackupError, manifest::Manifest};
 use cretoai_archive::Lineage;
 use cretoai_types::{CheckpointCertificate, Sequence};
+use cretoai_verify::extract::parse_time;
 use jiff::Timestamp;
 use std::fmt;
 
@@ -26,6 +27,16 @@ impl fmt::Display for Point {
             Self::Time(time) => write!(f, "time {time}"),
         }
     }
+}
+
+/// Parses a time in any form that searches accept. RFC 3339 keeps its full precision.
+///
+/// # Errors
+/// A sentence that names the accepted forms.
+pub fn parse_timestamp(text: &str) -> Result<Timestamp, String> {
+    text.parse().or_else(|_| {
+        Timestamp::from_millisecond(parse_time(text)?.cast_signed()).map_err(|e| e.to_string())
+    })
 }
 
 /// A checkpoint of a backup, and the history up to it.
@@ -129,6 +140,15 @@ mod tests {
 
     use super::*;
     use cretoai_types::{CheckpointState, Epoch, Hash};
+
+    #[test]
+    fn timestamps_take_the_forms_of_searches() {
+        let parse = |text| parse_timestamp(text).unwrap().to_string();
+        assert_eq!(parse("2026-03-01 08:00 Europe/Berlin"), "2026-03-01T07:00:00Z");
+        assert_eq!(parse("2026-03-01T07:00:00.000001Z"), "2026-03-01T07:00:00.000001Z");
+        assert!(parse_timestamp("1h").unwrap() < Timestamp::now());
+        assert!(parse_timestamp("2027").unwrap_err().contains("not seconds or a year"));
+    }
 
     fn mark(sequence: u64) -> Mark {
         let state = CheckpointState {

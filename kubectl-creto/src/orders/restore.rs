@@ -11,7 +11,8 @@ use crate::{
     error::Error,
 };
 use cretoai_backup::{
-    BackupError, history::LATEST, key::VARIABLE as KEY, restore::open, timeline::Retained,
+    BackupError, history::LATEST, key::VARIABLE as KEY, point::parse_timestamp, restore::open,
+    timeline::Retained,
 };
 use cretoai_crds::{
     Bootstrap, CretoBackup, CretoBackupStatus, CretoCluster, CretoClusterSpec, Destination,
@@ -81,8 +82,8 @@ pub struct Restore {
         value_parser = clap::value_parser!(i64).range(1..))]
     pub sequence: Option<i64>,
     /// Restores up to the last checkpoint that is not after this time, such as
-    /// 2026-12-17T16:45:00Z, and not all of the backup.
-    #[arg(long, value_name = "TIME")]
+    /// 2026-12-17T16:45:00Z or 2h, and not all of the backup. A time without a zone is in UTC.
+    #[arg(long, value_name = "TIME", value_parser = parse_timestamp)]
     pub time: Option<Timestamp>,
     #[command(flatten)]
     pub trial: Trial,

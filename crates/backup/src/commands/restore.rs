@@ -6,7 +6,7 @@ use clap::Args;
 use cretoai_backup::{
     BackupError,
     environment::Environment,
-    point::Point,
+    point::{Point, parse_timestamp},
     repository::Repository,
     restore::{open, restore_timeline},
     rollback::newer_backup,
@@ -33,7 +33,7 @@ pub struct Arguments {
     sequence: Option<u64>,
     /// Restore up to the last checkpoint that is not after this time, such as
     /// 2026-12-17T16:45:00Z.
-    #[arg(long, value_name = "TIME")]
+    #[arg(long, value_name = "TIME", value_parser = parse_timestamp)]
     time: Option<Timestamp>,
     /// A node: its port 9000, and the fingerprint of its key.
     #[arg(long = "node", value_name = "ADDRESS=FINGERPRINT", required = true, value_parser = node)]
