@@ -1,6 +1,7 @@
 //! Atomic file writes: a failure leaves the old content, and no reader sees half a file.
 
 use anyhow::{Context, Result};
+use cretoai_control::files::sync_directory;
 use std::{
     fs::{self, File},
     io::{self, Write},
@@ -16,12 +17,13 @@ pub(crate) fn write(path: &Path, bytes: &[u8]) -> Result<()> {
     written.with_context(|| format!("writing {}", path.display()))
 }
 
-/// Replaces a file of the CLI's own state, and creates its directory.
+/// Replaces a file of the CLI's own state durably, and creates its directory.
 pub(crate) fn write_state(path: &Path, bytes: &[u8]) -> Result<()> {
-    if let Some(directory) = path.parent() {
-        fs::create_dir_all(directory).with_context(|| format!("writing {}", path.display()))?;
-    }
-    write(path, bytes)
+    let Some(directory) = path.parent() else { return write(path, bytes) };
+    let context = || format!("writing {}", path.display());
+    fs::create_dir_all(directory).with_context(context)?;
+    write(path, bytes)?;
+    sync_directory(&path.with_file_name(".")).with_context(context)
 }
 
 fn replace(path: &Path, bytes: &[u8], permissions: Option<fs::Permissions>) -> io::Result<()> {
