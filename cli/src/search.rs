@@ -169,6 +169,12 @@ fn no_match(query: &Query) -> String {
     let filters = query.parameters().filter(|(name, _)| !matches!(*name, "related" | "order"));
     let mut text = "no entries match".to_owned();
     text.extend(filters.map(|(name, value)| format!(" {name}={value:?}")));
+    text
+}
+
+/// [`no_match`], with the flags of `search` that the user may have meant.
+fn no_match_with_hints(query: &Query) -> String {
+    let mut text = no_match(query);
     if text.contains('*') {
         text += "; * is no wildcard, use --subject-prefix or --contains";
     }
@@ -190,7 +196,7 @@ pub(crate) async fn run(client: &Client, options: &Options, json: bool) -> Resul
     let mut entries = client.search(query.clone().with("limit", printer.left.min(PAGE)));
     printer.print(&mut entries).await?;
     match (printer.last, entries.is_done()) {
-        (None, true) => eprintln!("cretoai: {}", no_match(&query)),
+        (None, true) => eprintln!("cretoai: {}", no_match_with_hints(&query)),
         (Some(last), false) => {
             eprintln!("cretoai: there may be more; continue with --cursor {last}")
         }
@@ -223,6 +229,8 @@ pub(crate) async fn follow(
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
+
     use super::*;
     use clap::Parser;
 
@@ -258,7 +266,7 @@ mod tests {
     fn empty_result_names_the_filters_as_understood() {
         for since in ["2026-01-01", "2026-01-01T01:00:00+01:00", "1767225600000"] {
             let Command { filter } = Command::parse_from(["", "--subject=a/* ", "--since", since]);
-            let text = no_match(&filter.narrow(Query::new()));
+            let text = no_match_with_hints(&filter.narrow(Query::new()));
             assert!(text.contains(r#"subject="a/* " since="2026-01-01T00:00:00.000Z"; * is no"#));
         }
     }

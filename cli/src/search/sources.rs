@@ -1,7 +1,7 @@
 //! `cretoai sources`.
 
 use super::{
-    of_topics,
+    no_match, of_topics,
     output::{printable, time},
     with,
 };
@@ -62,7 +62,11 @@ fn table(list: &SourceList) -> String {
 
 pub(crate) async fn run(client: &Client, options: &Options, json: bool) -> Result<()> {
     let period = [("since", options.since.map(time)), ("until", options.until.map(time))];
-    let list = client.sources(&with(of_topics(&options.topic), period)).await?;
+    let query = with(of_topics(&options.topic), period);
+    let list = client.sources(&query).await?;
+    if list.sources.is_empty() {
+        eprintln!("cretoai: {}", no_match(&query));
+    }
     if !list.complete {
         eprintln!("cretoai: the server lacks some records of this period; they are not counted");
     }
