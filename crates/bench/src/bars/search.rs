@@ -28,21 +28,12 @@ const INDEXING: Duration = Duration::from_secs(600);
 
 pub(super) async fn run(bench: &Bench<'_>) -> Result<()> {
     let total = bench.arguments.payloads;
-    let one = async |release| {
-        let node = bench.node(release)?;
-        let mut nodes = Nodes::start(Programs::honest(&node), 1, &bench.directory).await?;
-        let address = nodes.api_addresses()[0];
-        let measured = async {
-            fill(address, 0..total).await?;
-            cpu::idle().await?;
-            lookups(bench, release, &server(address)?).await
-        };
-        let measured = measured.await;
-        nodes.end(measured).await
-    };
+    let has_old = bench.node(Release::Old).is_ok();
+    let old = if has_old { measure(bench, Release::Old).await? } else { [f64::NAN; 8] };
+    let new = measure(bench, Release::New).await?;
     let [subject_p50, subject, digest_p50, digest, actor_p50, actor, cold_p50, cold] =
-        bench.interleaved(one).await?;
-    let bar = bench.node(Release::Old).map_or(Bar::None, |_| Bar::AtMost(3.0));
+        std::array::from_fn(|nth| [old[nth], new[nth]]);
+    let bar = if has_old { Bar::AtMost(3.0) } else { Bar::None };
     table::head(&format!("searches among {total} entries"), ["old", "new"]);
     table::ratio("p50 by subject", subject_p50, table::ms, Bar::None);
     table::ratio("p99 by subject", subject, table::ms, bar);
@@ -54,6 +45,25 @@ pub(super) async fn run(bench: &Bench<'_>) -> Result<()> {
     table::ratio("p50 from a random record", [subject_p50[1], cold_p50[1]], table::ms, Bar::None);
     table::ratio("p99 from a random record", [subject[1], cold[1]], table::ms, Bar::None);
     Ok(())
+}
+
+/// The medians of [`lookups`]. Filling a ledger takes minutes, so all runs search the same one,
+/// each for other values.
+async fn measure(bench: &Bench<'_>, release: Release) -> Result<[f64; 8]> {
+    let node = bench.node(release)?;
+    let mut nodes = Nodes::start(Programs::honest(&node), 1, &bench.directory).await?;
+    let address = nodes.api_addresses()[0];
+    let measured = async {
+        fill(address, 0..bench.arguments.payloads).await?;
+        cpu::idle().await?;
+        let (mut random, mut runs) = (SmallRng::seed_from_u64(0), Vec::new());
+        for _ in 0..bench.arguments.runs {
+            runs.push(lookups(bench, release, &server(address)?, &mut random).await?);
+        }
+        Ok(std::array::from_fn(|nth| middle(runs.iter().map(|figures| figures[nth]))))
+    };
+    let measured = measured.await;
+    nodes.end(measured).await
 }
 
 /// Stores these lines, and waits until the last one is indexed.
@@ -95,8 +105,12 @@ async fn search(server: &Server, name: &str, value: &str) -> Result<f64> {
 
 /// The p50 and p99 by subject, by digest and by actor. The kinds alternate, with random values.
 /// First pages share their blocks, so searches by actor from a random record follow.
-async fn lookups(bench: &Bench<'_>, release: Release, server: &Server) -> Result<[f64; 8]> {
-    let mut random = SmallRng::seed_from_u64(0);
+async fn lookups(
+    bench: &Bench<'_>,
+    release: Release,
+    server: &Server,
+    random: &mut SmallRng,
+) -> Result<[f64; 8]> {
     let mut any = || random.random_range(0..bench.arguments.payloads);
     let mut times = [const { Vec::new() }; 4];
     for _ in 0..bench.arguments.bars.lookups {
