@@ -59,22 +59,20 @@ impl Client {
         Ok(Self { url, token: text("token"), ca: text("ca.crt") })
     }
 
-    /// Sends one event over a new connection, and returns the status.
-    async fn ship(&self) -> Result<u16> {
+    /// Sends one event over a new connection, and says how the response differs from `expected`.
+    async fn ship(&self, expected: u16) -> Result<Result<(), String>> {
         let credentials = Credentials {
             token: Some(self.token.clone()),
             authorities: Some(self.ca.clone().into()),
         };
         let server = Server::new(&self.url, &credentials)?;
-        Ok(server.post(INTAKE, b"event".to_vec(), 1 << 20, REQUEST).await?.status.as_u16())
+        let response = server.post(INTAKE, b"event".to_vec(), 1 << 20, REQUEST).await?;
+        let (status, body) = (response.status, String::from_utf8_lossy(&response.body));
+        Ok(if status == expected { Ok(()) } else { Err(format!("{status}: {body}")) })
     }
 
     async fn ship_until(&self, expected: u16) -> Result<()> {
-        until(LIMIT, &format!("status {expected}"), || async {
-            let status = self.ship().await?;
-            Ok(if status == expected { Ok(()) } else { Err(status.to_string()) })
-        })
-        .await
+        until(LIMIT, &format!("status {expected}"), || self.ship(expected)).await
     }
 }
 
@@ -184,7 +182,7 @@ async fn rotate(lab: &Lab, cluster: &Cluster, old: &Client) -> Result<usize> {
             ticks.tick().await;
             let client = Client::of(cluster, "shipper").await?;
             for client in vec![client.clone(); 5] {
-                requests.spawn(async move { client.ship().await });
+                requests.spawn(async move { client.ship(200).await });
             }
             // The message has the end of the served certificate.
             is_done.set(
@@ -192,8 +190,11 @@ async fn rotate(lab: &Lab, cluster: &Cluster, old: &Client) -> Result<usize> {
                     && cluster.condition("CertificateValid", "True", LIMIT).await? != served,
             );
         }
-        for status in requests.join_all().await {
-            ensure!(matches!(status, Ok(200)), "a request failed during the rotation: {status:?}");
+        for result in requests.join_all().await {
+            ensure!(
+                matches!(result, Ok(Ok(()))),
+                "a request failed during the rotation: {result:?}"
+            );
             count.set(count.get() + 1);
         }
         anyhow::Ok(())
@@ -213,7 +214,7 @@ async fn rotate(lab: &Lab, cluster: &Cluster, old: &Client) -> Result<usize> {
         Ok(if is_done.get() { Ok(()) } else { Err("an old one is in use".to_owned()) })
     });
     tokio::try_join!(load, published)?;
-    ensure!(old.ship().await? == 200, "the old token has no overlap");
+    ensure!(old.ship(200).await?.is_ok(), "the old token has no overlap");
     Ok(count.get() + 1)
 }
 
