@@ -58,7 +58,8 @@ use_compiler_cache() {
     # The server stays after us: nothing of ours, least of all our output, may be open in it.
     if setsid sccache --start-server </dev/null >/dev/null 2>&1 3>&- 9>&-; then started_cache=yes; fi
     if timeout 30 sccache --show-stats >/dev/null 2>&1; then
-        export RUSTC_WRAPPER=sccache CC="sccache gcc" CXX="sccache g++"
+        # The cc crate applies it to C and C++ too. Setting CC would invalidate earlier builds.
+        export RUSTC_WRAPPER=sccache
     else
         say "no compiler cache: sccache failed to start"
         unset SCCACHE_DIR SCCACHE_CACHE_SIZE SCCACHE_IDLE_TIMEOUT
