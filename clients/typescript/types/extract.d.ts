@@ -38,6 +38,13 @@ export function walkExtract(extract: Source, genesis: Chain, options: Parameters
     areDatesChecked: boolean;
 }>;
 /**
+ * The warning about an extract's period, if that has no end.
+ *
+ * @param {Pick<Extract, "untilMs" | "lastSequence" | "lastTimeMs">} extract
+ * @returns {string[]}
+ */
+export function openEndWarnings({ untilMs, lastSequence, lastTimeMs }: Pick<Extract, "untilMs" | "lastSequence" | "lastTimeMs">): string[];
+/**
  * An extract: its bytes, a `Blob` or `File`, or a stream of bytes such as `fs.createReadStream`.
  */
 export type Source = Uint8Array | ArrayBuffer | Blob | AsyncIterable<Uint8Array>;
