@@ -3,13 +3,14 @@
 use super::{backend::QuorumBackend, members::Node};
 use axum::http::{Request, StatusCode, header};
 use cretoai_client::{
-    Answer,
+    Answer, Error,
     api::{Batch, BatchAnswers, BatchedPayload, Problem},
 };
 use cretoai_control::api::encode_base64;
 use cretoai_http_api::{ACCEPT_POST, ApiError, PAYLOAD_LIST, RELAYED, not_final};
 use cretoai_types::{Hash, Outcome, Payload, encode};
 use std::{
+    collections::BTreeSet,
     sync::atomic::{AtomicBool, Ordering::Relaxed},
     time::Duration,
 };
@@ -25,8 +26,10 @@ const BACKOFF: Duration = Duration::from_millis(50);
 
 /// Why a node did not accept a batch.
 enum Refused {
-    /// It is busy or slow, and may accept the batch soon.
+    /// It is busy, and may accept the batch soon.
     Busy,
+    /// It did not respond in time.
+    Timeout,
     /// It accepts no payloads.
     Unavailable(String),
 }
@@ -52,16 +55,23 @@ fn json_batch(payloads: &[&Payload]) -> Option<Vec<u8>> {
     serde_json::to_vec(&Batch { payloads: payloads.iter().map(batched).collect() }).ok()
 }
 
-async fn post(node: &Node, content_type: &str, body: Vec<u8>) -> Result<Answer, Refused> {
+async fn post(
+    node: &Node,
+    content_type: &str,
+    body: Vec<u8>,
+    limit: Duration,
+) -> Result<Answer, Refused> {
     let request = Request::post("/v1/payloads:batch?wait=0")
         .header(header::CONTENT_TYPE, content_type)
         .header(RELAYED, "1");
     let request = request.body(body.into()).map_err(|_| Refused::Busy)?;
     let _permit = node.submissions.acquire().await;
-    node.server.exchange(request, RESPONSE_BYTES, HEDGE).await.map_err(|error| {
+    node.server.exchange(request, RESPONSE_BYTES, limit).await.map_err(|error| {
         // The node may return with an older release.
         node.accepts_binary.store(false, Relaxed);
-        if error.may_have_arrived() {
+        if matches!(error, Error::Silent { .. }) {
+            Refused::Timeout
+        } else if error.may_have_arrived() {
             Refused::Busy
         } else {
             Refused::Unavailable(error.to_string())
@@ -70,9 +80,9 @@ async fn post(node: &Node, content_type: &str, body: Vec<u8>) -> Result<Answer, 
 }
 
 /// Sends payloads to one node, one batch after the other, so that its lane keeps their order.
-async fn relay(node: &Node, payloads: &[&Payload]) -> Result<(), Refused> {
+async fn relay(node: &Node, payloads: &[&Payload], limit: Duration) -> Result<(), Refused> {
     if node.accepts_binary.load(Relaxed) {
-        match post(node, PAYLOAD_LIST, encode(&payloads)).await?.status {
+        match post(node, PAYLOAD_LIST, encode(&payloads), limit).await?.status {
             StatusCode::ACCEPTED => return Ok(()),
             StatusCode::TOO_MANY_REQUESTS => return Err(Refused::Busy),
             // Every release takes JSON, and gives a result for each payload.
@@ -80,8 +90,8 @@ async fn relay(node: &Node, payloads: &[&Payload]) -> Result<(), Refused> {
         }
     }
     for batch in payloads.chunks(BATCH) {
-        let response =
-            post(node, "application/json", json_batch(batch).ok_or(Refused::Busy)?).await?;
+        let body = json_batch(batch).ok_or(Refused::Busy)?;
+        let response = post(node, "application/json", body, limit).await?;
         let is_offered = response.header(ACCEPT_POST.as_str()) == Some(PAYLOAD_LIST);
         node.accepts_binary.store(is_offered, Relaxed);
         if let Some(problem) = response.problem() {
@@ -128,13 +138,19 @@ impl QuorumBackend {
         tokio::select! {
             biased;
             ids = timeout(limit, in_order) => ids.map_err(|_| not_final())?,
-            error = self.relay_in_turn(payloads, &executed) => Err(error),
+            error = self.relay_in_turn(payloads, &executed, limit) => Err(error),
         }
     }
 
     /// Sends what has not executed to one node after the other. Ends only if all are unavailable.
-    async fn relay_in_turn(&self, payloads: &[Payload], executed: &[AtomicBool]) -> ApiError {
+    async fn relay_in_turn(
+        &self,
+        payloads: &[Payload],
+        executed: &[AtomicBool],
+        limit: Duration,
+    ) -> ApiError {
         let (nodes, mut unavailable) = (self.nodes(), 0);
+        let (w, mut timed_out) = (self.chain.members().w(), BTreeSet::new());
         for (attempt, node) in nodes.iter().cycle().enumerate() {
             let mut pending = Vec::new();
             for (payload, executed) in payloads.iter().zip(executed) {
@@ -143,9 +159,16 @@ impl QuorumBackend {
             if attempt > 0 {
                 self.metrics.repeated.inc_by(pending.len() as u64);
             }
-            let pause = match relay(node, &pending).await {
+            // If `w` nodes are slow, a correct one is, so the cause is load. Cancelling further
+            // requests would only add new connections and handshakes to it.
+            let limit = if timed_out.len() < w { HEDGE } else { limit };
+            let pause = match relay(node, &pending, limit).await {
                 Ok(()) => HEDGE,
                 Err(Refused::Busy) => BACKOFF,
+                Err(Refused::Timeout) => {
+                    timed_out.insert(node.id);
+                    BACKOFF
+                }
                 Err(Refused::Unavailable(why)) => {
                     unavailable += 1;
                     if unavailable < nodes.len() {

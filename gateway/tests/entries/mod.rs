@@ -2,7 +2,7 @@
 
 use crate::world::{
     Gateway,
-    Manner::{self, Denies, Full, Honest, Lies, Pruned},
+    Manner::{self, Denies, Full, Honest, Lies, Overloaded, Pruned},
     World, gateway, server,
 };
 use cretoai_client::Answer;
@@ -61,6 +61,13 @@ async fn intake_succeeds_only_for_entries_in_agreed_records() {
     let (_world, gateway) = setup([Lies, Full, Full, Full], &[]).await;
     let response = ingest(&gateway).await;
     assert_eq!((response.status.as_u16(), response.header("retry-after")), (503, Some("1")));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn intake_stops_hedging_when_all_nodes_are_slow() {
+    let (_world, gateway) = setup([Overloaded; 4], &[]).await;
+    let response = ingest(&gateway).await;
+    assert_eq!(response.status, 200, "{}", response.message());
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

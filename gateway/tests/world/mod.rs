@@ -97,6 +97,8 @@ pub enum Manner {
     Denies,
     /// The node takes 700 ms to look a payload up.
     Loaded,
+    /// The node takes 1.2 s to accept a payload, and drops it if the request is cancelled.
+    Overloaded,
 }
 
 /// One decision: its record and its proof.
@@ -328,6 +330,10 @@ impl Ledger for Node {
                 Manner::Busy => {
                     self.shared.take_in(self.index, id);
                     tokio::time::sleep(Duration::from_millis(20)).await;
+                    self.shared.decide(payload)
+                }
+                Manner::Overloaded => {
+                    tokio::time::sleep(Duration::from_millis(1_200)).await;
                     self.shared.decide(payload)
                 }
                 _ => self.shared.decide(payload),
