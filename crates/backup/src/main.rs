@@ -90,7 +90,7 @@ enum Command {
         place: Place,
         /// Only what was deleted at or after this time, such as 2026-12-17T16:45:00Z or 2h.
         /// Without it, pruned backups return too.
-        #[arg(long, value_name = "TIME", value_parser = parse_timestamp)]
+        #[arg(long, value_name = "TIME", value_parser = parse_timestamp, allow_hyphen_values = true)]
         since: Option<Timestamp>,
     },
     /// List the backups.

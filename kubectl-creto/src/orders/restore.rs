@@ -83,7 +83,7 @@ pub struct Restore {
     pub sequence: Option<i64>,
     /// Restores up to the last checkpoint that is not after this time, such as
     /// 2026-12-17T16:45:00Z or 2h, and not all of the backup. A time without a zone is in UTC.
-    #[arg(long, value_name = "TIME", value_parser = parse_timestamp)]
+    #[arg(long, value_name = "TIME", value_parser = parse_timestamp, allow_hyphen_values = true)]
     pub time: Option<Timestamp>,
     #[command(flatten)]
     pub trial: Trial,

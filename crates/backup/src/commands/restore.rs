@@ -32,8 +32,8 @@ pub struct Arguments {
     #[arg(long, value_name = "NUMBER", conflicts_with = "time")]
     sequence: Option<u64>,
     /// Restore up to the last checkpoint that is not after this time, such as
-    /// 2026-12-17T16:45:00Z.
-    #[arg(long, value_name = "TIME", value_parser = parse_timestamp)]
+    /// 2026-12-17T16:45:00Z or 2h. A time without a zone is in UTC.
+    #[arg(long, value_name = "TIME", value_parser = parse_timestamp, allow_hyphen_values = true)]
     time: Option<Timestamp>,
     /// A node: its port 9000, and the fingerprint of its key.
     #[arg(long = "node", value_name = "ADDRESS=FINGERPRINT", required = true, value_parser = node)]
