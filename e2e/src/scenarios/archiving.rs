@@ -18,7 +18,7 @@ use crate::{
 use anyhow::{Context, Result, ensure};
 use serde_json::json;
 use std::time::{Duration, Instant};
-use tokio::process::Command;
+use tokio::{process::Command, sync::Mutex};
 
 const MAX_LAG: Duration = Duration::from_secs(20);
 /// Five clients that pause this long submit at most 100 payloads a second.
@@ -28,23 +28,33 @@ const DELETION: Duration = Duration::from_secs(120);
 
 pub async fn namespace_lost(lab: &mut Lab) -> Result<String> {
     let s3 = s3(lab).await?;
-    let (bare, whole) = tokio::join!(isolated(lab, &s3, false), isolated(lab, &s3, true));
+    // The rotation allows no failed request at a fixed rate, so the other load waits for its end.
+    let turn = Mutex::new(());
+    let rotation = turn.lock().await;
+    let whole = isolated(lab, "file", async |namespace, operator| {
+        Box::pin(recovery::play(lab, &s3, namespace, operator, rotation)).await
+    });
+    let bare = isolated(lab, "lost", async |namespace, operator| {
+        drop(turn.lock().await);
+        Box::pin(play(lab, &s3, namespace, operator)).await
+    });
+    let (bare, whole) = tokio::join!(bare, whole);
     Ok(format!("{}; {}", bare?, whole?))
 }
 
-/// Plays a disaster in a namespace of its own, with or without a recovery file.
-async fn isolated(lab: &Lab, s3: &S3, has_file: bool) -> Result<String> {
-    let namespace = format!("{}-{}", lab.cluster.namespace, if has_file { "file" } else { "lost" });
+/// Plays a disaster in a namespace of its own.
+async fn isolated(
+    lab: &Lab,
+    suffix: &str,
+    disaster: impl AsyncFnOnce(&str, &Installation) -> Result<String>,
+) -> Result<String> {
+    let namespace = format!("{}-{suffix}", lab.cluster.namespace);
     let operator = Installation {
         release: "creto".into(),
         namespace: format!("{namespace}-system"),
         watches: Some(namespace.clone()),
     };
-    let result = if has_file {
-        Box::pin(recovery::play(lab, s3, &namespace, &operator)).await
-    } else {
-        Box::pin(play(lab, s3, &namespace, &operator)).await
-    };
+    let result = disaster(&namespace, &operator).await;
     let cleaned = async {
         operator.uninstall(&lab.settings).await?;
         tokio::try_join!(

@@ -27,6 +27,7 @@ use std::{
 };
 use tokio::{
     process::Command,
+    sync::MutexGuard,
     task::JoinSet,
     time::{interval, sleep},
 };
@@ -218,11 +219,13 @@ async fn rotate(lab: &Lab, cluster: &Cluster, old: &Client) -> Result<usize> {
     Ok(count.get() + 1)
 }
 
+/// Releases `rotation` once the credentials are rotated.
 pub(super) async fn play(
     lab: &Lab,
     s3: &S3,
     namespace: &str,
     operator: &Installation,
+    rotation: MutexGuard<'_, ()>,
 ) -> Result<String> {
     restricted_namespace(&lab.client, namespace).await?;
     restricted_namespace(&lab.client, &operator.namespace).await?;
@@ -255,6 +258,7 @@ pub(super) async fn play(
         .await?;
     cluster.condition("RecoveryFileCurrent", "True", LIMIT).await?;
     let mut events = 1 + rotate(lab, &cluster, &old).await?;
+    drop(rotation);
     let current = Client::of(&cluster, "shipper").await?;
     cluster.condition("RecoveryFileCurrent", "False", LIMIT).await?;
 
