@@ -3,33 +3,32 @@
 use super::{backend::QuorumBackend, members::Node};
 use axum::http::{Request, StatusCode, header};
 use cretoai_client::{
-    Answer, Error,
+    Answer, Rule,
     api::{Batch, BatchAnswers, BatchedPayload, Problem},
+    race,
 };
 use cretoai_control::api::encode_base64;
 use cretoai_http_api::{ACCEPT_POST, ApiError, PAYLOAD_LIST, RELAYED, not_final};
 use cretoai_types::{Hash, Outcome, Payload, encode};
 use std::{
-    collections::BTreeSet,
     sync::atomic::{AtomicBool, Ordering::Relaxed},
     time::Duration,
 };
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 /// The most payloads in a JSON batch.
 const BATCH: usize = 256;
 /// The size of the largest response to a batch, in bytes.
 const RESPONSE_BYTES: usize = 1 << 20;
-/// How long a node has to accept a batch, and then to get it ordered, before the next node gets it.
+/// How long a node has to accept a batch and get it ordered, before the next node gets it too.
 const HEDGE: Duration = Duration::from_secs(1);
-const BACKOFF: Duration = Duration::from_millis(50);
 
 /// Why a node did not accept a batch.
 enum Refused {
     /// It is busy, and may accept the batch soon.
     Busy,
-    /// It did not respond in time.
-    Timeout,
+    /// The connection failed before the request was sent.
+    Unreachable(String),
     /// It accepts no payloads.
     Unavailable(String),
 }
@@ -69,12 +68,10 @@ async fn post(
     node.server.exchange(request, RESPONSE_BYTES, limit).await.map_err(|error| {
         // The node may return with an older release.
         node.accepts_binary.store(false, Relaxed);
-        if matches!(error, Error::Silent { .. }) {
-            Refused::Timeout
-        } else if error.may_have_arrived() {
+        if error.may_have_arrived() {
             Refused::Busy
         } else {
-            Refused::Unavailable(error.to_string())
+            Refused::Unreachable(error.to_string())
         }
     })
 }
@@ -104,6 +101,45 @@ async fn relay(node: &Node, payloads: &[&Payload], limit: Duration) -> Result<()
         }
     }
     Ok(())
+}
+
+/// Makes attempts until `limit` has passed or all nodes are unavailable. `send` gets the number of
+/// the attempt, which goes to the node at that index modulo `nodes`; `is_alive` gets the index.
+///
+/// A slow attempt continues, because cancelling it would close its connection. The attempts in
+/// flight, each with a copy of the batch, grow by at most one per [`HEDGE`].
+async fn hedge<F: Future<Output = Result<(), Refused>>>(
+    nodes: usize,
+    limit: Duration,
+    send: impl Fn(usize) -> F,
+    is_alive: impl Fn(usize) -> bool,
+) -> ApiError {
+    if nodes == 0 {
+        return ApiError::not_ready("this gateway knows no nodes");
+    }
+    let unavailable: Vec<AtomicBool> = (0..nodes).map(|_| AtomicBool::new(false)).collect();
+    let (unavailable, send, is_alive) = (&unavailable, &send, &is_alive);
+    let attempt = move |nth: usize| async move {
+        let (index, result) = (nth % nodes, send(nth).await);
+        let is_accepted = result.is_ok();
+        let why = match result {
+            Err(Refused::Unavailable(why)) => Some(why),
+            Err(Refused::Unreachable(why)) if !is_alive(index) => Some(why),
+            Ok(()) | Err(Refused::Busy | Refused::Unreachable(_)) => None,
+        };
+        unavailable[index].store(why.is_some(), Relaxed);
+        if is_accepted {
+            // The records give the outcome. Returning would start the next attempt at once.
+            std::future::pending::<()>().await;
+        }
+        why.filter(|_| unavailable.iter().all(|node| node.load(Relaxed)))
+    };
+    let rule = Rule { again: HEDGE, longer: Duration::ZERO, servers: nodes };
+    let is_fatal = |why: &Option<String>| why.is_some();
+    let why = race(rule, Instant::now() + limit, attempt, is_fatal).await.flatten();
+    why.map_or_else(not_final, |why| {
+        ApiError::not_ready(&format!("no node accepts payloads now; last error: {why}"))
+    })
 }
 
 impl QuorumBackend {
@@ -142,16 +178,15 @@ impl QuorumBackend {
         }
     }
 
-    /// Sends what has not executed to one node after the other. Ends only if all are unavailable.
+    /// Sends what has not executed to one node after the other. Ends only with a failure.
     async fn relay_in_turn(
         &self,
         payloads: &[Payload],
         executed: &[AtomicBool],
         limit: Duration,
     ) -> ApiError {
-        let (nodes, mut unavailable) = (self.nodes(), 0);
-        let (w, mut timed_out) = (self.chain.members().w(), BTreeSet::new());
-        for (attempt, node) in nodes.iter().cycle().enumerate() {
+        let nodes = &self.nodes();
+        let send = move |attempt: usize| async move {
             let mut pending = Vec::new();
             for (payload, executed) in payloads.iter().zip(executed) {
                 pending.extend((!executed.load(Relaxed)).then_some(payload));
@@ -159,28 +194,67 @@ impl QuorumBackend {
             if attempt > 0 {
                 self.metrics.repeated.inc_by(pending.len() as u64);
             }
-            // If `w` nodes are slow, a correct one is, so the cause is load. Cancelling further
-            // requests would only add new connections and handshakes to it.
-            let limit = if timed_out.len() < w { HEDGE } else { limit };
-            let pause = match relay(node, &pending, limit).await {
-                Ok(()) => HEDGE,
-                Err(Refused::Busy) => BACKOFF,
-                Err(Refused::Timeout) => {
-                    timed_out.insert(node.id);
-                    BACKOFF
-                }
-                Err(Refused::Unavailable(why)) => {
-                    unavailable += 1;
-                    if unavailable < nodes.len() {
-                        continue;
-                    }
-                    let detail = format!("no node accepts payloads now; last error: {why}");
-                    return ApiError::not_ready(&detail);
-                }
-            };
-            unavailable = 0;
-            sleep(pause).await;
-        }
-        ApiError::not_ready("this gateway knows no nodes")
+            relay(&nodes[attempt % nodes.len()], &pending, limit).await
+        };
+        let is_alive = move |index: usize| self.chain.followed().contains(&nodes[index].id);
+        hedge(nodes.len(), limit, send, is_alive).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::cell::RefCell;
+    use tokio::time::sleep;
+
+    const LIMIT: Duration = Duration::from_secs(5);
+
+    /// `script` gives each attempt's duration in milliseconds and its result. Returns the error,
+    /// and the accepted attempts, each with the whole seconds that had passed.
+    async fn run(
+        nodes: usize,
+        is_alive: bool,
+        script: fn(usize) -> (u64, Result<(), Refused>),
+    ) -> (ApiError, Vec<(usize, u64)>) {
+        let (start, accepted) = (Instant::now(), &RefCell::new(Vec::new()));
+        let send = move |nth: usize| async move {
+            let (duration_ms, result) = script(nth);
+            sleep(Duration::from_millis(duration_ms)).await;
+            result.map(|()| accepted.borrow_mut().push((nth, start.elapsed().as_secs())))
+        };
+        let error = hedge(nodes, LIMIT, send, |_| is_alive).await;
+        (error, accepted.take())
+    }
+
+    fn unavailable(why: &str) -> ApiError {
+        ApiError::not_ready(&format!("no node accepts payloads now; last error: {why}"))
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn slow_attempts_continue_and_a_silent_node_blocks_no_other() {
+        let result = run(4, true, |nth| ([2_500, 2_500, 60_000, 10][nth % 4], Ok(()))).await;
+        assert_eq!(result, (not_final(), vec![(0, 2), (3, 3), (1, 3)]));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn accepted_batch_is_repeated_once_per_interval() {
+        let (_, accepted) = run(4, true, |_| (10, Ok(()))).await;
+        assert_eq!(accepted, [(0, 0), (1, 1), (2, 2), (3, 3), (4, 4)]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn failed_connect_is_retried_only_while_the_node_is_alive() {
+        let script = |nth: usize| match nth {
+            0 => (10, Err(Refused::Unreachable("refused".into()))),
+            _ => (10, Ok(())),
+        };
+        assert_eq!(run(1, true, script).await.1.first(), Some(&(1, 0)));
+        assert_eq!(run(1, false, script).await, (unavailable("refused"), Vec::new()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn request_fails_once_every_node_is_unavailable() {
+        let (error, _) = run(4, true, |nth| (10, Err(Refused::Unavailable(nth.to_string())))).await;
+        assert_eq!(error, unavailable("3"));
     }
 }

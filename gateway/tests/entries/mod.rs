@@ -64,7 +64,7 @@ async fn intake_succeeds_only_for_entries_in_agreed_records() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn intake_stops_hedging_when_all_nodes_are_slow() {
+async fn intake_succeeds_when_all_nodes_are_slow() {
     let (_world, gateway) = setup([Overloaded; 4], &[]).await;
     let response = ingest(&gateway).await;
     assert_eq!(response.status, 200, "{}", response.message());
