@@ -75,31 +75,54 @@ pub(crate) fn period(
     ends: [(&'static str, Option<&str>); 2],
     now_ms: u64,
 ) -> Result<[Option<u64>; 2], ApiError> {
-    /// The years 2000 and 10000.
-    const PLAUSIBLE: std::ops::Range<u64> = 946_684_800_000..253_402_300_800_000;
-    let refuse = |(field, text): (&'static str, Option<&str>), why: &str, fix: &str| {
-        let detail = format!("{field}={:?} {why}", abridged(text.unwrap_or_default()));
-        ApiError::new(StatusCode::BAD_REQUEST, "bad_parameter", detail).field(field).fix(fix)
-    };
-    let [since, until] = ends.map(|end| {
-        end.1
-            .map(|text| typed_time(text, now_ms))
-            .transpose()
-            .map_err(|fix| refuse(end, "is not a time", &fix))
-    });
-    let fix = "send a date such as 2026-03-01; a number means Unix milliseconds";
-    match [since?, until?] {
-        [Some(since), _] if since >= PLAUSIBLE.end => {
-            Err(refuse(ends[0], "is after the year 9999", fix))
-        }
-        [_, Some(until)] if until < PLAUSIBLE.start => {
-            Err(refuse(ends[1], "is before the year 2000", fix))
-        }
-        [Some(since), Some(until)] if until <= since => Err(refuse(
+    match plausible_times(ends, now_ms)? {
+        [Some(since), Some(until)] if until <= since => Err(bad_time(
             ends[1],
             "is not after the start, so the period is empty",
             "the end is exclusive: for one day, name the next day",
         )),
+        period => Ok(period),
+    }
+}
+
+/// As [`period`], but the two ends may be equal.
+pub(crate) fn period_or_instant(
+    ends: [(&'static str, Option<&str>); 2],
+    now_ms: u64,
+) -> Result<[Option<u64>; 2], ApiError> {
+    match plausible_times(ends, now_ms)? {
+        [Some(since), Some(until)] if until < since => {
+            Err(bad_time(ends[1], "is before the start", "send the earlier time as the start"))
+        }
+        period => Ok(period),
+    }
+}
+
+fn bad_time((field, text): (&'static str, Option<&str>), why: &str, fix: &str) -> ApiError {
+    let detail = format!("{field}={:?} {why}", abridged(text.unwrap_or_default()));
+    ApiError::new(StatusCode::BAD_REQUEST, "bad_parameter", detail).field(field).fix(fix)
+}
+
+fn plausible_times(
+    ends: [(&'static str, Option<&str>); 2],
+    now_ms: u64,
+) -> Result<[Option<u64>; 2], ApiError> {
+    /// The years 2000 and 10000.
+    const PLAUSIBLE: std::ops::Range<u64> = 946_684_800_000..253_402_300_800_000;
+    let [since, until] = ends.map(|end| {
+        end.1
+            .map(|text| typed_time(text, now_ms))
+            .transpose()
+            .map_err(|fix| bad_time(end, "is not a time", &fix))
+    });
+    let fix = "send a date such as 2026-03-01; a number means Unix milliseconds";
+    match [since?, until?] {
+        [Some(since), _] if since >= PLAUSIBLE.end => {
+            Err(bad_time(ends[0], "is after the year 9999", fix))
+        }
+        [_, Some(until)] if until < PLAUSIBLE.start => {
+            Err(bad_time(ends[1], "is before the year 2000", fix))
+        }
         period => Ok(period),
     }
 }
