@@ -4,11 +4,11 @@ use anyhow::{Context, Result};
 use cretoai_control::files::sync_directory;
 use std::{
     fs::{self, File},
-    io::{self, Write},
+    io::{self, ErrorKind, Write},
     path::Path,
 };
 
-/// Replaces a file. A device, a pipe or a symbolic link is written through instead.
+/// Replaces a file durably. A device, a pipe or a symbolic link is written through instead.
 pub(crate) fn write(path: &Path, bytes: &[u8]) -> Result<()> {
     let written = match fs::symlink_metadata(path) {
         Ok(old) if !old.is_file() => fs::write(path, bytes),
@@ -17,13 +17,21 @@ pub(crate) fn write(path: &Path, bytes: &[u8]) -> Result<()> {
     written.with_context(|| format!("writing {}", path.display()))
 }
 
-/// Replaces a file of the CLI's own state durably, and creates its directory.
+/// Replaces a file of the CLI's own state, and creates its directory.
 pub(crate) fn write_state(path: &Path, bytes: &[u8]) -> Result<()> {
-    let Some(directory) = path.parent() else { return write(path, bytes) };
-    let context = || format!("writing {}", path.display());
-    fs::create_dir_all(directory).with_context(context)?;
-    write(path, bytes)?;
-    sync_directory(&path.with_file_name(".")).with_context(context)
+    if let Some(directory) = path.parent() {
+        fs::create_dir_all(directory).with_context(|| format!("writing {}", path.display()))?;
+    }
+    write(path, bytes)
+}
+
+/// Makes a rename to `path` durable, where that is possible: a directory may be writable but not
+/// readable, and some file systems cannot sync one.
+pub(crate) fn sync_parent(path: &Path) -> io::Result<()> {
+    sync_directory(&path.with_file_name(".")).or_else(|error| match error.kind() {
+        ErrorKind::PermissionDenied | ErrorKind::InvalidInput | ErrorKind::Unsupported => Ok(()),
+        _ => Err(error),
+    })
 }
 
 fn replace(path: &Path, bytes: &[u8], permissions: Option<fs::Permissions>) -> io::Result<()> {
@@ -38,5 +46,6 @@ fn replace(path: &Path, bytes: &[u8], permissions: Option<fs::Permissions>) -> i
         .and_then(|()| file.write_all(bytes))
         .and_then(|()| file.sync_all())
         .and_then(|()| fs::rename(&temporary, path));
-    written.inspect_err(|_| drop(fs::remove_file(&temporary)))
+    written.inspect_err(|_| drop(fs::remove_file(&temporary)))?;
+    sync_parent(path)
 }

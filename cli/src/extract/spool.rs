@@ -1,5 +1,6 @@
 //! Output that reaches its destination only when it is committed, and is deleted otherwise.
 
+use crate::files::sync_parent;
 use anyhow::{Context, Result, ensure};
 use std::{
     fs::{self, File},
@@ -64,7 +65,8 @@ impl Spool {
         }
         let file = self.file.into_inner().map_err(io::IntoInnerError::into_error)?;
         file.as_file().sync_all()?;
-        file.persist(&self.path).map(drop).map_err(|error| error.error)
+        file.persist(&self.path).map_err(|error| error.error)?;
+        sync_parent(&self.path)
     }
 }
 
