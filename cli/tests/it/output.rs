@@ -1,6 +1,6 @@
 //! Output and exit codes of `cretoai` for programs that do not read its output.
 
-use cretoai_client::api::NodeStatus;
+use cretoai_client::{SourceList, api::NodeStatus};
 use cretoai_types::EpochPin;
 use rustls::{
     ServerConfig, ServerConnection,
@@ -83,6 +83,34 @@ fn a_payload_that_is_not_final_is_a_failure_whoever_reads_the_output() {
         .stdout(writer)
         .status();
     assert_eq!(status.unwrap().code(), Some(1));
+}
+
+fn list_no_sources(mut stream: TcpStream) -> io::Result<()> {
+    for line in BufReader::new(&stream).lines() {
+        if line?.is_empty() {
+            break;
+        }
+    }
+    let json = serde_json::to_string(&SourceList { complete: true, ..SourceList::default() })?;
+    write!(stream, "HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n{json}")
+}
+
+#[test]
+fn empty_sources_result_names_the_filters_without_hints_for_search() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let server = format!("http://{}", listener.local_addr().unwrap());
+    thread::spawn(move || listener.incoming().flatten().map(list_no_sources).for_each(drop));
+    let home = tempfile::tempdir().unwrap();
+    let output = Command::new(env!("CARGO_BIN_EXE_cretoai"))
+        .args(["--server", &server, "--home"])
+        .arg(home.path())
+        .args(["sources", "--topic", "audit*", "--until", "2026-01-01"])
+        .output()
+        .unwrap();
+    let stderr = String::from_utf8(output.stderr).unwrap();
+    let message = r#"cretoai: no entries match topic="audit*" until="2026-01-01T00:00:00.000Z""#;
+    assert!(output.status.success() && stderr.lines().any(|line| line == message), "{stderr}");
+    assert_eq!(String::from_utf8(output.stdout).unwrap().lines().count(), 1, "only the header");
 }
 
 /// The script with which a shell completes the program's arguments.
