@@ -10,7 +10,10 @@ use std::{
     task::Waker,
     time::{Duration, Instant},
 };
-use tokio::{sync::Notify, time::Sleep};
+use tokio::{
+    sync::{Notify, OwnedSemaphorePermit},
+    time::Sleep,
+};
 
 tokio::task_local! {
     /// The connection that this task serves.
@@ -24,6 +27,8 @@ pub(crate) struct Exchange {
     begun: AtomicU64,
     /// Answers that hyper has received whole.
     ended: AtomicU64,
+    /// The permit of the request in flight, and when it was admitted.
+    permit: Mutex<Option<(OwnedSemaphorePermit, Instant)>>,
     /// The body of the newest request has arrived whole.
     whole: AtomicBool,
     /// The newest answer is a stream of events.
@@ -53,6 +58,7 @@ impl Exchange {
             opened: Instant::now(),
             begun: AtomicU64::new(0),
             ended: AtomicU64::new(0),
+            permit: Mutex::default(),
             whole: AtomicBool::new(false),
             streams: AtomicBool::new(false),
             half_closed: Mutex::default(),
@@ -97,6 +103,16 @@ impl Exchange {
 
     pub(crate) fn end(&self) {
         self.ended.fetch_add(1, Ordering::AcqRel);
+        self.permit().take_if(|_| self.between());
+    }
+
+    pub(crate) fn permit(&self) -> MutexGuard<'_, Option<(OwnedSemaphorePermit, Instant)>> {
+        self.permit.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// How long ago the request in flight was admitted.
+    pub(crate) fn admitted_for(&self) -> Option<Duration> {
+        self.permit().as_ref().map(|(_, since)| since.elapsed())
     }
 
     pub(crate) fn begun(&self) -> u64 {

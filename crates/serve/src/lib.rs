@@ -2,10 +2,10 @@
 //! the system: a log and open files.
 //!
 //! The rule: no caller can keep what others need. The number of connections is bounded, and an
-//! address has at most its share of them. A full port closes the oldest connection without a
-//! request at work. Heads, handshakes, writes and whole connections have time limits. An answer
-//! gives its buffers back when its reader does not read. A refusal is an HTTP answer that its
-//! sender can read.
+//! address has requests in flight on at most its share of them. A full port closes the oldest
+//! connection without a request at work. Heads, handshakes, writes and whole connections have time
+//! limits. An answer gives its buffers back when its reader does not read. A refusal is an HTTP
+//! answer that its sender can read.
 
 mod body;
 mod budget;
@@ -20,6 +20,7 @@ mod listener;
 pub mod logging;
 mod places;
 mod refusal;
+mod shedding;
 
 pub use body::{Arriving, Leaving};
 pub use budget::{Budget, Charge};

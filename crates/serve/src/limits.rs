@@ -7,7 +7,8 @@ use std::time::Duration;
 pub struct Limits {
     /// Connections at a time, all addresses together.
     pub places: usize,
-    /// Connections at a time of one address (IPv6: of one network).
+    /// Concurrent requests of one address (IPv6: of one network). It may have more connections than
+    /// that while no other address needs their slots.
     pub share: usize,
     /// The prefix length of the IPv6 networks that count as one address.
     pub ipv6_prefix: u8,
@@ -60,7 +61,7 @@ impl Limits {
     /// The value of [`Self::handshake`] for a port that serves clients, whose hosts may be busy.
     pub const CLIENT_HANDSHAKE: Duration = Duration::from_secs(10);
 
-    /// Bounds for this many connections; a quarter of them for one address.
+    /// Bounds for this many connections; one address may keep a quarter of them busy.
     #[must_use]
     pub const fn new(places: usize) -> Self {
         Self {

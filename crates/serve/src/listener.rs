@@ -10,9 +10,11 @@ use crate::{
     limits::Limits,
     places::{Handshake, Places, Seat, Taken},
     refusal,
+    shedding::shed,
 };
 use bytes::Bytes;
 use http_body::Body;
+use http_body_util::Either;
 use hyper::{
     Request, Response,
     body::Incoming,
@@ -191,7 +193,8 @@ impl Listener {
 /// Tells a caller without a place the reason. The caller may miss the answer, and then sees a
 /// closed connection.
 fn refuse(stream: &TcpStream) {
-    if let Err(error) = stream.try_write(&refusal::of_share()) {
+    // Tokio's `try_write` fails on a socket that its reactor has not polled yet.
+    if let Err(error) = SockRef::from(stream).send(&refusal::of_share()) {
         tracing::trace!(%error, "a refused caller was gone already");
     }
 }
@@ -312,7 +315,7 @@ impl Connection {
     {
         let limits = self.limits;
         let caller = seat.caller;
-        let exchange = &seat.exchange;
+        let (exchange, watch) = (&seat.exchange, &self.watch);
         let service = service_fn(|request: Request<Incoming>| {
             let exchange = Arc::clone(exchange);
             let version = request.version();
@@ -322,8 +325,19 @@ impl Connection {
             if let Some(peer) = &peer {
                 request.extensions_mut().insert(peer.clone());
             }
-            let answer = service(request);
-            async move { Ok::<_, Infallible>(leave(answer.await, exchange, limits.age)) }
+            let admitted = if seat.admit() {
+                Ok(service(request))
+            } else {
+                watch.refused("share");
+                Err(Box::pin(shed(request, limits.linger)))
+            };
+            async move {
+                let response = match admitted {
+                    Ok(response) => response.await.map(Either::Left),
+                    Err(refusal) => refusal.await.map(Either::Right),
+                };
+                Ok::<_, Infallible>(leave(response, exchange, limits.age))
+            }
         });
         let connection = http1::Builder::new()
             .timer(ConnectionTimer)

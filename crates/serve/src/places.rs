@@ -1,6 +1,6 @@
 //! The table of places: which connections have one, and which one gives way when the port is full.
 
-use crate::{exchange::Exchange, limits::Limits};
+use crate::{exchange::Exchange, limits::Limits, shedding::Quota};
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, HashMap},
@@ -70,6 +70,7 @@ struct Table {
     /// The number of all connections.
     open: usize,
     by_caller: HashMap<Caller, Own>,
+    quotas: HashMap<Caller, Arc<Quota>>,
     /// The callers by rank. The last one loses a connection first.
     ranks: BTreeMap<Rank, Caller>,
     /// The callers of the connections that make a TLS handshake, and when each began.
@@ -106,6 +107,7 @@ pub(crate) struct Seat {
     pub(crate) caller: Caller,
     pub(crate) exchange: Arc<Exchange>,
     pub(crate) places: Arc<Places>,
+    pub(crate) quota: Arc<Quota>,
 }
 
 /// A TLS handshake in progress.
@@ -129,6 +131,7 @@ impl Table {
             self.ranks.insert(after, caller);
         } else {
             self.by_caller.remove(&caller);
+            self.quotas.remove(&caller);
         }
         changed
     }
@@ -145,7 +148,7 @@ impl Table {
     fn remove(&mut self, caller: Caller, number: u64) -> Option<Arc<Exchange>> {
         let removed = self.change(caller, |own| own.remove(&number));
         self.open -= usize::from(removed.is_some());
-        removed
+        removed.inspect(|exchange| *exchange.permit() = None)
     }
 
     /// The oldest connection for which `gives_way` holds: one of `only` this caller, or else of the
@@ -168,13 +171,20 @@ impl Table {
 
     /// Closes that connection. Its place is free at once. Its socket closes when its task is
     /// polled.
-    fn evict(&mut self, grace: Duration, only: Option<Caller>) -> bool {
-        let victim = self.victim(only, |exchange| exchange.gives_way(grace, PATIENCE));
+    fn evict(&mut self, only: Option<Caller>, gives_way: impl Fn(&Exchange) -> bool) -> bool {
+        let victim = self.victim(only, gives_way);
         let exchange = victim.and_then(|(caller, number)| self.remove(caller, number));
         if let Some(exchange) = &exchange {
             exchange.evicted.notify_one();
         }
         exchange.is_some()
+    }
+
+    /// Closes a connection without an admitted request, of a caller that has more than `share`.
+    fn reclaim(&mut self, share: usize) -> bool {
+        let largest = self.ranks.last_key_value().filter(|((held, _), _)| *held > share);
+        let largest = largest.map(|(_, caller)| *caller);
+        largest.is_some() && self.evict(largest, |exchange| exchange.permit().is_none())
     }
 
     /// The TLS handshakes that a caller makes now.
@@ -223,15 +233,37 @@ impl Places {
         let caller = Caller::with_prefix(address, self.limits.ipv6_prefix);
         let mut table = self.table();
         let held = table.by_caller.get(&caller).map_or(0, BTreeMap::len);
-        if held >= self.limits.share && !table.evict(self.limits.grace, Some(caller)) {
-            return if self.limits.share < self.limits.places { Taken::Share } else { Taken::Full };
-        }
-        if table.open >= self.limits.places && !table.evict(self.limits.grace, None) {
-            return Taken::Full;
+        let Limits { places, share, grace, .. } = self.limits;
+        let gives_way = |exchange: &Exchange| exchange.gives_way(grace, PATIENCE);
+        if table.open >= places {
+            if held >= share && !table.evict(Some(caller), gives_way) {
+                return if share < places { Taken::Share } else { Taken::Full };
+            }
+            if held < share && !table.reclaim(share) && !table.evict(None, gives_way) {
+                return Taken::Full;
+            }
         }
         let exchange = Arc::new(Exchange::new());
         let number = table.add(caller, Arc::clone(&exchange));
-        Taken::Seat(Seat { number, caller, exchange, places: Arc::clone(self) })
+        let quota = Arc::clone(table.quotas.entry(caller).or_insert_with(|| Quota::new(share)));
+        Taken::Seat(Seat { number, caller, exchange, places: Arc::clone(self), quota })
+    }
+
+    /// Gives a connection a permit for its request, unless the caller's quota is used up. A slow or
+    /// abandoned request of that caller is evicted for it.
+    pub(crate) fn admit(&self, caller: Caller, quota: &Quota, exchange: &Exchange) -> bool {
+        if exchange.permit().is_some() {
+            return true;
+        }
+        let grace = self.limits.grace;
+        let is_stale = |other: &Exchange| {
+            other.gives_way(grace, PATIENCE)
+                && other.admitted_for().is_some_and(|it| it >= PATIENCE)
+        };
+        let permit = quota.acquire(grace, || self.table().evict(Some(caller), is_stale));
+        let Some(permit) = permit else { return false };
+        *exchange.permit() = Some((permit, Instant::now()));
+        true
     }
 
     #[cfg(test)]
@@ -241,6 +273,11 @@ impl Places {
 }
 
 impl Seat {
+    /// See [`Places::admit`].
+    pub(crate) fn admit(&self) -> bool {
+        self.places.admit(self.caller, &self.quota, &self.exchange)
+    }
+
     /// Begins a TLS handshake, if the limits of all handshakes and of this caller's share allow it.
     /// A slow one of another caller gives way. Otherwise returns the pause before the next try.
     pub(crate) fn handshake(&self) -> Result<Handshake, Duration> {
@@ -340,7 +377,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_address_over_its_share_loses_its_own_places_only() {
-        let places = Places::new(Limits { share: 2, ..limits(8) });
+        let places = Places::new(Limits { share: 2, ..limits(3) });
         let honest = seat(&places, 1);
         let flood: Vec<Seat> = (0..2).map(|_| seat(&places, 2)).collect();
         let third = seat(&places, 2);
@@ -349,6 +386,37 @@ mod tests {
         at_work(&flood[1]);
         assert!(matches!(places.take(address(2)), Taken::Share));
         drop(seat(&places, 3));
+    }
+
+    #[tokio::test]
+    async fn connections_beyond_the_share_are_reclaimed_without_grace() {
+        let places = Places::new(Limits { grace: Duration::from_secs(3_600), ..limits(4) });
+        let flood: Vec<Seat> = (0..4).map(|_| seat(&places, 1)).collect();
+        flood.iter().for_each(at_work);
+        assert_eq!(flood.iter().map(Seat::admit).collect::<Vec<_>>(), [true, false, false, false]);
+        let others = [2, 3, 4].map(|last| seat(&places, last));
+        assert!(others.iter().all(Seat::admit) && !evicted(&flood[0]).await);
+        assert!(matches!(places.take(address(5)), Taken::Full));
+        drop((flood, others));
+        assert!(places.table().quotas.is_empty());
+    }
+
+    #[tokio::test]
+    async fn permit_is_freed_by_the_response_or_by_evicting_a_stale_request() {
+        let places = Places::new(limits(4));
+        let [idle, slow, second, third] = [1; 4].map(|last| seat(&places, last));
+        slow.exchange.begin();
+        at_work(&second);
+        at_work(&third);
+        let set_admitted = |at: Instant| slow.exchange.permit().iter_mut().for_each(|it| it.1 = at);
+        assert!(slow.admit());
+        set_admitted(Instant::now() + 60 * PATIENCE);
+        assert!(!second.admit(), "a new upload was evicted");
+        set_admitted(Instant::now() - PATIENCE);
+        assert!(second.admit() && !third.admit());
+        assert!(evicted(&slow).await && !evicted(&idle).await);
+        second.exchange.end();
+        assert!(third.admit() && !evicted(&second).await);
     }
 
     #[tokio::test]
@@ -428,7 +496,8 @@ mod tests {
             let taken = [[0, 1], [0, 2], [1, 1]].map(|[host, pod]| {
                 places.take(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, host, 0, 0, pod).into())
             });
-            assert_eq!(taken.iter().filter(|one| matches!(one, Taken::Seat(_))).count(), seats);
+            let admitted = taken.iter().filter(|one| matches!(one, Taken::Seat(it) if it.admit()));
+            assert_eq!(admitted.count(), seats);
         }
     }
 

@@ -90,11 +90,11 @@ pub(crate) fn of_share() -> Bytes {
     )
 }
 
-/// The refusal of an HTTP/2 stream for which there is no connection slot.
-pub(crate) fn of_stream() -> Response<Bytes> {
+/// The refusal of a request that is shed, or has no connection slot.
+pub(crate) fn of_request() -> Response<Bytes> {
     let (status, code) = (StatusCode::SERVICE_UNAVAILABLE, "too_many_connections");
     let detail = "this address or this server has reached its limit of concurrent requests";
-    let fix = "use fewer concurrent streams, or try again after Retry-After";
+    let fix = "use fewer concurrent requests or send batches, and try again after Retry-After";
     let body = document(status.as_u16(), "Service Unavailable", code, None, detail, fix);
     let mut response = Response::new(Bytes::from(body));
     *response.status_mut() = status;

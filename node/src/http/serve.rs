@@ -22,8 +22,8 @@ pub struct Listening {
 }
 
 impl Listening {
-    /// Binds `address`. `key` names the setting that chose it. One caller's address may have a
-    /// quarter of the `connections`.
+    /// Binds `address`. `key` names the setting that chose it. One caller's address may keep a
+    /// quarter of the `connections` busy.
     ///
     /// # Errors
     /// [`ServeError`].

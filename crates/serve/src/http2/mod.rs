@@ -14,6 +14,7 @@ use crate::{
     limits::Limits,
     places::{Caller, Places, Seat, Taken},
     refusal,
+    shedding::Quota,
 };
 use bytes::Bytes;
 use http_body::Body;
@@ -69,6 +70,7 @@ pub(crate) async fn has_preface(socket: &TcpStream) -> bool {
 pub(crate) struct Session {
     limits: Limits,
     caller: Caller,
+    quota: Arc<Quota>,
     peer: Option<PeerCertificate>,
     places: Arc<Places>,
     /// The connection's own: it has a request at work while any stream is open.
@@ -90,6 +92,7 @@ impl Session {
         Arc::new(Self {
             limits,
             caller: seat.caller,
+            quota: Arc::clone(&seat.quota),
             peer,
             places: Arc::clone(&seat.places),
             exchange: Arc::clone(&seat.exchange),
@@ -102,6 +105,18 @@ impl Session {
 
     fn last_stream_ended(&self) -> MutexGuard<'_, Instant> {
         self.last_stream_ended.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// A slot and a permit for a new stream. The connection has a slot that cannot be evicted
+    /// meanwhile, so it needs a permit too.
+    fn admit_stream(&self) -> Taken {
+        if !self.places.admit(self.caller, &self.quota, &self.exchange) {
+            return Taken::Share;
+        }
+        match self.places.take(self.caller.into()) {
+            Taken::Seat(seat) if !seat.admit() => Taken::Share,
+            taken => taken,
+        }
     }
 
     /// Resolves once no stream has been open for `limit`, counted from now at the earliest.
@@ -142,7 +157,7 @@ impl Session {
                     service(request).await.map(Content::Service)
                 } else {
                     drop(request);
-                    refusal::of_stream().map(|body| Content::Fixed(Some(body)))
+                    refusal::of_request().map(|body| Content::Fixed(Some(body)))
                 };
                 Ok::<_, io::Error>(session.outgoing(response, is_head, stream))
             }
@@ -236,7 +251,7 @@ impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for Spawner
         let session = Arc::clone(&self.0);
         // First, so that the stream does not evict its own connection as idle.
         session.exchange.begin_stream();
-        let taken = session.places.take(session.caller.into());
+        let taken = session.admit_stream();
         if let Taken::Seat(seat) = taken {
             let stream = Stream::new(Arc::clone(&seat.exchange), true);
             tokio::spawn(async move {

@@ -214,9 +214,10 @@ async fn requests_at_work_from_one_address_leave_places_for_another() {
         at_work.push(stream);
     }
     tokio::time::sleep(Duration::from_millis(50)).await;
-    let refused = ask(2, served.at, b"").await;
+    let refused =
+        ask(2, served.at, b"GET / HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").await;
     assert!(refused.starts_with("HTTP/1.1 503"), "{refused}");
-    assert!(refused.contains("Retry-After: 1") && refused.contains("too_many_connections"));
+    assert!(refused.contains("retry-after: 1") && refused.contains("too_many_connections"));
     honest(1, served.at).await;
     for stream in &mut at_work {
         let mut answer = [0; 12];

@@ -68,7 +68,7 @@ async fn next_frame(socket: &mut TcpStream) -> Option<u8> {
 }
 
 /// A service whose requests to `/wait` each need a permit. It counts those at work.
-async fn gated(limits: Limits) -> (Served, Arc<Semaphore>, Arc<AtomicUsize>) {
+pub async fn gated(limits: Limits) -> (Served, Arc<Semaphore>, Arc<AtomicUsize>) {
     struct AtWork(Arc<AtomicUsize>);
     impl Drop for AtWork {
         fn drop(&mut self) {

@@ -4,5 +4,6 @@
 
 mod attacks;
 mod http2;
+mod overload;
 mod refusals;
 mod support;
