@@ -33,7 +33,9 @@ fn level(body: &[u8]) -> i32 {
         return 3;
     }
     let parts = body.chunks_exact(body.len() / SAMPLES);
-    let samples: Vec<&[u8]> = parts.map(|part| split_off_end(part, SAMPLE_BYTES).1).collect();
+    // The ends of a body are a record and outcomes, which compress whatever the payloads are.
+    let halves = parts.map(|part| part.split_at(part.len() / 2).0);
+    let samples: Vec<&[u8]> = halves.map(|half| split_off_end(half, SAMPLE_BYTES).1).collect();
     let (sample, mut output) = (samples.concat(), [0; 2 * SAMPLES * SAMPLE_BYTES]);
     let length = zstd_safe::compress(output.as_mut_slice(), &sample, 1).unwrap_or_default();
     if length < sample.len() - sample.len() / 16 { 1 } else { SKIMMING }
@@ -359,6 +361,8 @@ mod tests {
         blake3::Hasher::new().finalize_xof().fill(&mut random);
         let hexadecimal: Vec<u8> = random.iter().map(|byte| b'a' + byte % 16).collect();
         let mixed = [random.clone(), b"text".repeat(LARGE_BODY / 8)].concat();
+        let with_outcomes = [random.clone(), vec![0; SAMPLE_BYTES]].concat();
+        assert_eq!(level(&with_outcomes), SKIMMING);
         let small = random.iter().copied().take(LARGE_BODY - 1).collect();
         assert_eq!([random, hexadecimal, mixed, small].map(|it| level(&it)), [SKIMMING, 1, 1, 3]);
     }
