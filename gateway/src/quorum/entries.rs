@@ -33,8 +33,13 @@ enum Refused {
     Unavailable(String),
 }
 
+fn is_busy(problem: &Problem) -> bool {
+    problem.status == StatusCode::TOO_MANY_REQUESTS.as_u16()
+        || matches!(problem.code.as_str(), "overloaded" | "too_many_connections")
+}
+
 fn refused(problem: &Problem) -> Refused {
-    if problem.status == StatusCode::TOO_MANY_REQUESTS.as_u16() || problem.code == "overloaded" {
+    if is_busy(problem) {
         return Refused::Busy;
     }
     Refused::Unavailable(match problem.code.as_str() {
@@ -64,8 +69,7 @@ async fn post(
         .header(header::CONTENT_TYPE, content_type)
         .header(RELAYED, "1");
     let request = request.body(body.into()).map_err(|_| Refused::Busy)?;
-    let _permit = node.submissions.acquire().await;
-    node.server.exchange(request, RESPONSE_BYTES, limit).await.map_err(|error| {
+    let response = node.server.exchange(request, RESPONSE_BYTES, limit).await.map_err(|error| {
         // The node may return with an older release.
         node.accepts_binary.store(false, Relaxed);
         if error.may_have_arrived() {
@@ -73,19 +77,22 @@ async fn post(
         } else {
             Refused::Unreachable(error.to_string())
         }
-    })
+    })?;
+    // Such a response says nothing about the formats that the node accepts.
+    if response.problem().is_some_and(|problem| is_busy(&problem)) {
+        return Err(Refused::Busy);
+    }
+    Ok(response)
 }
 
 /// Sends payloads to one node, one batch after the other, so that its lane keeps their order.
 async fn relay(node: &Node, payloads: &[&Payload], limit: Duration) -> Result<(), Refused> {
-    if node.accepts_binary.load(Relaxed) {
-        match post(node, PAYLOAD_LIST, encode(&payloads), limit).await?.status {
-            StatusCode::ACCEPTED => return Ok(()),
-            StatusCode::TOO_MANY_REQUESTS => return Err(Refused::Busy),
-            // Every release takes JSON, and gives a result for each payload.
-            _ => {}
-        }
+    if node.accepts_binary.load(Relaxed)
+        && post(node, PAYLOAD_LIST, encode(&payloads), limit).await?.status == StatusCode::ACCEPTED
+    {
+        return Ok(());
     }
+    // Every release takes JSON, and gives a result for each payload.
     for batch in payloads.chunks(BATCH) {
         let body = json_batch(batch).ok_or(Refused::Busy)?;
         let response = post(node, "application/json", body, limit).await?;
@@ -120,7 +127,9 @@ async fn hedge<F: Future<Output = Result<(), Refused>>>(
     let unavailable: Vec<AtomicBool> = (0..nodes).map(|_| AtomicBool::new(false)).collect();
     let (unavailable, send, is_alive) = (&unavailable, &send, &is_alive);
     let attempt = move |nth: usize| async move {
-        let (index, result) = (nth % nodes, send(nth).await);
+        let index = nth % nodes;
+        unavailable[index].store(false, Relaxed);
+        let result = send(nth).await;
         let is_accepted = result.is_ok();
         let why = match result {
             Err(Refused::Unavailable(why)) => Some(why),
@@ -187,6 +196,9 @@ impl QuorumBackend {
     ) -> ApiError {
         let nodes = &self.nodes();
         let send = move |attempt: usize| async move {
+            let node = &nodes[attempt % nodes.len()];
+            // First, so that a queued attempt holds no copy, and omits what executes meanwhile.
+            let _permit = node.submissions.acquire().await;
             let mut pending = Vec::new();
             for (payload, executed) in payloads.iter().zip(executed) {
                 pending.extend((!executed.load(Relaxed)).then_some(payload));
@@ -194,7 +206,7 @@ impl QuorumBackend {
             if attempt > 0 {
                 self.metrics.repeated.inc_by(pending.len() as u64);
             }
-            relay(&nodes[attempt % nodes.len()], &pending, limit).await
+            relay(node, &pending, limit).await
         };
         let is_alive = move |index: usize| self.chain.followed().contains(&nodes[index].id);
         hedge(nodes.len(), limit, send, is_alive).await
@@ -250,6 +262,16 @@ mod tests {
         };
         assert_eq!(run(1, true, script).await.1.first(), Some(&(1, 0)));
         assert_eq!(run(1, false, script).await, (unavailable("refused"), Vec::new()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn node_is_not_unavailable_while_it_is_retried() {
+        let script = |nth: usize| match nth {
+            1 => (10, Err(Refused::Busy)),
+            2 => (1_100, Ok(())),
+            _ => (10, Err(Refused::Unavailable("stopping".into()))),
+        };
+        assert_eq!(run(2, true, script).await.1, [(2, 1)]);
     }
 
     #[tokio::test(start_paused = true)]
