@@ -193,8 +193,7 @@ impl Listener {
 /// Tells a caller without a place the reason. The caller may miss the answer, and then sees a
 /// closed connection.
 fn refuse(stream: &TcpStream) {
-    // Tokio's `try_write` fails on a socket that its reactor has not polled yet.
-    if let Err(error) = SockRef::from(stream).send(&refusal::of_share()) {
+    if let Err(error) = stream.try_write(&refusal::of_share()) {
         tracing::trace!(%error, "a refused caller was gone already");
     }
 }
