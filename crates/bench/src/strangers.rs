@@ -32,7 +32,7 @@ use tokio::{
 
 /// An attack may move the p99 by less than this factor.
 const MOST: f64 = 2.0;
-/// The number of the strangers' addresses. One address can keep only a quarter of a port's slots.
+/// The number of attacking addresses. One address can keep only a quarter of a port's slots.
 const ADDRESSES: u8 = 8;
 /// How long an attack goes on before anything is measured.
 const GROWING: Duration = Duration::from_secs(10);
