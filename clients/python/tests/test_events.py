@@ -17,7 +17,7 @@ pytestmark = pytest.mark.skipif(not SERVERS, reason="CRETO_SERVERS names no serv
 
 def test_events_are_logged_once_found_followed_and_extracted(tmp_path: Path) -> None:
     topic, until = "python/events", int(time.time() * 1000) + 40_000
-    events = [{"user": "u1", "paid": True}, [1, 2], "two\nlines", b"\xff" * 150_000]
+    events = [{"user": "u1", "paid": True, "subject": "x"}, [1, 2], "two\nlines", b"\xff" * 150_000]
     with Client(*SERVERS) as ledger:
         live = ledger.follow(topic=topic)
         ids = [
@@ -32,8 +32,13 @@ def test_events_are_logged_once_found_followed_and_extracted(tmp_path: Path) -> 
         assert ledger.sources(topic=topic)["sources"][0]["entries"] == len(events)
         file = tmp_path / "events.extract"
         assert ledger.extract(topic, file, since="1h", until=found[2].time).payloads == 2
+        just_after = found[2].time + timedelta(microseconds=500)
+        assert ledger.extract(topic, file, until=just_after).payloads == 3
         quiet = time.time_ns() // 10**6
         assert ledger.extract(topic, file, until=quiet, margin=timedelta(0)).until_ms == quiet
+        assert ledger.extract(topic, file, until="now").until_ms is not None
+        with pytest.raises(ValueError, match="JSON compliant"):
+            ledger.log({"a": float("nan")}, topic)
         with pytest.raises(InvalidReceipt):
             ledger.extract(topic, tmp_path / "unproved", genesis=b"another")
         assert list(tmp_path.iterdir()) == [file]

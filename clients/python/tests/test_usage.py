@@ -2,20 +2,23 @@
 
 import asyncio
 import json
+import logging
 import os
 import pickle
+import ssl
 import threading
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from itertools import count
+from pathlib import Path
 from typing import Any
 from uuid import UUID
 
 import httpx
 import pytest
-from cretoai import AsyncClient, Client, Refused, UnexpectedResponse, Unreachable
+from cretoai import AsyncClient, Client, LedgerHandler, Refused, UnexpectedResponse, Unreachable
 
 Respond = Callable[[httpx.Request], httpx.Response]
 FINAL = {"status": "final"}
@@ -85,6 +88,42 @@ def recording(sent: list[httpx.Request]) -> Respond:
 
 def keys(results: list[Any]) -> list[str]:
     return [result["payload"]["idempotencyKey"] for result in results]
+
+
+def test_tls_handshake_may_outlast_the_connect_timeout() -> None:
+    pem = Path(__file__).parents[3] / "crates/client/tests/certificates/server.pem"
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(pem, pem.with_suffix(".key"))
+    context.sni_callback = lambda *_: time.sleep(1.5)
+    trusted = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    trusted.load_verify_locations(pem)
+
+    async def run(url: str) -> None:
+        with Client(url, verify=trusted) as blocking:
+            assert (await asyncio.to_thread(blocking.status))["sequence"] == 7
+        async with AsyncClient(url, verify=trusted) as ledger:
+            assert (await ledger.status())["sequence"] == 7
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as http:
+        http.socket = context.wrap_socket(http.socket, server_side=True)
+        threading.Thread(target=http.serve_forever, args=[0.01], daemon=True).start()
+        try:
+            asyncio.run(run(f"https://127.0.0.1:{http.server_port}"))
+        finally:
+            http.shutdown()
+
+
+def test_handler_overrides_the_subject_only_if_the_record_has_one() -> None:
+    queries: list[bytes] = []
+
+    def respond(request: httpx.Request) -> httpx.Response:
+        queries.append(request.url.query)
+        return httpx.Response(200, json={"entries": 1, "ids": ["1"]})
+
+    handler = LedgerHandler(mocked(respond), "orders")
+    for subject in (7, "", None):
+        handler.handle(logging.makeLogRecord({"name": "shop", "subject": subject}))
+    assert queries == [b"ids=true&subject=7&overrideSubject=true", b"ids=true", b"ids=true"]
 
 
 def test_wrong_types_raise_before_anything_is_sent() -> None:

@@ -46,7 +46,7 @@ import { Refused, UnexpectedResponse, Unreachable, pause } from "./transport.js"
 /**
  * @typedef {object} LogOptions
  * @property {string} topic
- * @property {string} [subject] It applies unless the event names one.
+ * @property {string} [subject] It overrides the event's own and the topic's rule.
  * @property {string} [idempotencyKey]
  * @property {number} [validUntil]
  * @property {AbortSignal} [signal]
@@ -80,12 +80,26 @@ function toQuery({ topic, fields, ...others }) {
   const pairs = Object.entries(others).map(([name, value]) => [name, parameter(name, value)]);
   const query = Object.fromEntries(pairs);
   if (topic?.length === 0) throw new TypeError("topic is empty; leave it out for all topics");
-  if (fields instanceof Map) throw new TypeError("fields must be a plain object");
+  // A plain object has at most one prototype, also if it is from another realm.
+  if (Object.getPrototypeOf(Object.getPrototypeOf(fields ?? {}) ?? Object.prototype)) {
+    throw new TypeError("fields must be a plain object");
+  }
   query.topic = [topic].flat().map((one) => text("topic", one));
-  query.field = Object.entries(fields ?? {}).map(([at, value]) => `${at}=${parameter(at, value)}`);
+  query.field = Object.entries(fields ?? {}).map(([at, value]) => {
+    if (value == null) throw new TypeError(`the field ${at} is ${value}; give it a value`);
+    return `${at}=${parameter(at, value)}`;
+  });
   if ((query.subject ?? query.subjectPrefix)?.includes("/")) query.related ??= true;
   return query;
 }
+
+/**
+ * The times of a request, as the server resolved them.
+ *
+ * @type {Parser}
+ */
+const resolvedTimes = (_body, _type, head) =>
+  Object.fromEntries(new URLSearchParams(head?.get("x-creto-times") ?? ""));
 
 /**
  * @param {string} route
@@ -130,9 +144,7 @@ export class Events {
     const given = only(options, ["topic", "subject", "idempotencyKey", "validUntil"]);
     const { topic, idempotencyKey = randomKey(), validUntil = Date.now() + VALID } = naming(given);
     const subject = text("subject", given.subject);
-    if (subject && (Object(event).subject ?? subject) !== subject) {
-      throw new TypeError("the event names another subject, which would take precedence");
-    }
+    const query = { ids: true, ...(subject !== undefined && { subject, overrideSubject: true }) };
     const isBinary = ArrayBuffer.isView(event) || event instanceof ArrayBuffer;
     // The intake splits only the outer array, so any value is one entry.
     const body = payloadBytes(isBinary ? event : `[${serialize(event)}]`);
@@ -142,7 +154,7 @@ export class Events {
       "Valid-Until": String(validUntil),
     };
     const request = { method: "POST", headers, body, signal: given.signal };
-    const call = { path: topicPath("intake", topic), query: { ids: true, subject }, ...request };
+    const call = { path: topicPath("intake", topic), query, ...request };
     const { ids } = await this.#ask(call, json("entries"), validUntil).catch((error) => {
       if (error instanceof Unreachable || error instanceof Refused) {
         error.message += ` (idempotencyKey ${idempotencyKey}, validUntil ${validUntil})`;
@@ -169,8 +181,7 @@ export class Events {
     /** @type {Parser} */
     const parse = (body, type, head) => {
       // A relative time must not move from page to page.
-      const times = new URLSearchParams(head?.get("x-creto-times") ?? "");
-      times.forEach((time, name) => (query[name] = time));
+      Object.assign(query, resolvedTimes(body, type, head));
       return json("entries")(body, type);
     };
     const get = () => this.#get("/v1/entries", query, parse, signal);
@@ -214,7 +225,8 @@ export class Events {
     if (query.until) {
       // A quiet chain needs a later record. Without one, the extract says that it is open.
       const request = { method: "POST", query: { until: query.until }, signal };
-      await this.#ask({ path: "/v1/periods:close", ...request }, () => true, 0).catch(() => {});
+      const closed = this.#ask({ path: "/v1/periods:close", ...request }, resolvedTimes, 0);
+      Object.assign(query, await closed.catch(() => {}));
     }
     do {
       const [body, cursor] = await this.#get(path, query, parse, signal);

@@ -15,7 +15,8 @@ async function all(entries) {
 
 test("events are logged once, found, followed and extracted", { skip }, async () => {
   const [ledger, topic, ids] = [new Client(server), "js/events", []];
-  const events = [{ user: "u1", paid: true }, [1, 2], "a\nb", new Uint8Array(150_000).fill(255)];
+  const payment = { user: "u1", paid: true, subject: "x" };
+  const events = [payment, [1, 2], "a\nb", new Uint8Array(150_000).fill(255)];
   const options = { topic, subject: "o/1", idempotencyKey: "k", validUntil: Date.now() + 40_000 };
   for (const event of [...events, ...events]) ids.push(await ledger.log(event, options));
   const found = await all(ledger.search({ topic: [topic, "other"], subject: "o/1", since: "1h" }));
@@ -37,6 +38,7 @@ test("events are logged once, found, followed and extracted", { skip }, async ()
   assert.ok(payloads === 2 && file.size > 0);
   const until = Date.now();
   assert.equal((await ledger.extract(topic, { until, marginMs: 0 })).untilMs, until);
+  assert.ok((await ledger.extract(topic, { until: "now" })).untilMs >= until);
 });
 
 test("no option is dropped", async () => {
@@ -44,12 +46,17 @@ test("no option is dropped", async () => {
   for (const call of [
     () => ledger.submit("x", { topic: "t", subject: "s" }),
     () => ledger.log({}, { topic: "t", actor: "u1" }),
-    () => ledger.log({ subject: "a" }, { topic: "t", subject: "b" }),
     () => ledger.log(undefined, { topic: "t" }),
     () => ledger.search({ user: "u1" }).next(),
     () => ledger.follow({ until: "1h" }).next(),
     () => ledger.extract("t", { subject: "s" }),
   ]) {
     await assert.rejects(call, TypeError);
+  }
+  for (const fields of ["a=1", ["a=1"], new Map(), new URLSearchParams("a=1")]) {
+    await assert.rejects(ledger.search({ fields }).next(), /plain object/);
+  }
+  for (const a of [null, undefined]) {
+    await assert.rejects(ledger.search({ fields: { a } }).next(), /the field a is/);
   }
 });

@@ -303,7 +303,8 @@ export interface paths {
         /**
          * Closes a period on a quiet chain, so that an extract can prove its end.
          * @description Unless a payload has executed since then, the server submits a marker to the topic
-         *     `creto.close`. A gateway requires the role `extract`.
+         *     `creto.close`. A gateway requires the role `extract`. `X-Creto-Times` has `until=MS`, the end to
+         *     request the extract with.
          */
         post: operations["close_period"];
         delete?: never;
@@ -1947,6 +1948,8 @@ export interface operations {
             query?: {
                 /** @description The subject of the events that name none. */
                 subject?: string;
+                /** @description Whether `subject` also applies to the events that name another. */
+                overrideSubject?: boolean;
                 /** @description Whether the response lists the ids of the entries. OTLP has no place for them. */
                 ids?: boolean;
             };
@@ -2049,6 +2052,8 @@ export interface operations {
             query?: {
                 /** @description The subject of the events that name none. */
                 subject?: string;
+                /** @description Whether `subject` also applies to the events that name another. */
+                overrideSubject?: boolean;
                 /** @description Whether the response lists the ids of the entries. OTLP has no place for them. */
                 ids?: boolean;
             };
@@ -2483,6 +2488,7 @@ export interface operations {
             /** @description A payload has executed at or after that time */
             204: {
                 headers: {
+                    "X-Creto-Times"?: string;
                     [name: string]: unknown;
                 };
                 content?: never;

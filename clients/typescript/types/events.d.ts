@@ -82,7 +82,7 @@ export type LogEntry = Omit<EntryView, "data"> & {
 export type LogOptions = {
     topic: string;
     /**
-     * It applies unless the event names one.
+     * It overrides the event's own and the topic's rule.
      */
     subject?: string | undefined;
     idempotencyKey?: string | undefined;

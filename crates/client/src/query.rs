@@ -93,6 +93,16 @@ impl Query {
         self.with("until", unix_ms(time))
     }
 
+    /// Only events whose own time is this or later.
+    pub fn event_since(self, time: SystemTime) -> Self {
+        self.with("eventSince", unix_ms(time))
+    }
+
+    /// Only events whose own time is before this.
+    pub fn event_until(self, time: SystemTime) -> Self {
+        self.with("eventUntil", unix_ms(time))
+    }
+
     /// Only events with this value at a dotted path or JSON Pointer.
     pub fn field(self, path: &str, value: impl fmt::Display) -> Self {
         self.with("field", format_args!("{path}={value}"))

@@ -23,6 +23,7 @@ use cretoai_types::{OutcomeLeaf, Payload, Sequence, Topic, decode_first, merkle_
 use cretoai_verify::{
     anchor::{RecordHeader, RecordProof},
     extract::{Content, Cursor, RecordHead, Scope},
+    time::parse_at,
 };
 use serde::Deserialize;
 use std::{
@@ -126,35 +127,40 @@ struct CloseQuery {
 /// Closes a period on a quiet chain, so that an extract can prove its end.
 ///
 /// Unless a payload has executed since then, the server submits a marker to the topic
-/// `creto.close`. A gateway requires the role `extract`.
+/// `creto.close`. A gateway requires the role `extract`. `X-Creto-Times` has `until=MS`, the end to
+/// request the extract with.
 #[utoipa::path(
     post,
     path = "/v1/periods:close",
     tag = "entries",
     params(CloseQuery),
     responses(
-        (status = 204, description = "A payload has executed at or after that time"),
+        (status = 204, description = "A payload has executed at or after that time",
+            headers(("X-Creto-Times" = String))),
         Refusal<400>, Refusal<500>, Refusal<503>, Refusal<507>,
     )
 )]
 async fn close_period(
     State(api): State<Arc<Api>>,
     query: Result<Query<CloseQuery>, QueryRejection>,
-) -> Result<StatusCode, ApiError> {
+) -> Result<Response, ApiError> {
     let Query(CloseQuery { until }) = query.map_err(bad_query)?;
-    let until_ms = time("until", &until)?;
-    if until_ms > unix_ms() {
+    // A fraction of a millisecond rounds up, as in an extract.
+    let until_ms = parse_at(&until, unix_ms()).or_else(|_| time("until", &until))?;
+    if until_ms > unix_ms() + 1 {
         return Err(bad("until", &until, "a time that has passed"));
     }
+    // An extract would resolve a relative time anew, to one that is not closed.
+    let closed = (StatusCode::NO_CONTENT, [("x-creto-times", format!("until={until_ms}"))]);
     let mut next_marker = api.next_marker.lock().await;
     // The leader's clock may be behind this one, and a gateway learns of the marker's record late.
     for _ in 0..3 {
         if is_closed(&api, until_ms).await? {
-            return Ok(StatusCode::NO_CONTENT);
+            return Ok(closed.into_response());
         }
         sleep_until(*next_marker).await;
         if is_closed(&api, until_ms).await? {
-            return Ok(StatusCode::NO_CONTENT);
+            return Ok(closed.into_response());
         }
         *next_marker = Instant::now() + MARKER_INTERVAL;
         let marker = Payload {

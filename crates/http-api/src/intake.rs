@@ -80,9 +80,12 @@ pub(crate) fn documented() -> OpenApiRouter<Arc<Api>> {
 /// Other parameters are ignored: kube-apiserver adds `timeout`.
 #[derive(Debug, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
+#[serde(rename_all = "camelCase")]
 struct IntakeQuery {
     /// The subject of the events that name none.
     subject: Option<String>,
+    /// Whether `subject` also applies to the events that name another.
+    override_subject: Option<bool>,
     /// Whether the response lists the ids of the entries. OTLP has no place for them.
     ids: Option<bool>,
 }
@@ -133,6 +136,14 @@ async fn ingest(api: &Api, shipper: &Shipper, request: Request) -> Result<Respon
     }
     let encoding = headers::encoding(&parts.headers)?;
     let (format, attributes) = headers::format(&parts.headers, shipper.protocol)?;
+    let subject = attributes.get("subject").or(query.subject.as_ref()).filter(|it| !it.is_empty());
+    let overrides = query.override_subject == Some(true);
+    if overrides && (subject.is_none() || subject != query.subject.as_ref()) {
+        let detail = "overrideSubject needs a non-empty subject, and no different ce-subject";
+        return Err(ApiError::new(StatusCode::BAD_REQUEST, "bad_parameter", detail)
+            .field("overrideSubject")
+            .fix("name one subject in ?subject=, or leave out overrideSubject"));
+    }
     let charset = charset(&headers::text(&parts.headers, header::CONTENT_TYPE));
     // A server that is not ready says so before it reads the body.
     let (naming, delivery) = intake_naming(&parts.headers, api.ledger.time_ms()?)?;
@@ -157,11 +168,10 @@ async fn ingest(api: &Api, shipper: &Shipper, request: Request) -> Result<Respon
         count(events.len().saturating_sub(1));
     }
 
-    if attributes.contains_key("subject") {
+    if overrides || attributes.contains_key("subject") {
         events.iter_mut().for_each(|event| event.subject = None);
     }
-    let subject = attributes.get("subject").or(query.subject.as_ref());
-    let subject = subject.filter(|text| !text.is_empty()).map(|text| clip_subject(text).to_owned());
+    let subject = subject.map(|text| clip_subject(text).to_owned());
     let sender = shipper.sender.to_string();
     let shared = Metadata { id: String::new(), sender, content_type, subject, attributes };
     let ids = store(&*api.ledger, &topic, shared, salt.as_deref(), events, naming).await?;

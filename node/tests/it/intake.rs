@@ -10,7 +10,10 @@ use cretoai_types::{Payload, PublicKey, encode};
 use hyper::{Request, client::conn::http2::handshake};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::{Value, json};
-use std::{net::SocketAddr, time::Duration};
+use std::{
+    net::SocketAddr,
+    time::{Duration, UNIX_EPOCH},
+};
 use tempfile::TempDir;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
@@ -212,6 +215,11 @@ async fn large_binary_and_personal_events_are_stored_by_their_rules() {
         ("ce-type", "signed"),
         ("ce-subject", "contract%20%C3%A4"),
     ];
+    for (query, headers) in [("", &[TEXT][..]), ("&subject=", &[TEXT]), ("&subject=b", &cloudevent)]
+    {
+        let path = format!("/v1/intake/files?overrideSubject=true{query}");
+        assert_eq!(code(&root.try_post(&path, headers, b"x").await), (400, "bad_parameter".into()));
+    }
     root.ingest("files", &cloudevent, &large).await;
     let entry = root.only("topic=files").await;
     assert_eq!(
@@ -440,8 +448,16 @@ async fn application_logs_and_asks_who_did_what_and_who_is_silent() {
     let mut ids = Vec::new();
     for (client, topic, event) in [
         (&root, "people", json!({ "user": "u1" })),
-        (&shop, "orders", json!({ "clerk": "u1", "user": "u2", "tags": ["Köln", true] })),
-        (&root, "files", json!({ "user": "u1", "scan": "x".repeat(150_000) })),
+        (
+            &shop,
+            "orders",
+            json!({ "order": 9, "clerk": "u1", "user": "u2", "tags": ["Köln", true] }),
+        ),
+        (
+            &root,
+            "files",
+            json!({ "user": "u1", "time": "2026-01-01T00:00:00Z", "scan": "x".repeat(150_000) }),
+        ),
     ] {
         let event = LogEvent::new(&event).unwrap().about("case/7");
         ids.push(client.log(topic, &event).await.unwrap());
@@ -474,6 +490,9 @@ async fn application_logs_and_asks_who_did_what_and_who_is_silent() {
         assert_eq!(caller.get(&format!("/v1/entries?{query}")).await.status, 400, "{query}");
     }
     assert_eq!(caller.only("topic=people").await.actor, None);
+    let [start, end] = [0, 1].map(|it| UNIX_EPOCH + Duration::from_secs(1_767_225_600 + it));
+    let dated = Query::new().event_since(start).event_until(end);
+    assert_eq!(caller.only(&dated.to_string()).await.id, ids[2]);
     let mut hidden = root.search(Query::new().topic("people").subject("case/7"));
     assert!(hidden.next().await.unwrap().is_none() && hidden.warning().unwrap().contains("HMAC"));
 
@@ -491,7 +510,10 @@ async fn application_logs_and_asks_who_did_what_and_who_is_silent() {
     until(series, async || raw(cluster.metrics, "GET /metrics", "", "").await.find(series)).await;
 
     let mut file = Vec::new();
-    shop.extract("orders", Query::new().with("since", "1h"), &mut file).await.unwrap();
+    let period = Query::new().with("since", "1h").with("until", "now");
+    shop.extract("orders", period, &mut file).await.unwrap();
+    let header = cretoai_verify::extract::Header::read("x".as_ref(), &file[..]).unwrap();
+    assert!(header.scope.until_ms.is_some());
     let signed = std::fs::read(cluster.volume.path().join("genesis")).unwrap();
     let genesis = cretoai_types::SignedGenesis::decode(&signed).unwrap().genesis;
     let summary = cretoai_verify::Options::default().verify_extract(

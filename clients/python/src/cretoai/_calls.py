@@ -33,6 +33,7 @@ from .api import BatchAnswer, BatchedPayload, PayloadStatus, RecordView
 
 # Seconds.
 CONNECT = 1.0
+HANDSHAKE = 10.0
 # A server that is cut off from the others accepts payloads, and none of them becomes final.
 WAIT = 0.5
 ANSWER = 4.0

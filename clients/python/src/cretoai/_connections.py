@@ -11,7 +11,7 @@ from urllib.request import getproxies
 import httpx
 
 from ._arguments import authorization
-from ._calls import ANSWER, CONNECT
+from ._calls import ANSWER, CONNECT, HANDSHAKE
 
 Verify = ssl.SSLContext | str | os.PathLike[str] | None
 
@@ -37,6 +37,26 @@ def is_direct(host: str) -> bool:
             if address in ip_network(entry.strip(), strict=False):
                 return True
     return address.is_loopback
+
+
+def extend_handshake(event: str, arguments: dict[str, Any]) -> None:
+    """A trace callback that gives TLS its own timeout. httpx has one for both TCP and TLS."""
+    if event.endswith(".start_tls.started"):
+        arguments["timeout"] = HANDSHAKE
+
+
+def on_request(request: httpx.Request) -> None:
+    """The request hook of `httpx.Client`."""
+    request.extensions["trace"] = extend_handshake
+
+
+async def on_async_request(request: httpx.Request) -> None:
+    """The request hook of `httpx.AsyncClient`."""
+
+    async def trace(event: str, arguments: dict[str, Any]) -> None:
+        extend_handshake(event, arguments)
+
+    request.extensions["trace"] = trace
 
 
 def settings(servers: Iterable[str], token: object, verify: Verify) -> dict[str, Any]:

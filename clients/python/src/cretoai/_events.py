@@ -45,6 +45,11 @@ def topic_path(route: str, topic: object) -> str:
     return f"/v1/{route}/{quote(topic, safe='')}"
 
 
+def resolved_times(response: httpx.Response) -> httpx.QueryParams:
+    """The times of a request, as the server resolved them."""
+    return httpx.QueryParams(response.headers.get("x-creto-times", ""))
+
+
 @contextmanager
 def replacing(path: str | os.PathLike[str]) -> Iterator[Path]:
     """A temporary file that takes the place of `path`, unless the block raises."""
@@ -84,19 +89,21 @@ class EventCalls(Calls):
         until = arguments.milliseconds("valid_until", valid_until)
         if key is not None and until is None:
             raise ValueError("pass valid_until with idempotency_key, the same two in every retry")
-        if subject and isinstance(event, dict) and event.get("subject", subject) != subject:
-            raise ValueError("the event names another subject, which would take precedence")
         if isinstance(event, bytes | bytearray | memoryview):
             kind, body = "octet-stream", bytes(event)
         else:
             # The intake splits only the outer array, so any value is one entry.
-            text = json.dumps([event], separators=(",", ":"), ensure_ascii=False, default=to_json)
+            text = json.dumps(
+                [event], separators=(",", ":"), ensure_ascii=False, allow_nan=False, default=to_json
+            )
             kind, body = "json", text.encode(errors="backslashreplace")
         name = arguments.hex_key("idempotency_key", key) or arguments.random_key()
         until = default_validity() if until is None else until
         headers = {"Idempotency-Key": name, "Valid-Until": str(until)}
         options = upload(body, headers | {"Content-Type": f"application/{kind}"})
-        options["params"] = {"ids": "true", "subject": arguments.text("subject", subject)}
+        options["params"] = {"ids": "true"}
+        if arguments.text("subject", subject) is not None:
+            options["params"] |= {"subject": subject, "overrideSubject": "true"}
         request = Request("POST", topic_path("intake", topic), options)
         try:
             result = yield from self._ask(request, document("entries"), deadline(until))
@@ -130,7 +137,7 @@ class EventCalls(Calls):
 
         def parse(response: httpx.Response) -> Any:
             # A relative time must not move from page to page.
-            pages.query.update(httpx.QueryParams(response.headers.get("x-creto-times", "")))
+            pages.query.update(resolved_times(response))
             return document("entries")(response)
 
         while not pages.views:
@@ -178,7 +185,9 @@ class EventCalls(Calls):
             # A quiet chain needs a later record. Without one, the extract says that it is open.
             options = {"params": {"until": query["until"]}, "headers": {}}
             with suppress(Refused, Unreachable):
-                yield from self._ask(Request("POST", "/v1/periods:close", options), bool, 0)
+                request = Request("POST", "/v1/periods:close", options)
+                times = yield from self._ask(request, resolved_times, 0)
+                query.update(times)
         with file.open("wb") as out:
             while query.get("cursor", "first page"):
                 content, query["cursor"] = yield from self._query(path, parse, query)

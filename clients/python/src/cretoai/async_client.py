@@ -17,7 +17,7 @@ import httpx
 from ._arguments import authorization
 from ._calls import PAUSE, PAYLOAD_STATUS, Call, Follower, Outcome, Request
 from ._coalescing import Batch, Coalescer
-from ._connections import Verify, settings
+from ._connections import Verify, on_async_request, settings
 from ._events import EventCalls, Pages, replacing, verified
 from ._responses import document, evidence_bytes, octets
 from .api import (
@@ -53,6 +53,7 @@ class AsyncClient(EventCalls):
         self._coalescer = Coalescer(coalesce)
         self._batches: set[asyncio.Task[Outcome]] = set()
         self.http = httpx.AsyncClient(**settings(self.servers, token, verify))
+        self.http.event_hooks["request"].append(on_async_request)
 
     async def __aenter__(self) -> Self:
         return self

@@ -40,7 +40,7 @@ from ._calls import (
     Request,
 )
 from ._coalescing import Batch, Coalescer
-from ._connections import Verify, authorities, settings
+from ._connections import Verify, authorities, on_request, settings
 from ._events import EventCalls, Pages, replacing, verified
 from ._responses import (
     OtherHistory,
@@ -123,6 +123,7 @@ class Client(EventCalls):
 
     def _connect(self) -> None:
         self.http = httpx.Client(**settings(self.servers, self._token, self._verify))
+        self.http.event_hooks["request"].append(on_request)
         self._closed = threading.Event()
         self._streams: set[httpx.Response] = set()
         self._coalescer = Coalescer(self._coalesce)
@@ -215,8 +216,8 @@ class Client(EventCalls):
     ) -> str:
         """Stores a JSON value or bytes as one entry, and returns its id once it is final.
 
-        `subject` applies unless the event names one. Retries add no copy; to retry from another
-        call, pass the same `idempotency_key` and `valid_until`, as for `submit`.
+        `subject` overrides the event's own and the topic's rule. Retries add no copy; to retry from
+        another call, pass the same `idempotency_key` and `valid_until`, as for `submit`.
         """
         return self._run(self._log(event, topic, subject, idempotency_key, valid_until))
 

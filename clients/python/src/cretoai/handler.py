@@ -22,7 +22,8 @@ class LedgerHandler(logging.Handler):
     """Stores each record as an entry, and returns once it is final.
 
     The members of `extra`, such as `actor`, `action`, `outcome` and `subject`, become members of
-    the event. A failure goes to `handleError`. Behind a `QueueHandler`, callers do not wait.
+    the event, and `subject` overrides the topic's rule. A failure goes to `handleError`. Behind a
+    `QueueHandler`, callers do not wait.
     """
 
     def __init__(self, client: Client, topic: str, level: int | str = logging.NOTSET) -> None:
@@ -47,7 +48,9 @@ class LedgerHandler(logging.Handler):
                 "message": self.format(record),
             }
             extra = {key: portable(it) for key, it in vars(record).items() if key not in STANDARD}
-            self.client.log(event | extra, topic=self.topic)
+            given = extra.get("subject")
+            subject = str(given) if type(given) in (str, int, float) else ""
+            self.client.log(event | extra, topic=self.topic, subject=subject or None)
         except Exception:
             self.handleError(record)
         finally:

@@ -1,7 +1,7 @@
 //! Searches, follows and extracts entries.
 
 use super::Client;
-use crate::{Query, api::NodeStatus, server::Error, submission::encoded};
+use crate::{Answer, Query, api::NodeStatus, server::Error, submission::encoded};
 use cretoai_control::api::encode_base64;
 use cretoai_entry::{EntryPage, EntryView, SourceList};
 use std::{collections::VecDeque, io, time::Duration};
@@ -11,6 +11,13 @@ use tokio::{
 };
 
 const POLL: Duration = Duration::from_millis(200);
+
+/// Replaces the times of a query with those that the server resolved them to.
+fn with_resolved_times(query: Query, response: &Answer) -> Query {
+    let pairs = response.header("x-creto-times").unwrap_or_default().split('&');
+    let times = pairs.filter_map(|pair| pair.split_once('='));
+    times.fold(query, |query, (name, time)| query.with(name, time))
+}
 
 /// The results of a search, fetched page by page. After an error, the next call tries again.
 #[derive(Debug)]
@@ -61,10 +68,7 @@ impl Entries {
     async fn fetch(&mut self, mut query: Query) -> Result<(), Error> {
         let response = self.client.get(&format!("/v1/entries?{query}")).await?;
         // A relative time must not move from page to page.
-        let times = response.header("x-creto-times").unwrap_or_default().split('&');
-        for (name, time) in times.filter_map(|pair| pair.split_once('=')) {
-            query = query.with(name, time);
-        }
+        query = with_resolved_times(query, &response);
         let page: EntryPage = match response.json() {
             Err(Error::Refused { code, .. })
                 if query.get("related").is_some()
@@ -148,9 +152,11 @@ impl Client {
         {
             return Err(io::Error::other(Error::Request(format!("an extract has no {name}"))));
         }
-        if let Some((_, until)) = period.parameters().find(|(name, _)| *name == "until") {
+        if let Some(until) = period.get("until") {
             let path = format!("/v1/periods:close?until={}", encoded(until));
-            drop(self.post(&path, "application/json", "".into()).await);
+            if let Ok(response) = self.post(&path, "application/json", "".into()).await {
+                period = with_resolved_times(period, &response);
+            }
         }
         loop {
             let path = format!("/v1/extracts/{}?{period}", encoded(topic));

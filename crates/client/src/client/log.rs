@@ -18,7 +18,7 @@ const VALIDITY: Duration = Duration::from_secs(30);
 #[non_exhaustive]
 pub struct LogEvent {
     json: Bytes,
-    /// The subject, unless the event names one.
+    /// The subject. It takes precedence over the event's own and the topic's rule.
     pub subject: Option<String>,
     /// Its key and validity: at first a random key, and 30 s from its creation.
     pub naming: Naming,
@@ -48,13 +48,9 @@ impl Client {
     /// # Errors
     /// The request is refused, or the event is not known to be final within its validity.
     pub async fn log(&self, topic: &str, event: &LogEvent) -> Result<String, Error> {
-        let own = cretoai_entry::json::pointer(&event.json, "/0/subject")
-            .and_then(cretoai_entry::json::scalar);
-        if own.zip(event.subject.as_deref()).is_some_and(|(own, given)| own != given) {
-            return Err(Error::Request("the event has another subject, which would win".into()));
-        }
         let mut path = format!("/v1/intake/{}?ids=true", encoded(topic));
-        path.extend(event.subject.as_ref().map(|it| format!("&subject={}", encoded(it))));
+        let subject = event.subject.as_deref().map(encoded);
+        path.extend(subject.map(|it| format!("&subject={it}&overrideSubject=true")));
         let (key, until) = (hex::encode(event.naming.key), event.naming.valid_until_ms.to_string());
         let headers =
             [(CONTENT_TYPE, "application/json"), (IDEMPOTENCY_KEY, &key), (VALID_UNTIL, &until)];
