@@ -3,14 +3,16 @@
 use crate::exchange::Exchange;
 use bytes::Bytes;
 use http_body::{Body, Frame, SizeHint};
+use http_body_util::{BodyExt, Limited};
 use hyper::Version;
 use hyper::body::Incoming;
 use std::{
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
+    time::Duration,
 };
-use tokio::sync::oneshot;
+use tokio::{sync::oneshot, time::timeout};
 
 /// The body of a request. It ends only if the client sent all of it.
 #[derive(Debug)]
@@ -80,6 +82,16 @@ impl Drop for Arriving {
             drop(sender.send(rest));
         }
     }
+}
+
+/// Reads and drops a body until it ends, exceeds `max_bytes`, or `limit` has passed.
+pub(crate) async fn discard<B>(body: B, max_bytes: usize, limit: Duration)
+where
+    B: Body<Data = Bytes, Error = hyper::Error> + Unpin,
+{
+    let mut body = Limited::new(body, max_bytes);
+    let read = async { while let Some(Ok(_)) = body.frame().await {} };
+    timeout(limit, read).await.unwrap_or_default();
 }
 
 /// The body of an answer.

@@ -94,7 +94,7 @@ fn rank(own: &Own) -> Option<Rank> {
 #[derive(Debug)]
 pub(crate) enum Taken {
     Seat(Seat),
-    /// Its address has its whole share, all of it at work.
+    /// Its address is at its limit: of requests, or of connections on a full port.
     Share,
     /// All places are at work.
     Full,
@@ -231,6 +231,10 @@ impl Places {
 
     pub(crate) fn take(self: &Arc<Self>, address: IpAddr) -> Taken {
         let caller = Caller::with_prefix(address, self.limits.ipv6_prefix);
+        self.take_for(caller, Arc::new(Exchange::new()))
+    }
+
+    pub(crate) fn take_for(self: &Arc<Self>, caller: Caller, exchange: Arc<Exchange>) -> Taken {
         let mut table = self.table();
         let held = table.by_caller.get(&caller).map_or(0, BTreeMap::len);
         let Limits { places, share, grace, .. } = self.limits;
@@ -243,7 +247,6 @@ impl Places {
                 return Taken::Full;
             }
         }
-        let exchange = Arc::new(Exchange::new());
         let number = table.add(caller, Arc::clone(&exchange));
         let quota = Arc::clone(table.quotas.entry(caller).or_insert_with(|| Quota::new(share)));
         Taken::Seat(Seat { number, caller, exchange, places: Arc::clone(self), quota })

@@ -77,14 +77,14 @@ pub(crate) fn of_parser(head: &[u8]) -> Option<Bytes> {
     Some(answer(status, reason, code, Some(field), detail, fix, ""))
 }
 
-/// The refusal of a connection beyond the share of its address.
+/// The refusal of a connection beyond the share of its address, on a full port.
 pub(crate) fn of_share() -> Bytes {
     answer(
         503,
         "Service Unavailable",
         "too_many_connections",
         None,
-        "this address has reached its limit of concurrent requests",
+        "this server has no free connection slot, and this address holds its share of them",
         "use fewer connections, or try again after Retry-After",
         "Retry-After: 1\r\n",
     )

@@ -4,18 +4,18 @@
 //! others are busy, and refusing a connection costs about as much as serving a request. A 503 on a
 //! connection that stays open is cheap, and gives the client no reason to open more.
 
-use crate::{body::Arriving, refusal};
+use crate::{
+    body::{Arriving, discard},
+    refusal,
+};
 use bytes::Bytes;
-use http_body_util::{BodyExt, Full, Limited};
+use http_body_util::Full;
 use hyper::{Request, Response, header::EXPECT};
 use std::{
     sync::{Arc, Mutex, PoisonError},
     time::{Duration, Instant},
 };
-use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore},
-    time::timeout,
-};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// The largest request body that is discarded to keep its connection open.
 const MAX_DISCARDED: usize = 256 << 10;
@@ -56,9 +56,7 @@ impl Quota {
 pub(crate) async fn shed(request: Request<Arriving>, limit: Duration) -> Response<Full<Bytes>> {
     // Reading would send 100 Continue.
     if !request.headers().contains_key(EXPECT) {
-        let mut body = Limited::new(request.into_body(), MAX_DISCARDED);
-        let discard = async { while let Some(Ok(_)) = body.frame().await {} };
-        timeout(limit, discard).await.unwrap_or_default();
+        discard(request.into_body(), MAX_DISCARDED, limit).await;
     }
     refusal::of_request().map(Full::new)
 }

@@ -110,13 +110,13 @@ impl Session {
     /// A slot and a permit for a new stream. The connection has a slot that cannot be evicted
     /// meanwhile, so it needs a permit too.
     fn admit_stream(&self) -> Taken {
-        if !self.places.admit(self.caller, &self.quota, &self.exchange) {
+        let (exchange, places) = (Arc::new(Exchange::new()), &self.places);
+        let admit = |exchange: &Exchange| places.admit(self.caller, &self.quota, exchange);
+        // The permits come first, because taking a slot may evict a connection.
+        if !admit(&self.exchange) || !admit(&exchange) {
             return Taken::Share;
         }
-        match self.places.take(self.caller.into()) {
-            Taken::Seat(seat) if !seat.admit() => Taken::Share,
-            taken => taken,
-        }
+        places.take_for(self.caller, exchange)
     }
 
     /// Resolves once no stream has been open for `limit`, counted from now at the earliest.

@@ -5,6 +5,7 @@
 
 use super::Session;
 use crate::{
+    body::discard,
     exchange::{Exchange, SERVED},
     guarded::LINGERED,
     limits::Limits,
@@ -93,16 +94,9 @@ impl Stream {
     /// clients, such as curl 7, then lose the response.
     async fn linger(&self, limits: &Limits) {
         let unread = self.unread.lock().unwrap_or_else(PoisonError::into_inner).take();
-        let Some(mut body) = unread.and_then(|mut unread| unread.try_recv().ok()) else { return };
-        let discard = async {
-            let mut bytes = 0;
-            while bytes <= LINGERED
-                && let Some(Ok(frame)) = poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await
-            {
-                bytes += frame.data_ref().map_or(0, Bytes::len);
-            }
-        };
-        timeout(limits.linger, discard).await.unwrap_or_default();
+        if let Some(body) = unread.and_then(|mut unread| unread.try_recv().ok()) {
+            discard(body, LINGERED, limits.linger).await;
+        }
     }
 
     /// The bytes that were released, and those that were queued.

@@ -1,6 +1,6 @@
 //! HTTP/2 under the limits of HTTP/1.1.
 
-use crate::support::{LARGE, Served, connect, honest, serve, serve_by, until};
+use crate::support::{LARGE, connect, gated, honest, serve, serve_by, until};
 use bytes::Bytes;
 use cretoai_serve::{Arriving, Caller, Limits};
 use http_body_util::{BodyExt, Full};
@@ -10,18 +10,10 @@ use hyper::{
     client::conn::http2::{Builder, SendRequest},
 };
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use std::{
-    net::SocketAddr,
-    sync::{
-        Arc,
-        atomic::{AtomicUsize, Ordering},
-    },
-    time::Duration,
-};
+use std::{net::SocketAddr, sync::atomic::Ordering, time::Duration};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
-    sync::Semaphore,
     task::JoinHandle,
     time::timeout,
 };
@@ -65,31 +57,6 @@ async fn next_frame(socket: &mut TcpStream) -> Option<u8> {
     let length = u32::from_be_bytes([0, head[0], head[1], head[2]]);
     socket.read_exact(&mut vec![0; length as usize]).await.ok()?;
     Some(head[3])
-}
-
-/// A service whose requests to `/wait` each need a permit. It counts those at work.
-pub async fn gated(limits: Limits) -> (Served, Arc<Semaphore>, Arc<AtomicUsize>) {
-    struct AtWork(Arc<AtomicUsize>);
-    impl Drop for AtWork {
-        fn drop(&mut self) {
-            self.0.fetch_sub(1, Ordering::Relaxed);
-        }
-    }
-    let (gate, count) = (Arc::new(Semaphore::new(0)), Arc::new(AtomicUsize::new(0)));
-    let shared = (Arc::clone(&gate), Arc::clone(&count));
-    let service = move |request: Request<Arriving>| {
-        let (gate, count) = shared.clone();
-        async move {
-            count.fetch_add(1, Ordering::Relaxed);
-            let (_at_work, waits) = (AtWork(count), request.uri() == "/wait");
-            let body = request.into_body().collect().await.unwrap_or_default().to_bytes();
-            if waits {
-                gate.acquire().await.unwrap().forget();
-            }
-            Response::new(Full::new(body))
-        }
-    };
-    (serve_by(limits, service).await, gate, count)
 }
 
 #[tokio::test]
@@ -166,6 +133,22 @@ async fn streams_count_against_the_share_and_a_reset_frees_the_slot() {
     for response in waiting {
         assert_eq!(response.await.unwrap().status(), StatusCode::OK);
     }
+}
+
+#[tokio::test]
+async fn refused_stream_evicts_no_connection() {
+    let (served, gate, in_flight) =
+        gated(Limits { share: 2, grace: Duration::ZERO, head: LIMIT, ..limits(3) }).await;
+    let mut idle = connect(2, served.at, None).await;
+    let (mut sender, _) = client(2, served.at, 65_535).await;
+    let admitted = sender.send_request(post("/wait", ""));
+    until("the first stream", || in_flight.load(Ordering::Relaxed) == 1).await;
+    let refused = sender.send_request(post("/", "")).await.unwrap();
+    assert_eq!(refused.status(), StatusCode::SERVICE_UNAVAILABLE);
+    gate.add_permits(1);
+    assert_eq!(admitted.await.unwrap().status(), StatusCode::OK);
+    idle.write_all(PREFACE).await.unwrap();
+    assert_eq!(next_frame(&mut idle).await, Some(SETTINGS));
 }
 
 #[tokio::test]

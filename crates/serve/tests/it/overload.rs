@@ -1,9 +1,6 @@
 //! An HTTP/1.1 client that has more requests in flight than its address may.
 
-use crate::{
-    http2::gated,
-    support::{Served, ask, connect, honest, until},
-};
+use crate::support::{Served, ask, connect, gated, honest, until};
 use bytes::Bytes;
 use cretoai_serve::Limits;
 use http_body_util::{BodyExt, Full};

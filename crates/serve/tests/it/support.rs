@@ -20,7 +20,7 @@ use std::{
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{TcpSocket, TcpStream},
-    sync::watch,
+    sync::{Semaphore, watch},
 };
 
 /// The size of the answers to `GET /large` and `GET /events`.
@@ -104,6 +104,31 @@ where
     let (close, closing) = watch::channel(false);
     let ended = tokio::spawn(listener.serve(service, counts.clone(), closing));
     Served { at: SocketAddr::from(([127, 0, 0, 1], port)), counts, close, ended }
+}
+
+/// A service whose requests to `/wait` each need a permit. It counts those at work.
+pub async fn gated(limits: Limits) -> (Served, Arc<Semaphore>, Arc<AtomicUsize>) {
+    struct AtWork(Arc<AtomicUsize>);
+    impl Drop for AtWork {
+        fn drop(&mut self) {
+            self.0.fetch_sub(1, Ordering::Relaxed);
+        }
+    }
+    let (gate, count) = (Arc::new(Semaphore::new(0)), Arc::new(AtomicUsize::new(0)));
+    let shared = (Arc::clone(&gate), Arc::clone(&count));
+    let service = move |request: Request<Arriving>| {
+        let (gate, count) = shared.clone();
+        async move {
+            count.fetch_add(1, Ordering::Relaxed);
+            let (_at_work, waits) = (AtWork(count), request.uri() == "/wait");
+            let body = request.into_body().collect().await.unwrap_or_default().to_bytes();
+            if waits {
+                gate.acquire().await.unwrap().forget();
+            }
+            Response::new(Full::new(body))
+        }
+    };
+    (serve_by(limits, service).await, gate, count)
 }
 
 /// A connection from 127.0.0.`last`.
