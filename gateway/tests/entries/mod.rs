@@ -2,7 +2,7 @@
 
 use crate::world::{
     Gateway,
-    Manner::{self, Denies, Full, Honest, Lies, Overloaded, Pruned},
+    Manner::{self, Denies, Full, Honest, Lies, Overloaded, Pruned, Sheds},
     World, gateway, server,
 };
 use cretoai_client::Answer;
@@ -66,6 +66,13 @@ async fn intake_succeeds_only_for_entries_in_agreed_records() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn intake_succeeds_when_all_nodes_are_slow() {
     let (_world, gateway) = setup([Overloaded; 4], &[]).await;
+    let response = ingest(&gateway).await;
+    assert_eq!(response.status, 200, "{}", response.message());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn intake_retries_when_all_nodes_shed_load() {
+    let (_world, gateway) = setup([Sheds; 4], &[]).await;
     let response = ingest(&gateway).await;
     assert_eq!(response.status, 200, "{}", response.message());
 }

@@ -81,6 +81,8 @@ pub enum Manner {
     Breaks,
     /// The node takes no more payloads.
     Full,
+    /// The node sheds the first payload that it gets.
+    Sheds,
     /// The node calls every payload invalid.
     Strict,
     /// The node refuses every payload with a megabyte of words.
@@ -304,9 +306,13 @@ impl Ledger for Node {
 
     fn submit(&self, payload: Payload, wait: Duration) -> Answer<'_, Submitted> {
         let id = payload.id(self.shared.genesis.chain_id());
-        self.shared.chosen.lock().unwrap().insert(self.index);
+        let is_first = self.shared.chosen.lock().unwrap().insert(self.index);
         async move {
             let place = match self.manner {
+                Manner::Sheds if is_first => {
+                    let status = StatusCode::SERVICE_UNAVAILABLE;
+                    return Err(ApiError::new(status, "too_many_connections", "too many requests"));
+                }
                 Manner::Full => return Err(ApiError::full("this node is full", 1_000)),
                 Manner::Rambles => return Err(ApiError::full(&"x".repeat(1 << 20), 1_000)),
                 Manner::Strict => {
