@@ -131,6 +131,19 @@ async function investigate(page) {
   await page.getByText('"user:" was searched as text').waitFor();
   await search(page, { text: 'Actor:"ci bot" contains:patch since:2026-01-01 09:00' });
   await listed(page, ["denied"]);
+  const field = (name) => page.locator(`[name=${name}]`);
+  for (const time of ["2026-01-01 09:00 Europe/Berlin", "2026-01-01 UTC", "today +01:00", "1h"]) {
+    await search(page, { text: `since:${time} default/secrets` });
+    assert.equal(await field("since").inputValue(), time);
+    assert.equal(await field("query").inputValue(), "default/secrets");
+  }
+  await field("query").fill('actor:"ci bot" since:2200-01-01');
+  await field("period").selectOption("7d");
+  assert.equal(await field("since").inputValue(), "7d");
+  await listed(page, ["deletecollection", "denied"]);
+  await search(page, { topic: "page-quiet", text: "until:now" });
+  const closed = await download(page, "Download extract");
+  assert.ok((await verifyExtract(closed, await ledger.genesis())).untilMs);
 
   for (const [type, bytes] of [
     ["text/plain", "\x1b[31mred\x1b[0m alert\nK\xf6ln"],

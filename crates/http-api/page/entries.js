@@ -175,8 +175,11 @@ form.addEventListener("submit", (event) => {
   at("details").hidden = true;
 });
 form.elements.period.addEventListener("change", ({ target: { value } }) => {
-  if (value === "custom") return form.elements.since.focus();
-  [form.elements.since.value, form.elements.until.value] = [value, ""];
+  const { query: bar, since, until } = form.elements;
+  // A period that is still in the bar would override this choice.
+  bar.value = formatQuery(parseQuery(bar.value));
+  if (value === "custom") return since.focus();
+  [since.value, until.value] = [value, ""];
   return form.requestSubmit();
 });
 at("extract").addEventListener("click", makeExtract);

@@ -9,8 +9,16 @@ const NAMES = [
   ...["topic", "sender", "subject", "subjectPrefix", "actor", "action", "outcome", "sha256"],
   ...["eventSince", "eventUntil", "since", "until", "field", "related", "contains"],
 ];
-// A date and its time of day are one value.
-const VALUE = String.raw`"(?:[^"\\]|\\.)*"|\d{4}-\d\d-\d\d \d\d:\S+|\S+`;
+// The areas of the tz database tell a zone from a word such as default/secrets.
+const AREAS = [
+  ...["Africa", "America", "Antarctica", "Arctic", "Asia", "Atlantic", "Australia", "Brazil"],
+  ...["Canada", "Chile", "Europe", "Indian", "Mexico", "Pacific", "US"],
+].join("|");
+const ZONE = String.raw`UTC|GMT|Z|[+-]\d\d(?::?\d\d)?|Etc/(?:UTC|GMT)\S*|(?:${AREAS})/\S+`;
+// A date and its time of day are one value. So are the time of a filter and its zone.
+const DATE_TIME = String.raw`\d{4}-\d\d-\d\d \d\d:\S+`;
+const ZONED = String.raw`(?<=(?:since|until):\s*)(?:${DATE_TIME}|\S+)\s+(?:${ZONE})(?!\S)`;
+const VALUE = String.raw`"(?:[^"\\]|\\.)*"|${ZONED}|${DATE_TIME}|\S+`;
 const TERM = new RegExp(String.raw`(?:(${NAMES.join("|")}):\s*|([^\s"=]+)=)?(${VALUE})`, "gi");
 
 function unquoted(word) {
