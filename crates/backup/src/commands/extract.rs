@@ -9,6 +9,8 @@ use cretoai_verify::extract::{Scope, parse_time};
 use serde_json::{Value, json};
 use std::path::PathBuf;
 
+const YEAR_2000_MS: u64 = 946_684_800_000;
+
 #[derive(Args)]
 pub struct Arguments {
     #[command(flatten)]
@@ -17,10 +19,10 @@ pub struct Arguments {
     #[arg(long)]
     topic: Topic,
     /// The start of the period, such as 2026-01-01 or 2026-01-01T08:00:00Z.
-    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
     since: Option<u64>,
     /// The end of the period, exclusive. The default is the end of the backup.
-    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
     until: Option<u64>,
     /// How far the records reach past --until. To verify with anchors, use 6m or more.
     #[arg(long, value_name = "DURATION", default_value = "0s")]
@@ -36,6 +38,10 @@ pub struct Arguments {
 pub async fn run(arguments: Arguments) -> Result<Value> {
     let Arguments { place, topic, since, until, margin, file, id } = arguments;
     let scope = Scope { topic, since_ms: since.unwrap_or_default(), until_ms: until };
+    ensure!(
+        until.is_none_or(|until| until >= YEAR_2000_MS),
+        "--until is before the year 2000; use a date such as 2026-03-01, or Unix milliseconds"
+    );
     ensure!(until.is_none_or(|until| until > scope.since_ms), "--until must be after --since");
     let margin_ms = margin.unsigned_abs().as_millis().try_into()?;
     let repository = place.open()?;

@@ -34,6 +34,8 @@ pub struct Chain {
     /// Whether the chain is at protocol 2, so that its archive is segment blocks.
     pub is_raised: bool,
     pub topic: Option<Topic>,
+    /// Record n is n milliseconds later than this.
+    pub start_ms: u64,
     key: SecretKey,
     validators: Validators,
     tip: Tip,
@@ -69,6 +71,7 @@ impl Chain {
             first: 1,
             is_raised: false,
             topic: None,
+            start_ms: 1_000,
             key,
             validators,
             tip,
@@ -132,7 +135,7 @@ impl Chain {
             let proposal = Proposal {
                 sequence,
                 prev: self.hash,
-                time_ms: 1_000 + sequence.0,
+                time_ms: self.start_ms + sequence.0,
                 origin_view: View(0),
                 cut: vec![self.tip],
             };

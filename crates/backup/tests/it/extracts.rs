@@ -20,6 +20,7 @@ async fn extract_spans_formats_epochs_and_increments_and_verifies() {
     let (mock, mut chain) = (Mock::start("access-key").await, Chain::new());
     let repository = bucket("chains", &mock.url).repository(chain.id).unwrap();
     chain.topic = Some("audit".parse().unwrap());
+    chain.start_ms = 1_767_225_600_000;
     chain.grow(6, 0).verified_backup(&repository, "prod").await;
     (chain.is_raised, chain.topic) = (true, Some("other".parse().unwrap()));
     chain.rotate(2).topic = Some("audit".parse().unwrap());
@@ -27,8 +28,8 @@ async fn extract_spans_formats_epochs_and_increments_and_verifies() {
     Cluster::of(chain.grow(2, 0)).archiver(&repository).round().await.unwrap();
 
     let directory = tempfile::tempdir().unwrap();
-    // Record n has the time 1000 + n milliseconds; records 7 and 8 are of the other topic.
-    let time = |flag: &str, record: u8| format!("--{flag}=1970-01-01T00:00:01.{record:03}Z");
+    // Record n is n milliseconds into 2026; records 7 and 8 are of the other topic.
+    let time = |flag: &str, record: u8| format!("--{flag}=2026-01-01T00:00:00.{record:03}Z");
     for (number, (period, payloads)) in [
         (vec![], 10),
         (vec![time("since", 4)], 7),
@@ -62,4 +63,17 @@ async fn period_before_the_start_of_the_backup_is_refused() {
     let since = ["--since=1970-01-01T00:00:01.004Z"];
     command(&mock, &chain, &[&arguments[..], &since].concat()).await.unwrap();
     assert_eq!(verified_payloads(&path, &chain), 3);
+}
+
+#[tokio::test]
+async fn empty_period_of_ages_and_end_before_2000_are_refused() {
+    let (mock, chain) = (Mock::start("access-key").await, Chain::new());
+    for (period, why) in [
+        (["--since", "-1h", "--until", "-2h"], "must be after --since"),
+        (["--since", "0", "--until", "1999-12-31"], "before the year 2000"),
+    ] {
+        let arguments = [["extract", "--topic=audit", "--file", "unused"], period].concat();
+        let error = command(&mock, &chain, &arguments).await.unwrap_err();
+        assert!(error.contains(why), "{error}");
+    }
 }
