@@ -40,6 +40,10 @@ pub(crate) async fn run(
     json: bool,
 ) -> Result<()> {
     let Options { id, file, proof, pin, form } = options;
+    ensure!(
+        id.parse::<cretoai_entry::Cursor>().is_err(),
+        "{id} is a position, not an id; `cretoai search` prints ids with --table or -o json"
+    );
     let file = file.clone().unwrap_or_else(|| format!("{id}.receipt").into());
     ensure!(proof.as_ref() != Some(&file), "--proof and --file must name different files");
     let is_taken = |path: &PathBuf| *path == file || Some(path) == proof.as_ref();

@@ -113,6 +113,19 @@ fn empty_sources_result_names_the_filters_without_hints_for_search() {
     assert_eq!(String::from_utf8(output.stdout).unwrap().lines().count(), 1, "only the header");
 }
 
+#[test]
+fn receipt_of_a_position_says_how_to_get_the_id() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let server = format!("http://{}", listener.local_addr().unwrap());
+    thread::spawn(move || listener.incoming().flatten().map(list_no_sources).for_each(drop));
+    let output = Command::new(env!("CARGO_BIN_EXE_cretoai"))
+        .args(["--server", &server, "receipt", "12-0"])
+        .output()
+        .unwrap();
+    let stderr = String::from_utf8(output.stderr).unwrap();
+    assert!(!output.status.success() && stderr.contains("ids with --table"), "{stderr}");
+}
+
 /// The script with which a shell completes the program's arguments.
 fn completion(shell: &str) -> String {
     let told = Command::new(env!("CARGO_BIN_EXE_cretoai")).args(["completion", shell]).output();
