@@ -67,6 +67,9 @@ pub(crate) async fn run(client: &Client, options: &Options, json: bool) -> Resul
     if list.sources.is_empty() {
         eprintln!("cretoai: {}", no_match(&query));
     }
+    if let Some(warning) = &list.warning {
+        eprintln!("cretoai: the result may be incomplete: {}", printable(warning));
+    }
     if !list.complete {
         eprintln!("cretoai: the server lacks some records of this period; they are not counted");
     }

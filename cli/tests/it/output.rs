@@ -91,7 +91,9 @@ fn list_no_sources(mut stream: TcpStream) -> io::Result<()> {
             break;
         }
     }
-    let json = serde_json::to_string(&SourceList { complete: true, ..SourceList::default() })?;
+    let warning = Some("the period starts in the future".into());
+    let list = SourceList { complete: true, warning, ..SourceList::default() };
+    let json = serde_json::to_string(&list)?;
     write!(stream, "HTTP/1.1 200 OK\r\nconnection: close\r\n\r\n{json}")
 }
 
@@ -111,6 +113,7 @@ fn empty_sources_result_names_the_filters_without_hints_for_search() {
     let message = r#"cretoai: no entries match topic="audit*" until="2026-01-01T00:00:00.000Z""#;
     assert!(output.status.success() && stderr.lines().any(|line| line == message), "{stderr}");
     assert_eq!(String::from_utf8(output.stdout).unwrap().lines().count(), 1, "only the header");
+    assert!(stderr.contains("the period starts in the future"), "{stderr}");
 }
 
 #[test]

@@ -1184,6 +1184,8 @@ export interface components {
             to: number;
             /** @description True if there are more than the first 1,000 sources or the last 1,000 intervals. */
             truncated: boolean;
+            /** @description Why the list may lack entries that the caller expects. */
+            warning?: string | null;
         };
         /** @description The usage of a node's volume, and its forecast. */
         StorageStatus: {

@@ -66,4 +66,7 @@ pub struct SourceList {
     pub complete: bool,
     /// True if there are more than the first 1,000 sources or the last 1,000 intervals.
     pub truncated: bool,
+    /// Why the list may lack entries that the caller expects.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub warning: Option<String>,
 }

@@ -27,6 +27,7 @@ use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
 const MAX_LIMIT: u64 = 1_000;
+pub(crate) const FUTURE_WARNING: &str = "the period starts in the future";
 
 pub(crate) fn documented() -> OpenApiRouter<Arc<Api>> {
     OpenApiRouter::new().routes(routes!(search_entries))
@@ -142,7 +143,7 @@ impl Api {
             None if found.entries.is_empty()
                 && period[0].max(search.event.since_ms) > Some(unix_ms()) =>
             {
-                Some("the period starts in the future".into())
+                Some(FUTURE_WARNING.into())
             }
             None => hidden_topic(&search, &self.rules())
                 .map(|topic| digest_warning(topic, (!is_held).then_some(search.from))),

@@ -6,6 +6,7 @@ use crate::{
     openapi::Refusal,
     parameters::{LARGEST, number, period, sequence},
     request::{Api, unix_ms},
+    search::FUTURE_WARNING,
 };
 use axum::{Extension, extract::State, http::Uri, response::Response};
 use cretoai_entry::{ExpectedSender, SourceList};
@@ -58,7 +59,9 @@ async fn count(
     } else {
         api.ledger.sources(search, interval_ms).await?
     };
-    Ok(SourceList { complete: is_held && list.complete, ..list })
+    let is_future = list.sources.is_empty() && period[0] > Some(unix_ms());
+    let warning = is_future.then(|| FUTURE_WARNING.into());
+    Ok(SourceList { complete: is_held && list.complete, warning, ..list })
 }
 
 /// Lists topics and senders, with the number of their entries and the time of the last.

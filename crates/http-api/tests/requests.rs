@@ -40,6 +40,7 @@ struct Backend {
     submitted: Mutex<Vec<Payload>>,
     /// Records that precede the first one here.
     missing: u64,
+    newest: Option<Sequence>,
     /// The receipt of every payload, a step that stands for each epoch, and its reads.
     receipt: Option<(Receipt, EpochStep)>,
     epoch_reads: AtomicUsize,
@@ -98,7 +99,7 @@ impl ApiBackend for Backend {
         Ok(Sequence(self.missing + 1))
     }
     fn newest(&self) -> Result<watch::Receiver<Option<Sequence>>, ApiError> {
-        Ok(watch::channel(None).1)
+        Ok(watch::channel(self.newest).1)
     }
     fn evidence(&self, _: usize, _: usize) -> Answer<'_, EvidenceList> {
         ok(EvidenceList { chain_id: String::new(), total: 0, items: Vec::new(), next: None })
@@ -389,5 +390,17 @@ async fn relayed_entry_names_a_sender_only_if_its_gateway_is_authenticated() {
         assert_eq!(api.submitted().len(), usize::from(status == 202));
         assert_eq!(reply.headers["cache-control"], "no-store");
         assert_eq!(reply.headers["x-content-type-options"], "nosniff");
+    }
+}
+
+#[tokio::test]
+async fn sources_and_their_histogram_warn_of_a_period_in_the_future() {
+    let api = Api(Arc::new(Backend { newest: Some(Sequence(1)), ..Backend::default() }));
+    let future = Some("the period starts in the future");
+    for (since, warning) in
+        [("2200-01-01", future), ("2200-01-01&interval=1000", future), ("1h", None)]
+    {
+        let reply = api.get(&format!("/v1/sources?since={since}")).await;
+        assert_eq!((reply.status, reply.json["warning"].as_str()), (200, warning), "{since}");
     }
 }

@@ -128,6 +128,7 @@ impl<'a> Census<'a> {
             to: self.search.to,
             complete: true,
             truncated: self.truncated,
+            warning: None,
         }
     }
 }

@@ -558,6 +558,7 @@ SourceList = TypedDict(
         "sources": list[Source],
         "to": int,
         "truncated": bool,
+        "warning": NotRequired[str | None],
     },
 )
 
