@@ -137,6 +137,11 @@ async function investigate(page) {
     assert.equal(await field("since").inputValue(), time);
     assert.equal(await field("query").inputValue(), "default/secrets");
   }
+  await search(page, { text: "since:1h us/orders" });
+  assert.equal(await field("query").inputValue(), "us/orders");
+  await field("query").fill("since:2026-01-02");
+  await field("period").selectOption("custom");
+  assert.equal(await field("since").inputValue(), "2026-01-02");
   await field("query").fill('actor:"ci bot" since:2200-01-01');
   await field("period").selectOption("7d");
   assert.equal(await field("since").inputValue(), "7d");

@@ -176,11 +176,12 @@ form.addEventListener("submit", (event) => {
 });
 form.elements.period.addEventListener("change", ({ target: { value } }) => {
   const { query: bar, since, until } = form.elements;
+  const query = typed();
   // A period that is still in the bar would override this choice.
-  bar.value = formatQuery(parseQuery(bar.value));
-  if (value === "custom") return since.focus();
-  [since.value, until.value] = [value, ""];
-  return form.requestSubmit();
+  bar.value = formatQuery(query);
+  const isCustom = value === "custom";
+  [since.value, until.value] = isCustom ? [query.get("since"), query.get("until")] : [value, ""];
+  return isCustom ? since.focus() : form.requestSubmit();
 });
 at("extract").addEventListener("click", makeExtract);
 form.addEventListener("reset", () => setTimeout(() => form.requestSubmit()));

@@ -17,7 +17,8 @@ const AREAS = [
 const ZONE = String.raw`UTC|GMT|Z|[+-]\d\d(?::?\d\d)?|Etc/(?:UTC|GMT)\S*|(?:${AREAS})/\S+`;
 // A date and its time of day are one value. So are the time of a filter and its zone.
 const DATE_TIME = String.raw`\d{4}-\d\d-\d\d \d\d:\S+`;
-const ZONED = String.raw`(?<=(?:since|until):\s*)(?:${DATE_TIME}|\S+)\s+(?:${ZONE})(?!\S)`;
+const DAY = String.raw`\d{4}-\d\d-\d\d\S*|today|yesterday|tomorrow`;
+const ZONED = String.raw`(?<=(?:since|until):\s*)(?:${DATE_TIME}|${DAY})\s+(?:${ZONE})(?!\S)`;
 const VALUE = String.raw`"(?:[^"\\]|\\.)*"|${ZONED}|${DATE_TIME}|\S+`;
 const TERM = new RegExp(String.raw`(?:(${NAMES.join("|")}):\s*|([^\s"=]+)=)?(${VALUE})`, "gi");
 
