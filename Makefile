@@ -86,7 +86,7 @@ fuzz: ## fuzz the decoders and the engine; MINUTES=5
 fuzz-api: ## random requests to the HTTP API; MINUTES=5, SEED
 	@$(TEST_BINARIES) && scripts/check/clients fuzz
 
-install-test: ## cargo install from git with and without --locked, and a project that depends on the client (40 min)
+install-test: ## cargo install from git with and without --locked, and a project that depends on the client (over 40 min)
 	@scripts/build/binaries && scripts/check/install --cargo
 
 cross-check: ## type-check the CLI for Windows and macOS, and the node for macOS
