@@ -36,7 +36,9 @@ def test_events_are_logged_once_found_followed_and_extracted(tmp_path: Path) -> 
         assert ledger.extract(topic, file, until=just_after).payloads == 3
         quiet = time.time_ns() // 10**6
         assert ledger.extract(topic, file, until=quiet, margin=timedelta(0)).until_ms == quiet
-        assert ledger.extract(topic, file, until="now").until_ms is not None
+        hour = ledger.extract(topic, file, since="1h", until="now")
+        assert hour.until_ms == hour.since_ms + 3_600_000
+        assert ledger.log({}, "py-no-subject", subject="")
         with pytest.raises(ValueError, match="JSON compliant"):
             ledger.log({"a": float("nan")}, topic)
         with pytest.raises(InvalidReceipt):

@@ -144,7 +144,7 @@ export class Events {
     const given = only(options, ["topic", "subject", "idempotencyKey", "validUntil"]);
     const { topic, idempotencyKey = randomKey(), validUntil = Date.now() + VALID } = naming(given);
     const subject = text("subject", given.subject);
-    const query = { ids: true, ...(subject !== undefined && { subject, overrideSubject: true }) };
+    const query = { ids: true, ...(subject && { subject, overrideSubject: true }) };
     const isBinary = ArrayBuffer.isView(event) || event instanceof ArrayBuffer;
     // The intake splits only the outer array, so any value is one entry.
     const body = payloadBytes(isBinary ? event : `[${serialize(event)}]`);
@@ -224,7 +224,7 @@ export class Events {
     const parse = (body, type, head) => octets(body, type) && [body, head?.get("x-creto-cursor")];
     if (query.until) {
       // A quiet chain needs a later record. Without one, the extract says that it is open.
-      const request = { method: "POST", query: { until: query.until }, signal };
+      const request = { method: "POST", query: { since: query.since, until: query.until }, signal };
       const closed = this.#ask({ path: "/v1/periods:close", ...request }, resolvedTimes, 0);
       Object.assign(query, await closed.catch(() => {}));
     }

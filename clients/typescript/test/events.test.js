@@ -38,7 +38,10 @@ test("events are logged once, found, followed and extracted", { skip }, async ()
   assert.ok(payloads === 2 && file.size > 0);
   const until = Date.now();
   assert.equal((await ledger.extract(topic, { until, marginMs: 0 })).untilMs, until);
-  assert.ok((await ledger.extract(topic, { until: "now" })).untilMs >= until);
+  const hour = await ledger.extract(topic, { since: "1h", until: "now" });
+  assert.ok(hour.untilMs >= until);
+  assert.equal(hour.untilMs - hour.sinceMs, 3_600_000);
+  assert.ok(await ledger.log({}, { topic: "js-no-subject", subject: "" }));
 });
 
 test("no option is dropped", async () => {

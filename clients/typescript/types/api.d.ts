@@ -303,7 +303,7 @@ export interface paths {
         /**
          * Closes a period on a quiet chain, so that an extract can prove its end.
          * @description Unless a payload has executed since then, the server submits a marker to the topic
-         *     `creto.close`. A gateway requires the role `extract`. `X-Creto-Times` has `until=MS`, the end to
+         *     `creto.close`. A gateway requires the role `extract`. `X-Creto-Times` has the times to
          *     request the extract with.
          */
         post: operations["close_period"];
@@ -2480,6 +2480,8 @@ export interface operations {
             query: {
                 /** @description The end of the period, which must have passed, in any form that a search takes. */
                 until: number;
+                /** @description The start of the period. A relative one is resolved at the same instant as `until`. */
+                since?: string;
             };
             header?: never;
             path?: never;

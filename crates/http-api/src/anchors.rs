@@ -5,7 +5,7 @@ use crate::{
     commit::resubmit_until_final,
     extracts::{await_receipt, executed_in, last_record},
     openapi::{Binary, Refusal},
-    parameters::{bad, bad_query, time},
+    parameters::{bad, bad_query, period, time},
     records::{check_retained, path_sequence},
     request::{Api, unix_ms},
 };
@@ -122,12 +122,14 @@ struct CloseQuery {
     /// The end of the period, which must have passed, in any form that a search takes.
     #[param(value_type = u64, minimum = 0)]
     until: String,
+    /// The start of the period. A relative one is resolved at the same instant as `until`.
+    since: Option<String>,
 }
 
 /// Closes a period on a quiet chain, so that an extract can prove its end.
 ///
 /// Unless a payload has executed since then, the server submits a marker to the topic
-/// `creto.close`. A gateway requires the role `extract`. `X-Creto-Times` has `until=MS`, the end to
+/// `creto.close`. A gateway requires the role `extract`. `X-Creto-Times` has the times to
 /// request the extract with.
 #[utoipa::path(
     post,
@@ -144,14 +146,19 @@ async fn close_period(
     State(api): State<Arc<Api>>,
     query: Result<Query<CloseQuery>, QueryRejection>,
 ) -> Result<Response, ApiError> {
-    let Query(CloseQuery { until }) = query.map_err(bad_query)?;
+    let Query(CloseQuery { until, since }) = query.map_err(bad_query)?;
+    let now_ms = unix_ms();
     // A fraction of a millisecond rounds up, as in an extract.
-    let until_ms = parse_at(&until, unix_ms()).or_else(|_| time("until", &until))?;
-    if until_ms > unix_ms() + 1 {
+    let until_ms = parse_at(&until, now_ms).or_else(|_| time("until", &until))?;
+    let since_at = |now_ms| period([("since", since.as_deref()), ("until", None)], now_ms);
+    let since_ms = since_at(now_ms)?[0].filter(|_| since_at(0) != since_at(now_ms));
+    if until_ms > now_ms + 1 {
         return Err(bad("until", &until, "a time that has passed"));
     }
     // An extract would resolve a relative time anew, to one that is not closed.
-    let closed = (StatusCode::NO_CONTENT, [("x-creto-times", format!("until={until_ms}"))]);
+    let mut times = format!("until={until_ms}");
+    times.extend(since_ms.map(|ms| format!("&since={ms}")));
+    let closed = (StatusCode::NO_CONTENT, [("x-creto-times", times)]);
     let mut next_marker = api.next_marker.lock().await;
     // The leader's clock may be behind this one, and a gateway learns of the marker's record late.
     for _ in 0..3 {

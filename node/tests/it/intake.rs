@@ -513,7 +513,7 @@ async fn application_logs_and_asks_who_did_what_and_who_is_silent() {
     let period = Query::new().with("since", "1h").with("until", "now");
     shop.extract("orders", period, &mut file).await.unwrap();
     let header = cretoai_verify::extract::Header::read("x".as_ref(), &file[..]).unwrap();
-    assert!(header.scope.until_ms.is_some());
+    assert_eq!(header.scope.until_ms, Some(header.scope.since_ms + 3_600_000));
     let signed = std::fs::read(cluster.volume.path().join("genesis")).unwrap();
     let genesis = cretoai_types::SignedGenesis::decode(&signed).unwrap().genesis;
     let summary = cretoai_verify::Options::default().verify_extract(

@@ -102,7 +102,7 @@ class EventCalls(Calls):
         headers = {"Idempotency-Key": name, "Valid-Until": str(until)}
         options = upload(body, headers | {"Content-Type": f"application/{kind}"})
         options["params"] = {"ids": "true"}
-        if arguments.text("subject", subject) is not None:
+        if arguments.text("subject", subject):
             options["params"] |= {"subject": subject, "overrideSubject": "true"}
         request = Request("POST", topic_path("intake", topic), options)
         try:
@@ -183,7 +183,7 @@ class EventCalls(Calls):
             query["margin"] = margin // timedelta(milliseconds=1)
         if "until" in query:
             # A quiet chain needs a later record. Without one, the extract says that it is open.
-            options = {"params": {"until": query["until"]}, "headers": {}}
+            options = {"params": parameters(period), "headers": {}}
             with suppress(Refused, Unreachable):
                 request = Request("POST", "/v1/periods:close", options)
                 times = yield from self._ask(request, resolved_times, 0)

@@ -153,7 +153,8 @@ impl Client {
             return Err(io::Error::other(Error::Request(format!("an extract has no {name}"))));
         }
         if let Some(until) = period.get("until") {
-            let path = format!("/v1/periods:close?until={}", encoded(until));
+            let mut path = format!("/v1/periods:close?until={}", encoded(until));
+            path.extend(period.get("since").map(|since| format!("&since={}", encoded(since))));
             if let Ok(response) = self.post(&path, "application/json", "".into()).await {
                 period = with_resolved_times(period, &response);
             }

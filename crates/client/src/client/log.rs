@@ -49,7 +49,7 @@ impl Client {
     /// The request is refused, or the event is not known to be final within its validity.
     pub async fn log(&self, topic: &str, event: &LogEvent) -> Result<String, Error> {
         let mut path = format!("/v1/intake/{}?ids=true", encoded(topic));
-        let subject = event.subject.as_deref().map(encoded);
+        let subject = event.subject.as_deref().filter(|it| !it.is_empty()).map(encoded);
         path.extend(subject.map(|it| format!("&subject={it}&overrideSubject=true")));
         let (key, until) = (hex::encode(event.naming.key), event.naming.valid_until_ms.to_string());
         let headers =
