@@ -95,3 +95,13 @@ def test_root_handler_stores_records_but_not_its_requests(caplog: pytest.LogCapt
             logging.root.removeHandler(handler)
     assert (entry.actor, entry.subject, entry.message) == ("u1", "order-7", "paid 7")
     assert entry.event_time is not None
+
+
+def test_handler_stores_a_record_with_any_subject() -> None:
+    stored_as = {"caf\udce9": r"caf\udce9", "€" * 12_000: "€" * 170, "a\0\n&": "a\0\n&", " ": " "}
+    with Client(*SERVERS) as ledger:
+        handler = LedgerHandler(ledger, "python-subjects")
+        for subject in stored_as:
+            handler.handle(logging.makeLogRecord({"name": "shop", "subject": subject}))
+        entries = list(ledger.search(topic="python-subjects"))
+    assert [(it.event["subject"], it.subject) for it in entries] == list(stored_as.items())

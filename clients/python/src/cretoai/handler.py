@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from .client import Client
 
 STANDARD = {*vars(logging.makeLogRecord({})), "message", "asctime"}
+MAX_SUBJECT_BYTES = 512
 
 
 def portable(value: object) -> object:
@@ -16,6 +17,14 @@ def portable(value: object) -> object:
         return json.loads(json.dumps(value, default=str, allow_nan=False))
     except (TypeError, ValueError):
         return repr(value)
+
+
+def subject_of(value: object) -> str | None:
+    """A subject that fits in a URL, truncated as the ledger would. The event keeps the value."""
+    if type(value) not in (str, int, float):
+        return None
+    encoded = str(value).encode(errors="backslashreplace")
+    return encoded[:MAX_SUBJECT_BYTES].decode(errors="ignore")
 
 
 class LedgerHandler(logging.Handler):
@@ -48,9 +57,8 @@ class LedgerHandler(logging.Handler):
                 "message": self.format(record),
             }
             extra = {key: portable(it) for key, it in vars(record).items() if key not in STANDARD}
-            given = extra.get("subject")
-            subject = str(given) if type(given) in (str, int, float) else ""
-            self.client.log(event | extra, topic=self.topic, subject=subject or None)
+            subject = subject_of(extra.get("subject"))
+            self.client.log(event | extra, topic=self.topic, subject=subject)
         except Exception:
             self.handleError(record)
         finally:
