@@ -122,6 +122,7 @@ async function investigate(page) {
   assert.equal(await page.locator("[name=query]").inputValue(), 'actor:"ci bot"');
   const extract = await download(page, "Download extract");
   assert.equal((await verifyExtract(extract, await ledger.genesis())).payloads, 52);
+  await page.getByText('not actor:"ci bot"').waitFor();
   await assertAccessible(page);
   await search(page, { text: "subject:prod/* responseStatus.code=403 CI Bot" });
   await listed(page, ["denied"]);
@@ -132,16 +133,22 @@ async function investigate(page) {
   await search(page, { text: 'Actor:"ci bot" contains:patch since:2026-01-01 09:00' });
   await listed(page, ["denied"]);
   const field = (name) => page.locator(`[name=${name}]`);
-  for (const time of ["2026-01-01 09:00 Europe/Berlin", "2026-01-01 UTC", "today +01:00", "1h"]) {
+  const dates = ["2026-01-01 09:00 Europe/Berlin", "2026-01-01 UTC", "today +01:00"];
+  for (const time of [...dates, "1h", "1h ago", "2 weeks ago", "1 day, 2h 30m"]) {
     await search(page, { text: `since:${time} default/secrets` });
     assert.equal(await field("since").inputValue(), time);
     assert.equal(await field("query").inputValue(), "default/secrets");
   }
+  await search(page, { text: 'eventSince:1h "30s"' });
+  assert.equal(await field("query").inputValue(), 'eventSince:1h "30s"');
   await search(page, { text: "since:1h us/orders" });
   assert.equal(await field("query").inputValue(), "us/orders");
-  await field("query").fill("since:2026-01-02");
-  await field("period").selectOption("custom");
-  assert.equal(await field("since").inputValue(), "2026-01-02");
+  const invalid = ["2026-01-01 09:00 CET", "2026-01-01 9:00 pm", "yesterday 08:00"];
+  for (const time of [...invalid, "2026-01-02"]) {
+    await field("query").fill(`since:${time}`);
+    await field("period").selectOption("custom");
+    assert.equal(await field("since").inputValue(), time);
+  }
   await field("query").fill('actor:"ci bot" since:2200-01-01');
   await field("period").selectOption("7d");
   assert.equal(await field("since").inputValue(), "7d");

@@ -152,7 +152,9 @@ async function makeExtract() {
     const period = { since: query.get("since"), until: query.get("until") };
     const { file, report, payloads, untilMs, restores } = await ledger.extract(topic, period);
     save(name, file);
-    const scope = "Only the topic and the period apply. The genesis is this server's.";
+    query.delete("topic");
+    const ignored = formatQuery(query) && `, not ${formatQuery(query)}`;
+    const scope = `Only the topic and the period apply${ignored}. The genesis is this server's.`;
     const empty = payloads ? "" : "The topic is empty in this period; check its spelling. ";
     const state = payloads && untilMs && !restores.length ? "good" : "waits";
     return show(state, `Saved ${name}`, report, empty + scope);

@@ -14,12 +14,18 @@ const AREAS = [
   ...["Africa", "America", "Antarctica", "Arctic", "Asia", "Atlantic", "Australia", "Brazil"],
   ...["Canada", "Chile", "Europe", "Indian", "Mexico", "Pacific", "US"],
 ].join("|");
-const ZONE = String.raw`UTC|GMT|Z|[+-]\d\d(?::?\d\d)?|Etc/(?:UTC|GMT)\S*|(?:${AREAS})/\S+`;
-// A date and its time of day are one value. So are the time of a filter and its zone.
-const DATE_TIME = String.raw`\d{4}-\d\d-\d\d \d\d:\S+`;
+const OFFSET = String.raw`[+-]\d\d?(?::?\d\d)?`;
+const ZONE = String.raw`(?:Etc/)?(?:UTC|GMT)(?:${OFFSET})?|Z|${OFFSET}|(?:${AREAS})/\S+`;
+// The server refuses these. As a phrase, they would leave a valid time that is hours off.
+const ABBREVIATION = "[AP]M|[CEMP][SD]T|[CE]ES?T|[BIJK]ST|AE[SD]T";
 const DAY = String.raw`\d{4}-\d\d-\d\d\S*|today|yesterday|tomorrow`;
-const ZONED = String.raw`(?<=(?:since|until):\s*)(?:${DATE_TIME}|${DAY})\s+(?:${ZONE})(?!\S)`;
-const VALUE = String.raw`"(?:[^"\\]|\\.)*"|${ZONED}|${DATE_TIME}|\S+`;
+const INSTANT = String.raw`(?:${DAY})(?:\s+(?:\d\d?:\d\S*|${ZONE}|${ABBREVIATION}))*`;
+const UNIT = "[smhdwy]|ms|(?:sec|second|min|minute|hr|hour|day|wk|week|mo|month|yr|year)s?";
+const AMOUNT = String.raw`\d{1,9}(?:\.\d+)?\s*(?:${UNIT})`;
+const AGE = String.raw`(?:now-|-)?${AMOUNT}(?:,?\s*${AMOUNT})*(?:\s+ago)?`;
+// The words of a filter's time are one value. So are a date and its time of day anywhere.
+const TIME = String.raw`(?<=(?:since|until):\s*)(?:${INSTANT}|${AGE})(?!\S)`;
+const VALUE = String.raw`"(?:[^"\\]|\\.)*"|${TIME}|\d{4}-\d\d-\d\d \d\d:\S+|\S+`;
 const TERM = new RegExp(String.raw`(?:(${NAMES.join("|")}):\s*|([^\s"=]+)=)?(${VALUE})`, "gi");
 
 function unquoted(word) {
@@ -52,7 +58,12 @@ export function formatQuery(query) {
     const isExact = `${parseQuery(text)}` === `${new URLSearchParams({ [name]: value })}`;
     return isExact ? text : (name === "contains" ? "" : `${name}:`) + JSON.stringify(value);
   };
-  return [...query].filter(([name]) => name !== "since" && name !== "until").map(term).join(" ");
+  const terms = [...query].filter(([name]) => name !== "since" && name !== "until");
+  // After a time, a phrase such as "ago" would become a part of it.
+  const hasTime = terms.some(([name]) => name === "eventSince" || name === "eventUntil");
+  return terms
+    .map((it) => (hasTime && it[0] === "contains" ? JSON.stringify(it[1]) : term(it)))
+    .join(" ");
 }
 
 /** For an empty result: how a term that may have been meant otherwise was understood. */
