@@ -278,16 +278,31 @@ export class Events {
 }
 
 /**
- * `JSON.stringify` alone would turn an error, a map, a set or a promise into `{}`.
+ * Whether `JSON.stringify` would write `null` or `{}` instead of the value's content.
+ *
+ * @param {any} value
+ */
+function hasNoJsonForm(value) {
+  if (typeof value === "number" || value instanceof Date) return !Number.isFinite(Number(value));
+  if (typeof value !== "object" || !value || value.toJSON || "length" in value) return false;
+  return Object.prototype.toString.call(value) !== "[object Object]" && !Object.keys(value).length;
+}
+
+/**
+ * Converts errors, maps and sets, and refuses other values that `JSON.stringify` would lose.
  *
  * @param {unknown} event
  */
 function serialize(event) {
-  const content = JSON.stringify(event, (_, value) => {
+  const content = JSON.stringify(event, function (key, value) {
     if (value instanceof Promise) throw new TypeError("the event holds a promise; await it");
     if (value instanceof Error) return { ...value, name: value.name, message: value.message };
     if (value instanceof Map) return Object.fromEntries(value);
-    return value instanceof Set ? [...value] : value;
+    if (value instanceof Set) return [...value];
+    // `value` is the result of `toJSON`, which is null for an invalid date.
+    if (!hasNoJsonForm(this[key])) return value;
+    const place = key ? `the event's member ${key}` : "the event";
+    throw new TypeError(`${place} has no JSON form; convert it to a string or a plain object`);
   });
   if (content === undefined) throw new TypeError("the event must be a JSON value or bytes");
   return content;

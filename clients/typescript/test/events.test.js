@@ -15,7 +15,7 @@ async function all(entries) {
 
 test("events are logged once, found, followed and extracted", { skip }, async () => {
   const [ledger, topic, ids] = [new Client(server), "js/events", []];
-  const payment = { user: "u1", paid: true, subject: "x" };
+  const payment = { user: "u1", paid: true, subject: "x", empty: [{}, [], null] };
   const events = [payment, [1, 2], "a\nb", new Uint8Array(150_000).fill(255)];
   const options = { topic, subject: "o/1", idempotencyKey: "k", validUntil: Date.now() + 40_000 };
   for (const event of [...events, ...events]) ids.push(await ledger.log(event, options));
@@ -42,6 +42,16 @@ test("events are logged once, found, followed and extracted", { skip }, async ()
   assert.ok(hour.untilMs >= until);
   assert.equal(hour.untilMs - hour.sinceMs, 3_600_000);
   assert.ok(await ledger.log({}, { topic: "js-no-subject", subject: "" }));
+});
+
+test("log refuses a value that JSON would lose", async () => {
+  const ledger = new Client("http://localhost", { fetch: () => assert.fail("it was sent") });
+  const opaque = [new Blob(["a"]), new Headers({ a: "b" }), new URLSearchParams("a=1"), /a/];
+  for (const value of [...opaque, NaN, -Infinity, new Date(NaN)]) {
+    for (const event of [value, { a: [value] }]) {
+      await assert.rejects(ledger.log(event, { topic: "t" }), /^TypeError: .* no JSON form/);
+    }
+  }
 });
 
 test("no option is dropped", async () => {
