@@ -172,6 +172,7 @@ fn retention_deletes_old_records_and_leaves_what_a_joining_node_needs() {
     // A limit of the size takes no more than is needed. A start writes everything into tables.
     cluster.restart(1);
     let storage = &cluster.validators[1].storage;
+    storage.wait_for_compactions().unwrap();
     let bytes = storage.sizes().tables - 1;
     let smaller = Retention { age_ms: None, bytes: Some(bytes) };
     assert!(storage.prune(smaller).unwrap() && !storage.prune(smaller).unwrap());

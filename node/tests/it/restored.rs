@@ -226,6 +226,7 @@ fn the_records_of_an_earlier_chain_go_like_all_others_and_leave_no_row() {
     // A limit of the size takes no more than is needed. A start writes everything into tables.
     cluster.restart(1);
     let storage = &cluster.validators[1].storage;
+    storage.wait_for_compactions().unwrap();
     let smaller = Retention { age_ms: None, bytes: Some(storage.sizes().tables - 1) };
     assert!(storage.prune(smaller).unwrap() && !storage.prune(smaller).unwrap());
     assert_eq!(storage.first().unwrap(), Sequence(257));

@@ -7,7 +7,9 @@ use crate::{
     StorageError, VERTICES, consensus::proofs::checkpoint, tail::lanes::slot_of,
 };
 use cretoai_types::{Height, NodeId, Sequence};
-use rocksdb::{BottommostLevelCompaction, CompactOptions, IteratorMode, WriteBatch};
+use rocksdb::{
+    BottommostLevelCompaction, CompactOptions, IteratorMode, WaitForCompactOptions, WriteBatch,
+};
 use std::{
     collections::BTreeMap,
     sync::atomic::Ordering,
@@ -44,6 +46,15 @@ impl Unfreed {
 }
 
 impl Storage {
+    /// Blocks until no flush or compaction is running or queued. [`Self::sizes`] is then stable
+    /// until the next write.
+    ///
+    /// # Errors
+    /// When a flush or compaction has failed.
+    pub fn wait_for_compactions(&self) -> Result<(), StorageError> {
+        self.db.wait_for_compact(&WaitForCompactOptions::default()).map_err(|e| self.failed(e))
+    }
+
     /// Frees the space of pruned records under a size limit, once that is due.
     pub(crate) fn free_tables(&self, limit: u64) -> Result<(), StorageError> {
         let is_due = |unfreed: &Unfreed| unfreed.bytes >= limit / UNFREED || unfreed.is_old();

@@ -218,6 +218,7 @@ fn history_of_protocol_1_stays_until_the_raise_and_then_reads_the_same_from_segm
     grow(&mut cluster, 14..31);
     cluster.restart(3);
     let storage = &cluster.validators[3].storage;
+    storage.wait_for_compactions().unwrap();
     let (before, size) = (read_all(storage, &genesis), storage.sizes().tables);
     let restart_state = cluster.recover(3);
     // A conversion resumes after a restart.
@@ -314,6 +315,7 @@ fn seal_that_fails_on_a_full_disk_still_reclaims_sealed_rows() {
     while storage.sealed() < flushed {
         assert!(storage.seal(&EACH_INTERVAL).unwrap());
     }
+    storage.wait_for_compactions().unwrap();
     let size = storage.sizes().tables;
     let no_space = storage.seal(&Sealing { reserve: u64::MAX, ..EACH_INTERVAL });
     assert!(no_space.unwrap_err().to_string().contains("0 are available"));

@@ -53,6 +53,7 @@ fn size_limit_does_not_count_pruned_records_that_wait_for_a_trim() {
     cluster.restart(0);
     let storage = &cluster.validators[0].storage;
     storage.seal(&Sealing::default()).unwrap();
+    storage.wait_for_compactions().unwrap();
     // The restart has flushed the deletions into tables.
     let limit = Retention { bytes: Some(storage.sizes().tables - 1), ..limit };
     while storage.prune(limit).unwrap() {}
