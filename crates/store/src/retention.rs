@@ -100,10 +100,7 @@ impl Storage {
         let now_ms = newest.time_ms.min(wall_ms);
         let is_old =
             |age_ms: u64| newest_to_go.record.proposal.time_ms.saturating_add(age_ms) < now_ms;
-        let is_large = |bytes: u64| {
-            let deleted = self.untrimmed_bytes() + lock(&self.unfreed).bytes;
-            self.sizes().tables.saturating_sub(deleted) > bytes
-        };
+        let is_large = |bytes: u64| self.retained_bytes() > bytes;
         if !retention.age_ms.is_some_and(is_old) && !retention.bytes.is_some_and(is_large) {
             return Ok(false);
         }
@@ -112,6 +109,13 @@ impl Storage {
         }
         self.delete_oldest(&genesis.genesis, first, last)?;
         Ok(true)
+    }
+
+    /// The bytes that count against the size limit. Space that is freed without deleting another
+    /// record does not.
+    fn retained_bytes(&self) -> u64 {
+        let deleted = self.untrimmed_bytes() + lock(&self.unfreed).bytes;
+        self.sizes().live.saturating_sub(deleted)
     }
 
     /// The next sequence to try after an unreadable record. A segment that cannot be opened is
@@ -243,6 +247,24 @@ mod tests {
     use crate::{StorageOptions, metrics::StoreMetrics};
     use cretoai_types::encode;
     use std::sync::Arc;
+
+    #[test]
+    fn size_limit_ignores_obsolete_tables_that_an_iterator_pins() {
+        let directory = tempfile::tempdir().unwrap();
+        let options = StorageOptions { cache_bytes: 8 << 20, write_buffer_bytes: 8 << 20 };
+        let metrics = Arc::new(StoreMetrics::unregistered().unwrap());
+        let storage = Storage::open(directory.path(), options, metrics).unwrap();
+        let mut batch = WriteBatch::default();
+        storage.put(&mut batch, CONSENSUS, b"row", &vec![7; 100_000]).unwrap();
+        storage.commit(batch, false).unwrap();
+        storage.flush().unwrap();
+
+        let _reader = storage.db.raw_iterator_cf(&storage.family(CONSENSUS).unwrap());
+        storage.compact_tables().unwrap();
+        assert!(storage.sizes().tables > 200_000, "both copies are on disk");
+        let retained = storage.retained_bytes();
+        assert!((100_000..150_000).contains(&retained), "{retained}");
+    }
 
     #[test]
     fn a_payload_that_executes_while_its_early_copy_is_deleted_keeps_its_place() {

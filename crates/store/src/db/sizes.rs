@@ -9,6 +9,8 @@ use rustix::fs::{StatVfsMountFlags, statvfs};
 pub struct Sizes {
     /// Bytes of all tables, vertex files and segments.
     pub tables: u64,
+    /// `tables` without the obsolete SST files that an iterator or a compaction still pins.
+    pub live: u64,
     /// The number of segments.
     pub segments: u64,
     /// Their part of `tables`.
@@ -39,6 +41,7 @@ impl Storage {
         let files = self.vertex_files.bytes() + segment_bytes;
         Sizes {
             tables: of("rocksdb.total-sst-files-size") + vertices + files,
+            live: of("rocksdb.live-sst-files-size") + vertices + files,
             segments,
             segment_bytes,
             pending_compaction: of("rocksdb.estimate-pending-compaction-bytes"),
