@@ -38,17 +38,18 @@ class LedgerHandler(logging.Handler):
     def __init__(self, client: Client, topic: str, level: int | str = logging.NOTSET) -> None:
         super().__init__(level)
         self.client, self.topic = client, topic
-        self._emitting: int | None = None
+        # A thread id would not do: after a fork, a new thread can get the id of a vanished one.
+        self._thread = threading.local()
         self.addFilter(self._is_foreign)
 
     def _is_foreign(self, record: logging.LogRecord) -> bool:
         """The records of the client's own requests would each cause another request."""
         is_http = record.name.partition(".")[0] in ("httpx", "httpcore")
-        return not is_http and self._emitting != threading.get_ident()
+        return not is_http and not getattr(self._thread, "is_emitting", False)
 
     def emit(self, record: logging.LogRecord) -> None:
         """Logs one record."""
-        self._emitting = threading.get_ident()
+        self._thread.is_emitting = True
         try:
             event: dict[str, object] = {
                 "time": datetime.fromtimestamp(record.created, UTC),
@@ -62,4 +63,4 @@ class LedgerHandler(logging.Handler):
         except Exception:
             self.handleError(record)
         finally:
-            self._emitting = None
+            self._thread.is_emitting = False

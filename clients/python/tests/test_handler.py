@@ -1,0 +1,58 @@
+"""The synchronous `LedgerHandler` with threads, forks and signals."""
+
+import logging
+import multiprocessing
+import threading
+from typing import Any
+
+from cretoai import Client, LedgerHandler
+
+TIMEOUT = 60
+
+
+def log(handler: logging.Handler, message: str) -> None:
+    handler.handle(logging.makeLogRecord({"name": "shop", "msg": message, "actor": "clerk-4"}))
+
+
+class Blocking(Client):
+    """Collects messages, and holds the call for "slow" until `release` is set."""
+
+    def __init__(self) -> None:
+        super().__init__("http://127.0.0.1")
+        self.entered, self.release = threading.Event(), threading.Event()
+        self.messages: list[str] = []
+
+    def log(self, event: Any, topic: str, **options: Any) -> str:
+        if event["message"] == "slow":
+            self.entered.set()
+            self.release.wait(TIMEOUT)
+        self.messages.append(event["message"])
+        return "id"
+
+
+def test_child_forked_during_a_call_logs_from_a_new_thread() -> None:
+    client = Blocking()
+    handler = LedgerHandler(client, "orders")
+
+    def child() -> None:
+        # These threads live at the same time, so one reuses the id of the parent's thread.
+        barrier = threading.Barrier(16)
+
+        def work() -> None:
+            log(handler, "child")
+            barrier.wait(TIMEOUT)
+
+        threads = [threading.Thread(target=work) for _ in range(barrier.parties)]
+        for thread in threads:
+            thread.start()
+        for thread in threads:
+            thread.join()
+        assert client.messages == ["child"] * barrier.parties
+
+    threading.Thread(target=log, args=(handler, "slow")).start()
+    assert client.entered.wait(TIMEOUT)
+    process = multiprocessing.get_context("fork").Process(target=child, daemon=True)
+    process.start()
+    process.join(TIMEOUT)
+    client.release.set()
+    assert process.exitcode == 0
