@@ -35,19 +35,11 @@ def test_child_forked_during_a_call_logs_from_a_new_thread() -> None:
     handler = LedgerHandler(client, "orders")
 
     def child() -> None:
-        # These threads live at the same time, so one reuses the id of the parent's thread.
-        barrier = threading.Barrier(16)
-
-        def work() -> None:
-            log(handler, "child")
-            barrier.wait(TIMEOUT)
-
-        threads = [threading.Thread(target=work) for _ in range(barrier.parties)]
-        for thread in threads:
-            thread.start()
-        for thread in threads:
-            thread.join()
-        assert client.messages == ["child"] * barrier.parties
+        # glibc gives the first new thread the id of the parent's vanished one.
+        thread = threading.Thread(target=log, args=(handler, "child"))
+        thread.start()
+        thread.join()
+        assert client.messages == ["child"]
 
     threading.Thread(target=log, args=(handler, "slow")).start()
     assert client.entered.wait(TIMEOUT)
