@@ -5,6 +5,8 @@ yields seconds to sleep.
 """
 
 import json
+import logging
+import math
 import time
 from collections.abc import Callable, Generator, Iterable, Iterator
 from dataclasses import dataclass
@@ -14,6 +16,7 @@ from urllib.parse import quote
 import httpx
 
 from . import _arguments as arguments
+from ._clock import ServerClock, refuses_validity
 from ._responses import (
     OtherHistory,
     Parser,
@@ -29,7 +32,7 @@ from ._responses import (
     retry_after,
     unexpected,
 )
-from .api import BatchAnswer, BatchedPayload, PayloadStatus, RecordView
+from .api import BatchAnswer, BatchedPayload, PayloadStatus, Problem, RecordView
 
 # Seconds.
 CONNECT = 1.0
@@ -51,32 +54,29 @@ SLOW = 32_000
 # These judge a payload. Any other refusal, such as that of a token that expired between two tries,
 # does not say whether an earlier try executed.
 JUDGEMENTS = (400, 410, 413, 415)
+# A request that fails with one of these has not left this host.
+UNSENT = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout)
 
+LOGGER = logging.getLogger("cretoai.client")
 PAYLOAD_STATUS = document("status", lambda status: status in ("final", "pending"))
 
 
 @dataclass
 class Request:
-    """The arguments of `httpx.Client.request`."""
+    """The arguments of `httpx.Client.request`, and what became of the attempts so far."""
 
     method: str
     url: str
     options: dict[str, Any]
+    # The attempts that may have reached a server and passed its rate limit.
+    arrivals: int = 0
+    # The seconds for which the last attempt asks the next one to wait.
+    delay: float = 0.0
 
 
 T = TypeVar("T")
 Outcome = httpx.Response | httpx.RequestError | None
 Call = Generator[Request | float, Outcome, T]
-
-
-def deadline(valid_until: int) -> float:
-    """A time in Unix milliseconds, on the monotonic clock."""
-    return time.monotonic() + valid_until / 1000 - time.time()
-
-
-def default_validity() -> int:
-    """The `Valid-Until` of a payload that is first sent now."""
-    return int((time.time() + VALID) * 1000)
 
 
 def upload(content: bytes, headers: dict[str, str], topic: str | None = None) -> dict[str, Any]:
@@ -123,6 +123,57 @@ class Calls:
             raise ValueError("name at least one server, such as http://prod-api:8080")
         # The server that a new call tries first. Threads may race for it without harm.
         self.first = 0
+        self._clock = ServerClock()
+
+    def _default_validity(self) -> int:
+        """The `Valid-Until` of a payload that is first sent now."""
+        return self._clock.now_ms() + int(VALID * 1000)
+
+    def _set_clock(self, refused: Request) -> Call[bool]:
+        """Asks for the time with a request that can store nothing. Returns whether it got one.
+
+        The route is that of the refused request, because the token may permit no other.
+        """
+        headers = {"Content-Type": refused.options["headers"]["Content-Type"], "Valid-Until": "0"}
+        options = {"params": refused.options["params"], "headers": headers}
+        try:
+            yield from self._ask(Request("POST", refused.url, options), lambda _: None, 0)
+        except (Refused, Unreachable) as error:
+            return isinstance(error, Refused) and self._clock.set_from(error.problem)
+        return False
+
+    def _may_renew(
+        self, request: Request, problem: Problem, valid_until: int, began: float
+    ) -> Call[bool]:
+        """Corrects the clock after a refusal. Returns whether no attempt can have been accepted."""
+        if not refuses_validity(problem):
+            return False
+        if not (self._clock.set_from(problem) or (yield from self._set_clock(request))):
+            return False
+        return (
+            request.arrivals == 1
+            or self._clock.is_too_early(valid_until)
+            or self._clock.was_expired(valid_until, began)
+        )
+
+    def _write(self, request: Request, parse: Parser[T], valid_until: int | None) -> Call[T]:
+        """Sends a request with the caller's `Valid-Until`, or with one by the server's clock."""
+        headers, began = request.options["headers"], time.monotonic()
+
+        def stamp() -> float:
+            stamped = self._default_validity() if valid_until is None else valid_until
+            headers["Valid-Until"] = str(stamped)
+            return self._clock.deadline(stamped)
+
+        if valid_until is not None:
+            return (yield from self._ask(request, parse, stamp()))
+        try:
+            return (yield from self._ask(request, parse, stamp(), stamp))
+        except Refused as refused:
+            stamped = int(headers["Valid-Until"])
+            if not (yield from self._may_renew(request, refused.problem, stamped, began)):
+                raise
+        return (yield from self._ask(request, parse, stamp(), stamp))
 
     def _submit(
         self, data: object, topic: object, idempotency_key: object, valid_until: object
@@ -134,18 +185,9 @@ class Calls:
         key = key or arguments.random_key()
         headers = {"Content-Type": "application/octet-stream", "Idempotency-Key": key}
         options = upload(arguments.payload_bytes(data), headers, arguments.text("topic", topic))
-
-        def stamp() -> float:
-            stamped = default_validity() if until is None else until
-            headers["Valid-Until"] = str(stamped)
-            return deadline(stamped)
-
         request = Request("POST", "/v1/payloads", options)
-        restamp = stamp if until is None else None
         try:
-            return cast(
-                PayloadStatus, (yield from self._ask(request, PAYLOAD_STATUS, stamp(), restamp))
-            )
+            return cast(PayloadStatus, (yield from self._write(request, PAYLOAD_STATUS, until)))
         except (Refused, Unreachable) as error:
             if isinstance(error, Unreachable) or error.problem["status"] not in JUDGEMENTS:
                 # Under another key the same bytes might execute twice.
@@ -173,10 +215,11 @@ class Calls:
         return results
 
     def _submit_part(
-        self, payloads: list[BatchedPayload], topic: str | None
+        self, payloads: list[BatchedPayload], topic: str | None, renews: bool = True
     ) -> Call[list[BatchAnswer]]:
         """Submits payloads that one request takes. Their validity begins only now."""
-        unstamped = [payload for payload in payloads if payload.get("validUntil") is None]
+        unstamped = [at for at, payload in enumerate(payloads) if payload.get("validUntil") is None]
+        began = time.monotonic()
         for payload in payloads:
             if payload.get("idempotencyKey") is None:
                 payload["idempotencyKey"] = arguments.random_key()
@@ -188,12 +231,13 @@ class Calls:
             batch = [arguments.on_wire(payloads[index], topic) for index in left]
             content = json.dumps({"payloads": batch}).encode()
             request.options = upload(content, {"Content-Type": "application/json"})
-            return deadline(max((payload["validUntil"] or 0 for payload in batch), default=0))
+            latest = max((payload["validUntil"] or 0 for payload in batch), default=0)
+            return self._clock.deadline(latest)
 
         def stamp() -> float:
-            until = default_validity()
-            for payload in unstamped:
-                payload["validUntil"] = until
+            until = self._default_validity()
+            for index in unstamped:
+                payloads[index]["validUntil"] = until
             return encode()
 
         def is_complete(results: object) -> bool:
@@ -223,6 +267,16 @@ class Calls:
                 break
             self.first += 1
             yield PAUSE
+        refused = [index for index in unstamped if refuses_validity(newest[index].get("problem"))]
+        if refused and renews:
+            again = [payloads[index] for index in refused]
+            problem = cast(Problem, newest[refused[0]]["problem"])
+            until = cast(int, again[0]["validUntil"])
+            if (yield from self._may_renew(request, problem, until, began)):
+                for payload in again:
+                    del payload["validUntil"]
+                renewed = yield from self._submit_part(again, topic, renews=False)
+                newest.update(zip(refused, renewed, strict=True))
         return [newest[index] for index in range(len(payloads))]
 
     def _about(self, what: str, id: str, parse: Parser[T], form: str | None = None) -> Call[T]:
@@ -266,10 +320,12 @@ class Calls:
         failure: Refused | Unreachable | None = None
         foreign: set[str] = set()
         tries, restamped = 0, end
+        is_endless, warn_at = end == math.inf, time.monotonic() + PATIENCE
         while True:
             server = rotation.server
             response = yield Request(request.method, server + request.url, request.options)
             backoff, limited = 0.0, False
+            request.arrivals += not isinstance(response, UNSENT)
             if not isinstance(response, httpx.Response):
                 if not isinstance(failure, Refused):
                     failure = Unreachable(f"no server of {rotation} responds: {response}")
@@ -291,14 +347,19 @@ class Calls:
                     raise failure
                 backoff = retry_after(response)
                 limited = response.status_code == 429 and failure.problem["code"] == "rate_limited"
-            if not limited:
+            if limited:
+                request.arrivals -= 1
+            else:
                 end, restamp = restamped, None
             tries += 1
             delay, now = rotation.advance(backoff), time.monotonic()
-            self.first = rotation.at
+            self.first, request.delay = rotation.at, delay
+            if is_endless and now + delay >= warn_at:
+                LOGGER.warning("waiting for a server: %s", failure)
+                warn_at = math.inf
             is_worth_it = limited and delay <= LONGEST_WAIT and (accepted or restamp is not None)
             if (
-                foreign.issuperset(self.servers)
+                (foreign.issuperset(self.servers) and not is_endless)
                 or (now >= end and tries >= len(self.servers))
                 or (delay > 2 * PAUSE and now + delay > end and not is_worth_it)
             ):
@@ -323,7 +384,7 @@ class Follower:
         self.foreign: set[str] = set()
         self.response: httpx.Response | None = None
         self.text = ""
-        self.is_open = False
+        self.is_open = self.has_opened = False
 
     def request(self) -> tuple[str, dict[str, str]]:
         """The URL and the query of the next connection."""
@@ -362,16 +423,20 @@ class Follower:
                 )
 
     def backoff(self) -> float:
-        """The seconds until the next connection, after one has ended or failed."""
+        """The seconds until the next connection. Only a stream that never opened gives up."""
         response, server, now = self.response, self.rotation.server, time.monotonic()
+        delay = self.rotation.advance(0.0 if response is None else retry_after(response))
         if self.is_open:
-            self.heard = now
-            self.foreign.clear()
-        elif response is not None and response.is_success:
+            self.heard, self.has_opened = now, True
+        if self.has_opened:
+            if now + delay > self.heard + PATIENCE:
+                LOGGER.warning("waiting for a server of %s to resume the stream", self.rotation)
+                self.heard = math.inf
+            return max(delay, PAUSE)
+        if response is not None and response.is_success:
             self.foreign.add(server)
             if self.foreign.issuperset(self.rotation.servers):
                 raise unexpected(server, response)
-        delay = self.rotation.advance(0.0 if response is None else retry_after(response))
         if response is not None and delay > LONGEST_WAIT:
             raise Refused(problem_of(response))
         if now > self.heard + PATIENCE:

@@ -21,6 +21,7 @@ import httpx
 
 from ._arguments import MOST
 from ._calls import Outcome, Request, upload
+from ._clock import ServerClock
 from ._responses import is_passing
 
 PATH = "/v1/payloads"
@@ -65,12 +66,12 @@ class Lane:
     open: Batch | None = None
 
 
-def is_batchable(request: Request) -> bool:
+def is_batchable(request: Request, clock: ServerClock) -> bool:
     """The batch route also reports an empty or oversized payload with another error code."""
     if request.method != "POST" or not request.url.endswith(PATH):
         return False
     options = request.options
-    is_fresh = int(options["headers"]["Valid-Until"]) >= (time.time() + MIN_VALIDITY) * 1000
+    is_fresh = int(options["headers"]["Valid-Until"]) >= clock.now_ms() + MIN_VALIDITY * 1000
     return is_fresh and 0 < len(options["content"]) <= MAX_PAYLOAD_BYTES
 
 
@@ -104,8 +105,8 @@ def split(response: httpx.Response) -> list[Outcome]:
 class Coalescer:
     """The open batches of a client. Threads may share it."""
 
-    def __init__(self, enabled: bool) -> None:
-        self.enabled = enabled
+    def __init__(self, enabled: bool, clock: ServerClock) -> None:
+        self.enabled, self.clock = enabled, clock
         self.lock = threading.Lock()
         self.lanes: dict[Destination, Lane] = {}
         self.max_payloads = INITIAL_PAYLOADS
@@ -117,7 +118,8 @@ class Coalescer:
 
         A caller that gets a batch has opened it, and has it sent at its departure.
         """
-        if not (self.enabled and is_batchable(request)) or time.monotonic() < self.suspended_until:
+        is_active = self.enabled and time.monotonic() >= self.suspended_until
+        if not (is_active and is_batchable(request, self.clock)):
             yield None, None
             return
         destination = (request.url, request.options["headers"].get("Authorization"))

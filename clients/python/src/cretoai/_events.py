@@ -3,6 +3,7 @@
 import base64
 import dataclasses
 import json
+import math
 import os
 import time
 import warnings
@@ -19,12 +20,15 @@ from uuid import UUID
 import httpx
 
 from . import _arguments as arguments
-from ._calls import PATIENCE, PAUSE, Call, Calls, Request, deadline, default_validity, upload
+from ._calls import PATIENCE, PAUSE, Call, Calls, Request, upload
 from ._responses import Parser, Refused, UnexpectedResponse, Unreachable, document, octets
 from .api import EntryView, SourceList
 from .extract import Extract, verify_extract
 from .receipt import InvalidReceipt
 from .search import Filters, IncompleteResult, LogEntry, log_entry, parameters
+
+# The codes of a server that lags behind the others.
+EARLY = ("receipt_not_ready", "unknown_record", "unknown_payload")
 
 
 def to_json(value: object) -> object:
@@ -36,6 +40,14 @@ def to_json(value: object) -> object:
     if dataclasses.is_dataclass(value) and not isinstance(value, type):
         return dataclasses.asdict(value)
     raise TypeError(f"an event cannot hold a {type(value).__name__}")
+
+
+def encode_event(event: object) -> bytes:
+    """A value as one line of JSON."""
+    text = json.dumps(
+        event, separators=(",", ":"), ensure_ascii=False, allow_nan=False, default=to_json
+    )
+    return text.encode(errors="backslashreplace")
 
 
 def topic_path(route: str, topic: object) -> str:
@@ -76,6 +88,9 @@ class Pages:
         self.query = parameters(filters) | ({"order": "desc"} if newest_first else {})
         if follows and "until" in self.query:
             raise TypeError("follow has no until; use search")
+        self.follows = follows
+        # `follow` waits out outages only after a first response, so a wrong address still fails.
+        self.is_endless = False
         self.is_at_end = False
         self.views: deque[EntryView] = deque()
 
@@ -93,44 +108,46 @@ class EventCalls(Calls):
             kind, body = "octet-stream", bytes(event)
         else:
             # The intake splits only the outer array, so any value is one entry.
-            text = json.dumps(
-                [event], separators=(",", ":"), ensure_ascii=False, allow_nan=False, default=to_json
-            )
-            kind, body = "json", text.encode(errors="backslashreplace")
+            kind, body = "json", b"[%b]" % encode_event(event)
         name = arguments.hex_key("idempotency_key", key) or arguments.random_key()
-        until = default_validity() if until is None else until
-        headers = {"Idempotency-Key": name, "Valid-Until": str(until)}
-        options = upload(body, headers | {"Content-Type": f"application/{kind}"})
+        headers = {"Idempotency-Key": name, "Content-Type": f"application/{kind}"}
+        options = upload(body, headers)
         options["params"] = {"ids": "true"}
         if arguments.text("subject", subject):
             options["params"] |= {"subject": subject, "overrideSubject": "true"}
         request = Request("POST", topic_path("intake", topic), options)
         try:
-            result = yield from self._ask(request, document("entries"), deadline(until))
+            result = yield from self._write(request, document("entries"), until)
         except (Refused, Unreachable) as error:
+            until = int(headers["Valid-Until"])
             error.add_note(f"a retry with idempotency_key={name!r}, valid_until={until} is safe")
             raise
         if not result.get("ids"):
             raise UnexpectedResponse("the server stored the event, but needs 0.3 to return its id")
         return str(result["ids"][0])
 
-    def _query(self, path: str, parse: Parser[Any], query: dict[str, Any]) -> Call[Any]:
+    def _query(
+        self, path: str, parse: Parser[Any], query: dict[str, Any], is_endless: bool = False
+    ) -> Call[Any]:
         """Also waits for a server that lags behind the others."""
         request = Request("GET", path, {"params": query, "headers": {}})
-        end = time.monotonic() + PATIENCE
+        end = math.inf if is_endless else time.monotonic() + PATIENCE
+        lag_end = end
         while True:
             try:
                 return (yield from self._ask(request, parse, end))
             except Refused as refused:
-                is_early = refused.problem["code"] in ("receipt_not_ready", "unknown_record")
-                if not is_early or time.monotonic() >= end:
+                lag_end = min(lag_end, time.monotonic() + PATIENCE)
+                if refused.problem["code"] not in EARLY or time.monotonic() >= lag_end:
                     raise
+            self.first += 1
             yield PAUSE
 
     def _start(self, pages: Pages) -> Call[None]:
         if not pages.query.keys() & {"since", "cursor"}:
             status = yield from self._get("/v1/status", document("sequence"))
             pages.query["from"] = status["sequence"] + 1
+            pages.is_endless = True
 
     def _next_entry(self, pages: Pages) -> Call[LogEntry | None]:
         """The next entry, or `None` at the current end of the ledger."""
@@ -145,16 +162,17 @@ class EventCalls(Calls):
                 pages.is_at_end = False
                 return None
             try:
-                page = yield from self._query("/v1/entries", parse, pages.query)
+                page = yield from self._query("/v1/entries", parse, pages.query, pages.is_endless)
             except Refused as refused:
                 is_old = refused.problem["code"] in ("bad_query", "older_nodes")
                 if not is_old or not pages.query.pop("related", None):
                     raise
-                page = yield from self._query("/v1/entries", parse, pages.query)
+                page = yield from self._query("/v1/entries", parse, pages.query, pages.is_endless)
                 page.setdefault("warning", "before 0.3, servers match only the exact subject")
             if page.get("warning") or not page["complete"]:
                 pruned = f"the server holds no records before {page['from']}"
                 warnings.warn(page.get("warning") or pruned, IncompleteResult, stacklevel=4)
+            pages.is_endless = pages.follows
             pages.views.extend(page["entries"])
             pages.is_at_end = not page.get("next")
             if pages.is_at_end:
@@ -164,7 +182,8 @@ class EventCalls(Calls):
                 pages.query["cursor"] = page["next"]
         view = pages.views.popleft()
         if view.get("parts"):
-            return log_entry(view, (yield from self._about("entries", view["id"], octets)))
+            path = f"/v1/entries/{quote(view['id'], safe='')}"
+            return log_entry(view, (yield from self._query(path, octets, {}, pages.is_endless)))
         data = view.get("data")
         return log_entry(view, None if data is None else base64.b64decode(data))
 

@@ -50,7 +50,7 @@ class AsyncClient(EventCalls):
     ) -> None:
         super().__init__(servers)
         self._token = token
-        self._coalescer = Coalescer(coalesce)
+        self._coalescer = Coalescer(coalesce, self._clock)
         self._batches: set[asyncio.Task[Outcome]] = set()
         self.http = httpx.AsyncClient(**settings(self.servers, token, verify))
         self.http.event_hooks["request"].append(on_async_request)
@@ -116,10 +116,15 @@ class AsyncClient(EventCalls):
         """As `Client.follow`, from the start of the iteration on."""
         pages = Pages(filters, follows=True)
         await self._run(self._start(pages))
-        while not self.http.is_closed:
-            while entry := await self._run(self._next_entry(pages)):
-                yield entry
-            await asyncio.sleep(PAUSE)
+        try:
+            while not self.http.is_closed:
+                while entry := await self._run(self._next_entry(pages)):
+                    yield entry
+                await asyncio.sleep(PAUSE)
+        except RuntimeError:
+            # httpx raises this if another task closes the client between two attempts.
+            if not self.http.is_closed:
+                raise
 
     async def sources(self, **filters: Unpack[Filters]) -> SourceList:
         """As `Client.sources`."""

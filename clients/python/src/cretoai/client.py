@@ -126,7 +126,7 @@ class Client(EventCalls):
         self.http.event_hooks["request"].append(on_request)
         self._closed = threading.Event()
         self._streams: set[httpx.Response] = set()
-        self._coalescer = Coalescer(self._coalesce)
+        self._coalescer = Coalescer(self._coalesce, self._clock)
         self._pid = os.getpid()
 
     def _session(self) -> httpx.Client:
@@ -230,7 +230,10 @@ class Client(EventCalls):
             yield entry
 
     def follow(self, **filters: Unpack[Filters]) -> Iterator[LogEntry]:
-        """The entries that match, from now on or from `since` or `cursor`, until `close`."""
+        """The entries that match, from now on or from `since` or `cursor`, until `close`.
+
+        Once a server has responded, it waits out any outage.
+        """
         pages = Pages(filters, follows=True)
         self._run(self._start(pages))
         return self._poll(pages)
