@@ -60,8 +60,7 @@ async fn s3_request(request: http::request::Builder, body: &'static str) -> Opti
 
 async fn seaweedfs() -> (Bucket, (Child, TempDir)) {
     let (ports, _sockets) = reserve_ports::<10>();
-    let mut weed =
-        Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../scripts/lib/s3-server"));
+    let mut weed = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../scripts/lib/s3-server"));
     weed.args(["127.0.0.1", ".", "chains"])
         .args(ports.map(|port| port.to_string()))
         .envs([("AWS_ACCESS_KEY_ID", "access-key"), ("AWS_SECRET_ACCESS_KEY", "secret-key")]);
