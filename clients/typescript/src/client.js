@@ -27,7 +27,7 @@ import { Coalescer } from "./coalescing.js";
 import { Events } from "./events.js";
 import { verifyExtract } from "./extract.js";
 import { InvalidReceipt } from "./receipt.js";
-import { PAUSE, Rotation, bearer, parseServer } from "./servers.js";
+import { PAUSE, Rotation, ServerClock, bearer, parseServer } from "./servers.js";
 import {
   Refused,
   Unreachable,
@@ -37,9 +37,11 @@ import {
   defaultFetch,
   exchange,
   isPassing,
+  isUnsent,
   mediaType,
   pause,
   refusal,
+  refusesValidity,
   retryAfter,
   unexpected,
 } from "./transport.js";
@@ -109,7 +111,9 @@ export class OtherHistory extends Error {
  *   headers?: Record<string, string>,
  *   body?: Uint8Array<ArrayBuffer>,
  *   payload?: Payload,
- * }} Call
+ *   arrivals?: number,
+ *   onOutage?: (message: string) => void,
+ * }} Call `arrivals` counts the attempts that may have reached a server and passed its rate limit.
  */
 
 /**
@@ -122,6 +126,12 @@ async function readAll(response, watchdog) {
   return concatBytes(...parts);
 }
 
+/** Returns a function for the milliseconds since now. One clock can jump, the other can pause. */
+function stopwatch() {
+  const [wall, monotonic] = [Date.now(), performance.now()];
+  return () => Math.max(Date.now() - wall, performance.now() - monotonic);
+}
+
 /** A client of one chain. */
 export class Client {
   /** @type {Server[]} */
@@ -130,7 +140,11 @@ export class Client {
   #fetch;
   #coalescer;
   #first = 0;
-  #events = new Events((call, parse, end) => this.#ask(call, parse, end));
+  #clock = new ServerClock();
+  #events = new Events(
+    (call, parse, end) => this.#ask(call, parse, end),
+    (call, parse, validUntil) => this.#write(call, parse, validUntil),
+  );
 
   /**
    * @param {string | URL | (string | URL)[]} servers Base URLs, such as `http://prod-api:8080`.
@@ -154,7 +168,7 @@ export class Client {
     }
     this.#token = token;
     this.#fetch = fetch;
-    this.#coalescer = coalesce ? new Coalescer() : undefined;
+    this.#coalescer = coalesce ? new Coalescer(this.#clock) : undefined;
   }
 
   /**
@@ -178,16 +192,10 @@ export class Client {
     const headers = { "Content-Type": "application/octet-stream", "Idempotency-Key": key };
     const body = payloadBytes(data);
     const payload = { data: body, topic, idempotencyKey: key, validUntil: 0 };
-    const stamp = () => {
-      payload.validUntil = validUntil ?? Date.now() + VALID;
-      headers["Valid-Until"] = String(payload.validUntil);
-      return payload.validUntil;
-    };
     const request = { method: "POST", headers, body, payload, signal: options?.signal };
     const call = { path: "/v1/payloads", query: { wait: WAIT, topic }, ...request };
-    const restamp = validUntil === undefined ? stamp : undefined;
     try {
-      return await this.#ask(call, payloadStatus, stamp(), restamp);
+      return await this.#write(call, payloadStatus, validUntil);
     } catch (error) {
       if (
         error instanceof Unreachable ||
@@ -236,7 +244,8 @@ export class Client {
    * @param {AbortSignal} [signal]
    * @returns {Promise<BatchAnswer[]>}
    */
-  async #submitPart(payloads, topic, signal) {
+  async #submitPart(payloads, topic, signal, renews = true) {
+    const elapsed = stopwatch();
     const unstamped = payloads.filter((payload) => payload.validUntil == null);
     for (const payload of payloads) payload.idempotencyKey ??= randomKey();
     /** @type {Map<BatchedPayload, BatchAnswer>} */
@@ -248,10 +257,11 @@ export class Client {
     const encode = () => {
       const sent = left.map((payload) => onWire(payload, topic));
       call.body = new TextEncoder().encode(JSON.stringify({ payloads: sent }));
-      return Math.max(0, ...sent.map(({ validUntil }) => validUntil ?? 0));
+      return this.#clock.local(Math.max(0, ...sent.map(({ validUntil }) => validUntil ?? 0)));
     };
     const stamp = () => {
-      for (const payload of unstamped) payload.validUntil = Date.now() + VALID;
+      const validUntil = this.#clock.now() + VALID;
+      for (const payload of unstamped) payload.validUntil = validUntil;
       return encode();
     };
     const parse = json("answers", (all) => Array.isArray(all) && all.length === left.length);
@@ -277,6 +287,14 @@ export class Client {
       if (!left.length || Date.now() >= end) break;
       this.#first += 1;
       await pause(PAUSE, signal);
+    }
+    const refused = unstamped.filter((payload) => refusesValidity(newest.get(payload)?.problem));
+    const [first] = refused;
+    const problem = renews && first ? newest.get(first)?.problem : undefined;
+    if (problem && (await this.#mayRenew(call, problem, Number(first?.validUntil), elapsed))) {
+      for (const payload of refused) delete payload.validUntil;
+      const renewed = await this.#submitPart(refused, topic, signal, false);
+      refused.forEach((payload, at) => newest.set(payload, /** @type {any} */ (renewed[at])));
     }
     return payloads.map((payload) => /** @type {BatchAnswer} */ (newest.get(payload)));
   }
@@ -306,7 +324,7 @@ export class Client {
 
   /**
    * The entries that match, from the start of the iteration on, or from `since` or `cursor`. It
-   * waits for new ones until `signal` aborts.
+   * waits for new ones until `signal` aborts. Once a server has responded, it waits out any outage.
    *
    * @param {Omit<Filters, "until" | "newestFirst">} [filters]
    * @returns {AsyncGenerator<LogEntry, void, void>}
@@ -537,7 +555,7 @@ export class Client {
   async *#records(next, topic, signal) {
     const rotation = new Rotation(this.#servers, this.#first);
     const foreign = new Set();
-    let heard = Date.now();
+    let [heard, hasOpened] = [Date.now(), false];
     /** @type {RecordView | undefined} */
     let last;
     for (;;) {
@@ -579,14 +597,16 @@ export class Client {
       } finally {
         watchdog.close();
       }
-      if (opened) {
-        heard = Date.now();
-        foreign.clear();
-      }
+      if (opened) [heard, hasOpened] = [Date.now(), true];
       const delay = rotation.advance(backoff);
-      if (cause && (foreign.size === this.#servers.length || delay > LONGEST_WAIT)) throw cause;
-      if (Date.now() > heard + PATIENCE) {
-        throw new Unreachable(`no server of ${rotation} opens a stream`, { cause });
+      const isOverdue = Date.now() > heard + PATIENCE;
+      // Only a stream that never opened gives up: its address may be wrong.
+      if (!hasOpened) {
+        if (cause && (foreign.size === this.#servers.length || delay > LONGEST_WAIT)) throw cause;
+        if (isOverdue) throw new Unreachable(`no server of ${rotation} opens a stream`, { cause });
+      } else if (isOverdue) {
+        console.warn(`waiting for a server of ${rotation} to resume the stream`);
+        heard = Infinity;
       }
       await pause(Math.max(delay, PAUSE), signal);
     }
@@ -690,6 +710,53 @@ export class Client {
   }
 
   /**
+   * Sends a request with the caller's `Valid-Until`, or with one by the server's clock.
+   *
+   * @param {Call & { headers: Record<string, string> }} call
+   * @param {Parser} parse
+   * @param {number | undefined} validUntil
+   */
+  async #write(call, parse, validUntil) {
+    const stamp = () => {
+      const stamped = validUntil ?? this.#clock.now() + VALID;
+      call.headers["Valid-Until"] = String(stamped);
+      if (call.payload) call.payload.validUntil = stamped;
+      return this.#clock.local(stamped);
+    };
+    if (validUntil !== undefined) return this.#ask(call, parse, stamp());
+    const elapsed = stopwatch();
+    try {
+      return await this.#ask(call, parse, stamp(), stamp);
+    } catch (error) {
+      if (!(error instanceof Refused && refusesValidity(error.problem))) throw error;
+      const stamped = Number(call.headers["Valid-Until"]);
+      if (!(await this.#mayRenew(call, error.problem, stamped, elapsed))) throw error;
+    }
+    return this.#ask(call, parse, stamp(), stamp);
+  }
+
+  /**
+   * Corrects the clock after a refusal. Returns whether no attempt can have been accepted.
+   *
+   * @param {Call} call
+   * @param {Problem} problem
+   * @param {number} validUntil
+   * @param {() => number} elapsed
+   */
+  async #mayRenew(call, problem, validUntil, elapsed) {
+    if (!this.#clock.setFrom(problem)) {
+      // This request can store nothing, and its refusal names the time.
+      const { path, query, method, signal } = call;
+      const headers = { "Content-Type": `${call.headers?.["Content-Type"]}`, "Valid-Until": "0" };
+      const probe = this.#ask({ path, query, method, headers, signal }, () => true, 0);
+      const outcome = await probe.catch((error) => error);
+      signal?.throwIfAborted();
+      if (!(outcome instanceof Refused && this.#clock.setFrom(outcome.problem))) return false;
+    }
+    return call.arrivals === 1 || this.#clock.wasNeverValid(validUntil, elapsed());
+  }
+
+  /**
    * Tries one server after the other until a response will not change, or until `end`.
    *
    * Each server is tried once, even if that takes longer. While a rate limit has stopped every
@@ -706,13 +773,14 @@ export class Client {
     const rotation = new Rotation(this.#servers, this.#first);
     const count = this.#servers.length;
     const foreign = new Set();
-    let restamped = end;
+    let [restamped, warnAt] = [end, Date.now() + PATIENCE];
     let pending, failure;
     for (let tries = 1; ; tries += 1) {
       const { server } = rotation;
       const authorization = await this.#authorization(server, call.signal);
       const limit = tries > count ? ANSWER : FIRST_ANSWER;
       let [backoff, limited] = [0, false];
+      call.arrivals = (call.arrivals ?? 0) + 1;
       try {
         const { response, body } = await this.#attempt(server, authorization, call, limit);
         backoff = retryAfter(response);
@@ -734,12 +802,17 @@ export class Client {
         } else if (!(failure instanceof Refused)) {
           failure = new Unreachable(`no server of ${rotation} responds`, { cause: error });
         }
+        if (limited || isUnsent(error)) call.arrivals -= 1;
       }
       if (!limited) [end, restamp] = [restamped, undefined];
       const [delay, now] = [rotation.advance(backoff), Date.now()];
       this.#first = rotation.at;
       const isWorthIt = limited && delay <= LONGEST_WAIT && (accepted || restamp);
-      if (foreign.size === count || (now >= end && tries >= count)) break;
+      if (now + delay >= warnAt) {
+        call.onOutage?.(`waiting for a server: ${failure?.message}`);
+        warnAt = Infinity;
+      }
+      if ((foreign.size === count && end < Infinity) || (now >= end && tries >= count)) break;
       if (delay > 2 * PAUSE && now + delay > end && !isWorthIt) break;
       if (delay) await pause(delay, call.signal);
       if (restamp) restamped = restamp();

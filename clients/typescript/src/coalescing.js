@@ -88,6 +88,12 @@ export class Coalescer {
   #lanes = new Map();
   #maxPayloads = INITIAL_PAYLOADS;
   #suspendedUntil = 0;
+  #clock;
+
+  /** @param {{ now(): number }} [clock] The clock by which payloads expire. */
+  constructor(clock = Date) {
+    this.#clock = clock;
+  }
 
   /**
    * Makes an attempt, alone or as part of a batch.
@@ -103,7 +109,8 @@ export class Coalescer {
     const [now, bytes] = [performance.now(), payload.data.length];
     // The batch route also reports an empty or oversized payload with another error code.
     const fits = bytes > 0 && bytes <= MAX_PAYLOAD_BYTES;
-    if (!fits || payload.validUntil < Date.now() + MIN_VALIDITY || now < this.#suspendedUntil) {
+    const isExpiring = payload.validUntil < this.#clock.now() + MIN_VALIDITY;
+    if (!fits || isExpiring || now < this.#suspendedUntil) {
       return sendAlone();
     }
     const lane = this.#lanes.get(destination) ?? { inFlight: 0, departure: now };

@@ -32,8 +32,10 @@ import { Refused, UnexpectedResponse, Unreachable, pause } from "./transport.js"
  * @property {Time} [eventUntil]
  * @property {string} [cursor] Continues after the entry with this `cursor`.
  * @property {boolean} [newestFirst]
- * @property {(message: string) => void} [onWarning] Hears why the result may be incomplete. The
- *   default is `console.warn`.
+ * @property {boolean} [exactIntegers] Gives the integers of `event` that a number would round, such
+ *   as 64-bit ids, as `bigint`.
+ * @property {(message: string) => void} [onWarning] Hears why the result may be incomplete, and
+ *   when `follow` waits for a server. The default is `console.warn`.
  * @property {AbortSignal} [signal]
  */
 /**
@@ -52,8 +54,9 @@ import { Refused, UnexpectedResponse, Unreachable, pause } from "./transport.js"
  * @property {AbortSignal} [signal]
  */
 /** @typedef {(call: any, parse: Parser, end: number) => Promise<any>} Ask */
+/** @typedef {(call: any, parse: Parser, validUntil?: number) => Promise<any>} Write */
+/** @typedef {{ signal?: AbortSignal, onOutage?: (message: string) => void }} Waiting */
 
-const VALID = 30_000;
 const PATIENCE = 15_000;
 const FILTERS = [
   ...["topic", "subject", "related", "subjectPrefix", "sender", "actor", "action", "outcome"],
@@ -112,14 +115,37 @@ function topicPath(route, topic) {
 }
 
 /**
+ * Parses JSON, with unsafe integers as `bigint`. Node.js 20 gives a reviver no source text, so they
+ * pass through the parser as strings with a random prefix.
+ *
+ * @param {string} content
+ */
+function parseExactly(content) {
+  const rounded = JSON.parse(content);
+  if (!/\d{16}/.test(content)) return rounded;
+  const prefix = randomKey();
+  let isInString = false;
+  const marked = content.replace(/\\.|"|-?\d[\d.eE+-]*/g, (token) => {
+    if (token === '"') isInString = !isInString;
+    const isUnsafe = !isInString && /^-?\d+$/.test(token) && !Number.isSafeInteger(Number(token));
+    return isUnsafe ? `"${prefix}${token}"` : token;
+  });
+  return JSON.parse(marked, (_, value) => {
+    const isMarked = typeof value === "string" && value.startsWith(prefix);
+    return isMarked ? BigInt(value.slice(prefix.length)) : value;
+  });
+}
+
+/**
  * @param {Uint8Array} data
  * @param {string} type
+ * @param {(content: string) => unknown} parseJson
  */
-function decode(data, type) {
+function decode(data, type, parseJson) {
   try {
     const charset = /charset="?([\w-]+)/i.exec(type)?.[1];
     const content = new TextDecoder(charset, { fatal: true }).decode(data);
-    if (/^[^;]*json\s*(;|$)/i.test(type)) return JSON.parse(content);
+    if (/^[^;]*json\s*(;|$)/i.test(type)) return parseJson(content);
     return type.startsWith("text/") ? content : data;
   } catch {
     return data;
@@ -129,10 +155,15 @@ function decode(data, type) {
 /** The calls about entries. */
 export class Events {
   #ask;
+  #write;
 
-  /** @param {Ask} ask */
-  constructor(ask) {
+  /**
+   * @param {Ask} ask
+   * @param {Write} write
+   */
+  constructor(ask, write) {
     this.#ask = ask;
+    this.#write = write;
   }
 
   /**
@@ -142,22 +173,22 @@ export class Events {
    */
   async log(event, options) {
     const given = only(options, ["topic", "subject", "idempotencyKey", "validUntil"]);
-    const { topic, idempotencyKey = randomKey(), validUntil = Date.now() + VALID } = naming(given);
+    const { topic, idempotencyKey = randomKey(), validUntil } = naming(given);
     const subject = text("subject", given.subject);
     const query = { ids: true, ...(subject && { subject, overrideSubject: true }) };
     const isBinary = ArrayBuffer.isView(event) || event instanceof ArrayBuffer;
     // The intake splits only the outer array, so any value is one entry.
     const body = payloadBytes(isBinary ? event : `[${serialize(event)}]`);
+    /** @type {Record<string, string>} */
     const headers = {
       "Content-Type": isBinary ? "application/octet-stream" : "application/json",
       "Idempotency-Key": idempotencyKey,
-      "Valid-Until": String(validUntil),
     };
     const request = { method: "POST", headers, body, signal: given.signal };
     const call = { path: topicPath("intake", topic), query, ...request };
-    const { ids } = await this.#ask(call, json("entries"), validUntil).catch((error) => {
+    const { ids } = await this.#write(call, json("entries"), validUntil).catch((error) => {
       if (error instanceof Unreachable || error instanceof Refused) {
-        error.message += ` (idempotencyKey ${idempotencyKey}, validUntil ${validUntil})`;
+        error.message += ` (idempotencyKey ${idempotencyKey}, validUntil ${headers["Valid-Until"]})`;
       }
       throw error;
     });
@@ -172,11 +203,16 @@ export class Events {
    */
   async *entries(options, follows) {
     const names = [...FILTERS, "onWarning", ...(follows ? [] : ["until", "newestFirst"])];
-    const { signal, newestFirst, onWarning = console.warn, ...filters } = only(options, names);
+    const given = only(options, [...names, "exactIntegers"]);
+    const { signal, newestFirst, exactIntegers, onWarning = console.warn, ...filters } = given;
+    const parseJson = exactIntegers ? parseExactly : JSON.parse;
+    /** @type {Waiting} `onOutage` is set after a first response, so a wrong address still fails. */
+    const waiting = { signal };
     const query = toQuery(filters);
     if (newestFirst) query.order = "desc";
     if (follows && !query.since && !query.cursor) {
-      query.from = (await this.#get("/v1/status", {}, json("sequence"), signal)).sequence + 1;
+      query.from = (await this.#get("/v1/status", {}, json("sequence"), waiting)).sequence + 1;
+      waiting.onOutage = onWarning;
     }
     /** @type {Parser} */
     const parse = (body, type, head) => {
@@ -184,7 +220,7 @@ export class Events {
       Object.assign(query, resolvedTimes(body, type, head));
       return json("entries")(body, type);
     };
-    const get = () => this.#get("/v1/entries", query, parse, signal);
+    const get = () => this.#get("/v1/entries", query, parse, waiting);
     for (const warned = new Set(); ; ) {
       const page = await get().catch(async (error) => {
         const isOld = ["bad_query", "older_nodes"].includes(error.problem?.code);
@@ -196,7 +232,8 @@ export class Events {
         onWarning(page.warning ?? `the server holds no records before ${page.from}`);
         warned.add(page.warning);
       }
-      for (const view of page.entries) yield await this.#entry(view, signal);
+      if (follows) waiting.onOutage = onWarning;
+      for (const view of page.entries) yield await this.#entry(view, parseJson, waiting);
       query.cursor = page.next ?? query.cursor;
       if (page.next) continue;
       if (!follows) return;
@@ -209,7 +246,7 @@ export class Events {
   /** @param {Filters} [options] */
   async sources(options) {
     const { signal, ...filters } = only(options, ["topic", "sender", "since", "until"]);
-    return this.#get("/v1/sources", toQuery(filters), json("sources"), signal);
+    return this.#get("/v1/sources", toQuery(filters), json("sources"), { signal });
   }
 
   /**
@@ -229,7 +266,7 @@ export class Events {
       Object.assign(query, await closed.catch(() => {}));
     }
     do {
-      const [body, cursor] = await this.#get(path, query, parse, signal);
+      const [body, cursor] = await this.#get(path, query, parse, { signal });
       parts.push(new Blob([body]));
       query.cursor = cursor;
     } while (query.cursor);
@@ -238,14 +275,15 @@ export class Events {
 
   /**
    * @param {EntryView} view
-   * @param {AbortSignal} [signal]
+   * @param {(content: string) => unknown} parseJson
+   * @param {Waiting} waiting
    * @returns {Promise<LogEntry>}
    */
-  async #entry(view, signal) {
-    signal?.throwIfAborted();
+  async #entry(view, parseJson, waiting) {
+    waiting.signal?.throwIfAborted();
     let data;
     if (view.parts) {
-      data = await this.#get(`/v1/entries/${encodeURIComponent(view.id)}`, {}, octets, signal);
+      data = await this.#get(`/v1/entries/${encodeURIComponent(view.id)}`, {}, octets, waiting);
     } else if (view.data != null) {
       data = Uint8Array.from(atob(view.data), (char) => char.charCodeAt(0));
     }
@@ -255,7 +293,7 @@ export class Events {
       time: new Date(view.timeMs),
       eventTime: view.eventTimeMs == null ? undefined : new Date(view.eventTimeMs),
       data,
-      event: data && decode(data, view.contentType ?? ""),
+      event: data && decode(data, view.contentType ?? "", parseJson),
     };
   }
 
@@ -263,15 +301,17 @@ export class Events {
    * @param {string} path
    * @param {Record<string, unknown>} query
    * @param {Parser} parse
-   * @param {AbortSignal} [signal]
+   * @param {Waiting} waiting With `onOutage`, the request waits out any outage.
    */
-  async #get(path, query, parse, signal) {
-    for (const end = Date.now() + PATIENCE; ; await pause(PAUSE, signal)) {
+  async #get(path, query, parse, waiting) {
+    const end = waiting.onOutage ? Infinity : Date.now() + PATIENCE;
+    for (let lagEnd = end; ; await pause(PAUSE, waiting.signal)) {
       try {
-        return await this.#ask({ path, query, signal }, parse, end);
+        return await this.#ask({ path, query, ...waiting }, parse, end);
       } catch (error) {
         const isEarly = error instanceof Refused && EARLY.includes(error.problem.code);
-        if (!isEarly || Date.now() >= end) throw error;
+        lagEnd = Math.min(lagEnd, Date.now() + PATIENCE);
+        if (!isEarly || Date.now() >= lagEnd) throw error;
       }
     }
   }
@@ -289,12 +329,14 @@ function hasNoJsonForm(value) {
 }
 
 /**
- * Converts errors, maps and sets, and refuses other values that `JSON.stringify` would lose.
+ * Converts errors, maps, sets and bigints, and refuses other values that `JSON.stringify` would lose.
  *
  * @param {unknown} event
  */
 function serialize(event) {
+  let prefix = "";
   const content = JSON.stringify(event, function (key, value) {
+    if (typeof value === "bigint") return `${(prefix ||= randomKey())}${value}`;
     if (value instanceof Promise) throw new TypeError("the event holds a promise; await it");
     if (value instanceof Error) return { ...value, name: value.name, message: value.message };
     if (value instanceof Map) return Object.fromEntries(value);
@@ -305,5 +347,5 @@ function serialize(event) {
     throw new TypeError(`${place} has no JSON form; convert it to a string or a plain object`);
   });
   if (content === undefined) throw new TypeError("the event must be a JSON value or bytes");
-  return content;
+  return prefix ? content.replace(new RegExp(`"${prefix}(-?\\d+)"`, "g"), "$1") : content;
 }

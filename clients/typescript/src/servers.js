@@ -1,5 +1,5 @@
 /**
- * A client's servers: their URLs, their credentials, and the order in which they are tried.
+ * A client's servers: their URLs, credentials and clock, and the order in which they are tried.
  *
  * @module
  */
@@ -11,6 +11,10 @@ import { redacted } from "./transport.js";
 
 /** The least time between two attempts at one server, in milliseconds. */
 export const PAUSE = 200;
+// A server refuses a `Valid-Until` that is further ahead.
+const MAX_AHEAD = 45_000;
+// How far the servers of a chain may disagree about its time.
+const TOLERANCE = 2_000;
 
 /**
  * A base URL. Its user and password become a header, because `fetch` rejects and prints them.
@@ -41,6 +45,49 @@ export function bearer(token) {
     throw new TypeError("a header cannot carry this token; a token is one line of ASCII");
   }
   return trimmed ? `Bearer ${trimmed}` : undefined;
+}
+
+/**
+ * The validators' clock, by which a server judges `Valid-Until`. It names that time when it refuses
+ * the header. `Date` is no substitute: the clock of a gateway or proxy may be wrong too.
+ */
+export class ServerClock {
+  #offset = 0;
+
+  now() {
+    return Date.now() + this.#offset;
+  }
+
+  /**
+   * A server's time on this host's clock.
+   *
+   * @param {number} time
+   */
+  local(time) {
+    return time - this.#offset;
+  }
+
+  /**
+   * Adopts the time in a refusal, and returns whether it has one.
+   *
+   * @param {{ detail: string, fix?: string | null }} problem
+   */
+  setFrom({ detail, fix }) {
+    const named = /clocks it is (\d{1,15})\b/.exec(`${detail} ${fix}`);
+    if (named) this.#offset = Number(named[1]) - Date.now();
+    return named !== null;
+  }
+
+  /**
+   * Whether every server has refused this `Valid-Until` for the last `elapsed` milliseconds.
+   *
+   * @param {number} validUntil
+   * @param {number} elapsed
+   */
+  wasNeverValid(validUntil, elapsed) {
+    const ahead = validUntil - this.now();
+    return ahead > MAX_AHEAD + TOLERANCE || ahead + elapsed < -TOLERANCE;
+  }
 }
 
 /** The servers in the order in which one call tries them. Calls share none of this state. */

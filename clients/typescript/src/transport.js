@@ -47,6 +47,24 @@ export function isPassing({ status }) {
   return status === 408 || status === 429 || status >= 500;
 }
 
+/**
+ * Whether a server refused a request because of its `Valid-Until`.
+ *
+ * @param {Problem | null | undefined} problem
+ */
+export function refusesValidity(problem) {
+  return problem?.field === "Valid-Until" && [400, 410].includes(problem.status);
+}
+
+/**
+ * Whether `fetch` is known to have failed before it sent the request. Browsers do not tell.
+ *
+ * @param {any} error
+ */
+export function isUnsent(error) {
+  return ["ECONNREFUSED", "ENOTFOUND", "EAI_AGAIN"].includes(error?.cause?.code);
+}
+
 /** @param {Pick<Response, "headers">} response */
 export function mediaType(response) {
   return (response.headers.get("content-type") ?? "").replace(/;.*/, "").trim().toLowerCase();

@@ -71,7 +71,7 @@ export class Client {
     search(filters?: Filters): AsyncGenerator<LogEntry, void, void>;
     /**
      * The entries that match, from the start of the iteration on, or from `since` or `cursor`. It
-     * waits for new ones until `signal` aborts.
+     * waits for new ones until `signal` aborts. Once a server has responded, it waits out any outage.
      *
      * @param {Omit<Filters, "until" | "newestFirst">} [filters]
      * @returns {AsyncGenerator<LogEntry, void, void>}
@@ -234,6 +234,9 @@ export class Client {
     }): AsyncGenerator<RecordView, never, void>;
     #private;
 }
+/**
+ * `arrivals` counts the attempts that may have reached a server and passed its rate limit.
+ */
 export type Call = Abortable & {
     path: string;
     query: Record<string, unknown>;
@@ -241,6 +244,8 @@ export type Call = Abortable & {
     headers?: Record<string, string>;
     body?: Uint8Array<ArrayBuffer>;
     payload?: Payload;
+    arrivals?: number;
+    onOutage?: (message: string) => void;
 };
 export type PayloadStatus = components["schemas"]["PayloadStatus"];
 export type BatchedPayload = components["schemas"]["BatchedPayload"];

@@ -1,5 +1,9 @@
 /** The open batches of a client. */
 export class Coalescer {
+    /** @param {{ now(): number }} [clock] The clock by which payloads expire. */
+    constructor(clock?: {
+        now(): number;
+    });
     /**
      * Makes an attempt, alone or as part of a batch.
      *

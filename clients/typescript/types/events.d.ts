@@ -1,7 +1,10 @@
 /** The calls about entries. */
 export class Events {
-    /** @param {Ask} ask */
-    constructor(ask: Ask);
+    /**
+     * @param {Ask} ask
+     * @param {Write} write
+     */
+    constructor(ask: Ask, write: Write);
     /**
      * @param {unknown} event
      * @param {LogOptions} options
@@ -63,8 +66,13 @@ export type Filters = {
     cursor?: string | undefined;
     newestFirst?: boolean | undefined;
     /**
-     * Hears why the result may be incomplete. The
-     * default is `console.warn`.
+     * Gives the integers of `event` that a number would round, such
+     * as 64-bit ids, as `bigint`.
+     */
+    exactIntegers?: boolean | undefined;
+    /**
+     * Hears why the result may be incomplete, and
+     * when `follow` waits for a server. The default is `console.warn`.
      */
     onWarning?: ((message: string) => void) | undefined;
     signal?: AbortSignal | undefined;
@@ -90,5 +98,10 @@ export type LogOptions = {
     signal?: AbortSignal | undefined;
 };
 export type Ask = (call: any, parse: Parser, end: number) => Promise<any>;
+export type Write = (call: any, parse: Parser, validUntil?: number) => Promise<any>;
+export type Waiting = {
+    signal?: AbortSignal;
+    onOutage?: (message: string) => void;
+};
 import type { components } from "./api.js";
 import type { Parser } from "./bodies.js";

@@ -12,6 +12,18 @@ export function redacted(url: string): string;
 export function isPassing({ status }: {
     status: number;
 }): boolean;
+/**
+ * Whether a server refused a request because of its `Valid-Until`.
+ *
+ * @param {Problem | null | undefined} problem
+ */
+export function refusesValidity(problem: Problem | null | undefined): boolean;
+/**
+ * Whether `fetch` is known to have failed before it sent the request. Browsers do not tell.
+ *
+ * @param {any} error
+ */
+export function isUnsent(error: any): boolean;
 /** @param {Pick<Response, "headers">} response */
 export function mediaType(response: Pick<Response, "headers">): string;
 /**
