@@ -25,7 +25,7 @@ use cretoai_backup::{
     verify::{Reread, verify_with},
 };
 use cretoai_control::{archive::ArchiveClient, archiver::WatermarkSource, keys::SecretKey};
-use cretoai_serve::logging;
+use cretoai_serve::{logging, threads};
 use cretoai_types::{EpochPin, Hash};
 use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
@@ -36,7 +36,7 @@ use std::{
     process::ExitCode,
 };
 
-/// Creates, verifies, prunes and restores backups of CretoAI chains in S3, Azure Blob Storage and
+/// Creates, verifies, prunes and restores backups of Creto chains in S3, Azure Blob Storage and
 /// Google Cloud Storage.
 ///
 /// Credentials come from the environment. S3: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, web
@@ -49,7 +49,7 @@ use std::{
 #[command(version)]
 struct Arguments {
     /// Write the result or error to this file, and the result to the log.
-    #[arg(long, global = true, value_name = "FILE")]
+    #[arg(long, global = true, value_name = "FILE", help_heading = "Global options")]
     result: Option<PathBuf>,
     #[command(subcommand)]
     command: Command,
@@ -61,14 +61,22 @@ enum Command {
     Create(CreateArguments),
     /// Download a backup, recompute every hash, and replay the chain up to the certificate of a
     /// quorum.
+    #[command(after_help = "Examples:
+  cretoai-backup verify latest --bucket chains --chain-id $ID")]
     Verify(VerifyArguments),
     /// Restore a backup into nodes that have no chain yet.
     Restore(commands::restore::Arguments),
     /// Upload newly certified records continuously, until terminated.
+    #[command(after_help = "Examples:
+  cretoai-backup archive --bucket chains --chain-id $ID --node a:9000,b:9000 --reader control.key")]
     Archive(commands::archive::Arguments),
     /// Write a topic's payloads with the proof that none is missing, from the bucket alone.
+    #[command(after_help = "Examples:
+  cretoai-backup extract --bucket chains --chain-id $ID --topic audit --file audit.extract")]
     Extract(commands::extract::Arguments),
     /// Serve archived records to gateways, until terminated. Needs only read access.
+    #[command(after_help = "Examples:
+  cretoai-backup serve --bucket chains --chain-id $ID --history-key history.key")]
     Serve(commands::serve::Arguments),
     /// Remove old backups, at most 32 scheduled ones per run. Each cluster is counted separately and keeps its
     /// newest verified backup.
@@ -94,6 +102,8 @@ enum Command {
         since: Option<Timestamp>,
     },
     /// List the backups.
+    #[command(after_help = "Examples:
+  cretoai-backup list --bucket chains --endpoint https://s3.example.com")]
     List {
         #[command(flatten)]
         bucket: Bucket,
@@ -137,21 +147,30 @@ enum Command {
 
 /// The backups of one chain.
 #[derive(Args)]
+#[command(mut_args = group_bucket_flags)]
 struct Place {
     #[command(flatten)]
     bucket: Bucket,
     /// The id of the chain, 64 hexadecimal digits. It decides which backups are trusted, so do not
     /// take it from the bucket.
-    #[arg(long, env = "CRETO_CHAIN_ID", value_name = "ID")]
+    #[arg(long, env = "CRETO_CHAIN_ID", value_name = "ID", help_heading = "Trust")]
     chain_id: Hash,
     /// Accept only backups signed in this epoch or a later one. Keys of earlier epochs then cannot
     /// forge a backup.
-    #[arg(long, env = "CRETO_BACKUP_PIN", value_name = "EPOCH:HASH")]
+    #[arg(long, env = "CRETO_BACKUP_PIN", value_name = "EPOCH:HASH", help_heading = "Trust")]
     pin: Option<EpochPin>,
     /// A chain hash confirmed by the live validators. A backup that ends there overrules
     /// conflicting backups.
-    #[arg(long, env = "CRETO_BACKUP_CONFIRMED", value_name = "HASH")]
+    #[arg(long, env = "CRETO_BACKUP_CONFIRMED", value_name = "HASH", help_heading = "Trust")]
     confirmed: Option<Hash>,
+}
+
+/// Lists the flags of [`Bucket`] under one heading. `next_help_heading` would also take all later
+/// flags of the command.
+fn group_bucket_flags(flag: clap::Arg) -> clap::Arg {
+    let bucket = Bucket::augment_args(clap::Command::default());
+    let is_of_bucket = bucket.get_arguments().any(|own| own.get_id() == flag.get_id());
+    if is_of_bucket { flag.help_heading("Bucket") } else { flag }
 }
 
 impl Place {
@@ -251,7 +270,7 @@ struct VerifyArguments {
     #[arg(long, value_name = "FILE", requires = "nodes")]
     reader: Option<PathBuf>,
     /// Then remove the backups of the same cluster that --keep and --max-age do not keep.
-    #[arg(long)]
+    #[arg(long, help_heading = "Retention")]
     prune: bool,
     /// Backups that the operator believes to be there. The result of --prune names those that are
     /// gone. They come as a variable, because the programs of earlier releases refuse an argument
@@ -274,10 +293,10 @@ struct VerifyArguments {
 #[derive(Args)]
 struct Keep {
     /// The number of verified backups to keep.
-    #[arg(long, value_name = "COUNT")]
+    #[arg(long, value_name = "COUNT", help_heading = "Retention")]
     keep: Option<usize>,
     /// The age up to which verified backups are kept, such as 720h.
-    #[arg(long, value_name = "DURATION")]
+    #[arg(long, value_name = "DURATION", help_heading = "Retention")]
     max_age: Option<SignedDuration>,
 }
 
@@ -458,9 +477,15 @@ async fn list(bucket: &Bucket, chain: Option<Hash>) -> Result<Value> {
     Ok(Value::Array(all))
 }
 
-#[tokio::main]
-async fn main() -> ExitCode {
-    let Arguments { result: file, command } = Arguments::parse();
+fn main() -> ExitCode {
+    let arguments = Arguments::parse();
+    match threads::runtime().build().context("starting the runtime") {
+        Ok(runtime) => runtime.block_on(run_and_report(arguments)),
+        Err(error) => logging::ended(Err(error)),
+    }
+}
+
+async fn run_and_report(Arguments { result: file, command }: Arguments) -> ExitCode {
     let result = run(command).await;
     let text = match &result {
         Ok(value) => format!("{value:#}\n"),

@@ -3,17 +3,20 @@
 use anyhow::{Context, Result};
 use clap::Parser;
 use cretoai_gateway::{Arguments, run_until};
-use cretoai_serve::{logging, raise_file_limit};
+use cretoai_serve::{logging, raise_file_limit, threads};
 use std::{process::ExitCode, thread, time::Duration};
 use tokio::signal::unix::{SignalKind, signal};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-#[tokio::main]
-async fn main() -> ExitCode {
+fn main() -> ExitCode {
     give_memory_back();
-    logging::ended(run(Arguments::parse()).await)
+    let arguments = Arguments::parse();
+    match threads::runtime().build().context("starting the runtime") {
+        Ok(runtime) => logging::ended(runtime.block_on(run(arguments))),
+        Err(error) => logging::ended(Err(error)),
+    }
 }
 
 /// Has the allocator return free memory to the system. By itself it returns only whole huge pages,

@@ -55,33 +55,38 @@ const DRAIN: Duration = Duration::from_secs(10);
 /// How often Prometheus is told of the certificate, which may have been renewed.
 const SHOW: Duration = Duration::from_secs(10);
 
-/// The gateway of a CretoAI ledger. It submits payloads to the nodes, and returns only results that
+/// The gateway of a Creto ledger. It submits payloads to the nodes, and returns only results that
 /// enough nodes agree on or that it has verified.
 #[derive(Clone, Debug, Parser)]
 #[command(name = "cretoai-api", version)]
+#[command(after_help = "Examples:
+  cretoai-api --genesis genesis --key gateway.key --node-address https://{name}.example.com:8080")]
 pub struct Arguments {
     /// The signed genesis of the chain.
-    #[arg(long, env = "CRETO_GENESIS", value_name = "FILE")]
+    #[arg(long, env = "CRETO_GENESIS", value_name = "FILE", help_heading = "Chain and nodes")]
     pub genesis: PathBuf,
     /// Serve only an epoch chain that has these validators in this epoch, so that the keys of
     /// earlier epochs cannot pass off another history. `cretoai verify` prints the value.
-    #[arg(long, env = "CRETO_PIN", value_name = "EPOCH:HASH")]
+    #[arg(long, env = "CRETO_PIN", value_name = "EPOCH:HASH", help_heading = "Chain and nodes")]
     pub pin: Option<EpochPin>,
     /// A file with the value of --pin. It is reloaded when it changes. An empty file means no pin.
     #[arg(long, env = "CRETO_PIN_FILE", value_name = "FILE", conflicts_with = "pin")]
+    #[arg(help_heading = "Chain and nodes")]
     pub pin_file: Option<PathBuf>,
     /// A directory, one for each gateway, that keeps the proved epochs across restarts.
-    #[arg(long, env = "CRETO_STATE_DIR", value_name = "DIR")]
+    #[arg(long, env = "CRETO_STATE_DIR", value_name = "DIR", help_heading = "Chain and nodes")]
     pub state_dir: Option<PathBuf>,
     /// The address of every node, with {name} in place of the validator's name.
     #[arg(long, env = "CRETO_NODE_ADDRESS", value_name = "ADDRESS")]
+    #[arg(help_heading = "Chain and nodes")]
     pub node_address: Option<String>,
     /// The address of one node, as NAME=ADDRESS. It takes precedence over --node-address.
     #[arg(long = "node", env = "CRETO_NODES", value_name = "NAME=ADDRESS", value_delimiter = ',')]
+    #[arg(help_heading = "Chain and nodes")]
     pub nodes: Vec<NamedAddress>,
     /// The gateway's key: a file with its 32-byte seed. It enables mutual TLS with the nodes, which
     /// have to prove their validator keys. Node addresses then begin with https.
-    #[arg(long, env = "CRETO_KEY", value_name = "FILE")]
+    #[arg(long, env = "CRETO_KEY", value_name = "FILE", help_heading = "Chain and nodes")]
     pub key: Option<PathBuf>,
     /// The address for clients.
     #[arg(long, env = "CRETO_LISTEN", default_value = "0.0.0.0:8080")]
@@ -94,6 +99,7 @@ pub struct Arguments {
         value_name = "NAME",
         value_delimiter = ','
     )]
+    #[arg(help_heading = "Authentication and TLS")]
     pub allowed_hosts: Vec<String>,
     /// An origin whose web pages may call the API (CORS), such as `https://app.example.com`, or *
     /// for every origin. Repeat it or separate origins by commas. CORS is off by default.
@@ -103,53 +109,70 @@ pub struct Arguments {
         value_name = "ORIGIN",
         value_delimiter = ','
     )]
+    #[arg(help_heading = "Authentication and TLS")]
     pub cors_origins: Vec<String>,
     /// The address of /metrics, /health and /ready.
     #[arg(long, env = "CRETO_METRICS_LISTEN", default_value = "0.0.0.0:9090")]
     pub metrics_listen: SocketAddr,
     /// The tokens file (TOML): bearer tokens, OIDC issuers and client certificates, with their
     /// roles. Without it, authentication is off.
-    #[arg(long, env = "CRETO_TOKENS", value_name = "FILE")]
+    #[arg(
+        long,
+        env = "CRETO_TOKENS",
+        value_name = "FILE",
+        help_heading = "Authentication and TLS"
+    )]
     pub tokens: Option<PathBuf>,
     /// A second tokens file, with bearer tokens only.
     #[arg(long, env = "CRETO_EXTRA_TOKENS", value_name = "FILE", requires = "tokens")]
+    #[arg(help_heading = "Authentication and TLS")]
     pub extra_tokens: Option<PathBuf>,
     /// The certificate with its chain, PEM. The client port then accepts only TLS.
     #[arg(long, env = "CRETO_TLS_CERTIFICATE", value_name = "FILE", requires = "tls_key")]
+    #[arg(help_heading = "Authentication and TLS")]
     pub tls_certificate: Option<PathBuf>,
     /// The key of the certificate, PEM.
     #[arg(long, env = "CRETO_TLS_KEY", value_name = "FILE", requires = "tls_certificate")]
+    #[arg(help_heading = "Authentication and TLS")]
     pub tls_key: Option<PathBuf>,
     /// The rate limit for each token or client address; 0 turns it off. A batch counts as its
     /// payloads.
     #[arg(long, env = "CRETO_REQUESTS_PER_SECOND", default_value_t = 0)]
+    #[arg(help_heading = "Limits and timeouts")]
     pub requests_per_second: u32,
     /// The prefix length of the IPv6 networks that count as one client address in all limits. Use
     /// 128 where many clients share a /64, as pods do.
     #[arg(long, env = "CRETO_IPV6_PREFIX", default_value_t = Limits::IPV6_PREFIX)]
     #[arg(value_name = "BITS", value_parser = clap::value_parser!(u8).range(1..=128))]
+    #[arg(help_heading = "Limits and timeouts")]
     pub ipv6_prefix: u8,
     /// How many milliseconds an idle client connection stays open. It must exceed the idle timeout
     /// of a load balancer in front, which is 600 s on Google Cloud.
     #[arg(long, env = "CRETO_IDLE_TIMEOUT_MS", default_value_t = 75_000)]
     #[arg(value_parser = clap::value_parser!(u64).range(1_000..=86_400_000))]
+    #[arg(help_heading = "Limits and timeouts")]
     pub idle_timeout_ms: u64,
     /// How many milliseconds a submission waits for its outcome, unless the request sets another
     /// time.
     #[arg(long, env = "CRETO_WAIT_MS", default_value_t = 5_000)]
+    #[arg(help_heading = "Limits and timeouts")]
     pub wait_ms: u64,
     /// How many milliseconds a stopping gateway keeps serving. It reports that it is not ready
     /// during that time.
     #[arg(long, env = "CRETO_STOP_GRACE_MS", default_value_t = 5_000)]
+    #[arg(help_heading = "Limits and timeouts")]
     pub stop_grace_ms: u64,
     /// The URL of the archiver's --listen address. The gateway relays its witnessed anchors.
     #[arg(long, env = "CRETO_ANCHOR_LOG", value_name = "URL")]
+    #[arg(help_heading = "Archiver and history reader")]
     pub anchor_log: Option<String>,
     /// The https URL of `cretoai-backup serve`, which serves the records that nodes have pruned.
     #[arg(long, env = "CRETO_HISTORY", value_name = "URL", requires = "history_key")]
+    #[arg(help_heading = "Archiver and history reader")]
     pub history: Option<String>,
     /// The file with the 32 random bytes that the gateway shares with that server.
     #[arg(long, env = "CRETO_HISTORY_KEY", value_name = "FILE", requires = "history")]
+    #[arg(help_heading = "Archiver and history reader")]
     pub history_key: Option<PathBuf>,
     /// The name of this gateway in its responses.
     #[arg(long, env = "POD_NAME", default_value = "gateway")]
@@ -162,7 +185,7 @@ pub struct Arguments {
         value_parser = clap::value_parser!(u64).range(10..=3_600_000))]
     pub reload_interval_ms: u64,
     /// The rules of intake topics.
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = "Intake")]
     pub intake: IntakeArguments,
 }
 

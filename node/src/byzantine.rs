@@ -63,7 +63,7 @@ pub(crate) fn before(
     });
     if attacker.attack.flood {
         let attacker = Arc::downgrade(&attacker);
-        std::thread::Builder::new().name("creto-flood".into()).spawn(move || flood(&attacker))?;
+        cretoai_serve::threads::named("creto-flood").spawn(move || flood(&attacker))?;
     }
     Ok(attacker)
 }

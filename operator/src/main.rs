@@ -3,12 +3,15 @@
 use anyhow::{Context, Result, anyhow};
 use clap::Parser;
 use cretoai_operator::run::{Arguments, run};
-use cretoai_serve::logging;
+use cretoai_serve::{logging, threads};
 use std::process::ExitCode;
 
-#[tokio::main]
-async fn main() -> ExitCode {
-    logging::ended(start(Arguments::parse()).await)
+fn main() -> ExitCode {
+    let arguments = Arguments::parse();
+    match threads::runtime().build().context("starting the runtime") {
+        Ok(runtime) => logging::ended(runtime.block_on(start(arguments))),
+        Err(error) => logging::ended(Err(error)),
+    }
 }
 
 async fn start(arguments: Arguments) -> Result<()> {

@@ -32,7 +32,7 @@ as_duration() { if [ "$1" -lt 60 ]; then echo "$1 s"; else echo "$(($1 / 60)) mi
 # architecture that is not this machine's own.
 architecture=$(uname -m) cross='' profile=${CRETO_PROFILE:-release}
 case $profile in
-    dev) built=debug && export RUST_MIN_STACK=16777216 ;; # as in .cargo/config.toml
+    dev) built=debug && export RUST_MIN_STACK=16777216 ;; # for test programs, as in .cargo/config.toml
     release) built=release ;;
     *) die "CRETO_PROFILE is '$profile'; set it to dev or release" ;;
 esac

@@ -14,13 +14,15 @@ pub struct Witnesses {
     /// A C2SP witness that cosigns the chain's anchors; repeat it for more. The variable
     /// CRETO_ANCHOR_KEY must hold the log's key, 64 hexadecimal digits.
     #[arg(long = "witness", env = "CRETO_WITNESSES", value_name = "'KEY URL'")]
-    #[arg(value_delimiter = '\n')]
+    #[arg(value_delimiter = '\n', help_heading = "Anchor log")]
     witnesses: Vec<String>,
     /// The time between anchors. It also caps --max-lag.
     #[arg(long, value_name = "DURATION", default_value = "60s", value_parser = interval)]
+    #[arg(help_heading = "Anchor log")]
     pub anchor_interval: Duration,
     /// After a restore, continues the log that this chain writes, and fences its archiver.
     #[arg(long, env = "CRETO_TAKE_OVER_FROM", value_name = "CHAIN_ID", requires = "witnesses")]
+    #[arg(help_heading = "Anchor log")]
     take_over_from: Option<Hash>,
 }
 

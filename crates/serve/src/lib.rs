@@ -1,5 +1,5 @@
 //! HTTP/1.1 and HTTP/2 for untrusted clients, with or without TLS, and what their servers need of
-//! the system: a log and open files.
+//! the system: a log, threads and open files.
 //!
 //! The rule: no caller can keep what others need. The number of connections is bounded, and an
 //! address has requests in flight on at most its share of them. A full port closes the oldest
@@ -21,6 +21,7 @@ pub mod logging;
 mod places;
 mod refusal;
 mod shedding;
+pub mod threads;
 
 pub use body::{Arriving, Leaving};
 pub use budget::{Budget, Charge};

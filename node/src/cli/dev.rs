@@ -104,10 +104,7 @@ pub fn run(arguments: &DevArguments) -> anyhow::Result<()> {
             folder.display()
         );
     }
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()
-        .context("starting the runtime")?;
+    let runtime = cretoai_serve::threads::runtime().build().context("starting the runtime")?;
     let ended = runtime.block_on(run_all(folder, &genesis, arguments, &rules, began));
     shut_down(runtime);
     ended

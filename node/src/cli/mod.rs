@@ -36,9 +36,9 @@ use tracing_subscriber::EnvFilter;
 /// The most that a file to verify may have: as much as a server's answer, which may be a receipt.
 const MAX_FILE: u64 = LARGEST_ANSWER as u64;
 
-/// A validator of a CretoAI ledger.
+/// A validator of a Creto ledger.
 #[derive(Debug, Parser)]
-#[command(name = "cretoai-node", version = VERSION, about)]
+#[command(name = "cretoai-node", version = VERSION)]
 pub struct Cli {
     /// The command to run.
     #[command(subcommand)]
@@ -49,10 +49,17 @@ pub struct Cli {
 #[derive(Debug, Subcommand)]
 pub enum Command {
     /// Run the node until SIGTERM.
+    #[command(after_help = "Examples:
+  cretoai-node run --config chain/node-0/node.toml")]
     Run(RunArguments),
     /// Make the keys, genesis and configuration of a chain that runs without an operator.
+    #[command(after_help = "Examples:
+  cretoai-node init --nodes 4 --host 10.0.0.1,10.0.0.2,10.0.0.3,10.0.0.4 chain")]
     Init(InitArguments),
     /// Run a whole chain on this machine in one process, to build against.
+    #[command(after_help = "Examples:
+  cretoai-node dev --dir chain
+  cretoai-node dev --nodes 1 --port 18080")]
     Dev(DevArguments),
     /// Raise the protocol version of a running chain that has no operator. This is irreversible.
     Protocol(ProtocolArguments),
@@ -108,14 +115,20 @@ pub struct RunArguments {
     #[arg(long, env = "POD_UID", hide = true, default_value = "")]
     pub pod_uid: String,
     /// The UID of the CretoCluster that this node belongs to.
-    #[arg(long, env = "CRETO_CLUSTER_UID", default_value = "")]
+    #[arg(long, env = "CRETO_CLUSTER_UID", default_value = "", help_heading = "Control port")]
     pub cluster_uid: String,
     /// The fingerprint (64 hexadecimal digits) of the control key, the only one that the control
     /// port admits [default: network.control_key].
     #[arg(long, env = "CRETO_CONTROL_KEY", value_parser = parse_fingerprint)]
+    #[arg(help_heading = "Control port")]
     pub control_key: Option<Hash>,
     /// Deprecated: the former name of --control-key.
-    #[arg(long, env = "CRETO_ADMIN_KEY", value_name = "FINGERPRINT")]
+    #[arg(
+        long,
+        env = "CRETO_ADMIN_KEY",
+        value_name = "FINGERPRINT",
+        help_heading = "Control port"
+    )]
     pub admin_key: Option<String>,
     /// How many milliseconds a stopping node keeps serving. It reports that it is not ready during
     /// that time, so that clients go elsewhere first.
@@ -128,7 +141,7 @@ pub struct RunArguments {
     )]
     pub stop_grace_ms: u64,
     /// The file of the projected ServiceAccount token that attestation hands out.
-    #[arg(long, env = "CRETO_TOKEN_PATH")]
+    #[arg(long, env = "CRETO_TOKEN_PATH", help_heading = "Control port")]
     pub token_path: Option<PathBuf>,
     /// The interval at which the configuration file is checked for changes.
     #[arg(long, env = "CRETO_RELOAD_INTERVAL_MS", value_name = "MS", default_value_t = 5000,
@@ -192,6 +205,9 @@ pub enum VerifyCommand {
         genesis: Option<PathBuf>,
     },
     /// Verify a receipt or a proof file, and print what it proves.
+    ///
+    /// This checks the file alone. Only `cretoai verify` remembers earlier files, and refuses one
+    /// that contradicts them.
     Receipt {
         /// The file.
         file: PathBuf,
@@ -277,9 +293,8 @@ fn run(arguments: RunArguments) -> anyhow::Result<()> {
         learner: arguments.learner,
         file: Some(file),
     };
-    let runtime = tokio::runtime::Builder::new_multi_thread()
+    let runtime = cretoai_serve::threads::runtime()
         .worker_threads(half_of_processors())
-        .enable_all()
         .build()
         .context("starting the runtime")?;
     let ended = runtime.block_on(run::run::<crate::runtime::NodeRuntime>(config, options));

@@ -83,7 +83,7 @@ pub(super) struct EngineThread {
 
 impl EngineThread {
     pub(super) fn spawn(self) -> io::Result<JoinHandle<()>> {
-        std::thread::Builder::new().name("creto-engine".into()).spawn(move || {
+        cretoai_serve::threads::named("creto-engine").spawn(move || {
             or_stop("creto-engine", || self.run());
         })
     }

@@ -184,9 +184,7 @@ pub(super) fn spawn(
             }
         }
     };
-    std::thread::Builder::new()
-        .name("creto-serve".into())
-        .spawn(move || or_stop("creto-serve", serve))
+    cretoai_serve::threads::named("creto-serve").spawn(move || or_stop("creto-serve", serve))
 }
 
 /// Says the answers to a request. A vertex of a lane leaves before the next one is read, because a

@@ -345,9 +345,7 @@ impl Watch {
             }
         };
         // Without this thread a stall, a full disk or damage would go unnoticed.
-        let thread = std::thread::Builder::new()
-            .name(name.clone())
-            .spawn(move || or_stop(&name, look_on))?;
+        let thread = cretoai_serve::threads::named(&name).spawn(move || or_stop(&name, look_on))?;
         self.threads.push(thread);
         Ok(())
     }

@@ -20,7 +20,7 @@ use std::{
     thread::JoinHandle,
     time::{Duration, Instant},
 };
-use tokio::{runtime::Builder, sync::oneshot};
+use tokio::sync::oneshot;
 
 /// The backoff after no peer could help. It is long in the end, since all may lack the records.
 pub(super) const MIN_BACKOFF: Duration = Duration::from_millis(500);
@@ -42,7 +42,7 @@ impl HistoryThread {
         backfill: Option<Backfill>,
     ) -> io::Result<Self> {
         // Its own runtime: a timer of the caller's would panic if that one shut down first.
-        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
+        let runtime = cretoai_serve::threads::runtime().worker_threads(1).build()?;
         let (stop, stopped) = oneshot::channel();
         // The thread exists so that its futures may block on the store.
         let run = move || {
@@ -55,7 +55,7 @@ impl HistoryThread {
                 }
             });
         };
-        let thread = std::thread::Builder::new().name("creto-history".into());
+        let thread = cretoai_serve::threads::named("creto-history");
         Ok(Self { thread: thread.spawn(move || or_stop("creto-history", run))?, stop })
     }
 

@@ -48,7 +48,7 @@ impl ScrubThread {
                 }
             }
         };
-        let thread = std::thread::Builder::new().name("creto-scrub".into());
+        let thread = cretoai_serve::threads::named("creto-scrub");
         Ok(Some(Self { thread: thread.spawn(move || or_stop("creto-scrub", run))?, stop }))
     }
 

@@ -497,7 +497,7 @@ impl Drop for Transport {
         let last = move || {
             threads.run(async { tokio::time::timeout(LAST_WORD, endpoint.wait_idle()).await });
         };
-        if let Err(error) = std::thread::Builder::new().name("creto-net".into()).spawn(last) {
+        if let Err(error) = cretoai_serve::threads::named("creto-net").spawn(last) {
             tracing::debug!(%error, "could not notify peers of the shutdown");
         }
     }
@@ -514,10 +514,9 @@ struct Threads(Option<Runtime>);
 
 impl Threads {
     fn start() -> io::Result<(Self, Handle)> {
-        let runtime = tokio::runtime::Builder::new_multi_thread()
+        let runtime = cretoai_serve::threads::runtime()
             .worker_threads(half_of_processors().min(MAX_THREADS))
             .thread_name("creto-net")
-            .enable_all()
             .build()?;
         let handle = runtime.handle().clone();
         Ok((Self(Some(runtime)), handle))

@@ -18,7 +18,7 @@ use std::{
     sync::{Arc, mpsc},
     time::{Duration, Instant},
 };
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::Runtime;
 
 /// How long the first connection may take.
 const REACH_LIMIT: Duration = Duration::from_secs(30);
@@ -88,7 +88,7 @@ impl Peers {
         transport.follow_epochs(key, known)?;
         // This enables history requests; a damaged store serves none.
         transport.serve_history(key, Box::new(|_| Vec::new()))?;
-        let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
+        let runtime = cretoai_serve::threads::runtime().worker_threads(1).build()?;
         let peers = Self { transport, members, answers, decoder, runtime };
         let began = Instant::now();
         while !peers.members.is_empty() && peers.connected() == 0 {
