@@ -38,8 +38,8 @@ pub(crate) struct Options {
     /// The topic.
     #[arg(long)]
     topic: Topic,
-    /// The start of the period, inclusive: RFC 3339, or a date for its midnight in UTC. The
-    /// default is the start of the chain.
+    /// The start of the period, inclusive: a date, a time (UTC unless it names a zone), or an age
+    /// such as 24h. The default is the start of the chain.
     #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
     since: Option<u64>,
     /// The end of the period, exclusive: for all of March, give April 1. By default the extract is
@@ -47,8 +47,8 @@ pub(crate) struct Options {
     #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
     until: Option<u64>,
     /// How far the records reach past --until, without their data. An anchor must fall into this
-    /// time, so it should exceed the monitor's interval. The default is 6m if a monitor has polled
-    /// the server, and otherwise none.
+    /// time, so it should exceed the interval of monitor and witnesses. The default is 6m if the
+    /// chain has witnesses or a monitor has polled the server, and otherwise none.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     margin: Option<Duration>,
     /// The file to write; - is standard output. The default is TOPIC.extract.
@@ -59,7 +59,7 @@ pub(crate) struct Options {
     pin: Option<EpochPin>,
     #[command(flatten)]
     form: Form,
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = "Witnessed anchors")]
     witnessed: anchors::Source,
 }
 

@@ -61,28 +61,29 @@ pub(crate) struct Filter {
     #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
     event_until: Option<u64>,
     /// Prints time, actor, action, subject, outcome, event time and id instead of the event.
-    #[arg(long)]
+    #[arg(long, help_heading = "Output")]
     table: bool,
 }
 
 #[derive(Args)]
 pub(crate) struct Options {
     /// Only this topic. Repeat it for several.
-    #[arg(long)]
+    #[arg(long, help_heading = "Filters")]
     topic: Vec<String>,
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = "Filters")]
     filter: Filter,
     /// Only entries before this time.
     #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
+    #[arg(help_heading = "Filters")]
     until: Option<u64>,
     /// Prints the newest entry first.
-    #[arg(long)]
+    #[arg(long, help_heading = "Output")]
     newest_first: bool,
     /// Ends after this many entries. The default is all.
-    #[arg(long, value_name = "COUNT")]
+    #[arg(long, value_name = "COUNT", help_heading = "Output")]
     limit: Option<u64>,
     /// Continues after this position, SEQUENCE-INDEX.
-    #[arg(long)]
+    #[arg(long, help_heading = "Output")]
     cursor: Option<String>,
 }
 

@@ -21,15 +21,16 @@ use std::path::{Path, PathBuf};
 #[derive(clap::Args)]
 pub(crate) struct Options {
     /// The receipt, proof file or extract, or a monitor's record proof.
+    #[arg(value_name = "FILE")]
     receipt: PathBuf,
     /// The chain's genesis, or the YAML or JSON of its ConfigMap.
     #[arg(long, value_name = "FILE")]
     genesis: PathBuf,
     #[command(flatten)]
     checks: cretoai_verify::Options,
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = "Anchors and earlier files")]
     evidence: evidence::Flags,
-    #[command(flatten)]
+    #[command(flatten, next_help_heading = "Entries of an extract")]
     export: extract::verify::Export,
 }
 

@@ -51,6 +51,9 @@ struct Arguments {
 #[derive(Subcommand)]
 enum Verb {
     /// Shows a cluster on one screen, and the next steps.
+    #[command(after_help = "Examples:
+  kubectl creto status prod
+  kubectl creto status --all-namespaces")]
     Status {
         /// The CretoCluster. If omitted, all in the namespace are shown.
         name: Option<String>,
@@ -62,6 +65,8 @@ enum Verb {
         output: Output,
     },
     /// Prints the logs of all nodes, merged by time.
+    #[command(after_help = "Examples:
+  kubectl creto logs prod --since 10m --follow")]
     Logs(Logs),
     /// Restarts the pod of a validator, if a quorum stays.
     Restart(Restart),
@@ -72,12 +77,21 @@ enum Verb {
     /// Lets a node that cannot catch up give up its records for a snapshot.
     Rejoin(Rejoin),
     /// Makes a backup now.
+    #[command(after_help = "Examples:
+  kubectl creto backup prod --wait")]
     Backup(Backup),
     /// Makes a new cluster that continues the chain of a backup.
+    #[command(after_help = "Examples:
+  kubectl creto restore --recovery-file prod.recovery.age
+  kubectl creto restore copy --like prod --time 2h")]
     Restore(Box<Restore>),
     /// Saves all that a restore needs besides the bucket, encrypted with a passphrase.
+    #[command(after_help = "Examples:
+  kubectl creto recovery-file prod --file prod.recovery.age")]
     RecoveryFile(recovery_file::Save),
     /// Forwards a port to the gateway, and sets up `cretoai` for a client.
+    #[command(after_help = "Examples:
+  kubectl creto connect prod --client auditor -- cretoai extract --topic audit")]
     Connect(connect::Connect),
     /// Exchanges the files with which several owners found a chain and change its validators.
     Ceremony(Ceremony),
@@ -86,6 +100,9 @@ enum Verb {
     Protocol(Protocol),
     /// Verifies a receipt or the file of a backup without trusting any server, and says what it
     /// proves.
+    ///
+    /// This checks the file alone. Only `cretoai verify` remembers earlier files, and refuses one
+    /// that contradicts them.
     Verify(Verify),
     /// Writes a support bundle: resources, Events, logs, metrics, and no secrets.
     Report(Report),

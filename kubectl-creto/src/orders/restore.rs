@@ -38,52 +38,56 @@ pub struct Restore {
     /// Recreate the cluster of this recovery file under its name, with its gateway, clients and
     /// backups, from the newest chain that continues it.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["list", "like", "bucket"])]
+    #[arg(help_heading = "From a recovery file")]
     pub recovery_file: Option<std::path::PathBuf>,
     /// Admit the clients in the recovery file, even those that were revoked since.
-    #[arg(long, requires = "recovery_file")]
+    #[arg(long, requires = "recovery_file", help_heading = "From a recovery file")]
     pub clients_from_file: bool,
     /// Keeps a seed, CA or tokens file of the namespace that differs from the saved one.
-    #[arg(long, requires = "recovery_file")]
+    #[arg(long, requires = "recovery_file", help_heading = "From a recovery file")]
     pub keep_secrets: bool,
     /// Restores a copy without backups, which a later restore cannot mistake for the original.
-    #[arg(long, requires = "recovery_file")]
+    #[arg(long, requires = "recovery_file", help_heading = "From a recovery file")]
     pub drill: bool,
     /// Restore this chain although a newer one continues it, without the newer one's records.
-    #[arg(long)]
+    #[arg(long, help_heading = "What to restore")]
     pub roll_back: bool,
     /// List the chains and verified backups in --bucket, and restore nothing.
     #[arg(long, requires = "bucket")]
     pub list: bool,
     /// A CretoBackup in this namespace, or with --chain-id a backup ID in the bucket. `latest` is
     /// the most recent verified one, and the continuously archived records after it.
-    #[arg(long, value_name = "BACKUP", default_value = LATEST)]
+    #[arg(long, value_name = "BACKUP", default_value = LATEST, help_heading = "What to restore")]
     pub from: String,
     /// The ID of the backed-up chain. Take it from a receipt or your records, not from the bucket.
-    #[arg(long, value_name = "ID", value_parser = hash)]
+    #[arg(long, value_name = "ID", value_parser = hash, help_heading = "What to restore")]
     pub chain_id: Option<String>,
     /// The chain hash at which the backup must end. It selects the real chain if the bucket also
     /// holds a fork.
     #[arg(long, value_name = "HASH", value_parser = hash, requires = "chain_id")]
+    #[arg(help_heading = "What to restore")]
     pub chain_hash: Option<String>,
     /// The CretoCluster whose settings the new one inherits. The default is that of the
     /// CretoBackup, or default settings if that cluster is gone.
-    #[arg(long, value_name = "CLUSTER")]
+    #[arg(long, value_name = "CLUSTER", help_heading = "The new cluster")]
     pub like: Option<String>,
     /// The number of validators. The default is inherited, or 4.
-    #[arg(long, value_name = "NUMBER")]
+    #[arg(long, value_name = "NUMBER", help_heading = "The new cluster")]
     pub replicas: Option<i32>,
     /// The size of each volume, such as 50Gi. The default is inherited, or twice the backup's size
     /// and at least 10Gi.
-    #[arg(long, value_name = "SIZE")]
+    #[arg(long, value_name = "SIZE", help_heading = "The new cluster")]
     pub storage_size: Option<String>,
     /// Restores up to the last checkpoint that is not after this sequence, and not all of the
     /// backup.
     #[arg(long, value_name = "NUMBER", conflicts_with = "time",
         value_parser = clap::value_parser!(i64).range(1..))]
+    #[arg(help_heading = "What to restore")]
     pub sequence: Option<i64>,
     /// Restores up to the last checkpoint that is not after this time, such as
     /// 2026-12-17T16:45:00Z or 2h, and not all of the backup. A time without a zone is in UTC.
     #[arg(long, value_name = "TIME", value_parser = parse_timestamp, allow_hyphen_values = true)]
+    #[arg(help_heading = "What to restore")]
     pub time: Option<Timestamp>,
     #[command(flatten)]
     pub trial: Trial,
