@@ -1,5 +1,5 @@
 {{- if .Values.metrics.dashboards.enabled -}}
-{{- range $path, $_ := .Files.Glob "monitoring/dashboards/*.json" -}}
+{{- range $path, $_ := .Files.Glob "monitoring/*dashboards/*.json" -}}
 apiVersion: v1
 kind: ConfigMap
 metadata:

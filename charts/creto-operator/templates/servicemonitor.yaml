@@ -41,29 +41,31 @@ spec:
         # The CretoCluster's name. The alerts and dashboards group by it.
         - sourceLabels: [__meta_kubernetes_pod_label_app_kubernetes_io_instance]
           targetLabel: creto
+{{- /* These pods are scraped by their labels. Of the backup pods, archivers and readers have the port. */}}
+{{- range $name, $pods := dict "gateways" (list "cretoai-api" "metrics") "archive" (list "cretoai-backup" "status") }}
 ---
-{{- /* No Service has the port of the gateway's metrics. */}}
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
-  name: {{ include "creto-operator.name" . }}-gateways
-  namespace: {{ .Release.Namespace | quote }}
+  name: {{ include "creto-operator.name" $ }}-{{ $name }}
+  namespace: {{ $.Release.Namespace | quote }}
   labels: {{- toYaml $labels | nindent 4 }}
 spec:
   namespaceSelector:
-    {{- with include "creto-operator.namespaces" . | splitList "," | compact }}
+    {{- with include "creto-operator.namespaces" $ | splitList "," | compact }}
     matchNames: {{ toJson . }}
     {{- else }}
     any: true
     {{- end }}
   selector:
     matchLabels:
-      app.kubernetes.io/name: cretoai-api
+      app.kubernetes.io/name: {{ first $pods }}
   podMetricsEndpoints:
-    - port: metrics
+    - port: {{ last $pods }}
       path: /metrics
-      interval: {{ .Values.metrics.serviceMonitor.interval }}
+      interval: {{ $.Values.metrics.serviceMonitor.interval }}
       relabelings:
         - sourceLabels: [__meta_kubernetes_pod_label_app_kubernetes_io_instance]
           targetLabel: creto
+{{- end }}
 {{- end }}
