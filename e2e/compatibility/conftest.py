@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 from harness import RELEASED, Programs
+from history import opened
 
 
 @pytest.fixture
@@ -11,7 +12,7 @@ def programs(tmp_path):
     return Programs(Path(os.environ["CRETO_BINARIES"]), tmp_path / "home")
 
 
-@pytest.fixture(params=["ccc1d406", "23c1703a"])
+@pytest.fixture(params=["ccc1d406", "23c1703a", "c3529222"])
 def release(request):
     return request.param
 
@@ -22,3 +23,10 @@ def saved(release, tmp_path):
     with tarfile.open(RELEASED / f"{release}.tar.xz") as archive:
         archive.extractall(tmp_path / "saved")
     return tmp_path / "saved"
+
+
+@pytest.fixture
+def history(programs, saved, tmp_path):
+    """That release's pruned chain, with its bucket and witness running."""
+    with opened(programs, saved / "history", tmp_path) as history:
+        yield history

@@ -4,6 +4,7 @@ import json
 import os
 import socket
 import subprocess
+import threading
 import time
 import urllib.error
 import urllib.request
@@ -11,6 +12,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
+from socketserver import BaseServer
 from typing import Any
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -41,6 +43,15 @@ def request(method: str, url: str, headers: dict[str, str], body: str | None = N
         return Response(response.status, response.headers.get_content_type(), response.read())
 
 
+def body_of(url: str) -> str | None:
+    """The body of a successful GET; None while the server is down or not ready."""
+    try:
+        response = request("GET", url, {})
+    except OSError:
+        return None
+    return response.body.decode() if response.status == 200 else None
+
+
 def wait_for(what: str, condition: Callable[[], bool]) -> None:
     deadline = time.monotonic() + 90
     while not condition():
@@ -61,6 +72,16 @@ def background(command: list[str | Path], env: dict[str, str] | None = None) -> 
         except subprocess.TimeoutExpired:
             process.kill()
             process.wait()
+
+
+@contextmanager
+def serving(server: BaseServer) -> Iterator[None]:
+    with server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        try:
+            yield
+        finally:
+            server.shutdown()
 
 
 @dataclass(frozen=True)
@@ -92,11 +113,22 @@ class Programs:
             yield
 
     @contextmanager
-    def bucket(self, directory: Path) -> Iterator[list[str]]:
+    def gateway(self, chain: Path, *flags: str) -> Iterator[str]:
+        """Yields the URL of a gateway, whose state each build takes over from the other."""
+        flags += (f"--genesis={chain}/genesis", f"--state-dir={chain}/gateway", "--stop-grace-ms=0")
+        flags += (f"--listen={HOST}:8580", f"--metrics-listen={HOST}:9590")
+        nodes = [f"--node=node-{node}=http://{HOST}:{8080 + 100 * node}" for node in range(4)]
+        with background([self.directory / "cretoai-api", *flags, *nodes]):
+            wait_for("the gateway", lambda: body_of(f"http://{HOST}:9590/ready") is not None)
+            yield f"http://{HOST}:8580"
+
+    @contextmanager
+    def bucket(self, directory: Path, port: int | None = None) -> Iterator[list[str]]:
         """Yields the flags of `cretoai-backup` for an empty bucket."""
         with ExitStack() as stack:
             sockets = [stack.enter_context(socket.create_server((HOST, 0))) for _ in range(10)]
             ports = [str(held.getsockname()[1]) for held in sockets]
+        ports[0] = str(port or ports[0])
         directory.mkdir()
         os.environ.update(AWS_ACCESS_KEY_ID="key", AWS_SECRET_ACCESS_KEY="secret")
         flags = ["--bucket", "chains", "--endpoint", f"http://{HOST}:{ports[0]}"]

@@ -17,6 +17,9 @@ import yaml  # type: ignore[import-untyped]
 
 PROGRAMS = "cretoai cretoai-api cretoai-backup cretoai-node cretoai-operator kubectl-creto".split()
 METRICS = ["node/src/metrics", "gateway/src/metrics*", "operator/src/metrics*"]
+CLIENT_CRATES = ["cretoai_client", "cretoai_types", "cretoai_verify"]
+# The exhaustive types of these crates may gain variants and fields.
+SERVER_CRATES = ["cretoai_backup", "cretoai_http_api", "cretoai_store"]
 # Whether rustdoc lists these depends on its version.
 COMPILER_TRAITS = "Freeze RefUnwindSafe StructuralPartialEq Unpin UnsafeUnpin UnwindSafe".split()
 JAVASCRIPT = """
@@ -28,17 +31,28 @@ for (const [name, value] of Object.entries(await import("./src/index.js"))) {
 """
 
 
-def command_line(binaries: Path, words: list[str]) -> Iterator[str]:
-    text = subprocess.check_output([str(binaries / words[0]), *words[1:], "-h"], text=True)
-    name = " ".join(words)
-    yield f"command {name}"
-    for short, flag in re.findall(r"^ +(?:(-\w), )?(--[\w-]+)", text, re.MULTILINE):
-        yield from (f"flag {name} {each}" for each in (short, flag) if each)
-    yield from (f"variable {name} {each}" for each in re.findall(r"\[env:\s+(\w+)", text))
+def help_screens(binaries: Path, words: list[str]) -> Iterator[tuple[str, str]]:
+    """The name and the help of a command, and of all commands below it."""
+    # With a terminal on any of the three streams, the help would wrap to its width.
+    text = subprocess.check_output(
+        [str(binaries / words[0]), *words[1:], "-h"],
+        stdin=subprocess.DEVNULL,
+        stderr=subprocess.STDOUT,
+        env={"COLUMNS": "100"},
+        text=True,
+    )
+    yield " ".join(words), text
     commands = text.partition("Commands:\n")[2].partition("\n\n")[0]
     for command in re.findall(r"^  ([\w-]+)", commands, re.MULTILINE):
         if command != "help":
-            yield from command_line(binaries, [*words, command])
+            yield from help_screens(binaries, [*words, command])
+
+
+def command_line(name: str, text: str) -> Iterator[str]:
+    yield f"command {name}"
+    for short, flag in re.findall(r"^ {2,6}(?:(-\w), )?(--[\w-]+)", text, re.MULTILINE):
+        yield from (f"flag {name} {each}" for each in (short, flag) if each)
+    yield from (f"variable {name} {each}" for each in re.findall(r"\[env:\s+(\w+)", text))
 
 
 def fields(schema: dict[str, Any], path: str) -> Iterator[str]:
@@ -92,15 +106,32 @@ def is_exhaustive(page: str) -> bool:
     return bool(is_type) and not re.search("non_exhaustive|private fields", declaration)
 
 
+def rust_items(module: Path, prefix: str = "") -> Iterator[tuple[str, Path]]:
+    """Every path below a module with its page. Rustdoc either inlines a re-export or links it."""
+    index = (module / "index.html").read_text()
+    items = re.findall(r'<dt><a class="\w+" href="([^"]+)" title="[^"]*::(\w+)"', index)
+    for name, code in re.findall(r'<dt(?: id="reexport\.(\w+)[^"]*")?><code>(.*?)</code>', index):
+        items += [(link, name) for link in re.findall(r'href="([\w./]+\.html)"', code)[-1:]]
+    for link, name in items:
+        page = module / link
+        if page.name == "index.html":
+            # A glob re-export has no name.
+            yield from rust_items(page.parent, f"{prefix}{name}::" if name else prefix)
+        else:
+            yield prefix + name, page
+
+
 def rust(rustdoc: Path, crate: str) -> Iterator[str]:
-    index = (rustdoc / crate / "all.html").read_text()
     members = "method|tymethod|structfield|variant|associatedconstant|associatedtype"
-    for page, name in re.findall(r'<li><a href="([^"#]+\.html)">([^<]+)</a>', index):
+    for name, page in rust_items(rustdoc / crate):
+        # Only builds for the simulator have these.
+        if name.startswith("mutants::"):
+            continue
         yield f"rust {crate}::{name}"
-        html = (rustdoc / crate / page).read_text()
+        html = page.read_text()
         own, _, traits = html.partition('id="trait-implementations"')
         own = own.partition('id="synthetic-implementations"')[0].partition('id="deref-methods')[0]
-        if is_exhaustive(own) and not name.startswith("mutants::"):
+        if crate in CLIENT_CRATES and is_exhaustive(own):
             parts = sorted(re.findall(r'id="(?:structfield|variant)\.([\w.]+)"', own))
             yield f"rust {crate}::{name} consists of exactly [{' '.join(parts)}]"
         for member in re.findall(rf'id="(?:{members})\.([\w.]+)"', own):
@@ -146,14 +177,13 @@ def javascript(package: Path) -> Iterator[str]:
 
 def interfaces(source: Path, binaries: Path, rustdoc: Path) -> set[str]:
     """`source` needs the dependencies of its JavaScript client installed."""
+    screens = (screen for program in PROGRAMS for screen in help_screens(binaries, [program]))
     return {
-        *(line for program in PROGRAMS for line in command_line(binaries, [program])),
+        *(line for screen in screens for line in command_line(*screen)),
         *http_api(source),
         *kubernetes(source),
         *metrics(source),
-        *rust(rustdoc, "cretoai_client"),
-        *rust(rustdoc, "cretoai_types"),
-        *rust(rustdoc, "cretoai_verify"),
+        *(line for crate in CLIENT_CRATES + SERVER_CRATES for line in rust(rustdoc, crate)),
         *python(source),
         *javascript(source / "clients/typescript"),
     }

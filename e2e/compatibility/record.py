@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any
 
 import audit_trail
+import record_history
 from harness import API, HOST, Programs, request, wait_for
 
 OCTETS = {"Content-Type": "application/octet-stream"}
@@ -107,6 +108,10 @@ def main(binaries: Path, archive: Path) -> None:
             record_requests(programs, saved, scratch)
         if is_raised:
             seal(programs, saved / "chain/node-0/node.toml")
+        if not programs.attempt("cretoai-backup", "serve", "--help").returncode:
+            record_history.record(programs.directory, saved / "history", scratch)
+            for config in saved.glob("history/chain/*/node.toml"):
+                seal(programs, config)
         with tarfile.open(archive, "w:xz") as output:
             output.add(saved, ".", filter=anonymous)
 

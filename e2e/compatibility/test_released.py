@@ -3,13 +3,17 @@
 import base64
 import json
 import os
+import re
+import shutil
 import subprocess
 import sys
 from pathlib import Path
 
 import audit_trail
 import pytest
-from harness import API, HOST, RELEASED, ROOT, request
+import recovery_file
+from harness import API, HOST, RELEASED, ROOT, body_of, request, wait_for
+from history import ARCHIVER, GATEWAY, METRICS, READER
 
 
 def differences(old, new, stable, path="$"):
@@ -68,6 +72,8 @@ def test_stored_chain_verifies_and_responds_as_before(programs, saved):
             programs.run("cretoai", "receipt", receipt.stem, "--file", fresh)
             programs.run("cretoai", "verify", fresh, "--genesis", saved / "chain/genesis")
 
+        # The intake's counters appear with its first event.
+        audit_trail.log(["{}"])
         scrape = request("GET", f"http://{HOST}:9090/metrics", {}).body.decode().splitlines()
         released = (saved / "metrics.txt").read_text().splitlines()
         assert [metric for metric in released if metric not in scrape] == []
@@ -91,7 +97,7 @@ def test_stored_backup_imports_and_replays(programs, saved, tmp_path):
     assert verified["sequence"] == backup["sequence"]
 
 
-@pytest.mark.parametrize("release", ["23c1703a"])
+@pytest.mark.parametrize("release", ["23c1703a", "c3529222"])
 def test_stored_proofs_extracts_and_archive_give_the_same_results(programs, saved, tmp_path):
     reports = json.loads((saved / "reports.json").read_text())
     assert len(reports) == 7
@@ -117,3 +123,54 @@ def test_extract_ends_with_its_period_until_a_monitor_polls(programs, saved, tmp
         assert json.loads(programs.run(*command))["lastSequence"] == first["sequence"]
         assert request("GET", f"{API}/v1/anchors/latest", {}).status == 200
         assert json.loads(programs.run(*command))["lastSequence"] > first["sequence"]
+
+
+def dashboard_metrics():
+    board = ROOT / "charts/creto-operator/monitoring/optional-dashboards/audit-trail.json"
+    return set(re.findall(r"(creto\w+)\{", board.read_text()))
+
+
+def served_metrics():
+    urls = [METRICS, f"{ARCHIVER}/metrics", f"{READER}/metrics", f"http://{HOST}:9090/metrics"]
+    text = "".join(request("GET", url, {}).body.decode() for url in urls)
+    return set(re.findall(r"^\w+", text, re.MULTILINE))
+
+
+@pytest.mark.parametrize("release", ["c3529222"])
+def test_encrypted_history_is_restored_served_and_continued(programs, history, tmp_path):
+    directory, extract = history.directory, tmp_path / "new.extract"
+    old = json.loads((directory / "results.json").read_text())
+    for kind in ("*/summaries", "*/cutoffs", "anchors"):
+        assert list(directory.glob(f"bucket/{kind}/*")), kind
+    shutil.copytree(directory / "home", programs.home)
+    audits = history.audits(programs, directory / "audit.extract")
+    assert list(differences(old["audits"], audits, stable=True)) == []
+    genesis = f"--genesis={history.chain}/genesis"
+    programs.run("cretoai", "verify", directory / "monitor.anchors.record", genesis)
+    programs.run("cretoai-backup", "verify", *history.place, "latest")
+
+    created = recovery_file.restore(programs, history)
+    assert list(differences(recovery_file.secrets(), created, stable=True)) == []
+    recovery = created["cretoclusters/prod"]["spec"]["bootstrap"]["recovery"]
+    assert recovery["chainId"] == history.place[-1]
+
+    with programs.chain(history.chain), history.gateway(programs, programs):
+        assert request("GET", f"{API}/v1/status", {}).json()["first"] > old["rows"][0]["sequence"]
+        search = f"{GATEWAY}/v1/entries?subject=none&since={old['rows'][0]['time']}"
+        wait_for("the search index", lambda: body_of(search) is not None)
+        for path, response in old["responses"].items():
+            new = request("GET", GATEWAY + path, {}).json()
+            # The sentences of an error may change.
+            response = {"code": response["code"]} if "code" in response else response
+            assert list(differences(response, new, stable=True)) == [], path
+        with history.archiver(programs):
+            audit_trail.log(['{"subject": "new"}'])
+            rows = history.extract(programs, extract)
+            # This gateway authenticates nobody.
+            assert dashboard_metrics() - served_metrics() <= {"cretoai_api_auth_failures_total"}
+        history.monitor(programs)
+    assert len(rows) == len(old["rows"]) + 1
+    assert list(differences(old["rows"], rows, stable=True)) == []
+    assert [audit["verdict"] for audit in history.audits(programs, extract)] == ["witnessed"] * 2
+    first_leaf = (directory / "audit.extract.anchors").read_text().splitlines()[:3]
+    assert (tmp_path / "new.extract.anchors").read_text().splitlines()[:3] == first_leaf

@@ -6,11 +6,13 @@ import subprocess
 import sys
 import threading
 from contextlib import ExitStack, contextmanager, suppress
+from itertools import product
 from pathlib import Path
 
 import audit_trail
 import pytest
 from harness import API, HOST, ROOT, Programs, background, request, wait_for
+from history import GATEWAY
 
 OCTETS = {"Content-Type": "application/octet-stream"}
 NODES = range(4)
@@ -237,25 +239,13 @@ def test_released_backup_tool_reads_backups_in_its_own_protocol(
             writer.run("cretoai-backup", "verify", *place, backup)
 
 
-@contextmanager
-def gateway(build, chain):
-    """Yields the URL of a gateway, whose state each build takes over from the other."""
-    command = [build.directory / "cretoai-api", "--genesis", chain / "genesis"]
-    command += ["--state-dir", chain / "gateway", "--stop-grace-ms", "0"]
-    command += ["--listen", f"{HOST}:8580", "--metrics-listen", f"{HOST}:9590"]
-    command += [f"--node={status(node)['name']}={api(node)}" for node in NODES]
-    with background(command):
-        wait_for("the gateway", lambda: is_ready(5))
-        yield api(5)
-
-
-@pytest.mark.parametrize("release", ["23c1703a"])
+@pytest.mark.parametrize("release", ["23c1703a", "c3529222"])
 def test_mixed_nodes_gateways_and_archivers_lose_nothing(programs, released, saved, tmp_path):
     chain, genesis = saved / "chain", saved / "chain/genesis"
     count = len(json.loads((saved / "entries.json").read_text()))
 
     def check(front, back):
-        with gateway(front, chain) as server, audit_trail.archiver(back, place, chain):
+        with front.gateway(chain) as server, audit_trail.archiver(back, place, chain):
             audit_trail.log([json.dumps({"user": "u", "number": count})], server)
             extract = tmp_path / f"{count}.extract"
             back.run("cretoai", "-s", server, "extract", "--topic", "audit", "--file", extract)
@@ -287,3 +277,27 @@ def test_mixed_nodes_gateways_and_archivers_lose_nothing(programs, released, sav
             assert [id for id, data in final.items() if read(node, id) != data] == []
     for node in NODES:
         released.run("cretoai-node", "db", "verify", "--config", nodes.config(node))
+
+
+@pytest.mark.parametrize("release", ["c3529222"])
+def test_mixed_readers_serve_the_pruned_history(programs, released, history, tmp_path):
+    """Each step of an upgrade and a rollback has another mix of gateway, reader and archiver."""
+    rows = json.loads((history.directory / "results.json").read_text())["rows"]
+    builds, extract = (programs, released), tmp_path / "mixed.extract"
+    search = ["cretoai", "-s", GATEWAY, "-ojson", "search", "--topic=audit"]
+    steps = zip(product(builds, NODES), product(builds, repeat=3), strict=True)
+    with Nodes(history.chain) as nodes:
+        nodes.start_all(released)
+        for (build, node), (archiver, reader, gateway) in steps:
+            nodes.start(node, build)
+            wait_for("four ready nodes", lambda: all(map(is_ready, NODES)))
+            assert status(node)["first"] > rows[0]["sequence"]
+            with history.archiver(archiver), history.gateway(gateway, reader):
+                audit_trail.log([json.dumps({"number": len(rows)})], GATEWAY)
+                before, rows = rows, history.extract(released, extract)
+                assert rows[:-1] == before
+                found = reader.run(*search, f"--since={rows[0]['time']}").splitlines()
+                assert [json.loads(line)["id"] for line in found] == [row["id"] for row in rows]
+                history.monitor(gateway)
+            assert {audit["verdict"] for audit in history.audits(build, extract)} == {"witnessed"}
+    released.run("cretoai-backup", "verify", *history.place, "latest")
