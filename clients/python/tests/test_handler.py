@@ -1,10 +1,14 @@
 """The synchronous `LedgerHandler` with threads, forks and signals."""
 
+import json
 import logging
 import multiprocessing
+import signal
 import threading
 from typing import Any
 
+import httpx
+import pytest
 from cretoai import Client, LedgerHandler
 
 TIMEOUT = 60
@@ -48,3 +52,45 @@ def test_child_forked_during_a_call_logs_from_a_new_thread() -> None:
     process.join(TIMEOUT)
     client.release.set()
     assert process.exitcode == 0
+
+
+def test_call_does_not_wait_for_another_thread() -> None:
+    client = Blocking()
+    handler = LedgerHandler(client, "orders")
+    threading.Thread(target=log, args=(handler, "slow")).start()
+    assert client.entered.wait(TIMEOUT)
+    log(handler, "quick")
+    assert client.messages == ["quick"]
+    client.release.set()
+
+
+def test_record_of_a_signal_handler_is_stored_but_not_that_of_the_token_function() -> None:
+    messages = []
+
+    def token() -> str:
+        log(handler, "token renewed")
+        return "secret"
+
+    def respond(request: httpx.Request) -> httpx.Response:
+        messages.append(json.loads(request.content)[0]["message"])
+        signal.raise_signal(signal.SIGUSR1)
+        return httpx.Response(200, json={"entries": 1, "ids": ["id"]})
+
+    client = Client("http://127.0.0.1", token=token)
+    client.http = httpx.Client(transport=httpx.MockTransport(respond))
+    handler = LedgerHandler(client, "orders")
+    before = signal.signal(signal.SIGUSR1, lambda *_: log(handler, "signal"))
+    try:
+        log(handler, "paid")
+    finally:
+        signal.signal(signal.SIGUSR1, before)
+    assert messages == ["paid", "signal"]
+
+
+def test_failed_record_is_counted_and_printed_whole(capsys: pytest.CaptureFixture[str]) -> None:
+    client = Client("http://127.0.0.1")
+    client.http = httpx.Client(transport=httpx.MockTransport(lambda _: httpx.Response(403)))
+    handler = LedgerHandler(client, "orders")
+    log(handler, "paid")
+    assert '"message": "paid", "actor": "clerk-4"' in capsys.readouterr().err
+    assert handler.failed == 1

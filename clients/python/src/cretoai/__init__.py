@@ -8,7 +8,7 @@ from .audit import Audit, audit_extract, audit_receipt
 from .client import Client, OtherHistory, Refused, UnexpectedResponse, Unreachable
 from .entries import Entry, Extracted
 from .extract import Extract, verify_extract
-from .handler import LedgerHandler
+from .handler import LedgerHandler, SpoolStatus
 from .history import Conflict
 from .proof import fetch_proof, notarize, verify_proof
 from .receipt import InvalidReceipt, Receipt, payload_id, verify
@@ -30,6 +30,7 @@ __all__ = [
     "OtherHistory",
     "Receipt",
     "Refused",
+    "SpoolStatus",
     "UnexpectedResponse",
     "Unreachable",
     "audit_extract",

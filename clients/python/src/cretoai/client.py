@@ -42,6 +42,7 @@ from ._calls import (
 from ._coalescing import Batch, Coalescer
 from ._connections import Verify, authorities, on_request, settings
 from ._events import EventCalls, Pages, replacing, verified
+from ._reentry import current_scope, muted
 from ._responses import (
     OtherHistory,
     Refused,
@@ -136,6 +137,14 @@ class Client(EventCalls):
             self._connect()
             self.http.headers = headers
         return self.http
+
+    def _reopened(self) -> Self:
+        """A client with the same settings, and connections of its own."""
+        twin = object.__new__(type(self))
+        vars(twin).update(vars(self))
+        twin._connect()
+        twin.http.headers = self.http.headers
+        return twin
 
     def __reduce__(self) -> tuple[Any, ...]:
         if isinstance(self._verify, ssl.SSLContext):
@@ -377,7 +386,9 @@ class Client(EventCalls):
                 return
 
     def _authorization(self) -> dict[str, str]:
-        return authorization(self._token()) if callable(self._token) else {}
+        # What the token function logs for a handler's request is not an event of its own.
+        with muted(callable(self._token) and current_scope() is not None):
+            return authorization(self._token()) if callable(self._token) else {}
 
     def _run(self, call: Call[T]) -> T:
         outcome: Outcome = None

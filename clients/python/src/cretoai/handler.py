@@ -2,13 +2,26 @@
 
 import json
 import logging
-import threading
+import os
+from dataclasses import dataclass
 from datetime import UTC, datetime
+from typing import TYPE_CHECKING
 
+from ._calls import LOGGER
+from ._events import encode_event
+from ._notices import Throttle, notify
+from ._reentry import Scope, current_scope, muted, within
 from .client import Client
+
+# These need `sqlite3`, which some builds of Python lack, so only a spool imports them.
+if TYPE_CHECKING:
+    from ._sender import Sender
+    from ._spool import Spool
 
 STANDARD = {*vars(logging.makeLogRecord({})), "message", "asctime"}
 MAX_SUBJECT_BYTES = 512
+# The largest body of the intake, less the brackets of a batch.
+MAX_EVENT_BYTES = (20 << 20) - 2
 
 
 def portable(value: object) -> object:
@@ -27,40 +40,163 @@ def subject_of(value: object) -> str | None:
     return encoded[:MAX_SUBJECT_BYTES].decode(errors="ignore")
 
 
+def is_from_application(record: logging.LogRecord) -> bool:
+    """The records of the client's own requests would each cause another request."""
+    # Behind a `QueueHandler` they arrive on another thread, so only their name tells.
+    is_http = str(record.name).partition(".")[0] in ("httpx", "httpcore")
+    scope = current_scope()
+    return not (is_http or record.name == LOGGER.name or (scope and scope.is_muted))
+
+
+@dataclass(frozen=True)
+class SpoolStatus:
+    """The state of a topic's spool, for all processes that share it."""
+
+    pending: int
+    """The records that wait for delivery."""
+    oversized: int
+    """The records that got 413. The next handler that opens the spool tries them again."""
+    bytes: int
+    """The size of both, which `spool_max_bytes` limits."""
+    dropped: int
+    """The records that ever found the spool full."""
+
+
 class LedgerHandler(logging.Handler):
-    """Stores each record as an entry, and returns once it is final.
+    """Stores each record as an entry.
 
     The members of `extra`, such as `actor`, `action`, `outcome` and `subject`, become members of
-    the event, and `subject` overrides the topic's rule. A failure goes to `handleError`. Behind a
-    `QueueHandler`, callers do not wait.
+    the event. A record that fails goes to `handleError`, and is counted in `failed`.
+
+    With `spool`, a directory that processes may share, a call returns once the record is queued
+    there, and a thread delivers batches. `flush`, `close` and the exit wait up to `flush_timeout`
+    seconds for it; a later process sends the rest. The topic's rule finds the subject, by default
+    in `subject`.
+
+    Without `spool`, a call returns once the record is final, and `subject` overrides that rule.
     """
 
-    def __init__(self, client: Client, topic: str, level: int | str = logging.NOTSET) -> None:
-        super().__init__(level)
-        self.client, self.topic = client, topic
-        # A thread id would not do: after a fork, a new thread can get the id of a vanished one.
-        self._thread = threading.local()
-        self.addFilter(self._is_foreign)
+    def __init__(
+        self,
+        client: Client,
+        topic: str,
+        level: int | str = logging.NOTSET,
+        *,
+        spool: str | os.PathLike[str] | None = None,
+        spool_max_bytes: int = 256 << 20,
+        flush_timeout: float = 5.0,
+    ) -> None:
+        self.client, self.topic, self.failed = client, topic, 0
+        self._flush_timeout, self._failures = flush_timeout, Throttle()
+        self._spool: Spool | None = None
+        # The key is a process id, because a child inherits the object but not its thread.
+        self._senders: dict[int, Sender] = {}
+        if not isinstance(flush_timeout, int | float) or not flush_timeout >= 0:
+            raise ValueError(f"flush_timeout is {flush_timeout!r}; use seconds, 0 or more")
+        if spool is not None:
+            from . import _spool
 
-    def _is_foreign(self, record: logging.LogRecord) -> bool:
-        """The records of the client's own requests would each cause another request."""
-        is_http = record.name.partition(".")[0] in ("httpx", "httpcore")
-        return not is_http and not getattr(self._thread, "is_emitting", False)
+            if not isinstance(client, Client):
+                raise TypeError(f"client must be a Client, not {type(client).__name__}")
+            self._spool = _spool.Spool(spool, topic, spool_max_bytes)
+        super().__init__(level)
+        self.addFilter(is_from_application)
+        self._start_sender()
+
+    def handle(self, record: logging.LogRecord) -> bool:
+        """Filters and emits without the handler's lock, so that no call waits for another."""
+        # Since Python 3.12, a filter may return a replacement.
+        verdict: object = self.filter(record)
+        if not verdict:
+            return False
+        record = verdict if isinstance(verdict, logging.LogRecord) else record
+        if outer := current_scope():
+            outer.deferred.append((self, record))
+            return True
+        scope = Scope(is_muted=False)
+        try:
+            with within(scope):
+                self.emit(record)
+        finally:
+            for handler, later in scope.deferred:
+                # A request hook that logs would otherwise never let this end.
+                with muted():
+                    handler.emit(later)
+        return True
 
     def emit(self, record: logging.LogRecord) -> None:
         """Logs one record."""
-        self._thread.is_emitting = True
+        event: dict[str, object] = {}
         try:
-            event: dict[str, object] = {
+            event = {
                 "time": datetime.fromtimestamp(record.created, UTC),
                 "level": record.levelname,
                 "logger": record.name,
                 "message": self.format(record),
             }
-            extra = {key: portable(it) for key, it in vars(record).items() if key not in STANDARD}
-            subject = subject_of(extra.get("subject"))
-            self.client.log(event | extra, topic=self.topic, subject=subject)
-        except Exception:
+            members = vars(record).items()
+            event |= {key: portable(value) for key, value in members if key not in STANDARD}
+            self._store(event)
+        except Exception as error:
+            self.failed += 1
+            # `handleError` prints no `extra`, and nothing at all without `logging.raiseExceptions`.
+            self._failures.notify(f"a record failed ({self.failed} so far): {error}")
+            error.add_note(f"event: {json.dumps(event, default=str, skipkeys=True):.65536}")
             self.handleError(record)
+        self._start_sender()
+
+    def _store(self, event: dict[str, object]) -> None:
+        if self._spool is None:
+            self.client.log(event, topic=self.topic, subject=subject_of(event.get("subject")))
+        elif len(encoded := encode_event(event)) > MAX_EVENT_BYTES:
+            raise ValueError(f"the event has {len(encoded)} bytes; the limit is {MAX_EVENT_BYTES}")
+        else:
+            self._spool.append(encoded)
+
+    def _start_sender(self) -> None:
+        """Also runs after `close`, because `dictConfig` closes handlers that stay in use."""
+        if self._spool is None or os.getpid() in self._senders:
+            return
+        from ._sender import Sender
+
+        sender = Sender(self.client, self._spool, on_exit=self._stop_sender)
+        if self._senders.setdefault(os.getpid(), sender) is not sender:
+            sender.stop()
+            return
+        try:
+            sender.start()
+        except RuntimeError as error:
+            sender.stop()
+            self._senders.clear()
+            self._failures.notify(f"no sender started, records stay in {self._spool.path}: {error}")
+            return
+        # A descendant may get the id of an ancestor that has ended.
+        self._senders = {os.getpid(): sender}
+
+    def _stop_sender(self) -> None:
+        if self._spool is None or not (sender := self._senders.pop(os.getpid(), None)):
+            return
+        try:
+            if not sender.flush(self._flush_timeout):
+                pending = self.spool_status().pending
+                notify(f"{pending} records stay in {self._spool.path} for another process to send")
         finally:
-            self._thread.is_emitting = False
+            sender.stop()
+
+    def spool_status(self) -> SpoolStatus:
+        """The counts of the spool, for metrics and health checks."""
+        if self._spool is None:
+            raise ValueError("this handler has no spool; pass spool=DIRECTORY")
+        return SpoolStatus(*self._spool.counts())
+
+    def flush(self) -> None:
+        """Waits up to `flush_timeout` until the records in the spool are final."""
+        if sender := self._senders.get(os.getpid()):
+            sender.flush(self._flush_timeout)
+
+    def close(self) -> None:
+        """Flushes, and stops the sender. The client stays open."""
+        try:
+            self._stop_sender()
+        finally:
+            super().close()

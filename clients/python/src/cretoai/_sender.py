@@ -1,0 +1,154 @@
+"""The thread that delivers a spool.
+
+No failure ends it or deletes an event. A batch that a server may have accepted keeps its key and
+validity until a server has judged that same request.
+"""
+
+import threading
+import time
+from collections.abc import Callable
+from contextlib import closing
+from multiprocessing.util import Finalize
+
+import httpx
+
+from ._calls import CONNECT, LONGEST_WAIT, SLOW, VALID, Request
+from ._clock import refuses_validity
+from ._events import topic_path
+from ._notices import Throttle, notify
+from ._reentry import muted
+from ._responses import Refused, Unreachable, document
+from ._spool import Batch, Spool
+from .api import Problem
+from .client import Client
+
+# Seconds.
+POLL_INTERVAL = 0.2
+FLUSH_POLL_INTERVAL = 0.02
+MAX_BACKOFF = 2.0
+# How long another process may hold the sender lock without progress, as when it is suspended.
+TAKEOVER = 60.0
+BATCH_BYTES = 256 << 10
+
+
+def intake_request(topic: str, batch: Batch) -> Request:
+    """The request of a batch, the same in every process."""
+    content = b"[%b]" % b",".join(batch.events)
+    headers = {
+        "Content-Type": "application/json",
+        "Idempotency-Key": batch.key,
+        "Valid-Until": str(batch.valid_until),
+    }
+    # For a late retry, the server looks up each event.
+    timeout = httpx.Timeout(VALID + len(content) / SLOW, connect=CONNECT)
+    options = {"params": {}, "headers": headers, "content": content, "timeout": timeout}
+    return Request("POST", topic_path("intake", topic), options)
+
+
+class Sender(threading.Thread):
+    """Each process has one for a spool, and they take turns."""
+
+    def __init__(self, client: Client, spool: Spool, on_exit: Callable[[], None]) -> None:
+        super().__init__(name="cretoai-spool", daemon=True)
+        # Unlike `atexit`, this also runs in the children of `multiprocessing`.
+        self._exit_hook = Finalize(None, on_exit, exitpriority=0)
+        self._stopping = threading.Event()
+        self._client = self._shared_client = client
+        self._spool = spool
+        self._batch_bytes = BATCH_BYTES
+        self._retry_after = 0.0
+        # While another process holds the lock: the oldest id, and when this one first saw it.
+        self._blocked: tuple[int, float] | None = None
+
+    def run(self) -> None:
+        """Delivers until `stop`."""
+        failures, pause = Throttle(), POLL_INTERVAL
+        with muted(), closing(self._spool):
+            while not self._stopping.wait(max(pause, self._retry_after)):
+                self._retry_after = 0.0
+                try:
+                    self._drain()
+                    pause = POLL_INTERVAL
+                except Exception as error:
+                    failures.notify(f"delivery failed, records stay in {self._spool.path}: {error}")
+                    pause = min(2 * pause, MAX_BACKOFF)
+            if self._client is not self._shared_client:
+                self._client.close()
+
+    def stop(self) -> None:
+        """Ends the thread after its current request."""
+        self._exit_hook.cancel()
+        self._stopping.set()
+
+    def flush(self, timeout: float) -> bool:
+        """Waits for the events that are queued now, and returns whether they left in time."""
+        end, queued = time.monotonic() + timeout, self._spool.ids()
+        while queued and queued[-1] in self._spool.ids():
+            if time.monotonic() >= end:
+                return False
+            time.sleep(FLUSH_POLL_INTERVAL)
+        return True
+
+    def _drain(self) -> None:
+        """Delivers the events that are queued now. Later ones wait, and so form larger batches."""
+        queued = self._spool.ids()
+        if not queued:
+            self._blocked = None
+        while queued and queued[-1] in self._spool.ids() and not self._stopping.is_set():
+            # An application may close its client before `logging` closes the handler.
+            if self._client.http.is_closed:
+                self._client = self._client._reopened()
+            with self._spool.sender_lock() as is_held:
+                if is_held:
+                    self._blocked = None
+                elif not self._is_holder_stuck(queued.start):
+                    return
+                if batch := self._spool.claim(self._client._default_validity(), self._batch_bytes):
+                    self._deliver(batch)
+
+    def _is_holder_stuck(self, oldest: int) -> bool:
+        now = time.monotonic()
+        if self._blocked and now - self._blocked[1] >= TAKEOVER:
+            return True
+        if not self._blocked or self._blocked[0] != oldest:
+            self._blocked = (oldest, now)
+        return False
+
+    def _deliver(self, batch: Batch) -> None:
+        request = intake_request(self._spool.topic, batch)
+        try:
+            self._client._run(self._client._ask(request, document("entries"), 0))
+        except (Refused, Unreachable) as error:
+            self._retry_after = min(request.delay, LONGEST_WAIT)
+            if isinstance(error, Refused) and self._rebatch(batch, request, error.problem):
+                return
+            is_denied = isinstance(error, Refused) and error.problem["status"] in (401, 403)
+            if batch.claims == 1 and request.arrivals == int(is_denied):
+                # No server has accepted the batch, so it need not expire during the outage.
+                self._spool.release(batch)
+            raise
+        self._spool.acknowledge(batch)
+
+    def _rebatch(self, batch: Batch, request: Request, problem: Problem) -> bool:
+        """Releases a batch that cannot succeed as it is, and returns whether it did."""
+        clock, until = self._client._clock, batch.valid_until
+        if problem["status"] == 413:
+            size, is_single = sum(map(len, batch.events)), len(batch.events) == 1
+            self._spool.release(batch, is_oversized=is_single)
+            if is_single:
+                notify(f"a record of {size} bytes got 413, and is set aside in {self._spool.path}")
+            else:
+                self._batch_bytes = size // 2
+            return True
+        if not refuses_validity(problem):
+            return False
+        if not clock.set_from(problem):
+            self._client._run(self._client._set_clock(request))
+        if problem["status"] == 410:
+            # Just after the validity, a decision with the batch may still be on its way.
+            is_void = clock.was_expired(until, time.monotonic())
+        else:
+            is_void = clock.is_too_early(until)
+        if is_void:
+            self._spool.release(batch)
+        return is_void
