@@ -1,4 +1,4 @@
-# OpenTelemetry Collector. scripts/long/shippers runs this file.
+# OpenTelemetry Collector. `make shippers` runs this file.
 receivers:
   otlp:
     protocols:
@@ -21,6 +21,9 @@ exporters:
       max_elapsed_time: 0s
     sending_queue:
       storage: file_storage
+      # In requests. An application that sends each record alone soon fills the default of 1000.
+      queue_size: 1000000
+      batch: { flush_timeout: 200ms, sizer: bytes, min_size: 262144 }
 service:
   extensions: [file_storage]
   pipelines:
