@@ -5,7 +5,11 @@ use crate::{
     access::{Scope, limited},
     error::Error,
 };
-use age::{scrypt, secrecy::SecretString};
+use age::{
+    scrypt,
+    secrecy::{ExposeSecret, SecretString},
+};
+use cretoai_control::files::sync_directory;
 use cretoai_crds::{
     CretoCluster, CretoClusterSpec,
     client_list::list_secret,
@@ -13,15 +17,16 @@ use cretoai_crds::{
 };
 use k8s_openapi::api::core::v1::{ConfigMap, Secret, ServiceAccount};
 use kube::{
-    Resource,
+    Resource, ResourceExt,
     api::{Patch, PatchParams},
     core::NamespaceResourceScope,
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::json;
 use std::{
+    collections::BTreeSet,
     fmt::{Debug, Display},
-    io::{IsTerminal, Write},
+    io::{self, ErrorKind, IsTerminal, Write},
     path::{Path, PathBuf},
 };
 
@@ -30,6 +35,12 @@ const VERSION: u32 = 1;
 /// The highest scrypt cost that is accepted, as in the `age` command. The library's default would
 /// refuse the file of a much faster machine.
 const MAX_WORK_FACTOR: u8 = 22;
+/// The lowest scrypt cost that is written, which is the default of the `age` command. The library
+/// chooses the cost by the speed of the machine.
+const MIN_WORK_FACTOR: u8 = 18;
+/// A passphrase with fewer characters, or fewer distinct ones, gets a warning.
+const ADVISED_LENGTH: usize = 16;
+const ADVISED_DISTINCT: usize = 8;
 
 /// Which cluster, and where to.
 #[derive(clap::Args, Clone, Debug)]
@@ -40,7 +51,8 @@ pub struct Save {
     /// CRETO_RECOVERY_PASSPHRASE, or from the terminal.
     #[arg(long, value_name = "FILE")]
     pub file: Option<PathBuf>,
-    /// Replace the file if it exists.
+    /// Replace the file if it exists. Unless the new file has all its keys, the old one is kept as
+    /// FILE.1, FILE.2 and so on.
     #[arg(long)]
     pub force: bool,
 }
@@ -84,17 +96,61 @@ fn passphrase(confirm: bool) -> Result<SecretString, Error> {
     }
 }
 
+fn is_weak(passphrase: &str) -> bool {
+    passphrase.chars().count() < ADVISED_LENGTH
+        || BTreeSet::from_iter(passphrase.chars()).len() < ADVISED_DISTINCT
+}
+
+/// Reads the cost from the second line of an age file, which is `-> scrypt SALT COST`.
+fn work_factor(encrypted: &[u8]) -> Option<u8> {
+    String::from_utf8_lossy(encrypted).lines().nth(1)?.rsplit(' ').next()?.parse().ok()
+}
+
+/// Encrypts at the recipient's cost, but within the limits. Only a file shows that cost.
+fn encrypt(mut recipient: scrypt::Recipient, content: &[u8]) -> Result<Vec<u8>, Error> {
+    let encrypted = age::encrypt(&recipient, content).map_err(failed)?;
+    let cost = work_factor(&encrypted).ok_or_else(|| failed("age wrote no scrypt cost"))?;
+    if (MIN_WORK_FACTOR..=MAX_WORK_FACTOR).contains(&cost) {
+        return Ok(encrypted);
+    }
+    recipient.set_work_factor(cost.clamp(MIN_WORK_FACTOR, MAX_WORK_FACTOR));
+    age::encrypt(&recipient, content).map_err(failed)
+}
+
 impl RecoveryFile {
     /// Decrypts a file.
     pub fn read(path: &Path) -> Result<Self, Error> {
         let encrypted = std::fs::read(path).map_err(Error::file(path))?;
-        let mut identity = scrypt::Identity::new(passphrase(false)?);
+        Self::decrypt(path, &encrypted, passphrase(false)?)
+    }
+
+    fn decrypt(path: &Path, encrypted: &[u8], passphrase: SecretString) -> Result<Self, Error> {
+        let mut identity = scrypt::Identity::new(passphrase);
         identity.set_max_work_factor(MAX_WORK_FACTOR);
-        let json = age::decrypt(&identity, &encrypted).map_err(|error| {
+        let json = age::decrypt(&identity, encrypted).map_err(|error| {
             failed(format!("{}: {error}; check the file and the passphrase", path.display()))
         })?;
         let file = serde_json::from_slice::<Self>(&json).ok().filter(|it| it.version == VERSION);
         file.ok_or_else(|| failed("this plugin cannot read it; use the release that saved it"))
+    }
+
+    /// Names what would be lost if this file took the place of `old`.
+    fn lacks(&self, old: &Self) -> Vec<String> {
+        let mut lost = Vec::new();
+        if old.chain_id != self.chain_id {
+            lost.push(format!("chain {}", old.chain_id));
+        }
+        let destination = |file: &Self| file.spec.backup.clone().map(|backup| backup.destination);
+        if destination(old) != destination(self) {
+            lost.push("backup destination".to_owned());
+        }
+        for secret in old.secrets.iter().chain(&old.admin_key) {
+            let (name, mut own) = (secret.name_any(), self.secrets.iter().chain(&self.admin_key));
+            if !own.any(|new| new.name_any() == name && new.data == secret.data) {
+                lost.push(format!("Secret {name}"));
+            }
+        }
+        lost
     }
 }
 
@@ -114,12 +170,40 @@ where
     Ok(objects)
 }
 
-fn write(path: &Path, content: &[u8]) -> std::io::Result<()> {
-    let directory = path.parent().filter(|it| !it.as_os_str().is_empty());
-    let mut file = tempfile::NamedTempFile::new_in(directory.unwrap_or(Path::new(".")))?;
+/// Writes a file atomically and durably. Only its owner can read it.
+fn write(path: &Path, content: &[u8], replace: bool) -> io::Result<()> {
+    let directory = path.with_file_name(".");
+    let mut file = tempfile::NamedTempFile::new_in(&directory)?;
     file.write_all(content)?;
     file.as_file().sync_all()?;
-    file.persist(path)?.sync_all()
+    if replace { file.persist(path) } else { file.persist_noclobber(path) }?;
+    // Some file systems cannot sync a directory, and a drop box cannot be opened for reading.
+    sync_directory(&directory).or_else(|error| match error.kind() {
+        ErrorKind::PermissionDenied | ErrorKind::InvalidInput | ErrorKind::Unsupported => Ok(()),
+        _ => Err(error),
+    })
+}
+
+/// Copies the file at `path` to a free name beside it, unless `new` is known to have all its keys.
+fn keep_old(path: &Path, new: &RecoveryFile, passphrase: SecretString) -> Result<(), Error> {
+    let encrypted = match std::fs::read(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
+        content => content.map_err(Error::file(path))?,
+    };
+    let why = match RecoveryFile::decrypt(path, &encrypted, passphrase).map(|old| new.lacks(&old)) {
+        Ok(lost) if lost.is_empty() => return Ok(()),
+        Ok(lost) => format!("the new one lacks its {}", lost.join(", ")),
+        Err(_) => "it cannot be read with this passphrase".to_owned(),
+    };
+    let mut names = (1..=u32::MAX).map(|number| path.with_added_extension(number.to_string()));
+    let kept = names.find(|name| name.symlink_metadata().is_err());
+    let kept = kept.ok_or_else(|| failed("no name is free for the old file"))?;
+    write(&kept, &encrypted, false).map_err(Error::file(&kept))?;
+    eprintln!(
+        "warning: the old file is kept as {}, because {why}; earlier backups may need it",
+        kept.display()
+    );
+    Ok(())
 }
 
 /// Writes the file, and only then records on the cluster what it holds.
@@ -142,9 +226,8 @@ pub async fn save(scope: &Scope, wanted: &Save) -> Result<String, Error> {
     secrets.extend(fetch(scope, list).await?);
     let reader =
         backup.continuous.iter().filter_map(|it| it.history.as_ref()?.service_account_name.clone());
-    let accounts = std::collections::BTreeSet::from_iter(
-        reader.chain(backup.destination.service_account_name.clone()),
-    );
+    let accounts =
+        BTreeSet::from_iter(reader.chain(backup.destination.service_account_name.clone()));
     let file = RecoveryFile {
         version: VERSION,
         namespace: scope.namespace.clone(),
@@ -161,9 +244,19 @@ pub async fn save(scope: &Scope, wanted: &Save) -> Result<String, Error> {
         .await?,
         spec,
     };
-    let recipient = scrypt::Recipient::new(passphrase(true)?);
-    let encrypted = age::encrypt(&recipient, &serde_json::to_vec(&file)?).map_err(failed)?;
-    write(&path, &encrypted).map_err(Error::file(&path))?;
+    let passphrase = passphrase(true)?;
+    if is_weak(passphrase.expose_secret()) {
+        eprintln!(
+            "warning: the passphrase is weak, and whoever gets the file can guess it offline; use \
+             at least {ADVISED_LENGTH} random characters, or six random words"
+        );
+    }
+    let recipient = scrypt::Recipient::new(passphrase.clone());
+    let encrypted = encrypt(recipient, &serde_json::to_vec(&file)?)?;
+    if wanted.force {
+        keep_old(&path, &file, passphrase)?;
+    }
+    write(&path, &encrypted, wanted.force).map_err(Error::file(&path))?;
     let metadata = json!({ "uid": metadata.uid, "annotations": { ANNOTATION: saved } });
     let (api, patch) = (scope.api::<CretoCluster>(), Patch::Merge(json!({ "metadata": metadata })));
     limited("annotating the CretoCluster", api.patch(name, &PatchParams::default(), &patch))
@@ -173,4 +266,57 @@ pub async fn save(scope: &Scope, wanted: &Save) -> Result<String, Error> {
          after a disaster: kubectl creto restore --recovery-file {0}\n",
         path.display()
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    fn cheap_recipient() -> scrypt::Recipient {
+        let mut recipient = scrypt::Recipient::new("right".into());
+        recipient.set_work_factor(2);
+        recipient
+    }
+
+    #[test]
+    fn slow_machine_encrypts_at_the_minimum_cost() {
+        assert_eq!(work_factor(&encrypt(cheap_recipient(), b"{}").unwrap()), Some(18));
+    }
+
+    #[test]
+    fn short_or_repetitive_passphrase_is_weak() {
+        assert!(is_weak("Tr0ub4dor&3") && is_weak(&"abc".repeat(10)));
+        assert!(!is_weak("lantern oxide meadow crisp violin harbour"));
+    }
+
+    #[test]
+    fn old_file_is_kept_unless_the_new_one_has_all_its_keys() {
+        let secret = |name| json!({ "metadata": { "name": name }, "data": { "key": "b2xk" } });
+        let old = json!({
+            "version": VERSION, "namespace": "team", "name": "prod", "chainId": "old",
+            "spec": { "replicas": 4, "backup": { "destination": { "s3": { "bucket": "old" } } } },
+            "secrets": [secret("backup-key")], "adminKey": secret("admin"),
+            "configMaps": [], "serviceAccounts": [],
+        });
+        let encrypted = age::encrypt(&cheap_recipient(), old.to_string().as_bytes()).unwrap();
+        for (pointer, value, passphrase, is_kept) in [
+            ("/spec/replicas", json!(7), "right", false),
+            ("/spec/replicas", json!(7), "other", true),
+            ("/spec/backup/destination/s3/bucket", json!("new"), "right", true),
+            ("/chainId", json!("new"), "right", true),
+            ("/secrets/0/data/key", json!("bmV3"), "right", true),
+            ("/secrets", json!([]), "right", true),
+            ("/adminKey", json!(null), "right", true),
+        ] {
+            let directory = tempfile::tempdir().unwrap();
+            let (path, mut new) = (directory.path().join("prod.age"), old.clone());
+            *new.pointer_mut(pointer).unwrap() = value;
+            std::fs::write(&path, &encrypted).unwrap();
+            keep_old(&path, &serde_json::from_value(new).unwrap(), passphrase.into()).unwrap();
+            let kept = std::fs::read(directory.path().join("prod.age.1")).ok();
+            assert_eq!(kept.as_ref(), is_kept.then_some(&encrypted), "{pointer}");
+        }
+    }
 }

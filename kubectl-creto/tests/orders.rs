@@ -780,3 +780,23 @@ async fn replace_waits_for_the_backfill_of_another_validator() {
     world.done(&["replace", "prod-1", "--yes", "--force"]).await;
     world.done(&["replace", "prod-2", "--yes"]).await;
 }
+
+#[tokio::test]
+async fn forced_recovery_file_keeps_the_old_one_and_warns_of_a_weak_passphrase() {
+    let world = World::new(None, |parts| {
+        let destination = json!({ "s3": { "bucket": "chains" } });
+        parts["cluster"]["spec"]["backup"] = json!({ "destination": destination });
+    })
+    .await;
+    let path = |suffix| world.folder.path().join(format!("prod.recovery.age{suffix}"));
+    std::fs::write(path(""), "old").unwrap();
+    std::fs::write(path(".1"), "older").unwrap();
+    let passphrase = [("CRETO_RECOVERY_PASSPHRASE", "x")];
+    let output = world.run_with(&["recovery-file", "prod", "--force"], &passphrase).await;
+    let warnings = String::from_utf8(output.stderr).unwrap();
+    assert!(output.status.success(), "{warnings}");
+    let read = |suffix| std::fs::read(path(suffix)).unwrap();
+    assert!(read("").starts_with(b"age-encryption.org/"));
+    assert!(read(".1") == b"older" && read(".2") == b"old");
+    assert!(warnings.contains("prod.recovery.age.2") && warnings.contains("weak"), "{warnings}");
+}
