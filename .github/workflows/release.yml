@@ -22,7 +22,8 @@ jobs:
       - run: rustup toolchain install 1.95 --profile minimal
       - run: cargo +1.95 build --locked --release -p cretoai-cli
       - run: target/release/${{ matrix.binary }} --version
-      - run: tar -czf "cretoai-${GITHUB_REF_NAME#v}-${{ matrix.platform }}.tar.gz" LICENSE -C target/release ${{ matrix.binary }}
+      - run: RUSTUP_TOOLCHAIN=1.95 python scripts/release/licences THIRD-PARTY-LICENSES cretoai-cli
+      - run: tar -czf "cretoai-${GITHUB_REF_NAME#v}-${{ matrix.platform }}.tar.gz" LICENSE THIRD-PARTY-LICENSES -C target/release ${{ matrix.binary }}
       - uses: actions/upload-artifact@v4
         with: { name: "cli-${{ matrix.platform }}", path: "cretoai-*.tar.gz" }
 
