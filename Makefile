@@ -92,7 +92,7 @@ install-test: ## cargo install from git with and without --locked, and a project
 cross-check: ## type-check the CLI for Windows and macOS, and the node for macOS
 	@scripts/long/cross-check
 
-rollback: ## build 0.1 and 0.2; each takes turns with this commit on one chain (20 min after make build)
+rollback: ## build 0.1, 0.2 and 0.3; each takes turns with this commit on one chain (over 20 min after make build)
 	@scripts/long/released rollback
 
 keycloak: ## the gateway's OIDC rules against a real Keycloak; needs Java 17 and Maven (3 min)
@@ -158,11 +158,11 @@ fleet: ## the operator with 500 idle clusters (6 min)
 
 ##@ Release
 
-images: ## the container images; loaded into the local Kubernetes if it is up
-	@scripts/build/binaries && scripts/build/images
+images: ## optimised images, without tests; pushes to CRETO_IMAGE_REPOSITORY and prints the helm command
+	@scripts/build/images shipped
 
 plugin: ## kubectl creto with a krew manifest, in target/krew
-	@scripts/build/binaries && scripts/release/plugin
+	@scripts/build/binaries shipped && scripts/release/plugin
 
 release: test test-release ## signed images, charts, archives and SBOMs in target/dist; pushed to CRETO_IMAGE_REPOSITORY if set
 	@scripts/release/release
