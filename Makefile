@@ -102,7 +102,10 @@ power-loss: ## nodes start from STATES=1000 torn-write states of real stores (10
 	@scripts/build/tools cargo-nextest
 	@CRETO_POWER_LOSS_STATES=$(or $(STATES),1000) scripts/cargo nextest run --profile kills -p cretoai-node power_loss::
 
-shippers: ## kube-apiserver, OTel, MinIO and syslog-ng write to the intake while the quorum is lost
+applications: ## gunicorn with the spool, and slog with the Collector, while the gateway is down (3 min)
+	@$(TEST_BINARIES) && scripts/long/applications
+
+shippers: applications ## kube-apiserver, OTel, MinIO and syslog-ng write to the intake while the quorum is lost
 	@$(TEST_BINARIES) && scripts/long/shippers
 
 witnesses: ## honest and altered histories against the real omniwitness; needs Go and micromamba (8 min)
