@@ -61,10 +61,10 @@ pub(crate) async fn run(client: &Client, load: &Load, valid: Duration, json: boo
     let (start, total) = (Instant::now(), u64::from(load.rate) * u64::from(load.seconds));
     let due = |nth: u64| start + Duration::from_micros(nth * 1_000_000 / u64::from(load.rate));
     let submit = |at: Instant| {
-        let submission =
+        let mut submission =
             Submission { data: data.clone(), topic: None, naming: Naming::valid_for(valid) };
         async move {
-            let told = client.submit(&submission, true, valid).await;
+            let told = client.submit_new(&mut submission, true, valid).await;
             (at.elapsed(), told)
         }
     };

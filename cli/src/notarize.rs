@@ -101,12 +101,12 @@ async fn notarize(
         ensure!(old.receipt().leaf.topic == options.topic, "{}: it has another topic", exists());
         return Ok(old);
     }
-    let submission = Submission {
+    let mut submission = Submission {
         data: document.digest().to_owned().into(),
         topic: options.topic.clone().map(String::from),
         naming: Naming::valid_for(VALID),
     };
-    let status = client.submit(&submission, true, VALID).await?;
+    let status = client.submit_new(&mut submission, true, VALID).await?;
     let id = &status.id;
     let saved = async {
         ensure!(status.is_final(), "it is not final yet");

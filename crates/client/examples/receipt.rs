@@ -18,9 +18,9 @@ async fn main() -> Result<(), Box<dyn Error>> {
     genesis.verify(&MlDsa87)?;
 
     let client = Client::new(&[url], &Credentials::default())?;
-    let payload =
+    let mut payload =
         Submission { data: "hello".into(), topic: None, naming: Naming::valid_for(TIMEOUT) };
-    let status = client.submit(&payload, true, TIMEOUT).await?;
+    let status = client.submit_new(&mut payload, true, TIMEOUT).await?;
 
     let receipt = Receipt::decode(&client.receipt(&status.id).await?)?;
     receipt.verify(&genesis.genesis, &MlDsa87)?;

@@ -6,6 +6,7 @@ pub(crate) mod log;
 mod receipts;
 #[cfg(test)]
 mod tests;
+mod validity;
 
 use crate::{
     OCTETS, Options, SignedPoint,
@@ -22,7 +23,7 @@ use hyper::{Method, Request, Response, StatusCode, body::Incoming, header::CONTE
 use std::{
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -94,6 +95,10 @@ pub struct Client {
     tell: fn(&Error),
     has_told: Arc<AtomicBool>,
     coalescer: Option<Arc<Coalescer>>,
+    /// How far the validators' clock is ahead of this host's, as far as a server has told.
+    clock_offset_ms: Arc<AtomicI64>,
+    /// Counts the attempts that may have reached a server.
+    arrivals: Option<Arc<AtomicUsize>>,
 }
 
 impl Client {
@@ -127,6 +132,8 @@ impl Client {
             tell: |_| {},
             has_told: Arc::default(),
             coalescer: options.coalescing.then(|| Coalescer::new(|batch| ANSWER + sending(batch))),
+            clock_offset_ms: Arc::default(),
+            arrivals: None,
         })
     }
 
@@ -191,7 +198,14 @@ impl Client {
     ) -> Result<(usize, Response<Received>), Error> {
         let (at, server) = self.server(first, nth).ok_or(Error::NoServer)?;
         self.meet(at, server).await?;
-        let response = self.send(at, server, request, batchable).await?;
+        if let Some(arrivals) = &self.arrivals {
+            arrivals.fetch_add(1, Ordering::SeqCst);
+        }
+        let response = self.send(at, server, request, batchable).await.inspect_err(|error| {
+            if let (Some(arrivals), Error::Broken { begun: false, .. }) = (&self.arrivals, error) {
+                arrivals.fetch_sub(1, Ordering::SeqCst);
+            }
+        })?;
         if is_passing(response.status()) {
             backoff.note(at, response.headers());
         }
@@ -211,7 +225,8 @@ impl Client {
         let _in_flight = match self.coalescer.as_ref().zip(batchable) {
             Some((coalescer, (submission, wait))) => {
                 let destination = Destination { server: at, wait, authorization };
-                match coalescer.submit(&server, destination, submission).await {
+                let time_left = self.time_left(submission.naming);
+                match coalescer.submit(&server, destination, submission, time_left).await {
                     Coalesced::Response(response) => return Ok(response?.map(Received::Whole)),
                     Coalesced::Alone(in_flight) => in_flight,
                 }

@@ -128,11 +128,10 @@ impl Coalescer {
         server: &Server,
         destination: Destination,
         submission: &Submission,
+        time_left: Duration,
     ) -> Coalesced {
         // The batch route also reports an empty or oversized payload with another error code.
-        if !(1..=MAX_PAYLOAD_BYTES).contains(&submission.data.len())
-            || submission.naming.time_left() < MIN_VALIDITY
-        {
+        if !(1..=MAX_PAYLOAD_BYTES).contains(&submission.data.len()) || time_left < MIN_VALIDITY {
             return Coalesced::Alone(None);
         }
         match self.enqueue(server, destination, submission) {

@@ -16,6 +16,12 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 pub(crate) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 pub(crate) const VALID_UNTIL: HeaderName = HeaderName::from_static("valid-until");
 
+/// This host's time in Unix milliseconds.
+pub(crate) fn unix_ms() -> u64 {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(now.as_millis()).unwrap_or(u64::MAX)
+}
+
 /// The name of a payload, and the time until which it may execute. Both are part of its id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Naming {
@@ -43,8 +49,7 @@ impl Naming {
     /// From now until the payload can no longer execute.
     #[must_use]
     pub fn time_left(&self) -> Duration {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        Duration::from_millis(self.valid_until_ms).saturating_sub(now)
+        Duration::from_millis(self.valid_until_ms.saturating_sub(unix_ms()))
     }
 }
 

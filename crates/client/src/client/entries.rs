@@ -1,13 +1,15 @@
 //! Searches, follows and extracts entries.
 
 use super::Client;
-use crate::{Answer, Query, api::NodeStatus, server::Error, submission::encoded};
+use crate::{
+    Answer, Query, api::NodeStatus, backoff::retry_after, server::Error, submission::encoded,
+};
 use cretoai_control::api::encode_base64;
 use cretoai_entry::{EntryPage, EntryView, SourceList};
 use std::{collections::VecDeque, io, time::Duration};
 use tokio::{
     io::{AsyncWrite, AsyncWriteExt},
-    time::sleep,
+    time::{Instant, sleep},
 };
 
 const POLL: Duration = Duration::from_millis(200);
@@ -26,6 +28,10 @@ pub struct Entries {
     /// The request for the next page.
     query: Option<Query>,
     follows: bool,
+    /// Outages are waited out only after a first response, so a wrong address still fails.
+    has_connected: bool,
+    /// The `Retry-After` of the last response.
+    backoff: Duration,
     is_idle: bool,
     page: VecDeque<EntryView>,
     warning: Option<String>,
@@ -35,8 +41,25 @@ impl Entries {
     /// The next entry, with its event even if that is stored in parts.
     ///
     /// # Errors
-    /// The query is refused, or no server responds.
+    /// The query is refused, or no server responds. Once one has responded, the results of
+    /// [`Client::follow_entries`] wait out any outage; [`Client::telling`] reports it.
     pub async fn next(&mut self) -> Result<Option<EntryView>, Error> {
+        let mut outage = None;
+        loop {
+            match self.try_next().await {
+                Err(error)
+                    if self.follows && self.has_connected && self.client.may_pass(&error) =>
+                {
+                    self.client.failed(*outage.get_or_insert_with(Instant::now), &error);
+                    sleep(self.backoff.max(POLL)).await;
+                    self.backoff = Duration::ZERO;
+                }
+                result => return result,
+            }
+        }
+    }
+
+    async fn try_next(&mut self) -> Result<Option<EntryView>, Error> {
         while self.page.is_empty()
             && let Some(query) = self.query.clone()
         {
@@ -67,6 +90,7 @@ impl Entries {
 
     async fn fetch(&mut self, mut query: Query) -> Result<(), Error> {
         let response = self.client.get(&format!("/v1/entries?{query}")).await?;
+        self.backoff = retry_after(&response.headers).unwrap_or_default();
         // A relative time must not move from page to page.
         query = with_resolved_times(query, &response);
         let page: EntryPage = match response.json() {
@@ -83,6 +107,7 @@ impl Entries {
         };
         let pruned = || format!("the server holds no records before {}", page.from);
         self.warning = page.warning.or((!page.complete).then(pruned)).or(self.warning.take());
+        self.has_connected = true;
         self.is_idle = page.next.is_none();
         self.query = match page.next {
             Some(next) => Some(query.with("cursor", next)),
@@ -104,6 +129,8 @@ impl Client {
             client: self.clone(),
             query: Some(query),
             follows: false,
+            has_connected: false,
+            backoff: Duration::ZERO,
             is_idle: false,
             page: VecDeque::new(),
             warning: None,
@@ -119,11 +146,12 @@ impl Client {
         if let Some(name) = ["until", "to", "order"].iter().find(|name| query.get(name).is_some()) {
             return Err(Error::Request(format!("{name} does not apply to following entries")));
         }
-        if ["since", "from", "cursor"].iter().all(|name| query.get(name).is_none()) {
+        let starts_now = ["since", "from", "cursor"].iter().all(|name| query.get(name).is_none());
+        if starts_now {
             let status: NodeStatus = self.get("/v1/status").await?.json()?;
             query = query.with("from", status.sequence.saturating_add(1));
         }
-        Ok(Entries { follows: true, ..self.search(query) })
+        Ok(Entries { follows: true, has_connected: starts_now, ..self.search(query) })
     }
 
     /// Topics and senders with their counts. The query may have topics, a sender and a period.

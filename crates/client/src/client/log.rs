@@ -1,6 +1,6 @@
 //! Logs one event through the intake, exactly once.
 
-use super::{ANSWER, Client};
+use super::{ANSWER, Client, validity::Stamp};
 use crate::{
     server::{Error, request},
     submission::{IDEMPOTENCY_KEY, Naming, VALID_UNTIL, encoded},
@@ -9,7 +9,7 @@ use bytes::Bytes;
 use cretoai_entry::IntakeResult;
 use hyper::{Method, header::CONTENT_TYPE};
 use serde::Serialize;
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 const VALIDITY: Duration = Duration::from_secs(30);
 
@@ -20,8 +20,11 @@ pub struct LogEvent {
     json: Bytes,
     /// The subject. It takes precedence over the event's own and the topic's rule.
     pub subject: Option<String>,
-    /// Its key and validity: at first a random key, and 30 s from its creation.
+    /// Its key and validity: at first a random key, and 30 s from its creation. Unless you
+    /// change it, [`Client::log`] sends the validity moved to the server's clock; so set your own
+    /// to retry from another process.
     pub naming: Naming,
+    stamp: Arc<Stamp>,
 }
 
 impl LogEvent {
@@ -32,7 +35,8 @@ impl LogEvent {
     pub fn new(event: &impl Serialize) -> Result<Self, Error> {
         // The intake splits only the outer array, so any value is one entry.
         let json = serde_json::to_vec(&[event]).map_err(|e| Error::Request(e.to_string()))?;
-        Ok(Self { json: json.into(), subject: None, naming: Naming::valid_for(VALIDITY) })
+        let naming = Naming::valid_for(VALIDITY);
+        Ok(Self { json: json.into(), subject: None, naming, stamp: Arc::new(Stamp::new(naming)) })
     }
 
     /// Sets the subject.
@@ -51,11 +55,22 @@ impl Client {
         let mut path = format!("/v1/intake/{}?ids=true", encoded(topic));
         let subject = event.subject.as_deref().filter(|it| !it.is_empty()).map(encoded);
         path.extend(subject.map(|it| format!("&subject={it}&overrideSubject=true")));
-        let (key, until) = (hex::encode(event.naming.key), event.naming.valid_until_ms.to_string());
-        let headers =
-            [(CONTENT_TYPE, "application/json"), (IDEMPOTENCY_KEY, &key), (VALID_UNTIL, &until)];
-        let request = request(Method::POST, &path, &headers, event.json.clone())?;
-        let response = self.call(&request, event.naming.time_left().max(ANSWER), None).await?;
+        let (stamp, client) = (&*event.stamp, self.counting(&event.stamp));
+        let is_default = event.naming == stamp.local;
+        let response = loop {
+            let naming = if is_default { self.naming(stamp) } else { event.naming };
+            let (key, until) = (hex::encode(naming.key), naming.valid_until_ms.to_string());
+            let headers = [
+                (CONTENT_TYPE, "application/json"),
+                (IDEMPOTENCY_KEY, &key),
+                (VALID_UNTIL, &until),
+            ];
+            let request = request(Method::POST, &path, &headers, event.json.clone())?;
+            let response = client.call(&request, self.time_left(naming).max(ANSWER), None).await?;
+            if !is_default || !self.correct(stamp, naming, &request, &response).await {
+                break response;
+            }
+        };
         let server = response.server.to_string();
         response.json::<IntakeResult>()?.ids.and_then(|mut ids| ids.pop()).ok_or_else(|| {
             Error::Form {

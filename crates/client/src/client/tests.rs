@@ -1,5 +1,7 @@
 #![allow(clippy::unwrap_used)]
 
+mod validity;
+
 use super::*;
 use crate::Naming;
 use cretoai_types::{Hash, Sequence};
@@ -8,6 +10,12 @@ use std::{
     net::TcpListener,
     sync::mpsc,
 };
+
+/// Whether a request announces a body that is still to come. Each body here has "hello".
+fn lacks_body(request: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(request);
+    text.contains("idempotency-key") && !text.contains("hello")
+}
 
 /// A server that answers each connection with the next of these texts, and reports the
 /// requests.
@@ -20,7 +28,7 @@ fn server(answers: Vec<&'static str>) -> (String, mpsc::Receiver<String>) {
             let (mut socket, _) = listener.accept().unwrap();
             let mut request = vec![0; 4_096];
             let mut length = socket.read(&mut request).unwrap();
-            while request.starts_with(b"POST") && !request[..length].ends_with(b"hello") {
+            while lacks_body(&request[..length]) {
                 length += socket.read(&mut request[length..]).unwrap();
             }
             sender.send(String::from_utf8_lossy(&request[..length]).into_owned()).unwrap();
@@ -226,6 +234,20 @@ async fn a_server_that_rolled_back_gives_way_to_one_that_has_the_known_history()
     let of_another = SignedPoint { chain_id: Hash([9; 32]), ..known };
     let cautious = client(&[elsewhere]).expecting(vec![of_another]);
     assert_eq!(cautious.get("/v1/payloads/aa").await.unwrap().status, 200);
+}
+
+#[tokio::test]
+async fn followed_entries_outlast_an_outage_but_not_a_refusal() {
+    let page = told(r#"{"entries":[],"complete":true,"from":1,"to":7}"#);
+    let maintenance = "HTTP/1.1 200 OK\r\nContent-Type: text/html\r\nConnection: close\r\n\r\n";
+    let denied = "HTTP/1.1 401 Unauthorized\r\nConnection: close\r\n\r\n";
+    let (address, requests) = server(vec![maintenance, page, maintenance, BUSY, denied]);
+    let client = Client { again: PATIENCE, ..client(&[address]) };
+    let mut entries = client.follow_entries(crate::Query::new().with("from", 1)).await.unwrap();
+    assert!(matches!(entries.next().await, Err(Error::Form { .. })), "the address may be wrong");
+    let error = entries.next().await.unwrap_err();
+    assert!(matches!(error, Error::Refused { status: StatusCode::UNAUTHORIZED, .. }), "{error}");
+    assert!(requests.try_iter().last().unwrap().contains("from=8"));
 }
 
 #[test]
