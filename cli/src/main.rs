@@ -234,9 +234,14 @@ async fn run(arguments: &Arguments) -> Result<()> {
             let mut naming = Naming::valid_for(VALID);
             naming.valid_until_ms = valid_until.unwrap_or(naming.valid_until_ms);
             naming.key = key.as_ref().map_or(naming.key, |key| key.0);
-            let submission = Submission { data, topic: topic.clone(), naming };
+            let mut submission = Submission { data, topic: topic.clone(), naming };
             let limit = naming.time_left().max(ANSWER);
-            let told = client.submit(&submission, !no_wait, limit).await.map_err(|error| {
+            let result = match valid_until {
+                Some(_) => client.submit(&submission, !no_wait, limit).await,
+                None => client.submit_new(&mut submission, !no_wait, limit).await,
+            };
+            let naming = submission.naming;
+            let told = result.map_err(|error| {
                 if may_execute(&client, &error) {
                     return anyhow!("{error}{}; to retry, {}", advice(&error), again(naming));
                 }
