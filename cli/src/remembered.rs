@@ -34,7 +34,16 @@ struct Line {
     sequence: u64,
     chain_hash: String,
     time_ms: Option<u64>,
+    /// The epoch that signed the file. It is of a later chain if the file spans a restore.
     pin: String,
+}
+
+/// Finds the chain whose validators signed each file, by path and pin. Sequences continue across
+/// restores, so that is the chain of the file's last record.
+fn signing_chains(text: &str) -> BTreeMap<(String, String), String> {
+    let mut lines: Vec<Line> = text.lines().flat_map(serde_json::from_str).collect();
+    lines.sort_by_key(|line| line.sequence);
+    lines.into_iter().map(|line| ((line.file, line.pin), line.chain_id)).collect()
 }
 
 /// Adds the remembered records to `evidence`.
@@ -44,13 +53,16 @@ struct Line {
 pub(crate) fn load(home: &Path, evidence: &mut Evidence) {
     let Evidence { remembered: points, disputed, spans, .. } = evidence;
     let (path, mut chains) = (home.join(FILE), BTreeMap::new());
+    let text = String::from_utf8_lossy(&fs::read(&path).unwrap_or_default()).into_owned();
+    let signers = signing_chains(&text);
     let mut parse = |text: &str| {
         let line: Line = serde_json::from_str(text).ok()?;
         let (chain_id, pin): (Hash, EpochPin) =
             (line.chain_id.parse().ok()?, line.pin.parse().ok()?);
         let (sequence, chain_hash) = (Sequence(line.sequence), line.chain_hash.parse().ok()?);
-        let (known, times) = chains.entry(chain_id).or_insert_with(|| {
-            (known_epochs::of_chain(home, chain_id), epoch_times(Some(home), chain_id))
+        let signer: Hash = signers.get(&(line.file.clone(), line.pin))?.parse().ok()?;
+        let (known, times) = chains.entry(signer).or_insert_with(|| {
+            (known_epochs::of_chain(home, signer), epoch_times(Some(home), signer))
         });
         let mut ends = times.iter().flatten().filter(|end| end.epoch == pin.epoch);
         let is_after_epoch = ends.any(|end| line.time_ms > Some(end.proposal.time_ms));
@@ -69,7 +81,7 @@ pub(crate) fn load(home: &Path, evidence: &mut Evidence) {
         }
         Some((!is_replaced).then_some((name, point)))
     };
-    for line in String::from_utf8_lossy(&fs::read(&path).unwrap_or_default()).lines() {
+    for line in text.lines() {
         match parse(line) {
             Some(point) => points.extend(point),
             None => eprintln!("cretoai: warning: ignoring a damaged line of {}", path.display()),

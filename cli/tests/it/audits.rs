@@ -139,3 +139,22 @@ fn stored_epoch_times_do_not_vouch_for_dates_after_their_fetch() {
     fs::write(&times, [0; 4]).unwrap();
     assert!(run().1.contains("dates are unchecked"));
 }
+
+#[test]
+fn remembered_extract_across_a_restore_is_judged_by_the_epochs_of_the_new_chain() {
+    let home = tempfile::tempdir().unwrap();
+    let run = || verify(home.path(), "restored.extract --genesis=restored.genesis -ojson").1;
+    let report: Value = run().parse().unwrap();
+    // The two chains of the vectors share their keys, but a real restore makes new ones.
+    let (path, pin) = (home.path().join("verified.jsonl"), format!("0:{}", "7".repeat(64)));
+    let lines = fs::read_to_string(&path).unwrap().replace(report["pin"].as_str().unwrap(), &pin);
+    fs::remove_dir_all(home.path().join("epochs")).unwrap();
+    fs::remove_file(&path).unwrap();
+    assert_eq!(verify(home.path(), "honest.extract --genesis=chain.genesis").0, 0);
+    fs::write(&path, lines).unwrap();
+    // The first run knows only the old chain's epochs, and stores those that refute the pin.
+    for is_disputed in [false, true] {
+        let text = run();
+        assert_eq!(text.contains("contradicts the known epochs"), is_disputed, "{text}");
+    }
+}
