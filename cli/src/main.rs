@@ -49,18 +49,24 @@ const LARGEST_PAYLOAD: u64 = 128 << 10;
 #[command(
     name = "cretoai",
     version,
-    about = "Submits payloads to a CretoAI ledger, reads and follows it, and verifies receipts"
+    about = "Submits payloads to a Creto ledger, reads and follows it, and verifies receipts"
 )]
+#[command(after_help = "Examples:
+  cretoai submit --lines --topic audit events.jsonl
+  cretoai extract --topic audit
+  cretoai verify audit.extract --genesis genesis")]
 struct Arguments {
-    #[command(flatten)]
-    connection: connection::Flags,
     /// The directory of config.toml, and of what verified receipts have proved about each chain.
     /// The default is ~/.config/cretoai.
     #[arg(long, global = true, env = "CRETO_HOME", value_name = "DIR")]
+    #[arg(help_heading = "Global options")]
     home: Option<PathBuf>,
     /// The output format.
     #[arg(long, short, global = true, value_enum, default_value_t = Output::Human)]
+    #[arg(help_heading = "Global options")]
     output: Output,
+    #[command(flatten, next_help_heading = "Connection (not used by verify)")]
+    connection: connection::Flags,
     #[command(subcommand)]
     verb: Verb,
 }
@@ -83,6 +89,9 @@ enum Output {
 #[derive(Subcommand)]
 enum Verb {
     /// Submits a payload, and waits until it is final.
+    #[command(after_help = "Examples:
+  cretoai submit --topic invoices invoice.json
+  cretoai submit --lines --topic audit events.jsonl")]
     Submit {
         /// The file with the bytes; - is the standard input.
         file: PathBuf,
@@ -111,6 +120,9 @@ enum Verb {
         id: String,
     },
     /// Follows the ledger: prints every record in order as it is decided.
+    #[command(after_help = "Examples:
+  cretoai tail --entries --topic audit
+  cretoai tail --from 1 --count 10")]
     Tail {
         /// The first sequence. The default is the next decision.
         #[arg(long)]
@@ -125,24 +137,40 @@ enum Verb {
         /// filters below imply it.
         #[arg(long)]
         entries: bool,
-        #[command(flatten)]
+        #[command(flatten, next_help_heading = "Filters")]
         filter: search::Filter,
     },
     /// Finds entries by topic, time, actor, subject or text. With -o json, prints JSON Lines.
+    #[command(after_help = "Examples:
+  cretoai search --topic audit --subject order-17
+  cretoai search --actor ada --since 24h --table")]
     Search(search::Options),
     /// Lists topics and senders with their counts, and shows which senders are silent.
     Sources(search::sources::Options),
     /// Saves the receipt of a payload and a proof file, which `verify` reads.
+    #[command(after_help = "Examples:
+  cretoai receipt $ID --file invoice.receipt")]
     Receipt(receipt::Options),
     /// Saves or updates the trust file: the epochs that short receipts leave out.
     Epochs(epochs::Options),
     /// Records the SHA-256 digests of files, and saves a proof file beside each.
+    #[command(after_help = "Examples:
+  cretoai notarize contract.pdf")]
     Notarize(notarize::Options),
     /// Writes one file that proves all payloads of a topic in a period.
+    #[command(after_help = "Examples:
+  cretoai extract --topic audit --since 24h
+  cretoai extract --topic audit --since 2026-03-01 --until 2026-04-01 --file march.extract")]
     Extract(extract::Options),
     /// Verifies a receipt, a proof file or an extract offline, and prints what it proves.
+    #[command(after_help = "Examples:
+  cretoai verify march.extract --genesis genesis --anchors chain.anchors --entries march.csv
+  cretoai verify contract.pdf.proof --genesis genesis --data contract.pdf")]
     Verify(verify::Options),
     /// Keeps anchors of the chain, with which `verify` detects a rewritten history.
+    #[command(after_help = "Examples:
+  cretoai monitor --genesis genesis --file chain.anchors
+  cretoai monitor --genesis genesis --once")]
     Monitor(monitor::Options),
     /// Prints the status of one node, its quorum and its disk.
     Status,
