@@ -32,6 +32,25 @@ async fn whole(mut stream: TcpStream, request: &str) -> String {
     String::from_utf8_lossy(&answer).into_owned()
 }
 
+/// Leaves responses to 127.0.0.2 unread until its share is used up, and returns their connections.
+///
+/// The requests go one at a time. A concurrent request whose response is read would hold a part of
+/// the share while the others are refused, and then leave that part free.
+async fn exhaust_share(to: SocketAddr, request: &str, most: usize) -> Vec<TcpStream> {
+    let mut unread = Vec::new();
+    while unread.len() < most {
+        let mut stream = connect(2, to).await;
+        stream.write_all(request.as_bytes()).await.unwrap();
+        let mut status = [0; 12];
+        stream.read_exact(&mut status).await.unwrap();
+        if &status != b"HTTP/1.1 200" {
+            return unread;
+        }
+        unread.push(stream);
+    }
+    panic!("one address holds {most} unread responses");
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn heads_without_bodies_hold_nothing_that_an_honest_client_needs() {
     let ledger = Arc::new(Fake::default());
@@ -119,32 +138,16 @@ async fn answers_that_one_address_does_not_read_leave_room_for_another() {
             posted["id"].as_str().unwrap()
         )
     };
-    let mut stuck = Vec::new();
-    for _ in 0..150 {
-        let mut stream = connect(2, to).await;
-        stream.write_all(request("").as_bytes()).await.unwrap();
-        stuck.push(stream);
-    }
+    let stuck = exhaust_share(to, &request(""), 150).await;
     // The flood's own address is refused when its share is used up, and only it.
     let close = request("Connection: close\r\n");
-    let mut refused = String::new();
-    for _ in 0..200 {
-        refused = whole(connect(2, to).await, &close).await;
-        if !refused.starts_with("HTTP/1.1 200") {
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    assert!(refused.starts_with("HTTP/1.1 503") && refused.contains("overloaded"), "{refused}");
-    // The other address is served, at the latest when the flood's lookups are done.
-    for round in 0.. {
-        let honest = whole(connect(1, to).await, &close).await;
-        if honest.starts_with("HTTP/1.1 200") {
-            break;
-        }
-        assert!(round < 20, "{honest}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    let refused = whole(connect(2, to).await, &close).await;
+    assert!(
+        refused.starts_with("HTTP/1.1 503") && refused.contains("overloaded"),
+        "{refused:.300}"
+    );
+    let honest = whole(connect(1, to).await, &close).await;
+    assert!(honest.starts_with("HTTP/1.1 200"), "{honest}");
     drop(stuck);
     for round in 0.. {
         let answer = whole(connect(2, to).await, &close).await;
@@ -180,21 +183,9 @@ async fn a_vertex_that_nobody_reads_counts_as_a_payload_does() {
     let ports = ports_with(Some(ledger), limits).await;
     let to = ports.clients;
     let request = |close: &str| format!("GET /v1/vertices/2/1 HTTP/1.1\r\nHost: x\r\n{close}\r\n");
-    let mut stuck = Vec::new();
-    for _ in 0..100 {
-        let mut stream = connect(2, to).await;
-        stream.write_all(request("").as_bytes()).await.unwrap();
-        stuck.push(stream);
-    }
-    let mut answer = String::new();
-    for _ in 0..200 {
-        answer = whole(connect(2, to).await, &request("Connection: close\r\n")).await;
-        if answer.contains("have not read yet") {
-            return;
-        }
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
-    panic!("the share of one address has no end: {}", answer.lines().next().unwrap_or_default());
+    let _stuck = exhaust_share(to, &request(""), 100).await;
+    let refused = whole(connect(2, to).await, &request("Connection: close\r\n")).await;
+    assert!(refused.contains("have not read yet"), "{refused:.300}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
