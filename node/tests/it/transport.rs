@@ -55,6 +55,9 @@ fn dial(address: SocketAddr) -> PeerAddress {
     format!("/ip4/{}/udp/{}/quic", address.ip(), address.port()).parse().unwrap()
 }
 
+/// The first byte of a stream that carries addresses.
+const ADDRESSES: u8 = 3;
+
 /// The frame that these nodes treat as a message with an invalid signature.
 const FORGED: &[u8] = b"forged";
 
@@ -674,7 +677,6 @@ async fn unknown_and_doubled_streams_close_the_connection() {
 /// A link that is full of votes and vertices leaves nothing to the members' addresses for a while.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn addresses_that_come_slowly_close_no_connection() {
-    const ADDRESSES: u8 = 3;
     let addresses = ports::<2>();
     let node = start(0, &addresses).await;
     let expect = Expect::Key(key(0).public_key().clone());
@@ -709,6 +711,47 @@ async fn members_get_in_after_a_flood_of_abandoned_handshakes() {
     let mut member = start(1, &addresses).await;
     node.connected_to(1).await;
     member.connected_to(0).await;
+}
+
+/// Starts a handshake that proves its address and then stalls, because a proxy at `from` drops all
+/// packets of the server except Retry.
+async fn stall_handshake(from: IpAddr, server: SocketAddr, config: rustls::ClientConfig) {
+    /// The header form and packet type bits of a Retry packet (RFC 9000, 17.2.5).
+    const RETRY: u8 = 0b1011_0000;
+    let proxy = tokio::net::UdpSocket::bind((from, 0)).await.unwrap();
+    tokio::spawn(connect(proxy.local_addr().unwrap(), config));
+    let mut packet = [0; 2_048];
+    let (_, client) = proxy.peek_from(&mut packet).await.unwrap();
+    loop {
+        let (length, sender) = proxy.recv_from(&mut packet).await.unwrap();
+        if sender == client {
+            proxy.send_to(&packet[..length], server).await.unwrap();
+        } else if packet[0] & RETRY == RETRY {
+            proxy.send_to(&packet[..length], client).await.unwrap();
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn member_connects_at_first_attempt_while_strangers_hold_all_handshake_slots() {
+    let addresses = ports::<2>();
+    let node = start(0, &addresses).await;
+    let expect = || Expect::Key(key(0).public_key().clone());
+    let stranger = tls::client_config(&key(99), expect(), ALPN).unwrap();
+    let member = tls::client_config(&key(1), expect(), ALPN).unwrap();
+    // Each stranger has its own address, so only the global limit can refuse one.
+    for last in 1..=250 {
+        if node.refused("busy") > 0 {
+            break;
+        }
+        tokio::spawn(stall_handshake([127, 0, 8, last].into(), addresses[0], stranger.clone()));
+        tokio::time::sleep(Duration::from_millis(2)).await;
+    }
+    eventually("a stranger finds no free slot", || node.refused("busy") > 0).await;
+    let connection = connect(addresses[0], member).await.unwrap();
+    let mut stream = connection.open_uni().await.unwrap();
+    stream.write_all(&[ADDRESSES, 0]).await.unwrap();
+    eventually("the member is connected", || node.metrics.quic_connections.get() > 0).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
