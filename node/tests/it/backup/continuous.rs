@@ -34,13 +34,18 @@ struct Final {
     at: Instant,
 }
 
-/// Submits 100 payloads a second until it is dropped.
+/// Without a bound, the load starves the archiver on a slow host.
+const MAX_IN_FLIGHT: usize = 20;
+
+/// Submits 100 payloads a second, if the host keeps up, until it is dropped.
 async fn load(to: SocketAddr, finals: Arc<Mutex<Vec<Final>>>) {
     let (mut ticks, mut requests) =
         (tokio::time::interval(Duration::from_millis(10)), JoinSet::new());
     for number in 0_u64.. {
         ticks.tick().await;
-        while requests.try_join_next().is_some() {}
+        if requests.len() == MAX_IN_FLIGHT {
+            requests.join_next().await;
+        }
         let finals = Arc::clone(&finals);
         requests.spawn(async move {
             let data = format!("payload {number}").into_bytes();
