@@ -229,7 +229,8 @@ async fn requests_at_work_from_one_address_leave_places_for_another() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn more_callers_than_places_wait_and_are_served_in_turn() {
-    let served = serve(Limits { share: 8, ..limits(8) }).await;
+    // A busy host can delay a request beyond the default grace period, which `overload` tests.
+    let served = serve(Limits { share: 8, grace: Duration::from_secs(60), ..limits(8) }).await;
     let to = served.at;
     let callers: Vec<_> = (0..40)
         .map(|_| {

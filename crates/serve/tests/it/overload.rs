@@ -9,7 +9,10 @@ use hyper::{
     client::conn::http1::{SendRequest, handshake},
 };
 use hyper_util::rt::TokioIo;
-use std::{sync::atomic::Ordering, time::Duration};
+use std::{
+    sync::atomic::Ordering,
+    time::{Duration, Instant},
+};
 
 const MINUTE: Duration = Duration::from_secs(60);
 
@@ -62,4 +65,16 @@ async fn address_that_fills_the_port_is_refused_while_others_are_served() {
     assert!(refused.starts_with("HTTP/1.1 503") && refused.contains("Retry-After: 1"), "{refused}");
     honest(3, served.at).await;
     drop(idle);
+}
+
+#[tokio::test]
+async fn full_port_evicts_a_silent_connection_only_after_the_default_grace_period() {
+    let (served, ..) = gated(Limits::new(1)).await;
+    let before_connect = Instant::now();
+    let _silent = connect(2, served.at, None).await;
+    until("the silent connection", || served.counts.open.load(Ordering::Relaxed) == 1).await;
+    honest(3, served.at).await;
+    // A lower bound holds on a host of any speed.
+    assert!(before_connect.elapsed() >= Duration::from_millis(100));
+    until("the eviction", || served.counts.of("evicted") == 1).await;
 }
