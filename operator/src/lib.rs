@@ -29,6 +29,7 @@ pub mod run;
 pub mod schedule;
 mod secrets;
 pub mod server;
+pub mod timing;
 mod version;
 
 #[cfg(test)]

@@ -25,9 +25,9 @@ use crate::{
 };
 use cretoai_types::NodeId;
 
-/// A member has to be ready for so long before it counts.
+/// The default of [`Budget::min_ready_ms`].
 pub const LEAST_MS: u64 = 30_000;
-/// And for so long if its container was started again since its pod was made.
+/// A member whose container was restarted has to be ready for this long before it counts.
 pub const LEAST_AFTER_RESTART_MS: u64 = 600_000;
 /// A member that does not take part for so long after its pod was made is not about to return.
 pub const RETURN_LIMIT_MS: u64 = 600_000;
@@ -70,12 +70,14 @@ pub enum Denial {
     )]
     VolumeGoes(String),
     /// The one before is on its way back.
-    #[error("waiting until {name} has participated for {} s ({why})", LEAST_MS / 1000)]
+    #[error("waiting until {name} has participated for {} s ({why})", .min_ready_ms / 1000)]
     Returning {
         /// Its name.
         name: String,
         /// Where it is now.
         why: String,
+        /// See [`Budget::min_ready_ms`].
+        min_ready_ms: u64,
     },
     /// The one before does not come back, or not for long.
     #[error(
@@ -159,6 +161,8 @@ pub struct Budget<'a> {
     pub known_head: u64,
     /// Whether a person accepts that the chain pauses.
     pub accepted: bool,
+    /// A member has to be ready for this many milliseconds before it counts.
+    pub min_ready_ms: u64,
 }
 
 impl Budget<'_> {
@@ -191,7 +195,7 @@ impl Budget<'_> {
         if let Some(member) =
             others().find(|member| self.is_going(member)).filter(|_| !planted!(GoingIgnored))
         {
-            return Err(returning(member));
+            return Err(self.returning(member));
         }
         self.newest_template_holds(target, others())?;
         if planted!(AbsentBlocks) && others().any(|member| !self.counts(member)) {
@@ -213,11 +217,11 @@ impl Budget<'_> {
         if let Some(member) =
             others().find(|member| member.votes() && !member.suspected && !self.is_settled(member))
         {
-            return Err(returning(member));
+            return Err(self.returning(member));
         }
         if self.accepted {
             return match others().find(|member| self.is_returning(member)) {
-                Some(member) if !planted!(AcceptsMany) => Err(returning(member)),
+                Some(member) if !planted!(AcceptsMany) => Err(self.returning(member)),
                 _ => Ok(Allowance::Accepted),
             };
         }
@@ -274,12 +278,17 @@ impl Budget<'_> {
                 if planted!(NoMinimumTime) && member.votes() {
                     continue;
                 }
-                return Err(returning(member));
+                return Err(self.returning(member));
             } else if (!proven || is_unmade(member)) && !self.accepted {
                 return Err(stalled(member));
             }
         }
         Ok(())
+    }
+
+    fn returning(&self, member: &Member) -> Denial {
+        let (name, why) = (member.name.clone(), state(member));
+        Denial::Returning { name, why, min_ready_ms: self.min_ready_ms }
     }
 
     /// Whether a member counts towards the quorum that stays.
@@ -299,7 +308,7 @@ impl Budget<'_> {
         } else if planted!(NoMinimumTime) {
             0
         } else {
-            LEAST_MS
+            self.min_ready_ms
         };
         let long_enough = pod.ready
             && pod.ready_since_ms.is_some_and(|since| self.now_ms.saturating_sub(since) >= least);
@@ -426,10 +435,6 @@ fn is_broken(member: &Member) -> bool {
 /// pod that goes now would be missing, too.
 fn is_unmade(member: &Member) -> bool {
     member.is_ours() && member.pod.is_none() && !planted!(UnmadeIgnored)
-}
-
-fn returning(member: &Member) -> Denial {
-    Denial::Returning { name: member.name.clone(), why: state(member) }
 }
 
 fn stalled(member: &Member) -> Denial {

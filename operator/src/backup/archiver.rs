@@ -53,13 +53,10 @@ use kube::ResourceExt;
 use std::{
     collections::BTreeMap,
     net::{IpAddr, SocketAddr},
-    time::{Duration, Instant},
+    time::Instant,
 };
 use tokio::time::timeout;
 
-/// The interval between checks of a healthy archiver, and of any other.
-const HEALTHY_INTERVAL: Duration = Duration::from_secs(20);
-const INTERVAL: Duration = Duration::from_secs(5);
 /// Annotation on the archiver's pods: the fingerprint of their key.
 const READER: &str = "cretoai.io/reader";
 const CONDITIONS: [&str; 3] = [condition::ARCHIVING, condition::WITNESSED, condition::HISTORY];
@@ -167,8 +164,11 @@ pub(super) async fn reconcile(
         return;
     };
     let is_current = |(lag, checked, generation): &(Lag, Instant, i64)| {
-        let interval =
-            if lag.is_healthy() && !cluster.spec.hibernate { HEALTHY_INTERVAL } else { INTERVAL };
+        let interval = if lag.is_healthy() && !cluster.spec.hibernate {
+            context.settings.timing.poll_healthy_archiver
+        } else {
+            context.settings.timing.poll_archiver
+        };
         checked.elapsed() < interval && *generation == cluster.generation
     };
     // The metrics keep their last values while the check runs.

@@ -41,12 +41,9 @@ use serde_json::json;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
-    time::Duration,
 };
 use tracing::{info, warn};
 
-/// How often a backup is looked at that is at work.
-const PACE: Duration = Duration::from_secs(10);
 /// How long a backup may be blocked, or wait for another one.
 const PATIENCE: SignedDuration = SignedDuration::from_hours(6);
 /// Failed CretoBackups that stay to be looked at.
@@ -135,17 +132,17 @@ async fn look(
     if status.phase.as_deref().is_some_and(|phase| phase == COMPLETED || phase == FAILED) {
         return Ok(Action::await_change());
     }
-    Ok(Action::requeue(PACE))
+    Ok(Action::requeue(context.settings.timing.reconcile_backup))
 }
 
 /// The action after a pass that failed.
 pub fn on_error(
     backup: Arc<DeserializeGuard<CretoBackup>>,
     error: &ReconcileError,
-    _context: Arc<Context>,
+    context: Arc<Context>,
 ) -> Action {
     warn!(backup = backup.name_any(), %error, "reconcile failed");
-    Action::requeue(PACE)
+    Action::requeue(context.settings.timing.reconcile_backup)
 }
 
 /// How a pass ended.

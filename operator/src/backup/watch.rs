@@ -29,9 +29,6 @@ use kube::{Client, api::DynamicObject, core::Status};
 use std::time::{Duration, Instant};
 use tracing::warn;
 
-/// How often the backups of a cluster are looked at without a reason.
-const PACE: Duration = Duration::from_secs(60);
-
 /// Looks at the backups of `cluster`, if it is time, and completes its new status. Returns what
 /// people should read about.
 pub async fn look(
@@ -48,7 +45,7 @@ pub async fn look(
         let has_backups = spec.backup.is_some() || health.is_some_and(|it| it.last.is_some());
         let is_watched =
             has_backups || spec.bootstrap.is_some() || seen.failed || cluster.requires_archived();
-        let pace = if is_watched { PACE } else { Duration::MAX };
+        let pace = if is_watched { context.settings.timing.check_backups } else { Duration::MAX };
         let due = seen.looked.is_none_or(|looked| looked.elapsed() >= pace)
             || seen.generation != cluster.generation
             || seen.first_due != first::is_due(cluster);

@@ -4,7 +4,7 @@
 //! a CRD may be older or newer than this operator, and it must never act on a number that it does
 //! not understand.
 
-use crate::{names::Names, version};
+use crate::{names::Names, timing::Timing, version};
 use cretoai_control::{api::decode_base64, keys::MlDsa87, peer_address::PeerAddress};
 use cretoai_crds::{
     AdminSigner, CretoCluster, CretoClusterSpec, CretoClusterStatus, ExternalMember, Members,
@@ -33,6 +33,8 @@ pub struct Settings {
     /// The address at which the pods listen: `0.0.0.0`, or `::` in a cluster that prefers IPv6. A
     /// socket at `::` accepts IPv4 as well.
     pub listen_ip: IpAddr,
+    /// The waits and polling intervals.
+    pub timing: Timing,
 }
 
 /// A cluster whose input is good.

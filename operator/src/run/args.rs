@@ -1,12 +1,13 @@
 //! The operator's command line.
 
+use crate::timing::Timing;
 use clap::Parser;
 use std::{
     collections::BTreeSet,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr},
 };
 
-/// Runs CretoAI clusters on Kubernetes.
+/// Runs Creto clusters on Kubernetes.
 #[derive(Clone, Debug, Parser)]
 #[command(version)]
 pub struct Arguments {
@@ -45,9 +46,16 @@ pub struct Arguments {
     /// Where /health, /ready and /metrics are served. Default: port 8080 of all addresses.
     #[arg(long, env = "CRETO_LISTEN")]
     pub listen: Option<SocketAddr>,
+    /// Shorten waits and polling intervals. Only for tests: a rollout may outrun a faulty image.
+    #[arg(long, hide = true)]
+    pub test_timing: bool,
 }
 
 impl Arguments {
+    pub(super) const fn timing(&self) -> Timing {
+        if self.test_timing { Timing::TEST } else { Timing::PRODUCTION }
+    }
+
     pub(super) fn listen_ip(&self) -> IpAddr {
         match self.pod_ip {
             Some(IpAddr::V6(_)) => Ipv6Addr::UNSPECIFIED.into(),

@@ -41,6 +41,9 @@ const COUNT_PACE: Duration = Duration::from_secs(30);
 /// If it cannot start, or lost the lease: the kubelet starts it again.
 pub async fn run(arguments: Arguments) -> Result<()> {
     let stop = stop_signal()?;
+    if arguments.test_timing {
+        warn!("--test-timing shortens the wait between restarts; do not use it in production");
+    }
     let metrics = Metrics::new()?;
     let health = Health::new(metrics.clone());
     let listen = arguments.listen.unwrap_or_else(|| (arguments.listen_ip(), PORT).into());
@@ -169,6 +172,7 @@ fn context(
         operator_namespace: arguments.lease_namespace.clone(),
         platform_users: arguments.platform_users,
         listen_ip: arguments.listen_ip(),
+        timing: arguments.timing(),
     };
     let reporter = Reporter { controller: MANAGER.into(), instance: arguments.identity.clone() };
     Arc::new(Context::new(client.clone(), settings, Arc::new(Network), reporter, metrics, health))

@@ -215,3 +215,11 @@ async fn a_request_that_nobody_answers_ends() {
     let answer = tokio::time::timeout(Duration::from_secs(5), pods.get("prod-0")).await;
     assert!(answer.expect("it waiting for ever").is_err());
 }
+
+#[test]
+fn timing_is_shortened_only_on_request() {
+    use crate::timing::Timing;
+    let timing = |line: &str| <Arguments as clap::Parser>::parse_from(line.split(' ')).timing();
+    assert_eq!(timing("operator --node-image=node"), Timing::PRODUCTION);
+    assert_eq!(timing("operator --node-image=node --test-timing"), Timing::TEST);
+}

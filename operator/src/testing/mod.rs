@@ -15,6 +15,7 @@ use crate::{
         view::Ceremony,
     },
     resources::{self, Key, Kind},
+    timing::Timing,
 };
 use cretoai_control::{
     api::{NodeStatus, PeerStatus, RecentRecord, Role},
@@ -37,6 +38,7 @@ pub(crate) fn settings() -> Settings {
         operator_namespace: "creto-system".into(),
         platform_users: false,
         listen_ip: std::net::Ipv4Addr::UNSPECIFIED.into(),
+        timing: Timing::PRODUCTION,
     }
 }
 

@@ -145,6 +145,7 @@ impl Chain {
 
     fn budget<'a>(&self, roll: &'a RollCall) -> Budget<'a> {
         Budget {
+            min_ready_ms: LEAST_MS,
             roll,
             born: true,
             now_ms: self.now,
@@ -297,6 +298,10 @@ fn the_next_one_waits_until_the_last_one_took_part_for_long_enough() {
     let pod = chain.pod(6);
     (pod.newest, pod.made_ms, pod.ready_since_ms) = (true, Some(NOW - 20_000), Some(NOW - 10_000));
     assert!(matches!(chain.allows(5), Err(Denial::Returning { .. })));
+    let roll = chain.roll();
+    let after = |min_ready_ms| Budget { min_ready_ms, ..chain.budget(&roll) }.allows(id(5));
+    assert!(matches!(after(10_001), Err(Denial::Returning { min_ready_ms: 10_001, .. })));
+    assert_eq!(after(10_000), Ok(Allowance::QuorumStays));
     chain.now = NOW - 10_000 + LEAST_MS;
     assert_eq!(chain.allows(5), Ok(Allowance::QuorumStays));
     chain.pod(6).restarts = 1;

@@ -372,6 +372,7 @@ impl World {
 
     fn budget<'a>(&self, roll: &'a RollCall) -> Budget<'a> {
         Budget {
+            min_ready_ms: LEAST_MS,
             roll,
             born: true,
             now_ms: self.now,

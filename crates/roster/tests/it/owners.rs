@@ -3,7 +3,7 @@
 
 use cretoai_roster::{
     account::{Account, Answer, Heard, History, PodFacts, Role, Sighting},
-    budget::{Allowance, Budget, Denial},
+    budget::{Allowance, Budget, Denial, LEAST_MS},
     membership::{Newcomer, Obstacle, Outlook, Task, Wanted, backfilling, outlook},
     mutants::{Mutant, is_caught},
     roll::{self, MemberState, RollCall},
@@ -98,7 +98,15 @@ impl Alice {
     fn allows(&self, id: u32) -> Result<Allowance, Denial> {
         let roll = self.roll();
         let (now_ms, known_head) = (NOW, 100);
-        Budget { roll: &roll, born: true, now_ms, known_head, accepted: false }.allows(NodeId(id))
+        Budget {
+            roll: &roll,
+            born: true,
+            now_ms,
+            known_head,
+            accepted: false,
+            min_ready_ms: LEAST_MS,
+        }
+        .allows(NodeId(id))
     }
 }
 

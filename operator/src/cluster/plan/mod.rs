@@ -123,6 +123,8 @@ pub struct Plan {
     pub unproven_since: Option<u64>,
     /// Members that are about to take part again.
     pub returning: Vec<String>,
+    /// A returning member has to be ready for this many milliseconds.
+    pub min_ready_ms: u64,
     /// Validators that do not run the newest settings yet.
     pub behind: Vec<String>,
     /// Pods that were made from the newest template.
@@ -215,6 +217,7 @@ pub fn plan(view: &View, settings: &Settings, now_ms: u64) -> Plan {
         unseen: true,
         unproven_since: None,
         returning: Vec::new(),
+        min_ready_ms: settings.timing.min_ready_ms,
         behind: Vec::new(),
         updated: 0,
         taken,
@@ -426,6 +429,7 @@ fn with_identity(
         now_ms,
         known_head: u64::try_from(known).unwrap_or_default(),
         accepted: view.cluster.accepts_disruption,
+        min_ready_ms: plan.min_ready_ms,
     };
     plan.unseen = revision.is_none();
     plan.unproven_since = budget.unproven_since();

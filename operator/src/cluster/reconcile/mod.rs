@@ -22,6 +22,7 @@ use crate::{
     context::{Context, ReconcileError, contained},
     health::PassEnd,
     names::MANAGER,
+    timing::Timing,
 };
 use cretoai_crds::{CretoCluster, CretoClusterStatus};
 use k8s_openapi::{api::core::v1::ObjectReference, jiff::Timestamp};
@@ -40,20 +41,9 @@ use std::{
 };
 use tracing::{debug, info, warn};
 
-/// Until the chain is born nothing else matters, so look often.
-const UNBORN_PACE: Duration = Duration::from_secs(2);
-/// How often a settled cluster is looked at.
-const PACE: Duration = Duration::from_secs(5);
-/// How often the nodes of a cluster at rest are asked. A watch tells sooner of a pod that is not
-/// ready.
-const REST_PACE: Duration = Duration::from_secs(10);
 /// How often a cluster is looked at whose spec makes no chain, or that is being deleted: only a
 /// change of it helps. Without any pass `/health` would call for a restart.
 const REFUSED_PACE: Duration = Duration::from_secs(60);
-/// How long nothing but sequences may change before the status is written again.
-const STATUS_PACE: Duration = Duration::from_millis(4500);
-/// How often credentials are checked while nothing is known to change.
-const ACCESS_PACE: Duration = Duration::from_secs(15);
 /// A pass repeats at once while steps open the way to further steps, at most this often.
 const MAX_ROUNDS: usize = 6;
 /// The most characters that the API server takes as the note of an Event.
@@ -73,11 +63,17 @@ where
     context.backups.stays(&place.uid);
     let look = async {
         if rests(&context, &place, cached.meta().resource_version.as_deref()).await {
-            return Ok(Done { action: Action::requeue(REST_PACE), whole: true });
+            return Ok(Done {
+                action: Action::requeue(context.settings.timing.poll_idle),
+                whole: true,
+            });
         }
         // There are no more turns once the operator stops.
         let Ok(_turn) = context.turns.acquire().await else {
-            return Ok(Done { action: Action::requeue(PACE), whole: false });
+            return Ok(Done {
+                action: Action::requeue(context.settings.timing.reconcile),
+                whole: false,
+            });
         };
         // In a box, because hundreds may wait for their turn.
         let pass = Box::pin(pass(&place, &context));
@@ -106,13 +102,13 @@ async fn rests(context: &Context, place: &Place, version: Option<&str>) -> bool 
 }
 
 /// The action after a pass that failed.
-pub fn on_error<K>(cluster: Arc<K>, error: &ReconcileError, _context: Arc<Context>) -> Action
+pub fn on_error<K>(cluster: Arc<K>, error: &ReconcileError, context: Arc<Context>) -> Action
 where
     K: Resource<DynamicType = ()>,
 {
     let place = Place::of(cluster.meta());
     warn!(cluster = place.name, namespace = place.namespace, %error, "reconcile failed");
-    Action::requeue(PACE)
+    Action::requeue(context.settings.timing.reconcile)
 }
 
 /// Where a CretoCluster is.
@@ -223,7 +219,7 @@ async fn pass(place: &Place, context: &Context) -> Result<Done, ReconcileError> 
     let (mut status, done) = match &outcome {
         Ok(round) => (
             status::derive(&round.cluster, &round.plan, &round.errors, now),
-            Done { action: round.next(), whole: round.errors.is_empty() },
+            Done { action: round.next(&context.settings.timing), whole: round.errors.is_empty() },
         ),
         Err(error) => {
             let message = format!(
@@ -232,7 +228,10 @@ async fn pass(place: &Place, context: &Context) -> Result<Done, ReconcileError> 
             let mut known = previous.clone();
             context.memories.of(&place.uid, |memory| memory.recall(&mut known));
             let status = status::without_look(&known, &message, now);
-            (status, Done { action: Action::requeue(PACE), whole: false })
+            (
+                status,
+                Done { action: Action::requeue(context.settings.timing.reconcile), whole: false },
+            )
         }
     };
     let notices = match &outcome {
@@ -268,7 +267,8 @@ async fn check_access(context: &Context, cluster: &Cluster, status: &mut CretoCl
         json!([cluster.generation, cluster.recovery_file, status.api, found])
     };
     let last = context.memories.of(&cluster.uid, |memory| memory.access.clone());
-    let is_recent = last.is_some_and(|(at, of)| at.elapsed() < ACCESS_PACE && of == inputs(status));
+    let interval = context.settings.timing.check_credentials;
+    let is_recent = last.is_some_and(|(at, of)| at.elapsed() < interval && of == inputs(status));
     if !is_recent || status::awaits_credentials(status) {
         access::reconcile(&context.client, cluster, status).await;
         let checked = Some((Instant::now(), inputs(status)));
@@ -317,17 +317,17 @@ struct Round {
 
 impl Round {
     /// When to look again.
-    fn next(&self) -> Action {
+    fn next(&self, timing: &Timing) -> Action {
         let restless = !self.errors.is_empty()
             || !self.plan.steps.is_empty()
             || self.plan.stage != Stage::Born;
         match &self.plan.stage {
-            Stage::Refused(_) => Action::requeue(PACE),
+            Stage::Refused(_) => Action::requeue(timing.reconcile),
             _ if !restless && self.plan.hibernation == Some(0) => Action::requeue(REFUSED_PACE),
             _ if restless || self.plan.roll.participating() < self.plan.roll.quorum.n => {
-                Action::requeue(UNBORN_PACE)
+                Action::requeue(timing.reconcile_changing)
             }
-            _ => Action::requeue(PACE),
+            _ => Action::requeue(timing.reconcile),
         }
     }
 }
@@ -503,7 +503,7 @@ async fn write_status(
     let same = without_times(before) == without_times(after);
     let aged = context.memories.of(&place.uid, |memory| {
         memory.derived(after, same);
-        memory.aged(STATUS_PACE)
+        memory.aged(context.settings.timing.status_write)
     });
     if same {
         return Ok(true);

@@ -21,7 +21,7 @@ use crate::{
     resources::{self, GATEWAY_API, MONITORING_API, Unready},
 };
 use cretoai_crds::CretoClusterStatus;
-use cretoai_roster::budget::{Denial, LEAST_MS};
+use cretoai_roster::budget::Denial;
 use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::{Condition, Time},
     jiff::{SignedDuration, Timestamp},
@@ -386,8 +386,10 @@ fn rollout(plan: &Plan) -> (&'static str, Reason, String) {
     }
     if !plan.returning.is_empty() {
         let names = plan.returning.join(", ");
-        let message =
-            format!("waiting for {names} to participate for at least {} s", LEAST_MS / 1000);
+        let message = format!(
+            "waiting for {names} to participate for at least {} s",
+            plan.min_ready_ms / 1000
+        );
         return ("True", Reason::RollingOut, message);
     }
     if !plan.behind.is_empty() {

@@ -40,7 +40,7 @@ async fn requests(server: &Shared, resource: &CretoCluster, context: &Arc<Contex
     server.lock().unwrap().log.clear();
     let next = reconcile(Arc::new(known), Arc::clone(context)).await.unwrap();
     let requests = server.lock().unwrap().log.len();
-    assert_eq!(next == Action::requeue(REST_PACE), requests == 0);
+    assert_eq!(next == Action::requeue(Timing::PRODUCTION.poll_idle), requests == 0);
     requests
 }
 
@@ -78,7 +78,11 @@ async fn only_whole_passes_wait_for_their_turn() {
     context.news.tell("apps", "prod");
     context.turns.close();
     let next = reconcile(Arc::clone(&resource), Arc::clone(&context)).await.unwrap();
-    assert_eq!(next, Action::requeue(PACE), "an operator that stops begins nothing");
+    assert_eq!(
+        next,
+        Action::requeue(Timing::PRODUCTION.reconcile),
+        "an operator that stops begins nothing"
+    );
 }
 
 /// Earlier operators noted no image on the genesis.

@@ -1,0 +1,61 @@
+//! The intervals that decide how soon the operator acts. Timeouts are not among them: a test on a
+//! busy host needs those at their full length.
+
+use cretoai_roster::budget::LEAST_MS;
+use std::time::Duration;
+
+/// The operator's waits and polling intervals.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Timing {
+    /// A validator must be ready for this many milliseconds before another one is disrupted.
+    pub min_ready_ms: u64,
+    /// The reconcile interval of a cluster that is starting, changing or missing a validator.
+    pub reconcile_changing: Duration,
+    /// The reconcile interval of a settled cluster, and the delay after a failed reconcile.
+    pub reconcile: Duration,
+    /// The interval at which an idle cluster's nodes are polled. Watches report pods sooner.
+    pub poll_idle: Duration,
+    /// The least interval between status writes that only advance sequences. It is shorter than
+    /// [`Self::reconcile`], so that every periodic reconcile may write.
+    pub status_write: Duration,
+    /// The interval at which unchanged credentials and certificates are checked.
+    pub check_credentials: Duration,
+    /// The interval at which a healthy archiver is polled.
+    pub poll_healthy_archiver: Duration,
+    /// The interval at which a lagging, failing or draining archiver is polled.
+    pub poll_archiver: Duration,
+    /// The reconcile interval of an unfinished CretoBackup.
+    pub reconcile_backup: Duration,
+    /// The interval at which a cluster's backup schedule and pruning limit are checked.
+    pub check_backups: Duration,
+}
+
+impl Timing {
+    /// The values that ship.
+    pub const PRODUCTION: Self = Self {
+        min_ready_ms: LEAST_MS,
+        reconcile_changing: Duration::from_secs(2),
+        reconcile: Duration::from_secs(5),
+        poll_idle: Duration::from_secs(10),
+        status_write: Duration::from_millis(4500),
+        check_credentials: Duration::from_secs(15),
+        poll_healthy_archiver: Duration::from_secs(20),
+        poll_archiver: Duration::from_secs(5),
+        reconcile_backup: Duration::from_secs(10),
+        check_backups: Duration::from_secs(60),
+    };
+
+    /// The values of `make test`. Shorter intervals would take CPU time from the nodes.
+    pub const TEST: Self = Self {
+        min_ready_ms: 5_000,
+        reconcile_changing: Duration::from_secs(1),
+        reconcile: Duration::from_secs(3),
+        poll_idle: Duration::from_secs(3),
+        status_write: Duration::from_millis(2500),
+        check_credentials: Duration::from_secs(5),
+        poll_healthy_archiver: Duration::from_secs(5),
+        poll_archiver: Duration::from_secs(2),
+        reconcile_backup: Duration::from_secs(2),
+        check_backups: Duration::from_secs(10),
+    };
+}
