@@ -82,8 +82,11 @@ impl Installation {
                 "--set-string",
                 &set("nodeImage.tag", &settings.node_image.tag),
             ]);
-        // Several operators share one small host, and scenarios wait for takeovers.
-        command.args(["--set", "leaseSeconds=15,resources.requests.cpu=20m"]);
+        // Several operators share one small host.
+        command.args(["--set", "resources.requests.cpu=50m"]);
+        if settings.test_timing {
+            command.args(["--set", "leaseSeconds=15,extraArgs={--test-timing}"]);
+        }
         if let Some(image) = &settings.gateway_image {
             let repository = set("gatewayImage.repository", &image.repository);
             let tag = set("gatewayImage.tag", &image.tag);

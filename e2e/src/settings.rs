@@ -76,6 +76,8 @@ pub struct Settings {
     pub history: PathBuf,
     /// How pods are reached.
     pub reach: Reach,
+    /// Whether operators run with short waits and a short lease.
+    pub test_timing: bool,
 }
 
 impl Settings {
@@ -110,6 +112,11 @@ impl Settings {
             Some("forward") => Reach::Forward,
             Some(other) => bail!("CRETO_REACH is '{other}'; it must be direct or forward"),
         };
+        let test_timing = match text("CRETO_TIMING").as_deref() {
+            None | Some("production") => false,
+            Some("test") => true,
+            Some(other) => bail!("CRETO_TIMING is '{other}'; it must be production or test"),
+        };
         let path = |name: &str, default: &str| {
             text(name).map_or_else(|| PathBuf::from(default), PathBuf::from)
         };
@@ -132,6 +139,7 @@ impl Settings {
             s3: path("CRETO_S3", "scripts/lib/s3-server"),
             history: path("CRETO_HISTORY", "target/history"),
             reach,
+            test_timing,
         })
     }
 

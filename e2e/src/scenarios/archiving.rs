@@ -11,14 +11,13 @@ use super::{
 };
 use crate::{
     figures::seconds,
-    install::Installation,
-    k8s::{Cluster, delete_namespace, kubectl, program, restricted_namespace, until},
+    k8s::{Cluster, delete_namespace, kubectl, program, until},
     s3::{BUCKET, S3},
 };
 use anyhow::{Context, Result, ensure};
 use serde_json::json;
 use std::time::{Duration, Instant};
-use tokio::{process::Command, sync::Mutex};
+use tokio::process::Command;
 
 const MAX_LAG: Duration = Duration::from_secs(20);
 /// Five clients that pause this long submit at most 100 payloads a second.
@@ -28,48 +27,15 @@ const DELETION: Duration = Duration::from_secs(120);
 
 pub async fn namespace_lost(lab: &mut Lab) -> Result<String> {
     let s3 = s3(lab).await?;
-    // The rotation allows no failed request at a fixed rate, so the other load waits for its end.
-    let turn = Mutex::new(());
-    let rotation = turn.lock().await;
-    let whole = isolated(lab, "file", async |namespace, operator| {
-        Box::pin(recovery::play(lab, &s3, namespace, operator, rotation)).await
-    });
-    let bare = isolated(lab, "lost", async |namespace, operator| {
-        drop(turn.lock().await);
-        Box::pin(play(lab, &s3, namespace, operator)).await
-    });
-    let (bare, whole) = tokio::join!(bare, whole);
+    let (lost, file) = (lab.fork("lost"), lab.fork("file"));
+    let (bare, whole) =
+        tokio::join!(Box::pin(play(&lost, &s3)), Box::pin(recovery::play(&file, &s3)));
     Ok(format!("{}; {}", bare?, whole?))
 }
 
-/// Plays a disaster in a namespace of its own.
-async fn isolated(
-    lab: &Lab,
-    suffix: &str,
-    disaster: impl AsyncFnOnce(&str, &Installation) -> Result<String>,
-) -> Result<String> {
-    let namespace = format!("{}-{suffix}", lab.cluster.namespace);
-    let operator = Installation {
-        release: "creto".into(),
-        namespace: format!("{namespace}-system"),
-        watches: Some(namespace.clone()),
-    };
-    let result = disaster(&namespace, &operator).await;
-    let cleaned = async {
-        operator.uninstall(&lab.settings).await?;
-        tokio::try_join!(
-            delete_namespace(&lab.client, &namespace, DELETION),
-            delete_namespace(&lab.client, &operator.namespace, DELETION),
-        )
-    };
-    let cleaned = cleaned.await;
-    result.and_then(|line| cleaned.map(|_| line))
-}
-
-async fn play(lab: &Lab, s3: &S3, namespace: &str, operator: &Installation) -> Result<String> {
-    restricted_namespace(&lab.client, namespace).await?;
-    restricted_namespace(&lab.client, &operator.namespace).await?;
-    operator.operator(&lab.settings).await?;
+async fn play(lab: &Lab, s3: &S3) -> Result<String> {
+    let (namespace, operator) = (lab.cluster.namespace.as_str(), &lab.installation);
+    lab.install_operator().await?;
     create_secrets(lab, namespace).await?;
     let old = Cluster::new(&lab.client, namespace, "old");
     let key = format!("--from-literal=CRETO_ANCHOR_KEY={}", "7".repeat(64));

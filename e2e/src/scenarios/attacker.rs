@@ -54,7 +54,7 @@ pub async fn tolerated(lab: &mut Lab) -> Result<String> {
         .apply(&json!({
             "replicas": 4,
             "storage": { "size": "1Gi", "retentionPolicy": "Delete" },
-            "resources": { "requests": { "cpu": "10m", "memory": "64Mi" } },
+            "resources": { "requests": { "cpu": "50m", "memory": "64Mi" } },
             "tuning": { "cacheSizeMb": 16, "writeBufferMb": 8 },
         }))
         .await?;

@@ -60,7 +60,7 @@ pub(super) fn spec(more: &Value) -> Value {
     let mut spec = json!({
         "replicas": 3,
         "storage": { "size": "1Gi", "retentionPolicy": "Delete" },
-        "resources": { "requests": { "cpu": "10m", "memory": "64Mi" } },
+        "resources": { "requests": { "cpu": "50m", "memory": "64Mi" } },
         "tuning": { "cacheSizeMb": 16, "writeBufferMb": 8 },
     });
     if let (Some(spec), Some(more)) = (spec.as_object_mut(), more.as_object()) {

@@ -5,14 +5,19 @@ use super::prometheus::Prometheus;
 use crate::{
     api::Place,
     install::Installation,
-    k8s::{Cluster, delete_namespace},
+    k8s::{Cluster, restricted_namespace, until},
     settings::Settings,
 };
 use anyhow::{Context, Result};
 use bytes::Bytes;
 use cretoai_client::api::PayloadStatus;
 use cretoai_types::Hash;
-use kube::{Client, Config};
+use futures::future::try_join_all;
+use k8s_openapi::api::core::v1::Namespace;
+use kube::{
+    Api, Client, Config, ResourceExt,
+    api::{DeleteParams, ListParams},
+};
 use std::time::Duration;
 
 /// A payload that a node called final.
@@ -75,25 +80,43 @@ impl Lab {
         config.default_retry = false;
         let client = Client::try_from(config).context("the kubeconfig is not usable")?;
         let namespace = format!("creto-e2e-{:06x}", rand::random::<u32>() & 0xff_ffff);
+        Ok(Self::in_namespace(settings, client, &namespace))
+    }
+
+    fn in_namespace(settings: Settings, client: Client, namespace: &str) -> Self {
         let installation = Installation {
             release: "creto".into(),
             namespace: format!("{namespace}-system"),
-            watches: Some(namespace.clone()),
+            watches: Some(namespace.into()),
         };
-        let cluster = Cluster::new(&client, &namespace, "prod");
-        Ok(Self { settings, client, installation, cluster, known: Vec::new(), prometheus: None })
+        let cluster = Cluster::new(&client, namespace, "prod");
+        Self { settings, client, installation, cluster, known: Vec::new(), prometheus: None }
     }
 
-    /// The same run, for a scenario with its own chain.
-    pub fn fork(&self) -> Self {
-        Self {
-            settings: self.settings.clone(),
-            client: self.client.clone(),
-            installation: self.installation.clone(),
-            cluster: self.cluster.clone(),
-            known: Vec::new(),
-            prometheus: None,
-        }
+    /// Names the namespaces and the operator of a separate part of this run. Creates nothing.
+    pub fn fork(&self, suffix: &str) -> Self {
+        let namespace = format!("{}-{suffix}", self.cluster.namespace);
+        Self::in_namespace(self.settings.clone(), self.client.clone(), &namespace)
+    }
+
+    /// Creates the namespaces and installs the operator of a fork.
+    ///
+    /// # Errors
+    /// The API server or Helm fails.
+    pub async fn install_operator(&self) -> Result<()> {
+        restricted_namespace(&self.client, &self.cluster.namespace).await?;
+        restricted_namespace(&self.client, &self.installation.namespace).await?;
+        self.installation.operator(&self.settings).await
+    }
+
+    /// Lists the existing namespaces of this run and its forks.
+    ///
+    /// # Errors
+    /// The API server does not respond.
+    pub async fn namespaces(&self) -> Result<Vec<String>> {
+        let all = Api::<Namespace>::all(self.client.clone()).list(&ListParams::default()).await?;
+        let names = all.iter().map(ResourceExt::name_any);
+        Ok(names.filter(|name| name.starts_with(&self.cluster.namespace)).collect())
     }
 
     /// Gives the cluster time, after a failure, to be whole again, so that the next scenario shows
@@ -104,17 +127,35 @@ impl Lab {
         }
     }
 
-    /// Removes everything that the run made, except the definitions.
-    pub async fn clean_up(&self) {
-        let namespace = &self.cluster.namespace;
+    /// Uninstalls the operators of this run and its forks, and starts to delete their namespaces.
+    ///
+    /// # Errors
+    /// The API server or Helm fails.
+    pub async fn start_clean_up(&self) -> Result<()> {
+        let api = &Api::<Namespace>::all(self.client.clone());
+        let removals = self.namespaces().await?.into_iter().map(|namespace| async move {
+            let found = api.get_opt(&namespace).await?;
+            if found.is_some_and(|found| found.metadata.deletion_timestamp.is_none()) {
+                let operator = Installation { namespace, ..self.installation.clone() };
+                operator.uninstall(&self.settings).await?;
+                api.delete(&operator.namespace, &DeleteParams::background()).await?;
+            }
+            anyhow::Ok(())
+        });
+        try_join_all(removals).await.map(drop)
+    }
+
+    /// Removes everything that the run made, except the definitions. Returns whether it is gone.
+    pub async fn clean_up(&self) -> bool {
         let steps = async {
-            delete_namespace(&self.client, namespace, Duration::from_secs(90)).await?;
-            self.installation.uninstall(&self.settings).await?;
-            delete_namespace(&self.client, &self.installation.namespace, Duration::from_secs(60))
-                .await
+            self.start_clean_up().await?;
+            until(Duration::from_secs(150), "the namespaces to be gone", || async {
+                let left = self.namespaces().await?;
+                Ok(if left.is_empty() { Ok(()) } else { Err(left.join(", ")) })
+            })
+            .await
         };
-        if let Err(error) = steps.await {
-            println!("not all of the run could be removed: {error:#}");
-        }
+        let result = steps.await;
+        result.inspect_err(|error| println!("not all of the run was removed: {error:#}")).is_ok()
     }
 }

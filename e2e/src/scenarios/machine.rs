@@ -124,7 +124,7 @@ async fn play(cluster: &Cluster, machine: &mut Machine) -> Result<String> {
         "replicas": 3,
         "members": { "external": [first] },
         "storage": { "size": "1Gi", "retentionPolicy": "Delete" },
-        "resources": { "requests": { "cpu": "10m", "memory": "64Mi" } },
+        "resources": { "requests": { "cpu": "50m", "memory": "64Mi" } },
         "tuning": { "cacheSizeMb": 16, "writeBufferMb": 8 },
     });
     cluster.apply(&spec).await?;

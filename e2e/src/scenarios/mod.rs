@@ -34,6 +34,7 @@ mod prometheus;
 mod protocol;
 mod recovery;
 mod refusals;
+mod schedule;
 pub mod soak;
 mod standby;
 mod strangers;
@@ -51,6 +52,7 @@ use futures::{
     future::{LocalBoxFuture, join_all},
 };
 use lab::Lab;
+use schedule::{Lane, PHASES};
 use std::{
     cell::Cell,
     time::{Duration, Instant},
@@ -90,13 +92,7 @@ struct Scenario {
 /// The scenario that makes the cluster which all others use.
 const FIRST: &str = "install";
 
-/// Sequences of scenarios that run side by side, in the place of the first of them. None measures
-/// latency, and only those of the last sequence use the shared operator.
-///
-/// `archiving` runs alone: it expects no failed request at a fixed rate, which needs spare CPU.
-const CONCURRENT: [&[&str]; 2] = [&["owners"], &["backup", "operator", "standby", "machine"]];
-
-/// The scenarios in the order in which they run. Each leaves the shared cluster whole.
+/// All scenarios. [`PHASES`] has their order.
 const ALL: &[Scenario] = &[
     Scenario {
         name: "install",
@@ -129,8 +125,6 @@ const ALL: &[Scenario] = &[
         limit: Duration::from_secs(300),
         play: |lab| client::typed(lab).boxed_local(),
     },
-    // Before containers are started again: such a validator does not count for ten minutes, and no
-    // key is rotated meanwhile.
     Scenario {
         name: "plugin",
         about: "kubectl creto on live nodes: status, rotate, restart, logs, verify, and a report \
@@ -231,7 +225,7 @@ const ALL: &[Scenario] = &[
         name: "backup",
         about: "a chain backed up to S3, verified, deleted with its data, and restored from the \
             bucket: equal, and it goes on",
-        limit: Duration::from_secs(300),
+        limit: Duration::from_secs(420),
         play: |lab| backup::restored(lab).boxed_local(),
     },
     Scenario {
@@ -245,7 +239,7 @@ const ALL: &[Scenario] = &[
         name: "operator",
         about: "the operator killed at a random moment of ten creations: one genesis, one identity \
             each",
-        limit: Duration::from_secs(420),
+        limit: Duration::from_secs(600),
         play: |lab| operator::killed(lab).boxed_local(),
     },
     Scenario {
@@ -267,7 +261,7 @@ const ALL: &[Scenario] = &[
         about: "four owners with operators of their own make one chain: none alone changes its \
             members, three together do; one loses its only volume and comes back, a fifth owner \
             joins, one goes away and is expelled, and the others decide on",
-        limit: Duration::from_secs(720),
+        limit: Duration::from_secs(600),
         play: |lab| owners::four(lab).boxed_local(),
     },
     Scenario {
@@ -324,26 +318,20 @@ pub async fn run(arguments: &Arguments) -> Result<bool> {
     };
     let (chosen, totals) = (ALL.iter().filter(chosen).collect::<Vec<_>>(), Totals::default());
     tokio::select! {
-        () = play_all(&chosen, &mut lab, &totals) => {}
+        () = play_all(&chosen, &mut lab, &totals, arguments.keep) => {}
         error = process::interrupted() => {
             if !arguments.keep {
-                if let Err(left) = owners::clean_up(&lab).await {
-                    println!("not all owners could be removed: {left:#}");
-                }
                 lab.clean_up().await;
             }
             return Err(error);
         }
     }
-    let [passed, failed, skipped] =
+    let [passed, mut failed, skipped] =
         [totals.passed, totals.failed, totals.skipped].map(Cell::into_inner);
     if arguments.keep {
-        println!(
-            "left for looking at: namespaces {} and {}",
-            lab.cluster.namespace, lab.installation.namespace
-        );
-    } else {
-        lab.clean_up().await;
+        println!("left for looking at: namespaces {}", lab.namespaces().await?.join(", "));
+    } else if !lab.clean_up().await {
+        failed += 1;
     }
     if skipped > 0 {
         println!("{skipped} skipped");
@@ -359,22 +347,60 @@ struct Totals {
     skipped: Cell<u32>,
 }
 
-async fn play_all(chosen: &[&Scenario], lab: &mut Lab, totals: &Totals) {
-    let mut concurrent = Some(CONCURRENT);
-    for scenario in chosen {
-        if !CONCURRENT.concat().contains(&scenario.name) {
-            if !play(scenario, lab, totals).await && scenario.name == FIRST {
-                return println!("the others need this cluster and are not played");
+async fn play_all(chosen: &[&Scenario], lab: &mut Lab, totals: &Totals, keep: bool) {
+    let find = |name: &&str| chosen.iter().copied().find(|scenario| scenario.name == *name);
+    for phase in PHASES {
+        let (mut shared, mut forks) = (Vec::new(), Vec::new());
+        for lane in *phase {
+            let scenarios: Vec<_> = lane.names().iter().filter_map(find).collect();
+            if matches!(lane, Lane::Shared(_)) {
+                shared.extend(scenarios);
+            } else if let Some(first) = scenarios.first() {
+                forks.push(play_forked(lab.fork(first.name), *lane, scenarios, totals, keep));
             }
-        } else if let Some(sequences) = concurrent.take() {
-            let lab = &*lab;
-            join_all(sequences.map(|names| async move {
-                for scenario in chosen.iter().filter(|it| names.contains(&it.name)) {
-                    play(scenario, &mut lab.fork(), totals).await;
-                }
-            }))
-            .await;
         }
+        let (has_cluster, _) = tokio::join!(play_shared(lab, &shared, totals), join_all(forks));
+        if !has_cluster {
+            return println!("the others need this cluster and are not played");
+        }
+    }
+}
+
+/// Plays scenarios on the shared cluster. Returns false if that could not be created.
+async fn play_shared(lab: &mut Lab, scenarios: &[&Scenario], totals: &Totals) -> bool {
+    for scenario in scenarios {
+        if !play(scenario, lab, totals).await {
+            if scenario.name == FIRST {
+                return false;
+            }
+            lab.mend().await;
+        }
+    }
+    true
+}
+
+/// Plays a lane in its own namespaces, which are deleted while later scenarios run. With `keep`, a
+/// lane that failed stays.
+async fn play_forked(
+    mut lab: Lab,
+    lane: Lane,
+    scenarios: Vec<&Scenario>,
+    totals: &Totals,
+    keep: bool,
+) {
+    let steps = async {
+        if matches!(lane, Lane::OwnOperator(_)) {
+            lab.install_operator().await?;
+        }
+        let mut passed = true;
+        for scenario in scenarios {
+            passed &= play(scenario, &mut lab, totals).await;
+        }
+        if passed || !keep { lab.start_clean_up().await } else { Ok(()) }
+    };
+    if let Err(error) = steps.await {
+        totals.failed.update(|count| count + 1);
+        println!("FAIL  the lane of {} - {error:#}", lane.names().join(", "));
     }
 }
 
@@ -397,9 +423,6 @@ async fn play(scenario: &Scenario, lab: &mut Lab, totals: &Totals) -> bool {
             totals.failed.update(|it| it + 1);
             println!("FAIL  {name:<10} {took:>8}  {about} - {error:#}");
             diagnose::print(lab).await;
-            if *name != FIRST {
-                lab.mend().await;
-            }
             return false;
         }
     }
@@ -415,6 +438,15 @@ mod tests {
     fn scenarios_have_names_of_their_own_and_the_cluster_comes_first() {
         let names: BTreeSet<&str> = ALL.iter().map(|scenario| scenario.name).collect();
         assert_eq!(names.len(), ALL.len());
-        assert_eq!(ALL.first().map(|scenario| scenario.name), Some(FIRST));
+        assert!(matches!(PHASES[0], [Lane::Shared([FIRST, ..])]));
+    }
+
+    #[test]
+    fn every_scenario_is_scheduled_once() {
+        let mut scheduled: Vec<_> = PHASES.concat().into_iter().flat_map(Lane::names).collect();
+        let mut all: Vec<_> = ALL.iter().map(|scenario| &scenario.name).collect();
+        scheduled.sort();
+        all.sort();
+        assert_eq!(scheduled, all);
     }
 }

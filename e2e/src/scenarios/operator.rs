@@ -25,7 +25,7 @@ use std::{
 const CREATIONS: usize = 10;
 /// An operator that is killed again and again acts for up to so many milliseconds at a time.
 const LONGEST_LIFE: u64 = 10_000;
-/// An operator that was killed may hold the lease for 15 s after the next one has started.
+/// An operator that was killed may hold the lease for 45 s after the next one has started.
 const STARTS: Duration = Duration::from_secs(90);
 
 /// The events of objects, by name: "added", "modified", each as often as it happened.
@@ -72,7 +72,7 @@ async fn rounds(lab: &Lab, seen: &Seen) -> Result<(Vec<f64>, Vec<f64>)> {
             .apply(&json!({
                 "replicas": replicas,
                 "storage": { "size": "1Gi", "retentionPolicy": "Delete" },
-                "resources": { "requests": { "cpu": "10m", "memory": "64Mi" } },
+                "resources": { "requests": { "cpu": "50m", "memory": "64Mi" } },
                 "tuning": { "cacheSizeMb": 16, "writeBufferMb": 8 },
             }))
             .await?;

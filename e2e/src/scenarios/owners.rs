@@ -6,7 +6,7 @@ use super::{attacker::Folder, lab::Lab, plugin::creto_in};
 use crate::{
     figures::seconds,
     install::Installation,
-    k8s::{Cluster, condition, delete_namespace, restricted_namespace, until},
+    k8s::{Cluster, condition, restricted_namespace, until},
     load::random_payload,
 };
 use anyhow::{Context, Result, bail, ensure};
@@ -20,8 +20,6 @@ use serde_json::json;
 use std::time::{Duration, Instant};
 
 const NAMES: [&str; 5] = ["alice", "bob", "carol", "dave", "erin"];
-/// Less than the limit of the scenario, so that the namespaces are removed in any case.
-const ALL: Duration = Duration::from_secs(600);
 /// Until a node is attested, on a machine that starts four of them and their operators.
 const OFFERS: Duration = Duration::from_secs(90);
 const BEGINS: Duration = Duration::from_secs(60);
@@ -54,7 +52,7 @@ impl Owner {
             "replicas": 1,
             "members": { "chain": "trade", "peers": peers },
             "storage": { "size": "1Gi", "retentionPolicy": "Delete" },
-            "resources": { "requests": { "cpu": "10m", "memory": "64Mi" } },
+            "resources": { "requests": { "cpu": "50m", "memory": "64Mi" } },
             "tuning": { "cacheSizeMb": 16, "writeBufferMb": 8 },
         });
         self.cluster.apply(&spec).await?;
@@ -150,34 +148,10 @@ impl Owner {
     }
 }
 
-fn owners(lab: &Lab) -> [Owner; 5] {
-    NAMES.map(|name| Owner::new(lab, name))
-}
-
-/// Removes the owners with all that they made.
-pub async fn clean_up(lab: &Lab) -> Result<()> {
-    let owners = owners(lab);
-    let removed = owners.iter().map(|owner| async move {
-        owner.installation.uninstall(&lab.settings).await?;
-        delete_namespace(&lab.client, &owner.cluster.namespace, BEGINS).await
-    });
-    try_join_all(removed).await?;
-    Ok(())
-}
-
 /// Four owners make a chain and change it together. One loses its volume and comes back, a fifth
 /// one joins, and one goes away and is expelled.
-pub async fn four(lab: &mut Lab) -> Result<String> {
-    let late = || Err(anyhow::anyhow!("did not end within {} s", ALL.as_secs()));
-    let played = tokio::time::timeout(ALL, play(lab)).await.unwrap_or_else(|_| late());
-    let removed = clean_up(lab).await;
-    let told = played?;
-    removed?;
-    Ok(told)
-}
-
-async fn play(lab: &Lab) -> Result<String> {
-    let owners = owners(lab);
+pub async fn four(lab: &Lab) -> Result<String> {
+    let owners = NAMES.map(|name| Owner::new(lab, name));
     let [founders @ .., erin] = &owners;
     let [alice, bob, carol, dave] = founders;
     let began = Instant::now();

@@ -8,8 +8,7 @@ use super::{
 };
 use crate::{
     api::{API_PORT, metric},
-    install::Installation,
-    k8s::{Cluster, delete_namespace, kubectl, pod_ip, program, restricted_namespace, until},
+    k8s::{Cluster, delete_namespace, kubectl, pod_ip, program, until},
     s3::S3,
 };
 use anyhow::{Context, Result, ensure};
@@ -23,17 +22,20 @@ use serde_json::{Value, json};
 use std::{
     cell::Cell,
     net::{IpAddr, SocketAddr},
+    sync::Arc,
     time::Duration,
 };
 use tokio::{
     process::Command,
-    sync::MutexGuard,
+    sync::Semaphore,
     task::JoinSet,
     time::{interval, sleep},
 };
 
 const LIMIT: Duration = Duration::from_secs(180);
 const REQUEST: Duration = Duration::from_secs(30);
+/// Without a bound, a slow host queues requests until the intake times out.
+const MAX_IN_FLIGHT: usize = 10;
 const INTAKE: &str = "/v1/intake/audit";
 
 /// The content of a client's Secret.
@@ -176,14 +178,19 @@ fn shipper(generation: u8) -> Value {
 async fn rotate(lab: &Lab, cluster: &Cluster, old: &Client) -> Result<usize> {
     let (is_done, count) = (Cell::new(false), Cell::new(0));
     let served = cluster.condition("CertificateValid", "True", LIMIT).await?;
-    // 50 requests a second, however slow the responses are.
+    let slots = Arc::new(Semaphore::new(MAX_IN_FLIGHT));
+    // The shipper sends 50 requests a second, if the host keeps up.
     let load = async {
         let (mut ticks, mut requests) = (interval(Duration::from_millis(100)), JoinSet::new());
         while !is_done.get() {
             ticks.tick().await;
             let client = Client::of(cluster, "shipper").await?;
             for client in vec![client.clone(); 5] {
-                requests.spawn(async move { client.ship(200).await });
+                let slot = Arc::clone(&slots).acquire_owned().await?;
+                requests.spawn(async move {
+                    let _slot = slot;
+                    client.ship(200).await
+                });
             }
             // The message has the end of the served certificate.
             is_done.set(
@@ -219,20 +226,13 @@ async fn rotate(lab: &Lab, cluster: &Cluster, old: &Client) -> Result<usize> {
     Ok(count.get() + 1)
 }
 
-/// Releases `rotation` once the credentials are rotated.
-pub(super) async fn play(
-    lab: &Lab,
-    s3: &S3,
-    namespace: &str,
-    operator: &Installation,
-    rotation: MutexGuard<'_, ()>,
-) -> Result<String> {
-    restricted_namespace(&lab.client, namespace).await?;
-    restricted_namespace(&lab.client, &operator.namespace).await?;
-    operator.operator(&lab.settings).await?;
+pub(super) async fn play(lab: &Lab, s3: &S3) -> Result<String> {
+    let (namespace, operator) = (lab.cluster.namespace.as_str(), &lab.installation);
+    lab.install_operator().await?;
     create_secrets(lab, namespace).await?;
     let cluster = Cluster::new(&lab.client, namespace, "prod");
-    let resources = json!({ "requests": { "cpu": "20m", "memory": "32Mi" } });
+    // A busy host shares its CPUs by request, so these pods ask for as much as the shared cluster's.
+    let resources = json!({ "requests": { "cpu": "100m", "memory": "64Mi" } });
     let api = json!({
         "replicas": 1, "resources": resources, "tls": { "generate": true },
         "clients": [shipper(1), { "name": "former", "roles": ["submit"] }],
@@ -241,7 +241,8 @@ pub(super) async fn play(
         "destination": destination(s3), "continuous": { "maxLagSeconds": 15, "history": {} },
         "generateKey": true, "resources": resources,
     });
-    cluster.apply(&spec(&json!({ "replicas": 1, "api": api, "backup": backup }))).await?;
+    let fields = json!({ "replicas": 1, "resources": resources, "api": api, "backup": backup });
+    cluster.apply(&spec(&fields)).await?;
     started(&cluster).await?;
     let (old, former) =
         (Client::of(&cluster, "shipper").await?, Client::of(&cluster, "former").await?);
@@ -258,7 +259,6 @@ pub(super) async fn play(
         .await?;
     cluster.condition("RecoveryFileCurrent", "True", LIMIT).await?;
     let mut events = 1 + rotate(lab, &cluster, &old).await?;
-    drop(rotation);
     let current = Client::of(&cluster, "shipper").await?;
     cluster.condition("RecoveryFileCurrent", "False", LIMIT).await?;
 

@@ -1,0 +1,41 @@
+//! The order of the scenarios, and which of them run at the same time.
+
+/// Scenarios that run one after another, and what they use.
+#[derive(Clone, Copy)]
+pub enum Lane {
+    /// They use the shared cluster or its operator, and leave both healthy.
+    Shared(&'static [&'static str]),
+    /// They create clusters, for which the lane installs an operator in a new namespace.
+    OwnOperator(&'static [&'static str]),
+    /// They install their operators themselves.
+    Standalone(&'static [&'static str]),
+}
+
+impl Lane {
+    pub const fn names(self) -> &'static [&'static str] {
+        let (Self::Shared(names) | Self::OwnOperator(names) | Self::Standalone(names)) = self;
+        names
+    }
+}
+
+/// Phases run in order, and the lanes of a phase run concurrently. A scenario runs alone if it
+/// floods the host, or if its assertions need spare CPU time.
+pub const PHASES: &[&[Lane]] = &[
+    &[Lane::Shared(&["install", "helm-test", "payloads", "latency"])],
+    // `plugin` and `mistake` precede every kill: a restarted container delays key rotations and
+    // rollouts by ten minutes.
+    &[
+        Lane::Shared(&["client", "plugin", "mistake", "stranger", "input", "standby"]),
+        Lane::Standalone(&["archiving"]),
+        Lane::OwnOperator(&["backup", "machine"]),
+    ],
+    &[Lane::Shared(&["gateway", "refusals"])],
+    &[
+        Lane::Shared(&["follower", "leader", "partition", "two-nodes"]),
+        Lane::Standalone(&["owners"]),
+        Lane::OwnOperator(&["operator"]),
+    ],
+    // A new validator copies the history slowly on a busy host. `attacker` uses the Prometheus that
+    // `monitoring` starts.
+    &[Lane::Shared(&["scale", "replace", "adopt", "monitoring", "attacker"])],
+];
