@@ -229,7 +229,8 @@ async fn at_most_four_lookups_go_on_at_one_time() {
     assert_eq!(ledger.most_lookups.load(Ordering::SeqCst), 4);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
+#[expect(clippy::await_holding_lock, reason = "only blocking threads wait for this lock")]
 async fn many_lookups_of_one_address_hold_up_another_one_by_little() {
     const FLOOD: usize = 300;
     let ledger = Arc::new(Fake::default());
@@ -240,6 +241,12 @@ async fn many_lookups_of_one_address_hold_up_another_one_by_little() {
     *ledger.lookup_takes.lock().unwrap() = Duration::from_millis(20);
     let request = format!("GET /v1/payloads/{id} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n");
     let done = Arc::new(AtomicUsize::new(0));
+    // Queued lookups must not time out. A blocking task keeps the paused clock from advancing.
+    let (_test_runs, test_ended) = std::sync::mpsc::channel::<()>();
+    tokio::task::spawn_blocking(move || test_ended.recv());
+    tokio::time::pause();
+    // No lookup ends until the flood is sent, however long a busy host takes for that.
+    let paused = ledger.lookup_takes.lock().unwrap();
     let mut flood = Vec::new();
     for _ in 0..FLOOD {
         let mut stream = connect(2, to).await;
@@ -248,13 +255,16 @@ async fn many_lookups_of_one_address_hold_up_another_one_by_little() {
         flood.push(tokio::spawn(async move {
             let mut answer = Vec::new();
             stream.read_to_end(&mut answer).await.unwrap();
+            assert!(answer.starts_with(b"HTTP/1.1 200"));
             done.fetch_add(1, Ordering::SeqCst);
         }));
     }
+    drop(paused);
     let honest = whole(connect(1, to).await, &request).await;
     assert!(honest.starts_with("HTTP/1.1 200"), "{honest}");
     let before = done.load(Ordering::SeqCst);
     assert!(before < FLOOD * 2 / 3, "{before} of the others' lookups came first");
+    *ledger.lookup_takes.lock().unwrap() = Duration::ZERO;
     for client in flood {
         client.await.unwrap();
     }
