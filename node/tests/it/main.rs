@@ -8,6 +8,7 @@ mod backup;
 mod catch_up;
 mod cluster;
 mod config;
+mod conformance;
 mod crash;
 mod damage;
 mod discovery;

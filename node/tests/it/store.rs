@@ -233,7 +233,7 @@ impl Cluster {
     /// The admin orders a change of the first epoch's validators.
     pub(crate) fn order(&mut self, change: Change) {
         let (chain_id, admins) = (self.genesis.chain_id(), &self.genesis.admins);
-        let reconfig = Reconfig::new(Epoch(0), WALL + 60_000, change);
+        let reconfig = Reconfig::new(Epoch(0), self.now().wall_ms + 59_000, change);
         let mut order = SignedReconfig::new(reconfig, chain_id, admins, &[&admin()]);
         if matches!(order.reconfig.change, Change::Upgrade { .. }) {
             let message = order.reconfig.consent_message(chain_id, None);

@@ -72,7 +72,7 @@ fn grow(cluster: &mut Cluster, numbers: std::ops::Range<u32>) {
     settle(cluster);
 }
 
-fn settle(cluster: &mut Cluster) {
+pub(crate) fn settle(cluster: &mut Cluster) {
     (0..50).for_each(|_| cluster.step());
     cluster.run_until("a checkpoint of all records", |cluster| {
         cluster.validators.iter().filter(|it| !it.down).all(|it| {
