@@ -1,16 +1,13 @@
 //! The interface of port 8080 to the ledger behind it.
 
 use crate::{ApiError, Found, IntakeMetrics, Search, commit::resubmit_until_final};
-use cretoai_client::api::{
-    EvidenceList, NodeStatus, OrderedPayload, OutcomeWord, Place, RecordPage, VertexView,
-    executed_at,
-};
+use cretoai_client::api::{EvidenceList, NodeStatus, Place, RecordPage, VertexView};
 use cretoai_control::report::NodeReport;
 use cretoai_entry::SourceList;
 use cretoai_intake::Rules;
 use cretoai_types::{
-    Epoch, EpochStep, Hash, Height, NodeId, OutcomeLeaf, Payload, Proposal, Receipt, Sequence,
-    SignedGenesis, Topic,
+    Epoch, EpochStep, Hash, Height, NodeId, Payload, Proposal, Receipt, Sequence, SignedGenesis,
+    Topic,
 };
 use cretoai_verify::extract::{Cursor, Page, Scope};
 use futures::{
@@ -119,7 +116,7 @@ pub trait ApiBackend: Send + Sync + 'static {
     }
 
     /// Records in order, from this sequence on: at most `limit`, and none after the one that brings
-    /// them to [`PAGE_PAYLOADS`]. With a topic, records without such payloads are passed over.
+    /// them to [`crate::PAGE_PAYLOADS`]. With a topic, records without such payloads are passed over.
     fn records(&self, from: Sequence, limit: usize, topic: Option<Topic>)
     -> Answer<'_, RecordPage>;
 
@@ -199,9 +196,6 @@ pub trait ApiBackend: Send + Sync + 'static {
     }
 }
 
-/// A page of records ends after the record that brings it to so many payloads.
-pub const PAGE_PAYLOADS: usize = 4_096;
-
 /// The most bytes in an answer with several ends of epochs.
 pub const EPOCHS_BYTES: usize = 512 << 10;
 
@@ -260,16 +254,4 @@ pub struct Tally(pub Arc<dyn Fn(usize) + Send + Sync>);
 /// Whether a caller may use a topic.
 pub(crate) fn allowed(topics: Option<&Topics>, topic: Option<&str>) -> bool {
     topics.is_none_or(|Topics(topics)| topic.is_some_and(|topic| topics.contains(topic)))
-}
-
-/// A payload of a record as clients see it.
-#[must_use]
-pub fn ordered_payload(leaf: OutcomeLeaf) -> OrderedPayload {
-    OrderedPayload {
-        index: leaf.index,
-        id: leaf.payload.to_string(),
-        topic: leaf.topic.map(String::from),
-        outcome: OutcomeWord::from(leaf.outcome),
-        executed_at: executed_at(leaf.outcome),
-    }
 }

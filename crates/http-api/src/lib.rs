@@ -48,6 +48,7 @@ mod submit;
 mod writer;
 
 pub use commit::not_final;
+pub use cretoai_ledger::{PAGE_PAYLOADS, ordered_payload};
 pub use cretoai_search::{Found, Search};
 pub use error::ApiError;
 pub use hosts::Hosts;
@@ -55,8 +56,7 @@ pub use layer::Layered;
 /// The former name of [`ApiBackend`].
 pub use ledger::ApiBackend as Ledger;
 pub use ledger::{
-    Answer, ApiBackend, EPOCHS_BYTES, Lookup, PAGE_PAYLOADS, Progress, Rights, Submitted, Tally,
-    Topics, ordered_payload,
+    Answer, ApiBackend, EPOCHS_BYTES, Lookup, Progress, Rights, Submitted, Tally, Topics,
 };
 pub use metrics::IntakeMetrics;
 pub use openapi::Description;

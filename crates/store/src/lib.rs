@@ -41,6 +41,7 @@ use consensus::evidence::Listed;
 use consensus::proofs::{Range, Sweep};
 pub use consensus::snapshot::Base;
 use cretoai_archive::ChainProof;
+pub use cretoai_ledger::{Decided, OrderedVertex, Receipted};
 use cretoai_types::{
     CheckedVertex, Epoch, Hash, Height, NodeId, Outcome, OutcomeLeaf, Record, Sequence, Tip,
     encode, outcome_leaves,
@@ -56,8 +57,6 @@ use error::is_locked;
 use index::Indexer;
 pub use metrics::StoreMetrics;
 pub use read::fetch::{MAX_BLOCK_BYTES, fits_frame};
-pub use read::history::{Decided, OrderedVertex};
-pub use read::receipt::Receipted;
 use recovery::files;
 pub use recovery::files::{length_of, numbered};
 pub use recovery::power_loss::TornTail;

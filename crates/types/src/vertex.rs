@@ -240,6 +240,12 @@ impl CheckedVertex {
         Arc::clone(&self.vertex)
     }
 
+    /// Returns the id of each payload, in order.
+    #[must_use]
+    pub fn payload_ids(&self) -> &[Hash] {
+        &self.payload_ids
+    }
+
     /// The payloads with their ids, in order.
     pub fn payloads(&self) -> impl DoubleEndedIterator<Item = (Hash, &Payload)> {
         self.payload_ids.iter().copied().zip(&self.vertex.payloads)

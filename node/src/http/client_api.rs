@@ -8,22 +8,20 @@ use super::{
 use crate::{
     runtime::handle::{self, SubmitError, SubmitTicket, Unreadable},
     search::SearchIndex,
-    storage::{Decided, Receipted},
 };
-use cretoai_client::api::{
-    EvidenceList, NodeStatus, OrderedPayload, RecordPage, RecordView, VertexView,
-};
+use cretoai_client::api::{EvidenceList, NodeStatus, RecordPage, VertexView};
 use cretoai_control::report::NodeReport;
 use cretoai_entry::SourceList;
 use cretoai_http_api::{
-    Answer, Description, EPOCHS_BYTES, Found, IntakeMetrics, Layered, Ledger, Lookup,
-    PAGE_PAYLOADS, Progress, Search, Submitted, ordered_payload, router as serve,
+    Answer, Description, EPOCHS_BYTES, Found, IntakeMetrics, Layered, Ledger, Lookup, Progress,
+    Search, Submitted, router as serve,
 };
 use cretoai_intake::Rules;
+use cretoai_ledger::{Receipted, RecordPager};
 use cretoai_serve::timeout_at;
 use cretoai_types::{
-    Epoch, EpochStep, Hash, Height, NodeId, OutcomeLeaf, Payload, Proposal, Receipt, Sequence,
-    SignedGenesis, Topic,
+    Epoch, EpochStep, Hash, Height, NodeId, Payload, Proposal, Receipt, Sequence, SignedGenesis,
+    Topic,
 };
 use cretoai_verify::extract::{Cursor, Page, Scope};
 use futures::{
@@ -39,9 +37,6 @@ use tokio::{
 /// The number of lookups at a time. Each reads the disk and decodes a vertex, and the engine needs
 /// a processor.
 const LOOKUPS: usize = 4;
-/// A page of records ends with the record that brings its payloads to this many bytes, because the
-/// node reads all of them while other lookups wait.
-const PAGE_BYTES: usize = 8 << 20;
 /// How long a request waits for a permit to read the ledger.
 const PERMIT_WAIT: Duration = Duration::from_secs(2);
 /// How long a late retry waits for a decision that tells whether its payload may still execute.
@@ -156,23 +151,6 @@ fn refused(error: SubmitError) -> ApiError {
         }
         SubmitError::NoSpace(why) => ApiError::no_space(why),
         SubmitError::NotReady(why) => ApiError::not_ready(&why),
-    }
-}
-
-/// Payloads as clients see them.
-fn payloads(outcomes: Vec<OutcomeLeaf>) -> Vec<OrderedPayload> {
-    outcomes.into_iter().map(ordered_payload).collect()
-}
-
-/// A record as clients see it.
-fn view(decided: Decided) -> RecordView {
-    RecordView {
-        sequence: decided.sequence.0,
-        epoch: decided.epoch.0,
-        chain_hash: decided.chain_hash.to_string(),
-        time_ms: decided.time_ms,
-        lanes: decided.lanes,
-        payloads: payloads(decided.outcomes),
     }
 }
 
@@ -317,23 +295,20 @@ impl Ledger for LocalBackend {
             let page = self.read(move |ledger| {
                 // The search passes over nothing that is decided from here on.
                 let newest = *ledger.newest().borrow();
-                let (mut records, mut payloads, mut bytes, mut next) = (Vec::new(), 0, 0, from);
-                while records.len() < limit && payloads < PAGE_PAYLOADS && bytes < PAGE_BYTES {
+                let mut pager = RecordPager::new(from, limit);
+                while let Some(next) = pager.wanted() {
                     let found = match &topic {
                         Some(topic) => ledger.first_of(topic, next)?,
                         None => Some(next),
                     };
                     let Some(at) = found else {
-                        next = next.max(newest.map_or(next, Sequence::next));
+                        newest.into_iter().for_each(|newest| pager.skip_through(newest));
                         break;
                     };
                     let Some(decided) = ledger.decided(at, topic.as_ref())? else { break };
-                    payloads += decided.payloads;
-                    bytes += decided.bytes;
-                    records.push(view(decided));
-                    next = at.next();
+                    pager.push(decided);
                 }
-                Ok((RecordPage { records, next: next.0, newest: None }, ledger.pruned()))
+                Ok((pager.finish(), ledger.pruned()))
             });
             match page.await? {
                 // Records went while the page was read, and it may lack them.
@@ -388,14 +363,7 @@ impl Ledger for LocalBackend {
     fn vertex(&self, lane: NodeId, height: Height) -> Answer<'_, Option<VertexView>> {
         self.read(move |ledger| {
             let found = ledger.vertex(lane, height)?;
-            Ok(found.map(|vertex| VertexView {
-                author: lane.0,
-                height: height.0,
-                id: vertex.id.to_string(),
-                sequence: vertex.sequence.0,
-                timestamp_ms: vertex.timestamp_ms,
-                payloads: payloads(vertex.outcomes),
-            }))
+            Ok(found.map(|vertex| vertex.into_view(lane, height)))
         })
         .boxed()
     }

@@ -2,24 +2,67 @@
 
 use super::{SearchIndex, index::is_damage, lock, read_ahead::read_ahead, source::Source};
 use axum::http::StatusCode;
-use cretoai_entry::{Cursor, EntryView, SourceList};
+use cretoai_entry::{EntryView, SourceList};
 use cretoai_http_api::ApiError;
-use cretoai_search::{Census, Found, Pager, Part, Search};
-use cretoai_types::Sequence;
+use cretoai_ledger::{Candidates, Coverage, EntryIndex, count_sources};
+use cretoai_search::{Found, Part, Search};
+use cretoai_types::{Hash, Payload, Sequence};
 use std::{
     io,
     num::NonZeroU64,
     ops::{ControlFlow, Range, RangeInclusive},
 };
 
-/// The most entries that are read at a time.
-const READ_GROUP: usize = 64;
+/// The index together with the records that it was derived from.
+struct Indexed<'a, S> {
+    index: &'a SearchIndex,
+    source: &'a S,
+}
 
-/// Some or all entries of a record, unless it is damaged.
-fn entries(source: &impl Source, sequence: u64, wanted: Option<&[u32]>) -> Option<Vec<EntryView>> {
-    let mut entries = Vec::new();
-    source.read(sequence, wanted, &mut |entry| entries.push(entry)).ok()??;
-    wanted.is_none_or(|wanted| wanted.len() == entries.len()).then_some(entries)
+impl<S: Source> EntryIndex for Indexed<'_, S> {
+    type Error = ApiError;
+
+    /// A damaged record heals from the other validators, and must not stop all searches meanwhile.
+    const SKIPS_UNREADABLE: bool = true;
+
+    fn summaries<T: Send>(
+        &self,
+        mut left: RangeInclusive<u64>,
+        descending: bool,
+        query: impl Fn(&dyn Part, &RangeInclusive<u64>) -> io::Result<T> + Sync,
+        mut visit: impl FnMut(Coverage, T) -> Result<ControlFlow<()>, ApiError>,
+    ) -> Result<(), ApiError> {
+        while !left.is_empty() {
+            let (coverage, result) = self.index.visit(&mut left, descending, &query)?;
+            if visit(coverage, result)?.is_break() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn entries(&self, candidates: &Candidates) -> Result<Vec<EntryView>, ApiError> {
+        let (sequence, wanted) = (candidates.sequence, candidates.indexes.as_deref());
+        let mut entries = Vec::new();
+        let is_held =
+            self.source.read(sequence, wanted, &mut |entry| entries.push(entry))?.is_some();
+        if !is_held || wanted.is_some_and(|wanted| wanted.len() != entries.len()) {
+            return Err(ApiError::internal(format!("entries of record {sequence} are missing")));
+        }
+        Ok(entries)
+    }
+
+    fn read_all(
+        &self,
+        groups: &[Candidates],
+        consume: impl FnMut(&Candidates, Result<Vec<EntryView>, ApiError>) -> ControlFlow<()>,
+    ) -> ControlFlow<()> {
+        read_ahead(groups, |group| self.entries(group), consume)
+    }
+
+    fn payload(&self, id: Hash) -> Result<Option<Payload>, ApiError> {
+        Ok(self.source.payload(id)?)
+    }
 }
 
 /// Retention may have deleted records or summaries during a search.
@@ -34,7 +77,12 @@ fn check_held(source: &impl Source, search: &Search) -> Result<(), ApiError> {
 impl SearchIndex {
     /// Runs a search. Blocks.
     pub(crate) fn search(&self, source: &impl Source, search: &Search) -> Result<Found, ApiError> {
-        let found = self.find(source, search);
+        let is_covered = search.to < self.coverage.borrow().end;
+        let found = if is_covered {
+            cretoai_ledger::search(&Indexed { index: self, source }, search)
+        } else {
+            Err(self.behind())
+        };
         check_held(source, search).and(found)
     }
 
@@ -45,73 +93,17 @@ impl SearchIndex {
         search: &Search,
         interval_ms: Option<NonZeroU64>,
     ) -> Result<SourceList, ApiError> {
-        let mut census = Census::new(search, interval_ms);
-        let (mut left, mut complete) = (search.from..=search.to, true);
-        while !left.is_empty() {
-            let counted =
-                self.visit(&mut left, false, |part, records| part.count(records, &mut census));
-            let ((), holes) = check_held(source, search).and(counted)?;
-            for entries in holes.into_iter().map(|hole| entries(source, hole, None)) {
-                complete &= entries.is_some();
-                entries.into_iter().flatten().for_each(|entry| census.add_entry(entry));
-            }
-        }
-        Ok(SourceList { complete, ..census.finish() })
+        let counted = count_sources(&Indexed { index: self, source }, search, interval_ms);
+        check_held(source, search).and(counted)
     }
 
-    fn find(&self, source: &impl Source, search: &Search) -> Result<Found, ApiError> {
-        if search.to >= self.coverage.borrow().end {
-            return Err(self.behind());
-        }
-        let mut pager = Pager::new(search);
-        let mut left = pager.records();
-        while !left.is_empty() {
-            let (positions, holes) =
-                self.visit(&mut left, search.descending, |part, records| {
-                    pager.candidates(part, records)
-                })?;
-            let mut reads: Vec<_> = positions
-                .chunk_by(|a, b| a.sequence == b.sequence)
-                .flat_map(|record| record.chunks(READ_GROUP))
-                .map(|group| (group[0].sequence, Some(group)))
-                .chain(holes.into_iter().map(|hole| (hole, None)))
-                .collect();
-            reads.sort_by_key(|(sequence, _)| *sequence);
-            if search.descending {
-                reads.reverse();
-            }
-            let read = |&(sequence, group): &(u64, Option<&[Cursor]>)| {
-                let wanted: Option<Vec<u32>> =
-                    group.map(|it| it.iter().map(|at| at.index).collect());
-                entries(source, sequence, wanted.as_deref())
-            };
-            let flow = read_ahead(&reads, read, |&(sequence, _), entries| {
-                let Some(mut entries) = entries else {
-                    pager.found.unreadable.get_or_insert(sequence);
-                    return ControlFlow::Continue(());
-                };
-                if search.descending {
-                    entries.reverse();
-                }
-                for entry in entries {
-                    pager.offer_with(entry, |id| source.payload(id));
-                }
-                pager.found.next.map_or(ControlFlow::Continue(()), |_| ControlFlow::Break(()))
-            });
-            if flow.is_break() {
-                break;
-            }
-        }
-        Ok(pager.found)
-    }
-
-    /// Reads the part at one end of `left`, and takes its records off. Also returns their holes.
+    /// Reads the part at one end of `left`, and takes its records off.
     fn visit<T>(
         &self,
         left: &mut RangeInclusive<u64>,
         descending: bool,
         read: impl FnOnce(&dyn Part, &RangeInclusive<u64>) -> io::Result<T>,
-    ) -> Result<(T, Vec<u64>), ApiError> {
+    ) -> Result<(Coverage, T), ApiError> {
         let (from, to) = left.clone().into_inner();
         let visited = self.read(|index| {
             let part = index.part(if descending { to } else { from })?;
@@ -122,7 +114,8 @@ impl SearchIndex {
             if result.as_ref().is_err_and(is_damage) {
                 lock(&self.damaged).insert(extent.start);
             }
-            Some(result.map(|result| (result, extent.holes.range(records).copied().collect())))
+            let holes = extent.holes.range(records.clone()).copied().collect();
+            Some(result.map(|result| (Coverage { records, holes }, result)))
         });
         let visited = visited.ok().flatten().ok_or_else(|| self.behind())?;
         visited.map_err(|error| {

@@ -1,46 +1,8 @@
 //! The chain as it was decided, read in order.
 
-use crate::{Finalized, History, METADATA, StorageError, VertexMetadata, tail::lanes::Place};
-use cretoai_types::{
-    EncodedVertex, Epoch, Hash, Height, NodeId, OutcomeLeaf, Sequence, SignedGenesis, Topic,
-    VertexHeader, decode,
-};
-
-use std::ops::Range;
-
-/// The decision of one sequence.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Decided {
-    /// The sequence.
-    pub sequence: Sequence,
-    /// The epoch in which it was decided.
-    pub epoch: Epoch,
-    /// The chain hash there.
-    pub chain_hash: Hash,
-    /// The decision's time, Unix milliseconds.
-    pub time_ms: u64,
-    /// The height that it reached in each lane.
-    pub lanes: Vec<u64>,
-    /// The outcomes of its payloads, in order. If the reader named a topic, only those of the topic.
-    pub outcomes: Vec<OutcomeLeaf>,
-    /// The number of all its payloads.
-    pub payloads: usize,
-    /// Their size. The node reads all of them to find their outcomes.
-    pub bytes: usize,
-}
-
-/// A vertex that a decision ordered.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct OrderedVertex {
-    /// The sequence that ordered it.
-    pub sequence: Sequence,
-    /// Its id.
-    pub id: Hash,
-    /// The time of sealing as its author claims it, Unix milliseconds.
-    pub timestamp_ms: u64,
-    /// The outcomes of its payloads, in order.
-    pub outcomes: Vec<OutcomeLeaf>,
-}
+use crate::{History, METADATA, StorageError, VertexMetadata, tail::lanes::Place};
+use cretoai_ledger::{Decided, OrderedVertex, RecordSource};
+use cretoai_types::{Epoch, Hash, Height, NodeId, Sequence, SignedGenesis, Topic, decode};
 
 impl History {
     /// The vertex that a decision ordered at a height of a lane.
@@ -56,18 +18,8 @@ impl History {
         let first = self.first()?;
         let ordered = self.ordered(author, height)?.filter(|ordered| *ordered >= first);
         let Some(sequence) = ordered else { return Ok(None) };
-        let Some(finalized) = self.finalized(sequence)? else { return Ok(None) };
-        let mut places = (0..).zip(finalized.places());
-        let found = places.find(|(_, (id, tip))| (*id, tip.height) == (author, height));
-        let Some((nth, (_, tip))) = found else { return Ok(None) };
-        let chain_id = self.domain_of(chain_id, sequence, finalized.epoch)?.chain_id;
-        let (headers, outcomes) = self.outcomes(chain_id, &finalized, nth..nth + 1, None)?;
-        Ok(headers.first().map(|header| OrderedVertex {
-            sequence,
-            id: tip.id,
-            timestamp_ms: header.timestamp_ms,
-            outcomes,
-        }))
+        let Some(record) = self.source(chain_id).record(sequence)? else { return Ok(None) };
+        cretoai_ledger::ordered_vertex(&record, author, height)
     }
 
     /// The decision of one sequence, or nothing if this node does not have it. With a topic, the
@@ -81,53 +33,8 @@ impl History {
         sequence: Sequence,
         topic: Option<&Topic>,
     ) -> Result<Option<Decided>, StorageError> {
-        let Some(finalized) = self.finalized(sequence)? else { return Ok(None) };
-        let chain_id = self.domain_of(chain_id, sequence, finalized.epoch)?.chain_id;
-        let vertices = 0..finalized.places.len();
-        let (headers, outcomes) = self.outcomes(chain_id, &finalized, vertices, topic)?;
-        Ok(Some(Decided {
-            sequence,
-            epoch: finalized.epoch,
-            chain_hash: finalized.chain_hash,
-            time_ms: finalized.record.proposal.time_ms,
-            lanes: finalized.record.proposal.cut.iter().map(|tip| tip.height.0).collect(),
-            outcomes,
-            payloads: finalized.outcomes.iter().map(Vec::len).sum(),
-            bytes: headers.iter().map(|header| header.payload_bytes as usize).sum(),
-        }))
-    }
-
-    /// The headers of some vertices of a decision, and the outcomes of their payloads, in order.
-    /// With a topic, other payloads are left out. Each id is a hash of its payload, so only
-    /// payloads that are wanted are hashed.
-    pub(crate) fn outcomes(
-        &self,
-        chain_id: Hash,
-        finalized: &Finalized,
-        vertices: Range<usize>,
-        topic: Option<&Topic>,
-    ) -> Result<(Vec<VertexHeader>, Vec<OutcomeLeaf>), StorageError> {
-        let sequence = finalized.record.proposal.sequence;
-        let before = finalized.outcomes.iter().take(vertices.start).map(Vec::len).sum::<usize>();
-        let mut positions = before as u32..;
-        let (mut headers, mut leaves) = (Vec::new(), Vec::new());
-        for nth in vertices {
-            let found = finalized.place(nth).zip(finalized.outcomes.get(nth));
-            let Some(((author, tip), outcomes)) = found else { continue };
-            let bytes = self.encoded_vertex(sequence, author, tip)?;
-            let vertex = EncodedVertex::parse(&bytes).map_err(|e| self.unreadable(&e))?;
-            for ((payload, outcome), index) in
-                vertex.payloads.into_iter().zip(outcomes).zip(&mut positions)
-            {
-                if topic.is_none_or(|topic| payload.topic.as_ref() == Some(topic)) {
-                    let id = payload.id(chain_id);
-                    let (topic, outcome) = (payload.topic, *outcome);
-                    leaves.push(OutcomeLeaf { index, topic, payload: id, outcome });
-                }
-            }
-            headers.push(vertex.header);
-        }
-        Ok((headers, leaves))
+        let record = self.source(chain_id).record(sequence)?;
+        record.map(|record| cretoai_ledger::decided(&record, topic)).transpose()
     }
 
     /// The sequence that ordered the vertex at a height of a lane. If its record was deleted, the

@@ -7,4 +7,5 @@ pub(super) mod fetch;
 pub(super) mod history;
 pub(super) mod receipt;
 mod rows;
+mod source;
 pub(super) mod topics;

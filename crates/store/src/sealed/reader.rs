@@ -205,6 +205,26 @@ impl History {
         }
     }
 
+    /// Counts the payloads of a record. Only its first block is decompressed.
+    pub(crate) fn sealed_payload_count(
+        &self,
+        sequence: Sequence,
+    ) -> Result<Option<u32>, StorageError> {
+        let Some(Start { segment, mut number, block }) = self.start_of(sequence)? else {
+            return Ok(None);
+        };
+        let vertices = block.vertices_of(sequence).iter();
+        let mut count: u32 = vertices.map(|stored| stored.outcomes.len() as u32).sum();
+        let mut is_last = block.info.ends_record();
+        while !is_last {
+            number += 1;
+            let info = segment.block_info(number);
+            let info = info.map_err(|error| self.segment_failed(&segment.entry, error))?;
+            (count, is_last) = (count.saturating_add(info.payloads as u32), info.ends_record());
+        }
+        Ok(Some(count))
+    }
+
     /// Visits the vertices of a record whose range of payload indexes is wanted, each with its first
     /// index. Of a record's later blocks, only those with such a vertex are decompressed. Returns
     /// whether the record is sealed.

@@ -7,8 +7,8 @@
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use cretoai_types::{
-    Epoch, Genesis, Hash, Outcome, OutcomeLeaf, Payload, Proposal, Receipt, TaggedHasher, Topic,
-    encode,
+    Epoch, Genesis, Hash, Outcome, OutcomeLeaf, Payload, Proposal, Receipt, Record, TaggedHasher,
+    Topic, encode, merkle_root,
 };
 use jiff::Timestamp;
 use std::io::{self, Write};
@@ -36,6 +36,21 @@ impl Scope {
             && leaf.topic.as_ref() == Some(&self.topic)
             && self.since_ms <= time_ms
             && self.until_ms.is_none_or(|until| time_ms < until)
+    }
+
+    /// Returns the frame of an outcome in a record of this time. `load` supplies the payload if the
+    /// scope selects it.
+    ///
+    /// # Errors
+    /// `load` failed.
+    pub fn leaf_frame<E>(
+        &self,
+        leaf: &OutcomeLeaf,
+        time_ms: u64,
+        load: impl FnOnce() -> Result<Payload, E>,
+    ) -> Result<Vec<u8>, E> {
+        let payload = self.selects(leaf, time_ms).then(load).transpose()?;
+        Ok(frame(&(leaf, payload.map(Content::from))))
     }
 
     /// Detects damage that would turn the scope into another true one. It authenticates nothing.
@@ -72,6 +87,15 @@ pub struct RecordHead {
     pub vertices: Hash,
     /// The number of outcomes.
     pub leaves: u32,
+}
+
+impl RecordHead {
+    /// Returns the head of a record that has `leaves` outcomes.
+    #[must_use]
+    pub fn new(epoch: Epoch, record: &Record, leaves: u32) -> Self {
+        let (proposal, vertices) = (record.proposal.clone(), merkle_root(&record.vertices));
+        Self { epoch, proposal, vertices, leaves }
+    }
 }
 
 /// The fields of a payload that its leaf lacks.

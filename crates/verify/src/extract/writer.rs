@@ -3,10 +3,11 @@
 //! The receipt precedes the records in the file, but is known last, so the records go through a
 //! spool. Nothing is verified here.
 
-use super::format::{Content, RecordHead, Scope, frame, write_header};
+use super::format::{RecordHead, Scope, frame, write_header};
+use crate::Inclusion;
 use cretoai_types::{
-    CheckpointCertificate, Domain, Epoch, EpochStep, Genesis, Hash, MAX_RECEIPT, MerklePath,
-    Outcome, OutcomeLeaf, Payload, Receipt, ReceiptProof, Record, RecordLink,
+    CheckpointCertificate, Domain, Epoch, EpochStep, Genesis, Hash, MAX_RECEIPT, Outcome,
+    OutcomeLeaf, Payload, ReceiptProof, Record, RecordLink,
 };
 use std::io::{self, BufWriter, ErrorKind, Read, Seek, Write};
 
@@ -22,10 +23,8 @@ pub struct Written {
 /// The record whose payloads are being added.
 struct Open {
     domain: Domain,
-    head: RecordHead,
-    link: RecordLink,
-    first: Option<OutcomeLeaf>,
-    hashes: Vec<Hash>,
+    record: Record,
+    leaves: Vec<OutcomeLeaf>,
     frames: Vec<u8>,
 }
 
@@ -33,9 +32,7 @@ struct Open {
 struct End {
     domain: Domain,
     head: RecordHead,
-    link: RecordLink,
-    leaf: OutcomeLeaf,
-    path: MerklePath,
+    inclusion: Inclusion,
     following: Vec<RecordLink>,
     /// The length of the spool after the record.
     length: u64,
@@ -86,10 +83,8 @@ impl<'a, S: Read + Write + Seek> Writer<'a, S> {
     /// The spool's.
     pub fn record(&mut self, domain: Domain, record: &Record) -> io::Result<()> {
         self.close()?;
-        let (link, proposal) = (record.link(&domain), record.proposal.clone());
-        let head = RecordHead { epoch: domain.epoch, proposal, vertices: link.vertices, leaves: 0 };
-        let (hashes, frames) = (Vec::new(), Vec::new());
-        self.open = Some(Open { domain, head, link, first: None, hashes, frames });
+        let (record, leaves, frames) = (record.clone(), Vec::new(), Vec::new());
+        self.open = Some(Open { domain, record, leaves, frames });
         Ok(())
     }
 
@@ -99,14 +94,11 @@ impl<'a, S: Read + Write + Seek> Writer<'a, S> {
     /// No record was started.
     pub fn payload(&mut self, id: Hash, payload: &Payload, outcome: Outcome) -> io::Result<()> {
         let open = self.open.as_mut().ok_or_else(|| invalid("a payload precedes its record"))?;
-        let (index, topic) = (open.head.leaves, payload.topic.clone());
+        let (index, topic) = (open.leaves.len() as u32, payload.topic.clone());
         let leaf = OutcomeLeaf { index, topic, payload: id, outcome };
-        let is_selected = self.scope.selects(&leaf, open.head.proposal.time_ms);
-        let content = is_selected.then(|| Content::from(payload.clone()));
-        open.frames.extend(frame(&(&leaf, content)));
-        open.head.leaves += 1;
-        open.hashes.push(leaf.hash());
-        open.first.get_or_insert(leaf);
+        let load = || io::Result::Ok(payload.clone());
+        open.frames.extend(self.scope.leaf_frame(&leaf, open.record.proposal.time_ms, load)?);
+        open.leaves.push(leaf);
         Ok(())
     }
 
@@ -151,12 +143,14 @@ impl<'a, S: Read + Write + Seek> Writer<'a, S> {
     }
 
     fn close(&mut self) -> io::Result<()> {
-        let Some(Open { domain, head, link, first, hashes, frames }) = self.open.take() else {
+        let Some(Open { domain, record, leaves, frames }) = self.open.take() else {
             return Ok(());
         };
         if self.is_complete() {
             return Ok(());
         }
+        let head = RecordHead::new(domain.epoch, &record, leaves.len() as u32);
+        let link = record.link(&domain);
         let chain_hash = link.chain_hash(head.proposal.prev, head.proposal.sequence);
         let bytes = [frame(&head), frames].concat();
         if head.proposal.time_ms < self.scope.since_ms {
@@ -170,9 +164,9 @@ impl<'a, S: Read + Write + Seek> Writer<'a, S> {
                 self.length += bytes.len() as u64;
             }
         }
-        if let Some((leaf, path)) = first.filter(|_| !is_closed).zip(MerklePath::of(&hashes, 0)) {
+        if !is_closed && let Some(inclusion) = Inclusion::new(domain, &record, &leaves, 0) {
             let (following, length) = (Vec::new(), self.length);
-            self.pending = Some(End { domain, head, link, leaf, path, following, length });
+            self.pending = Some(End { domain, head, inclusion, following, length });
         } else if let Some(end) = &mut self.pending {
             end.following.push(link);
         }
@@ -196,17 +190,9 @@ impl<'a, S: Read + Write + Seek> Writer<'a, S> {
         let mut chains = self.chains.iter().rev().skip_while(|it| it.0.chain_id() != chain_id);
         let steps = chains.next().and_then(|(_, steps)| steps.get(..epoch.0 as usize));
         let steps = steps.ok_or_else(|| invalid("the last record's epochs are missing"))?;
-        let receipt = Receipt {
-            chain_id,
-            epochs: if short { Vec::new() } else { steps.to_vec() },
-            sequence: end.head.proposal.sequence,
-            leaf: end.leaf,
-            path: end.path,
-            previous: end.head.proposal.prev,
-            record: end.link,
-            following: end.following,
-            proof: ReceiptProof::Checkpoint(certificate),
-        };
+        let epochs = if short { Vec::new() } else { steps.to_vec() };
+        let proof = ReceiptProof::Checkpoint(certificate);
+        let receipt = end.inclusion.into_receipt(epochs, end.following, proof);
         if receipt.encode().len() > MAX_RECEIPT {
             return Err(invalid("the chain has too many epochs for a long extract; use --short"));
         }

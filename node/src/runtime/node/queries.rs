@@ -5,7 +5,7 @@ use crate::{
     cli::evidence_file,
     runtime::{
         event::Event,
-        handle::{Lookup, NodeHandle, OrderRefused, Place, SubmitError, SubmitTicket, Unreadable},
+        handle::{Lookup, NodeHandle, OrderRefused, SubmitError, SubmitTicket, Unreadable},
     },
     storage::{Decided, OrderedVertex, Receipted},
     sync::lock,
@@ -16,6 +16,7 @@ use cretoai_client::api::{EvidenceList, NodeStatus};
 use cretoai_consensus::Message;
 use cretoai_control::report::NodeReport;
 use cretoai_entry::ExecutedPayload;
+use cretoai_ledger::RecordData;
 use cretoai_serve::Caller;
 use cretoai_types::{
     Epoch, EpochStep, Hash, Height, NodeId, Origin, Payload, Proposal, PublicKey, Ready, Sequence,
@@ -27,24 +28,14 @@ use tokio::sync::watch;
 
 impl Node {
     fn cached(&self, sequence: Sequence) -> Option<CachedRecord> {
-        let cached = lock(&self.records).get(sequence);
+        let cached = lock(&self.records).get(self.facts.chain_id, sequence);
         cached.filter(|_| self.pruned().is_none_or(|first| first <= sequence))
     }
 
     /// A payload that a decision ordered.
     fn stored(&self, id: &Hash) -> Result<Option<Lookup>, Unreadable> {
-        let storage = self.store.storage();
-        let Some(location) = storage.location(id)? else { return Ok(None) };
-        let payload = storage.payload(&location)?;
-        let Some(decision) = storage.record_at(location.sequence)? else { return Ok(None) };
-        let place = Place {
-            sequence: location.sequence,
-            index: location.index,
-            chain_hash: decision.chain_hash,
-            time_ms: decision.record.proposal.time_ms,
-            outcome: location.outcome,
-        };
-        Ok(Some(Lookup::Final { place, payload }))
+        let found = cretoai_ledger::lookup(&self.store.storage().source(self.facts.chain_id), id)?;
+        Ok(found.map(|(place, payload)| Lookup::Final { place, payload }))
     }
 
     /// Whether this node's lane has room for further payloads.
@@ -169,7 +160,7 @@ impl NodeHandle for Node {
         topic: Option<&Topic>,
     ) -> Result<Option<Decided>, Unreadable> {
         if let Some(record) = self.cached(sequence) {
-            return Ok(Some(record.decided(topic)));
+            return Ok(Some(cretoai_ledger::decided(&record, topic)?));
         }
         Ok(self.store.storage().decided(self.facts.chain_id, sequence, topic)?)
     }
@@ -183,7 +174,8 @@ impl NodeHandle for Node {
         if wanted.is_none()
             && let Some(record) = self.cached(sequence)
         {
-            return Ok(Some(record.executed(self.facts.chain_id, each)));
+            cretoai_ledger::executed(&record, None, each)?;
+            return Ok(Some(record.head().chain_hash));
         }
         Ok(self.store.storage().executed(self.facts.chain_id, sequence, wanted, each)?)
     }
@@ -343,6 +335,7 @@ impl NodeHandle for Node {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use cretoai_client::api::Place;
     use cretoai_types::Outcome;
     use std::cell::Cell;
 

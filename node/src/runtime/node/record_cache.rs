@@ -3,12 +3,13 @@
 //! The search index and each gateway's stream read every record soon after its decision. From the
 //! store, each would decompress its vertices and hash its payloads again.
 
-use crate::storage::Decided;
 use cretoai_consensus::engine::Execution;
-use cretoai_entry::{Cursor, ExecutedPayload};
-use cretoai_types::{Hash, Outcome, Payload, Sequence, Topic, outcome_leaves};
+use cretoai_ledger::{Head, Payloads, RecordData, Selection, VertexRef};
+use cretoai_store::StorageError;
+use cretoai_types::{Domain, Hash, Outcome, Sequence};
 use std::{
     collections::VecDeque,
+    ops::ControlFlow,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -20,79 +21,73 @@ const MIN_ENTRIES: usize = 32;
 
 #[derive(Default)]
 pub(super) struct RecordCache {
-    records: VecDeque<(Instant, CachedRecord)>,
+    records: VecDeque<(Instant, Arc<Execution>)>,
     bytes: usize,
 }
 
 impl RecordCache {
     /// Adds the records of a turn, which are in the store, and evicts old ones.
     pub(super) fn update(&mut self, now: Instant, executions: &[Arc<Execution>]) {
-        for record in executions.iter().cloned().map(CachedRecord) {
-            if record.entries().count() >= MIN_ENTRIES {
-                self.bytes += record.weight();
-                self.records.push_back((now, record));
+        for record in executions {
+            if entry_count(record) >= MIN_ENTRIES {
+                self.bytes += weight(record);
+                self.records.push_back((now, Arc::clone(record)));
             }
         }
         while let Some((added, oldest)) = self.records.front()
             && (self.bytes > MAX_BYTES || now - *added > MAX_AGE)
         {
-            self.bytes -= oldest.weight();
+            self.bytes -= weight(oldest);
             self.records.pop_front();
         }
     }
 
-    pub(super) fn get(&self, sequence: Sequence) -> Option<CachedRecord> {
+    pub(super) fn get(&self, chain_id: Hash, sequence: Sequence) -> Option<CachedRecord> {
         let mut records = self.records.iter().rev().map(|(_, record)| record);
-        records.find(|it| it.0.record.proposal.sequence == sequence).cloned()
+        let execution = records.find(|found| found.record.proposal.sequence == sequence)?;
+        Some(CachedRecord { chain_id, execution: Arc::clone(execution) })
     }
 }
 
-#[derive(Clone)]
-pub(super) struct CachedRecord(Arc<Execution>);
+fn weight(execution: &Execution) -> usize {
+    execution.vertices.iter().map(|(vertex, _)| vertex.weight()).sum()
+}
 
-impl CachedRecord {
-    fn weight(&self) -> usize {
-        self.0.vertices.iter().map(|(vertex, _)| vertex.weight()).sum()
+/// Counts the executed payloads that have a topic.
+fn entry_count(execution: &Execution) -> usize {
+    let vertices = execution.vertices.iter();
+    vertices
+        .flat_map(|(vertex, outcomes)| vertex.vertex().payloads.iter().zip(outcomes))
+        .filter(|(payload, outcome)| **outcome == Outcome::Executed && payload.topic.is_some())
+        .count()
+}
+
+pub(super) struct CachedRecord {
+    chain_id: Hash,
+    execution: Arc<Execution>,
+}
+
+impl RecordData for CachedRecord {
+    type Error = StorageError;
+
+    fn head(&self) -> Head<'_> {
+        let Execution { epoch, ref record, chain_hash, .. } = *self.execution;
+        Head { domain: Domain { chain_id: self.chain_id, epoch }, record, chain_hash }
     }
 
-    /// The executed payloads that have a topic, with their positions.
-    fn entries(&self) -> impl Iterator<Item = (u32, &Payload)> {
-        let vertices = self.0.vertices.iter();
-        let all = vertices.flat_map(|(it, outcomes)| it.vertex().payloads.iter().zip(outcomes));
-        (0..).zip(all).filter_map(|(index, (payload, outcome))| {
-            (*outcome == Outcome::Executed && payload.topic.is_some()).then_some((index, payload))
-        })
+    fn payload_count(&self) -> Result<u32, StorageError> {
+        Ok(self.execution.vertices.iter().map(|(_, outcomes)| outcomes.len() as u32).sum())
     }
 
-    /// As [`crate::storage::History::executed`], for all positions.
-    pub(super) fn executed(
+    fn scan(
         &self,
-        chain_id: Hash,
-        each: &mut dyn FnMut(ExecutedPayload<'_>),
-    ) -> Hash {
-        let proposal = &self.0.record.proposal;
-        for (index, payload) in self.entries() {
-            let at = Cursor { sequence: proposal.sequence.0, index };
-            each(ExecutedPayload { chain_id, at, time_ms: proposal.time_ms, payload });
-        }
-        self.0.chain_hash
-    }
-
-    /// As [`crate::storage::History::decided`].
-    pub(super) fn decided(&self, topic: Option<&Topic>) -> Decided {
-        let Execution { epoch, record, chain_hash, vertices, .. } = &*self.0;
-        let mut outcomes = outcome_leaves(vertices.iter().map(|(it, all)| (&**it, &all[..])));
-        let payloads = outcomes.len();
-        outcomes.retain(|leaf| topic.is_none() || leaf.topic.as_ref() == topic);
-        Decided {
-            sequence: record.proposal.sequence,
-            epoch: *epoch,
-            chain_hash: *chain_hash,
-            time_ms: record.proposal.time_ms,
-            lanes: record.proposal.cut.iter().map(|tip| tip.height.0).collect(),
-            outcomes,
-            payloads,
-            bytes: vertices.iter().map(|(it, _)| it.header().payload_bytes as usize).sum(),
-        }
+        selection: Selection<'_>,
+        visit: impl FnMut(VertexRef<'_, StorageError>) -> Result<ControlFlow<()>, StorageError>,
+    ) -> Result<(), StorageError> {
+        let vertices = self.execution.vertices.iter().map(|(vertex, outcomes)| {
+            let payloads = Payloads::Hashed(&vertex.vertex().payloads, vertex.payload_ids());
+            (vertex.header(), payloads, &outcomes[..])
+        });
+        selection.scan(vertices, visit)
     }
 }

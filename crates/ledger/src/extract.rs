@@ -1,0 +1,55 @@
+//! The pages of an extract.
+
+use crate::{
+    record::{Head, RecordData, Selection},
+    source::{PageProgress, RecordSource},
+};
+use cretoai_verify::extract::{Cursor, Page, RecordHead, Scope, frame};
+use std::{borrow::Cow, ops::ControlFlow};
+
+/// A page ends with the frame that brings it to this size.
+const PAGE_BYTES: usize = 2 << 20;
+
+/// Returns the frames of an extract from a cursor on, or `None` if the source lacks a record.
+///
+/// # Errors
+/// The source failed.
+pub fn extract_page<S: RecordSource>(
+    source: &S,
+    scope: &Scope,
+    mut at: Cursor,
+) -> Result<Option<Page>, S::Error> {
+    let (mut bytes, mut read_bytes, first) = (Vec::new(), 0, at.sequence);
+    loop {
+        let Some(data) = source.record(at.sequence)? else { return Ok(None) };
+        let Head { domain, record, .. } = data.head();
+        if at.frames == 0 {
+            bytes.extend(frame(&RecordHead::new(domain.epoch, record, data.payload_count()?)));
+            at.frames = 1;
+        }
+        let (skipped, mut is_split) = (at.frames - 1, false);
+        data.scan(Selection::From(skipped), |vertex| {
+            read_bytes += vertex.header.payload_bytes as usize;
+            for payload in vertex.iter().filter(|payload| payload.index >= skipped) {
+                if bytes.len() >= PAGE_BYTES {
+                    is_split = true;
+                    return Ok(ControlFlow::Break(()));
+                }
+                let (leaf, time_ms) = (payload.leaf(domain.chain_id), record.proposal.time_ms);
+                let load = || payload.decode().map(Cow::into_owned);
+                bytes.extend(scope.leaf_frame(&leaf, time_ms, load)?);
+                at.frames += 1;
+            }
+            Ok(ControlFlow::Continue(()))
+        })?;
+        if is_split || at.sequence >= at.last {
+            return Ok(Some(Page { bytes, next: is_split.then_some(at) }));
+        }
+        let (next, is_full) = (at.sequence.next(), bytes.len() >= PAGE_BYTES);
+        at = Cursor { sequence: next, frames: 0, ..at };
+        if source.ends_page(&PageProgress { next, records: next.0 - first.0, read_bytes, is_full })
+        {
+            return Ok(Some(Page { bytes, next: Some(at) }));
+        }
+    }
+}
