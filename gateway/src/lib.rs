@@ -6,7 +6,6 @@
 //! when they change (`kept`).
 
 mod auth;
-mod client;
 mod history;
 mod kept;
 mod metrics;

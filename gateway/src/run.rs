@@ -18,7 +18,7 @@ use crate::{
     metrics::Metrics,
     probes::{self, Probes},
     quorum::{
-        backend::QuorumBackend,
+        backend::{QuorumBackend, Settings},
         epochs::{EpochSync, PinSource, Store},
         follower::Chain,
         members::{Addresses, NamedAddress},
@@ -26,11 +26,11 @@ use crate::{
     senders, tls,
 };
 use anyhow::{Context, Result, bail};
-use axum::body::Body;
+use axum::{body::Body, http::Extensions};
 use clap::Parser;
 use cretoai_client::{Credentials, Server};
 use cretoai_control::keys::{MlDsa87, SecretKey};
-use cretoai_http_api::{ApiBackend, Description, Hosts, Layered, router};
+use cretoai_http_api::{Backends, Description, Hosts, Layered, ReadBackend, api_router};
 use cretoai_intake::IntakeArguments;
 use cretoai_serve::{Arriving, Limits, Listener, Watch};
 use cretoai_types::{EpochPin, SignedGenesis};
@@ -345,10 +345,10 @@ pub async fn run_until(
     let probes_port = Listener::bind(arguments.metrics_listen, "--metrics-listen", limits).await?;
     let bound = Listening { clients: clients.local_addr()?, metrics: probes_port.local_addr()? };
 
-    let mut backend =
-        QuorumBackend::new(Arc::clone(&chain), Arc::clone(&metrics), arguments.name, bytes, rules);
     let archiver = arguments.anchor_log.map(|url| Server::new(&url, &Credentials::default()));
-    backend.anchor_log = archiver.transpose().context("--anchor-log")?;
+    let anchor_log = archiver.transpose().context("--anchor-log")?;
+    let settings = Settings { name: arguments.name, genesis: bytes, rules, anchor_log };
+    let backend = QuorumBackend::new(Arc::clone(&chain), Arc::clone(&metrics), settings);
     let rates = (arguments.requests_per_second > 0)
         .then(|| Arc::new(Rates::new(arguments.requests_per_second)));
     let description =
@@ -367,17 +367,25 @@ pub async fn run_until(
     });
     let backend = Arc::new(backend);
     tasks.spawn(senders::watch(backend.clone(), Arc::clone(&metrics)));
-    let backend: Arc<dyn ApiBackend> = match arguments.history.zip(arguments.history_key) {
+    let history = match arguments.history.zip(arguments.history_key) {
         Some((url, key)) => {
             let key = own_key(&key).context("--history-key")?;
             let history = HistoryClient::new(&url, &key, Arc::clone(&backend));
             let history = Arc::new(history.context("--history")?);
             tasks.spawn(Arc::clone(&history).follow(metrics.history_available.clone()));
-            Arc::new(TieredBackend { live: backend, history })
+            Some(history)
         }
-        None => backend,
+        None => None,
     };
-    let api = router(backend, arguments.wait_ms, description);
+    let open = move |request: &Extensions| {
+        let live = Arc::new(backend.for_client(request.get().copied()));
+        let reads: Arc<dyn ReadBackend> = match history.clone() {
+            Some(history) => Arc::new(TieredBackend { live: Arc::clone(&live), history }),
+            None => live.clone(),
+        };
+        Backends { reads, writes: live }
+    };
+    let api = api_router(open, arguments.wait_ms, description);
     let api = api.within(move |api, request| guard(Arc::clone(&state), api, request));
     let probes = Arc::new(Probes {
         chain: Arc::clone(&chain),

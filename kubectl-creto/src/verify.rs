@@ -7,7 +7,7 @@ use crate::{
     access::{Access, Scope, limited},
     error::Error,
 };
-use cretoai_backup::file;
+use cretoai_bucket::file;
 use cretoai_types::Hash;
 use cretoai_verify::{Options, read_genesis, verify_genesis};
 use k8s_openapi::api::core::v1::ConfigMap;

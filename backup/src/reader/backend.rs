@@ -1,12 +1,16 @@
 //! The read routes of the API over a bucket.
 
-use super::{Reader, catalog::Catalog, scan::Scan};
-use cretoai_client::api::{EvidenceList, NodeStatus, RecordPage, VertexView};
+use super::{Reader, error::api_error, range_of};
+use cretoai_bucket::source::{Catalog, ReadError, Scan};
+use cretoai_client::api::{NodeStatus, RecordPage, VertexView};
 use cretoai_entry::SourceList;
-use cretoai_http_api::{Answer, ApiBackend, ApiError, Found, Lookup, Search, Submitted};
+use cretoai_http_api::{
+    Answer, ApiError, EPOCHS_BYTES, Found, Located, Lookup, ReadBackend, Search, epoch_page,
+    unknown_payload,
+};
+use cretoai_ledger::{Receipted, RecordData};
 use cretoai_types::{
-    Epoch, EpochStep, Hash, Height, NodeId, Payload, Proposal, Receipt, Sequence, SignedGenesis,
-    Topic,
+    Epoch, EpochStep, Hash, Height, NodeId, Proposal, Receipt, Sequence, SignedGenesis, Topic,
 };
 use cretoai_verify::extract::{Cursor, Page, Scope};
 use futures::{FutureExt, future::ready};
@@ -15,35 +19,37 @@ use tokio::{runtime::Handle, sync::watch, task::spawn_blocking, time::timeout};
 
 const PERMIT_TIMEOUT: Duration = Duration::from_secs(8);
 
-tokio::task_local! {
-    /// The catalog of the current request, whose response names its range.
-    pub(super) static CATALOG: Arc<Catalog>;
-    /// The end of the validity window, if the current request is the lookup for a retry.
-    pub(super) static VALID_UNTIL: Option<u64>;
-}
-
-pub(super) struct BucketBackend(pub(super) Arc<Reader>);
-
-fn unsupported<T: Send + 'static>() -> Answer<'static, T> {
-    ready(Err(ApiError::no_such_path("reads of archived records"))).boxed()
+/// The backend of one request.
+#[derive(Clone)]
+pub(super) struct BucketBackend {
+    pub(super) reader: Arc<Reader>,
+    /// The catalog whose range the response names. Without one, each read takes the current one.
+    pub(super) pinned: Option<Arc<Catalog>>,
+    /// The end of the validity window, if the request is the lookup for a retry.
+    pub(super) valid_until_ms: Option<u64>,
 }
 
 impl BucketBackend {
+    pub(super) const fn new(reader: Arc<Reader>) -> Self {
+        Self { reader, pinned: None, valid_until_ms: None }
+    }
+
     fn catalog(&self) -> Result<Arc<Catalog>, ApiError> {
-        CATALOG.try_with(Arc::clone).or_else(|_| self.0.catalog())
+        self.pinned.clone().map_or_else(|| self.reader.catalog(), Ok)
     }
 
     fn read<T: Send + 'static>(
         &self,
-        read: impl FnOnce(&mut Scan<'_>) -> Result<T, ApiError> + Send + 'static,
+        read: impl FnOnce(Scan<'_>) -> Result<T, ReadError> + Send + 'static,
     ) -> Answer<'_, T> {
         async move {
-            let (reader, catalog) = (Arc::clone(&self.0), self.catalog()?);
+            let (reader, catalog) = (Arc::clone(&self.reader), self.catalog()?);
             let permit = timeout(PERMIT_TIMEOUT, Arc::clone(&reader.permits).acquire_owned()).await;
             let permit = permit.map_err(|_| ApiError::overloaded("too many reads are queued"))?;
             let result = spawn_blocking(move || {
                 let _permit = permit;
-                read(&mut Scan::new(&reader, &catalog, &Handle::current()))
+                read(Scan::new(&reader.archive, &catalog, &Handle::current()))
+                    .map_err(|error| api_error(range_of(&catalog), &error))
             });
             result.await.map_err(|error| ApiError::internal(error.to_string()))?
         }
@@ -51,63 +57,61 @@ impl BucketBackend {
     }
 }
 
-impl ApiBackend for BucketBackend {
-    fn time_ms(&self) -> Result<u64, ApiError> {
-        Ok(cretoai_http_api::unix_ms())
-    }
-
-    fn is_too_late(&self, _: Payload) -> Answer<'_, bool> {
-        unsupported()
-    }
-
-    fn submit(&self, _: Payload, _: Duration) -> Answer<'_, Submitted> {
-        unsupported()
-    }
-
-    fn evidence(&self, _: usize, _: usize) -> Answer<'_, EvidenceList> {
-        unsupported()
-    }
-
-    fn epochs(&self, _: Epoch) -> Answer<'_, Vec<EpochStep>> {
-        unsupported()
-    }
-
+impl ReadBackend for BucketBackend {
     fn search(&self, search: Search) -> Answer<'_, Found> {
-        self.read(move |scan| scan.search(&search))
+        self.read(move |scan| cretoai_ledger::search(&scan, &search))
     }
 
     fn sources(&self, search: Search, interval_ms: Option<NonZeroU64>) -> Answer<'_, SourceList> {
-        self.read(move |scan| scan.sources(&search, interval_ms))
+        self.read(move |scan| cretoai_ledger::count_sources(&scan, &search, interval_ms))
     }
 
-    fn lookup(&self, id: Hash) -> Answer<'_, Option<Lookup>> {
-        let valid_until_ms = VALID_UNTIL.try_with(|it| *it).ok().flatten();
-        self.read(move |scan| {
-            Ok(scan.locate(id, valid_until_ms)?.map(|(record, index)| {
-                let (leaf, payload) = &record.payloads[index];
-                Lookup::Final { place: record.place(leaf), payload: payload.clone() }
-            }))
-        })
+    fn lookup(&self, id: Hash, valid_until_ms: Option<u64>) -> Answer<'_, Located> {
+        let validity = valid_until_ms.or(self.valid_until_ms);
+        async move {
+            let found =
+                self.read(move |scan| cretoai_ledger::lookup(&scan.within_validity(validity), &id));
+            Ok(match found.await? {
+                Some((place, payload)) => Located::Found(Lookup::Final { place, payload }),
+                None => Located::Absent(unknown_payload(self, &id)),
+            })
+        }
+        .boxed()
     }
 
     fn receipt(&self, id: Hash) -> Answer<'_, Box<Receipt>> {
-        self.read(move |scan| {
-            let (record, index) =
-                scan.locate(id, None)?.ok_or_else(|| ApiError::unknown_payload(&id))?;
-            scan.receipt(&record, index).map(Box::new)
-        })
+        let receipt = self.read(move |scan| match cretoai_ledger::receipt(&scan, &id)? {
+            Receipted::Ready(receipt) => Ok(Some(receipt)),
+            Receipted::Unknown => Ok(None),
+            Receipted::NotYet(sequence) => Err(ReadError::Uncertified(sequence.0)),
+        });
+        async move { receipt.await?.ok_or_else(|| ApiError::unknown_payload(&id)) }.boxed()
     }
 
     fn proposal(&self, sequence: Sequence) -> Answer<'_, Option<Proposal>> {
-        self.read(move |scan| Ok(Some(scan.record(sequence.0)?.record.proposal.clone())))
+        self.read(move |scan| Ok(Some(scan.read(sequence.0)?.head().record.proposal.clone())))
     }
 
     fn extract_page(&self, scope: Scope, cursor: Cursor) -> Answer<'_, Page> {
-        self.read(move |scan| scan.extract_page(&scope, cursor))
+        self.read(move |scan| {
+            let page = cretoai_ledger::extract_page(&scan, &scope, cursor)?;
+            page.ok_or(ReadError::OutOfRange(cursor.sequence.0))
+        })
     }
 
     fn older_genesis(&self, chain_id: Hash) -> Answer<'_, Option<SignedGenesis>> {
-        self.read(move |scan| Ok(scan.catalog.chain(chain_id).map(|chain| chain.genesis.clone())))
+        ready(self.catalog().map(|catalog| Some(catalog.chain(chain_id)?.genesis.clone()))).boxed()
+    }
+
+    fn epochs(&self, from: Epoch) -> Answer<'_, Vec<EpochStep>> {
+        let page = self.catalog().map(|catalog| {
+            epoch_page(
+                catalog.lineage.0.last().into_iter().flat_map(|chain| &chain.epochs),
+                from,
+                EPOCHS_BYTES,
+            )
+        });
+        ready(page).boxed()
     }
 
     fn records(
@@ -116,7 +120,7 @@ impl ApiBackend for BucketBackend {
         limit: usize,
         topic: Option<Topic>,
     ) -> Answer<'_, RecordPage> {
-        self.read(move |scan| scan.records(from.0, limit, topic.as_ref()))
+        self.read(move |scan| scan.records(from, limit, topic.as_ref()))
     }
 
     fn first_since(&self, from: Sequence, time_ms: u64) -> Answer<'_, Sequence> {
@@ -124,14 +128,17 @@ impl ApiBackend for BucketBackend {
     }
 
     fn ordered(&self, lane: NodeId, height: Height) -> Answer<'_, Sequence> {
-        self.read(move |scan| {
-            let sequence = scan.vertex(lane, height)?.map(|vertex| vertex.sequence);
-            Ok(Sequence(sequence.unwrap_or(scan.catalog.range.last + 1)))
-        })
+        async move {
+            let end = self.catalog()?.range.last + 1;
+            Ok(Sequence(self.vertex(lane, height).await?.map_or(end, |vertex| vertex.sequence)))
+        }
+        .boxed()
     }
 
     fn vertex(&self, lane: NodeId, height: Height) -> Answer<'_, Option<VertexView>> {
-        self.read(move |scan| scan.vertex(lane, height))
+        self.read(move |scan| {
+            Ok(scan.vertex(lane, height)?.map(|found| found.into_view(lane, height)))
+        })
     }
 
     fn genesis(&self) -> Result<Vec<u8>, ApiError> {
@@ -141,10 +148,6 @@ impl ApiBackend for BucketBackend {
 
     fn first(&self) -> Result<Sequence, ApiError> {
         Ok(Sequence(self.catalog()?.range.first))
-    }
-
-    fn pruned(&self) -> Result<Option<Sequence>, ApiError> {
-        Ok(Some(self.first()?).filter(|first| first.0 > 1))
     }
 
     fn newest(&self) -> Result<watch::Receiver<Option<Sequence>>, ApiError> {

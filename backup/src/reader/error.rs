@@ -1,7 +1,25 @@
 //! The bucket's errors as API errors.
 
 use crate::BackupError;
-use cretoai_http_api::{ApiError, history::HistoryFault};
+use cretoai_bucket::source::ReadError;
+use cretoai_http_api::{
+    ApiError,
+    history::{HistoryFault, HistoryRange},
+};
+use cretoai_types::Sequence;
+
+/// Converts the error of a read of the archive that has this `range`.
+pub(super) fn api_error(range: HistoryRange, error: &ReadError) -> ApiError {
+    match error {
+        ReadError::Object { object, source } => describe(object, source),
+        ReadError::OutOfRange(sequence) if *sequence < range.first => range.refusal("sequence"),
+        ReadError::OutOfRange(sequence) => ApiError::unknown_record(Sequence(*sequence)),
+        ReadError::Uncertified(_) => HistoryFault::Damaged.error(error.to_string()),
+        ReadError::Unsummarized(_) => HistoryFault::Indexing.error(error.to_string()),
+        ReadError::TimedOut => HistoryFault::Unavailable.error(error.to_string()),
+        ReadError::Internal(why) => ApiError::internal(why),
+    }
+}
 
 /// Logs an error, and names it for clients, who do not learn the bucket's address.
 pub(super) fn describe(what: &str, error: &BackupError) -> ApiError {

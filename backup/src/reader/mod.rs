@@ -1,35 +1,18 @@
 //! Serves the records in a bucket to a gateway: `cretoai-backup serve`.
 //!
-//! The reader only reads, and keeps nothing but caches. Invariant: a record is served only after
-//! it was replayed up to a certificate, and an object that cannot be read is never skipped. Each
-//! response names the end of the archive, which the gateway compares with the live chain.
+//! The reader only reads, and keeps nothing but caches. Each response names the end of the archive,
+//! which the gateway compares with the live chain.
 
 mod backend;
-mod cache;
-mod catalog;
 mod error;
-mod object;
-mod queries;
-mod record;
-mod scan;
-mod search;
 pub mod serve;
-mod summarize;
-mod summary;
 
-pub use summarize::summarize;
+pub use cretoai_bucket::source::summarize;
 
 use crate::repository::Repository;
-use bytes::Bytes;
-use cache::Cache;
-use catalog::Catalog;
-use cretoai_http_api::ApiError;
-use cretoai_types::Hash;
-use object::Replayed;
-use std::{
-    sync::{Arc, atomic::AtomicU64},
-    time::Duration,
-};
+use cretoai_bucket::source::{Archive, Catalog, CatalogRange};
+use cretoai_http_api::{ApiError, history::HistoryRange};
+use std::{sync::Arc, time::Duration};
 use tokio::sync::{Mutex, Semaphore, watch};
 
 /// Requests that read at the same time. Each holds up to two objects beside the cache.
@@ -38,14 +21,11 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(15);
 
 /// The reader of one chain, and of those that it continues.
 pub struct Reader {
-    repository: Repository,
+    archive: Archive,
     catalog: watch::Sender<Result<Arc<Catalog>, ApiError>>,
     /// The verified backups and cutoffs that the catalog was made from.
     markers: Mutex<Vec<String>>,
-    objects: Cache<Hash, Arc<Replayed>>,
-    pages: Cache<(Hash, u64), Bytes>,
     permits: Arc<Semaphore>,
-    downloads: AtomicU64,
 }
 
 impl Reader {
@@ -53,13 +33,10 @@ impl Reader {
     #[must_use]
     pub fn new(repository: Repository, cache_bytes: usize) -> Arc<Self> {
         Arc::new(Self {
-            repository: repository.without_superseded(),
+            archive: Archive::new(repository, cache_bytes),
             catalog: watch::Sender::new(Err(ApiError::not_ready("the reader is starting"))),
             markers: Mutex::default(),
-            objects: Cache::new(cache_bytes / 2),
-            pages: Cache::new(cache_bytes / 2),
             permits: Arc::new(Semaphore::new(CONCURRENCY)),
-            downloads: AtomicU64::new(0),
         })
     }
 
@@ -71,12 +48,10 @@ impl Reader {
     pub async fn refresh(&self) {
         let mut known = self.markers.lock().await;
         let refreshed = async {
-            let mut listed = self.repository.list("verified").await?;
-            listed.extend(self.repository.list("cutoffs").await?);
-            let markers: Vec<String> = listed.into_iter().map(|(name, _)| name).collect();
+            let markers = self.archive.markers().await?;
             match self.catalog() {
                 Ok(catalog) if markers == *known => Ok(catalog),
-                _ => Catalog::open(&self.repository)
+                _ => Catalog::open(self.archive.repository())
                     .await
                     .map(Arc::new)
                     .inspect(|_| *known = markers),
@@ -93,4 +68,10 @@ impl Reader {
             tokio::time::sleep(REFRESH_INTERVAL).await;
         }
     }
+}
+
+/// Returns the range of a catalog in the form that gateways receive.
+const fn range_of(catalog: &Catalog) -> HistoryRange {
+    let CatalogRange { chain_id, first, last, chain_hash, expired } = catalog.range;
+    HistoryRange { chain_id, first, last, chain_hash, expired }
 }

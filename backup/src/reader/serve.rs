@@ -1,9 +1,6 @@
 //! The reader's two ports: the API for gateways, and probes and metrics for everybody.
 
-use super::{
-    Reader,
-    backend::{BucketBackend, CATALOG, VALID_UNTIL},
-};
+use super::{Reader, backend::BucketBackend, range_of};
 use crate::{BackupError, archiver::serve::Unwatched};
 use axum::{
     Json, Router,
@@ -13,10 +10,10 @@ use axum::{
     routing::get,
 };
 use cretoai_control::{keys::SecretKey, tls::server_config};
-use cretoai_http_api::{ApiBackend, Layered, history::HistoryRange, internal_router};
+use cretoai_http_api::{Layered, ReadBackend, history::HistoryRange, read_router};
 use cretoai_serve::{Arriving, Listener};
 use cretoai_types::PublicKey;
-use std::sync::{Arc, atomic::Ordering};
+use std::sync::Arc;
 use tokio::sync::watch;
 
 /// Serves the API until `closing` turns true, only to peers that prove the same `key`.
@@ -32,13 +29,14 @@ pub async fn serve(
     let own = key.public_key().clone();
     let tls = server_config(key, Arc::new(move |peer: &PublicKey| *peer == own), b"http/1.1");
     let tls = tls.map_err(|error| BackupError::Settings(error.to_string()))?;
-    let api = internal_router(Arc::new(BucketBackend(Arc::clone(&reader))));
+    let unpinned = BucketBackend::new(Arc::clone(&reader));
+    let api = read_router(move |request| Arc::new(request.get().unwrap_or(&unpinned).clone()));
     let api = api.within(move |api, request| respond(Arc::clone(&reader), api, request));
     listen(listener.with_tls(tls), api, closing).await;
     Ok(())
 }
 
-async fn respond(reader: Arc<Reader>, api: Layered, request: Request) -> Response {
+async fn respond(reader: Arc<Reader>, api: Layered, mut request: Request) -> Response {
     let [needed, valid_until_ms]: [Option<u64>; 2] =
         [HistoryRange::NEEDED, HistoryRange::VALID_UNTIL]
             .map(|name| request.headers().get(name)?.to_str().ok()?.parse().ok());
@@ -48,9 +46,13 @@ async fn respond(reader: Arc<Reader>, api: Layered, request: Request) -> Respons
     }
     match reader.catalog() {
         Ok(catalog) => {
-            let range = [(HistoryRange::HEADER, catalog.range.to_string())];
-            let response = VALID_UNTIL.scope(valid_until_ms, api.answer(request));
-            (range, CATALOG.scope(catalog, response).await).into_response()
+            let range = [(HistoryRange::HEADER, range_of(&catalog).to_string())];
+            request.extensions_mut().insert(BucketBackend {
+                reader,
+                pinned: Some(catalog),
+                valid_until_ms,
+            });
+            (range, api.answer(request).await).into_response()
         }
         Err(error) => error.into_response(),
     }
@@ -61,7 +63,9 @@ pub async fn serve_probes(listener: Listener, reader: Arc<Reader>, closing: watc
     let routes = Router::new()
         .route(
             "/status",
-            get(async |State(reader): State<Arc<Reader>>| Json(BucketBackend(reader).status())),
+            get(async |State(reader): State<Arc<Reader>>| {
+                Json(BucketBackend::new(reader).status())
+            }),
         )
         .route("/ready", get(async |State(reader): State<Arc<Reader>>| reader.catalog().map(drop)))
         .route("/metrics", get(metrics));
@@ -71,8 +75,8 @@ pub async fn serve_probes(listener: Listener, reader: Arc<Reader>, closing: watc
 async fn metrics(State(reader): State<Arc<Reader>>) -> String {
     [
         ("creto_history_ready", "gauge", reader.catalog().is_ok().into()),
-        ("creto_history_downloads_total", "counter", reader.downloads.load(Ordering::Relaxed)),
-        ("creto_history_read_bytes_total", "counter", reader.repository.bytes_read()),
+        ("creto_history_downloads_total", "counter", reader.archive.downloads()),
+        ("creto_history_read_bytes_total", "counter", reader.archive.repository().bytes_read()),
     ]
     .map(|(name, kind, value): (&str, &str, u64)| format!("# TYPE {name} {kind}\n{name} {value}\n"))
     .concat()

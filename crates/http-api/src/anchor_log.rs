@@ -4,11 +4,11 @@ use crate::{
     ApiError,
     openapi::{Binary, Refusal},
     parameters::{bad_query, number, period_or_instant},
-    request::Api,
+    request::{Shared, WriteApi},
 };
 use axum::{
     Extension,
-    extract::{Query, State, rejection::QueryRejection},
+    extract::{Query, rejection::QueryRejection},
     http::{StatusCode, header},
     response::{AppendHeaders, IntoResponse, Response},
 };
@@ -23,7 +23,7 @@ use utoipa_axum::{router::OpenApiRouter, routes};
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The paths with their documents.
-pub(crate) fn documented() -> OpenApiRouter<Arc<Api>> {
+pub(crate) fn documented() -> OpenApiRouter<Arc<Shared>> {
     OpenApiRouter::new().routes(routes!(witnessed_anchors))
 }
 
@@ -70,11 +70,11 @@ fn archiver_path(query: &RangeQuery) -> Result<String, ApiError> {
     )
 )]
 async fn witnessed_anchors(
-    State(api): State<Arc<Api>>,
+    api: WriteApi,
     query: Result<Query<RangeQuery>, QueryRejection>,
     caller: Option<Extension<Caller>>,
 ) -> Result<Response, ApiError> {
-    let Some(archiver) = api.ledger.anchor_log() else {
+    let Some(archiver) = api.live.anchor_log() else {
         let detail = "this server has no witnessed anchors";
         return Err(ApiError::new(StatusCode::NOT_FOUND, "no_anchor_log", detail)
             .fix("configure witnesses, and ask a gateway with --anchor-log"));

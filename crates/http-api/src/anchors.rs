@@ -7,12 +7,12 @@ use crate::{
     openapi::{Binary, Refusal},
     parameters::{bad, bad_query, period, time},
     records::{check_retained, path_sequence},
-    request::{Api, unix_ms},
+    request::{Api, Shared, WriteApi, unix_ms},
 };
 use axum::{
     Extension,
     extract::{
-        Path, Query, State,
+        Path, Query,
         rejection::{PathRejection, QueryRejection},
     },
     http::{StatusCode, header},
@@ -39,7 +39,7 @@ const MARKER_INTERVAL: Duration = Duration::from_secs(1);
 const MARKER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The paths with their documents.
-pub(crate) fn documented() -> OpenApiRouter<Arc<Api>> {
+pub(crate) fn documented() -> OpenApiRouter<Arc<Shared>> {
     OpenApiRouter::new().routes(routes!(anchor)).routes(routes!(close_period))
 }
 
@@ -70,7 +70,7 @@ fn newest(api: &Api) -> Result<Sequence, ApiError> {
     )
 )]
 async fn anchor(
-    State(api): State<Arc<Api>>,
+    api: Api,
     text: Result<Path<String>, PathRejection>,
     caller: Option<Extension<Caller>>,
 ) -> Result<Response, ApiError> {
@@ -143,7 +143,7 @@ struct CloseQuery {
     )
 )]
 async fn close_period(
-    State(api): State<Arc<Api>>,
+    api: WriteApi,
     query: Result<Query<CloseQuery>, QueryRejection>,
 ) -> Result<Response, ApiError> {
     let Query(CloseQuery { until, since }) = query.map_err(bad_query)?;
@@ -172,11 +172,11 @@ async fn close_period(
         *next_marker = Instant::now() + MARKER_INTERVAL;
         let marker = Payload {
             key: rand::random(),
-            valid_until_ms: api.ledger.time_ms()? + 10_000,
+            valid_until_ms: api.live.time_ms()? + 10_000,
             topic: Some(marker_topic()?),
             data: b"{}".to_vec(),
         };
-        resubmit_until_final(&*api.ledger, &[marker], MARKER_TIMEOUT).await?;
+        resubmit_until_final(&*api.live, &[marker], MARKER_TIMEOUT).await?;
     }
     Err(ApiError::not_ready("chain time has not reached the end of the period"))
 }

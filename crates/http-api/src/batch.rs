@@ -10,14 +10,14 @@ use crate::{
     parameters::bad_query,
     payloads::{BATCH, BINARY_BATCH, check_content_type, has_type_of, read_body},
     relay::{self, ACCEPT_POST, PAYLOAD_LIST},
-    request::{Api, of},
+    request::{Shared, WriteApi, of},
     spelling::{SUBMIT, check_spelling},
     submit::Settled,
     writer::Writer,
 };
 use axum::{
     Extension, Json,
-    extract::{Query, Request, State, rejection::QueryRejection},
+    extract::{Query, Request, rejection::QueryRejection},
     http::{StatusCode, request::Parts},
     response::{IntoResponse, Response},
     routing::post,
@@ -35,7 +35,7 @@ const MOST: usize = 256;
 const ENCODED: [&str; 2] = ["/v1/payloads%3Abatch", "/v1/payloads%3abatch"];
 
 /// The path with its document.
-pub(crate) fn documented() -> OpenApiRouter<Arc<Api>> {
+pub(crate) fn documented() -> OpenApiRouter<Arc<Shared>> {
     let router = OpenApiRouter::new().routes(routes!(submit_batch));
     ENCODED.into_iter().fold(router, |router, path| router.route(path, post(submit_batch)))
 }
@@ -77,7 +77,7 @@ struct BatchQuery {
     )
 )]
 async fn submit_batch(
-    State(api): State<Arc<Api>>,
+    api: WriteApi,
     query: Result<Query<BatchQuery>, QueryRejection>,
     caller: Option<Extension<Caller>>,
     writer: Writer,
@@ -87,20 +87,20 @@ async fn submit_batch(
     let caller = of(caller);
     if writer.is_relay() && has_type_of(request.headers(), &BINARY_BATCH) {
         let status = relay::submit(&api, caller, &writer, request).await;
-        return Ok(status.inspect_err(|_| api.ledger.count_refusal())?.into_response());
+        return Ok(status.inspect_err(|_| api.live.count_refusal())?.into_response());
     }
     let answers = async {
         let Query(query) = query.map_err(bad_query)?;
         check_spelling(request.uri(), SUBMIT)?;
         // A server that takes nothing says so before it reads the body.
-        let now_ms = api.ledger.time_ms()?;
+        let now_ms = api.live.time_ms()?;
         let wait = api.wait(query.wait.as_deref())?;
         let defaults = BatchDefaults::read(query.topic, request.headers(), now_ms)?;
         let mut batch = read(&api, caller, request).await?;
         if let Some(Extension(Tally(count))) = tally {
             count(batch.payloads.len() - 1);
         }
-        let now_ms = api.ledger.time_ms()?;
+        let now_ms = api.live.time_ms()?;
         defaults.apply(&mut batch.payloads, now_ms)?;
         let settled = api.settle_all(caller, batch.payloads, &writer, now_ms, wait).await;
         let answers = settled.into_iter().map(|settled| told(&api, settled)).collect();
@@ -108,7 +108,7 @@ async fn submit_batch(
     };
     let answers = answers.await;
     if answers.is_err() {
-        api.ledger.count_refusal();
+        api.live.count_refusal();
     }
     let offer = writer.is_relay().then_some([(ACCEPT_POST, PAYLOAD_LIST)]);
     Ok((offer, Json(unless_not_ready(answers?)?)).into_response())
@@ -126,7 +126,7 @@ fn unless_not_ready(told: BatchAnswers) -> Result<BatchAnswers, ApiError> {
     }
 }
 
-async fn read(api: &Api, caller: Caller, request: Request) -> Result<Batch, ApiError> {
+async fn read(api: &WriteApi, caller: Caller, request: Request) -> Result<Batch, ApiError> {
     let (Parts { headers, .. }, body) = request.into_parts();
     check_content_type(&headers, &BATCH)?;
     let mut charge = api.receiving.charge(caller);
@@ -145,13 +145,13 @@ async fn read(api: &Api, caller: Caller, request: Request) -> Result<Batch, ApiE
     }
 }
 
-fn told(api: &Api, settled: Settled) -> BatchAnswer {
+fn told(api: &WriteApi, settled: Settled) -> BatchAnswer {
     match settled {
         Ok((code, payload)) => {
             BatchAnswer { status: code.as_u16(), payload: Some(payload), problem: None }
         }
         Err(error) => {
-            api.ledger.count_refusal();
+            api.live.count_refusal();
             let problem = Problem::from(&error);
             BatchAnswer { status: problem.status, payload: None, problem: Some(problem) }
         }

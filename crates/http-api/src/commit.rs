@@ -7,7 +7,7 @@
 //! timeout applies to each window: a timeout for the whole request would fail a large one forever,
 //! and store its first events once for every retry.
 
-use crate::{ApiBackend, ApiError, Lookup, Progress, Submitted};
+use crate::{ApiError, Lookup, Progress, ReadBackend, Submitted, WriteBackend};
 use axum::http::StatusCode;
 use cretoai_client::Naming;
 use cretoai_entry::Metadata;
@@ -38,8 +38,8 @@ pub fn not_final() -> ApiError {
         .retry_after_ms(1_000)
 }
 
-/// [`ApiBackend::commit`] in terms of [`ApiBackend::submit_all`].
-pub(crate) async fn resubmit_until_final<B: ApiBackend + ?Sized>(
+/// [`WriteBackend::commit`] in terms of [`WriteBackend::submit_all`].
+pub(crate) async fn resubmit_until_final<B: WriteBackend + ?Sized>(
     ledger: &B,
     payloads: &[Payload],
     timeout: Duration,
@@ -74,7 +74,7 @@ pub(crate) async fn resubmit_until_final<B: ApiBackend + ?Sized>(
 
 /// The ids of payloads whose validity is over, if an earlier attempt stored all of them.
 async fn executed_earlier(
-    ledger: &dyn ApiBackend,
+    ledger: &dyn ReadBackend,
     payloads: &[Payload],
     valid_until_ms: u64,
 ) -> Result<Vec<Hash>, ApiError> {
@@ -82,9 +82,9 @@ async fn executed_earlier(
     let chain_id = chain_id.ok_or_else(|| ApiError::internal("the chain id is missing"))?;
     let ids = Payload::ids(payloads, chain_id);
     for group in ids.chunks(4) {
-        let lookups = group.iter().map(|id| ledger.lookup_retry(*id, valid_until_ms));
+        let lookups = group.iter().map(|id| ledger.lookup(*id, Some(valid_until_ms)));
         for found in try_join_all(lookups).await? {
-            match found {
+            match found.found() {
                 Some(Lookup::Final { place, .. }) if place.outcome == Outcome::Executed => {}
                 Some(Lookup::Pending) => return Err(not_final()),
                 _ => {
@@ -101,7 +101,8 @@ async fn executed_earlier(
 
 /// Payloads that wait to be submitted together.
 struct Window<'a> {
-    ledger: &'a dyn ApiBackend,
+    ledger: &'a dyn ReadBackend,
+    live: &'a dyn WriteBackend,
     topic: &'a Topic,
     key: [u8; 16],
     /// The end of the validity, if the caller chose it.
@@ -125,7 +126,7 @@ impl Window<'_> {
         if self.data.is_empty() {
             return Ok(Vec::new());
         }
-        let now_ms = self.ledger.time_ms()?;
+        let now_ms = self.live.time_ms()?;
         let valid_until_ms = self.valid_until_ms.unwrap_or(now_ms + VALIDITY_MS);
         let topic = Some(self.topic.clone());
         let payload = |data| Payload { key: self.key, valid_until_ms, topic: topic.clone(), data };
@@ -134,14 +135,14 @@ impl Window<'_> {
         if valid_until_ms <= now_ms {
             return executed_earlier(self.ledger, &payloads, valid_until_ms).await;
         }
-        self.ledger.commit(&payloads, TIMEOUT).await
+        self.live.commit(&payloads, TIMEOUT).await
     }
 }
 
 /// Stores each event as an entry. `shared` has what they have in common, and the default subject.
 /// Returns the ids of the entries.
 pub(crate) async fn store(
-    ledger: &dyn ApiBackend,
+    (ledger, live): (&dyn ReadBackend, &dyn WriteBackend),
     topic: &Topic,
     shared: Metadata,
     salt: Option<&[u8]>,
@@ -153,7 +154,8 @@ pub(crate) async fn store(
     // Retries depend on this derivation, also across an upgrade.
     let request = Hash::of_bytes(&encode(&(&shared.sender, topic.as_str(), key, valid_until_ms)));
     let request = hex::encode(&request.0[..12]);
-    let mut window = Window { ledger, topic, key, valid_until_ms, data: Vec::new(), bytes: 0 };
+    let mut window =
+        Window { ledger, live, topic, key, valid_until_ms, data: Vec::new(), bytes: 0 };
     let (mut metadata, mut entries) = (shared.clone(), Vec::with_capacity(events.len()));
     for (position, event) in events.into_iter().enumerate() {
         let data = event.data();
@@ -172,7 +174,7 @@ pub(crate) async fn store(
                     ids.extend(window.push(part).await?);
                 }
                 ids.extend(window.flush().await?);
-                let rules = ledger.intake_rules().unwrap_or_default().fields;
+                let rules = live.intake_rules().unwrap_or_default().fields;
                 let (topic, mut metadata) = (topic.clone(), metadata.clone());
                 let entry = spawn_blocking(move || {
                     let fields =

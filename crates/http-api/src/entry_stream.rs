@@ -5,14 +5,13 @@ use crate::{
     filter::{Filter, cursor},
     history::ends_stream,
     openapi::Refusal,
-    request::{Api, of},
+    request::{Api, Shared, of},
     search::unreadable,
     streams::Place,
 };
 use axum::{
     Extension,
     body::{Body, Bytes},
-    extract::State,
     http::{HeaderMap, HeaderName, StatusCode, Uri, header},
     response::{IntoResponse, Response},
 };
@@ -34,7 +33,7 @@ const HEARTBEAT: Duration = Duration::from_secs(5);
 /// The pause before a search that may find little, so that a busy chain costs few of them.
 const PAUSE: Duration = Duration::from_millis(50);
 
-pub(crate) fn documented() -> OpenApiRouter<Arc<Api>> {
+pub(crate) fn documented() -> OpenApiRouter<Arc<Shared>> {
     OpenApiRouter::new().routes(routes!(follow_entries))
 }
 
@@ -58,7 +57,7 @@ pub(crate) fn documented() -> OpenApiRouter<Arc<Api>> {
     )
 )]
 async fn follow_entries(
-    State(api): State<Arc<Api>>,
+    api: Api,
     uri: Uri,
     caller: Option<Extension<Caller>>,
     topics: Option<Extension<Topics>>,
@@ -86,7 +85,8 @@ async fn follow_entries(
         .ok_or_else(|| ApiError::overloaded("this server has reached its limit of streams"))?;
     let rights = rights.map(|Extension(rights)| rights);
     let deadline = Instant::now() + MAX_AGE;
-    let follower = Follower { api, search, position, newest, rights, place, deadline };
+    let follower =
+        Follower { api: api.detached(), search, position, newest, rights, place, deadline };
     let events = stream::unfold(Some(follower), |follower| async move {
         let mut follower = follower?;
         Some(match follower.next().await {
@@ -112,7 +112,7 @@ const fn end_of(sequence: u64) -> Cursor {
 }
 
 struct Follower {
-    api: Arc<Api>,
+    api: Api,
     search: Search,
     /// Every match up to here has been sent.
     position: Cursor,

@@ -6,12 +6,12 @@ use crate::{
     caching::tagged,
     openapi::{Binary, Refusal},
     parameters::{LARGEST, bad, bad_query, number},
-    request::Api,
+    request::{Api, Shared, WriteApi},
     spelling::{PAGED, check_spelling},
 };
 use axum::{
     Extension, Json,
-    extract::{Query, State, rejection::QueryRejection},
+    extract::{Query, rejection::QueryRejection},
     http::{HeaderValue, StatusCode, Uri, header},
     response::{IntoResponse, Response},
 };
@@ -24,7 +24,7 @@ use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
 /// The paths with their documents.
-pub(crate) fn documented() -> OpenApiRouter<Arc<Api>> {
+pub(crate) fn documented() -> OpenApiRouter<Arc<Shared>> {
     OpenApiRouter::new()
         .routes(routes!(genesis))
         .routes(routes!(list_epochs))
@@ -71,7 +71,7 @@ pub(crate) fn own_genesis(api: &Api) -> Result<Genesis, ApiError> {
     )
 )]
 async fn genesis(
-    State(api): State<Arc<Api>>,
+    api: Api,
     query: Result<Query<GenesisQuery>, QueryRejection>,
     caller: Option<Extension<Caller>>,
 ) -> Result<Response, ApiError> {
@@ -113,7 +113,7 @@ async fn genesis(
     )
 )]
 async fn list_epochs(
-    State(api): State<Arc<Api>>,
+    api: Api,
     uri: Uri,
     query: Result<Query<EpochsQuery>, QueryRejection>,
     caller: Option<Extension<Caller>>,
@@ -138,9 +138,9 @@ async fn list_epochs(
         Refusal<500>, Refusal<503>,
     )
 )]
-async fn list_validators(State(api): State<Arc<Api>>) -> Result<Json<ValidatorList>, ApiError> {
+async fn list_validators(api: WriteApi) -> Result<Json<ValidatorList>, ApiError> {
     // A server that does not follow the chain yet only knows validators of earlier epochs.
-    api.ledger.time_ms()?;
+    api.live.time_ms()?;
     let before = Epoch(api.ledger.status().epoch.saturating_sub(1));
     let validators = match api.ledger.epochs(before).await?.pop() {
         Some(end) => end.validators,

@@ -8,13 +8,13 @@ use crate::{
     ledger::allowed,
     openapi::{Binary, Refusal},
     parameters::{bad_path, payload_id},
-    request::{Api, of},
+    request::{Api, Shared, of},
 };
 use aws_lc_rs::digest::{Context, SHA256};
 use axum::{
     Extension,
     body::{Body, Bytes},
-    extract::{Path, State, rejection::PathRejection},
+    extract::{Path, rejection::PathRejection},
     http::{StatusCode, header},
     response::{IntoResponse, Response},
 };
@@ -29,7 +29,7 @@ use utoipa_axum::{router::OpenApiRouter, routes};
 /// Parts of one event that are read at a time.
 const PART_READS: usize = 4;
 
-pub(crate) fn documented() -> OpenApiRouter<Arc<Api>> {
+pub(crate) fn documented() -> OpenApiRouter<Arc<Shared>> {
     OpenApiRouter::new().routes(routes!(get_entry))
 }
 
@@ -41,18 +41,18 @@ fn not_found(code: &'static str, id: Hash, why: &str) -> ApiError {
 
 /// The content of a payload that executed, if the caller may read it. `None` is a raw payload.
 async fn stored(api: &Api, id: Hash, rights: Option<&Topics>) -> Result<Option<Stored>, ApiError> {
-    match api.ledger.lookup(id).await? {
-        Some(Lookup::Final { place, payload })
+    match api.ledger.lookup(id, None).await?.required()? {
+        Lookup::Final { place, payload }
             if place.outcome == Outcome::Executed
                 && allowed(rights, payload.topic.as_ref().map(Topic::as_str)) =>
         {
             Ok(read(&payload.data))
         }
-        _ => Err(api.ledger.unknown_payload(&id)),
+        _ => Err(api.ledger.hidden_payload(id).await),
     }
 }
 
-async fn part(api: Arc<Api>, id: Hash, rights: Option<Topics>) -> Result<Vec<u8>, ApiError> {
+async fn part(api: Api, id: Hash, rights: Option<Topics>) -> Result<Vec<u8>, ApiError> {
     match stored(&api, id, rights.as_ref()).await? {
         Some(Stored::Part(part)) => Ok(part.data),
         _ => Err(not_found("missing_part", id, "is not a part of the event")),
@@ -74,7 +74,7 @@ async fn part(api: Arc<Api>, id: Hash, rights: Option<Topics>) -> Result<Vec<u8>
     )
 )]
 async fn get_entry(
-    State(api): State<Arc<Api>>,
+    api: Api,
     id: Result<Path<String>, PathRejection>,
     caller: Option<Extension<Caller>>,
     rights: Option<Extension<Topics>>,
@@ -94,7 +94,7 @@ async fn get_entry(
     if !charge.grow((PART_READS + 1) * MAX_PAYLOAD_DATA) {
         return Err(ApiError::overloaded("this server holds too many unread responses"));
     }
-    let reads = stream::iter(ids).map(move |id| part(Arc::clone(&api), id, rights.clone()));
+    let reads = stream::iter(ids).map(move |id| part(api.clone(), id, rights.clone()));
     let mut parts = reads.buffered(PART_READS).boxed();
     // Retention deletes the first part first, and that can still be reported with a status.
     let first = parts.next().await.transpose()?.unwrap_or_default();

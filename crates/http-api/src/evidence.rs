@@ -5,13 +5,13 @@ use crate::{
     caching::WHILE_IT_HOLDS,
     openapi::Refusal,
     parameters::{LARGEST, bad_path, bad_query, number},
-    request::Api,
+    request::{Shared, WriteApi},
     spelling::{PAGED, check_spelling},
 };
 use axum::{
     Extension,
     extract::{
-        Path, Query, State,
+        Path, Query,
         rejection::{PathRejection, QueryRejection},
     },
     http::{HeaderMap, HeaderValue, StatusCode, Uri, header},
@@ -28,7 +28,7 @@ use utoipa_axum::{router::OpenApiRouter, routes};
 const PAGE: usize = 64;
 
 /// The paths with their documents.
-pub(crate) fn documented() -> OpenApiRouter<Arc<Api>> {
+pub(crate) fn documented() -> OpenApiRouter<Arc<Shared>> {
     OpenApiRouter::new().routes(routes!(list_evidence)).routes(routes!(one_evidence))
 }
 
@@ -52,7 +52,7 @@ struct EvidenceQuery {
     )
 )]
 async fn list_evidence(
-    State(api): State<Arc<Api>>,
+    api: WriteApi,
     uri: Uri,
     query: Result<Query<EvidenceQuery>, QueryRejection>,
     caller: Option<Extension<Caller>>,
@@ -61,7 +61,7 @@ async fn list_evidence(
     check_spelling(&uri, PAGED)?;
     let first = query.from.map_or(Ok(0), |text| number("from", &text, 0..=LARGEST))?;
     let first = usize::try_from(first).unwrap_or(usize::MAX);
-    api.json(caller, &api.ledger.evidence(first, PAGE).await?)
+    api.json(caller, &api.live.evidence(first, PAGE).await?)
 }
 
 /// Returns one piece of evidence, as a file for `cretoai-node verify evidence`.
@@ -78,7 +78,7 @@ async fn list_evidence(
     )
 )]
 async fn one_evidence(
-    State(api): State<Arc<Api>>,
+    api: WriteApi,
     text: Result<Path<String>, PathRejection>,
     caller: Option<Extension<Caller>>,
 ) -> Result<Response, ApiError> {
@@ -86,7 +86,7 @@ async fn one_evidence(
     let list_them = "GET /v1/evidence lists them, starting at 0";
     let number = number("number", &text, 0..=LARGEST).map_err(|error| error.fix(list_them))?;
     let first = usize::try_from(number).unwrap_or(usize::MAX);
-    let list = api.ledger.evidence(first, 1).await?;
+    let list = api.live.evidence(first, 1).await?;
     let total = list.total;
     let Some(item) = list.items.into_iter().next() else {
         let detail = format!("there is no evidence {number}; the chain counted {total} in all");

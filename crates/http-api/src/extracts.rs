@@ -7,13 +7,13 @@ use crate::{
     openapi::{Binary, Refusal},
     parameters::{LARGEST, bad, bad_path, bad_query, number, period, readable_topic},
     receipts::Form,
-    request::{Api, unix_ms},
+    request::{Api, Shared, unix_ms},
     spelling::{EXTRACT, check_spelling},
 };
 use axum::{
     Extension,
     extract::{
-        Path, Query, State,
+        Path, Query,
         rejection::{PathRejection, QueryRejection},
     },
     http::{StatusCode, Uri, header},
@@ -41,7 +41,7 @@ const MONITORED_MARGIN_MS: u64 = 360_000;
 const CLOCK_SKEW_MS: u64 = 1_000;
 
 /// The paths with their documents.
-pub(crate) fn documented() -> OpenApiRouter<Arc<Api>> {
+pub(crate) fn documented() -> OpenApiRouter<Arc<Shared>> {
     OpenApiRouter::new().routes(routes!(extract))
 }
 
@@ -88,7 +88,7 @@ struct ExtractQuery {
     )
 )]
 async fn extract(
-    State(api): State<Arc<Api>>,
+    api: Api,
     uri: Uri,
     topic: Result<Path<String>, PathRejection>,
     query: Result<Query<ExtractQuery>, QueryRejection>,

@@ -14,13 +14,13 @@ use crate::{
     openapi::{Binary, OtlpFailure, Refusal},
     parameters::{bad_query, permitted_topic},
     payloads::{INTAKE, read_body},
-    request::{Api, of},
+    request::{Shared, WriteApi, of},
     shipper::{HEC, Protocol, Shipper},
 };
 use axum::{
     Extension, Json,
     body::Bytes,
-    extract::{Query, Request, State},
+    extract::{Query, Request},
     http::{StatusCode, header},
     response::{IntoResponse, Response},
     routing::{get, head, post},
@@ -61,7 +61,7 @@ impl Capacity {
     }
 }
 
-pub(crate) fn documented() -> OpenApiRouter<Arc<Api>> {
+pub(crate) fn documented() -> OpenApiRouter<Arc<Shared>> {
     let mut router = OpenApiRouter::new().routes(routes!(intake)).routes(routes!(intake_otlp_logs));
     for path in ["/v1/intake/{topic}", "/v1/intake/{topic}/v1/logs"] {
         let probes = head(probe).options(probe);
@@ -123,7 +123,7 @@ impl Drop for Upload<'_> {
     }
 }
 
-async fn ingest(api: &Api, shipper: &Shipper, request: Request) -> Result<Response, ApiError> {
+async fn ingest(api: &WriteApi, shipper: &Shipper, request: Request) -> Result<Response, ApiError> {
     let (parts, body) = request.into_parts();
     let topic = permitted_topic(Some(&shipper.topic), parts.extensions.get::<Topics>())?;
     let topic = topic.ok_or_else(|| ApiError::internal("the path has no topic"))?;
@@ -146,13 +146,13 @@ async fn ingest(api: &Api, shipper: &Shipper, request: Request) -> Result<Respon
     }
     let charset = charset(&headers::text(&parts.headers, header::CONTENT_TYPE));
     // A server that is not ready says so before it reads the body.
-    let (naming, delivery) = intake_naming(&parts.headers, api.ledger.time_ms()?)?;
-    let rule = api.ledger.intake_rules().and_then(|rules| rules.get(&topic).cloned());
+    let (naming, delivery) = intake_naming(&parts.headers, api.live.time_ms()?)?;
+    let rule = api.live.intake_rules().and_then(|rules| rules.get(&topic).cloned());
     let rule = rule.unwrap_or_default();
 
     let caller = of(parts.extensions.get::<Caller>().copied().map(Extension));
     let mut received = api.intake.budget.charge(caller);
-    let upload = Upload(api.ledger.intake_metrics(), shipper);
+    let upload = Upload(api.live.intake_metrics(), shipper);
     let body = read_body(&INTAKE, &parts.headers, body, &mut received).await;
     upload.end();
     let body = match body {
@@ -174,10 +174,11 @@ async fn ingest(api: &Api, shipper: &Shipper, request: Request) -> Result<Respon
     let subject = subject.map(|text| clip_subject(text).to_owned());
     let sender = shipper.sender.to_string();
     let shared = Metadata { id: String::new(), sender, content_type, subject, attributes };
-    let ids = store(&*api.ledger, &topic, shared, salt.as_deref(), events, naming).await?;
+    let ids =
+        store((&*api.ledger, &*api.live), &topic, shared, salt.as_deref(), events, naming).await?;
     drop(charge);
     let (entries, opaque) = (ids.len() as u64, opaque as u64);
-    if let Some(metrics) = api.ledger.intake_metrics() {
+    if let Some(metrics) = api.live.intake_metrics() {
         metrics.stored(shipper, entries, opaque);
     }
     let mut result =
@@ -190,16 +191,16 @@ async fn ingest(api: &Api, shipper: &Shipper, request: Request) -> Result<Respon
 }
 
 /// Tells a shipper's health check whether a request would be admitted.
-async fn probe(State(api): State<Arc<Api>>, request: Request) -> Response {
+async fn probe(api: WriteApi, request: Request) -> Response {
     let Shipper { protocol, topic, .. } = Shipper::of(&request);
-    match permitted_topic(Some(&topic), request.extensions().get()).and(api.ledger.time_ms()) {
+    match permitted_topic(Some(&topic), request.extensions().get()).and(api.live.time_ms()) {
         Ok(_) => [(header::ALLOW, "POST, HEAD, OPTIONS")].into_response(),
         Err(error) => protocol.failure(error),
     }
 }
 
-async fn hec_health(State(api): State<Arc<Api>>) -> Response {
-    match api.ledger.time_ms() {
+async fn hec_health(api: WriteApi) -> Response {
+    match api.live.time_ms() {
         Ok(_) => Json(serde_json::json!({ "text": "HEC is healthy", "code": 17 })).into_response(),
         // The caller may have no token, so the reason is left out.
         Err(_) => Protocol::HecEvents.failure(ApiError::not_ready("this server is not ready")),
@@ -241,11 +242,11 @@ async fn hec_health(State(api): State<Arc<Api>>) -> Response {
         Refusal<400>, Refusal<404>, Refusal<410>, Refusal<413>, Refusal<415>, Refusal<503>,
     )
 )]
-async fn intake(State(api): State<Arc<Api>>, request: Request) -> Response {
+async fn intake(api: WriteApi, request: Request) -> Response {
     let shipper = Shipper::of(&request);
     ingest(&api, &shipper, request).await.unwrap_or_else(|error| {
-        api.ledger.count_refusal();
-        if let Some(metrics) = api.ledger.intake_metrics() {
+        api.live.count_refusal();
+        if let Some(metrics) = api.live.intake_metrics() {
             metrics.refused(&shipper, &error);
         }
         shipper.protocol.failure(error)
@@ -274,6 +275,6 @@ async fn intake(State(api): State<Arc<Api>>, request: Request) -> Response {
         OtlpFailure,
     )
 )]
-async fn intake_otlp_logs(api: State<Arc<Api>>, request: Request) -> Response {
+async fn intake_otlp_logs(api: WriteApi, request: Request) -> Response {
     intake(api, request).await
 }

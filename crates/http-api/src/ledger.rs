@@ -5,7 +5,7 @@ use cretoai_client::api::{EvidenceList, NodeStatus, Place, RecordPage, VertexVie
 use cretoai_control::report::NodeReport;
 use cretoai_entry::SourceList;
 use cretoai_intake::Rules;
-use cretoai_types::{
+use cretoai_types::{encode, 
     Epoch, EpochStep, Hash, Height, NodeId, Payload, Proposal, Receipt, Sequence, SignedGenesis,
     Topic,
 };
@@ -20,8 +20,99 @@ use tokio::sync::watch;
 /// An answer that may take a while.
 pub type Answer<'a, T> = BoxFuture<'a, Result<T, ApiError>>;
 
-/// What the API serves from: a node's store, or the nodes behind a gateway.
-pub trait ApiBackend: Send + Sync + 'static {
+/// The decided records as one request sees them: from a node's store, a weak quorum or a bucket.
+pub trait ReadBackend: Send + Sync {
+    /// Looks a payload up. With the end of its validity window, other records may be skipped.
+    fn lookup(&self, id: Hash, valid_until_ms: Option<u64>) -> Answer<'_, Located>;
+
+    /// Returns the refusal for a payload that the caller may not read. It must equal that of
+    /// [`Located::Absent`], so that the caller does not learn that the payload exists.
+    fn hidden_payload(&self, id: Hash) -> BoxFuture<'_, ApiError> {
+        ready(unknown_payload(self, &id)).boxed()
+    }
+
+    /// Searches the whole range of a search, or fails.
+    fn search(&self, search: Search) -> Answer<'_, Found>;
+
+    /// Counts the entries in the range, the topics and the sender of a search.
+    fn sources(&self, search: Search, interval_ms: Option<NonZeroU64>) -> Answer<'_, SourceList>;
+
+    /// The receipt of a payload. It may be short if [`Self::epochs`] has its epochs.
+    fn receipt(&self, id: Hash) -> Answer<'_, Box<Receipt>>;
+
+    /// The proposal of an executed record, unless retention has deleted it.
+    fn proposal(&self, sequence: Sequence) -> Answer<'_, Option<Proposal>>;
+
+    /// The frames of an extract's records from a cursor on.
+    fn extract_page(&self, scope: Scope, cursor: Cursor) -> Answer<'_, Page>;
+
+    /// The genesis of a chain that this one continues, if the server has it.
+    fn older_genesis(&self, chain_id: Hash) -> Answer<'_, Option<SignedGenesis>>;
+
+    /// Records in order, from this sequence on: at most `limit`, and none after the one that brings
+    /// them to [`crate::PAGE_PAYLOADS`]. With a topic, records without such payloads are passed over.
+    fn records(&self, from: Sequence, limit: usize, topic: Option<Topic>)
+    -> Answer<'_, RecordPage>;
+
+    /// The first sequence from `from` on whose record is not before a time, Unix milliseconds. If
+    /// there is none, the one after the newest.
+    fn first_since(&self, from: Sequence, time_ms: u64) -> Answer<'_, Sequence>;
+
+    /// The sequence that ordered the vertex at this height of a lane. If no sequence has ordered it
+    /// yet, the one after the newest. If its record was deleted, any sequence before the first one
+    /// that is kept.
+    fn ordered(&self, lane: NodeId, height: Height) -> Answer<'_, Sequence>;
+
+    /// The vertex at this height of a lane, if a record that is kept ordered it.
+    fn vertex(&self, lane: NodeId, height: Height) -> Answer<'_, Option<VertexView>>;
+
+    /// The signed genesis of the chain, in its one encoding.
+    ///
+    /// # Errors
+    /// The reason why no client is served now.
+    fn genesis(&self) -> Result<Vec<u8>, ApiError>;
+
+    /// The ends of the epochs from this one on, at most [`EPOCHS_BYTES`], but at least one if there
+    /// is one.
+    fn epochs(&self, from: Epoch) -> Answer<'_, Vec<EpochStep>>;
+
+    /// The first sequence that is here: 1, or the one after the end of the chain that this one
+    /// continues, or the first one that is not pruned.
+    ///
+    /// # Errors
+    /// The reason why no client is served now.
+    fn first(&self) -> Result<Sequence, ApiError>;
+
+    /// The first sequence that this server keeps, if the chain has older ones.
+    ///
+    /// # Errors
+    /// The reason why no client is served now.
+    fn pruned(&self) -> Result<Option<Sequence>, ApiError> {
+        Ok(Some(self.first()?).filter(|first| first.0 > 1))
+    }
+
+    /// The error for a record before `first`.
+    fn pruned_error(&self, field: &'static str, first: Sequence) -> ApiError {
+        ApiError::pruned(field, first)
+    }
+
+    /// The newest sequence, as it grows, or nothing once the server stops.
+    ///
+    /// # Errors
+    /// The reason why no client is served now.
+    fn newest(&self) -> Result<watch::Receiver<Option<Sequence>>, ApiError>;
+
+    /// The server's account of itself.
+    fn status(&self) -> NodeStatus;
+
+    /// [`Self::status`], with the fields that only nodes report.
+    fn report(&self) -> NodeReport {
+        self.status().into()
+    }
+}
+
+/// Submissions, and the state that only a server of the running chain has.
+pub trait WriteBackend: Send + Sync {
     /// The time by which a payload that arrives now will be judged, Unix milliseconds. It is never
     /// before the newest record.
     ///
@@ -52,28 +143,14 @@ pub trait ApiBackend: Send + Sync + 'static {
     }
 
     /// The topics that are reserved for the intake.
-    fn intake_rules(&self) -> Option<Rules> {
-        None
-    }
+    fn intake_rules(&self) -> Option<Rules>;
 
     /// Where the intake counts events and refusals.
-    fn intake_metrics(&self) -> Option<&IntakeMetrics> {
-        None
-    }
+    fn intake_metrics(&self) -> Option<&IntakeMetrics>;
 
     /// Whether a gateway may write its entries here, with the header [`crate::RELAYED`].
     fn accepts_relayed_entries(&self) -> bool {
         false
-    }
-
-    /// Searches the whole range of a search, or fails.
-    fn search(&self, _search: Search) -> Answer<'_, Found> {
-        ready(Err(ApiError::not_ready("this server has no search index"))).boxed()
-    }
-
-    /// Counts the entries in the range, the topics and the sender of a search.
-    fn sources(&self, _search: Search, _interval_ms: Option<NonZeroU64>) -> Answer<'_, SourceList> {
-        ready(Err(ApiError::not_ready("this server has no search index"))).boxed()
     }
 
     /// The bytes of memory that a payload takes here beside its own while its client waits.
@@ -84,116 +161,87 @@ pub trait ApiBackend: Send + Sync + 'static {
     /// Counts a refused submission.
     fn count_refusal(&self) {}
 
-    /// The state of the payload with this id.
-    fn lookup(&self, id: Hash) -> Answer<'_, Option<Lookup>>;
+    /// The id of a payload that was valid only before the chain was restored from a backup. It
+    /// covers the id of the chain of that time. Any other payload has no such id.
+    fn older_id<'a>(&'a self, payload: &'a Payload) -> Answer<'a, Option<Hash>>;
 
-    /// As [`Self::lookup`], but may skip the records outside the payload's validity window.
-    fn lookup_retry(&self, id: Hash, _valid_until_ms: u64) -> Answer<'_, Option<Lookup>> {
-        self.lookup(id)
-    }
-
-    /// The receipt of a payload. It may be short if [`Self::epochs`] has its epochs.
-    fn receipt(&self, id: Hash) -> Answer<'_, Box<Receipt>>;
-
-    /// The proposal of an executed record, unless retention has deleted it.
-    fn proposal(&self, _sequence: Sequence) -> Answer<'_, Option<Proposal>> {
-        ready(Ok(None)).boxed()
-    }
-
-    /// The frames of an extract's records from a cursor on.
-    fn extract_page(&self, _scope: Scope, _cursor: Cursor) -> Answer<'_, Page> {
-        ready(Err(ApiError::not_ready("this server makes no extracts"))).boxed()
-    }
+    /// The evidence that the chain counted, at most `count` pieces from number `first` on.
+    fn evidence(&self, first: usize, count: usize) -> Answer<'_, EvidenceList>;
 
     /// The archiver that serves the witnessed anchors.
     fn anchor_log(&self) -> Option<&cretoai_client::Server> {
         None
     }
+}
 
-    /// The genesis of a chain that this one continues, if the server has it.
-    fn older_genesis(&self, _chain_id: Hash) -> Answer<'_, Option<SignedGenesis>> {
-        ready(Ok(None)).boxed()
+/// The backends of one request.
+#[derive(Clone)]
+pub struct Backends {
+    /// The backend of the read routes.
+    pub reads: Arc<dyn ReadBackend>,
+    /// The backend of the write routes.
+    pub writes: Arc<dyn WriteBackend>,
+}
+
+impl Backends {
+    /// Uses one value for both reads and writes.
+    pub fn of(backend: impl ReadBackend + WriteBackend + 'static) -> Self {
+        let backend = Arc::new(backend);
+        Self { reads: backend.clone(), writes: backend }
     }
+}
 
-    /// Records in order, from this sequence on: at most `limit`, and none after the one that brings
-    /// them to [`crate::PAGE_PAYLOADS`]. With a topic, records without such payloads are passed over.
-    fn records(&self, from: Sequence, limit: usize, topic: Option<Topic>)
-    -> Answer<'_, RecordPage>;
+/// The result of [`ReadBackend::lookup`].
+#[derive(Clone, Debug)]
+pub enum Located {
+    /// The backend knows the payload.
+    Found(Lookup),
+    /// The payload is not in the records that were searched. The refusal says where those start.
+    Absent(ApiError),
+}
 
-    /// The first sequence from `from` on whose record is not before a time, Unix milliseconds. If
-    /// there is none, the one after the newest.
-    fn first_since(&self, from: Sequence, time_ms: u64) -> Answer<'_, Sequence>;
-
-    /// The sequence that ordered the vertex at this height of a lane. If no sequence has ordered it
-    /// yet, the one after the newest. If its record was deleted, any sequence before the first one
-    /// that is kept.
-    fn ordered(&self, lane: NodeId, height: Height) -> Answer<'_, Sequence>;
-
-    /// The vertex at this height of a lane, if a record that is kept ordered it.
-    fn vertex(&self, lane: NodeId, height: Height) -> Answer<'_, Option<VertexView>>;
-
-    /// The signed genesis of the chain, in its one encoding.
-    ///
-    /// # Errors
-    /// The reason why no client is served now.
-    fn genesis(&self) -> Result<Vec<u8>, ApiError>;
-
-    /// The id of a payload that was valid only before the chain was restored from a backup. It
-    /// covers the id of the chain of that time. Any other payload has no such id.
-    fn older_id<'a>(&'a self, _payload: &'a Payload) -> Answer<'a, Option<Hash>> {
-        ready(Ok(None)).boxed()
-    }
-
-    /// The ends of the epochs from this one on, at most [`EPOCHS_BYTES`], but at least one if there
-    /// is one.
-    fn epochs(&self, from: Epoch) -> Answer<'_, Vec<EpochStep>>;
-
-    /// The first sequence that is here: 1, or the one after the end of the chain that this one
-    /// continues, or the first one that is not pruned.
-    ///
-    /// # Errors
-    /// The reason why no client is served now.
-    fn first(&self) -> Result<Sequence, ApiError>;
-
-    /// The first sequence that this server keeps, if the chain has older ones.
-    ///
-    /// # Errors
-    /// The reason why no client is served now.
-    fn pruned(&self) -> Result<Option<Sequence>, ApiError> {
-        Ok(None)
-    }
-
-    /// The error for a record before `first`.
-    fn pruned_error(&self, field: &'static str, first: Sequence) -> ApiError {
-        ApiError::pruned(field, first)
-    }
-
-    /// The answer about a payload that is not here.
-    fn unknown_payload(&self, id: &Hash) -> ApiError {
-        let unknown = ApiError::unknown_payload(id);
-        match (self.pruned(), self.first()) {
-            (Ok(Some(first)), _) => unknown.for_want_of_records(first),
-            (_, Ok(first)) if first > Sequence(1) => unknown.without_chain_start(first),
-            _ => unknown,
+impl Located {
+    /// Returns the state of the payload, unless it is absent.
+    #[must_use]
+    pub fn found(self) -> Option<Lookup> {
+        match self {
+            Self::Found(lookup) => Some(lookup),
+            Self::Absent(_) => None,
         }
     }
 
-    /// The newest sequence, as it grows, or nothing once the server stops.
-    ///
-    /// # Errors
-    /// The reason why no client is served now.
-    fn newest(&self) -> Result<watch::Receiver<Option<Sequence>>, ApiError>;
-
-    /// The evidence that the chain counted, at most `count` pieces from number `first` on.
-    fn evidence(&self, first: usize, count: usize) -> Answer<'_, EvidenceList>;
-
-    /// The server's account of itself.
-    fn status(&self) -> NodeStatus;
-
-    /// [`Self::status`], with the fields that only nodes report.
-    fn report(&self) -> NodeReport {
-        self.status().into()
+    /// Returns the state of the payload, or the refusal for an absent one.
+    pub(crate) fn required(self) -> Result<Lookup, ApiError> {
+        match self {
+            Self::Found(lookup) => Ok(lookup),
+            Self::Absent(refusal) => Err(refusal),
+        }
     }
+}
+
+/// Returns the refusal for a payload that is in none of a backend's records.
+pub fn unknown_payload(backend: &(impl ReadBackend + ?Sized), id: &Hash) -> ApiError {
+    let unknown = ApiError::unknown_payload(id);
+    match (backend.pruned(), backend.first()) {
+        (Ok(Some(first)), _) => unknown.for_want_of_records(first),
+        (_, Ok(first)) if first > Sequence(1) => unknown.without_chain_start(first),
+        _ => unknown,
+    }
+}
+
+/// Selects the ends of the epochs from `from` on that fit into `bytes`, and at least one.
+pub fn epoch_page<'a>(
+    all: impl Iterator<Item = &'a EpochStep>,
+    from: Epoch,
+    bytes: usize,
+) -> Vec<EpochStep> {
+    let mut taken = 0;
+    let fits = |step: &&EpochStep| {
+        let is_first = taken == 0;
+        taken += encode(*step).len();
+        is_first || taken <= bytes
+    };
+    all.skip(usize::try_from(from.0).unwrap_or(usize::MAX)).take_while(fits).cloned().collect()
 }
 
 /// The most bytes in an answer with several ends of epochs.

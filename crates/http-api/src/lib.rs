@@ -1,6 +1,6 @@
 //! Port 8080 for its servers: paths, checks of requests, refusals, streams and the OpenAPI
 //! document. A node serves it from its own store, and a gateway from the equal answers of several
-//! nodes. The two differ in their [`ApiBackend`] alone.
+//! nodes. The two differ in their [`Backends`] alone.
 //!
 //! The rules: 200 means that a payload executed, 202 that it may still execute, 410 that it never
 //! will. Every other answer is a problem document. The answer to an executed payload never changes.
@@ -12,6 +12,7 @@ mod batch;
 mod caching;
 mod capacity;
 mod commit;
+mod compat;
 mod entry_stream;
 mod epochs;
 mod error;
@@ -48,21 +49,23 @@ mod submit;
 mod writer;
 
 pub use commit::not_final;
+/// The former name of [`ApiBackend`].
+pub use compat::ApiBackend as Ledger;
+pub use compat::{ApiBackend, check_sender, internal_router, router};
 pub use cretoai_ledger::{PAGE_PAYLOADS, ordered_payload};
 pub use cretoai_search::{Found, Search};
 pub use error::ApiError;
 pub use hosts::Hosts;
 pub use layer::Layered;
-/// The former name of [`ApiBackend`].
-pub use ledger::ApiBackend as Ledger;
 pub use ledger::{
-    Answer, ApiBackend, EPOCHS_BYTES, Lookup, Progress, Rights, Submitted, Tally, Topics,
+    Answer, Backends, EPOCHS_BYTES, Located, Lookup, Progress, ReadBackend, Rights, Submitted,
+    Tally, Topics, WriteBackend, epoch_page, unknown_payload,
 };
 pub use metrics::IntakeMetrics;
 pub use openapi::Description;
 pub use relay::{ACCEPT_POST, PAYLOAD_LIST};
 pub use request::unix_ms;
-pub use router::{internal_router, router};
+pub use router::{api_router, read_router};
 pub use shipper::{Sender, is_hec_probe, is_intake_path};
-pub use sources::check_sender;
+pub use sources::sender_state;
 pub use writer::{AuthenticatedGateway, RELAYED};

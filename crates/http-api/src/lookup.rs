@@ -7,11 +7,11 @@ use crate::{
     openapi::{Binary, Refusal},
     outcomes::{OUTCOME, early_before, expired, place_headers},
     parameters::{bad_path, payload_id},
-    request::Api,
+    request::{Api, Shared},
 };
 use axum::{
     Extension, Json,
-    extract::{Path, State, rejection::PathRejection},
+    extract::{Path, rejection::PathRejection},
     http::{HeaderMap, HeaderValue, StatusCode, header},
     response::{IntoResponse, Response},
 };
@@ -22,7 +22,7 @@ use std::sync::Arc;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
 /// The paths with their documents.
-pub(crate) fn documented() -> OpenApiRouter<Arc<Api>> {
+pub(crate) fn documented() -> OpenApiRouter<Arc<Shared>> {
     OpenApiRouter::new().routes(routes!(look_up))
 }
 
@@ -64,7 +64,7 @@ async fn recorded_topic(api: &Api, id: &Hash, place: &Place) -> Result<Option<St
     )
 )]
 async fn look_up(
-    State(api): State<Arc<Api>>,
+    api: Api,
     id: Result<Path<String>, PathRejection>,
     caller: Option<Extension<Caller>>,
     topics: Option<Extension<Topics>>,
@@ -72,13 +72,12 @@ async fn look_up(
 ) -> Result<Response, ApiError> {
     let Path(id) = id.map_err(bad_path)?;
     let hash = payload_id(&id)?;
-    let (place, payload) = match api.ledger.lookup(hash).await? {
-        None => return Err(api.ledger.unknown_payload(&hash)),
-        Some(Lookup::Pending) => {
+    let (place, payload) = match api.ledger.lookup(hash, None).await?.required()? {
+        Lookup::Pending => {
             return Ok((StatusCode::ACCEPTED, Json(PayloadStatus::pending(&hash))).into_response());
         }
-        Some(Lookup::Final { place, payload }) => (place, Some(payload)),
-        Some(Lookup::Void(place)) => (place, None),
+        Lookup::Final { place, payload } => (place, Some(payload)),
+        Lookup::Void(place) => (place, None),
     };
     let topic = match &payload {
         Some(payload) => payload.topic.as_ref().map(|topic| topic.as_str().to_owned()),
@@ -86,7 +85,7 @@ async fn look_up(
         None => None,
     };
     if !allowed(topics.as_deref(), topic.as_deref()) {
-        return Err(api.ledger.unknown_payload(&hash));
+        return Err(api.ledger.hidden_payload(hash).await);
     }
     match place.outcome {
         Outcome::Executed | Outcome::Duplicate { .. } => {}

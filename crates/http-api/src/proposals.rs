@@ -5,10 +5,10 @@ use crate::{
     caching::tagged,
     openapi::{Binary, Refusal},
     records::{check_retained, path_sequence},
-    request::Api,
+    request::{Api, Shared},
 };
 use axum::{
-    extract::{Path, State, rejection::PathRejection},
+    extract::{Path, rejection::PathRejection},
     http::header,
     response::{IntoResponse, Response},
 };
@@ -17,7 +17,7 @@ use std::sync::Arc;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
 /// The paths with their documents.
-pub(crate) fn documented() -> OpenApiRouter<Arc<Api>> {
+pub(crate) fn documented() -> OpenApiRouter<Arc<Shared>> {
     OpenApiRouter::new().routes(routes!(proposal))
 }
 
@@ -41,7 +41,7 @@ pub(crate) fn documented() -> OpenApiRouter<Arc<Api>> {
     )
 )]
 async fn proposal(
-    State(api): State<Arc<Api>>,
+    api: Api,
     text: Result<Path<String>, PathRejection>,
 ) -> Result<Response, ApiError> {
     let sequence = path_sequence(text)?;

@@ -6,12 +6,12 @@ use crate::{
     ledger::allowed,
     openapi::{Binary, Refusal},
     parameters::{bad, bad_path, bad_query, payload_id},
-    request::Api,
+    request::{Api, Shared},
 };
 use axum::{
     Extension,
     extract::{
-        Path, Query, State,
+        Path, Query,
         rejection::{PathRejection, QueryRejection},
     },
     http::{HeaderValue, StatusCode, header},
@@ -25,7 +25,7 @@ use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
 /// The paths with their documents.
-pub(crate) fn documented() -> OpenApiRouter<Arc<Api>> {
+pub(crate) fn documented() -> OpenApiRouter<Arc<Shared>> {
     OpenApiRouter::new().routes(routes!(receipt))
 }
 
@@ -123,7 +123,7 @@ fn too_large(epoch: Epoch) -> ApiError {
     )
 )]
 async fn receipt(
-    State(api): State<Arc<Api>>,
+    api: Api,
     id: Result<Path<String>, PathRejection>,
     query: Result<Query<ReceiptQuery>, QueryRejection>,
     caller: Option<Extension<Caller>>,
@@ -134,7 +134,7 @@ async fn receipt(
     let form = Form::parse(query.map_err(bad_query)?.form.as_deref())?;
     let receipt = api.ledger.receipt(hash).await?;
     if !allowed(topics.as_deref(), receipt.leaf.topic.as_ref().map(Topic::as_str)) {
-        return Err(api.ledger.unknown_payload(&hash));
+        return Err(api.ledger.hidden_payload(hash).await);
     }
     let is_last = receipt.leaf.outcome.is_final();
     let receipt = form.apply(&api, *receipt).await?.encode();

@@ -13,7 +13,7 @@ use crate::{
     ledger::allowed,
     openapi::Refusal,
     parameters::{LARGEST, bad_path, bad_query, number, readable_topic, sequence, time, vertex},
-    request::{Api, of},
+    request::{Api, Shared, of},
     spelling::{RECORDS, STREAM, check_spelling},
     streams::Place,
 };
@@ -21,7 +21,7 @@ use axum::{
     Extension,
     body::{Body, Bytes},
     extract::{
-        Path, Query, State,
+        Path, Query,
         rejection::{PathRejection, QueryRejection},
     },
     http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri, header},
@@ -62,7 +62,7 @@ const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
 const BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
 
 /// The paths with their documents.
-pub(crate) fn documented() -> OpenApiRouter<Arc<Api>> {
+pub(crate) fn documented() -> OpenApiRouter<Arc<Shared>> {
     OpenApiRouter::new()
         .routes(routes!(list))
         .routes(routes!(follow))
@@ -140,7 +140,7 @@ fn is_kept(api: &Api, field: &'static str, from: Option<Sequence>) -> Result<(),
     )
 )]
 async fn list(
-    State(api): State<Arc<Api>>,
+    api: Api,
     uri: Uri,
     query: Result<Query<ListQuery>, QueryRejection>,
     caller: Option<Extension<Caller>>,
@@ -225,7 +225,7 @@ pub(crate) fn check_retained(api: &Api, sequence: Sequence) -> Result<(), ApiErr
     )
 )]
 async fn one_record(
-    State(api): State<Arc<Api>>,
+    api: Api,
     text: Result<Path<String>, PathRejection>,
     caller: Option<Extension<Caller>>,
     topics: Option<Extension<Topics>>,
@@ -264,7 +264,7 @@ async fn one_record(
     )
 )]
 async fn one_vertex(
-    State(api): State<Arc<Api>>,
+    api: Api,
     place: Result<Path<(String, String)>, PathRejection>,
     caller: Option<Extension<Caller>>,
     topics: Option<Extension<Topics>>,
@@ -315,7 +315,7 @@ async fn one_vertex(
     )
 )]
 async fn follow(
-    State(api): State<Arc<Api>>,
+    api: Api,
     uri: Uri,
     query: Result<Query<FollowQuery>, QueryRejection>,
     caller: Option<Extension<Caller>>,
@@ -343,7 +343,7 @@ async fn follow(
         )
     })?;
     let follower = Follower {
-        api: Arc::clone(&api),
+        api: api.detached(),
         next: from,
         at_once: 1,
         topic,
@@ -374,7 +374,7 @@ async fn follow(
 
 /// One stream.
 struct Follower {
-    api: Arc<Api>,
+    api: Api,
     next: Sequence,
     /// The most records of the next read: as many as fill a piece, by the size of the last ones.
     at_once: usize,

@@ -9,7 +9,7 @@ use crate::{
     commit::WINDOW_PAYLOADS,
     naming::MAX_AHEAD_MS,
     payloads::{BINARY_BATCH, check_content_type, read_body},
-    request::Api,
+    request::WriteApi,
     writer::Writer,
 };
 use axum::{
@@ -41,7 +41,7 @@ fn parse(body: &[u8], now_ms: u64) -> Result<Vec<Payload>, String> {
 }
 
 pub(crate) async fn submit(
-    api: &Api,
+    api: &WriteApi,
     caller: Caller,
     writer: &Writer,
     request: Request,
@@ -50,11 +50,11 @@ pub(crate) async fn submit(
     check_content_type(&head.headers, &BINARY_BATCH)?;
     let mut charge = api.receiving.charge(caller);
     let body = read_body(&BINARY_BATCH, &head.headers, body, &mut charge).await?;
-    let payloads = parse(&body, api.ledger.time_ms()?).map_err(|why| {
+    let payloads = parse(&body, api.live.time_ms()?).map_err(|why| {
         ApiError::new(StatusCode::BAD_REQUEST, "bad_batch", why).fix("send the batch as JSON")
     })?;
     payloads.iter().try_for_each(|it| writer.check(it.topic.as_ref(), &it.data))?;
-    let results = api.ledger.submit_all(payloads, Duration::ZERO).await;
+    let results = api.live.submit_all(payloads, Duration::ZERO).await;
     results.into_iter().find_map(Result::err).map_or(Ok(StatusCode::ACCEPTED), Err)
 }
 

@@ -1,10 +1,13 @@
 //! The state of port 8080 that all paths share, and the caller of a request.
 
-use crate::{ApiBackend, ApiError, capacity::Capacity, parameters::number, streams::Streams};
+use crate::{
+    ApiError, ReadBackend, WriteBackend, capacity::Capacity, parameters::number, streams::Streams,
+};
 use axum::{
     Extension,
     body::Body,
-    http::{HeaderValue, header},
+    extract::FromRequestParts,
+    http::{Extensions, HeaderValue, header, request::Parts},
     response::{IntoResponse, Response},
 };
 use cretoai_client::LARGEST_ANSWER;
@@ -12,7 +15,9 @@ pub use cretoai_control::clock::unix_ms;
 use cretoai_serve::{Budget, Caller};
 use serde::Serialize;
 use std::{
+    convert::Infallible,
     net::{IpAddr, Ipv4Addr},
+    ops::Deref,
     sync::{Arc, atomic::AtomicU64},
     time::Duration,
 };
@@ -27,9 +32,86 @@ const WAITING: usize = 256 << 20;
 /// Bytes of answers that their readers have not read yet. The largest answer has room.
 const ANSWERING: usize = LARGEST_ANSWER;
 
-/// The state of port 8080.
+/// Returns the backends for a request with these extensions. A history reader has none for writes.
+pub(crate) type OpenBackends =
+    Box<dyn Fn(&Extensions) -> (Arc<dyn ReadBackend>, Option<Arc<dyn WriteBackend>>) + Send + Sync>;
+
+/// The context of one request: its backends, and the state that all requests share.
+#[derive(Clone)]
 pub(crate) struct Api {
-    pub(crate) ledger: Arc<dyn ApiBackend>,
+    shared: Arc<Shared>,
+    pub(crate) ledger: Arc<dyn ReadBackend>,
+    pub(crate) writes: Option<Arc<dyn WriteBackend>>,
+}
+
+impl Api {
+    pub(crate) fn open(shared: &Arc<Shared>, request: &Extensions) -> Self {
+        let (ledger, writes) = (shared.open)(request);
+        Self { shared: Arc::clone(shared), ledger, writes }
+    }
+
+    /// Returns the context for a streamed body, which outlives its request. All streams count as
+    /// one caller, and see the archive as it grows.
+    pub(crate) fn detached(&self) -> Self {
+        Self::open(&self.shared, &Extensions::new())
+    }
+}
+
+impl Deref for Api {
+    type Target = Shared;
+
+    fn deref(&self) -> &Shared {
+        &self.shared
+    }
+}
+
+impl FromRequestParts<Arc<Shared>> for Api {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(
+        parts: &mut Parts,
+        shared: &Arc<Shared>,
+    ) -> Result<Self, Infallible> {
+        Ok(Self::open(shared, &parts.extensions))
+    }
+}
+
+/// The context of a request that needs the running chain.
+pub(crate) struct WriteApi {
+    api: Api,
+    pub(crate) live: Arc<dyn WriteBackend>,
+}
+
+impl WriteApi {
+    pub(crate) fn open(shared: &Arc<Shared>, request: &Extensions) -> Result<Self, ApiError> {
+        let api = Api::open(shared, request);
+        let live = api
+            .writes
+            .clone()
+            .ok_or_else(|| ApiError::no_such_path("reads of archived records"))?;
+        Ok(Self { api, live })
+    }
+}
+
+impl Deref for WriteApi {
+    type Target = Api;
+
+    fn deref(&self) -> &Api {
+        &self.api
+    }
+}
+
+impl FromRequestParts<Arc<Shared>> for WriteApi {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, shared: &Arc<Shared>) -> Result<Self, ApiError> {
+        Self::open(shared, &parts.extensions)
+    }
+}
+
+/// The state of port 8080.
+pub(crate) struct Shared {
+    open: OpenBackends,
     default_wait_ms: u64,
     pub(crate) receiving: Arc<Budget>,
     pub(crate) waiting: Arc<Budget>,
@@ -44,10 +126,10 @@ pub(crate) struct Api {
     pub(crate) is_monitored: std::sync::atomic::AtomicBool,
 }
 
-impl Api {
-    pub(crate) fn new(ledger: Arc<dyn ApiBackend>, default_wait_ms: u64) -> Self {
+impl Shared {
+    pub(crate) fn new(open: OpenBackends, default_wait_ms: u64) -> Self {
         Self {
-            ledger,
+            open,
             default_wait_ms: default_wait_ms.min(MAX_WAIT_MS),
             receiving: Budget::new(RECEIVING),
             waiting: Budget::new(WAITING),

@@ -1,17 +1,22 @@
 //! The router of port 8080: all paths together, with their document.
 
 use crate::{
-    ApiBackend, ApiError, Description, Layered, anchor_log, anchors, batch, caching::marked,
+    ApiError, Backends, Description, Layered, ReadBackend, anchor_log, anchors, batch,
+    caching::marked,
     entry_stream, epochs, event, evidence, extracts, intake, is_intake_path, lookup, openapi, page,
-    proposals, receipts, records, request::Api, search, sources, submit,
+    proposals, receipts, records,
+    request::{Api, OpenBackends, Shared, WriteApi},
+    search, sources, submit,
 };
 use axum::{
     Json, Router,
-    extract::{Request, State},
+    extract::Request,
+    http::Extensions,
     response::{IntoResponse, Response},
 };
 use cretoai_client::api::NodeStatus;
 use cretoai_control::report::NodeReport;
+use futures::{FutureExt, future::ready};
 use std::sync::Arc;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
@@ -26,22 +31,35 @@ const PATHS: &str = "POST /v1/payloads, POST /v1/payloads:batch, GET /v1/payload
 
 /// The router of port 8080. `default_wait_ms` is how long a submission waits for its outcome unless
 /// it says otherwise.
-pub fn router(
-    ledger: Arc<dyn ApiBackend>,
+///
+/// `open` returns the backends for a request, whose extensions name its caller. Streamed bodies
+/// call it with empty extensions.
+pub fn api_router(
+    open: impl Fn(&Extensions) -> Backends + Send + Sync + 'static,
     default_wait_ms: u64,
     description: Description,
 ) -> Layered {
     let paths = openapi::with_documents(documented(), description).merge(page::router());
-    layered(paths, Api::new(ledger, default_wait_ms))
+    let open: OpenBackends = Box::new(move |request| {
+        let Backends { reads, writes } = open(request);
+        (reads, Some(writes))
+    });
+    layered(paths, Shared::new(open, default_wait_ms))
 }
 
-/// As [`router()`], for a server that only gateways call. It leaves out the explorer and Swagger UI,
-/// which add over 4 MB to a binary.
-pub fn internal_router(ledger: Arc<dyn ApiBackend>) -> Layered {
-    layered(documented().into(), Api::new(ledger, 0))
+/// As [`api_router`], for a history reader. Routes that need a [`crate::WriteBackend`] return 404.
+pub fn read_router(
+    open: impl Fn(&Extensions) -> Arc<dyn ReadBackend> + Send + Sync + 'static,
+) -> Layered {
+    undocumented_router(Box::new(move |request| (open(request), None)))
 }
 
-fn documented() -> OpenApiRouter<Arc<Api>> {
+/// Leaves out the explorer and Swagger UI, which add over 4 MB to a binary.
+pub(crate) fn undocumented_router(open: OpenBackends) -> Layered {
+    layered(documented().into(), Shared::new(open, 0))
+}
+
+fn documented() -> OpenApiRouter<Arc<Shared>> {
     OpenApiRouter::new()
         .merge(submit::documented())
         .merge(batch::documented())
@@ -62,22 +80,26 @@ fn documented() -> OpenApiRouter<Arc<Api>> {
         .routes(routes!(status))
 }
 
-fn layered(paths: Router<Arc<Api>>, api: Api) -> Layered {
-    let api = Arc::new(api);
+fn layered(paths: Router<Arc<Shared>>, shared: Shared) -> Layered {
+    let shared = Arc::new(shared);
     let paths = paths
         .fallback(async |api, request| unrouted(api, request, ApiError::no_such_path(PATHS)))
         .method_not_allowed_fallback(async |api, request| {
             unrouted(api, request, ApiError::wrong_method(PATHS))
         })
-        .with_state(Arc::clone(&api));
+        .with_state(Arc::clone(&shared));
     // Single submissions are most requests, and need nothing of axum's routing and extractors.
-    let submit = move |request| submit::submit(State(Arc::clone(&api)), request);
+    let submit = move |request: Request| match WriteApi::open(&shared, request.extensions()) {
+        Ok(api) => submit::submit(api, request).left_future(),
+        Err(error) => ready(error.into_response()).right_future(),
+    };
     Layered::from(paths).within(marked).with_shortcut(submit::is_submission, submit)
 }
 
 /// A shipper with a wrong URL or method loses its events too.
-fn unrouted(State(api): State<Arc<Api>>, request: Request, error: ApiError) -> Response {
-    match api.ledger.intake_metrics().filter(|_| is_intake_path(request.uri().path())) {
+fn unrouted(api: Api, request: Request, error: ApiError) -> Response {
+    let metrics = api.writes.as_ref().and_then(|writes| writes.intake_metrics());
+    match metrics.filter(|_| is_intake_path(request.uri().path())) {
         Some(metrics) => metrics.refuse(&request, error),
         None => error.into_response(),
     }
@@ -93,6 +115,6 @@ fn unrouted(State(api): State<Arc<Api>>, request: Request, error: ApiError) -> R
             body = NodeStatus),
     ),
 )]
-async fn status(State(api): State<Arc<Api>>) -> Json<NodeReport> {
+async fn status(api: Api) -> Json<NodeReport> {
     Json(api.ledger.report())
 }

@@ -8,11 +8,10 @@ use crate::{
     filter::{Filter, bad, hidden_topic},
     openapi::Refusal,
     parameters::{LARGEST, number, period, sequence},
-    request::{Api, unix_ms},
+    request::{Api, Shared, unix_ms},
 };
 use axum::{
     Extension,
-    extract::State,
     http::{StatusCode, Uri},
     response::Response,
 };
@@ -29,7 +28,7 @@ use utoipa_axum::{router::OpenApiRouter, routes};
 const MAX_LIMIT: u64 = 1_000;
 pub(crate) const FUTURE_WARNING: &str = "the period starts in the future";
 
-pub(crate) fn documented() -> OpenApiRouter<Arc<Api>> {
+pub(crate) fn documented() -> OpenApiRouter<Arc<Shared>> {
     OpenApiRouter::new().routes(routes!(search_entries))
 }
 
@@ -77,7 +76,7 @@ fn digest_warning(topic: &str, first: Option<u64>) -> String {
 
 impl Api {
     pub(crate) fn rules(&self) -> Rules {
-        self.ledger.intake_rules().unwrap_or_default()
+        self.writes.as_ref().and_then(|writes| writes.intake_rules()).unwrap_or_default()
     }
 
     pub(crate) async fn find(&self, search: &Search) -> Result<Found, ApiError> {
@@ -174,7 +173,7 @@ impl Api {
     )
 )]
 async fn search_entries(
-    State(api): State<Arc<Api>>,
+    api: Api,
     uri: Uri,
     caller: Option<Extension<Caller>>,
     rights: Option<Extension<Topics>>,

@@ -1,21 +1,21 @@
 //! Topics and senders, with their counts and the time last seen.
 
 use crate::{
-    ApiBackend, ApiError, Search, Topics,
+    ApiError, ReadBackend, Search, Topics,
     filter::{Filter, bad},
     openapi::Refusal,
     parameters::{LARGEST, number, period, sequence},
-    request::{Api, unix_ms},
+    request::{Api, Shared, unix_ms},
     search::FUTURE_WARNING,
 };
-use axum::{Extension, extract::State, http::Uri, response::Response};
+use axum::{Extension, http::Uri, response::Response};
 use cretoai_entry::{ExpectedSender, SourceList};
 use cretoai_search::Census;
 use cretoai_serve::Caller;
 use std::{collections::BTreeSet, num::NonZeroU64, sync::Arc};
 use utoipa_axum::{router::OpenApiRouter, routes};
 
-pub(crate) fn documented() -> OpenApiRouter<Arc<Api>> {
+pub(crate) fn documented() -> OpenApiRouter<Arc<Shared>> {
     OpenApiRouter::new().routes(routes!(list_sources))
 }
 
@@ -23,8 +23,9 @@ pub(crate) fn documented() -> OpenApiRouter<Arc<Api>> {
 ///
 /// # Errors
 /// Those of a search.
-pub async fn check_sender(
-    ledger: &dyn ApiBackend,
+pub async fn sender_state(
+    ledger: &dyn ReadBackend,
+    now_ms: u64,
     sender: &str,
     interval_ms: u64,
     rights: Option<&Topics>,
@@ -41,7 +42,7 @@ pub async fn check_sender(
     };
     let last =
         if search.from > search.to { None } else { ledger.search(search).await?.entries.pop() };
-    let (last_ms, now_ms) = (last.map(|entry| entry.time_ms), ledger.time_ms()?);
+    let last_ms = last.map(|entry| entry.time_ms);
     let silent = last_ms.is_none_or(|last_ms| now_ms.saturating_sub(last_ms) > interval_ms);
     Ok(ExpectedSender { sender: sender.into(), interval_ms, last_ms, silent })
 }
@@ -85,7 +86,7 @@ async fn count(
     )
 )]
 async fn list_sources(
-    State(api): State<Arc<Api>>,
+    api: Api,
     uri: Uri,
     caller: Option<Extension<Caller>>,
     rights: Option<Extension<Topics>>,
@@ -116,7 +117,10 @@ async fn list_sources(
         if search.sender.as_ref().is_some_and(|wanted| wanted != sender) {
             continue;
         }
-        let checked = check_sender(&*api.ledger, sender, *interval_ms, rights.as_deref()).await?;
+        let now_ms =
+            api.writes.as_ref().map_or_else(|| Ok(unix_ms()), |writes| writes.time_ms())?;
+        let checked =
+            sender_state(&*api.ledger, now_ms, sender, *interval_ms, rights.as_deref()).await?;
         // A caller does not learn who writes to other topics.
         if rights.is_none() || checked.last_ms.is_some() {
             list.expected.push(checked);

@@ -11,12 +11,12 @@ use crate::{
     outcomes::{early, expired, late, maybe_pruned, not_kept, undecided},
     parameters::permitted_topic,
     payloads::{JSON, PAYLOAD, read_announced},
-    request::Api,
+    request::{Shared, WriteApi},
     writer::Writer,
 };
 use axum::{
     body::Body,
-    extract::{Request, State},
+    extract::Request,
     http::{HeaderValue, Method, StatusCode, header},
     response::{IntoResponse, Response},
 };
@@ -41,11 +41,11 @@ const RESPONSE_BYTES: usize = 512;
 pub(crate) type Settled = Result<(StatusCode, PayloadStatus), ApiError>;
 
 /// The path with its document.
-pub(crate) fn documented() -> OpenApiRouter<Arc<Api>> {
+pub(crate) fn documented() -> OpenApiRouter<Arc<Shared>> {
     OpenApiRouter::new().routes(routes!(submit))
 }
 
-impl Api {
+impl WriteApi {
     async fn respond(&self, head: Head) -> Result<Response, ApiError> {
         let Head { caller, writer, wait, prefix, form, announced, body } = head;
         let mut charge = self.receiving.charge(caller);
@@ -56,13 +56,13 @@ impl Api {
         let (now_ms, topic, naming, data) = match form {
             Some((topic, naming)) => {
                 writer.check(topic.as_ref(), &data)?;
-                (self.ledger.time_ms()?, topic, naming, data)
+                (self.live.time_ms()?, topic, naming, data)
             }
             None => {
                 let one = json::object(&data);
                 drop(data);
                 let bad = |why| bad_payload("data", format!("the body is not a payload: {why}"));
-                let (one, now_ms) = (one.map_err(bad)?, self.ledger.time_ms()?);
+                let (one, now_ms) = (one.map_err(bad)?, self.live.time_ms()?);
                 let (topic, naming, data) = unpacked(one, &writer, now_ms)?;
                 (now_ms, topic, naming, data)
             }
@@ -93,7 +93,7 @@ impl Api {
         wait: Duration,
     ) -> Vec<Settled> {
         let arrived = Instant::now();
-        let (mut charge, overhead) = (self.waiting.charge(caller), self.ledger.overhead());
+        let (mut charge, overhead) = (self.waiting.charge(caller), self.live.overhead());
         let (mut in_time, mut late) = (Vec::with_capacity(batch.len()), Vec::new());
         // The ledger gets the payloads that may be in time, and only their names stay here.
         let take = |one: BatchedPayload| -> Result<Option<Naming>, ApiError> {
@@ -107,7 +107,7 @@ impl Api {
             Ok(Some(naming))
         };
         let taken: Vec<_> = batch.into_iter().map(take).collect();
-        let (submitted, late) = join(self.ledger.submit_all(in_time, wait), join_all(late)).await;
+        let (submitted, late) = join(self.live.submit_all(in_time, wait), join_all(late)).await;
         let namings = taken.iter().flatten().flatten().copied();
         let conclude = |(naming, submitted): (Naming, Result<Submitted, ApiError>)| async move {
             self.conclude(arrived, naming, submitted?).await
@@ -134,12 +134,12 @@ impl Api {
     ) -> Settled {
         let arrived = Instant::now();
         let mut charge = self.waiting.charge(caller);
-        let payload = held(&mut charge, self.ledger.overhead(), topic, naming, data)?;
+        let payload = held(&mut charge, self.live.overhead(), topic, naming, data)?;
         if naming.valid_until_ms <= now_ms {
             // This is rare, and would take most of the room of each submission.
             return Box::pin(self.earlier(payload, naming, now_ms)).await;
         }
-        let submitted = self.ledger.submit(payload, wait).await?;
+        let submitted = self.live.submit(payload, wait).await?;
         self.conclude(arrived, naming, submitted).await
     }
 
@@ -181,7 +181,7 @@ impl Api {
 
     /// The place where a payload executed, for a client that submitted it once more.
     async fn first(&self, id: Hash, naming: Naming) -> Result<Option<Place>, ApiError> {
-        Ok(match self.ledger.lookup_retry(id, naming.valid_until_ms).await? {
+        Ok(match self.ledger.lookup(id, Some(naming.valid_until_ms)).await?.found() {
             Some(Lookup::Final { place, .. }) if place.outcome == Outcome::Executed => {
                 Some(repeated(place))
             }
@@ -196,7 +196,7 @@ impl Api {
         let status = self.ledger.status();
         let chain_id: Option<Hash> = status.chain_id.and_then(|id| id.parse().ok());
         let chain_id = chain_id.ok_or_else(|| ApiError::internal("the chain id is missing"))?;
-        let older_id = self.ledger.older_id(&payload).await?;
+        let older_id = self.live.older_id(&payload).await?;
         let id = older_id.unwrap_or_else(|| payload.id(chain_id));
         let late = late(&id, naming, now_ms, status.sequence);
         let named = |status: PayloadStatus| status.named(naming.key, naming.valid_until_ms);
@@ -206,8 +206,8 @@ impl Api {
             return Ok(executed(place));
         }
         // A payload that executes after this question is found by the lookup.
-        let is_too_late = self.ledger.is_too_late(payload).await?;
-        let place = match self.ledger.lookup_retry(id, naming.valid_until_ms).await? {
+        let is_too_late = self.live.is_too_late(payload).await?;
+        let place = match self.ledger.lookup(id, Some(naming.valid_until_ms)).await?.found() {
             Some(Lookup::Pending) => {
                 return Ok((StatusCode::ACCEPTED, named(PayloadStatus::pending(&id))));
             }
@@ -318,10 +318,7 @@ fn repeated(place: Place) -> Place {
         Refusal<415>, Refusal<429>, Refusal<500>, Refusal<503>, Refusal<507>,
     )
 )]
-pub(crate) fn submit(
-    State(api): State<Arc<Api>>,
-    request: Request,
-) -> impl Future<Output = Response> {
+pub(crate) fn submit(api: WriteApi, request: Request) -> impl Future<Output = Response> {
     // An `async fn` would hold a copy of the request for as long as its client waits.
     let head = Head::read(&api, request);
     async move {
@@ -330,7 +327,7 @@ pub(crate) fn submit(
             Err(error) => Err(error),
         };
         let mut response = response.unwrap_or_else(|error| {
-            api.ledger.count_refusal();
+            api.live.count_refusal();
             error.into_response()
         });
         add_defaults(response.headers_mut());

@@ -4,7 +4,10 @@
 //! the caller's. A node makes an exception for a request that is marked with [`RELAYED`], and
 //! accepts a sender only from an [`AuthenticatedGateway`].
 
-use crate::{ApiError, Topics, request::Api};
+use crate::{
+    ApiError, Topics,
+    request::{Shared, WriteApi},
+};
 use axum::{
     extract::FromRequestParts,
     http::{HeaderName, StatusCode, request::Parts},
@@ -12,7 +15,7 @@ use axum::{
 use cretoai_entry::{ANONYMOUS, Stored};
 use cretoai_intake::Rules;
 use cretoai_types::Topic;
-use std::{convert::Infallible, sync::Arc};
+use std::sync::Arc;
 
 /// The header with which a gateway passes the entries of its intake to a node.
 pub const RELAYED: HeaderName = HeaderName::from_static("x-creto-relayed-entries");
@@ -38,24 +41,24 @@ pub(crate) struct Writer {
     relay: Relay,
 }
 
-impl FromRequestParts<Arc<Api>> for Writer {
-    type Rejection = Infallible;
+impl FromRequestParts<Arc<Shared>> for Writer {
+    type Rejection = ApiError;
 
-    async fn from_request_parts(parts: &mut Parts, api: &Arc<Api>) -> Result<Self, Infallible> {
-        Ok(Self::of(parts, api))
+    async fn from_request_parts(parts: &mut Parts, shared: &Arc<Shared>) -> Result<Self, ApiError> {
+        Ok(Self::of(parts, &WriteApi::open(shared, &parts.extensions)?))
     }
 }
 
 impl Writer {
-    pub(crate) fn of(parts: &Parts, api: &Api) -> Self {
-        let is_marked = api.ledger.accepts_relayed_entries() && parts.headers.contains_key(RELAYED);
+    pub(crate) fn of(parts: &Parts, api: &WriteApi) -> Self {
+        let is_marked = api.live.accepts_relayed_entries() && parts.headers.contains_key(RELAYED);
         let relay = match (is_marked, parts.extensions.get::<AuthenticatedGateway>()) {
             (false, _) => Relay::No,
             (true, None) => Relay::Unauthenticated,
             (true, Some(_)) => Relay::Authenticated,
         };
         let topics = parts.extensions.get::<Topics>().cloned();
-        Self { topics, rules: api.ledger.intake_rules(), relay }
+        Self { topics, rules: api.live.intake_rules(), relay }
     }
 
     /// Whether the request relays entries, and may write to any topic.

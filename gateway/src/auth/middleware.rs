@@ -9,7 +9,7 @@ use super::{
     rejection::{Check, LogThrottle, Rejection},
     tokens::Tokens,
 };
-use crate::{client, kept::Kept, metrics::Metrics};
+use crate::{kept::Kept, metrics::Metrics};
 use axum::{
     body::{Body, to_bytes},
     extract::Request,
@@ -204,7 +204,7 @@ async fn admit_and_serve(guard: &Arc<Guard>, api: Layered, mut request: Request)
     let admitted = guard.admit(&mut request);
     let access = guard.access_log.then(|| Access::of(&request, client)).flatten();
     let response = match admitted {
-        Ok(()) => client::serve(address(&request), api, request).await,
+        Ok(()) => api.answer(request).await,
         Err(error) => {
             let error = error.header(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
             if is_intake_path(request.uri().path()) {

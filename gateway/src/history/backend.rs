@@ -2,26 +2,22 @@
 
 use super::{HistoryClient, client::unavailable};
 use crate::quorum::{
-    backend::QuorumBackend,
+    backend::{Proved, QuorumBackend},
     extracts::{page_path, parse_page},
 };
 use cretoai_client::{
-    Server,
-    api::{EvidenceList, NodeStatus, RecordPage, VertexView},
+    api::{NodeStatus, RecordPage, VertexView},
     encoded,
 };
 use cretoai_entry::SourceList;
-use cretoai_http_api::{
-    Answer, ApiBackend, ApiError, Found, IntakeMetrics, Lookup, Search, Submitted,
-};
-use cretoai_intake::Rules;
+use cretoai_http_api::{Answer, ApiError, Found, Located, ReadBackend, Search, unknown_payload};
 use cretoai_types::{
-    Epoch, EpochStep, Hash, Height, NodeId, Payload, Proposal, Receipt, Sequence, SignedGenesis,
-    Topic, decode,
+    Epoch, EpochStep, Hash, Height, NodeId, Proposal, Receipt, Sequence, SignedGenesis, Topic,
+    decode,
 };
 use cretoai_verify::extract::{Cursor, Page, Scope};
-use futures::{FutureExt, future::BoxFuture};
-use std::{num::NonZeroU64, sync::Arc, time::Duration};
+use futures::FutureExt;
+use std::{num::NonZeroU64, sync::Arc};
 use tokio::sync::watch;
 
 #[derive(Clone)]
@@ -58,7 +54,7 @@ impl TieredBackend {
     }
 }
 
-impl ApiBackend for TieredBackend {
+impl ReadBackend for TieredBackend {
     fn search(&self, search: Search) -> Answer<'_, Found> {
         async move { self.route(|boundary| self.find_entries(&search, boundary.0)).await }.boxed()
     }
@@ -67,23 +63,23 @@ impl ApiBackend for TieredBackend {
         async move { self.route(|it| self.count_sources(&search, interval_ms, it.0)).await }.boxed()
     }
 
-    fn lookup(&self, id: Hash) -> Answer<'_, Option<Lookup>> {
-        self.find_payload(id, None).boxed()
-    }
-
-    fn lookup_retry(&self, id: Hash, valid_until_ms: u64) -> Answer<'_, Option<Lookup>> {
-        self.find_payload(id, Some(valid_until_ms)).boxed()
+    fn lookup(&self, id: Hash, valid_until_ms: Option<u64>) -> Answer<'_, Located> {
+        async move {
+            let found = self.find_payload(id, valid_until_ms).await?;
+            Ok(found.map_or_else(|| Located::Absent(unknown_payload(self, &id)), Located::Found))
+        }
+        .boxed()
     }
 
     fn receipt(&self, id: Hash) -> Answer<'_, Box<Receipt>> {
         async move {
-            match self.live.receipt(id).await {
-                Err(error) if error.code() == "unknown_payload" => {}
-                result => return result,
-            }
-            let response =
-                self.archived_payload(&format!("/v1/receipts/{id}?form=short"), None).await?;
-            let bytes = response.ok_or_else(|| self.unknown_payload(&id))?.octets();
+            let searched = match self.live.proof(id).await? {
+                Proved::Receipt(receipt) => return Ok(receipt),
+                Proved::Absent { since } => since,
+            };
+            let path = format!("/v1/receipts/{id}?form=short");
+            let response = self.archived_payload(&path, searched, None).await?;
+            let bytes = response.ok_or_else(|| unknown_payload(self, &id))?.octets();
             Receipt::decode(&bytes.map_err(unavailable)?).map(Box::new).map_err(unavailable)
         }
         .boxed()
@@ -199,10 +195,6 @@ impl ApiBackend for TieredBackend {
         Ok(self.live.first()?.min(Sequence(self.history.range().map_or(1, |range| range.first))))
     }
 
-    fn pruned(&self) -> Result<Option<Sequence>, ApiError> {
-        Ok(Some(self.first()?).filter(|first| first.0 > 1))
-    }
-
     fn pruned_error(&self, field: &'static str, first: Sequence) -> ApiError {
         match self.history.range() {
             Some(mut range) => {
@@ -219,52 +211,8 @@ impl ApiBackend for TieredBackend {
         NodeStatus { first, ..status }
     }
 
-    fn time_ms(&self) -> Result<u64, ApiError> {
-        self.live.time_ms()
-    }
-
-    fn is_too_late(&self, payload: Payload) -> Answer<'_, bool> {
-        self.live.is_too_late(payload)
-    }
-
-    fn submit(&self, payload: Payload, wait: Duration) -> Answer<'_, Submitted> {
-        self.live.submit(payload, wait)
-    }
-
-    fn submit_all(
-        &self,
-        payloads: Vec<Payload>,
-        wait: Duration,
-    ) -> BoxFuture<'_, Vec<Result<Submitted, ApiError>>> {
-        self.live.submit_all(payloads, wait)
-    }
-
-    fn commit<'a>(&'a self, payloads: &'a [Payload], timeout: Duration) -> Answer<'a, Vec<Hash>> {
-        self.live.commit(payloads, timeout)
-    }
-
-    fn intake_rules(&self) -> Option<Rules> {
-        self.live.intake_rules()
-    }
-
-    fn intake_metrics(&self) -> Option<&IntakeMetrics> {
-        self.live.intake_metrics()
-    }
-
-    fn overhead(&self) -> usize {
-        self.live.overhead()
-    }
-
-    fn anchor_log(&self) -> Option<&Server> {
-        self.live.anchor_log()
-    }
-
     fn genesis(&self) -> Result<Vec<u8>, ApiError> {
         self.live.genesis()
-    }
-
-    fn older_id<'a>(&'a self, payload: &'a Payload) -> Answer<'a, Option<Hash>> {
-        self.live.older_id(payload)
     }
 
     fn epochs(&self, from: Epoch) -> Answer<'_, Vec<EpochStep>> {
@@ -273,9 +221,5 @@ impl ApiBackend for TieredBackend {
 
     fn newest(&self) -> Result<watch::Receiver<Option<Sequence>>, ApiError> {
         self.live.newest()
-    }
-
-    fn evidence(&self, first: usize, count: usize) -> Answer<'_, EvidenceList> {
-        self.live.evidence(first, count)
     }
 }

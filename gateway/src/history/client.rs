@@ -4,7 +4,7 @@ use crate::quorum::backend::QuorumBackend;
 use cretoai_client::{Answer, Error, Server};
 use cretoai_control::{keys::SecretKey, tls::Expect};
 use cretoai_http_api::{
-    ApiBackend, ApiError,
+    ApiError, ReadBackend,
     history::{HistoryFault, HistoryRange},
 };
 use cretoai_types::Sequence;

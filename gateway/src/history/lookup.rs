@@ -2,9 +2,8 @@
 
 use super::{TieredBackend, backend::has_code, client::unavailable};
 use cretoai_client::{Answer, api::PayloadStatus};
-use cretoai_http_api::{ApiBackend, ApiError, Lookup};
+use cretoai_http_api::{ApiError, Lookup, ReadBackend};
 use cretoai_types::{Hash, Sequence, VALIDITY_WINDOW_MS};
-use std::sync::atomic::Ordering;
 
 impl TieredBackend {
     pub(super) async fn find_payload(
@@ -12,11 +11,13 @@ impl TieredBackend {
         id: Hash,
         valid_until_ms: Option<u64>,
     ) -> Result<Option<Lookup>, ApiError> {
-        if let Some(found) = self.live.lookup(id).await? {
-            return Ok(Some(found));
+        let searched = self.live.find_payload(id).await?;
+        if searched.found.is_some() {
+            return Ok(searched.found);
         }
         let path = format!("/v1/payloads/{id}");
-        let Some(response) = self.archived_payload(&path, valid_until_ms).await? else {
+        let Some(response) = self.archived_payload(&path, searched.since, valid_until_ms).await?
+        else {
             return Ok(None);
         };
         if let Some(place) = response.place().filter(|_| !response.status.is_success()) {
@@ -32,13 +33,13 @@ impl TieredBackend {
     }
 
     /// Asks the reader for a payload that the nodes do not know, unless they have all records in
-    /// which it can have executed.
+    /// which it can have executed. Their lookup covered the records from `searched` on.
     pub(super) async fn archived_payload(
         &self,
         path: &str,
+        searched: Sequence,
         valid_until_ms: Option<u64>,
     ) -> Result<Option<Answer>, ApiError> {
-        let searched = Sequence(self.live.searched_since.load(Ordering::Relaxed));
         if searched > self.live.first()? {
             self.live.chain.learn_first().await;
         }

@@ -3,7 +3,7 @@
 use super::{TieredBackend, client::unavailable};
 use crate::quorum::search::{entries_path, sources_path};
 use cretoai_entry::{EntryPage, EntryView, SourceList};
-use cretoai_http_api::{ApiBackend, ApiError, Lookup};
+use cretoai_http_api::{ApiError, Lookup, ReadBackend};
 use cretoai_search::{Census, Fields, Found, Pager, Search};
 use cretoai_types::{Hash, Outcome, Payload};
 use std::num::NonZeroU64;
@@ -72,7 +72,7 @@ impl TieredBackend {
     }
 
     async fn executed(&self, id: Hash) -> Result<Option<Payload>, ApiError> {
-        Ok(match self.lookup(id).await? {
+        Ok(match self.find_payload(id, None).await? {
             Some(Lookup::Final { place, payload }) if place.outcome == Outcome::Executed => {
                 Some(payload)
             }

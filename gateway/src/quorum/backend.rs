@@ -12,7 +12,7 @@
 //! | records, proposals, vertices, evidence, searches, extracts | `w` nodes give the same answer |
 
 use super::{follower::Chain, members::Node};
-use crate::{client, metrics::Metrics};
+use crate::metrics::Metrics;
 use axum::http::StatusCode;
 use cretoai_client::{
     Naming, Submission,
@@ -21,21 +21,23 @@ use cretoai_client::{
 use cretoai_control::api::{PeerStatus, QuorumStatus, Role};
 use cretoai_entry::SourceList;
 use cretoai_http_api::{
-    Answer, ApiError, EPOCHS_BYTES, Found, IntakeMetrics, Ledger, Lookup, PAGE_PAYLOADS, Progress,
-    Search, Submitted,
+    Answer, ApiError, EPOCHS_BYTES, Found, IntakeMetrics, Located, Lookup, PAGE_PAYLOADS, Progress,
+    ReadBackend, Search, Submitted, WriteBackend,
 };
 use cretoai_intake::Rules;
+use cretoai_serve::Caller;
 use cretoai_types::{
     Epoch, EpochStep, Hash, Height, NodeId, Origin, Payload, Proposal, Receipt, Sequence,
     SignedGenesis, Topic, decode,
 };
 use cretoai_verify::extract::{Cursor, Page, Scope};
-use futures::FutureExt;
+use futures::{FutureExt, future::BoxFuture};
 use std::{
+    net::IpAddr,
     num::NonZeroU64,
     sync::{
         Arc,
-        atomic::{AtomicU64, AtomicUsize, Ordering},
+        atomic::{AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -52,39 +54,59 @@ const LAST_PAYLOADS: Duration = Duration::from_secs(3);
 /// go to, and a request to each.
 const OVERHEAD: usize = 16 << 10;
 
-/// A ledger that believes only equal answers of `w` nodes.
+/// A ledger that believes only equal answers of `w` nodes, as one request uses it.
+#[derive(Clone)]
 pub(crate) struct QuorumBackend {
     pub(crate) chain: Arc<Chain>,
     pub(super) metrics: Arc<Metrics>,
-    name: String,
-    genesis: Vec<u8>,
-    rules: Rules,
-    turn: AtomicUsize,
+    settings: Arc<Settings>,
+    turn: Arc<AtomicUsize>,
+    client: Option<IpAddr>,
+}
+
+/// The result of a lookup.
+pub(crate) struct Searched {
+    pub(crate) found: Option<Lookup>,
+    /// Whether any node named a position, even an unconfirmed one.
+    pub(super) has_position: bool,
+    /// If nothing was found, the first sequence that the lookup covered at `w` nodes.
+    pub(crate) since: Sequence,
+}
+
+/// The result of a request for a receipt.
+pub(crate) enum Proved {
+    Receipt(Box<Receipt>),
+    /// No record from `since` on has ordered the payload.
+    Absent {
+        since: Sequence,
+    },
+}
+
+/// The configuration of a [`QuorumBackend`].
+pub(crate) struct Settings {
+    /// The gateway's name in its status.
+    pub(crate) name: String,
+    /// The file of the chain's genesis.
+    pub(crate) genesis: Vec<u8>,
+    pub(crate) rules: Rules,
     pub(crate) anchor_log: Option<cretoai_client::Server>,
-    /// The first sequence that the latest unsuccessful lookup covered at `w` nodes.
-    pub(crate) searched_since: AtomicU64,
 }
 
 impl QuorumBackend {
-    /// `genesis` is the file of the chain's genesis.
-    pub(crate) fn new(
-        chain: Arc<Chain>,
-        metrics: Arc<Metrics>,
-        name: String,
-        genesis: Vec<u8>,
-        rules: Rules,
-    ) -> Self {
-        let turn = AtomicUsize::new(0);
-        Self {
-            chain,
-            metrics,
-            name,
-            genesis,
-            rules,
-            turn,
-            anchor_log: None,
-            searched_since: AtomicU64::new(1),
-        }
+    pub(crate) fn new(chain: Arc<Chain>, metrics: Arc<Metrics>, settings: Settings) -> Self {
+        Self { chain, metrics, settings: Arc::new(settings), turn: Arc::default(), client: None }
+    }
+
+    /// Returns a backend that names `client` to the nodes. They see all requests come from the
+    /// gateway's address, so one client could otherwise use up the limits of that address.
+    pub(crate) fn for_client(&self, client: Option<Caller>) -> Self {
+        Self { client: client.map(IpAddr::from), ..self.clone() }
+    }
+
+    /// Returns the refusal for a payload that `w` nodes lack in the records from `since` on.
+    fn absent(&self, id: &Hash, since: Sequence) -> ApiError {
+        let (unknown, since) = (ApiError::unknown_payload(id), since.max(self.chain.first()));
+        if since > Sequence(1) { unknown.for_want_of_records(since) } else { unknown }
     }
 
     /// The nodes in the order in which this request asks them. The next one begins elsewhere.
@@ -95,7 +117,7 @@ impl QuorumBackend {
     /// The nodes in the order of this turn, each asked for the request's client.
     pub(super) fn nodes_from(&self, turn: usize) -> Vec<Node> {
         let nodes = self.chain.nodes(turn);
-        let Some(client) = client::address() else { return nodes };
+        let Some(client) = self.client else { return nodes };
         let ask = |node: Node| Node { server: node.server.on_behalf_of(client), ..node };
         nodes.into_iter().map(ask).collect()
     }
@@ -108,7 +130,7 @@ impl QuorumBackend {
     }
 }
 
-impl Ledger for QuorumBackend {
+impl WriteBackend for QuorumBackend {
     fn time_ms(&self) -> Result<u64, ApiError> {
         self.ready()?;
         Ok(self.chain.head().map_or(0, |head| head.time_ms).max(self.chain.clock.time_ms()))
@@ -147,14 +169,48 @@ impl Ledger for QuorumBackend {
         self.commit_entries(payloads, timeout).boxed()
     }
 
+    fn intake_rules(&self) -> Option<Rules> {
+        Some(self.settings.rules.clone())
+    }
+
     fn intake_metrics(&self) -> Option<&IntakeMetrics> {
         Some(&self.metrics.intake)
     }
 
-    fn intake_rules(&self) -> Option<Rules> {
-        Some(self.rules.clone())
+    fn overhead(&self) -> usize {
+        OVERHEAD
     }
 
+    /// The genesis names the newest of the older chains alone. So a payload that any of them
+    /// ordered has the id in its record.
+    fn older_id<'a>(&'a self, payload: &'a Payload) -> Answer<'a, Option<Hash>> {
+        async move {
+            let is_older = |origin: &&Origin| payload.valid_until_ms < origin.time_ms;
+            let Some(origin) = self.chain.genesis.origin.as_ref().filter(is_older) else {
+                return Ok(None);
+            };
+            let recorded = self.recorded_id(payload).await;
+            Ok(Some(recorded.unwrap_or_else(|| payload.id(origin.chain_id))))
+        }
+        .boxed()
+    }
+
+    fn evidence(&self, first: usize, count: usize) -> Answer<'_, EvidenceList> {
+        async move {
+            let path = format!("/v1/evidence?from={first}");
+            let mut list: EvidenceList = self.read(&path, |list, _| Some(list)).await?;
+            list.items.truncate(count);
+            Ok(list)
+        }
+        .boxed()
+    }
+
+    fn anchor_log(&self) -> Option<&cretoai_client::Server> {
+        self.settings.anchor_log.as_ref()
+    }
+}
+
+impl ReadBackend for QuorumBackend {
     fn search(&self, search: Search) -> Answer<'_, Found> {
         self.find_entries(search).boxed()
     }
@@ -163,22 +219,33 @@ impl Ledger for QuorumBackend {
         self.count_sources(search, interval_ms).boxed()
     }
 
-    fn overhead(&self) -> usize {
-        OVERHEAD
+    fn lookup(&self, id: Hash, _: Option<u64>) -> Answer<'_, Located> {
+        async move {
+            let Searched { found, since, .. } = self.find_payload(id).await?;
+            Ok(found.map_or_else(|| Located::Absent(self.absent(&id, since)), Located::Found))
+        }
+        .boxed()
     }
 
-    fn lookup(&self, id: Hash) -> Answer<'_, Option<Lookup>> {
-        async move { Ok(self.search(id).await?.found) }.boxed()
-    }
-
-    fn unknown_payload(&self, id: &Hash) -> ApiError {
-        let unknown = ApiError::unknown_payload(id);
-        let since = self.chain.first().max(Sequence(self.searched_since.load(Ordering::Relaxed)));
-        if since > Sequence(1) { unknown.for_want_of_records(since) } else { unknown }
+    /// The refusal depends on what the nodes hold now, so this looks up an id that no payload has.
+    fn hidden_payload(&self, id: Hash) -> BoxFuture<'_, ApiError> {
+        async move {
+            match self.find_payload(Hash::of_bytes(&id.0)).await {
+                Ok(searched) => self.absent(&id, searched.since),
+                Err(error) => error,
+            }
+        }
+        .boxed()
     }
 
     fn receipt(&self, id: Hash) -> Answer<'_, Box<Receipt>> {
-        self.proof(id).boxed()
+        async move {
+            match self.proof(id).await? {
+                Proved::Receipt(receipt) => Ok(receipt),
+                Proved::Absent { since } => Err(self.absent(&id, since)),
+            }
+        }
+        .boxed()
     }
 
     fn proposal(&self, sequence: Sequence) -> Answer<'_, Option<Proposal>> {
@@ -192,10 +259,6 @@ impl Ledger for QuorumBackend {
 
     fn extract_page(&self, scope: Scope, cursor: Cursor) -> Answer<'_, Page> {
         self.agreed_page(scope, cursor).boxed()
-    }
-
-    fn anchor_log(&self) -> Option<&cretoai_client::Server> {
-        self.anchor_log.as_ref()
     }
 
     fn older_genesis(&self, chain_id: Hash) -> Answer<'_, Option<SignedGenesis>> {
@@ -295,21 +358,7 @@ impl Ledger for QuorumBackend {
     }
 
     fn genesis(&self) -> Result<Vec<u8>, ApiError> {
-        Ok(self.genesis.clone())
-    }
-
-    /// The genesis names the newest of the older chains alone. So a payload that any of them
-    /// ordered has the id in its record.
-    fn older_id<'a>(&'a self, payload: &'a Payload) -> Answer<'a, Option<Hash>> {
-        async move {
-            let is_older = |origin: &&Origin| payload.valid_until_ms < origin.time_ms;
-            let Some(origin) = self.chain.genesis.origin.as_ref().filter(is_older) else {
-                return Ok(None);
-            };
-            let recorded = self.recorded_id(payload).await;
-            Ok(Some(recorded.unwrap_or_else(|| payload.id(origin.chain_id))))
-        }
-        .boxed()
+        Ok(self.settings.genesis.clone())
     }
 
     fn epochs(&self, from: Epoch) -> Answer<'_, Vec<EpochStep>> {
@@ -320,24 +369,9 @@ impl Ledger for QuorumBackend {
         Ok(self.chain.first())
     }
 
-    fn pruned(&self) -> Result<Option<Sequence>, ApiError> {
-        let first = self.chain.first();
-        Ok((first > Sequence(1)).then_some(first))
-    }
-
     fn newest(&self) -> Result<watch::Receiver<Option<Sequence>>, ApiError> {
         self.ready()?;
         Ok(self.chain.newest())
-    }
-
-    fn evidence(&self, first: usize, count: usize) -> Answer<'_, EvidenceList> {
-        async move {
-            let path = format!("/v1/evidence?from={first}");
-            let mut list: EvidenceList = self.read(&path, |list, _| Some(list)).await?;
-            list.items.truncate(count);
-            Ok(list)
-        }
-        .boxed()
     }
 
     /// A gateway follows the chain without a vote, as a learner does.
@@ -354,7 +388,7 @@ impl Ledger for QuorumBackend {
             last_seen_ms: None,
         };
         NodeStatus {
-            name: self.name.clone(),
+            name: self.settings.name.clone(),
             role: Role::Learner,
             chain_id: Some(self.chain.id.to_string()),
             epoch: members.validators.epoch.0,

@@ -17,7 +17,7 @@ use crate::metrics::Metrics;
 use cretoai_client::api::{NodeStatus, OutcomeWord, Place, RecordPage, RecordView};
 use cretoai_http_api::PAGE_PAYLOADS;
 use cretoai_types::{
-    Epoch, EpochChain, EpochStep, Genesis, Hash, Member, NodeId, Sequence, Topic, believed, encode,
+    Epoch, EpochChain, EpochStep, Genesis, Hash, Member, NodeId, Sequence, Topic, believed,
 };
 use futures::future::join_all;
 use std::{
@@ -204,16 +204,7 @@ impl Chain {
     /// is one.
     pub(crate) fn epochs(&self, from: Epoch, bytes: usize) -> Vec<EpochStep> {
         let steps = self.trust().steps.clone();
-        let from = usize::try_from(from.0).unwrap_or(usize::MAX);
-        let (mut taken, mut found) = (0, Vec::new());
-        for step in steps.iter().skip(from) {
-            taken += encode(&**step).len();
-            if taken > bytes && !found.is_empty() {
-                break;
-            }
-            found.push(EpochStep::clone(step));
-        }
-        found
+        cretoai_http_api::epoch_page(steps.iter().map(Arc::as_ref), from, bytes)
     }
 
     /// The newest believed sequence; nothing once the gateway stops.

@@ -1,7 +1,7 @@
 //! Quorum reads of one payload: its position, and whether it can still execute.
 
 use super::{
-    backend::{NEXT, QuorumBackend, READ, submission},
+    backend::{NEXT, QuorumBackend, READ, Searched, submission},
     members::Node,
     read::{ROUND, ROUNDS, disagree},
     submit::repeat,
@@ -10,8 +10,8 @@ use super::{
 use axum::http::StatusCode;
 use cretoai_client::{agree, api::PayloadStatus};
 use cretoai_control::report::NodeReport;
-use cretoai_http_api::{ApiError, Ledger, Lookup};
-use cretoai_types::{Hash, Payload};
+use cretoai_http_api::{ApiError, Lookup, ReadBackend};
+use cretoai_types::{Hash, Payload, Sequence};
 use futures::{StreamExt, stream::FuturesUnordered};
 use std::{
     collections::BTreeMap,
@@ -28,13 +28,6 @@ const GRACE: Duration = Duration::from_millis(500);
 
 /// The bytes that nodes gave for a payload, by the id that they have in this chain.
 type Given = Mutex<BTreeMap<Hash, Payload>>;
-
-/// The result of a lookup.
-pub(super) struct Searched {
-    pub(super) found: Option<Lookup>,
-    /// Whether any node named a position, even an unconfirmed one.
-    pub(super) has_position: bool,
-}
 
 impl QuorumBackend {
     /// One node's knowledge of a payload. Its bytes are kept if they may be the payload's.
@@ -111,7 +104,7 @@ impl QuorumBackend {
     }
 
     /// Asks `w` nodes, which is enough for most lookups, and otherwise all of them.
-    pub(super) async fn search(&self, id: Hash) -> Result<Searched, ApiError> {
+    pub(crate) async fn find_payload(&self, id: Hash) -> Result<Searched, ApiError> {
         self.ready()?;
         let (given, newest) = (Given::default(), self.chain.sequence());
         let found = |known: Known| {
@@ -124,7 +117,7 @@ impl QuorumBackend {
                     given.remove(&own).map(|payload| Lookup::Final { place, payload })
                 }
             };
-            Searched { found, has_position: known != Known::Pending }
+            Searched { found, has_position: known != Known::Pending, since: self.chain.first() }
         };
         let (nodes, w) = (self.nodes(), self.chain.members().w());
         let ask = |nth: usize| {
@@ -140,8 +133,8 @@ impl QuorumBackend {
             match tally.verdict(round == ROUNDS) {
                 Some(Verdict::Found(known)) => return Ok(found(known)),
                 Some(Verdict::Absent { since }) => {
-                    self.searched_since.store(since, Ordering::Relaxed);
-                    return Ok(Searched { found: None, has_position: tally.has_position() });
+                    let (has_position, since) = (tally.has_position(), Sequence(since));
+                    return Ok(Searched { found: None, has_position, since });
                 }
                 None => sleep(ROUND).await,
             }

@@ -1,13 +1,13 @@
 //! Receipts, which the gateway verifies before it passes them on.
 
 use super::{
-    backend::{NEXT, QuorumBackend, READ},
+    backend::{NEXT, Proved, QuorumBackend, READ, Searched},
     follower::Chain,
     members::Node,
     read::disagree,
 };
 use cretoai_control::keys::MlDsa87;
-use cretoai_http_api::{ApiError, Ledger, Lookup};
+use cretoai_http_api::{ApiError, Lookup};
 use cretoai_types::{Epoch, Hash, Outcome, Receipt};
 use futures::{StreamExt, stream::FuturesUnordered};
 use std::sync::Arc;
@@ -55,7 +55,7 @@ impl QuorumBackend {
     /// late copy of a payload that had executed.
     async fn is_confirmed(&self, receipt: &Receipt) -> bool {
         let Ok(Some(Lookup::Final { place, .. } | Lookup::Void(place))) =
-            self.lookup(receipt.leaf.payload).await
+            self.find_payload(receipt.leaf.payload).await.map(|searched| searched.found)
         else {
             return false;
         };
@@ -69,7 +69,7 @@ impl QuorumBackend {
 
     /// A receipt that this gateway verified. A node that hangs does not hold the next one up. Only
     /// one answer is read at a time, because a receipt may be large.
-    pub(super) async fn proof(&self, id: Hash) -> Result<Box<Receipt>, ApiError> {
+    pub(crate) async fn proof(&self, id: Hash) -> Result<Proved, ApiError> {
         self.ready()?;
         let path = &format!("/v1/receipts/{id}?form=short");
         let ask = |node: Node| async move {
@@ -99,10 +99,10 @@ impl QuorumBackend {
                 None => {
                     let chain = Arc::clone(&self.chain);
                     match spawn_blocking(move || check(&chain, id, &answer.body)).await {
-                        Ok(Some(Checked::Final(receipt))) => return Ok(receipt),
+                        Ok(Some(Checked::Final(receipt))) => return Ok(Proved::Receipt(receipt)),
                         Ok(Some(Checked::Unconfirmed(receipt))) => {
                             if self.is_confirmed(&receipt).await {
-                                return Ok(receipt);
+                                return Ok(Proved::Receipt(receipt));
                             }
                         }
                         Ok(Some(Checked::Ahead)) => {
@@ -117,20 +117,21 @@ impl QuorumBackend {
             if unknown >= self.chain.members().w() && !waits && searched.is_none() {
                 // These nodes may be behind or pruned. A receipt proves itself, so the search
                 // continues if even one node names a position.
-                match self.search(id).await {
-                    Ok(result) if !result.has_position => return Err(self.unknown_payload(&id)),
-                    result => searched = Some(result.map(|result| result.found)),
+                match self.find_payload(id).await {
+                    Ok(Searched { has_position: false, since, .. }) => {
+                        return Ok(Proved::Absent { since });
+                    }
+                    result => searched = Some(result),
                 }
             }
         }
-        Err(match searched {
-            _ if waits || is_ahead => ApiError::receipt_not_ready(&id),
-            Some(Ok(Some(Lookup::Final { .. } | Lookup::Void(_)))) => {
-                ApiError::receipt_not_ready(&id)
-            }
-            Some(Ok(Some(Lookup::Pending) | None)) => self.unknown_payload(&id),
-            Some(Err(error)) => error,
-            None => disagree(),
-        })
+        if waits || is_ahead {
+            return Err(ApiError::receipt_not_ready(&id));
+        }
+        let Searched { found, since, .. } = searched.ok_or_else(disagree)??;
+        match found {
+            Some(Lookup::Final { .. } | Lookup::Void(_)) => Err(ApiError::receipt_not_ready(&id)),
+            Some(Lookup::Pending) | None => Ok(Proved::Absent { since }),
+        }
     }
 }

@@ -2,7 +2,7 @@
 //! created. The restore itself runs in the cluster and verifies everything again.
 
 use crate::access::{Scope, limited};
-use cretoai_backup::{
+use cretoai_bucket::{
     BackupError,
     bucket::Bucket,
     environment::Environment,

@@ -4,7 +4,7 @@
 //! after the disaster leaves a new seed, CA and backup key behind, which must not displace the saved
 //! ones unnoticed.
 
-use cretoai_backup::key::OLD_KEYS;
+use cretoai_bucket::key::OLD_KEYS;
 use cretoai_crds::client_list::{ClientList, LIST_KEY, SEED_KEY, list_secret, seed_secret};
 use k8s_openapi::api::core::v1::Secret;
 use kube::ResourceExt;

@@ -18,7 +18,7 @@ use crate::{
     error::Error,
     recovery_file::{RecoveryFile, failed},
 };
-use cretoai_backup::key::OLD_KEYS;
+use cretoai_bucket::key::OLD_KEYS;
 use cretoai_crds::{
     Backup, CretoCluster, GatewayTokens,
     client_list::{ClientList, LIST_KEY, SEED_KEY, TOKENS_KEY, list_secret, seed_secret},

@@ -10,7 +10,7 @@ use crate::{
     access::{Scope, limited},
     error::Error,
 };
-use cretoai_backup::{
+use cretoai_bucket::{
     BackupError, history::LATEST, key::VARIABLE as KEY, point::parse_timestamp, restore::open,
     timeline::Retained,
 };

@@ -1,24 +1,22 @@
 //! Port 8080 of a node: the API of `cretoai_http_api` over the node's own store. Callers may speak
 //! plain HTTP or TLS. Where the cluster has a gateway, `door` lets only that in.
 
-use super::{
-    ApiError, ServerState, door,
-    permits::{Permits, caller},
-};
+use super::{ApiError, ServerState, door, permits::Permits};
 use crate::{
     runtime::handle::{self, SubmitError, SubmitTicket, Unreadable},
     search::SearchIndex,
 };
+use axum::http::Extensions;
 use cretoai_client::api::{EvidenceList, NodeStatus, RecordPage, VertexView};
 use cretoai_control::report::NodeReport;
 use cretoai_entry::SourceList;
 use cretoai_http_api::{
-    Answer, Description, EPOCHS_BYTES, Found, IntakeMetrics, Layered, Ledger, Lookup, Progress,
-    Search, Submitted, router as serve,
+    Answer, Backends, Description, EPOCHS_BYTES, Found, IntakeMetrics, Layered, Located, Progress,
+    ReadBackend, Search, Submitted, WriteBackend, api_router, unknown_payload,
 };
 use cretoai_intake::Rules;
 use cretoai_ledger::{Receipted, RecordPager};
-use cretoai_serve::timeout_at;
+use cretoai_serve::{Caller, timeout_at};
 use cretoai_types::{
     Epoch, EpochStep, Hash, Height, NodeId, Payload, Proposal, Receipt, Sequence, SignedGenesis,
     Topic,
@@ -60,9 +58,18 @@ pub fn router_with(
     index: Option<Arc<SearchIndex>>,
 ) -> Layered {
     let permits = Permits::new(LOOKUPS);
-    let own = LocalBackend { server: Arc::clone(&server), permits, rules, index };
+    let own = LocalBackend {
+        server: Arc::clone(&server),
+        permits,
+        rules: rules.map(Arc::new),
+        index,
+        caller: None,
+    };
     let description = Description { title: "CretoAI node", tokens: false, rates: false };
-    let api = serve(Arc::new(own), default_wait_ms, description);
+    let open = move |request: &Extensions| {
+        Backends::of(LocalBackend { caller: request.get().copied(), ..own.clone() })
+    };
+    let api = api_router(open, default_wait_ms, description);
     api.within(move |api, request| door::guard(Arc::clone(&server), api, request))
 }
 
@@ -72,19 +79,23 @@ pub(super) async fn log(
     topic: &str,
     data: Vec<u8>,
 ) -> Result<(), ApiError> {
-    let own = LocalBackend { server, permits: Permits::new(1), rules: None, index: None };
+    let own =
+        LocalBackend { server, permits: Permits::new(1), rules: None, index: None, caller: None };
     let topic = Some(Topic::new(topic).map_err(|error| ApiError::internal(error.to_string()))?);
     let payload =
         Payload { key: rand::random(), valid_until_ms: own.time_ms()? + 10_000, topic, data };
     own.commit(&[payload], Duration::from_secs(5)).await.map(drop)
 }
 
-/// The node's own ledger.
+/// The node's own ledger, as one request uses it.
+#[derive(Clone)]
 struct LocalBackend {
     server: Arc<ServerState>,
     permits: Arc<Permits>,
-    rules: Option<Rules>,
+    rules: Option<Arc<Rules>>,
     index: Option<Arc<SearchIndex>>,
+    /// The address that reads and payloads are charged to. Streams have none.
+    caller: Option<Caller>,
 }
 
 impl LocalBackend {
@@ -107,7 +118,9 @@ impl LocalBackend {
         read: impl FnOnce(&dyn handle::NodeHandle) -> Result<T, Unreadable> + Send + 'static,
     ) -> Result<T, ApiError> {
         let ledger = self.ledger()?.clone();
-        let Ok(Some(permit)) = tokio::time::timeout(PERMIT_WAIT, self.permits.take()).await else {
+        let Ok(Some(permit)) =
+            tokio::time::timeout(PERMIT_WAIT, self.permits.take(self.caller)).await
+        else {
             return Err(ApiError::overloaded("too many lookups are queued at this node"));
         };
         // The permit is held until the read ends, even if the client has gone.
@@ -154,7 +167,7 @@ fn refused(error: SubmitError) -> ApiError {
     }
 }
 
-impl Ledger for LocalBackend {
+impl WriteBackend for LocalBackend {
     fn time_ms(&self) -> Result<u64, ApiError> {
         Ok(self.ledger()?.time_ms())
     }
@@ -180,7 +193,7 @@ impl Ledger for LocalBackend {
 
     fn submit(&self, payload: Payload, wait: Duration) -> Answer<'_, Submitted> {
         async move {
-            let ticket = self.ledger()?.submit(payload, caller());
+            let ticket = self.ledger()?.submit(payload, self.caller);
             self.server.metrics.payloads_accepted.inc_by(ticket.is_ok().into());
             Self::outcome(ticket, tokio::time::Instant::now() + wait).await
         }
@@ -193,7 +206,7 @@ impl Ledger for LocalBackend {
         wait: Duration,
     ) -> BoxFuture<'_, Vec<Result<Submitted, ApiError>>> {
         let tickets = match self.ledger() {
-            Ok(ledger) => ledger.submit_all(payloads, caller()),
+            Ok(ledger) => ledger.submit_all(payloads, self.caller),
             Err(error) => return ready(vec![Err(error); payloads.len()]).boxed(),
         };
         self.server.metrics.payloads_accepted.inc_by(tickets.iter().flatten().count() as u64);
@@ -209,18 +222,37 @@ impl Ledger for LocalBackend {
         .boxed()
     }
 
-    fn intake_metrics(&self) -> Option<&IntakeMetrics> {
-        Some(&self.server.metrics.intake)
+    fn intake_rules(&self) -> Option<Rules> {
+        self.rules.as_deref().cloned()
     }
 
-    fn intake_rules(&self) -> Option<Rules> {
-        self.rules.clone()
+    fn intake_metrics(&self) -> Option<&IntakeMetrics> {
+        Some(&self.server.metrics.intake)
     }
 
     fn accepts_relayed_entries(&self) -> bool {
         self.rules.is_none()
     }
 
+    fn count_refusal(&self) {
+        self.server.metrics.payloads_refused.inc();
+    }
+
+    fn older_id<'a>(&'a self, payload: &'a Payload) -> Answer<'a, Option<Hash>> {
+        async move {
+            let mut origins = self.read(|ledger| ledger.origins()).await?.into_iter();
+            let origin = origins.find(|origin| payload.valid_until_ms < origin.time_ms);
+            Ok(origin.map(|origin| payload.id(origin.chain_id)))
+        }
+        .boxed()
+    }
+
+    fn evidence(&self, first: usize, count: usize) -> Answer<'_, EvidenceList> {
+        self.read(move |ledger| ledger.evidence(first, count)).boxed()
+    }
+}
+
+impl ReadBackend for LocalBackend {
     fn search(&self, search: Search) -> Answer<'_, Found> {
         async move {
             let index = self.index_for(&search).await?;
@@ -237,12 +269,12 @@ impl Ledger for LocalBackend {
         .boxed()
     }
 
-    fn count_refusal(&self) {
-        self.server.metrics.payloads_refused.inc();
-    }
-
-    fn lookup(&self, id: Hash) -> Answer<'_, Option<Lookup>> {
-        self.read(move |ledger| ledger.lookup(&id)).boxed()
+    fn lookup(&self, id: Hash, _: Option<u64>) -> Answer<'_, Located> {
+        async move {
+            let found = self.read(move |ledger| ledger.lookup(&id)).await?;
+            Ok(found.map_or_else(|| Located::Absent(unknown_payload(self, &id)), Located::Found))
+        }
+        .boxed()
     }
 
     fn receipt(&self, id: Hash) -> Answer<'_, Box<Receipt>> {
@@ -250,7 +282,7 @@ impl Ledger for LocalBackend {
             let start = Instant::now();
             loop {
                 match self.read(move |ledger| ledger.receipt(&id)).await? {
-                    Receipted::Unknown => return Err(self.unknown_payload(&id)),
+                    Receipted::Unknown => return Err(unknown_payload(self, &id)),
                     Receipted::Ready(receipt) => return Ok(receipt),
                     Receipted::NotYet(_) if start.elapsed() >= RECEIPT_WAIT => {
                         return Err(ApiError::receipt_not_ready(&id));
@@ -373,15 +405,6 @@ impl Ledger for LocalBackend {
         genesis.ok_or_else(|| ApiError::not_ready("this node has no genesis yet"))
     }
 
-    fn older_id<'a>(&'a self, payload: &'a Payload) -> Answer<'a, Option<Hash>> {
-        async move {
-            let mut origins = self.read(|ledger| ledger.origins()).await?.into_iter();
-            let origin = origins.find(|origin| payload.valid_until_ms < origin.time_ms);
-            Ok(origin.map(|origin| payload.id(origin.chain_id)))
-        }
-        .boxed()
-    }
-
     fn epochs(&self, from: Epoch) -> Answer<'_, Vec<EpochStep>> {
         self.read(move |ledger| ledger.epoch_ends(from, EPOCHS_BYTES)).boxed()
     }
@@ -396,10 +419,6 @@ impl Ledger for LocalBackend {
 
     fn newest(&self) -> Result<watch::Receiver<Option<Sequence>>, ApiError> {
         Ok(self.ledger()?.newest())
-    }
-
-    fn evidence(&self, first: usize, count: usize) -> Answer<'_, EvidenceList> {
-        self.read(move |ledger| ledger.evidence(first, count)).boxed()
     }
 
     fn status(&self) -> NodeStatus {

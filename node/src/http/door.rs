@@ -3,7 +3,7 @@
 //! The rule: the choice is durable before it is confirmed. A node that starts again therefore does
 //! not serve others in the meantime.
 
-use super::{ApiError, ServerState, permits::remember};
+use super::{ApiError, ServerState};
 use crate::sync::lock;
 use anyhow::Context;
 use axum::{
@@ -128,7 +128,7 @@ pub(super) async fn guard(
         if !submits {
             request.extensions_mut().insert(Rights(Arc::new(is_admitted)));
         }
-        let mut answer = remember(api, request).await;
+        let mut answer = api.answer(request).await;
         // This connection always leads here, and the client's next one may lead to another node. A
         // gateway chooses its nodes itself.
         let helps_nobody = match answer.status() {

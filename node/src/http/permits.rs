@@ -4,32 +4,9 @@
 //! another address waits for only one of them.
 
 use crate::{runtime::fair_queue::Fair, sync::lock};
-use axum::{extract::Request, response::Response};
-use cretoai_http_api::Layered;
 use cretoai_serve::Caller;
 use std::sync::{Arc, Mutex};
 use tokio::sync::oneshot;
-
-tokio::task_local! {
-    /// The caller whose request this task answers.
-    static CALLER: Caller;
-}
-
-/// Answers a request, and notes which caller its reads and payloads are for. All streams together
-/// count as one caller.
-pub(super) async fn remember(api: Layered, request: Request) -> Response {
-    let caller = request.extensions().get::<Caller>().copied();
-    let answer = api.answer(request);
-    match caller {
-        Some(caller) => CALLER.scope(caller, answer).await,
-        None => answer.await,
-    }
-}
-
-/// The caller whose request this task answers, if it is one.
-pub(super) fn caller() -> Option<Caller> {
-    CALLER.try_with(|caller| *caller).ok()
-}
 
 /// The number of free permits, and the reads that wait for one.
 pub(super) struct Permits(Mutex<State>);
@@ -48,8 +25,8 @@ impl Permits {
         Arc::new(Self(Mutex::new(State { free, waiting: Fair::default() })))
     }
 
-    /// Waits until this request's caller gets a permit.
-    pub(super) async fn take(self: &Arc<Self>) -> Option<Permit> {
+    /// Waits until `caller` gets a permit.
+    pub(super) async fn take(self: &Arc<Self>, caller: Option<Caller>) -> Option<Permit> {
         let permit = {
             let mut state = lock(&self.0);
             if state.free > 0 {
@@ -57,7 +34,7 @@ impl Permits {
                 return Some(Permit(Arc::clone(self)));
             }
             let (sender, permit) = oneshot::channel();
-            state.waiting.push(caller(), sender);
+            state.waiting.push(caller, sender);
             permit
         };
         permit.await.ok()
@@ -93,7 +70,7 @@ mod tests {
     /// Reads as this caller, and adds the caller to `order`.
     async fn read(permits: Arc<Permits>, order: Arc<Mutex<Vec<u8>>>, caller: u8) {
         let address = Caller::from(IpAddr::from([127, 0, 0, caller]));
-        let permit = CALLER.scope(address, permits.take()).await;
+        let permit = permits.take(Some(address)).await;
         lock(&order).push(caller);
         drop(permit);
     }
@@ -101,7 +78,7 @@ mod tests {
     #[tokio::test]
     async fn reads_that_were_given_up_cost_their_caller_no_turn() {
         let (permits, order) = (Permits::new(1), Arc::default());
-        let busy = permits.take().await;
+        let busy = permits.take(None).await;
         let ask = |caller| read(Arc::clone(&permits), Arc::clone(&order), caller);
         for _ in 0..9 {
             assert!(tokio::time::timeout(Duration::ZERO, ask(1)).await.is_err());

@@ -5,7 +5,7 @@ use crate::{
     naming::{naming, naming_header},
     parameters::{bad_query, permitted_topic},
     payloads::{JSON, PAYLOAD, announced, check_content_type, has_type_of},
-    request::{Api, of},
+    request::{WriteApi, of},
     spelling::{SUBMIT, check_spelling},
     writer::Writer,
 };
@@ -50,7 +50,7 @@ pub(super) struct Head {
 }
 
 impl Head {
-    pub(super) fn read(api: &Api, request: Request) -> Result<Self, ApiError> {
+    pub(super) fn read(api: &WriteApi, request: Request) -> Result<Self, ApiError> {
         let (parts, body) = request.into_parts();
         let (headers, parsed) = (&parts.headers, plain_query(&parts.uri));
         let query: SubmitQuery;
@@ -62,7 +62,7 @@ impl Head {
                 (query.wait.as_deref(), query.topic.as_deref())
             }
         };
-        let now_ms = api.ledger.time_ms()?;
+        let now_ms = api.live.time_ms()?;
         let is_json = has_type_of(headers, &JSON);
         check_content_type(headers, if is_json { &JSON } else { &PAYLOAD })?;
         let wait = api.wait(wait)?;

@@ -215,7 +215,7 @@ impl History {
         };
         let vertices = block.vertices_of(sequence).iter();
         let mut count: u32 = vertices.map(|stored| stored.outcomes.len() as u32).sum();
-        let mut is_last = block.info.ends_record();
+        let mut is_last = block.info.last > sequence || block.info.ends_record();
         while !is_last {
             number += 1;
             let info = segment.block_info(number);

@@ -8,15 +8,16 @@ use std::ops::RangeInclusive;
 
 /// Whole records, in order.
 #[derive(Clone, Debug)]
-pub(crate) struct Content {
-    pub(crate) bytes: Bytes,
+pub struct Content {
+    /// The encoded records.
+    pub bytes: Bytes,
     /// Whether the bytes are segment blocks.
     pub(crate) blocks: bool,
 }
 
 /// The reason why content is not accepted.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Fault {
+pub enum Fault {
     /// It cannot be decoded.
     #[error("{0}")]
     Damaged(String),
@@ -39,7 +40,8 @@ impl Content {
         Self { bytes, blocks: segment.blocks }
     }
 
-    pub(crate) const fn of_blocks(bytes: Bytes) -> Self {
+    /// Wraps segment blocks without checking them.
+    pub const fn of_blocks(bytes: Bytes) -> Self {
         Self { bytes, blocks: true }
     }
 
@@ -76,7 +78,7 @@ impl Content {
     }
 
     /// The unverified last sequence and its time in milliseconds, up to the first damage.
-    pub(crate) fn last(&self) -> Option<(Sequence, u64)> {
+    pub fn last(&self) -> Option<(Sequence, u64)> {
         if !self.blocks {
             return self.proposals().last().map(|last| (last.sequence, last.time_ms));
         }
@@ -85,7 +87,7 @@ impl Content {
     }
 
     /// The records within `range`.
-    pub(crate) fn clip(&self, range: RangeInclusive<u64>) -> Result<Self, Fault> {
+    pub fn clip(&self, range: RangeInclusive<u64>) -> Result<Self, Fault> {
         let (first, last) = (Sequence(*range.start()), Sequence(*range.end()));
         if !self.blocks {
             let end = self.offset(|sequence| sequence > last);

@@ -39,9 +39,10 @@ pub struct Timeline {
     pub id: String,
     /// Its manifest, with one more segment for each increment.
     pub manifest: Manifest,
-    pub(crate) lineage: Lineage,
+    /// The certificates up to the end of the last increment.
+    pub lineage: Lineage,
     /// The increments, in order.
-    pub(crate) increments: Vec<IncrementName>,
+    pub increments: Vec<IncrementName>,
     /// The blocks of the oldest increments.
     buffered: Vec<(IncrementName, Bytes)>,
     /// An increment with later records that is damaged, or follows a missing one.
@@ -61,7 +62,7 @@ impl Timeline {
     }
 
     /// Like [`Self::open`], and keeps at most `capacity` bytes of increments in memory.
-    pub(crate) async fn open_buffered(
+    pub async fn open_buffered(
         repository: &Repository,
         id: &str,
         capacity: usize,
@@ -141,7 +142,7 @@ impl Timeline {
     ///
     /// # Errors
     /// [`BackupError::Archive`] if it is invalid, and [`BackupError::Conflict`] if it is a fork.
-    pub(crate) fn verify(
+    pub fn verify(
         &self,
         repository: &Repository,
         source: &str,
@@ -174,12 +175,12 @@ impl Timeline {
     }
 
     /// The last sequence of the chains that this one continues.
-    pub(crate) fn opening(&self) -> u64 {
+    pub fn opening(&self) -> u64 {
         self.lineage.0.last().map_or(0, |chain| chain.genesis.genesis.opening().0)
     }
 
     /// Appends an increment with the result of [`Self::verify`].
-    pub(crate) fn push(
+    pub fn push(
         &mut self,
         name: IncrementName,
         time: Timestamp,
@@ -252,7 +253,7 @@ impl Timeline {
     }
 
     /// The number of segments that end before a time. It reads a logarithmic number of them.
-    pub(crate) async fn count_before(
+    pub async fn count_before(
         &self,
         repository: &Repository,
         time_ms: u64,
@@ -306,7 +307,7 @@ impl Timeline {
     }
 
     /// The segments from `index` on, not verified yet.
-    pub(crate) fn contents<'a>(
+    pub fn contents<'a>(
         &'a self,
         repository: &'a Repository,
         index: usize,

@@ -1,8 +1,9 @@
 //! An object that was replayed. It stays compressed, and is decoded one chunk at a time.
 
 use super::{
+    ReadError,
     catalog::{Catalog, Span},
-    record::FullRecord,
+    record::{ArchivedRecord, FullRecord},
 };
 use crate::{
     BackupError,
@@ -10,8 +11,8 @@ use crate::{
 };
 use cretoai_archive::{ArchiveError, Blocks, Frame, FrameError, Frames, Replay};
 use cretoai_control::keys::MlDsa87;
-use cretoai_types::{OutcomeLeaf, Sequence};
-use std::{ops::Range, sync::Arc};
+use cretoai_types::Sequence;
+use std::{ops::Range, rc::Rc, sync::Arc};
 
 /// The size from which uncompressed frames start a new chunk.
 const CHUNK_BYTES: usize = 256 << 10;
@@ -107,8 +108,11 @@ impl Replayed {
         &self,
         catalog: &Catalog,
         sequence: u64,
-    ) -> Result<Vec<FullRecord>, BackupError> {
-        self.decode(catalog, sequence).map_err(|fault| attribute(&self.span, fault))
+    ) -> Result<Vec<ArchivedRecord>, ReadError> {
+        let records = self.decode(catalog, sequence);
+        let records =
+            records.map_err(|fault| ReadError::of(&self.span, attribute(&self.span, fault)))?;
+        Ok(records.into_iter().map(Rc::new).map(ArchivedRecord).collect())
     }
 
     fn decode(&self, catalog: &Catalog, sequence: u64) -> Result<Vec<FullRecord>, Fault> {
@@ -125,27 +129,24 @@ impl Replayed {
         let mut records: Vec<FullRecord> = Vec::new();
         for frame in frames {
             match (frame, records.last_mut()) {
-                (Frame::Record(record), _) => records.push(FullRecord {
-                    domain: catalog.era(record.proposal.sequence.0).ok_or_else(unproven)?.domain,
-                    record,
-                    vertices: Vec::new(),
-                    payloads: Vec::new(),
-                    certificate: None,
-                }),
+                (Frame::Record(record), _) => {
+                    let domain =
+                        catalog.era(record.proposal.sequence.0).ok_or_else(unproven)?.domain;
+                    let (chain_hash, vertices) = (record.chain_hash(&domain), Vec::new());
+                    records.push(FullRecord {
+                        domain,
+                        record,
+                        chain_hash,
+                        vertices,
+                        certificate: None,
+                    });
+                }
                 (Frame::Checkpoint(certificate), Some(open)) => {
                     open.certificate = Some(*certificate)
                 }
                 (frame, open) => {
-                    let ((vertex, outcomes), open) =
-                        frame.into_vertex().zip(open).ok_or_else(unproven)?;
-                    let start = open.payloads.len();
-                    for (payload, outcome) in vertex.payloads.into_iter().zip(outcomes) {
-                        let (index, topic) = (open.payloads.len() as u32, payload.topic.clone());
-                        let id = payload.id(open.domain.chain_id);
-                        open.payloads
-                            .push((OutcomeLeaf { index, topic, payload: id, outcome }, payload));
-                    }
-                    open.vertices.push((vertex.header, start..open.payloads.len()));
+                    let (vertex, open) = frame.into_vertex().zip(open).ok_or_else(unproven)?;
+                    open.vertices.push(vertex);
                 }
             }
         }

@@ -55,7 +55,7 @@ pub struct Verified {
 }
 
 /// A backup that is being verified, segment after segment.
-pub(crate) struct Check<'a> {
+pub struct Check<'a> {
     id: &'a str,
     manifest: &'a Manifest,
     replay: Replay,
@@ -64,7 +64,7 @@ pub(crate) struct Check<'a> {
 
 impl<'a> Check<'a> {
     /// Verifies the certificates, and that they prove what the manifest claims.
-    pub(crate) fn begin(
+    pub fn begin(
         id: &'a str,
         manifest: &'a Manifest,
         lineage: &Lineage,
@@ -84,7 +84,7 @@ impl<'a> Check<'a> {
     }
 
     /// Continues at the segment `index`. The certificate at the end confirms the position.
-    pub(crate) fn skip(self, index: usize) -> Self {
+    pub fn skip(self, index: usize) -> Self {
         match self.manifest.before(index) {
             Some(position) => Self { replay: position.resume(self.replay), ..self },
             None => self,
@@ -121,7 +121,7 @@ impl<'a> Check<'a> {
     }
 
     /// Replays the next segment, and gives each result to `visit`.
-    pub(crate) fn visit(
+    pub fn visit(
         &mut self,
         segment: &Segment,
         content: &Content,

@@ -132,7 +132,7 @@ impl Repository {
     }
 
     /// Fails unless the bucket still lists every object of a backup.
-    pub(crate) async fn check_present(&self, manifest: &Manifest) -> Result<(), BackupError> {
+    pub async fn check_present(&self, manifest: &Manifest) -> Result<(), BackupError> {
         let listed = self.objects().await?;
         let absent = manifest.objects().find(|object| !listed.contains_key(&object.name()));
         absent.map_or(Ok(()), |object| Err(self.missing(object)))
@@ -140,7 +140,7 @@ impl Repository {
 
     /// Like [`Self::check_present`], for the one page of the listing after the name `after`.
     /// Returns the value for the next call.
-    pub(crate) async fn check_page(
+    pub async fn check_page(
         &self,
         manifest: &Manifest,
         after: &str,

@@ -52,7 +52,11 @@ async fn write(
     let key = span.key()?.cloned();
     let (content, catalog, span) = (span.download().await?, Arc::clone(catalog), span.clone());
     let sealed = tokio::task::spawn_blocking(move || {
-        let plain = summary::build(&catalog, &Replayed::new(&catalog, &span, &content)?)?;
+        let plain = summary::build(&catalog, &Replayed::new(&catalog, &span, &content)?);
+        let plain = plain.map_err(|error| BackupError::Damaged {
+            object: span.to_string(),
+            why: error.to_string(),
+        })?;
         summary::seal(&span, key.as_ref(), &plain).map_err(BackupError::Settings)
     });
     let sealed = sealed.await.map_err(|error| BackupError::Settings(error.to_string()))??;

@@ -5,11 +5,11 @@ use crate::{BackupError, manifest::Manifest};
 use jiff::Timestamp;
 
 /// Starts the warning about a refused extension.
-pub(crate) const LOCK_WARNING: &str = "Object Lock was not extended";
+pub const LOCK_WARNING: &str = "Object Lock was not extended";
 
 impl Repository {
     /// Under S3 Object Lock, locks the objects of a backup for as long as its manifest.
-    pub(crate) async fn extend_locks(&self, id: &str, manifest: &Manifest) -> Result<(), String> {
+    pub async fn extend_locks(&self, id: &str, manifest: &Manifest) -> Result<(), String> {
         let Some(s3) = &self.s3 else { return Ok(()) };
         let objects = manifest.objects().map(|object| self.object(&object.name())).collect();
         s3.extend(&self.manifest_path(id), objects).await.map_err(|why| {

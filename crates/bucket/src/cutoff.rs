@@ -17,11 +17,7 @@ use tracing::warn;
 const DIRECTORY: &str = "cutoffs";
 
 /// The cutoff's sequence if a backup with this start and these segments has its chain hash, or 0.
-pub(crate) fn expired(
-    cutoff: Option<&Cutoff>,
-    start: Option<Position>,
-    segments: &[Segment],
-) -> u64 {
+pub fn expired(cutoff: Option<&Cutoff>, start: Option<Position>, segments: &[Segment]) -> u64 {
     let mut positions = start.into_iter().chain(segments.iter().map(Segment::end));
     let matches = |cutoff: &&Cutoff| {
         positions.any(|it| {
@@ -33,7 +29,7 @@ pub(crate) fn expired(
 
 /// The number of a backup's segments that end at or before the sequence `cutoff`. The last one
 /// never counts, because it ties the backup to its certificate.
-pub(crate) fn expired_segments(manifest: &Manifest, cutoff: u64) -> usize {
+pub fn expired_segments(manifest: &Manifest, cutoff: u64) -> usize {
     let count = manifest.segments.partition_point(|segment| segment.last <= cutoff);
     count.min(manifest.segments.len().saturating_sub(1))
 }
@@ -92,7 +88,7 @@ impl Repository {
     }
 
     /// Stores a cutoff in the place of the previous one, unless that is later.
-    pub(crate) async fn put_cutoff(&self, cutoff: &Cutoff) -> Result<(), BackupError> {
+    pub async fn put_cutoff(&self, cutoff: &Cutoff) -> Result<(), BackupError> {
         let previous = self.find_cutoff(&cutoff.cluster).await?;
         if previous.as_ref().is_some_and(|(old, _, object)| {
             (old.sequence, object.key == self.key_id()) >= (cutoff.sequence, true)

@@ -51,7 +51,7 @@ const MAX_ANSWER: u64 = 16 << 20;
 pub(crate) struct Most(pub(crate) u64);
 
 /// An HTTP client.
-pub(crate) type Https = Client<cretoai_client::Connector, HttpRequestBody>;
+pub type Https = Client<cretoai_client::Connector, HttpRequestBody>;
 
 /// Sends the requests of one store, including those for its tokens.
 #[derive(Clone, Debug)]
@@ -74,7 +74,7 @@ pub(crate) struct Connector {
 }
 
 /// A client that trusts only the certificates in `ca`, or the system's CAs without it.
-pub(crate) fn client(ca: Option<&[u8]>, proxies: Proxies) -> Result<Https, BackupError> {
+pub fn client(ca: Option<&[u8]>, proxies: Proxies) -> Result<Https, BackupError> {
     let tls = tls_config(ca, None).map_err(|error| BackupError::Settings(error.to_string()))?;
     let connector = cretoai_client::Connector::new(tls, proxies, CONNECT);
     Ok(Client::builder(TokioExecutor::new()).build(connector))

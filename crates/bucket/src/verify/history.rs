@@ -197,7 +197,7 @@ pub(crate) async fn check_increments(
 }
 
 /// The chain hash that an increment claims after `sequence`.
-pub(crate) fn claimed_hash(increment: &Increment, sequence: u64) -> Option<Hash> {
+pub fn claimed_hash(increment: &Increment, sequence: u64) -> Option<Hash> {
     let end = &increment.checkpoint.as_ref()?.state;
     if end.sequence.0 == sequence {
         return Some(end.chain_hash);

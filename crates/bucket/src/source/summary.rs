@@ -5,7 +5,7 @@
 //! two or three ranges. Each is bound to its number and to the span's chain hashes.
 
 use super::{
-    Reader,
+    Archive, ReadError,
     catalog::{Catalog, Span},
     object::Replayed,
 };
@@ -14,6 +14,7 @@ use crate::{
     key::{ADDED, BackupKey},
 };
 use bytes::Bytes;
+use cretoai_ledger::{decided, executed};
 use cretoai_search::{Builder, ReadAt, SUMMARY_FORMAT};
 use cretoai_types::{Hash, Height, NodeId, Topic, encode};
 use std::{collections::BTreeSet, io};
@@ -54,19 +55,24 @@ pub(super) fn vertex_key(lane: NodeId, height: Height) -> Vec<u8> {
 
 /// The summary before it is sealed. The seed depends on every entry, so that no sender can choose
 /// collisions, and all archivers write the same content.
-pub(super) fn build(catalog: &Catalog, object: &Replayed) -> Result<Vec<u8>, BackupError> {
+pub(super) fn build(catalog: &Catalog, object: &Replayed) -> Result<Vec<u8>, ReadError> {
     let mut builder = Builder::new(object.span.first, object.span.id().0);
     for start in object.chunk_starts() {
         for record in object.chunk(catalog, start)? {
             let (mut indexed, mut keys) = (builder.record(), BTreeSet::new());
-            for leaf in record.leaves() {
-                record.entry(leaf.index).into_iter().for_each(|entry| indexed.add(entry));
+            executed(&record, None, &mut |payload| {
+                if let Some((entry, event)) = payload.parse() {
+                    indexed.add_event(entry, event.as_deref());
+                }
+            })?;
+            for leaf in decided(&record, None)?.outcomes {
                 keys.insert(payload_key(leaf.payload));
                 keys.extend(leaf.topic.as_ref().map(topic_key));
             }
-            keys.extend(record.vertices.iter().map(|(it, _)| vertex_key(it.author, it.height)));
+            let headers = record.0.vertices.iter().map(|(vertex, _)| &vertex.header);
+            keys.extend(headers.map(|header| vertex_key(header.author, header.height)));
             keys.iter().for_each(|key| indexed.add_key(key));
-            builder.push(record.sequence(), Some(record.chain_hash()), indexed);
+            builder.push(record.sequence(), Some(record.0.chain_hash), indexed);
         }
     }
     let time_ms = object.times.last().copied().unwrap_or_default();
@@ -105,7 +111,7 @@ fn open(id: Hash, key: Option<&BackupKey>, sealed: &[u8]) -> Option<Bytes> {
 
 /// The bytes of a summary. Reading blocks.
 pub(super) enum Storage<'a> {
-    Bucket(&'a Reader, &'a Handle, &'a Span),
+    Bucket(&'a Archive, &'a Handle, &'a Span),
     Built(Bytes),
 }
 
@@ -119,8 +125,8 @@ impl Storage<'_> {
     fn read(&self, offset: usize, buffer: &mut [u8]) -> io::Result<()> {
         let (bytes, start) = match self {
             Self::Built(bytes) => (bytes.clone(), offset),
-            Self::Bucket(reader, runtime, span) => {
-                (runtime.block_on(pages(reader, span, offset, buffer.len()))?, offset % PAGE)
+            Self::Bucket(archive, runtime, span) => {
+                (runtime.block_on(pages(archive, span, offset, buffer.len()))?, offset % PAGE)
             }
         };
         buffer.copy_from_slice(
@@ -131,11 +137,11 @@ impl Storage<'_> {
 }
 
 /// The pages that hold `length` bytes from `offset` on. An outage is [`io::ErrorKind::Other`].
-async fn pages(reader: &Reader, span: &Span, offset: usize, length: usize) -> io::Result<Bytes> {
-    let (id, repository) = (span.id(), &reader.repository);
+async fn pages(archive: &Archive, span: &Span, offset: usize, length: usize) -> io::Result<Bytes> {
+    let (id, repository) = (span.id(), &archive.repository);
     let numbers = (offset / PAGE) as u64..(offset + length).div_ceil(PAGE) as u64;
     let cached: Option<Vec<Bytes>> =
-        numbers.clone().map(|it| reader.pages.get(&(id, it))).collect();
+        numbers.clone().map(|it| archive.pages.get(&(id, it))).collect();
     if let Some(pages) = cached {
         return Ok(pages.concat().into());
     }
@@ -154,7 +160,7 @@ async fn pages(reader: &Reader, span: &Span, offset: usize, length: usize) -> io
         let page = open(page_id(id, number), key, sealed).ok_or(io::ErrorKind::InvalidData)?;
         plain.extend_from_slice(&page);
         if length <= HEADER_READ {
-            reader.pages.insert((id, number), page, PAGE);
+            archive.pages.insert((id, number), page, PAGE);
         }
     }
     Ok(plain.into())

@@ -17,7 +17,6 @@ use crate::{
 };
 use cretoai_archive::{ChainProof, Era, Lineage};
 use cretoai_control::keys::MlDsa87;
-use cretoai_http_api::history::HistoryRange;
 use cretoai_types::{CheckpointCertificate, Hash, encode};
 use std::{fmt, sync::Arc};
 
@@ -61,9 +60,27 @@ impl Span {
     }
 }
 
-pub(super) struct Catalog {
-    pub(super) range: HistoryRange,
-    pub(super) lineage: Lineage,
+/// The records that a [`Catalog`] covers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct CatalogRange {
+    /// The newest chain.
+    pub chain_id: Hash,
+    /// The first sequence.
+    pub first: u64,
+    /// The last sequence.
+    pub last: u64,
+    /// The chain hash after the last record.
+    pub chain_hash: Hash,
+    /// Whether the records before the first have expired.
+    pub expired: bool,
+}
+
+/// An immutable map from sequences to the objects that hold them.
+pub struct Catalog {
+    /// The records that the objects hold.
+    pub range: CatalogRange,
+    /// The verified certificates of the chain and its ancestors.
+    pub lineage: Lineage,
     pub(super) spans: Vec<Span>,
     eras: Vec<Era>,
     /// The chain hash before the first record.
@@ -71,7 +88,11 @@ pub(super) struct Catalog {
 }
 
 impl Catalog {
-    pub(super) async fn open(repository: &Repository) -> Result<Self, BackupError> {
+    /// Reads the manifests of the verified backups.
+    ///
+    /// # Errors
+    /// The bucket failed, or has no verified backup that can be read.
+    pub async fn open(repository: &Repository) -> Result<Self, BackupError> {
         let (id, _) = select(repository, &repository.backups().await?).await?;
         let Timeline { manifest, lineage, .. } =
             Timeline::open_buffered(repository, &id, 0).await?;
@@ -82,7 +103,7 @@ impl Catalog {
         let eras =
             eras.map_err(|why| BackupError::Refused { object: format!("backup {id}"), why })?;
         let first = last.saturating_add(1);
-        let range = HistoryRange { chain_id, first, last, chain_hash, expired: false };
+        let range = CatalogRange { chain_id, first, last, chain_hash, expired: false };
         let mut catalog = Self { range, lineage, spans: Vec::new(), eras, previous: chain_hash };
         catalog.prepend(repository, &manifest, &[]).await?;
 
@@ -181,7 +202,9 @@ impl Catalog {
         self.eras_from(sequence).first()
     }
 
-    pub(super) fn chain(&self, id: Hash) -> Option<&ChainProof> {
+    /// Returns the certificates of the chain or one of its ancestors.
+    #[must_use]
+    pub fn chain(&self, id: Hash) -> Option<&ChainProof> {
         self.lineage.0.iter().find(|chain| chain.genesis.genesis.chain_id() == id)
     }
 

@@ -16,16 +16,17 @@ pub(super) const DIRECTORY: &str = "superseded";
 impl Repository {
     /// A view without the superseded backups, and without the increments that
     /// [`Self::skip_increments_before`] excludes.
-    pub(crate) fn without_superseded(self) -> Self {
+    pub fn without_superseded(self) -> Self {
         Self { first_increment: Some(Arc::default()), ..self }
     }
 
     /// The view of everything.
-    pub(crate) fn with_superseded(&self) -> Self {
+    pub fn with_superseded(&self) -> Self {
         Self { first_increment: None, ..self.clone() }
     }
 
-    pub(crate) fn skip_increments_before(&self, first: u64) {
+    /// Makes this view list only the increments from the sequence `first` on.
+    pub fn skip_increments_before(&self, first: u64) {
         self.first_increment.iter().for_each(|it| it.store(first, Ordering::Relaxed));
     }
 

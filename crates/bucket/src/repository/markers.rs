@@ -45,7 +45,7 @@ impl Repository {
     }
 
     /// The cursor of a verified backup, unless its marker is missing or unreadable.
-    pub(crate) async fn reread_cursor(&self, id: &str) -> Result<Option<Timestamp>, BackupError> {
+    pub async fn reread_cursor(&self, id: &str) -> Result<Option<Timestamp>, BackupError> {
         match self.read(&self.verified_path(id), 64).await {
             Err(error) if error.is_lost() => Ok(None),
             text => Ok(String::from_utf8_lossy(&text?).parse().ok()),

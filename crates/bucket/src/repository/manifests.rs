@@ -45,7 +45,7 @@ impl Repository {
     }
 
     /// The time at which a manifest was written, by the bucket's clock.
-    pub(crate) async fn published_at(&self, id: &str) -> Result<Timestamp, BackupError> {
+    pub async fn published_at(&self, id: &str) -> Result<Timestamp, BackupError> {
         let path = self.manifest_path(id);
         let found = self.store.head(&path).await;
         let found = found.map_err(|error| self.failed("looking for", &path, &error))?;

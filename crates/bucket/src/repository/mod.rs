@@ -24,7 +24,7 @@ mod unfinished;
 mod versioning;
 
 pub(crate) use unfinished::note_of;
-pub(crate) use versioning::LOCK_WARNING;
+pub use versioning::LOCK_WARNING;
 
 use crate::{
     BackupError,
@@ -139,7 +139,7 @@ impl Repository {
     }
 
     /// The store, and the prefix that all chains share.
-    pub(crate) fn shared(&self) -> (Arc<dyn ObjectStore>, Path) {
+    pub fn shared(&self) -> (Arc<dyn ObjectStore>, Path) {
         let mut parts = self.root.parts();
         parts.next_back();
         (Arc::clone(&self.store), parts.collect())

@@ -88,10 +88,7 @@ impl Repository {
     }
 
     /// At least the increments that start at or after `first`, whatever their keys.
-    pub(crate) async fn increments_from(
-        &self,
-        first: u64,
-    ) -> Result<Vec<IncrementName>, BackupError> {
+    pub async fn increments_from(&self, first: u64) -> Result<Vec<IncrementName>, BackupError> {
         let first = first.max(self.first_increment());
         let offset = (first > 0).then(|| format!("{first:020}"));
         let listed = self.list_after(INCREMENTS, offset).await?.into_iter();
@@ -103,7 +100,7 @@ impl Repository {
 
     /// Writes an increment. Every record that was certified before `complete_at` is in it or
     /// precedes it.
-    pub(crate) async fn put_increment(
+    pub async fn put_increment(
         &self,
         (first, last): (u64, u64),
         complete_at: Timestamp,

@@ -28,7 +28,7 @@ const TIME: &str = "%Y%m%dt%H%M%S%3fz";
 const SECONDS: &str = "%Y%m%dt%H%M%Sz";
 
 /// The suffix of the cluster name in merged backups, so that retention counts them separately.
-pub(crate) const MERGED: &str = " (continuous)";
+pub const MERGED: &str = " (continuous)";
 
 /// Whether a manifest with this cluster name was written by an archiver.
 pub(crate) fn is_merged(cluster: &str) -> bool {
@@ -36,7 +36,7 @@ pub(crate) fn is_merged(cluster: &str) -> bool {
 }
 
 /// The cluster that a manifest with this cluster name belongs to.
-pub(crate) fn owner(cluster: &str) -> &str {
+pub fn owner(cluster: &str) -> &str {
     cluster.strip_suffix(MERGED).unwrap_or(cluster)
 }
 

@@ -1,0 +1,53 @@
+//! Backups of CretoAI chains in S3, Azure Blob Storage and Google Cloud Storage.
+//!
+//! | module | what it does |
+//! |---|---|
+//! | [`bucket`] | where backups are: endpoint, credentials, certificate authority |
+//! | [`environment`] | the variables that hold a store's credentials |
+//! | [`history`] | detects forks among backups, and resolves `latest` |
+//! | [`key`] | the key that encrypts backups, if one does |
+//! | [`repository`] | what is there: objects named by their content, and manifests |
+//! | [`create`] | reads a node's archive and uploads what the bucket lacks |
+//! | [`verify`] | downloads a backup and replays it up to the certificate of a quorum |
+//! | [`increment`] | the small objects that the archiver writes between backups |
+//! | [`timeline`] | a backup, and the increments that continue it |
+//! | [`extract`] | proves a topic's payloads from a bucket alone |
+//! | [`source`] | reads archived records for the API |
+//! | [`restore`] | brings a backup into empty nodes |
+//! | [`point`] | finds the place in a backup up to which it is restored |
+//! | [`prune`] | removes old backups, and objects that no manifest names |
+//! | [`mod@file`] | one backup as one file |
+//!
+//! The rule: a backup exists once its manifest does, and the manifest is written last. Whatever
+//! breaks off before leaves objects with which the next backup goes on, and none that looks whole.
+//! Nothing that is read is believed: neither the node, nor the bucket, nor the file.
+
+mod advice;
+pub mod bucket;
+mod client_list;
+pub mod content;
+pub mod create;
+pub mod cutoff;
+pub mod environment;
+mod error;
+pub mod extract;
+pub mod file;
+pub mod http;
+pub mod increment;
+pub mod key;
+pub mod manifest;
+mod pack;
+pub mod point;
+pub mod prune;
+pub mod repository;
+pub mod restore;
+mod reuse;
+pub mod rollback;
+mod s3;
+pub mod source;
+pub mod timeline;
+mod trust;
+pub mod verify;
+
+pub use error::BackupError;
+pub use verify::history;

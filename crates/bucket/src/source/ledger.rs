@@ -1,0 +1,93 @@
+//! Implements the traits of [`cretoai_ledger`] for a [`Scan`].
+
+use super::{ArchivedRecord, ReadError, Scan, catalog::Span};
+use cretoai_archive::ChainProof;
+use cretoai_entry::{Cursor, EntryView};
+use cretoai_ledger::{
+    Candidates, Coverage, EntryIndex, PageProgress, RecordSource, executed, lookup,
+};
+use cretoai_search::Part;
+use cretoai_types::{Epoch, Hash, MAX_FOLLOWING, Outcome, Payload, Proof, Sequence};
+use std::{
+    io,
+    ops::{ControlFlow, RangeInclusive},
+};
+
+impl RecordSource for Scan<'_> {
+    type Error = ReadError;
+    type Record = ArchivedRecord;
+
+    fn record(&self, sequence: Sequence) -> Result<Option<ArchivedRecord>, ReadError> {
+        self.read(sequence.0).map(Some)
+    }
+
+    fn locate(&self, id: &Hash) -> Result<Option<Cursor>, ReadError> {
+        self.find_payload(*id)
+    }
+
+    fn proof(&self, sequence: Sequence, _: Epoch) -> Result<Option<Proof>, ReadError> {
+        for next in (sequence.0..).take(MAX_FOLLOWING + 1) {
+            let record = self.read(next)?;
+            if let Some(certificate) = record.0.certificate.as_ref().or(self.catalog.boundary(next))
+            {
+                return Ok(Some(Proof::Checkpoint(certificate.clone())));
+            }
+        }
+        Err(ReadError::Uncertified(sequence.0))
+    }
+
+    fn ancestor(&self, chain_id: Hash) -> Result<Option<&ChainProof>, ReadError> {
+        Ok(self.catalog.chain(chain_id).filter(|_| chain_id != self.catalog.range.chain_id))
+    }
+
+    fn missing(&self, _: Sequence, what: String) -> ReadError {
+        ReadError::Internal(format!("{what} is missing"))
+    }
+
+    /// A page ends with the archive at the latest, and the nodes continue from its cursor.
+    fn ends_page(&self, page: &PageProgress) -> bool {
+        page.is_full || page.next.0 > self.catalog.range.last || self.is_over_budget()
+    }
+}
+
+impl EntryIndex for Scan<'_> {
+    type Error = ReadError;
+
+    const SKIPS_UNREADABLE: bool = false;
+
+    fn summaries<T: Send>(
+        &self,
+        records: RangeInclusive<u64>,
+        descending: bool,
+        query: impl Fn(&dyn Part, &RangeInclusive<u64>) -> io::Result<T> + Sync,
+        mut visit: impl FnMut(Coverage, T) -> Result<ControlFlow<()>, ReadError>,
+    ) -> Result<(), ReadError> {
+        let (first, last) = (*records.start(), *records.end());
+        let mut spans: Vec<&Span> = self.catalog.overlapping(first, last).iter().collect();
+        if descending {
+            spans.reverse();
+        }
+        let visit = |span: &Span, result| {
+            let records = span.first.max(first)..=span.segment.last.min(last);
+            Ok(visit(Coverage { records, holes: Vec::new() }, result)?.break_value())
+        };
+        self.find_map(spans, |summary| query(summary, &records), visit).map(drop)
+    }
+
+    fn entries(&self, candidates: &Candidates) -> Result<Vec<EntryView>, ReadError> {
+        let (record, mut entries) = (self.read(candidates.sequence)?, Vec::new());
+        executed(&record, candidates.indexes.as_deref(), &mut |payload| {
+            entries.extend(payload.view())
+        })?;
+        Ok(entries)
+    }
+
+    fn payload(&self, id: Hash) -> Result<Option<Payload>, ReadError> {
+        let found = lookup(self, &id)?.filter(|(place, _)| place.outcome == Outcome::Executed);
+        Ok(found.map(|(_, payload)| payload))
+    }
+
+    fn is_exhausted(&self) -> bool {
+        self.is_over_budget()
+    }
+}

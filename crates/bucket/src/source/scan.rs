@@ -1,0 +1,202 @@
+//! One request's access to records and summaries, with its limits. Everything here blocks.
+
+use super::{
+    Archive, ReadError,
+    catalog::{Catalog, Span},
+    object::Replayed,
+    record::ArchivedRecord,
+    summary::{self, Storage},
+};
+use crate::BackupError;
+use cretoai_search::Summary;
+use cretoai_types::MAX_FOLLOWING;
+use std::{
+    cell::{Cell, RefCell},
+    io,
+    ops::Range,
+    sync::{Arc, atomic::Ordering},
+    thread,
+    time::{Duration, Instant},
+};
+use tokio::runtime::Handle;
+
+/// A page ends after so many downloaded objects or read summaries, or after this time.
+const PAGE_OBJECTS: usize = 8;
+const PAGE_SUMMARIES: usize = 2_048;
+const PAGE_TIME: Duration = Duration::from_secs(5);
+/// A request without pages fails after so many objects that have no summary, or after this time.
+const MAX_UNSUMMARIZED: usize = 16;
+const TIMEOUT: Duration = Duration::from_secs(50);
+/// The most summaries that a request reads at a time.
+const FAN_OUT: usize = 32;
+/// The page number under which a summary that was built here is cached.
+const BUILT: u64 = u64::MAX;
+
+/// One request's view of an [`Archive`]. Its methods block on `runtime`, so they must run on a
+/// thread outside it.
+pub struct Scan<'a> {
+    pub(super) archive: &'a Archive,
+    pub(super) catalog: &'a Catalog,
+    pub(super) valid_until_ms: Option<u64>,
+    runtime: &'a Handle,
+    started: Instant,
+    downloads: Cell<usize>,
+    summaries: Cell<usize>,
+    unsummarized: Cell<usize>,
+    /// Records that this request has followed to a certificate.
+    certified: RefCell<Range<u64>>,
+    object: RefCell<Option<Arc<Replayed>>>,
+    chunk: RefCell<Vec<ArchivedRecord>>,
+}
+
+impl<'a> Scan<'a> {
+    /// Starts the budget and the deadline of a request.
+    pub fn new(archive: &'a Archive, catalog: &'a Catalog, runtime: &'a Handle) -> Self {
+        Self {
+            archive,
+            catalog,
+            valid_until_ms: None,
+            runtime,
+            started: Instant::now(),
+            downloads: Cell::default(),
+            summaries: Cell::default(),
+            unsummarized: Cell::default(),
+            certified: RefCell::default(),
+            object: RefCell::default(),
+            chunk: RefCell::default(),
+        }
+    }
+
+    /// Limits lookups by id to the objects of the validity window that ends at this time.
+    #[must_use]
+    pub fn within_validity(self, valid_until_ms: Option<u64>) -> Self {
+        Self { valid_until_ms, ..self }
+    }
+
+    /// Whether a page has to end with a cursor.
+    pub(super) fn is_over_budget(&self) -> bool {
+        self.downloads.get().max(self.unsummarized.get()) >= PAGE_OBJECTS
+            || self.summaries.get() >= PAGE_SUMMARIES
+            || self.started.elapsed() >= PAGE_TIME
+    }
+
+    fn check_deadline(&self) -> Result<(), ReadError> {
+        if self.started.elapsed() < TIMEOUT {
+            return Ok(());
+        }
+        Err(ReadError::TimedOut)
+    }
+
+    fn load(&self, sequence: u64) -> Result<Arc<Replayed>, ReadError> {
+        let span = self.catalog.overlapping(sequence, sequence).first();
+        let span = span.ok_or(ReadError::OutOfRange(sequence))?;
+        let current = self.object.borrow().clone().filter(|object| object.span.first == span.first);
+        if let Some(object) = current.or_else(|| self.archive.objects.get(&span.id())) {
+            return Ok(object);
+        }
+        self.check_deadline()?;
+        self.downloads.update(|count| count + 1);
+        self.archive.downloads.fetch_add(1, Ordering::Relaxed);
+        let content = self.runtime.block_on(span.download());
+        let object = content.and_then(|content| Replayed::new(self.catalog, span, &content));
+        let object = Arc::new(object.map_err(|error| ReadError::of(span, error))?);
+        self.archive.objects.insert(span.id(), Arc::clone(&object), object.size());
+        Ok(object)
+    }
+
+    /// The object with a record, after following that record to a certificate.
+    pub(super) fn object(&self, sequence: u64) -> Result<Arc<Replayed>, ReadError> {
+        let object = self.load(sequence)?;
+        self.object.replace(Some(Arc::clone(&object)));
+        if !self.certified.borrow().contains(&sequence) {
+            let (mut certified, mut last) = (object.certified, object.span.segment.last);
+            while certified < sequence {
+                if last >= self.catalog.range.last || last - sequence > MAX_FOLLOWING as u64 {
+                    return Err(ReadError::Uncertified(sequence));
+                }
+                let next = self.load(last + 1)?;
+                (certified, last) = (next.certified, next.span.segment.last);
+            }
+            self.certified.replace(object.span.first..certified + 1);
+        }
+        Ok(object)
+    }
+
+    /// Returns a certified record.
+    ///
+    /// # Errors
+    /// The record is outside the archive, or its object cannot be read.
+    pub fn read(&self, sequence: u64) -> Result<ArchivedRecord, ReadError> {
+        let object = self.object(sequence)?;
+        let find = |chunk: &[ArchivedRecord]| {
+            chunk.get(sequence.checked_sub(chunk.first()?.sequence())? as usize).cloned()
+        };
+        let mut chunk = self.chunk.borrow_mut();
+        if find(&chunk).is_none() {
+            *chunk = object.chunk(self.catalog, sequence)?;
+        }
+        find(&chunk).ok_or_else(|| ReadError::Internal(format!("record {sequence} is missing")))
+    }
+
+    /// Runs `query` on the summary of each span, and passes the results to `visit` in order, until
+    /// that returns something. The reads ahead double, so that an early result costs few.
+    pub(super) fn find_map<T: Send, R>(
+        &self,
+        spans: impl IntoIterator<Item = &'a Span>,
+        query: impl Fn(&Summary<Storage<'_>>) -> io::Result<T> + Sync,
+        mut visit: impl FnMut(&Span, T) -> Result<Option<R>, ReadError>,
+    ) -> Result<Option<R>, ReadError> {
+        let (archive, runtime, mut spans, mut width) =
+            (self.archive, self.runtime, spans.into_iter(), 1);
+        let run = |storage: Storage<'a>| query(&Summary::open(storage)?);
+        loop {
+            self.check_deadline()?;
+            let batch: Vec<&Span> = spans.by_ref().take(width).collect();
+            if batch.is_empty() {
+                return Ok(None);
+            }
+            let results: Vec<thread::Result<io::Result<T>>> = thread::scope(|scope| {
+                let spawn =
+                    |span| scope.spawn(move || run(Storage::Bucket(archive, runtime, span)));
+                let threads: Vec<_> = batch.iter().copied().map(spawn).collect();
+                threads.into_iter().map(thread::ScopedJoinHandle::join).collect()
+            });
+            for (span, result) in batch.into_iter().zip(results) {
+                self.summaries.update(|count| count + 1);
+                let found =
+                    match result.map_err(|_| ReadError::Internal("a query panicked".into()))? {
+                        Ok(found) => found,
+                        Err(error) => run(self.rebuild(span, error)?)
+                            .map_err(|error| ReadError::Internal(error.to_string()))?,
+                    };
+                if let Some(result) = visit(span, found)? {
+                    return Ok(Some(result));
+                }
+            }
+            width = FAN_OUT.min(2 * width);
+        }
+    }
+
+    /// Builds a summary that is missing or damaged from its object.
+    fn rebuild(&self, span: &Span, cause: io::Error) -> Result<Storage<'a>, ReadError> {
+        if let Some(built) = self.archive.pages.get(&(span.id(), BUILT)) {
+            return Ok(Storage::Built(built));
+        }
+        match (cause.kind(), cause.downcast::<BackupError>()) {
+            (io::ErrorKind::Other, Ok(error)) => return Err(ReadError::of(span, error)),
+            (io::ErrorKind::NotFound, _) => {}
+            _ => tracing::warn!(
+                name = summary::name(span),
+                "unreadable summary; delete it to have it rewritten"
+            ),
+        }
+        self.unsummarized.update(|count| count + 1);
+        if self.unsummarized.get() > MAX_UNSUMMARIZED {
+            return Err(ReadError::Unsummarized(span.to_string()));
+        }
+        let object = self.object(span.segment.last)?;
+        let built = bytes::Bytes::from(summary::build(self.catalog, &object)?);
+        self.archive.pages.insert((span.id(), BUILT), built.clone(), built.len());
+        Ok(Storage::Built(built))
+    }
+}
