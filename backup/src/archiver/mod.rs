@@ -19,7 +19,7 @@ use crate::{
     history::{LATEST, claimed_hash},
     key::OLD_KEYS,
     manifest::{MERGED, Summary, owner},
-    prune::{Retention, prune},
+    prune::{LAST_COPY_WARNING, Pruned, Retention, prune},
     repository::{LOCK_WARNING, Repository},
     timeline::Timeline,
     verify::{Reread, verify_with},
@@ -173,6 +173,7 @@ impl Archiver {
         errors.dedup();
         let is_degraded = state.rollback.is_some()
             || state.gap.is_some()
+            || state.prune_warning.as_ref().is_some_and(|text| text.starts_with(LAST_COPY_WARNING))
             || state.merge_failures >= MERGE_FAILURES;
         let prefix = if is_degraded { DEGRADED } else { "" };
         ArchiverStatus {
@@ -597,12 +598,18 @@ impl Archiver {
                 (repository.with_superseded(), Some(Instant::now()));
         }
         let retention = Retention { count: Some(1), max_age: None };
-        let failure = prune(&repository, retention, Some(id), &[]).await.failure;
+        let Pruned { failure, warning, .. } = prune(&repository, retention, Some(id), &[]).await;
         failure.iter().for_each(|error| warn!(error, "merged increments were not removed"));
         // Another archiver's increments may overlap the new backup, but not the one before.
         let merged = self.state().base.as_ref().filter(|_| failure.is_some()).map(|it| it.sequence);
         self.repository.skip_increments_before(merged.unwrap_or(0));
-        failure
+        // While the bucket refuses deletes, only the sweep looks at the objects.
+        let earlier = self.state().prune_warning.clone().filter(|_| !sweeps && failure.is_some());
+        warning
+            .into_iter()
+            .chain(earlier)
+            .find(|warning| warning.starts_with(LAST_COPY_WARNING))
+            .or(failure)
     }
 }
 

@@ -22,7 +22,7 @@ use object_store::memory::InMemory;
 use std::{sync::Arc, time::Duration};
 
 /// Opens one bucket with a key ring. The first key encrypts.
-fn keyed_bucket() -> impl Fn(&[u8]) -> Repository {
+pub fn keyed_bucket() -> impl Fn(&[u8]) -> Repository {
     let store = Arc::new(InMemory::new());
     move |ring| {
         let mut keys = ring.iter().map(|key| BackupKey::read(&format!("{key:064}")).unwrap());

@@ -12,6 +12,7 @@ mod last_copy;
 mod lifecycle;
 mod mock;
 mod network;
+mod orphans;
 mod process;
 mod reader;
 mod retention;

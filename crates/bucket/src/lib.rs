@@ -15,7 +15,7 @@
 //! | [`source`] | reads archived records for the API |
 //! | [`restore`] | brings a backup into empty nodes |
 //! | [`point`] | finds the place in a backup up to which it is restored |
-//! | [`prune`] | removes old backups, and objects that no manifest names |
+//! | [`prune`] | removes old backups, and objects whose records are elsewhere |
 //! | [`mod@file`] | one backup as one file |
 //!
 //! The rule: a backup exists once its manifest does, and the manifest is written last. Whatever
@@ -36,6 +36,7 @@ pub mod http;
 pub mod increment;
 pub mod key;
 pub mod manifest;
+mod orphans;
 mod pack;
 pub mod point;
 pub mod prune;

@@ -79,6 +79,14 @@ impl Object {
             Some(key) => format!("{}.{key}", self.hash),
         }
     }
+
+    /// Parses a [`Self::name`]. The sizes are unknown, and are set to 0.
+    pub(crate) fn parse_name(name: &str) -> Option<Self> {
+        let (hash, key) =
+            name.split_once('.').map_or((name, None), |(hash, key)| (hash, Some(key)));
+        let key = key.map(|id| KeyId::try_from(id.to_owned())).transpose().ok()?;
+        Some(Self { hash: hash.parse().ok()?, bytes: 0, stored: 0, key })
+    }
 }
 
 /// A part of the records.

@@ -17,6 +17,14 @@ pub(crate) fn most_packed(length: usize) -> u64 {
     zstd_safe::compress_bound(length) as u64
 }
 
+/// Returns the length that a frame's header states, unless it exceeds `limit`.
+pub(crate) fn stated_length(packed: &[u8], limit: usize) -> Result<usize, String> {
+    match zstd_safe::get_frame_content_size(packed) {
+        Ok(Some(length)) if length <= limit as u64 => Ok(length as usize),
+        _ => Err("its header states no valid length".to_owned()),
+    }
+}
+
 /// Unpacks what has `length` bytes, and takes no more memory than that.
 pub(crate) fn unpack(packed: &[u8], length: usize) -> Result<Vec<u8>, String> {
     let mut data = vec![0; length];

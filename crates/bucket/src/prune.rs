@@ -4,13 +4,16 @@
 //! all its records, so a fork never displaces the real chain. Each cluster has its own count, in
 //! which only verified backups take part. The newest verified one, all newer ones, the longest one
 //! and held ones always stay, as does a backup whose manifest cannot be read. An object is removed
-//! once no manifest and no unfinished backup names it, and an increment once a verified backup has
-//! its records. Containment is decided by chain hashes, and is not required of expired records.
+//! once no backup names it and its records are elsewhere, and an increment once a verified backup
+//! has its records. Containment is decided by chain hashes, and is not required of expired records.
+
+pub use crate::orphans::LAST_COPY_WARNING;
 
 use crate::{
     BackupError,
     history::{self, Records},
     manifest::{Manifest, is_merged},
+    orphans::Copies,
     repository::{Listed, Repository, age},
 };
 use jiff::{SignedDuration, Timestamp};
@@ -260,7 +263,14 @@ async fn remove(
             Err(error) => return Err(error),
         }
     }
-    let backups = repository.look_through(|manifest, _| count(&manifest)).await?;
+    let mut copies = Copies::default();
+    let look = |manifest: Manifest, is_verified| {
+        count(&manifest);
+        if is_verified {
+            copies.add(&manifest);
+        }
+    };
+    let backups = repository.look_through(look).await?;
     let is_there = |id: &String| backups.iter().any(|backup| backup.id == *id);
     for id in tracked.listed.iter().filter(|id| !is_there(id)).take(AT_A_TIME) {
         if matches!(repository.manifest(id).await, Err(BackupError::Missing(_))) {
@@ -310,19 +320,43 @@ async fn remove(
     if let Some(Listed { id, .. }) = backups.iter().find(|backup| backup.manifest.is_err()) {
         pruned.warn(&format!(
             "unused objects were kept: the manifest of backup {id} cannot be read; upgrade, or \
-             remove it with `cretoai-backup delete`"
+             recover it from an object version or a replica"
         ));
         return Ok(());
     }
     if !all_known || !repository.hidden().await?.is_empty() {
         return Ok(());
     }
+    remove_objects(repository, &backups, &named, copies, now, pruned).await
+}
+
+/// Removes the objects that no backup needs. `named` counts the manifests that name each object,
+/// and has 0 for those of the backups that this run found contained in others and removed.
+async fn remove_objects(
+    repository: &Repository,
+    backups: &[Listed],
+    named: &BTreeMap<String, usize>,
+    mut copies: Copies,
+    now: Timestamp,
+    pruned: &mut Pruned,
+) -> Result<(), BackupError> {
+    let is_named = |name: &str| named.get(name).is_some_and(|count| *count > 0);
+    let objects = repository.objects().await?;
+    copies.retain(|name| is_named(name) && objects.contains_key(name));
+    let mut unused = Vec::from_iter(objects);
+    unused.retain(|(name, found)| !is_named(name) && age(found, now) > ON_ITS_WAY.as_secs());
     // Oldest first, because a retention policy releases them in that order.
-    let mut objects = Vec::from_iter(repository.objects().await?);
-    objects.sort_by_key(|(_, found)| found.last_modified);
-    for (name, found) in objects {
-        let is_named = named.get(&name).is_some_and(|count| *count > 0);
-        if !is_named && age(&found, now) > ON_ITS_WAY.as_secs() {
+    unused.sort_by_key(|(_, found)| found.last_modified);
+    let orphans: Vec<_> = unused.iter().filter(|(name, _)| !named.contains_key(name)).collect();
+    let stays = |backup: &&Listed| backup.verified && !pruned.backups.contains(&backup.id);
+    let verified: Vec<&Listed> = backups.iter().filter(stays).collect();
+    let verdict = copies.judge(repository, &verified, &orphans).await?;
+    if let Some(warning) = verdict.warning {
+        pruned.warning.take_if(|_| warning.starts_with(LAST_COPY_WARNING));
+        pruned.warn(&warning);
+    }
+    for (name, _) in unused {
+        if named.contains_key(&name) || verdict.redundant.contains(&name) {
             repository.remove_object(&name).await?;
             pruned.objects += 1;
         }

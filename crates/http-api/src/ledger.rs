@@ -5,9 +5,9 @@ use cretoai_client::api::{EvidenceList, NodeStatus, Place, RecordPage, VertexVie
 use cretoai_control::report::NodeReport;
 use cretoai_entry::SourceList;
 use cretoai_intake::Rules;
-use cretoai_types::{encode, 
+use cretoai_types::{
     Epoch, EpochStep, Hash, Height, NodeId, Payload, Proposal, Receipt, Sequence, SignedGenesis,
-    Topic,
+    Topic, encode,
 };
 use cretoai_verify::extract::{Cursor, Page, Scope};
 use futures::{

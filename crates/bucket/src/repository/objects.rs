@@ -7,8 +7,8 @@ use super::{
 use crate::{
     BackupError,
     key::ADDED,
-    manifest::{Manifest, Object},
-    pack::{most_packed, pack, unpack},
+    manifest::{MAX_OBJECT, Manifest, Object},
+    pack::{most_packed, pack, stated_length, unpack},
 };
 use bytes::Bytes;
 use cretoai_types::Hash;
@@ -99,18 +99,32 @@ impl Repository {
     }
 
     pub(crate) async fn get_at(&self, path: Path, object: &Object) -> Result<Bytes, BackupError> {
-        whole(|| self.get_once(path.clone(), object)).await
+        whole(|| self.get_once(path.clone(), object, Some(object.bytes))).await
     }
 
-    async fn get_once(&self, path: Path, object: &Object) -> Result<Bytes, BackupError> {
+    /// As [`Self::get`], for an object whose size no manifest states.
+    pub(crate) async fn get_unsized(&self, object: &Object) -> Result<Bytes, BackupError> {
+        whole(|| self.get_once(self.object(&object.name()), object, None)).await
+    }
+
+    async fn get_once(
+        &self,
+        path: Path,
+        object: &Object,
+        size: Option<u64>,
+    ) -> Result<Bytes, BackupError> {
         let key = self.key_of(object)?.cloned();
-        let (hash, length) = (object.hash, usize::try_from(object.bytes).unwrap_or(usize::MAX));
-        let packed = self.read(&path, most_packed(length) + ADDED).await?;
+        let (hash, limit) =
+            (object.hash, usize::try_from(size.unwrap_or(MAX_OBJECT)).unwrap_or(usize::MAX));
+        let packed = self.read(&path, most_packed(limit) + ADDED).await?;
         let damaged = |why| BackupError::Damaged { object: self.shown(&path), why };
         let unpacked = tokio::task::spawn_blocking(move || {
+            let decompress = |packed: &[u8]| {
+                unpack(packed, if size.is_some() { limit } else { stated_length(packed, limit)? })
+            };
             let content = match key {
-                None => unpack(&packed, length)?,
-                Some(key) => unpack(key.open(hash, &mut Vec::from(packed))?, length)?,
+                None => decompress(&packed)?,
+                Some(key) => decompress(key.open(hash, &mut Vec::from(packed))?)?,
             };
             if Hash::of_bytes(&content) != hash {
                 return Err("its content has another hash".to_owned());
