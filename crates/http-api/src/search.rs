@@ -92,8 +92,15 @@ impl Api {
     /// The first sequence that is held here and not before a time.
     async fn first_at(&self, first: Sequence, time_ms: u64) -> Result<u64, ApiError> {
         match self.ledger.first_since(first, time_ms).await {
-            // A gateway's nodes refuse a time before their oldest record.
-            Err(error) if error.is_before_first() => Ok(self.ledger.first()?.0),
+            // A gateway's nodes refuse a time before their oldest record. Those that refused may
+            // hold less than others, so only the time of the first record settles the matter.
+            Err(error) if error.is_before_first() => {
+                let first = self.ledger.first()?;
+                match self.ledger.proposal(first).await? {
+                    Some(oldest) if time_ms <= oldest.time_ms => Ok(first.0),
+                    _ => Err(error),
+                }
+            }
             found => Ok(found?.0),
         }
     }

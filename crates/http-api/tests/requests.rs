@@ -14,7 +14,8 @@ use cretoai_http_api::{
     Submitted, router,
 };
 use cretoai_types::{
-    Epoch, EpochStep, Hash, Height, MAX_PAYLOAD_DATA, NodeId, Payload, Receipt, Sequence, Topic,
+    Epoch, EpochStep, Hash, Height, MAX_PAYLOAD_DATA, NodeId, Payload, Proposal, Receipt, Sequence,
+    Topic, View,
 };
 use futures::{FutureExt, future::ready};
 use http_body_util::BodyExt;
@@ -45,6 +46,8 @@ struct Backend {
     receipt: Option<(Receipt, EpochStep)>,
     epoch_reads: AtomicUsize,
     accepts_relays: bool,
+    /// Whether every time is refused as pruned, as by the nodes of a gateway that hold the least.
+    refuses_times: bool,
 }
 
 fn ok<'a, T: Send + 'a>(value: T) -> Answer<'a, T> {
@@ -78,7 +81,19 @@ impl ApiBackend for Backend {
     }
     /// One record each millisecond.
     fn first_since(&self, _: Sequence, time_ms: u64) -> Answer<'_, Sequence> {
+        if self.refuses_times {
+            return ready(Err(ApiError::pruned("time", Sequence(9)))).boxed();
+        }
         ok(Sequence(time_ms))
+    }
+    fn proposal(&self, sequence: Sequence) -> Answer<'_, Option<Proposal>> {
+        ok(Some(Proposal {
+            sequence,
+            prev: Hash::ZERO,
+            time_ms: NOW,
+            origin_view: View(0),
+            cut: vec![],
+        }))
     }
     fn ordered(&self, _: NodeId, _: Height) -> Answer<'_, Sequence> {
         ok(Sequence(1))
@@ -402,5 +417,22 @@ async fn sources_and_their_histogram_warn_of_a_period_in_the_future() {
     {
         let reply = api.get(&format!("/v1/sources?since={since}")).await;
         assert_eq!((reply.status, reply.json["warning"].as_str()), (200, warning), "{since}");
+    }
+}
+
+#[tokio::test]
+async fn refused_time_gives_an_empty_page_only_if_it_precedes_the_first_record() {
+    let api = Api(Arc::new(Backend {
+        refuses_times: true,
+        newest: Some(Sequence(20)),
+        ..Backend::default()
+    }));
+    for (path, (until, status)) in ["entries", "sources"]
+        .into_iter()
+        .flat_map(|path| [(path, (NOW, 200)), (path, (NOW + 1, 404))])
+    {
+        let request = Request::get(format!("/v1/{path}?until={until}")).body(Body::empty());
+        let reply = api.send(request.unwrap()).await;
+        assert_eq!(reply.status, status, "{path} until {until}: {}", reply.text);
     }
 }

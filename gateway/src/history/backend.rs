@@ -1,6 +1,9 @@
 //! Routes each read to the nodes or, if they have pruned its records, to the history reader.
 
-use super::{HistoryClient, client::unavailable};
+use super::{
+    HistoryClient,
+    client::{gap, unavailable},
+};
 use crate::quorum::{
     backend::{Proved, QuorumBackend},
     extracts::{page_path, parse_page},
@@ -11,6 +14,7 @@ use cretoai_client::{
 };
 use cretoai_entry::SourceList;
 use cretoai_http_api::{Answer, ApiError, Found, Located, ReadBackend, Search, unknown_payload};
+use cretoai_search::Pager;
 use cretoai_types::{
     Epoch, EpochStep, Hash, Height, NodeId, Proposal, Receipt, Sequence, SignedGenesis, Topic,
     decode,
@@ -31,17 +35,43 @@ pub(super) fn has_code(response: &cretoai_client::Answer, code: &str) -> bool {
 }
 
 impl TieredBackend {
-    /// Calls `read` with the nodes' first sequence, and again if they have pruned more meanwhile.
+    /// Calls `read` with the first sequence to ask the nodes for. `from` is its oldest record.
+    ///
+    /// The nodes' first sequence is only their claim: one that lags or has no index may be among
+    /// the few that hold a range. If they fail, the reader serves all that the archive has.
     async fn route<T, F: Future<Output = Result<T, ApiError>>>(
         &self,
+        from: u64,
         read: impl Fn(Sequence) -> F,
     ) -> Result<T, ApiError> {
-        loop {
+        let failure = loop {
             let boundary = self.live.first()?;
             match read(boundary).await {
                 Err(error) if error.code() == "pruned" && self.live.first()? > boundary => {}
+                Err(error) if self.may_be_archived(from, &error) => break error,
                 result => return result,
             }
+        };
+        let range = match self.history.current_range().await {
+            Ok(range) if from >= range.first => range,
+            Err(error) if failure.code() == "pruned" => return Err(error),
+            _ => return Err(failure),
+        };
+        let result = read(Sequence(range.last + 1)).await;
+        result.map_err(|error| if error.code() == "pruned" { gap(range) } else { error })
+    }
+
+    /// Whether the reader may serve a read from `from` on that the nodes failed with this error.
+    fn may_be_archived(&self, from: u64, error: &ApiError) -> bool {
+        let is_archived = self.history.range().is_some_and(|range| from <= range.last);
+        error.code() == "pruned" || (error.code() == "no_agreement" && is_archived)
+    }
+
+    /// Whether the nodes confirm that a record is not before a time.
+    async fn is_at_or_after(&self, sequence: Sequence, time_ms: u64) -> Result<bool, ApiError> {
+        match self.live.proposal(sequence).await {
+            Err(error) if error.code() == "pruned" => Ok(false),
+            proposal => Ok(proposal?.is_some_and(|proposal| proposal.time_ms >= time_ms)),
         }
     }
 
@@ -56,11 +86,17 @@ impl TieredBackend {
 
 impl ReadBackend for TieredBackend {
     fn search(&self, search: Search) -> Answer<'_, Found> {
-        async move { self.route(|boundary| self.find_entries(&search, boundary.0)).await }.boxed()
+        let from = *Pager::new(&search).records().start();
+        async move { self.route(from, |boundary| self.find_entries(&search, boundary.0)).await }
+            .boxed()
     }
 
     fn sources(&self, search: Search, interval_ms: Option<NonZeroU64>) -> Answer<'_, SourceList> {
-        async move { self.route(|it| self.count_sources(&search, interval_ms, it.0)).await }.boxed()
+        async move {
+            self.route(search.from, |boundary| self.count_sources(&search, interval_ms, boundary.0))
+                .await
+        }
+        .boxed()
     }
 
     fn lookup(&self, id: Hash, valid_until_ms: Option<u64>) -> Answer<'_, Located> {
@@ -86,7 +122,7 @@ impl ReadBackend for TieredBackend {
     }
 
     fn proposal(&self, sequence: Sequence) -> Answer<'_, Option<Proposal>> {
-        self.route(move |boundary| async move {
+        self.route(sequence.0, move |boundary| async move {
             if sequence >= boundary {
                 return self.live.proposal(sequence).await;
             }
@@ -97,7 +133,7 @@ impl ReadBackend for TieredBackend {
     }
 
     fn extract_page(&self, scope: Scope, cursor: Cursor) -> Answer<'_, Page> {
-        self.route(move |boundary| {
+        self.route(cursor.sequence.0, move |boundary| {
             let scope = scope.clone();
             async move {
                 if cursor.sequence >= boundary {
@@ -131,7 +167,7 @@ impl ReadBackend for TieredBackend {
         limit: usize,
         topic: Option<Topic>,
     ) -> Answer<'_, RecordPage> {
-        self.route(move |boundary| {
+        self.route(from.0, move |boundary| {
             let topic = topic.clone();
             async move {
                 if from >= boundary {
@@ -156,12 +192,24 @@ impl ReadBackend for TieredBackend {
             match self.live.first_since(from, time_ms).await {
                 Ok(found) if found == from || found > self.live.first()? => return Ok(found),
                 Err(error) if error.code() != "pruned" => return Err(error),
-                _ if from >= self.live.first()? => return Ok(from),
                 _ => {}
+            }
+            // A read of recent records must not depend on the reader.
+            if from.0 > self.live.chain.sequence()
+                || (from >= self.live.first()? && self.is_at_or_after(from, time_ms).await?)
+            {
+                return Ok(from);
             }
             let path = format!("/v1/records?from={from}&time={time_ms}&limit=1");
             let page: RecordPage = self.history.json(&path).await?;
-            Ok(Sequence(page.records.first().map_or(page.next, |record| record.sequence)))
+            if let Some(record) = page.records.first() {
+                return Ok(Sequence(record.sequence));
+            }
+            // All archived records are earlier, but so may be some that only a few nodes hold.
+            if self.is_at_or_after(Sequence(page.next), time_ms).await? {
+                return Ok(Sequence(page.next));
+            }
+            Err(gap(self.history.current_range().await?))
         }
         .boxed()
     }

@@ -39,6 +39,12 @@ impl HistoryClient {
         *self.joined.borrow()
     }
 
+    /// Asks the reader for the range of its archive.
+    pub(super) async fn current_range(&self) -> Result<HistoryRange, ApiError> {
+        self.get("/v1/status").await?;
+        self.range().ok_or_else(|| unavailable("it named no range"))
+    }
+
     /// Keeps the range and the gauge current until it is dropped.
     pub(crate) async fn follow(self: Arc<Self>, available: IntGauge) {
         loop {
@@ -126,7 +132,7 @@ impl HistoryClient {
     }
 }
 
-fn gap(range: HistoryRange) -> ApiError {
+pub(super) fn gap(range: HistoryRange) -> ApiError {
     HistoryFault::Gap.error(format!(
         "the archive ends at record {}, and the nodes have pruned later ones",
         range.last

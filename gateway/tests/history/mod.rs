@@ -1,9 +1,18 @@
 //! What a gateway accepts from a history reader. The node's tests run a real one.
 
-use crate::world::{Gateway, Manner::Pruned, PARTIAL, World, gateway, key, server};
-use axum::{Json, response::IntoResponse};
+use crate::world::{
+    Gateway,
+    Manner::{Honest, Lies, Pruned},
+    PARTIAL, World, gateway, key, server,
+};
+use axum::{
+    Json,
+    http::{Request, Uri},
+    response::{IntoResponse, Response},
+};
 use cretoai_client::api::{NodeStatus, RecordPage};
 use cretoai_control::tls::server_config;
+use cretoai_entry::{EntryPage, EntryView};
 use cretoai_http_api::history::HistoryRange;
 use cretoai_serve::{Limits, Listener, Watch};
 use cretoai_types::{Hash, PublicKey};
@@ -23,30 +32,41 @@ async fn code(gateway: &Gateway, path: &str) -> (u16, String) {
     (response.status.as_u16(), response.problem().map(|it| it.code).unwrap_or_default())
 }
 
+/// Starts a mock reader, which stops when the sender is dropped. Returns the gateway's flag for it.
+async fn start_reader(
+    respond: impl Fn(&Uri) -> Response + Clone + Send + Sync + 'static,
+) -> (String, watch::Sender<bool>) {
+    let tls = server_config(&key(77), Arc::new(|_: &PublicKey| true), b"http/1.1").unwrap();
+    let reader =
+        Listener::bind(([127, 0, 0, 1], 0).into(), "reader", Limits::new(64)).await.unwrap();
+    let flag = format!("--history=https://{}", reader.local_addr().unwrap());
+    let (open, closing) = watch::channel(false);
+    let service = move |request: Request<_>| std::future::ready(respond(request.uri()));
+    tokio::spawn(reader.with_tls(tls).serve(service, Arc::new(Unwatched), closing));
+    (flag, open)
+}
+
+async fn start_gateway(world: &World, reader: &str, seed: u8) -> Gateway {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, key(seed).seed()).unwrap();
+    let (_, gateway) =
+        gateway(world, &[reader, "--history-key", file.path().to_str().unwrap()]).await;
+    crate::follows(&gateway, 4).await;
+    gateway
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_response_must_come_from_an_archive_that_joins_the_live_chain() {
     let world = World::new([Pruned; 4]).await;
     (0..10).for_each(|number| world.decide(number));
     let (records, (claim, claimed)) = (world.records(), watch::channel(String::new()));
     let page = RecordPage { records: records[1..2].to_vec(), next: 3, newest: None };
-    let respond = move |_| {
+    let respond = move |_: &Uri| {
         let header = [(HistoryRange::HEADER, claimed.borrow().clone())];
-        std::future::ready((header, Json(page.clone())).into_response())
+        (header, Json(page.clone())).into_response()
     };
-    let tls = server_config(&key(77), Arc::new(|_: &PublicKey| true), b"http/1.1").unwrap();
-    let reader =
-        Listener::bind(([127, 0, 0, 1], 0).into(), "reader", Limits::new(64)).await.unwrap();
-    let url = format!("--history=https://{}", reader.local_addr().unwrap());
-    let (_open, closing) = watch::channel(false);
-    tokio::spawn(reader.with_tls(tls).serve(respond, Arc::new(Unwatched), closing));
-    let file = tempfile::NamedTempFile::new().unwrap();
-    let start = async |seed: u8| {
-        std::fs::write(&file, key(seed).seed()).unwrap();
-        let flags = [&url, "--history-key", file.path().to_str().unwrap()];
-        let (_, gateway) = gateway(&world, &flags).await;
-        crate::follows(&gateway, 4).await;
-        gateway
-    };
+    let (url, _open) = start_reader(respond).await;
+    let start = |seed| start_gateway(&world, &url, seed);
     let (gateway, with_another_key) = (start(77).await, start(78).await);
 
     let status: NodeStatus =
@@ -70,4 +90,66 @@ async fn every_response_must_come_from_an_archive_that_joins_the_live_chain() {
         assert_eq!(code(&gateway, path).await, (410, "records_expired".into()), "{path}");
     }
     assert_eq!(code(&with_another_key, "/v1/records/2").await, (503, "history_unavailable".into()));
+}
+
+/// Two nodes claim the records before [`PARTIAL`], but only one of them can serve those.
+async fn uneven_world() -> World {
+    let world = World::new([Pruned, Pruned, Honest, Lies]).await;
+    (0..10).for_each(|number| world.decide(number));
+    world
+}
+
+/// Starts a gateway whose reader has the records up to `last`, with one entry each.
+async fn with_archive(world: &World, last: u64) -> (Gateway, watch::Sender<bool>) {
+    let (chain_id, records) = (world.chain_id(), world.records()[..last as usize].to_vec());
+    let chain_hash = records.last().unwrap().chain_hash.parse().unwrap();
+    let range = HistoryRange { chain_id, first: 1, last, chain_hash, expired: false };
+    let (flag, open) = start_reader(move |uri| {
+        let number =
+            |name| uri.query()?.split('&').find_map(|pair| pair.strip_prefix(name)?.parse().ok());
+        let (from, to) =
+            (number("from=").max(number("time=")).unwrap_or(1), number("to=").unwrap_or(last));
+        let header = [(HistoryRange::HEADER, range.to_string())];
+        if uri.path() == "/v1/entries" {
+            let entries =
+                (from..=to).map(|sequence| EntryView { sequence, ..Default::default() }).collect();
+            let page = EntryPage { entries, next: None, from, to, complete: true, warning: None };
+            return (header, Json(page)).into_response();
+        }
+        let records = records.iter().skip(from as usize - 1).cloned().collect();
+        (header, Json(RecordPage { records, next: last + 1, newest: None })).into_response()
+    })
+    .await;
+    (start_gateway(world, &flag, 77).await, open)
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn reader_serves_the_times_and_records_that_too_few_nodes_can() {
+    let world = uneven_world().await;
+    let (gateway, _reader) = with_archive(&world, 8).await;
+    let get = async |path: &str| server(gateway.clients).get(path, LIMIT).await.unwrap();
+    for (query, first) in [
+        ("since=1970-01-01T00:00:00.003Z", 3),
+        ("from=2", 2),
+        ("since=1970-01-01T00:00:00.007Z", 7),
+        ("", 1),
+    ] {
+        let page: EntryPage = get(&format!("/v1/entries?{query}")).await.json().unwrap();
+        let found: Vec<u64> = page.entries.iter().map(|entry| entry.sequence).collect();
+        assert_eq!((found, page.complete), ((first..=10).collect(), true), "{query}");
+    }
+    let page: RecordPage = get("/v1/records?time=3").await.json().unwrap();
+    assert_eq!(page.records[0].sequence, 3);
+    let end: RecordPage = get("/v1/records?time=3&from=11").await.json().unwrap();
+    assert_eq!((end.records.len(), end.next), (0, 11));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn time_that_nobody_can_resolve_is_an_error() {
+    let world = uneven_world().await;
+    let (gateway, _reader) = with_archive(&world, 2).await;
+    assert_eq!(
+        code(&gateway, "/v1/entries?since=1970-01-01T00:00:00.004Z").await,
+        (503, "history_gap".into())
+    );
 }

@@ -869,6 +869,10 @@ impl World {
         self.shared.first.store(first, Ordering::SeqCst);
     }
 
+    pub fn chain_id(&self) -> Hash {
+        self.shared.genesis.chain_id()
+    }
+
     pub fn records(&self) -> Vec<RecordView> {
         self.shared.chain.lock().unwrap().iter().map(|decided| decided.view.clone()).collect()
     }
