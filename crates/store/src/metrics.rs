@@ -20,8 +20,11 @@ pub struct StoreMetrics {
 }
 
 impl StoreMetrics {
-    /// Metrics that no registry exports, for offline tools.
-    pub(crate) fn unregistered() -> prometheus::Result<Self> {
+    /// Metrics that no registry exports, for offline tools and tests.
+    ///
+    /// # Errors
+    /// Prometheus rejected a metric.
+    pub fn unregistered() -> prometheus::Result<Self> {
         let counter = |name| IntCounter::new(name, name);
         Ok(Self {
             vertices_stored: counter("stored")?,

@@ -4,10 +4,10 @@ use crate::{
     cluster::{try_http, until},
     host,
     init::{Process, command, finalised, init, run},
-    store::open,
 };
 use cretoai_consensus::Message;
 use cretoai_control::api::{NodeStatus, Role};
+use cretoai_store_harness::open;
 use cretoai_types::{Height, NodeId};
 use std::{fs, net::SocketAddr, path::Path, process::Command};
 

@@ -5,7 +5,6 @@ use crate::{
     cluster::{http, try_http, until},
     host,
     http::{now_ms, raw},
-    store::open,
 };
 use cretoai_consensus::engine::{Turn, Write};
 use cretoai_control::{
@@ -14,6 +13,7 @@ use cretoai_control::{
     keys::{MlDsa87, SecretKey},
 };
 use cretoai_node::init::{load_config, read_genesis};
+use cretoai_store_harness::open;
 use cretoai_types::{
     Change, Epoch, Genesis, PublicKey, Reconfig, Signature, SignedReconfig, Verifier,
 };

@@ -1,12 +1,10 @@
 //! The largest answers to which a chain of 31 validators leads, through every bound between a node
 //! and its reader.
 
-use crate::{
-    http::{Fake, OCTETS, ports, post},
-    store::{admin, genesis},
-};
+use crate::http::{Fake, OCTETS, ports, post};
 use cretoai_client::{Credentials, Server, api::RecordView};
 use cretoai_node::storage::Decided;
+use cretoai_store_harness::{admin, genesis};
 use cretoai_types::{
     CheckpointCertificate, CheckpointState, Epoch, EpochStep, Hash, NodeId, Outcome, OutcomeLeaf,
     PublicKey, Sequence, Signature, SignedGenesis, Tip, Topic, Validators,

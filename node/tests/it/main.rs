@@ -13,7 +13,7 @@ mod crash;
 mod damage;
 mod discovery;
 mod epochs;
-mod extracts;
+mod evidence;
 mod http;
 mod http_limits;
 mod http_outcomes;
@@ -27,18 +27,14 @@ mod power_loss;
 mod process;
 mod protocol;
 mod pruned;
-mod recent;
 mod records;
 #[cfg(feature = "external-tools")]
 mod relay;
 mod restored;
 mod sealed;
-mod store;
-mod topics;
 mod traces;
 mod transfer;
 mod transport;
-mod writes;
 
 /// Loopback addresses that no other test process uses. They follow from the process id.
 fn host(test: u8, node: u8) -> String {

@@ -3,7 +3,6 @@
 use crate::{
     cluster::{Addresses, CLUSTER, addresses, birth, http, node_toml, try_http, until},
     http::{now_ms, post, raw, retry},
-    restored::archived,
 };
 use cretoai_archive::Frame;
 use cretoai_control::{
@@ -12,6 +11,7 @@ use cretoai_control::{
     client::ControlClient,
     keys::SecretKey,
 };
+use cretoai_store_harness::archived;
 use cretoai_types::encode;
 use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
 use std::{

@@ -4,11 +4,11 @@ use crate::{
     cluster::{addresses, birth, http},
     http::{Fake, Ports, get, ports},
     process::{admin, start},
-    topics::forget,
 };
 use cretoai_client::{Credentials, Server};
 use cretoai_control::client::ControlClient;
 use cretoai_node::storage::Decided;
+use cretoai_store_harness::forget;
 use cretoai_types::{Epoch, Hash, Outcome, OutcomeLeaf, Sequence, Topic};
 use http_body_util::BodyExt;
 use serde_json::Value;

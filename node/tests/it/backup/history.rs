@@ -4,9 +4,6 @@ use super::{Bucket, S3, create, subject, verify};
 use crate::{
     cluster::{Addresses, addresses, http, until},
     process::{Process, admin, start_member},
-    pruned::decide,
-    restored::archive_of,
-    store::{self, Cluster},
 };
 use clap::Parser;
 use cretoai_backup::{
@@ -21,6 +18,7 @@ use cretoai_control::{
 };
 use cretoai_entry::Metadata;
 use cretoai_serve::{Limits, Listener};
+use cretoai_store_harness::{Cluster, archive_of, decide};
 use cretoai_types::{Genesis, Payload, Receipt, SignedGenesis};
 use cretoai_verify::{Options, extract::Cursor};
 use serde_json::Value;
@@ -45,8 +43,10 @@ fn restored_volumes(directory: &Path) -> (Genesis, SignedGenesis) {
     let seeds: Vec<[u8; 32]> = keys.iter().map(|key| *key.seed()).collect();
     let old = Cluster::beginning_at(began, (1..=4).map(|n| [n; 32]).collect());
     let old = archive_of(old, |cluster| decide(cluster, (0..40).map(|n| large(40, n))));
-    let (signed, next) =
-        (SignedGenesis::sign(old.successor(&seeds), &[&store::admin()]), Cell::new(0));
+    let (signed, next) = (
+        SignedGenesis::sign(old.successor(&seeds), &[&cretoai_store_harness::admin()]),
+        Cell::new(0),
+    );
     let mut cluster = Cluster::on(signed.genesis.clone(), seeds, |storage| {
         old.restore(storage);
         let owner = keys[next.replace(next.get() + 1)].public_key().fingerprint();

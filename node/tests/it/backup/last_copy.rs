@@ -5,11 +5,6 @@
 //! lags behind the store that prunes.
 
 use super::S3;
-use crate::{
-    pruned::until,
-    sealed::put_genesis,
-    store::{Cluster, WALL, genesis, open},
-};
 use async_trait::async_trait;
 use bytes::Bytes;
 use cretoai_backup::{
@@ -25,6 +20,7 @@ use cretoai_control::{
 };
 use cretoai_node::{backup::export::Archive, metrics::Metrics};
 use cretoai_store::{Retention, Sealing, Storage, Watermark};
+use cretoai_store_harness::{Cluster, WALL, genesis, open, put_genesis, until};
 use cretoai_types::{Epoch, Genesis, Sequence, encode};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use std::{

@@ -2,11 +2,7 @@
 //! from there.
 
 use super::{Chain, S3};
-use crate::{
-    cluster::{Addresses, CLUSTER, Running, addresses, http, start, until},
-    store::{open, options},
-    topics::Nobody,
-};
+use crate::cluster::{Addresses, CLUSTER, Running, addresses, http, start, until};
 use cretoai_backup::{BackupError, point::Point, restore::restore, verify::verify};
 use cretoai_control::{
     api::{Attestation, decode_base64},
@@ -15,6 +11,7 @@ use cretoai_control::{
     keys::{MlDsa87, SecretKey},
 };
 use cretoai_node::storage::Storage;
+use cretoai_store_harness::{Nobody, open, options};
 use cretoai_types::{
     AdminPolicy, Genesis, GenesisMember, Hash, Origin, PublicKey, Receipt, SignedGenesis, decode,
 };

@@ -4,10 +4,10 @@ use super::{Chain, S3, restore::Empty};
 use crate::{
     cluster::{addresses, http, start, try_http, until},
     http::now_ms,
-    store::{Cluster, admin, genesis, payload},
 };
 use cretoai_backup::{point::Point, restore::restore, verify::verify};
 use cretoai_control::{api::NodeStatus, keys::SecretKey};
+use cretoai_store_harness::{Cluster, admin, genesis, payload};
 use cretoai_types::{Genesis, Parameters, Payload, Sequence, SignedGenesis};
 use std::time::{Duration, SystemTime};
 

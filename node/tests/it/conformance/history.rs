@@ -1,12 +1,8 @@
 //! The seeded history of the conformance suite. It reaches every limit that ends a page.
 
-use crate::{
-    restored::archive_of,
-    sealed::{raise, settle, short_intervals},
-    store::{Cluster, admin},
-};
 use cretoai_control::keys::SecretKey;
 use cretoai_entry::Metadata;
+use cretoai_store_harness::{Cluster, admin, archive_of, raise, settle, short_intervals};
 use cretoai_types::{EpochStep, Genesis, Payload, SignedGenesis};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use std::{cell::Cell, path::Path, time::Duration};

@@ -10,7 +10,6 @@ mod walk;
 use crate::{
     cluster::{Addresses, addresses, try_http, until},
     process::{Process, admin, start_member},
-    store::open,
 };
 use cretoai_backup::{
     create::{Subject, create},
@@ -22,6 +21,7 @@ use cretoai_client::{Credentials, Server};
 use cretoai_control::{archive::ArchiveClient, tls::Expect};
 use cretoai_serve::{Limits, Listener};
 use cretoai_store::{Retention, Sealing};
+use cretoai_store_harness::open;
 use cretoai_types::{Hash, Sequence};
 use history::History;
 use object_store::memory::InMemory;

@@ -1,7 +1,7 @@
 //! Payloads that are submitted and read back, their receipts, and evidence.
 
 use super::*;
-use crate::restored::origin;
+use cretoai_store_harness::origin;
 
 #[tokio::test]
 async fn a_payload_is_final_duplicate_pending_or_given_up() {

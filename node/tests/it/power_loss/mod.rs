@@ -6,15 +6,12 @@
 
 mod disk;
 
-use crate::{
-    sealed::{put_genesis, raise, short_intervals},
-    store::{Cluster, WALL, genesis, payload},
-};
 use cretoai_consensus::{
     Message,
     engine::{Mark, Role, Turn, Write},
 };
 use cretoai_node::storage::{Healing, Sealing, Storage, StorageOptions};
+use cretoai_store_harness::{Cluster, WALL, genesis, payload, put_genesis, raise, short_intervals};
 use cretoai_types::{Genesis, Hash, Outcome, Payload, Sequence, encode};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 use std::{

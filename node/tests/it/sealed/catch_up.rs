@@ -1,8 +1,8 @@
 //! Catch-up transfers sealed records as the blocks of their segments.
 
-use super::{EACH_INTERVAL, grow, raised_chain, seal_all};
 use cretoai_consensus::{MAX_FETCHED_BYTES, Message, response::size_of};
 use cretoai_node::{frames::FrameDecoder, storage::Storage};
+use cretoai_store_harness::{EACH_INTERVAL, grow, raised_chain, seal_all};
 use cretoai_types::{CompactVertex, NodeId, Sequence};
 
 const PEER: NodeId = NodeId(0);

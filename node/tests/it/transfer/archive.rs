@@ -2,7 +2,6 @@ use super::{RECORDS, Volumes};
 use crate::{
     cluster::{Addresses, CLUSTER, addresses, http, until},
     process::{Process, admin, start, start_member},
-    store::open,
 };
 use bytes::Bytes;
 use cretoai_archive::{Block, Blocks, Frame, Frames, Increment, Lineage, Replay};
@@ -12,6 +11,7 @@ use cretoai_control::{
     client::{ControlClient, ControlError},
     keys::{MlDsa87, SecretKey},
 };
+use cretoai_store_harness::open;
 use cretoai_types::{
     AdminPolicy, Genesis, GenesisMember, Hash, Origin, Receipt, Sequence, SignedGenesis, Snapshot,
     decode,

@@ -1,11 +1,11 @@
 use super::{RECORDS, Volumes};
 use crate::{
-    backfill::forged,
     cluster::{Addresses, addresses, try_http, until},
     process::{Process, admin, start_member, start_member_with},
 };
 use cretoai_archive::Frame;
 use cretoai_node::storage::{Healing, Storage};
+use cretoai_store_harness::forged;
 use cretoai_types::{Hash, Outcome, Sequence};
 use std::{fs, path::Path};
 

@@ -6,11 +6,10 @@ mod healing;
 use crate::{
     cluster::{Addresses, try_http, until},
     http::now_ms,
-    pruned::decide,
-    store::{Cluster, Validator, admin, genesis, open, payload},
 };
 use cretoai_control::keys::SecretKey;
 use cretoai_node::storage::{Sealing, Storage};
+use cretoai_store_harness::{Cluster, Validator, admin, decide, genesis, open, payload};
 use cretoai_types::{Genesis, Hash, Payload, SignedGenesis};
 use std::path::PathBuf;
 

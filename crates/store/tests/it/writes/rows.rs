@@ -1,9 +1,9 @@
 //! What the rows say of a payload, and the format that they have.
 
 use super::{Disk, carrying, ordering};
-use crate::recent::raw;
 use cretoai_consensus::engine::{Mark, Write};
-use cretoai_node::storage::FORMAT;
+use cretoai_store::FORMAT;
+use cretoai_store_harness::raw;
 use cretoai_types::{Epoch, Height, Outcome, Payload, Phase, Sequence, View, encode};
 use std::sync::Arc;
 

@@ -1,13 +1,10 @@
 //! Large vertices are written once, to files of the node's own.
 
 use super::{Disk, key};
-use crate::{damage::flip_in, recent::raw};
 use cretoai_archive::{ChainProof, Lineage};
 use cretoai_consensus::engine::{Mark, Turn, Write};
-use cretoai_node::{
-    metrics::Metrics,
-    storage::{Progress, Retention, Storage},
-};
+use cretoai_store::{Progress, Retention, Storage};
+use cretoai_store_harness::{flip_in, metrics, raw};
 use cretoai_types::{
     CheckedVertex, Hash, Height, NodeId, Outcome, Payload, Phase, Sequence, SignedGenesis, Tip,
     encode,
@@ -236,7 +233,7 @@ fn files_go_with_their_records_and_a_frozen_copy_keeps_them() {
     assert!(disk.storage.prune(MINUTE).unwrap());
     assert!(files(disk.folder.path(), "vertices").is_empty());
     assert!(disk.storage.sizes().tables + 4_000_000 < before);
-    let frozen = Storage::open_frozen(&frozen, Arc::new(Metrics::new().unwrap())).unwrap();
+    let frozen = Storage::open_frozen(&frozen, metrics()).unwrap();
     assert!(old.iter().all(|vertex| has(&frozen, vertex)));
     let new = disk.add(1, random(20_000));
     assert!(has(&disk.restart().0.storage, &new));
@@ -253,7 +250,7 @@ fn a_copy_that_is_frozen_after_many_writes_can_be_opened() {
         disk.execute(true, 0);
         let frozen = folder.path().join(round.to_string());
         disk.storage.freeze(&frozen).unwrap();
-        let frozen = Storage::open_frozen(&frozen, Arc::new(Metrics::new().unwrap())).unwrap();
+        let frozen = Storage::open_frozen(&frozen, metrics()).unwrap();
         assert!(frozen.finalized(disk.state.sequence).unwrap().is_some());
     }
 }
@@ -265,7 +262,7 @@ fn a_frozen_copy_on_another_file_system_has_the_files() {
     let folder = tempfile::tempdir_in("/dev/shm").unwrap();
     let frozen = folder.path().join("frozen");
     disk.storage.freeze(&frozen).unwrap();
-    let frozen = Storage::open_frozen(&frozen, Arc::new(Metrics::new().unwrap())).unwrap();
+    let frozen = Storage::open_frozen(&frozen, metrics()).unwrap();
     assert!(has(&frozen, &vertex));
 }
 

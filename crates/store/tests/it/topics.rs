@@ -1,13 +1,8 @@
 //! The rows that lead from a topic to its records. They follow from the records, so a store can
 //! always make them again.
 
-use crate::{
-    pruned::decide,
-    recent::raw,
-    store::{Cluster, open, options, payload},
-};
-use cretoai_consensus::Message;
-use cretoai_node::storage::{Others, Storage};
+use cretoai_store::Storage;
+use cretoai_store_harness::{Cluster, Nobody, decide, forget, open, options, payload, raw};
 use cretoai_types::{Genesis, Payload, Sequence, Topic};
 use std::path::Path;
 
@@ -23,26 +18,6 @@ fn started(path: &Path, genesis: &Genesis) -> Storage {
     let storage = open(path);
     storage.file_older(genesis, || true).unwrap();
     storage
-}
-
-/// Removes all rows of topics, because an earlier release writes none.
-pub(crate) fn forget(path: &Path) {
-    let db = raw(path);
-    let family = db.cf_handle("index_height").unwrap();
-    db.delete_range_cf(&family, [255_u8, 0], [255, 255]).unwrap();
-}
-
-/// No other validator is there.
-pub(crate) struct Nobody;
-
-impl Others for Nobody {
-    fn count(&self) -> usize {
-        0
-    }
-
-    fn ask(&mut self, _: usize, _: Message) -> Vec<Message> {
-        vec![]
-    }
 }
 
 #[test]

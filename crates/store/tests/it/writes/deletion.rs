@@ -1,13 +1,13 @@
 //! What goes when a node begins at a snapshot, and when a checkpoint has passed it.
 
 use super::{Disk, carrying, key, open, ordering};
-use crate::recent::raw;
 use cretoai_archive::{ChainProof, Lineage, Placed, Taken};
 use cretoai_consensus::{
     Message,
     engine::{Turn, Write},
 };
-use cretoai_node::storage::{Import, Progress, Retention};
+use cretoai_store::{Import, Progress, Retention};
+use cretoai_store_harness::raw;
 use cretoai_types::{
     CheckedVertex, Hash, Height, Link, NodeId, Outcome, Payload, Sequence, SignedGenesis, Tip,
     Topic, VALIDITY_WINDOW_MS,

@@ -1,11 +1,7 @@
 //! Extracts from a real store: across a restore, and with records that exceed a page.
 
-use crate::{
-    pruned::{decide, until},
-    restored::archived_with,
-    store::Cluster,
-};
-use cretoai_node::storage::Receipted;
+use cretoai_store::Receipted;
+use cretoai_store_harness::{Cluster, archived_with, decide, until};
 use cretoai_types::{Payload, Sequence};
 use cretoai_verify::{
     Options,

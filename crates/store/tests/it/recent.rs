@@ -1,17 +1,10 @@
 //! The executed payloads that a node still has to know after a start.
 
-use crate::{
-    pruned::{decide, until},
-    store::{Cluster, admin, key_of, open, options},
-};
 use cretoai_consensus::engine::Remembered;
-use cretoai_node::{metrics::Metrics, storage::Storage};
+use cretoai_store::Storage;
+use cretoai_store_harness::{Cluster, admin, decide, key_of, metrics, open, options, raw, until};
 use cretoai_types::{Genesis, SignedGenesis};
-use std::{
-    path::{Path, PathBuf},
-    sync::Arc,
-    time::Duration,
-};
+use std::{path::PathBuf, sync::Arc, time::Duration};
 
 /// The closed store of a node that executed 40 payloads, and 20 more when those had expired.
 struct Closed {
@@ -41,17 +34,10 @@ fn recent(storage: &Storage, genesis: &Genesis) -> Vec<Remembered> {
     recent
 }
 
-/// The database as other releases see it.
-pub(crate) fn raw(path: &Path) -> rocksdb::DB {
-    let options = rocksdb::Options::default();
-    let names = rocksdb::DB::list_cf(&options, path).unwrap();
-    rocksdb::DB::open_cf(&options, path, names).unwrap()
-}
-
 #[test]
 fn a_start_reads_the_ids_of_valid_payloads_and_no_bytes() {
     let closed = closed();
-    let metrics = Arc::new(Metrics::new().unwrap());
+    let metrics = metrics();
     let storage = Storage::open(&closed.path, options(), Arc::clone(&metrics)).unwrap();
     let chain_id = closed.cluster.genesis.chain_id();
     let known: Vec<_> =
@@ -72,7 +58,7 @@ fn a_start_reads_the_ids_of_valid_payloads_and_no_bytes() {
 fn a_store_of_the_format_before_is_brought_to_this_one() {
     let closed = closed();
     let genesis = &closed.cluster.genesis;
-    let open = || Storage::open(&closed.path, options(), Arc::new(Metrics::new().unwrap()));
+    let open = || Storage::open(&closed.path, options(), metrics());
     let known = recent(&open().unwrap(), genesis);
     assert_eq!(known.len(), 20);
     {

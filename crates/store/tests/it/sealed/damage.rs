@@ -1,16 +1,13 @@
 //! A damaged segment fails the reads of its records, and nothing else.
 
-use super::{EACH_INTERVAL, faults, files, raised_chain, read_all, read_record, seal_all};
-use crate::{
-    damage::{Stores, flip_in, parts},
-    store::{open, options},
-};
-use cretoai_node::{
-    metrics::Metrics,
-    storage::{Sealing, Storage, StorageError},
+use super::{faults, files, read_all, read_record};
+use crate::damage::Stores;
+use cretoai_store::{Sealing, Storage, StorageError};
+use cretoai_store_harness::{
+    EACH_INTERVAL, flip_in, metrics, open, options, parts, raised_chain, seal_all,
 };
 use cretoai_types::Sequence;
-use std::{fs, sync::Arc};
+use std::fs;
 
 #[test]
 fn damaged_or_missing_segment_fails_its_range_only_and_is_repaired_from_compacted_peers() {
@@ -134,7 +131,7 @@ fn merge_that_cannot_be_committed_leaves_the_catalog_unchanged() {
     storage.compact(&EACH_INTERVAL, |_, _| {}).unwrap();
     storage.freeze(&copy).unwrap();
     // This database rejects every write.
-    let frozen = Storage::open_frozen(&copy, Arc::new(Metrics::new().unwrap())).unwrap();
+    let frozen = Storage::open_frozen(&copy, metrics()).unwrap();
     let error = frozen.compact(&Sealing::default(), |_, _| {}).unwrap_err();
     assert!(matches!(error, StorageError::RocksDb { .. }), "{error}");
     assert_eq!(files(&copy.join("segments"), "segment").len(), storage.segments().len() + 1);

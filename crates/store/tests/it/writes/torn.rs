@@ -5,9 +5,9 @@ use super::{
     files::{closed, files, refused},
     open,
 };
-use crate::store::options;
 use cretoai_consensus::engine::{Mark, Turn, Write};
-use cretoai_node::storage::Storage;
+use cretoai_store::Storage;
+use cretoai_store_harness::options;
 use cretoai_types::Sequence;
 use std::{
     fs,

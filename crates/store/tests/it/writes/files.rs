@@ -1,17 +1,13 @@
 //! A database whose files are missing, cut off or changed is told as damaged and left as it is.
 
 use super::{Disk, carrying, open};
-use crate::damage::{flip_in, parts};
 use cretoai_consensus::engine::Write;
-use cretoai_node::{
-    metrics::Metrics,
-    storage::{Storage, StorageOptions},
-};
+use cretoai_store::{Storage, StorageOptions};
+use cretoai_store_harness::{flip_in, metrics, parts};
 use cretoai_types::{Payload, Sequence};
 use std::{
     collections::BTreeMap,
     path::Path,
-    sync::Arc,
     thread,
     time::{Duration, Instant},
 };
@@ -45,7 +41,7 @@ pub(super) fn closed() -> tempfile::TempDir {
 
 pub(super) fn refused(folder: &Path) -> String {
     let options = StorageOptions { cache_bytes: 8 << 20, write_buffer_bytes: 8 << 20 };
-    let metrics = Arc::new(Metrics::new().unwrap());
+    let metrics = metrics();
     match Storage::open(folder, options, metrics) {
         Ok(_) => panic!("a damaged store was opened"),
         Err(error) => {

@@ -15,17 +15,15 @@ use cretoai_consensus::{
     engine::{Execution, Recovered, Turn, Write},
 };
 use cretoai_control::keys::SecretKey;
-use cretoai_node::{
-    metrics::Metrics,
-    storage::{Storage, StorageOptions},
-};
+use cretoai_store::Storage;
+use cretoai_store_harness::open;
 use cretoai_types::{
     AdminPolicy, Ballot, Certificate, ChainState, CheckedVertex, CheckpointCertificate,
     CheckpointState, Domain, Epoch, Genesis, GenesisMember, Hash, MAX_FRAME, NodeId, Outcome,
     Payload, Phase, Proof, Proposal, Record, Sequence, Signature, SignedGenesis, Snapshot, Tip,
     Validators, View, Vote, encode,
 };
-use std::{path::Path, sync::Arc};
+use std::sync::Arc;
 
 struct Disk {
     folder: tempfile::TempDir,
@@ -33,12 +31,6 @@ struct Disk {
     genesis: Genesis,
     state: ChainState,
     validators: Arc<Validators>,
-}
-
-fn open(folder: &Path) -> Storage {
-    crate::raise_file_limit();
-    let options = StorageOptions { cache_bytes: 8 << 20, write_buffer_bytes: 8 << 20 };
-    Storage::open(folder, options, Arc::new(Metrics::new().unwrap())).unwrap()
 }
 
 fn signature(byte: u8) -> Signature {

@@ -1,10 +1,11 @@
 //! A start finds what the node signed and decided.
 
-use super::{Disk, Metrics, Storage, key, open, signature};
+use super::{Disk, Storage, key, open, signature};
 use cretoai_consensus::{
     Message, NewView, ViewChange,
     engine::{Mark, Turn, Write},
 };
+use cretoai_store_harness::metrics;
 use cretoai_types::{
     CheckedVertex, Checkpoint, Epoch, NodeId, Phase, Prepared, Sequence, Tip, View, ViewChangeHead,
 };
@@ -158,7 +159,7 @@ fn a_frozen_copy_has_the_history_that_is_in_memory_alone() {
     let folder = tempfile::tempdir().unwrap();
     let frozen = folder.path().join("frozen");
     disk.storage.freeze(&frozen).unwrap();
-    let frozen = Storage::open_frozen(&frozen, Arc::new(Metrics::new().unwrap())).unwrap();
+    let frozen = Storage::open_frozen(&frozen, metrics()).unwrap();
     assert!(frozen.finalized(Sequence(3)).unwrap().is_some());
 }
 

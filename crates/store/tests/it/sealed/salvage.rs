@@ -1,12 +1,13 @@
 //! Intact parts of segments survive damage to the rest, and to the database.
 
-use super::{EACH_INTERVAL, SEEDS, cluster, faults, files, grow, raised_chain, short_intervals};
-use crate::{
-    damage::Stores,
-    store::{WALL, genesis, key_of, open, options},
-};
+use super::{faults, files};
+use crate::damage::Stores;
 use cretoai_consensus::engine::Role;
-use cretoai_node::storage::{Healing, Sealing, Storage};
+use cretoai_store::{Healing, Sealing, Storage};
+use cretoai_store_harness::{
+    EACH_INTERVAL, SEEDS, WALL, cluster, genesis, grow, key_of, open, options, raised_chain,
+    short_intervals,
+};
 use cretoai_types::Sequence;
 use std::{fs, path::PathBuf};
 

@@ -1,17 +1,13 @@
 //! A node that started from a snapshot copies the older records.
 
-use super::{
-    EACH_INTERVAL, SEEDS, cluster, faults, put_genesis, seal_all, settle, short_intervals,
-};
-use crate::{
-    backfill::forged,
-    pruned::{decide, until},
-    restored::archived,
-    store::{Cluster, WALL, convict_fourth, genesis, payload},
-};
+use super::faults;
 use cretoai_archive::Frame;
 use cretoai_control::keys::MlDsa87;
-use cretoai_node::storage::{Backfill, PeerLacksRecords, Receipted, Retention, Storage, Watermark};
+use cretoai_store::{Backfill, PeerLacksRecords, Receipted, Retention, Storage, Watermark};
+use cretoai_store_harness::{
+    Cluster, EACH_INTERVAL, SEEDS, WALL, archived, cluster, convict_fourth, decide, forged,
+    genesis, payload, put_genesis, seal_all, settle, short_intervals, until,
+};
 use cretoai_types::{Change, Epoch, Payload, Sequence, encode};
 use std::time::Duration;
 

@@ -2,7 +2,7 @@
 
 use super::{Disk, carrying};
 use cretoai_consensus::engine::Write;
-use cretoai_node::storage::Receipted;
+use cretoai_store::Receipted;
 use cretoai_types::{
     CheckedVertex, Genesis, Hash, Height, NodeId, Outcome, Payload, Phase, Proof, ReceiptProof,
     Sequence, SignedGenesis, Topic,

@@ -1,16 +1,14 @@
 //! Retention and snapshots over sealed history.
 
-use super::{EACH_INTERVAL, SEEDS, faults, files, put_genesis, read_record, seal_all};
-use crate::{
-    pruned::{grown, until},
-    restored::archived,
-    store::{Cluster, WALL, genesis},
-};
+use super::{faults, files, read_record};
 use cretoai_consensus::{
     Message,
     engine::{Turn, Write},
 };
-use cretoai_node::storage::{Receipted, Retention, Sealing, StorageError};
+use cretoai_store::{Receipted, Retention, Sealing, StorageError};
+use cretoai_store_harness::{
+    Cluster, EACH_INTERVAL, SEEDS, WALL, archived, genesis, grown, put_genesis, seal_all, until,
+};
 use cretoai_types::{Epoch, Genesis, Height, NodeId, Sequence};
 use std::{
     fs,

@@ -1,0 +1,14 @@
+//! The store on real files, written by real engines.
+
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+
+mod backfill;
+mod damage;
+mod engines;
+mod extracts;
+mod pruned;
+mod recent;
+mod restored;
+mod sealed;
+mod topics;
+mod writes;
