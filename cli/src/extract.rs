@@ -15,13 +15,13 @@ use crate::{
     remembered,
 };
 use anyhow::{Context, Result, bail, ensure};
-use cretoai_client::{Answer, Client, encoded};
+use cretoai_client::{Client, Error, ExtractDownload, Query};
 use cretoai_control::clock::unix_ms;
 use cretoai_types::{EpochPin, Topic};
 use cretoai_verify::{
     Restored,
     anchor::MONITOR_HEADER,
-    extract::{Cursor, Header, Page, parse_time},
+    extract::{Header, parse_time},
     follow_restores,
 };
 use jiff::Timestamp;
@@ -85,10 +85,14 @@ pub(crate) async fn run(
     let file = options.file.clone().unwrap_or_else(|| default_file(&options.topic));
     let mut spool = Spool::new(&file)?;
     let prover = Prover::new(client, home, options.pin, &options.form).await?;
-    let mut page = first_page(client, options).await?;
-    let anchors =
-        if spool.is_stream { None } else { fetch_anchors(client, options, &mut page).await? };
-    let Header { scope, receipt } = Header::read("the server's extract".as_ref(), &page.bytes[..])?;
+    let mut download = client.start_extract(options.topic.as_str(), query(options)).await?;
+    let mut page = first_page(&mut download, options).await?;
+    let anchors = if spool.is_stream {
+        None
+    } else {
+        fetch_anchors(client, options, &mut download, &mut page).await?
+    };
+    let Header { scope, receipt } = Header::read("the server's extract".as_ref(), &page[..])?;
     let restored = prover.genesis.origin.as_ref().map_or(0, |it| it.time_ms.saturating_add(1));
     ensure!(
         scope.topic == options.topic
@@ -107,13 +111,12 @@ pub(crate) async fn run(
         ensure!(is_kept, "the server's extract is not part of its restored chain");
         ensure!(options.pin.is_none(), "the period ends before a restore, so --pin cannot apply");
     }
-    loop {
-        spool.write_all(&page.bytes)?;
-        let Some(cursor) = page.next else { break };
-        page = into_page(request(client, options, scope.until_ms, None, Some(cursor)).await?)?;
-        let position = |cursor: Cursor| (cursor.sequence, cursor.frames);
-        let advances = |next: Cursor| position(next) > position(cursor) && next.last == cursor.last;
-        ensure!(page.next.is_none_or(advances), "the server's pages do not advance");
+    if scope.until_ms.is_none() {
+        download.leave_open();
+    }
+    spool.write_all(&page)?;
+    while let Some(page) = download.next_page().await? {
+        spool.write_all(&page)?;
     }
     let evidence = evidence::of_home(home);
     let mut scan = evidence.scan(&checks, (&file, spool.read()?), &genesis, |_| Ok(()))?;
@@ -178,34 +181,46 @@ pub(crate) fn report(text: &str, file: Option<&Path>) -> Result<()> {
     print(text.as_bytes())
 }
 
-/// Gets the first page. If the chain was quiet since the period ended, the server closes it first.
-async fn first_page(client: &Client, options: &Options) -> Result<Page> {
-    let mut response = request(client, options, options.until, options.margin, None).await?;
-    let header = Header::read("".as_ref(), &response.body[..]);
-    let is_open = header.is_ok_and(|header| header.scope.until_ms.is_none())
-        || response.problem().is_some_and(|problem| problem.code == "period_not_reached");
-    if let Some(until) = options.until.filter(|until| is_open && *until <= unix_ms()) {
-        let path = format!("/v1/periods:close?until={until}");
-        let closed = client.post(&path, "application/json", "".into()).await;
-        match closed.and_then(Answer::success) {
-            Ok(_) => {
-                response = request(client, options, options.until, options.margin, None).await?
-            }
-            Err(error) => {
-                eprintln!("cretoai: warning: to close the period, submit any payload: {error}")
-            }
+fn query(options: &Options) -> Query {
+    let parameters = [
+        ("since", options.since.map(|since| since.to_string())),
+        ("until", options.until.map(|until| until.to_string())),
+        ("margin", options.until.and(options.margin).map(|margin| margin.as_millis().to_string())),
+        ("form", options.form.short.then(|| "short".to_owned())),
+    ];
+    let given = parameters.into_iter().filter_map(|(name, value)| Some((name, value?)));
+    given.fold(Query::new(), |query, (name, value)| query.with(name, value))
+}
+
+/// Gets the page with the header, and warns if a past period could not be closed.
+async fn first_page(download: &mut ExtractDownload, options: &Options) -> Result<Vec<u8>> {
+    let page = download.next_page().await;
+    let is_open = match &page {
+        Ok(Some(page)) => {
+            Header::read("".as_ref(), &page[..]).is_ok_and(|header| header.scope.until_ms.is_none())
         }
+        Err(Error::Refused { code, .. }) if code == "no_such_path" => {
+            bail!("the server makes no extracts; upgrade it")
+        }
+        Err(Error::Refused { code, .. }) => code == "period_not_reached",
+        _ => false,
+    };
+    if let Some(error) =
+        download.close_error().filter(|_| is_open && options.until <= Some(unix_ms()))
+    {
+        eprintln!("cretoai: warning: to close the period, submit any payload: {error}");
     }
-    into_page(response)
+    Ok(page?.context("the extract has no header")?.into())
 }
 
 /// Gets the witnessed anchors, and renews the first page so that it reaches the closing one.
 async fn fetch_anchors(
     client: &Client,
     options: &Options,
-    page: &mut Page,
+    download: &mut ExtractDownload,
+    page: &mut Vec<u8>,
 ) -> Result<Option<String>> {
-    let scope = Header::read("the server's extract".as_ref(), &page.bytes[..])?.scope;
+    let scope = Header::read("the server's extract".as_ref(), &page[..])?.scope;
     let text = match options.witnessed.fetch(client, scope.since_ms, scope.until_ms).await {
         Err(error) if options.witnessed.anchor_log.is_none() => {
             eprintln!("cretoai: warning: no witnessed anchors were saved: {error:#}");
@@ -217,37 +232,10 @@ async fn fetch_anchors(
         let closing = anchors::closing_time(text, until).map_or(0, |time| time - until + 1);
         let closing = Duration::from_millis(closing.min(anchors::RECENT_MS));
         let margin = options.margin.unwrap_or(anchors::DEFAULT_MARGIN).max(closing);
-        *page = into_page(request(client, options, Some(until), Some(margin), None).await?)?;
+        download.restart_with_margin(margin);
+        *page = first_page(download, options).await?;
     }
     Ok(text)
-}
-
-/// Gets a page, and waits for a server that lags behind the others.
-async fn request(
-    client: &Client,
-    options: &Options,
-    until: Option<u64>,
-    margin: Option<Duration>,
-    cursor: Option<Cursor>,
-) -> Result<Answer> {
-    let query = [
-        options.since.map(|since| format!("since={since}")),
-        until.map(|until| format!("until={until}")),
-        until.and(margin).map(|margin| format!("margin={}", margin.as_millis())),
-        options.form.short.then(|| "form=short".to_owned()),
-        cursor.map(|cursor| format!("cursor={cursor}")),
-    ];
-    let query = query.into_iter().flatten().collect::<Vec<_>>().join("&");
-    let path = format!("/v1/extracts/{}?{query}", encoded(options.topic.as_str()));
-    Ok(client.get_when_known(&path, false).await?)
-}
-
-fn into_page(response: Answer) -> Result<Page> {
-    let is_old = response.problem().is_some_and(|problem| problem.code == "no_such_path");
-    ensure!(!is_old, "{} makes no extracts; upgrade it", response.server);
-    let next = response.header(Cursor::HEADER).map(str::parse).transpose();
-    let next = next.map_err(anyhow::Error::msg)?;
-    Ok(Page { bytes: response.octets()?.into(), next })
 }
 
 #[cfg(test)]

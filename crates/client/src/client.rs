@@ -1,6 +1,7 @@
 //! Several servers of one chain, and the one rule of retrying.
 
 pub(crate) mod entries;
+pub(crate) mod extract;
 mod follow;
 pub(crate) mod log;
 mod receipts;

@@ -43,7 +43,7 @@ mod tls;
 
 pub use address::redacted;
 pub use agree::agree;
-pub use client::{Client, entries::Entries, log::LogEvent};
+pub use client::{Client, entries::Entries, extract::ExtractDownload, log::LogEvent};
 pub use connector::{Connector, Transport};
 pub use cretoai_entry::{EntryPage, EntryView, SourceList};
 pub use cretoai_types::decode_text;

@@ -1,4 +1,4 @@
-//! Searches, follows and extracts entries.
+//! Searches and follows entries.
 
 use super::Client;
 use crate::{
@@ -6,16 +6,13 @@ use crate::{
 };
 use cretoai_control::api::encode_base64;
 use cretoai_entry::{EntryPage, EntryView, SourceList};
-use std::{collections::VecDeque, io, time::Duration};
-use tokio::{
-    io::{AsyncWrite, AsyncWriteExt},
-    time::{Instant, sleep},
-};
+use std::{collections::VecDeque, time::Duration};
+use tokio::time::{Instant, sleep};
 
 const POLL: Duration = Duration::from_millis(200);
 
 /// Replaces the times of a query with those that the server resolved them to.
-fn with_resolved_times(query: Query, response: &Answer) -> Query {
+pub(super) fn with_resolved_times(query: Query, response: &Answer) -> Query {
     let pairs = response.header("x-creto-times").unwrap_or_default().split('&');
     let times = pairs.filter_map(|pair| pair.split_once('='));
     times.fold(query, |query, (name, time)| query.with(name, time))
@@ -160,40 +157,5 @@ impl Client {
     /// As [`Entries::next`].
     pub async fn sources(&self, query: &Query) -> Result<SourceList, Error> {
         self.get(&format!("/v1/sources?{query}")).await?.json()
-    }
-
-    /// Writes the extract of a topic, unverified; `cretoai-verify` checks it. The query may have
-    /// `since`, `until`, and `margin` in milliseconds. On a quiet chain the server closes the period
-    /// first. If it cannot, as before `until`, the extract is open-ended.
-    ///
-    /// # Errors
-    /// Those of `out`, or one that wraps an [`Error`]. The bytes written so far prove nothing.
-    pub async fn extract(
-        &self,
-        topic: &str,
-        mut period: Query,
-        mut out: impl AsyncWrite + Unpin,
-    ) -> io::Result<()> {
-        if let Some((name, _)) = period
-            .parameters()
-            .find(|(name, _)| !matches!(*name, "since" | "until" | "margin" | "form"))
-        {
-            return Err(io::Error::other(Error::Request(format!("an extract has no {name}"))));
-        }
-        if let Some(until) = period.get("until") {
-            let mut path = format!("/v1/periods:close?until={}", encoded(until));
-            path.extend(period.get("since").map(|since| format!("&since={}", encoded(since))));
-            if let Ok(response) = self.post(&path, "application/json", "".into()).await {
-                period = with_resolved_times(period, &response);
-            }
-        }
-        loop {
-            let path = format!("/v1/extracts/{}?{period}", encoded(topic));
-            let response = self.get_when_known(&path, false).await.map_err(io::Error::other)?;
-            let cursor = response.header("x-creto-cursor").map(str::to_owned);
-            out.write_all(&response.octets().map_err(io::Error::other)?).await?;
-            let Some(cursor) = cursor else { return out.flush().await };
-            period = period.with("cursor", cursor);
-        }
     }
 }
