@@ -254,6 +254,42 @@ def test_bad_arguments_and_a_damaged_file_are_refused(intake: Intake, tmp_path: 
     assert file.read_text() == "damaged" * 100
 
 
+def test_only_the_owner_can_read_the_events(tmp_path: Path) -> None:
+    with closing(Spool(tmp_path, "orders", 100)) as spool:
+        spool.append(b"1")
+        assert {file.stat().st_mode & 0o777 for file in tmp_path.iterdir()} == {0o600}
+
+
+def test_deleted_spool_accepts_no_event(tmp_path: Path) -> None:
+    with closing(Spool(tmp_path, "orders", 100)) as spool:
+        spool.append(b"1")
+        spool.path.unlink()
+        with pytest.raises(OSError, match="restart"):
+            spool.append(b"2")
+
+
+def test_damaged_spool_does_not_interrupt_the_shutdown(
+    intake: Intake, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    with spooled(intake.url, tmp_path) as handler:
+        with handler._spool._database.transaction() as connection:
+            connection.execute("DROP TABLE queue")
+        handler.flush()
+    assert "cannot flush" in capsys.readouterr().err
+
+
+def test_reconfiguration_does_not_block_the_sender(intake: Intake, tmp_path: Path) -> None:
+    code = """
+        configured = threading.Event()
+        client.http.event_hooks["request"].append(lambda _: configured.wait())
+        log.error("last")
+        logging.config.dictConfig(dict(version=1))
+        configured.set()
+    """
+    assert application(intake, tmp_path, code).wait(2 * TIMEOUT) == 0
+    assert intake.messages() == ["last"]
+
+
 @pytest.mark.skipif(not SERVERS, reason="CRETO_SERVERS names no server")
 @pytest.mark.parametrize("skew", [0, 3600, -3600])
 def test_chain_stores_each_record_with_its_subject(

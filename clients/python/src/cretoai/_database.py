@@ -9,7 +9,7 @@ import sqlite3
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 # Seconds that a statement waits for the transaction of another process.
@@ -44,6 +44,12 @@ class Database:
             connection.execute(f"PRAGMA synchronous = {'FULL' if fsync else 'NORMAL'}")
             connection.execute("BEGIN IMMEDIATE")
             yield connection
+
+    def create(self) -> None:
+        """Creates a missing file that only its owner can read. SQLite's logs inherit the mode."""
+        # Closing a descriptor of an existing file would release this process's locks on it.
+        with CONNECTIONS.lock(), suppress(FileExistsError):
+            self.path.touch(mode=0o600, exist_ok=False)
 
     def use_wal(self) -> None:
         """Turns the write-ahead log on. SQLite does not apply its busy timeout to this."""

@@ -4,6 +4,7 @@ No failure ends it or deletes an event. A batch that a server may have accepted 
 validity until a server has judged that same request.
 """
 
+import sqlite3
 import threading
 import time
 from collections.abc import Callable
@@ -80,8 +81,26 @@ class Sender(threading.Thread):
         self._exit_hook.cancel()
         self._stopping.set()
 
-    def flush(self, timeout: float) -> bool:
-        """Waits for the events that are queued now, and returns whether they left in time."""
+    def flush(self, timeout: float, *, reports_rest: bool = False) -> None:
+        """Waits for the events that are queued now."""
+        path = self._spool.path
+        try:
+            if not self._wait(timeout) and reports_rest:
+                pending, *_ = self._spool.counts()
+                notify(f"{pending} records stay in {path} for another process to send")
+        except sqlite3.Error as error:
+            # An exception would keep `logging.shutdown` from flushing the other handlers.
+            notify(f"cannot flush the spool {path}: {error}")
+
+    def finish(self, timeout: float) -> None:
+        """Flushes, and stops."""
+        try:
+            self.flush(timeout, reports_rest=True)
+        finally:
+            self.stop()
+
+    def _wait(self, timeout: float) -> bool:
+        """Returns whether the events that are queued now left in time."""
         end, queued = time.monotonic() + timeout, self._spool.ids()
         while queued and queued[-1] in self._spool.ids():
             if time.monotonic() >= end:

@@ -68,6 +68,7 @@ class Spool:
 
     def _open(self) -> None:
         self.path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        self._database.create()
         self._database.use_wal()
         with self._database.transaction() as connection:
             [(version,)] = connection.execute("PRAGMA user_version")
@@ -86,6 +87,9 @@ class Spool:
 
     def append(self, event: bytes) -> None:
         """Queues an event, or counts it as dropped and raises `OSError`."""
+        # An open connection would go on writing to a file that no later process can find.
+        if not self.path.exists():
+            raise OSError(f"the spool {self.path} was deleted or moved; restart the application")
         with self._database.transaction() as connection:
             grow = "UPDATE totals SET bytes = bytes + :size WHERE bytes + :size <= :limit"
             if connection.execute(grow, {"size": len(event), "limit": self.max_bytes}).rowcount:

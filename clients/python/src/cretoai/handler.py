@@ -3,13 +3,14 @@
 import json
 import logging
 import os
+import threading
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 from ._calls import LOGGER
 from ._events import encode_event
-from ._notices import Throttle, notify
+from ._notices import Throttle
 from ._reentry import Scope, current_scope, muted, within
 from .client import Client
 
@@ -46,6 +47,15 @@ def is_from_application(record: logging.LogRecord) -> bool:
     is_http = str(record.name).partition(".")[0] in ("httpx", "httpcore")
     scope = current_scope()
     return not (is_http or record.name == LOGGER.name or (scope and scope.is_muted))
+
+
+def is_configuring() -> bool:
+    """Whether this thread holds the lock of `logging`, as `dictConfig` does to close handlers.
+
+    It must not wait for the sender then, because the loggers of `httpx` need that lock.
+    """
+    is_owned = getattr(getattr(logging, "_lock", None), "_is_owned", None)
+    return bool(is_owned and is_owned())
 
 
 @dataclass(frozen=True)
@@ -174,14 +184,13 @@ class LedgerHandler(logging.Handler):
         self._senders = {os.getpid(): sender}
 
     def _stop_sender(self) -> None:
-        if self._spool is None or not (sender := self._senders.pop(os.getpid(), None)):
+        if not (sender := self._senders.pop(os.getpid(), None)):
             return
-        try:
-            if not sender.flush(self._flush_timeout):
-                pending = self.spool_status().pending
-                notify(f"{pending} records stay in {self._spool.path} for another process to send")
-        finally:
-            sender.stop()
+        if is_configuring():
+            # The exit waits for this thread.
+            threading.Thread(target=sender.finish, args=[self._flush_timeout], daemon=False).start()
+        else:
+            sender.finish(self._flush_timeout)
 
     def spool_status(self) -> SpoolStatus:
         """The counts of the spool, for metrics and health checks."""
@@ -191,7 +200,7 @@ class LedgerHandler(logging.Handler):
 
     def flush(self) -> None:
         """Waits up to `flush_timeout` until the records in the spool are final."""
-        if sender := self._senders.get(os.getpid()):
+        if (sender := self._senders.get(os.getpid())) and not is_configuring():
             sender.flush(self._flush_timeout)
 
     def close(self) -> None:
