@@ -97,7 +97,7 @@ summary() {
     if [ "$failed" != 0 ]; then
         # CI may show only the end of the output.
         awk '/thread .* panicked at/ && !seen[$2]++ {print; getline; print}' "$logs"/*.log | cut -c-1000 | head -20
-        grep -hE '^ *(FAIL(ED)?|TIMEOUT|SIG[A-Z]+) ' "$logs"/*.log | sort -u | cut -c-1000
+        grep -hE '^ *(FAIL(ED)?|ERROR|TIMEOUT|SIG[A-Z]+) ' "$logs"/*.log | sort -u | cut -c-1000
     elif [ "$passed" = 0 ]; then
         failed=1 && echo "no test ran: that is a failure"
     fi
