@@ -3,6 +3,7 @@
 mod commands {
     pub mod archive;
     pub mod extract;
+    pub mod inventory;
     pub mod restore;
     pub mod serve;
     pub mod witnesses;
@@ -64,6 +65,8 @@ enum Command {
     #[command(after_help = "Examples:
   cretoai-backup verify latest --bucket chains --chain-id $ID")]
     Verify(VerifyArguments),
+    #[command(flatten)]
+    Inventory(commands::inventory::Command),
     /// Restore a backup into nodes that have no chain yet.
     Restore(commands::restore::Arguments),
     /// Upload newly certified records continuously, until terminated.
@@ -92,7 +95,8 @@ enum Command {
     Release(Named),
     /// Remove one backup, such as a fork. The next prune removes its unused objects.
     Delete(Named),
-    /// Recover deleted backups in a versioned S3 bucket, by removing their delete markers.
+    /// Recover deleted backups and anchor logs in a versioned S3 bucket, by removing their delete
+    /// markers. With the backup key, it also covers the chains that this one continues.
     Undelete {
         #[command(flatten)]
         place: Place,
@@ -175,8 +179,11 @@ fn group_bucket_flags(flag: clap::Arg) -> clap::Arg {
 
 impl Place {
     fn open(&self) -> Result<Repository> {
-        let trust = Trust { pin: self.pin, confirmed: self.confirmed };
-        Ok(repository(&self.bucket, self.chain_id)?.with_trust(trust))
+        Ok(repository(&self.bucket, self.chain_id)?.with_trust(self.trust()))
+    }
+
+    const fn trust(&self) -> Trust {
+        Trust { pin: self.pin, confirmed: self.confirmed }
     }
 
     /// The repository, and `id` with `latest` resolved.
@@ -231,6 +238,10 @@ struct CreateArguments {
     /// The node name to record in the manifest.
     #[arg(long, default_value = "")]
     node_name: String,
+    /// The nodes prune only archived records. A first backup that starts late then reports the
+    /// earlier records as missing, because another destination must have them.
+    #[arg(long, env = "CRETO_BACKUP_REQUIRE_ARCHIVED")]
+    require_archived: bool,
 }
 
 /// A key by its seed alone, as the operator makes it for one backup or restore, or from a key file.
@@ -324,6 +335,9 @@ async fn run(command: Command) -> Result<Value> {
                 node: arguments.node_name,
                 opened_at,
             };
+            if arguments.require_archived {
+                repository.require_whole_ledger().await?;
+            }
             let created = create::create(&node, &repository, subject).await;
             if let Err(error) = node.close().await {
                 tracing::warn!(%error, "the node's archive stays open for ten minutes");
@@ -358,6 +372,7 @@ async fn run(command: Command) -> Result<Value> {
             let reread = Reread { period: reread_within.unwrap_or_default(), limit };
             let verified = verify_with(&repository, &id, chain_hash, reread, base.as_deref());
             let mut result = json!(verified.await?);
+            commands::inventory::add_to_verification(&repository, reread, &mut result).await;
             if let Some(reader) = reader {
                 let nodes = Addresses { hosts: nodes, key: key(&reader)? };
                 let backup = repository.manifest(&id).await?.summary();
@@ -377,6 +392,7 @@ async fn run(command: Command) -> Result<Value> {
             result["bytesRead"] = json!(repository.bytes_read());
             result
         }
+        Command::Inventory(command) => commands::inventory::run(command).await?,
         Command::Restore(arguments) => commands::restore::run(arguments).await?,
         Command::Archive(arguments) => commands::archive::run(arguments).await?,
         Command::Serve(arguments) => commands::serve::run(arguments).await?,

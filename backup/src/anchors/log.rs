@@ -1,26 +1,31 @@
 //! The log's objects, under `PREFIX/anchors/CHAIN`.
 //!
 //! Invariant: a leaf is written create-only before any tree with it is signed, and is never
-//! deleted. So no two writers, however they crash, sign different trees of one size.
+//! deleted. So no two writers, however they crash, sign different trees of one size. If somebody
+//! else deletes leaves, their names are free again, so a writer first looks for signs of that.
 
 use super::{
     entry::{self, Entry},
     tree,
 };
-use crate::repository::Repository;
+use crate::repository::{PACK_LEAVES, Repository};
 use anyhow::{Context, Result, bail, ensure};
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use cretoai_types::Hash;
 use cretoai_verify::anchor::{Anchor, Checkpoint, Observation, VerifierKey};
-use futures::{StreamExt, TryStreamExt, stream};
-use object_store::{Error, ObjectStore, ObjectStoreExt, PutMode, path::Path};
+use futures::{StreamExt, TryStreamExt, future::try_join_all, stream};
+use object_store::{Error, ObjectStore, PutMode, path::Path};
 use std::{ops::Range, sync::Arc};
 
 /// The leaves of a pack: a complete subtree, so that only its root stays in memory.
-pub(super) const PACK: usize = 1_024;
+pub(super) const PACK: usize = PACK_LEAVES;
 /// The newest leaves, whose cosignatures another writer may still store.
 const UNSETTLED: usize = 8;
 const MAX_OBJECT: u64 = 64 << 20;
+/// The most leaves that are read at a time.
+const READ_AHEAD: usize = 64;
+/// The most cosignatures that are listed. Only a bucket that refuses deletes has more.
+const LISTED: usize = 4 * PACK;
 
 /// What a pack's name says about it.
 #[derive(Clone, Copy)]
@@ -42,6 +47,7 @@ impl Pack {
 }
 
 pub(super) struct Log {
+    repository: Repository,
     store: Arc<dyn ObjectStore>,
     directory: Path,
     key: Arc<Ed25519KeyPair>,
@@ -49,6 +55,8 @@ pub(super) struct Log {
     pub(super) packs: Vec<Pack>,
     /// The entries after the packs.
     tail: Vec<Entry>,
+    /// The size that other objects show the log to have had.
+    known_size: usize,
 }
 
 impl Log {
@@ -63,19 +71,44 @@ impl Log {
         let origin = format!("cretoai.io/anchors/{chain}");
         let public = VerifierKey::new(&origin, VerifierKey::LOG, key.public_key().as_ref());
         let public = public.context("the log's key is invalid")?;
-        let mut log = Self { store, directory, key, public, packs: Vec::new(), tail: Vec::new() };
-        let listed: Vec<_> = log.store.list(Some(&log.path("packs")?)).try_collect().await?;
-        let mut packs: Vec<_> =
-            listed.iter().filter_map(|it| Pack::parse(it.location.filename()?)).collect();
+        let (repository, packs, tail) = (repository.clone(), Vec::new(), Vec::new());
+        let mut log =
+            Self { repository, store, directory, key, public, packs, tail, known_size: 0 };
+        let mut packs: Vec<_> = log
+            .names("packs", usize::MAX)
+            .await?
+            .iter()
+            .filter_map(|name| Pack::parse(name))
+            .collect();
         packs.sort_by_key(|(nth, _)| *nth);
+        // A pack is written only once a leaf follows it.
+        let packed = packs.last().map(|(nth, _)| nth.saturating_add(1).saturating_mul(PACK));
+        let cosigned = log.names("cosignatures", LISTED).await?;
+        let indexes = cosigned.iter().filter_map(|name| name.parse::<usize>().ok()).chain(packed);
+        log.known_size = indexes.max().map_or(0, |index| index.saturating_add(1));
         let unbroken = packs.into_iter().enumerate().take_while(|(at, (nth, _))| at == nth);
         log.packs = unbroken.map(|(_, (_, pack))| pack).collect();
-        log.catch_up().await?;
-        ensure!(
-            log.packs.is_empty() || !log.tail.is_empty(),
-            "{origin} has lost its newest leaves"
-        );
+        log.read_leaves(READ_AHEAD).await?;
         Ok(log)
+    }
+
+    /// Fails if anything in the bucket shows that the log was longer.
+    pub(super) async fn check_whole(&self) -> Result<()> {
+        let next = self.path(&format!("leaves/{}", self.size()))?;
+        ensure!(
+            self.known_size <= self.size() && !self.repository.is_deleted(&next).await?,
+            "{} has lost leaf {}, and signing would fork it; recover it with `cretoai-backup \
+             undelete` or from a replica",
+            self.public.name(),
+            self.size()
+        );
+        Ok(())
+    }
+
+    async fn names(&self, directory: &str, most: usize) -> Result<Vec<String>> {
+        let listed = self.store.list(Some(&self.path(directory)?)).take(most);
+        let names = listed.map_ok(|found| found.location.filename().unwrap_or_default().to_owned());
+        Ok(names.try_collect().await?)
     }
 
     fn path(&self, name: &str) -> Result<Path> {
@@ -83,12 +116,8 @@ impl Log {
     }
 
     async fn read(&self, name: &str) -> Result<Option<String>> {
-        let object = match self.store.get(&self.path(name)?).await {
-            Err(Error::NotFound { .. }) => return Ok(None),
-            object => object?,
-        };
-        ensure!(object.meta.size <= MAX_OBJECT, "{name} of the anchor log is too large");
-        Ok(Some(String::from_utf8(object.bytes().await?.into())?))
+        let bytes = self.repository.read_optional(&self.path(name)?, MAX_OBJECT).await?;
+        Ok(bytes.map(|bytes| String::from_utf8(bytes.into())).transpose()?)
     }
 
     /// Returns false if the object exists.
@@ -105,13 +134,25 @@ impl Log {
         let is_ignored =
             self.create("key", own.clone()).await? && self.create("key", own.clone()).await?;
         ensure!(!is_ignored, "anchoring needs conditional writes, which this store ignores");
-        let stored = self.read("key").await?.unwrap_or_default();
-        ensure!(stored == own, "the log has the key {stored}; set its CRETO_ANCHOR_KEY");
+        self.check_key().await
+    }
+
+    /// Fails if the log has another key.
+    pub(super) async fn check_key(&self) -> Result<()> {
+        let stored = self.read("key").await?.context("the anchor log has lost its key object")?;
+        ensure!(
+            stored == self.public.to_string(),
+            "the log has the key {stored}; set its CRETO_ANCHOR_KEY"
+        );
         Ok(())
     }
 
     pub(super) const fn size(&self) -> usize {
         self.packs.len() * PACK + self.tail.len()
+    }
+
+    pub(super) fn tail(&self) -> &[Entry] {
+        &self.tail
     }
 
     /// The chain of the last leaf.
@@ -128,19 +169,38 @@ impl Log {
     }
 
     /// Reads what other writers have added.
-    async fn catch_up(&mut self) -> Result<()> {
+    pub(super) async fn catch_up(&mut self) -> Result<()> {
         for nth in self.tail.len().saturating_sub(UNSETTLED)..self.tail.len() {
             if self.tail[nth].cosignatures.is_empty() {
                 self.tail[nth].cosignatures = self.cosignatures(self.tail[nth].leaf.index).await?;
             }
         }
-        while let Some(text) = self.read(&format!("leaves/{}", self.size())).await? {
-            let leaf = Observation::parse(&text).filter(|it| it.index == self.size() as u64);
-            let leaf = leaf.with_context(|| format!("anchor {} is damaged", self.size()))?;
-            let cosignatures = self.cosignatures(leaf.index).await?;
-            self.tail.push(Entry { leaf, cosignatures });
+        self.read_leaves(1).await
+    }
+
+    /// Reads the leaves after the tail, `width` at a time at first, and more while there are more.
+    async fn read_leaves(&mut self, mut width: usize) -> Result<()> {
+        loop {
+            let start = self.size();
+            let entries =
+                try_join_all((start..start + width).map(|at| self.read_entry(at))).await?;
+            let end = entries.iter().rposition(Option::is_some).map_or(0, |last| start + last + 1);
+            self.known_size = self.known_size.max(end);
+            self.tail.extend(entries.into_iter().map_while(|entry| entry));
+            if self.size() == start + width {
+                width = READ_AHEAD.min(2 * width);
+            } else if self.size() >= end || !self.has_leaf(self.size()).await? {
+                // The second look tells a lost leaf from one that was written meanwhile.
+                return Ok(());
+            }
         }
-        Ok(())
+    }
+
+    async fn read_entry(&self, index: usize) -> Result<Option<Entry>> {
+        let Some(text) = self.read(&format!("leaves/{index}")).await? else { return Ok(None) };
+        let leaf = Observation::parse(&text).filter(|leaf| leaf.index == index as u64);
+        let leaf = leaf.with_context(|| format!("anchor {index} is damaged"))?;
+        Ok(Some(Entry { leaf, cosignatures: self.cosignatures(leaf.index).await? }))
     }
 
     /// Appends a leaf after one of the same chain or of `predecessor`, and returns its index.
@@ -194,7 +254,9 @@ impl Log {
     }
 
     async fn read_pack(&self, nth: usize, pack: Pack) -> Result<Vec<Entry>> {
-        let entries = entry::parse(&self.read(&pack.name(nth)).await?.unwrap_or_default())?;
+        let text = self.read(&pack.name(nth)).await?;
+        let entries =
+            entry::parse(&text.with_context(|| format!("{} is missing", pack.name(nth)))?)?;
         ensure!(tree::root(entry::hashes(&entries)) == pack.root, "{} is damaged", pack.name(nth));
         Ok(entries)
     }
@@ -221,10 +283,15 @@ impl Log {
         Ok(tree::root(roots))
     }
 
+    /// The checkpoint of the first leaves.
+    pub(super) async fn checkpoint(&self, size: usize) -> Result<Checkpoint<'_>> {
+        let root = self.root(0..size).await?;
+        Ok(Checkpoint { origin: self.public.name(), size: size as u64, root })
+    }
+
     /// The checkpoint of the first leaves, and the line with the log's signature.
     pub(super) async fn sign(&self, size: usize) -> Result<(Checkpoint<'_>, String)> {
-        let root = self.root(0..size).await?;
-        let checkpoint = Checkpoint { origin: self.public.name(), size: size as u64, root };
+        let checkpoint = self.checkpoint(size).await?;
         let signature = self.key.sign(checkpoint.to_string().as_bytes());
         Ok((checkpoint, self.public.line(signature.as_ref()) + "\n"))
     }

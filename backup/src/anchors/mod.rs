@@ -5,6 +5,7 @@
 
 mod entry;
 mod log;
+mod offline;
 mod range;
 mod serve;
 mod tree;
@@ -15,13 +16,17 @@ use anyhow::{Context, Result, bail, ensure};
 use aws_lc_rs::signature::Ed25519KeyPair;
 use cretoai_types::Hash;
 use cretoai_verify::anchor::{Anchor, Witness};
-use futures::future::join_all;
+use futures::future::{join_all, try_join_all};
 use log::Log;
+pub use offline::{LogReport, check, export};
 pub use range::Query;
 use serde::Serialize;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{
+    Arc, Mutex, MutexGuard, PoisonError,
+    atomic::{AtomicBool, Ordering::Relaxed},
+};
 use tokio::sync::RwLock;
-use witness::Client;
+use witness::{Client, LongerLog};
 
 /// The progress of anchoring.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -44,6 +49,8 @@ pub struct Anchorer {
     /// Why the settings allow no anchoring.
     invalid: Option<String>,
     log: RwLock<Option<Log>>,
+    /// Whether the witnesses have to be asked for their size before the next leaf is appended.
+    needs_probe: AtomicBool,
     status: Mutex<AnchorStatus>,
 }
 
@@ -66,6 +73,7 @@ impl Anchorer {
             take_over_from,
             invalid: None,
             log: RwLock::default(),
+            needs_probe: AtomicBool::new(true),
             status: Mutex::default(),
         })
     }
@@ -98,6 +106,9 @@ impl Anchorer {
         let (mut found, mut is_taken) = (None, false);
         for &chain in older {
             let log = Log::open(&self.repository, chain, Arc::clone(&self.key)).await?;
+            if self.take_over_from.is_some() {
+                log.check_whole().await?;
+            }
             let Some(writer) = log.writer() else { continue };
             is_taken = true;
             if writer == own || Some(writer) == self.take_over_from {
@@ -114,7 +125,9 @@ impl Anchorer {
             Some(log) => log,
             None => Log::open(&self.repository, own, Arc::clone(&self.key)).await?,
         };
+        log.check_whole().await?;
         log.register_key().await?;
+        try_join_all(self.witnesses.iter().map(|witness| witness.check_stored(&log))).await?;
         tracing::info!(key = %log.public, "opened the anchor log");
         self.status().key = Some(log.public.to_string());
         *self.log.write().await = Some(log);
@@ -128,12 +141,21 @@ impl Anchorer {
     pub async fn anchor(&self, anchor: Anchor, now_ms: u64) -> Result<()> {
         let closed = "the anchor log is not open";
         let mut guard = self.log.write().await;
-        let index =
-            guard.as_mut().context(closed)?.append(anchor, now_ms, self.take_over_from).await?;
+        let log = guard.as_mut().context(closed)?;
+        if self.needs_probe.load(Relaxed)
+            && let Err(error) = self.probe(log).await
+        {
+            // The lost objects may return as packs, which only opening the log reads.
+            *guard = None;
+            return Err(error);
+        }
+        let index = log.append(anchor, now_ms, self.take_over_from).await?;
         let guard = guard.downgrade();
         let log = guard.as_ref().context(closed)?;
         let results = join_all(self.witnesses.iter().map(|it| it.cosign(log))).await;
         drop(guard);
+        let mut failures = results.iter().filter_map(|result| result.as_ref().err());
+        self.needs_probe.store(failures.any(anyhow::Error::is::<LongerLog>), Relaxed);
         let lines = results.iter().flatten().flatten().cloned().collect();
         let mut guard = self.log.write().await;
         let log = guard.as_mut().context(closed)?;
@@ -145,6 +167,22 @@ impl Anchorer {
         let errors: Vec<_> =
             results.into_iter().filter_map(Result::err).map(|it| format!("{it:#}")).collect();
         ensure!(errors.is_empty(), errors.join("; "));
+        Ok(())
+    }
+
+    /// Shows the witnesses the log as it is, and fails if one has seen a longer one. A witness that
+    /// does not respond shows nothing, and must not stop anchoring.
+    async fn probe(&self, log: &mut Log) -> Result<()> {
+        log.catch_up().await?;
+        let log = &*log;
+        let results = join_all(self.witnesses.iter().map(|witness| witness.cosign(log))).await;
+        for result in results {
+            match result {
+                Err(error) if error.is::<LongerLog>() => return Err(error),
+                Ok(None) => bail!("the anchor log has grown since it was read; reading it again"),
+                _ => {}
+            }
+        }
         Ok(())
     }
 

@@ -13,9 +13,9 @@ const MARGIN_MS: u64 = 3_600_000;
 /// A period in Unix milliseconds, and a page of its range.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Query {
-    since: u64,
-    until: Option<u64>,
-    cursor: Option<usize>,
+    pub(super) since: u64,
+    pub(super) until: Option<u64>,
+    pub(super) cursor: Option<usize>,
 }
 
 impl Query {

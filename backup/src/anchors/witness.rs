@@ -6,12 +6,28 @@ use cretoai_client::{Credentials, Options, Proxies, Server};
 use cretoai_control::api::encode_base64;
 use cretoai_verify::anchor::{VerifierKey, Witness};
 use std::{
+    fmt,
     sync::atomic::{AtomicUsize, Ordering::Relaxed},
     time::Duration,
 };
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_RESPONSE: usize = 64 << 10;
+
+/// A witness has cosigned so many leaves, and the bucket lacks the last of them.
+#[derive(Debug)]
+pub(super) struct LongerLog(usize);
+
+impl fmt::Display for LongerLog {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "it has seen {} anchors, more than the bucket has; nothing is signed until \
+             `cretoai-backup undelete` or `copy` has recovered them",
+            self.0
+        )
+    }
+}
 
 pub(super) struct Client {
     key: VerifierKey,
@@ -31,6 +47,21 @@ impl Client {
     /// The line with a verified cosignature of the whole log, unless another writer was faster.
     pub(super) async fn cosign(&self, log: &Log) -> Result<Option<String>> {
         self.request(log).await.with_context(|| format!("witness {}", self.key.name()))
+    }
+
+    /// Fails if this witness's newest stored cosignature is not for the leaves that the bucket has.
+    pub(super) async fn check_stored(&self, log: &Log) -> Result<()> {
+        let newest = log.tail().iter().rev().find_map(|entry| {
+            let signature = entry.cosignatures.lines().find_map(|line| self.key.signature(line));
+            Some((entry.leaf.index + 1, signature?))
+        });
+        let Some((size, signature)) = newest else { return Ok(()) };
+        ensure!(
+            self.key.verify(&log.checkpoint(size.try_into()?).await?, &signature).is_some(),
+            "one of the first {size} leaves or its cosignature is damaged, and signing could fork \
+             the log; recover it from an object version or a replica"
+        );
+        Ok(())
     }
 
     async fn request(&self, log: &Log) -> Result<Option<String>> {
@@ -56,10 +87,7 @@ impl Client {
                 }
                 (409, Ok(size)) if size <= log.size() => old = size,
                 (409, Ok(size)) => {
-                    ensure!(
-                        log.has_leaf(size - 1).await?,
-                        "it has seen {size} anchors, more than the bucket has"
-                    );
+                    ensure!(log.has_leaf(size - 1).await?, LongerLog(size));
                     return Ok(None);
                 }
                 (409 | 422, _) => bail!("it has seen another tree of this log"),

@@ -4,33 +4,74 @@
 //! The next merge then starts after it, and pruning removes what no backup names. Each step leaves
 //! all verified backups whole, so the archiver may be killed at any time.
 
-use super::Archiver;
-use crate::{manifest::owner, timeline::Timeline, verify::Check};
-use anyhow::{Context, Result, anyhow, bail, ensure};
-use cretoai_control::archiver::{CUTOFF_TOPIC, Cutoff};
-use cretoai_types::{Outcome, Payload};
-use futures::TryStreamExt;
+use super::{Archiver, announce::Announcement};
+use crate::{manifest::owner, timeline::Timeline};
+use anyhow::{Result, bail};
+use cretoai_control::archiver::Cutoff;
 use jiff::Timestamp;
-use std::{pin::pin, time::Duration};
-use tokio::time::{sleep, timeout};
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
-/// Rounds within which a logged cutoff has to reach the archive.
-const ROUNDS: u32 = 3;
-const LOG_TIMEOUT: Duration = Duration::from_secs(15);
+/// The directory of the wait, and how often it is saved within one delay.
+const WAITS: &str = "expiry";
+const SAVES: u32 = 24;
+
+/// The running time since the archiver read its clock for the next expiry.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Wait {
+    max_age: Duration,
+    before: Timestamp,
+    waited: Duration,
+}
 
 impl Archiver {
     /// Expires records older than `max_age`, once per `delay`, until it is dropped. A record goes
     /// only if it was that old both before and after the delay, which the monotonic clock measures.
+    /// The delay adds up across restarts.
     pub async fn run_expiry(&self, max_age: Duration, delay: Duration) {
+        let mut resumed = self.load_wait(max_age).await;
         loop {
-            let before = Timestamp::now();
-            sleep(delay).await;
-            let result = self.expire(max_age, before.min(Timestamp::now())).await;
+            let fresh = Wait { max_age, before: Timestamp::now(), waited: Duration::ZERO };
+            let mut wait = resumed.take().unwrap_or(fresh);
+            while wait.waited < delay {
+                let started = Instant::now();
+                if let Err(error) = self.save_wait(&wait).await {
+                    warn!(%error, "a restart would repeat a part of the wait before an expiry");
+                }
+                sleep((delay / SAVES).min(delay - wait.waited)).await;
+                wait.waited += started.elapsed();
+            }
+            let result = self.expire(max_age, wait.before.min(Timestamp::now())).await;
             let warning = result.err().map(|error| format!("no records expire: {error:#}"));
             warning.iter().for_each(|warning| warn!("{warning}"));
             self.state().expiry_warning = warning;
         }
+    }
+
+    /// Returns the wait of an earlier archiver with the same `max_age`. Without one, or if the
+    /// bucket fails, the wait starts over, which only delays an expiry.
+    async fn load_wait(&self, max_age: Duration) -> Option<Wait> {
+        let loaded = async {
+            let names = self.repository.document_names(WAITS).await?;
+            let Some((name, object)) = names.first() else { return Ok(None) };
+            self.repository.document::<Wait>(WAITS, name, object).await
+        };
+        let wait = loaded.await.inspect_err(|error| warn!(%error, "the wait starts over"));
+        wait.ok()?.filter(|wait| wait.max_age == max_age)
+    }
+
+    async fn save_wait(&self, wait: &Wait) -> Result<()> {
+        let previous = self.repository.document_names(WAITS).await?;
+        // They pile up under a retention policy, so another is added only once the oldest can go.
+        if let Some((oldest, _)) = previous.last().filter(|_| previous.len() >= SAVES as usize) {
+            self.repository.remove_document(WAITS, oldest).await?;
+        }
+        let newest = previous.first().and_then(|(name, _)| name.split('-').next()?.parse().ok());
+        let number = newest.map_or(0, |newest: u64| newest.saturating_add(1));
+        Ok(self.repository.replace_documents(WAITS, number, wait, &previous).await?)
     }
 
     /// Advances the cutoff past the objects that are older than `max_age` by the earliest of three
@@ -45,17 +86,12 @@ impl Archiver {
         };
         self.check_holds().await?;
         self.check_exclusive().await?;
-        self.log_cutoff(&cutoff, timeline.manifest.sequence).await?;
+        self.announce(Announcement::Cutoff(&cutoff), timeline.manifest.sequence).await?;
         self.check_holds().await?;
         self.repository.put_cutoff(&cutoff).await?;
         info!(sequence = cutoff.sequence, "records expired");
         self.state().has_expired_segments = true;
         Ok(Some(cutoff))
-    }
-
-    async fn current_timeline(&self) -> Result<Timeline> {
-        ensure!(self.round().await?, "the archive is not up to date");
-        self.state().timeline.clone().context("a merge is under way")
     }
 
     async fn check_holds(&self) -> Result<()> {
@@ -108,51 +144,5 @@ impl Archiver {
             before_ms,
             max_age_seconds: max_age.as_secs(),
         }))
-    }
-
-    /// Has a node submit the cutoff. Only a certified record after the sequence `after` is proof of
-    /// that, because the node may be Byzantine.
-    async fn log_cutoff(&self, cutoff: &Cutoff, after: u64) -> Result<()> {
-        let mut failure = anyhow!("no address resolves");
-        for (name, node) in self.nodes.resolve().await {
-            let logged = async {
-                ensure!(timeout(LOG_TIMEOUT, node.log_cutoff(cutoff)).await??, "upgrade it to 0.3");
-                for _ in 0..ROUNDS {
-                    if self.is_logged(cutoff, after).await? {
-                        return Ok(());
-                    }
-                    sleep(self.max_lag / super::ROUNDS).await;
-                }
-                bail!("it did not reach the archive")
-            };
-            match logged.await {
-                Ok(()) => return Ok(()),
-                Err(error) => failure = error.context(format!("{name} did not log the cutoff")),
-            }
-        }
-        Err(failure)
-    }
-
-    async fn is_logged(&self, cutoff: &Cutoff, after: u64) -> Result<bool> {
-        let (timeline, data) = (self.current_timeline().await?, cutoff.to_json());
-        let is_cutoff = |(payload, outcome): (&Payload, &Outcome)| {
-            *outcome == Outcome::Executed
-                && payload.topic.as_ref().is_some_and(|topic| topic.as_str() == CUTOFF_TOPIC)
-                && payload.data == data
-        };
-        let Timeline { id, manifest, lineage, .. } = &timeline;
-        let index = manifest.segments.partition_point(|segment| segment.last <= after);
-        let mut check = Check::begin(id, manifest, lineage)?.skip(index);
-        let (mut contents, mut found) = (pin!(timeline.contents(&self.repository, index)), false);
-        while !found && let Some((segment, content)) = contents.try_next().await? {
-            check.visit(&segment, &content, |taken| {
-                found |= taken.vertex.is_some_and(|it| {
-                    it.vertex.payloads().map(|it| it.1).zip(&it.outcomes).any(is_cutoff)
-                }) || taken
-                    .unsigned
-                    .is_some_and(|it| it.vertex.payloads.iter().zip(&it.outcomes).any(is_cutoff));
-            })?;
-        }
-        Ok(found)
     }
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use cretoai_archive::{Blocks, Increment, Lineage};
 use cretoai_control::{
     archive::{ArchiveClient, ArchiveInfo},
-    archiver::{Cutoff, PruningStatus, SetWatermark},
+    archiver::{Cutoff, Loss, PruningStatus, SetWatermark},
     client::ControlError,
     keys::SecretKey,
 };
@@ -44,6 +44,10 @@ pub trait LiveSource: Send + Sync {
     async fn log_cutoff(&self, _: &Cutoff) -> Result<bool, ControlError> {
         Ok(false)
     }
+    /// Logs an accepted loss in the chain. Returns false if the node does not support that.
+    async fn log_loss(&self, _: &Loss) -> Result<bool, ControlError> {
+        Ok(false)
+    }
 }
 
 #[async_trait]
@@ -69,6 +73,10 @@ impl LiveSource for ArchiveClient {
 
     async fn log_cutoff(&self, cutoff: &Cutoff) -> Result<bool, ControlError> {
         Self::log_cutoff(self, cutoff).await
+    }
+
+    async fn log_loss(&self, loss: &Loss) -> Result<bool, ControlError> {
+        Self::log_loss(self, loss).await
     }
 }
 
@@ -141,17 +149,17 @@ async fn fetch(
     decode(&response.map_err(|why| invalid(name, why))??).map_err(|why| invalid(name, why))
 }
 
-/// The sequence and chain hash of a node's newest checkpoint, as it claims.
+/// A node's first record, and the sequence and chain hash of its newest checkpoint, as it claims.
 pub(super) async fn head(
     name: &str,
     node: &dyn LiveSource,
     epoch: u64,
     limit: Duration,
-) -> Result<(u64, Option<Hash>), BackupError> {
+) -> Result<(u64, u64, Option<Hash>), BackupError> {
     let increment = fetch(name, node, NO_RECORDS, epoch, limit).await?;
-    Ok(increment
-        .checkpoint
-        .map_or((0, None), |it| (it.state.sequence.0, Some(it.state.chain_hash))))
+    let end = increment.checkpoint.map(|checkpoint| checkpoint.state);
+    let (sequence, hash) = end.map_or((0, None), |end| (end.sequence.0, Some(end.chain_hash)));
+    Ok((increment.first.0, sequence, hash))
 }
 
 /// Like [`fetch`], but joins responses until they end at a certificate, because a node cuts a large
@@ -236,6 +244,11 @@ impl ArchiveSource for Frozen<'_> {
 
     async fn snapshot(&self) -> Result<Option<Bytes>, ControlError> {
         Ok(self.snapshot.clone())
+    }
+
+    /// A response is an increment, for which a round allows the same time.
+    fn grace(&self) -> Duration {
+        super::MAX_TIMEOUT
     }
 
     /// A malformed response becomes an empty one, which the backup refuses.

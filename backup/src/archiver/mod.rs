@@ -6,24 +6,25 @@
 //! resets only when the bucket reaches the checkpoints of a majority of the nodes.
 
 mod anchoring;
+mod announce;
 mod expiry;
+mod inventory;
 mod live;
+mod merge;
 pub mod serve;
 mod summaries;
 pub mod watermark;
 
 use crate::{
     BackupError,
-    create::{Created, Subject, create},
     cutoff::{expired, expired_segments},
     history::{LATEST, claimed_hash},
-    key::OLD_KEYS,
-    manifest::{MERGED, Summary, owner},
-    prune::{LAST_COPY_WARNING, Pruned, Retention, prune},
-    repository::{LOCK_WARNING, Repository},
+    manifest::{MERGED, Summary},
+    prune::LAST_COPY_WARNING,
+    repository::Repository,
     timeline::Timeline,
-    verify::{Reread, verify_with},
 };
+use cretoai_bucket::inventory::Inventory;
 use cretoai_control::{
     archiver::{ArchiverStatus, WatermarkSource},
     client::ControlError,
@@ -51,7 +52,6 @@ const MERGE_BYTES: u64 = 128 << 20;
 const MERGE_AGE: SignedDuration = SignedDuration::from_hours(24);
 /// The least interval between merges that the size of the increments does not call for.
 const MERGE_INTERVAL: Duration = Duration::from_secs(60);
-const SWEEP_INTERVAL: Duration = Duration::from_hours(24);
 /// Rounds within the permitted lag. One may fail without exceeding it.
 const ROUNDS: u32 = 3;
 /// Rounds between two checks that the bucket still has the objects behind the watermark.
@@ -74,8 +74,11 @@ struct State {
     error: Option<String>,
     merge_error: Option<String>,
     merge_failures: u32,
-    /// The records that are missing between an older backup and the timeline.
-    gap: Option<String>,
+    inventory: inventory::Findings,
+    /// The oldest record that a node claims to have.
+    nodes_first: Option<u64>,
+    /// Names a node that the last merge gave up for its rate.
+    slow_node: Option<String>,
     needs_merge: bool,
     /// Whether increments cannot continue the timeline.
     is_stuck: bool,
@@ -91,6 +94,7 @@ struct State {
     lock_warning: Option<String>,
     prune_warning: Option<String>,
     expiry_warning: Option<String>,
+    loss_warning: Option<String>,
     /// Whether `base` starts before the cutoff.
     has_expired_segments: bool,
     /// The name after which the next audit lists objects.
@@ -117,6 +121,7 @@ pub struct Archiver {
     round: tokio::sync::Mutex<()>,
     needs_merge: Notify,
     merged: Notify,
+    needs_inventory: Notify,
 }
 
 /// A node that responded, and its newest checkpoint as it claims.
@@ -141,6 +146,7 @@ impl Archiver {
             round: tokio::sync::Mutex::default(),
             needs_merge: Notify::new(),
             merged: Notify::new(),
+            needs_inventory: Notify::new(),
         }
     }
 
@@ -162,17 +168,21 @@ impl Archiver {
         let seconds = |at: Instant| u32::try_from(at.elapsed().as_secs()).unwrap_or(u32::MAX);
         let errors = [
             &state.rollback,
+            &state.inventory.problem,
             &state.error,
             &state.merge_error,
-            &state.gap,
+            &state.inventory.error,
             &state.lock_warning,
             &state.prune_warning,
             &state.expiry_warning,
+            &state.loss_warning,
+            &state.slow_node,
+            &state.inventory.notice,
         ];
         let mut errors: Vec<&str> = errors.into_iter().flatten().map(String::as_str).collect();
         errors.dedup();
         let is_degraded = state.rollback.is_some()
-            || state.gap.is_some()
+            || state.inventory.is_degraded()
             || state.prune_warning.as_ref().is_some_and(|text| text.starts_with(LAST_COPY_WARNING))
             || state.merge_failures >= MERGE_FAILURES;
         let prefix = if is_degraded { DEGRADED } else { "" };
@@ -230,7 +240,7 @@ impl Archiver {
                 }
             }
         };
-        tokio::join!(rounds, merges);
+        tokio::join!(rounds, merges, self.run_inventory());
     }
 
     /// Uploads what the nodes have certified since the last round. Returns whether it could; if
@@ -240,12 +250,16 @@ impl Archiver {
     /// The bucket failed, or too few nodes responded.
     pub async fn round(&self) -> Result<bool, BackupError> {
         let _round = self.round.lock().await;
-        let result = self.try_round().await;
+        let mut result = self.try_round().await;
         // Whatever keeps a round from reading the bucket may also have destroyed the backup.
         let base = self.state().base.clone().filter(|_| result.is_ok());
         let nodes =
             watermark::publish(&*self.nodes, WatermarkSource::Archiver, base.as_ref()).await;
         let is_blocked = 3 * nodes.values().flatten().filter(|it| it.blocked).count() > nodes.len();
+        let required = nodes.values().flatten().filter(|node| node.required).count();
+        if base.is_none() && result.is_ok() && 3 * required > nodes.len() {
+            result = self.repository.require_whole_ledger().await.and(result);
+        }
         let mut state = self.state();
         state.error = result.as_ref().err().map(ToString::to_string);
         match &result {
@@ -262,7 +276,10 @@ impl Archiver {
         let is_due = is_due && state.merged_at.is_none_or(|at| at.elapsed() >= MERGE_INTERVAL);
         state.is_stuck = matches!(result, Ok(false));
         state.needs_merge = state.rollback.is_none()
-            && (state.is_stuck || is_due || state.timeline.as_ref().is_some_and(needs_merge));
+            && (state.is_stuck
+                || is_due
+                || state.inventory.needs_merge()
+                || state.timeline.as_ref().is_some_and(needs_merge));
         if state.needs_merge {
             self.needs_merge.notify_one();
         } else {
@@ -339,49 +356,13 @@ impl Archiver {
         if base.first <= expired.saturating_add(1) {
             base.first = 1;
         }
-        let gap = self.gap_before(base.first).await?;
+        let has_expired_segments = expired_segments(&manifest, expired) > 0;
+        let inventory = Inventory::of_backup(&self.repository, manifest, timeline.lineage.clone());
+        self.take_inventory_briefly(Box::pin(inventory)).await;
         let mut state = self.state();
-        (state.gap, state.base, state.rounds_cached) = (gap, Some(base), 0);
-        state.has_expired_segments = expired_segments(&manifest, expired) > 0;
+        (state.base, state.rounds_cached) = (Some(base), 0);
+        state.has_expired_segments = has_expired_segments;
         Ok(timeline)
-    }
-
-    /// Describes the records that are missing between the older backups and the sequence `first`.
-    async fn gap_before(&self, first: u64) -> Result<Option<String>, BackupError> {
-        if first <= 1 {
-            return Ok(None);
-        }
-        let backups = self.repository.backups().await?;
-        let verified = backups.iter().filter(|it| it.verified).flat_map(|it| &it.manifest);
-        let (readable, encrypted): (Vec<_>, Vec<_>) =
-            verified.filter(|it| it.first < first).partition(|it| self.repository.decrypts(it.key));
-        let is_stranded = |old: &&&Summary| {
-            let last = old.sequence.min(first - 1);
-            owner(&old.cluster) == owner(&self.cluster)
-                && !readable.iter().any(|it| it.first <= old.first && last <= it.sequence)
-        };
-        if let Some(key) = encrypted.iter().find(is_stranded).and_then(|it| it.key) {
-            return Ok(Some(format!(
-                "records before {first} are encrypted with key {key}; add it to {OLD_KEYS}"
-            )));
-        }
-        let end = readable.iter().map(|it| it.sequence).max();
-        Ok(end.filter(|end| *end < first - 1).map(|end| {
-            format!(
-                "no backup has the records between sequences {end} and {first}, so `latest` \
-                 restores only those from {first} on"
-            )
-        }))
-    }
-
-    /// The sequence that a merge must reach to be of use.
-    fn merge_target(&self) -> u64 {
-        let state = self.state();
-        state.timeline.as_ref().map_or(0, |timeline| {
-            // Increments cannot continue the timeline, so the backup has to end after it.
-            let is_stuck = state.is_stuck && state.base.is_some() && !needs_merge(timeline);
-            timeline.manifest.sequence.saturating_add(u64::from(is_stuck))
-        })
     }
 
     fn timeout(&self) -> Duration {
@@ -393,13 +374,14 @@ impl Archiver {
         let nodes = self.nodes.resolve().await;
         let count = nodes.len();
         let heads = nodes.into_iter().map(|(name, node)| async move {
-            let (sequence, hash) = head(&name, &*node, epoch, self.timeout()).await?;
-            Ok((name, node, sequence, hash))
+            let (first, sequence, hash) = head(&name, &*node, epoch, self.timeout()).await?;
+            Ok((first, (name, node, sequence, hash)))
         });
         let (heads, errors): (Vec<_>, Vec<_>) =
             join_all(heads).await.into_iter().partition(Result::is_ok);
-        let mut heads: Vec<Head> = heads.into_iter().flatten().collect();
+        let (firsts, mut heads): (Vec<u64>, Vec<Head>) = heads.into_iter().flatten().unzip();
         let mut state = self.state();
+        state.nodes_first = firsts.into_iter().min();
         state.failed.retain(|name| heads.iter().any(|head| head.0 == *name));
         heads.sort_by_key(|(name, _, sequence, _)| {
             (state.failed.contains(name), u64::MAX - sequence)
@@ -523,93 +505,6 @@ impl Archiver {
                 return Ok(true);
             }
         }
-    }
-
-    /// Makes a backup of full-size segments, verifies it, and removes the increments that it covers
-    /// and the previous merged backup.
-    ///
-    /// # Errors
-    /// The bucket failed, or no node delivered a valid archive.
-    pub async fn merge(&self) -> Result<(), BackupError> {
-        let (opened_at, repository) = (Timestamp::now(), &self.repository);
-        let epoch = self.state().timeline.as_ref().map_or(0, |it| it.lineage.next_epoch().0);
-        let target = self.merge_target();
-        let (heads, count, mut error) = self.heads(epoch).await;
-        let mut sources = Vec::new();
-        for (name, node, ..) in &heads {
-            match Frozen::open(name, &**node, self.timeout()).await {
-                // Its backup would leave the increments in place, and the merge would repeat.
-                Ok(source) if source.end() < target => {
-                    let why = format!("{name} has not reached sequence {target}");
-                    error = Some(BackupError::Settings(why));
-                }
-                Ok(source) => sources.push((name, source)),
-                Err(failure) => error = Some(failure),
-            }
-        }
-        // A node that claims to have pruned must not shorten the backup while another has more.
-        sources.sort_by_key(|(_, source)| source.first);
-        for (name, source) in sources {
-            let (chain_id, cluster) = (self.chain_id, self.cluster.clone());
-            let subject = Subject { chain_id, cluster, node: name.clone(), opened_at };
-            let Created { id, warnings, .. } = match create(&source, repository, subject).await {
-                Err(failure @ (BackupError::Node(_) | BackupError::Archive(_))) => {
-                    error = Some(failure);
-                    continue;
-                }
-                created => created?,
-            };
-            // Scheduled backups re-read old objects. A limit of zero leaves their cursor in place.
-            let reread = Reread { period: SignedDuration::from_hours(1), limit: Some(0) };
-            if let Err(failure) = verify_with(repository, &id, None, reread, None).await {
-                // The first backup that conflicts stays as evidence; retries add no more.
-                let is_retry = self.state().merge_failures > 0;
-                if is_retry
-                    && matches!(failure, BackupError::Conflict { .. } | BackupError::Diverged(_))
-                    && let Err(error) = repository.withdraw(&id).await
-                {
-                    warn!(%error, "the unverified backup was not removed");
-                }
-                return Err(failure);
-            }
-            let prune_warning = self.prune(&id).await;
-            let mut lock_warning = warnings.into_iter().find(|it| it.starts_with(LOCK_WARNING));
-            // Only the first merge of a day extends the locks by itself.
-            if lock_warning.is_none() && self.state().lock_warning.is_some() {
-                lock_warning =
-                    repository.extend_locks(&id, &repository.manifest(&id).await?).await.err();
-            }
-            let mut state = self.state();
-            (state.timeline, state.needs_merge, state.is_stuck) = (None, false, false);
-            (state.lock_warning, state.prune_warning) = (lock_warning, prune_warning);
-            state.merged_at = Some(Instant::now());
-            return Ok(());
-        }
-        Err(too_few(0, count, error))
-    }
-
-    /// Removes what the merged backup `id` replaces, and returns the reason if that fails. What the
-    /// bucket refused to delete earlier is tried again once a day.
-    async fn prune(&self, id: &str) -> Option<String> {
-        let sweeps = self.state().swept_at.is_none_or(|at| at.elapsed() >= SWEEP_INTERVAL);
-        let mut repository = self.repository.clone();
-        if sweeps {
-            (repository, self.state().swept_at) =
-                (repository.with_superseded(), Some(Instant::now()));
-        }
-        let retention = Retention { count: Some(1), max_age: None };
-        let Pruned { failure, warning, .. } = prune(&repository, retention, Some(id), &[]).await;
-        failure.iter().for_each(|error| warn!(error, "merged increments were not removed"));
-        // Another archiver's increments may overlap the new backup, but not the one before.
-        let merged = self.state().base.as_ref().filter(|_| failure.is_some()).map(|it| it.sequence);
-        self.repository.skip_increments_before(merged.unwrap_or(0));
-        // While the bucket refuses deletes, only the sweep looks at the objects.
-        let earlier = self.state().prune_warning.clone().filter(|_| !sweeps && failure.is_some());
-        warning
-            .into_iter()
-            .chain(earlier)
-            .find(|warning| warning.starts_with(LAST_COPY_WARNING))
-            .or(failure)
     }
 }
 

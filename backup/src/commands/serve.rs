@@ -9,11 +9,14 @@ use cretoai_backup::reader::{
 };
 use cretoai_serve::{Limits, Listener};
 use serde_json::{Value, json};
-use std::{net::SocketAddr, path::PathBuf, sync::Arc};
+use std::{net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 use tokio::{
     signal::unix::{SignalKind, signal},
     sync::watch,
 };
+
+/// The time for which a failed request to the bucket is retried. Released clients wait 4 s.
+const RETRY: Duration = Duration::from_secs(2);
 
 #[derive(Args)]
 pub struct Arguments {
@@ -34,7 +37,8 @@ pub struct Arguments {
 }
 
 pub async fn run(arguments: Arguments) -> Result<Value> {
-    let Arguments { place, history_key, listen, metrics_listen, cache_mib } = arguments;
+    let Arguments { mut place, history_key, listen, metrics_listen, cache_mib } = arguments;
+    place.bucket.retry = RETRY;
     let (key, repository) = (key(&history_key).context("--history-key")?, place.open()?);
     let reader = Reader::new(repository.clone(), usize::from(cache_mib) << 20);
     let (close, closing) = watch::channel(false);

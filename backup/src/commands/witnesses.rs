@@ -32,6 +32,12 @@ fn interval(text: &str) -> Result<Duration, &'static str> {
     interval.map(SignedDuration::unsigned_abs).ok_or("use a duration from 1s to 3m")
 }
 
+/// Reads the seed of the log's key from the environment.
+pub fn anchor_key() -> Result<Hash> {
+    let seed = std::env::var(KEY).ok().and_then(|key| key.trim().parse::<Hash>().ok());
+    seed.with_context(|| format!("set {KEY} to the output of `openssl rand -hex 32`"))
+}
+
 impl Witnesses {
     pub fn anchorer(&self, repository: &Repository) -> Result<Option<Anchorer>> {
         let mut witnesses = Vec::new();
@@ -44,9 +50,7 @@ impl Witnesses {
         if witnesses.is_empty() {
             return Ok(None);
         }
-        let seed = std::env::var(KEY).ok().and_then(|key| key.trim().parse::<Hash>().ok());
-        let seed =
-            seed.with_context(|| format!("set {KEY} to the output of `openssl rand -hex 32`"))?;
+        let seed = anchor_key()?;
         Anchorer::new(repository.clone(), &seed.0, &witnesses, self.take_over_from).map(Some)
     }
 }

@@ -14,10 +14,27 @@ use cretoai_types::{
 };
 use cretoai_verify::extract::{Cursor, Page, Scope};
 use futures::{FutureExt, future::ready};
-use std::{num::NonZeroU64, sync::Arc, time::Duration};
+use std::{
+    num::NonZeroU64,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 use tokio::{runtime::Handle, sync::watch, task::spawn_blocking, time::timeout};
 
 const PERMIT_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// Cancels a scan when the future of its request is dropped.
+#[derive(Default)]
+struct CancelOnDrop(Arc<AtomicBool>);
+
+impl Drop for CancelOnDrop {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
 
 /// The backend of one request.
 #[derive(Clone)]
@@ -46,10 +63,15 @@ impl BucketBackend {
             let (reader, catalog) = (Arc::clone(&self.reader), self.catalog()?);
             let permit = timeout(PERMIT_TIMEOUT, Arc::clone(&reader.permits).acquire_owned()).await;
             let permit = permit.map_err(|_| ApiError::overloaded("too many reads are queued"))?;
+            let cancel = CancelOnDrop::default();
+            let is_cancelled = Arc::clone(&cancel.0);
             let result = spawn_blocking(move || {
-                let _permit = permit;
-                read(Scan::new(&reader.archive, &catalog, &Handle::current()))
-                    .map_err(|error| api_error(range_of(&catalog), &error))
+                let (_permit, runtime) = (permit, Handle::current());
+                let scan = Scan::new(&reader.archive, &catalog, &runtime);
+                read(scan.cancelled_by(is_cancelled)).map_err(|error| {
+                    reader.is_stale.fetch_or(error.is_local(), Ordering::Relaxed);
+                    api_error(range_of(&catalog), &error)
+                })
             });
             result.await.map_err(|error| ApiError::internal(error.to_string()))?
         }
@@ -157,8 +179,9 @@ impl ReadBackend for BucketBackend {
     fn status(&self) -> NodeStatus {
         let status =
             NodeStatus { version: env!("CARGO_PKG_VERSION").into(), ..NodeStatus::default() };
-        match self.catalog().map(|catalog| catalog.range) {
-            Ok(range) => NodeStatus {
+        match self.catalog().map(|catalog| (catalog.range, catalog.problem.clone())) {
+            Ok((range, problem)) => NodeStatus {
+                waiting_for: problem.unwrap_or_default(),
                 chain_id: Some(range.chain_id.to_string()),
                 first: range.first,
                 sequence: range.last,

@@ -4,7 +4,7 @@ use crate::BackupError;
 use cretoai_bucket::source::ReadError;
 use cretoai_http_api::{
     ApiError,
-    history::{HistoryFault, HistoryRange},
+    history::{HistoryFault, HistoryRange, records_lost},
 };
 use cretoai_types::Sequence;
 
@@ -12,6 +12,7 @@ use cretoai_types::Sequence;
 pub(super) fn api_error(range: HistoryRange, error: &ReadError) -> ApiError {
     match error {
         ReadError::Object { object, source } => describe(object, source),
+        ReadError::Lost { first, last } => records_lost(&(*first..=*last)),
         ReadError::OutOfRange(sequence) if *sequence < range.first => range.refusal("sequence"),
         ReadError::OutOfRange(sequence) => ApiError::unknown_record(Sequence(*sequence)),
         ReadError::Uncertified(_) => HistoryFault::Damaged.error(error.to_string()),

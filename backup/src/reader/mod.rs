@@ -12,19 +12,29 @@ pub use cretoai_bucket::source::summarize;
 use crate::repository::Repository;
 use cretoai_bucket::source::{Archive, Catalog, CatalogRange};
 use cretoai_http_api::{ApiError, history::HistoryRange};
-use std::{sync::Arc, time::Duration};
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 use tokio::sync::{Mutex, Semaphore, watch};
 
 /// Requests that read at the same time. Each holds up to two objects beside the cache.
 const CONCURRENCY: usize = 4;
 const REFRESH_INTERVAL: Duration = Duration::from_secs(15);
+/// The interval while the reader is not ready.
+const RETRY_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The reader of one chain, and of those that it continues.
 pub struct Reader {
     archive: Archive,
     catalog: watch::Sender<Result<Arc<Catalog>, ApiError>>,
-    /// The verified backups and cutoffs that the catalog was made from.
+    /// The markers that the catalog was made from.
     markers: Mutex<Vec<String>>,
+    /// Whether a read has met a lost object since. Another object may have its records.
+    is_stale: AtomicBool,
     permits: Arc<Semaphore>,
 }
 
@@ -36,6 +46,7 @@ impl Reader {
             archive: Archive::new(repository, cache_bytes),
             catalog: watch::Sender::new(Err(ApiError::not_ready("the reader is starting"))),
             markers: Mutex::default(),
+            is_stale: AtomicBool::new(false),
             permits: Arc::new(Semaphore::new(CONCURRENCY)),
         })
     }
@@ -44,13 +55,15 @@ impl Reader {
         self.catalog.borrow().clone()
     }
 
-    /// Reads the manifests again if the bucket has other backups. Requests report a failure.
+    /// Takes the inventory again if the bucket has other backups, or the archive has a hole. Requests
+    /// report a failure.
     pub async fn refresh(&self) {
         let mut known = self.markers.lock().await;
         let refreshed = async {
             let markers = self.archive.markers().await?;
+            let is_current = !self.is_stale.swap(false, Ordering::Relaxed) && markers == *known;
             match self.catalog() {
-                Ok(catalog) if markers == *known => Ok(catalog),
+                Ok(catalog) if is_current && catalog.problem.is_none() => Ok(catalog),
                 _ => Catalog::open(self.archive.repository())
                     .await
                     .map(Arc::new)
@@ -65,7 +78,8 @@ impl Reader {
     pub async fn follow(&self) {
         loop {
             self.refresh().await;
-            tokio::time::sleep(REFRESH_INTERVAL).await;
+            let is_ready = self.catalog().is_ok();
+            tokio::time::sleep(if is_ready { REFRESH_INTERVAL } else { RETRY_INTERVAL }).await;
         }
     }
 }

@@ -10,7 +10,11 @@ use axum::{
     routing::get,
 };
 use cretoai_control::{keys::SecretKey, tls::server_config};
-use cretoai_http_api::{Layered, ReadBackend, history::HistoryRange, read_router};
+use cretoai_http_api::{
+    Layered, ReadBackend,
+    history::{HistoryRange, LostRanges},
+    read_router,
+};
 use cretoai_serve::{Arriving, Listener};
 use cretoai_types::PublicKey;
 use std::sync::Arc;
@@ -46,7 +50,12 @@ async fn respond(reader: Arc<Reader>, api: Layered, mut request: Request) -> Res
     }
     match reader.catalog() {
         Ok(catalog) => {
-            let range = [(HistoryRange::HEADER, range_of(&catalog).to_string())];
+            let accepted = catalog.holes.iter().filter(|hole| hole.accepted);
+            let lost = LostRanges::new(accepted.map(|hole| hole.first..=hole.last));
+            let range = [
+                (HistoryRange::HEADER, range_of(&catalog).to_string()),
+                (LostRanges::HEADER, lost.to_string()),
+            ];
             request.extensions_mut().insert(BucketBackend {
                 reader,
                 pinned: Some(catalog),
@@ -73,7 +82,10 @@ pub async fn serve_probes(listener: Listener, reader: Arc<Reader>, closing: watc
 }
 
 async fn metrics(State(reader): State<Arc<Reader>>) -> String {
+    let holes = reader.catalog().map(|catalog| catalog.holes.clone()).unwrap_or_default();
+    let missing = holes.iter().filter(|hole| !hole.accepted).map(|hole| hole.last - hole.first + 1);
     [
+        ("creto_history_missing_records", "gauge", missing.sum()),
         ("creto_history_ready", "gauge", reader.catalog().is_ok().into()),
         ("creto_history_downloads_total", "counter", reader.archive.downloads()),
         ("creto_history_read_bytes_total", "counter", reader.archive.repository().bytes_read()),

@@ -2,12 +2,14 @@
 
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use cretoai_backup::{
-    anchors::{Anchorer, Query},
+    anchors::{Anchorer, Query, check, export},
     repository::Repository,
 };
 use cretoai_types::{Hash, Sequence};
-use cretoai_verify::anchor::{Anchor, Anchors, Policy, VerifierKey};
+use cretoai_verify::anchor::{Anchor, Anchors, Policy, VerifierKey, Witness};
+use futures::TryStreamExt;
 use object_store::{
+    ObjectStore, ObjectStoreExt,
     memory::InMemory,
     throttle::{ThrottleConfig, ThrottledStore},
 };
@@ -114,4 +116,110 @@ async fn only_a_takeover_continues_the_log_and_it_fences_the_old_writer() {
     assert_eq!(write(&[1, 3], None, 1).await, 3);
     let other_key = Anchorer::new(repository.clone(), &[8; 32], &[], None).unwrap();
     assert!(other_key.open(&[Hash([1; 32])]).await.is_err());
+}
+
+async fn write_log(repository: &Repository, leaves: u64) -> Vec<Anchor> {
+    let anchorer = open(repository, &[1], None).await.unwrap();
+    let all: Vec<_> = (0..leaves).map(|minute| anchor(1, minute * 60_000)).collect();
+    for anchor in &all {
+        anchorer.anchor(*anchor, anchor.time_ms).await.unwrap();
+    }
+    all
+}
+
+#[tokio::test]
+async fn log_that_lost_a_leaf_is_not_signed_until_the_leaf_returns() {
+    let repository = repository(Duration::ZERO);
+    let (all, (store, prefix)) = (write_log(&repository, 6).await, repository.shared());
+    let directory = prefix.join("anchors").join(Hash([1; 32]).to_string());
+    let leaf = |index: u64| directory.clone().join("leaves").join(index.to_string());
+    let aside = directory.clone().join("aside");
+    // A later leaf shows the loss of the third, and its own cosignature that of the last.
+    store.put(&directory.clone().join("cosignatures").join("5"), "".into()).await.unwrap();
+    for lost in [2, 5] {
+        store.rename(&leaf(lost), &aside).await.unwrap();
+        let error = open(&repository, &[1], None).await.err().unwrap().to_string();
+        assert!(error.contains(&format!("lost leaf {lost}")), "{error}");
+        let reports = check(&repository, &[Hash([1; 32])]).await.unwrap();
+        assert_eq!(reports[0].problem, Some(error));
+        store.rename(&aside, &leaf(lost)).await.unwrap();
+        assert!(read(&open(&repository, &[1], None).await.unwrap(), 1, "").await == all);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn log_with_a_thousand_unpacked_leaves_opens_in_a_few_round_trips() {
+    let store = Arc::new(ThrottledStore::new(InMemory::new(), ThrottleConfig::default()));
+    let repository = Repository::new(store.clone(), "bucket", "", Hash::ZERO, None);
+    write_log(&repository, 1_000).await;
+    let round_trip = Duration::from_millis(150);
+    store.config_mut(|config| {
+        config.wait_get_per_call = round_trip;
+        config.wait_put_per_call = round_trip;
+        config.wait_list_per_call = round_trip;
+    });
+    let started = tokio::time::Instant::now();
+    open(&repository, &[1], None).await.unwrap().anchor(anchor(1, 1), 0).await.unwrap();
+    assert!(started.elapsed() <= 80 * round_trip, "{:?}", started.elapsed());
+}
+
+#[tokio::test]
+async fn log_starts_and_continues_where_a_missing_object_gives_403() {
+    let mock = crate::mock::Mock::start("access-key").await;
+    mock.state().hides_missing = true;
+    let repository = crate::bucket("chains", &mock.url).repository(Hash::ZERO).unwrap();
+    let all = write_log(&repository, 12).await;
+    assert!(read(&open(&repository, &[1], None).await.unwrap(), 1, "").await == all);
+}
+
+#[tokio::test]
+async fn export_from_the_bucket_equals_the_archivers_pages_also_after_a_restore() {
+    let repository = repository(Duration::ZERO);
+    write_log(&repository, 5).await;
+    let served = open(&repository, &[1], None).await.unwrap().page(Query::default()).await.unwrap();
+    let (lineage, mut file) = ([Hash([1; 32]), Hash([2; 32])], Vec::new());
+    export(&repository, &SEED, &lineage, (0, None), &mut file).await.unwrap();
+    assert_eq!(String::from_utf8(file).unwrap(), served.0);
+    export(&repository, &[8; 32], &lineage, (0, None), &mut Vec::new()).await.unwrap_err();
+    export(&repository, &SEED, &lineage[1..], (0, None), &mut Vec::new()).await.unwrap_err();
+}
+
+#[tokio::test]
+async fn log_that_a_witness_knows_is_continued_only_once_its_packs_have_arrived() {
+    let (old, new) = (repository(Duration::ZERO), repository(Duration::ZERO));
+    let all = write_log(&old, 1_040).await;
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let ahead = axum::Router::new().fallback(async || (http::StatusCode::CONFLICT, "1040\n"));
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            let service = hyper_util::service::TowerToHyperService::new(ahead.clone());
+            let stream = hyper_util::rt::TokioIo::new(stream);
+            tokio::spawn(
+                hyper::server::conn::http1::Builder::new().serve_connection(stream, service),
+            );
+        }
+    });
+    let pair = Ed25519KeyPair::from_seed_unchecked(&[9; 32]).unwrap();
+    let key = VerifierKey::new("witness.example.org", 4, pair.public_key().as_ref()).unwrap();
+    let witness = Witness::new(&key.to_string(), Some(&url)).unwrap();
+    let anchorer = Anchorer::new(new.clone(), &SEED, &[witness], None).unwrap();
+    let attempt = async || {
+        anchorer.open(&[Hash([1; 32])]).await?;
+        anchorer.anchor(anchor(1, 7), 0).await
+    };
+    assert!(format!("{:#}", attempt().await.unwrap_err()).contains("has seen 1040 anchors"));
+
+    // A copy leaves out the leaves that are in a pack.
+    let (source, target) = (old.shared().0, new.shared().0);
+    for object in source.list(None).try_collect::<Vec<_>>().await.unwrap() {
+        let index = object.location.filename().unwrap().parse::<u64>();
+        if !index.is_ok_and(|index| index < 1_024) {
+            let bytes = source.get(&object.location).await.unwrap().bytes().await.unwrap();
+            target.put(&object.location, bytes.into()).await.unwrap();
+        }
+    }
+    // This witness never cosigns, but the leaf is appended.
+    attempt().await.unwrap_err();
+    assert!(read(&anchorer, 1, "").await == [all, vec![anchor(1, 7)]].concat());
 }

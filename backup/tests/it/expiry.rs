@@ -13,6 +13,7 @@ use cretoai_backup::{
     archiver::{Archiver, LiveSource},
     bucket::Bucket,
     extract::extract,
+    inventory::Inventory,
     key::BackupKey,
     prune::{Tracked, prune, prune_at},
     reader::summarize,
@@ -25,6 +26,7 @@ use cretoai_control::{
 };
 use cretoai_verify::extract::Scope;
 use jiff::Timestamp;
+use object_store::memory::InMemory;
 use std::{sync::Arc, time::Duration};
 use tokio::sync::Mutex;
 
@@ -81,9 +83,12 @@ impl World {
 
 impl<M: Sync> World<M> {
     async fn in_bucket(bucket: &Bucket, mock: M) -> Self {
+        Self::of(bucket.repository(Chain::new().id).unwrap(), mock).await
+    }
+
+    async fn of(repository: Repository, mock: M) -> Self {
         let mut chain = Chain::raised();
         chain.rotate(2).grow(2, 0).grow(2, 0).grow(2, 0).grow(2, 0).grow(2, 0);
-        let repository = bucket.repository(chain.id).unwrap();
         let node =
             Node { chain: Arc::new(chain.into()), watermark: Arc::default(), is_byzantine: false };
         let world = Self { mock, repository, node };
@@ -237,4 +242,45 @@ async fn reader_starts_at_the_cutoff_and_summaries_go_with_their_objects() {
     prune(repository, KEEP_ONE, Some(&world.scheduled_backup().await), &[]).await;
     summarize(repository).await.unwrap();
     assert_eq!(copies(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn wait_before_an_expiry_adds_up_across_restarts_and_starts_over_for_another_age() {
+    let world = World::of(crate::in_memory(&Chain::new()), ()).await;
+    let (delay, life) = (Duration::from_hours(6), Duration::from_mins(100));
+    // Each life saves 90 of its 100 minutes, and the first has another age.
+    for (nth, max_age) in [MAX_AGE * 2, MAX_AGE, MAX_AGE, MAX_AGE, MAX_AGE].into_iter().enumerate()
+    {
+        let archiver = world.archiver();
+        tokio::time::timeout(life, archiver.run_expiry(max_age, delay)).await.unwrap_err();
+        assert_eq!(world.repository.cutoff("prod").await.unwrap().is_some(), nth == 4, "{nth}");
+    }
+}
+
+#[tokio::test]
+async fn restored_chain_inherits_the_cutoff_and_a_clone_keeps_its_own_records() {
+    let store = Arc::new(InMemory::new());
+    let directory = |chain: &Chain| Repository::new(store.clone(), "bucket", "", chain.id, None);
+    let world = World::of(directory(&Chain::new()), ()).await;
+    world.scheduled_backup().await;
+    let mut clone = Chain::raised().rotate(2).grow(2, 0).restored();
+    clone.grow(2, 1).first = 3;
+    clone.verified_backup(&directory(&clone), "clone").await;
+    world.expire().await.unwrap();
+    let inventory = Inventory::open(&directory(&clone)).await.unwrap();
+    assert_eq!((inventory.first(), inventory.last(), inventory.holes()), (3, 6, vec![]));
+
+    world.repository.withdraw(&crate::ids(&world.repository).await[0]).await.unwrap();
+    let mut restored = world.node.chain.lock().await.restored();
+    restored.grow(1, 1).first = 7;
+    restored.verified_backup(&directory(&restored), "prod").await;
+    for is_ancestor_gone in [false, true] {
+        let inventory = Inventory::open(&directory(&restored)).await.unwrap();
+        let inventory = inventory.maintain().await.unwrap();
+        let start = (inventory.first(), inventory.starts_at_cutoff(), inventory.holes());
+        assert_eq!(start, (7, true, vec![]), "{is_ancestor_gone}");
+        for id in crate::ids(&world.repository).await {
+            world.repository.withdraw(&id).await.unwrap();
+        }
+    }
 }

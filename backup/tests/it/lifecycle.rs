@@ -3,6 +3,7 @@
 use crate::{bucket, chain::Chain, mock::Mock};
 use cretoai_backup::{
     BackupError,
+    inventory::Inventory,
     repository::Repository,
     verify::{Reread, verify, verify_with, verify_within},
 };
@@ -51,6 +52,19 @@ async fn archived_objects_fail_verification_and_are_uploaded_again() {
     let made = chain.backup(&repository, "prod").await.unwrap();
     assert!(made.warnings[0].contains(&first), "{made:?}");
     verify(&repository, &made.id, None).await.unwrap();
+}
+
+#[tokio::test]
+async fn restored_object_closes_its_hole_in_a_bucket_that_refuses_deletes() {
+    let (mock, chain, repository, first) = backed_up(6).await;
+    mock.state().refuses_deletes = true;
+    mock.state().archived.insert(format!("some/team a/{}/objects/{first}", chain.id));
+    let inventory = Inventory::open(&repository).await.unwrap();
+    inventory.replay_all().await.unwrap();
+    assert_eq!(Inventory::open(&repository).await.unwrap().holes().len(), 1);
+    mock.state().archived.clear();
+    Inventory::open(&repository).await.unwrap().maintain().await.unwrap();
+    assert_eq!(Inventory::open(&repository).await.unwrap().holes(), []);
 }
 
 #[tokio::test]

@@ -8,6 +8,7 @@ mod expiry;
 mod extracts;
 mod forks;
 mod identity;
+mod inventory;
 mod last_copy;
 mod lifecycle;
 mod mock;
@@ -20,6 +21,7 @@ mod rollback;
 mod segments;
 #[cfg(feature = "external-tools")]
 mod servers;
+mod slow_nodes;
 
 use chain::Chain;
 use cretoai_backup::{

@@ -32,7 +32,7 @@ pub struct State {
     pub objects: BTreeMap<String, Bytes>,
     pub archived: BTreeSet<String>,
     pub requires_md5: bool,
-    /// Respond to HEAD of a missing object with 403, as Ceph does.
+    /// Respond to a read of a missing object with 403, as Ceph does.
     pub hides_missing: bool,
     /// Report a lock on manifests, and refuse to set any.
     pub locks_manifests: bool,
@@ -202,7 +202,7 @@ impl State {
                 self.objects.insert(key.to_owned(), body);
                 respond(200, "")
             }
-            ("HEAD", None) if self.hides_missing => error(403, "AccessDenied"),
+            ("GET" | "HEAD", None) if self.hides_missing => error(403, "AccessDenied"),
             ("GET" | "HEAD" | "DELETE", None) => error(404, "NoSuchKey"),
             ("GET", _) if self.archived.contains(key) => error(403, "InvalidObjectState"),
             ("GET" | "HEAD", Some(content)) => {

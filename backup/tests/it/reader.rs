@@ -58,7 +58,7 @@ impl Served {
         served
     }
 
-    async fn get(&self, path: &str) -> Answer {
+    pub async fn get(&self, path: &str) -> Answer {
         self.api.get(&format!("/v1/{path}"), TIMEOUT).await.unwrap()
     }
 
@@ -67,8 +67,14 @@ impl Served {
         HistoryRange::parse(response.header(HistoryRange::HEADER).unwrap()).unwrap()
     }
 
-    async fn code(&self, path: &str) -> String {
+    pub async fn code(&self, path: &str) -> String {
         self.get(path).await.problem().expect(path).code
+    }
+
+    /// The hole that the reader reports to the operator.
+    pub async fn problem(&self) -> String {
+        let status = self.probes.get_json("/status", TIMEOUT).await.unwrap();
+        status.json::<cretoai_client::api::NodeStatus>().unwrap().waiting_for
     }
 
     async fn downloads(&self) -> usize {
@@ -79,7 +85,7 @@ impl Served {
             .unwrap()
     }
 
-    async fn search(&self, query: &str) -> Vec<EntryView> {
+    pub async fn search(&self, query: &str) -> Vec<EntryView> {
         let (mut entries, mut cursor) = (Vec::new(), String::new());
         loop {
             let before = self.downloads().await;
@@ -103,7 +109,7 @@ impl Served {
 }
 
 /// A chain whose backup has so many objects, each with one entry about the subject `user/N`.
-fn chain_of(objects: u64) -> Chain {
+pub fn chain_of(objects: u64) -> Chain {
     let mut chain = Chain::raised();
     chain.topic = Some("audit".parse().unwrap());
     for number in 1..=objects {
@@ -119,12 +125,12 @@ fn chain_of(objects: u64) -> Chain {
     chain
 }
 
-fn encrypted(store: &Arc<InMemory>, chain: &Chain) -> Repository {
+pub fn encrypted(store: &Arc<InMemory>, chain: &Chain) -> Repository {
     let key = BackupKey::read(&"7".repeat(64)).unwrap();
     Repository::new(store.clone(), "bucket", "", chain.id, Some(key))
 }
 
-async fn summaries(store: &InMemory, chain: &Chain) -> Vec<Path> {
+pub async fn summaries(store: &InMemory, chain: &Chain) -> Vec<Path> {
     let prefix = Path::from(format!("{}/summaries", chain.id));
     store.list(Some(&prefix)).map_ok(|it| it.location).try_collect().await.unwrap()
 }

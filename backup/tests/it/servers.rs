@@ -2,8 +2,15 @@
 
 use crate::{bucket, chain::Chain, continuous::restored, exercise, run};
 use base64::{Engine, prelude::BASE64_STANDARD};
-use cretoai_backup::{bucket::Bucket, environment::Environment, repository::Repository};
+use cretoai_backup::{
+    anchors::{Anchorer, check},
+    bucket::Bucket,
+    environment::Environment,
+    inventory::Inventory,
+    repository::Repository,
+};
 use cretoai_test_support::poll::until_true;
+use cretoai_verify::anchor::Anchor;
 use futures::TryStreamExt;
 use http::{Request, response::Parts};
 use hyper_util::{client::legacy::Client, rt::TokioExecutor};
@@ -155,14 +162,42 @@ async fn minio_with_object_lock_locks_reused_objects_and_recovers_deleted_ones()
     exercise(&repository).await;
 
     let locked_until = async |name: String| -> Timestamp {
-        let request = Request::head(format!("{url}/some/team%20a/{chain_id}/{name}"));
+        let request = Request::head(format!("{url}/{name}"));
         let head = s3_request(request, "").await.unwrap();
         head.headers["x-amz-object-lock-retain-until-date"].to_str().unwrap().parse().unwrap()
     };
+    let own = format!("some/team%20a/{chain_id}");
     let newest = repository.backups().await.unwrap().pop().unwrap().id;
-    let end = locked_until(format!("backups/{newest}.json")).await;
+    let end = locked_until(format!("{own}/backups/{newest}.json")).await;
     for object in repository.manifest(&newest).await.unwrap().objects() {
-        assert!(locked_until(format!("objects/{}", object.name())).await >= end);
+        assert!(locked_until(format!("{own}/objects/{}", object.name())).await >= end);
+    }
+
+    // A restored chain has only its newest records, and continues the anchor log.
+    let mut old = Chain::raised();
+    let place = Bucket { prefix: "restored".into(), ..bucket("chains", &endpoint) };
+    let ancestor = place.repository(old.id).unwrap();
+    let id = old.grow(2, 0).grow(2, 0).verified_backup(&ancestor, "prod").await;
+    let oldest = ancestor.manifest(&id).await.unwrap().segments[0].object.name();
+    let anchorer = async || {
+        let anchorer = Anchorer::new(ancestor.clone(), &[7; 32], &[], None).unwrap();
+        anchorer.open(&[old.id]).await.map(|()| anchorer)
+    };
+    anchorer().await.unwrap().anchor(Anchor::of_genesis(old.genesis()), 1).await.unwrap();
+    // Locks are stated in seconds.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    let mut new = old.restored();
+    new.grow(2, 0).first = 5;
+    let descendant = place.repository(new.id).unwrap();
+    let newest = new.verified_backup(&descendant, "prod").await;
+    let end = locked_until(format!("restored/{}/backups/{newest}.json", new.id)).await;
+    for name in [
+        format!("{chain_id}/objects/{oldest}"),
+        format!("{chain_id}/backups/{id}.json"),
+        format!("anchors/{chain_id}/leaves/0"),
+        format!("anchors/{chain_id}/key"),
+    ] {
+        assert!(locked_until(format!("restored/{name}")).await >= end, "{name}");
     }
 
     let store = bucket("chains", &endpoint).open().unwrap();
@@ -185,6 +220,13 @@ async fn minio_with_object_lock_locks_reused_objects_and_recovers_deleted_ones()
     run(&["undelete", "--since", &since], &variables).await.unwrap();
     assert_eq!(repository.backups().await.unwrap(), before);
     assert_eq!(restored(&repository).await, (13, 13));
+
+    let error = anchorer().await.err().unwrap().to_string();
+    assert!(error.contains("lost leaf 0"), "{error}");
+    descendant.undelete(since.parse().unwrap()).await.unwrap();
+    let inventory = Inventory::open(&descendant).await.unwrap().replay_all().await.unwrap();
+    assert_eq!((inventory.first(), inventory.last(), inventory.holes()), (1, 6, vec![]));
+    assert_eq!(check(&descendant, &[old.id]).await.unwrap()[0].anchors, Some(1));
 }
 
 #[tokio::test]

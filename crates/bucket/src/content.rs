@@ -45,6 +45,16 @@ impl Content {
         Self { bytes, blocks: true }
     }
 
+    /// Recognizes the content of an object that no manifest describes. Returns it with its first
+    /// proposal and its last sequence, both unverified, or `None` if it holds no records.
+    pub(crate) fn detect(bytes: &Bytes) -> Option<(Self, Proposal, u64)> {
+        [true, false].into_iter().find_map(|blocks| {
+            let content = Self { bytes: bytes.clone(), blocks };
+            let (first, (last, _)) = (content.proposals().next()?, content.last()?);
+            Some((content, first, last.0))
+        })
+    }
+
     /// Replays the records, and passes each result to `visit`.
     pub(crate) fn replay(
         &self,

@@ -6,13 +6,10 @@
 
 use crate::{
     BackupError,
-    client_list::parse_revision,
     manifest::{Manifest, Object, Position, Segment, owner},
     repository::Repository,
 };
 use cretoai_control::archiver::Cutoff;
-use std::cmp::Reverse;
-use tracing::warn;
 
 const DIRECTORY: &str = "cutoffs";
 
@@ -52,7 +49,7 @@ impl Repository {
             return Ok(None);
         };
         if object.key != self.key_id() {
-            self.replace_cutoff(&cutoff, Some(name)).await?;
+            self.replace_documents(DIRECTORY, cutoff.sequence, &cutoff, &[(name, object)]).await?;
         }
         Ok(Some(cutoff))
     }
@@ -61,23 +58,8 @@ impl Repository {
         &self,
         cluster: &str,
     ) -> Result<Option<(Cutoff, String, Object)>, BackupError> {
-        let listed = self.list(DIRECTORY).await?.into_iter();
-        let mut names: Vec<_> =
-            listed.filter_map(|(name, _)| Some((parse_revision(&name)?, name))).collect();
-        // Anybody who can write to the bucket can add an unencrypted one.
-        names.retain(|((_, object), _)| {
-            self.decrypts(object.key) && (object.key.is_some() || self.key_id().is_none())
-        });
-        names.sort_by_key(|((sequence, it), _)| Reverse((*sequence, it.key == self.key_id())));
-        for ((_, object), name) in names {
-            let content = match self.get_at(self.path_in(DIRECTORY, &name), &object).await {
-                Err(error) if error.is_lost() => {
-                    warn!(%error, "ignoring a cutoff");
-                    continue;
-                }
-                content => content?,
-            };
-            if let Ok(cutoff) = serde_json::from_slice::<Cutoff>(&content)
+        for (name, object) in self.document_names(DIRECTORY).await? {
+            if let Some(cutoff) = self.document::<Cutoff>(DIRECTORY, &name, &object).await?
                 && cutoff.cluster == owner(cluster)
                 && self.is_of_chain(&cutoff.chain_id)
             {
@@ -95,23 +77,7 @@ impl Repository {
         }) {
             return Ok(());
         }
-        self.replace_cutoff(cutoff, previous.map(|(_, name, _)| name)).await
-    }
-
-    async fn replace_cutoff(
-        &self,
-        cutoff: &Cutoff,
-        previous: Option<String>,
-    ) -> Result<(), BackupError> {
-        let content = cutoff.to_json();
-        let object = self.describe(&content);
-        let name = format!("{}-{}-{}", cutoff.sequence, object.bytes, object.name());
-        self.write_at(self.path_in(DIRECTORY, &name), object, content.into()).await?;
-        if let Some(name) = previous
-            && let Err(error) = self.remove(&self.path_in(DIRECTORY, &name)).await
-        {
-            warn!(%error, "the previous cutoff was not removed");
-        }
-        Ok(())
+        let previous = previous.map(|(_, name, object)| (name, object));
+        self.replace_documents(DIRECTORY, cutoff.sequence, cutoff, previous.as_slice()).await
     }
 }

@@ -34,7 +34,7 @@ impl fmt::Display for IncrementName {
 }
 
 impl IncrementName {
-    fn parse(text: &str, stored: u64) -> Option<Self> {
+    pub(crate) fn parse(text: &str, stored: u64) -> Option<Self> {
         let mut parts = text.split(['-', '.']);
         let mut number = || parts.next()?.parse::<u64>().ok();
         let (first, last, bytes) = (number()?, number()?, number()?);

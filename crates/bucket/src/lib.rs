@@ -11,6 +11,7 @@
 //! | [`verify`] | downloads a backup and replays it up to the certificate of a quorum |
 //! | [`increment`] | the small objects that the archiver writes between backups |
 //! | [`timeline`] | a backup, and the increments that continue it |
+//! | [`inventory`] | the records that the bucket must hold, across restores, and its holes |
 //! | [`extract`] | proves a topic's payloads from a bucket alone |
 //! | [`source`] | reads archived records for the API |
 //! | [`restore`] | brings a backup into empty nodes |
@@ -24,6 +25,7 @@
 
 mod advice;
 pub mod bucket;
+mod cache;
 mod client_list;
 pub mod content;
 pub mod create;
@@ -34,6 +36,7 @@ pub mod extract;
 pub mod file;
 pub mod http;
 pub mod increment;
+pub mod inventory;
 pub mod key;
 pub mod manifest;
 mod orphans;

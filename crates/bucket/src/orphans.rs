@@ -97,7 +97,7 @@ impl Copies {
                     Some((first, last)) if !is_covered(first.max(start), last) => {
                         verdict.warning = Some(format!(
                             "{LAST_COPY_WARNING}: no verified backup has all of records {first} to \
-                             {last}; recover the manifest, e.g. with `cretoai-backup undelete`"
+                             {last}; recover the manifest with `cretoai-backup undelete` or `rebuild`"
                         ));
                         verdict.redundant.clear();
                         break;
@@ -125,9 +125,7 @@ impl Copies {
 /// Returns the last sequence that has expired for every owner whose backups the key ring reads.
 async fn cutoff(repository: &Repository, verified: &[&Listed]) -> Result<u64, BackupError> {
     // A marker without its manifest shows a lost backup, whose owner may have no cutoff.
-    let (markers, manifests) =
-        (repository.list("verified").await?, repository.list("backups").await?);
-    if markers.iter().any(|(id, _)| !manifests.iter().any(|(name, _)| name.starts_with(id))) {
+    if repository.has_marker_without_manifest().await? {
         return Ok(0);
     }
     let mut newest = BTreeMap::new();
@@ -146,11 +144,7 @@ async fn cutoff(repository: &Repository, verified: &[&Listed]) -> Result<u64, Ba
 
 /// Returns the first and the last sequence in an object, unless it holds something else.
 fn records_in(bytes: &Bytes) -> Option<(u64, u64)> {
-    [true, false].into_iter().find_map(|blocks| {
-        let content = Content { bytes: bytes.clone(), blocks };
-        let first = content.proposals().next()?.sequence;
-        Some((first.0, content.last()?.0.0))
-    })
+    Content::detect(bytes).map(|(_, first, last)| (first.sequence.0, last))
 }
 
 /// Whether an object holds certificates, without which no records of its backup can be verified.

@@ -50,7 +50,7 @@ pub(crate) struct Known {
     pub(crate) count: usize,
     /// The certificates of backups.
     pub(crate) lineages: Vec<Object>,
-    /// Whether other objects may be damaged: the newest backup was not verified.
+    /// Whether other objects may be damaged: one is marked, or the newest backup was not verified.
     pub(crate) doubt: bool,
     /// The time of the newest verified backup that an archiver merged.
     pub(crate) merged_at: Option<Timestamp>,
@@ -138,14 +138,14 @@ pub(crate) async fn known(
                 || (!is_checked && age.ok().is_none_or(|age| age > VERIFYING))
         })
     });
-    // Objects under an old key are copied, so damage in them has to be known beforehand.
-    let is_rekeyed = newest.iter().chain(&verified).any(|it| it.lineage.key != key);
-    let rereads = doubt || is_rekeyed;
     // A verification that was interrupted or never ran casts no doubt on what an earlier one read.
-    let is_intact = doubt && !is_rekeyed && !repository.has_damaged(&backups).await?;
+    let is_intact = doubt && !repository.has_damaged(&backups).await?;
     let intact = verified.as_ref().filter(|_| is_intact).map(|it| it.segments.clone());
     let intact = intact.unwrap_or_default();
-    let objects = repository.objects().await?;
+    repository.recheck_unreadable().await?;
+    let unreadable = repository.unreadable().await?;
+    let mut objects = repository.objects().await?;
+    objects.retain(|_, found| !unreadable.contains(&found.location));
     let is_there = |segment: &Segment| {
         repository.decrypts(segment.object.key) && objects.contains_key(&segment.object.name())
     };
@@ -161,8 +161,15 @@ pub(crate) async fn known(
         let mut segments = manifest.segments;
         let mut usable = segments.iter().take_while(|segment| is_there(segment)).count();
         let absent = segments.get(usable).filter(|segment| repository.decrypts(segment.object.key));
-        let mut error = absent.map(|segment| repository.missing(&segment.object));
-        if rereads {
+        let mut error = absent.map(|segment| {
+            let path = repository.object(&segment.object.name());
+            if !unreadable.contains(&path) {
+                return repository.missing(&segment.object);
+            }
+            let why = "an earlier read failed".to_owned();
+            BackupError::Damaged { object: repository.shown(&path), why }
+        });
+        if doubt {
             let present = segments.get(..usable).unwrap_or_default();
             let skipped = common_prefix(present, &known).max(common_prefix(present, &intact));
             let (sound, damage) = sound(repository, present, skipped).await?;
@@ -180,7 +187,7 @@ pub(crate) async fn known(
     if let Some(manifest) = &mut remainder {
         manifest
             .skip(manifest.segments.iter().rposition(|it| !is_there(it)).map_or(0, |at| at + 1));
-        while rereads && let (sound, Some(_)) = sound(repository, &manifest.segments, 0).await? {
+        while doubt && let (sound, Some(_)) = sound(repository, &manifest.segments, 0).await? {
             manifest.skip(sound + 1);
         }
     }
@@ -196,7 +203,7 @@ pub(crate) async fn known(
         remainder,
         rest,
         lineages,
-        doubt,
+        doubt: doubt || !unreadable.is_empty(),
         lost,
     })
 }

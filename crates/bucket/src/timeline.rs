@@ -22,6 +22,8 @@ use tracing::warn;
 
 /// The bytes of increments that stay in memory, because a merge may delete them during a restore.
 const BUFFERED: usize = 192 << 20;
+/// Increments that are downloaded ahead. Most are small, so their latency dominates.
+const INCREMENTS_AHEAD: usize = 4;
 
 /// The newest records, as a node's retention keeps them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -111,8 +113,11 @@ impl Timeline {
             .filter(|name| name.last > self.manifest.sequence);
         let (names, encrypted): (Vec<_>, Vec<_>) =
             later.partition(|name| repository.decrypts(name.object.key));
-        for name in &names {
-            let (time, increment) = match repository.increment(name).await {
+        let reads = stream::iter(names.clone())
+            .map(|name| async move { (name, repository.increment(&name).await) });
+        let mut reads = std::pin::pin!(reads.buffered(INCREMENTS_AHEAD));
+        while let Some((ref name, read)) = reads.next().await {
+            let (time, increment) = match read {
                 Err(error) if error.is_lost() => {
                     warn!(%error, "skipping an increment");
                     continue;

@@ -24,6 +24,7 @@
 //! - `PUT /v1/archiver/watermark` (control, archiver) takes [`SetWatermark`]. Returns
 //!   [`PruningStatus`].
 //! - `POST /v1/archiver/cutoff` (control, archiver) takes [`Cutoff`]. Returns 204 once it is final.
+//! - `POST /v1/archiver/loss` (control, archiver) does the same for a [`Loss`].
 //! - `PUT /v1/restore` (control) takes [`OpenRestore`]. Returns 204: the node takes an archive of
 //!   this chain from this writer.
 //! - `GET /v1/restore` (control) returns [`Restored`]; 404 before there is one.
@@ -38,7 +39,7 @@
 
 use crate::{
     api::{CONTROL_ALPN, MAX_BODY, Problem},
-    archiver::{Cutoff, PruningStatus, SetWatermark},
+    archiver::{Cutoff, Loss, PruningStatus, SetWatermark},
     client::{ControlError, connect},
     keys::SecretKey,
     tls::{self, Expect},
@@ -75,6 +76,8 @@ pub const INCREMENT_PATH: &str = "/v1/archiver/increment";
 pub const WATERMARK_PATH: &str = "/v1/archiver/watermark";
 /// The path that logs a cutoff in the chain.
 pub const CUTOFF_PATH: &str = "/v1/archiver/cutoff";
+/// The path that logs an accepted loss in the chain.
+pub const LOSS_PATH: &str = "/v1/archiver/loss";
 /// The path that takes the plan of a restore.
 pub const RESTORE_PLAN_PATH: &str = "/v1/restore/plan";
 /// The path that takes segment blocks.
@@ -320,6 +323,15 @@ impl ArchiveClient {
     /// [`ControlError`].
     pub async fn log_cutoff(&self, cutoff: &Cutoff) -> Result<bool, ControlError> {
         let response = self.call(Method::POST, CUTOFF_PATH, self.json(cutoff)?, MAX_BODY).await;
+        Ok(if_supported(response)?.is_some())
+    }
+
+    /// Logs an accepted loss in the chain. Returns false for a node before 0.4.
+    ///
+    /// # Errors
+    /// [`ControlError`].
+    pub async fn log_loss(&self, loss: &Loss) -> Result<bool, ControlError> {
+        let response = self.call(Method::POST, LOSS_PATH, self.json(loss)?, MAX_BODY).await;
         Ok(if_supported(response)?.is_some())
     }
 

@@ -101,3 +101,29 @@ impl Cutoff {
         serde_json::to_vec(self).unwrap_or_default()
     }
 }
+
+/// The topic in which a [`Loss`] is logged.
+pub const LOSS_TOPIC: &str = "creto.loss";
+
+/// Records that the bucket cannot supply, and that an administrator has given up.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Loss {
+    /// The chain in whose directory the decision is stored, 64 hexadecimal digits.
+    pub chain_id: String,
+    /// The first sequence.
+    pub first: u64,
+    /// The last sequence.
+    pub last: u64,
+    /// The time of the decision, in Unix milliseconds.
+    pub accepted_ms: u64,
+}
+
+impl Loss {
+    /// Returns its form in the chain.
+    #[must_use]
+    pub fn to_json(&self) -> Vec<u8> {
+        // A struct of strings and numbers always serializes.
+        serde_json::to_vec(self).unwrap_or_default()
+    }
+}

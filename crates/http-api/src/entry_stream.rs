@@ -6,7 +6,6 @@ use crate::{
     history::ends_stream,
     openapi::Refusal,
     request::{Api, Shared, of},
-    search::unreadable,
     streams::Place,
 };
 use axum::{
@@ -163,7 +162,7 @@ impl Follower {
         (self.search.to, self.search.cursor) = (newest.0, Some(self.position));
         let found = self.api.find(&self.search).await?;
         if let Some(sequence) = found.unreadable {
-            return Err(unreadable(sequence));
+            return Err(self.api.ledger.unreadable_error(sequence));
         }
         let mut events = String::new();
         for entry in &found.entries {

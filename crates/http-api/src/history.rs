@@ -3,7 +3,7 @@
 use crate::ApiError;
 use axum::http::StatusCode;
 use cretoai_types::{Hash, Sequence};
-use std::fmt;
+use std::{fmt, ops::RangeInclusive};
 
 /// The archive from which a reader made a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,6 +65,54 @@ impl HistoryRange {
     }
 }
 
+/// The holes of an archive whose loss an administrator has accepted, oldest first.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LostRanges(Vec<RangeInclusive<u64>>);
+
+impl LostRanges {
+    /// The response header that carries them, as `FIRST-LAST` separated by commas.
+    pub const HEADER: &str = "x-creto-history-lost";
+    /// A search that reaches a further one fails instead of skipping it.
+    const LIMIT: usize = 64;
+
+    /// Takes ranges that are ordered and do not overlap.
+    pub fn new(ranges: impl IntoIterator<Item = RangeInclusive<u64>>) -> Self {
+        Self(ranges.into_iter().take(Self::LIMIT).collect())
+    }
+
+    /// Parses the header. It leaves out what is malformed, so that reads of such a range fail.
+    #[must_use]
+    pub fn parse(text: &str) -> Self {
+        Self::new(text.split(',').filter_map(|range| {
+            let (first, last) = range.split_once('-')?;
+            Some(first.parse().ok()?..=last.parse().ok()?)
+        }))
+    }
+
+    /// Returns the ranges.
+    #[must_use]
+    pub fn ranges(&self) -> &[RangeInclusive<u64>] {
+        &self.0
+    }
+}
+
+impl fmt::Display for LostRanges {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let ranges = self.0.iter().map(|range| format!("{}-{}", range.start(), range.end()));
+        f.write_str(&ranges.collect::<Vec<_>>().join(","))
+    }
+}
+
+/// Returns the error for records whose loss an administrator has accepted.
+#[must_use]
+pub fn records_lost(records: &RangeInclusive<u64>) -> ApiError {
+    let (first, last) = (records.start(), records.end());
+    let detail =
+        format!("records {first} to {last} are lost, and an administrator has accepted that");
+    ApiError::new(StatusCode::GONE, "records_lost", detail)
+        .fix(format!("read the records before {first}, or those after {last}"))
+}
+
 /// Why pruned records cannot be served.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum HistoryFault {
@@ -92,7 +140,9 @@ impl HistoryFault {
         match self {
             Self::Unavailable => ("history_unavailable", "retry, or see the history reader's log"),
             Self::Indexing => ("history_indexing", "retry once the archiver has written summaries"),
-            Self::Missing => ("history_missing", "recover it with `cretoai-backup undelete`"),
+            Self::Missing => {
+                ("history_missing", "run `cretoai-backup check`, and recover what it names")
+            }
             Self::Damaged => ("history_damaged", "recover it from an object version or a replica"),
             Self::Archived => ("history_archived", "restore it to a readable storage class"),
             Self::Encrypted => ("history_encrypted", "add its key to CRETO_BACKUP_OLD_KEYS"),

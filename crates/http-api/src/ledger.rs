@@ -1,6 +1,7 @@
 //! The interface of port 8080 to the ledger behind it.
 
 use crate::{ApiError, Found, IntakeMetrics, Search, commit::resubmit_until_final};
+use axum::http::StatusCode;
 use cretoai_client::api::{EvidenceList, NodeStatus, Place, RecordPage, VertexView};
 use cretoai_control::report::NodeReport;
 use cretoai_entry::SourceList;
@@ -94,6 +95,14 @@ pub trait ReadBackend: Send + Sync {
     /// The error for a record before `first`.
     fn pruned_error(&self, field: &'static str, first: Sequence) -> ApiError {
         ApiError::pruned(field, first)
+    }
+
+    /// The error for a reader that must not skip the record that [`Found::unreadable`] names.
+    fn unreadable_error(&self, sequence: u64) -> ApiError {
+        let detail = format!("record {sequence} is damaged here");
+        ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "unreadable", detail)
+            .fix("ask another server, or search without from to skip the record")
+            .retry_after_ms(1_000)
     }
 
     /// The newest sequence, as it grows, or nothing once the server stops.

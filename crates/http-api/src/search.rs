@@ -10,11 +10,7 @@ use crate::{
     parameters::{LARGEST, number, period, sequence},
     request::{Api, Shared, unix_ms},
 };
-use axum::{
-    Extension,
-    http::{StatusCode, Uri},
-    response::Response,
-};
+use axum::{Extension, http::Uri, response::Response};
 use cretoai_entry::EntryPage;
 use cretoai_intake::Rules;
 use cretoai_search::{Found, Search, annotate};
@@ -54,17 +50,6 @@ struct Paging {
     /// Lets events in parts pass `field` and `contains` unread, for the caller to check.
     #[param(rename = "skipParts", value_type = Option<bool>)]
     skip_parts: Option<String>,
-}
-
-/// The failure of a reader that must not skip a record.
-pub(crate) fn unreadable(sequence: u64) -> ApiError {
-    ApiError::new(
-        StatusCode::SERVICE_UNAVAILABLE,
-        "unreadable",
-        format!("record {sequence} is damaged here"),
-    )
-    .fix("ask another server, or search without from to skip the record")
-    .retry_after_ms(1_000)
 }
 
 /// Clients show a warning instead of their own about pruned records, so it names the `first` too.
@@ -143,7 +128,7 @@ impl Api {
         let is_held = self.resolve(&mut search, period).await?;
         let found = self.find(&search).await?;
         let warning = match found.unreadable {
-            Some(sequence) if !may_skip => return Err(unreadable(sequence)),
+            Some(sequence) if !may_skip => return Err(self.ledger.unreadable_error(sequence)),
             Some(sequence) => Some(format!("damaged records were skipped, first {sequence}")),
             None if search.cursor.is_some() => None,
             None if found.entries.is_empty()

@@ -13,7 +13,9 @@ use cretoai_client::{
     encoded,
 };
 use cretoai_entry::SourceList;
-use cretoai_http_api::{Answer, ApiError, Found, Located, ReadBackend, Search, unknown_payload};
+use cretoai_http_api::{
+    Answer, ApiError, Found, Located, ReadBackend, Search, history::records_lost, unknown_payload,
+};
 use cretoai_search::Pager;
 use cretoai_types::{
     Epoch, EpochStep, Hash, Height, NodeId, Proposal, Receipt, Sequence, SignedGenesis, Topic,
@@ -251,6 +253,12 @@ impl ReadBackend for TieredBackend {
             }
             None => ApiError::pruned(field, first),
         }
+    }
+
+    fn unreadable_error(&self, sequence: u64) -> ApiError {
+        let lost = self.history.lost();
+        let range = lost.ranges().iter().find(|range| range.contains(&sequence));
+        range.map_or_else(|| self.live.unreadable_error(sequence), records_lost)
     }
 
     fn status(&self) -> NodeStatus {

@@ -5,7 +5,7 @@ use cretoai_client::{Answer, Error, Server};
 use cretoai_control::{keys::SecretKey, tls::Expect};
 use cretoai_http_api::{
     ApiError, ReadBackend,
-    history::{HistoryFault, HistoryRange},
+    history::{HistoryFault, HistoryRange, LostRanges},
 };
 use cretoai_types::Sequence;
 use hyper::{Request, header::ACCEPT};
@@ -22,6 +22,8 @@ pub(crate) struct HistoryClient {
     live: Arc<QuorumBackend>,
     /// The last archive that joined the live chain.
     joined: watch::Sender<Option<HistoryRange>>,
+    /// The accepted losses of that archive.
+    lost: watch::Sender<LostRanges>,
 }
 
 pub(super) fn unavailable(why: impl Display) -> ApiError {
@@ -32,11 +34,15 @@ impl HistoryClient {
     /// Both sides prove the same `key`.
     pub(crate) fn new(url: &str, key: &SecretKey, live: Arc<QuorumBackend>) -> Result<Self, Error> {
         let server = Server::known(url, key, Expect::Key(key.public_key().clone()))?;
-        Ok(Self { server, live, joined: watch::Sender::new(None) })
+        Ok(Self { server, live, joined: watch::Sender::new(None), lost: watch::Sender::default() })
     }
 
     pub(super) fn range(&self) -> Option<HistoryRange> {
         *self.joined.borrow()
+    }
+
+    pub(super) fn lost(&self) -> LostRanges {
+        self.lost.borrow().clone()
     }
 
     /// Asks the reader for the range of its archive.
@@ -108,7 +114,13 @@ impl HistoryClient {
             }
             self.joined.send_replace(Some(range));
         }
+        self.lost
+            .send_replace(LostRanges::parse(response.header(LostRanges::HEADER).unwrap_or("")));
         match problem {
+            Some(problem) if problem.code == "records_lost" => {
+                let error = ApiError::new(response.status, "records_lost", problem.detail);
+                Err(error.fix("read the records before or after them"))
+            }
             Some(it) if ["pruned", "records_expired"].contains(&&*it.code) => {
                 Err(range.refusal("from"))
             }

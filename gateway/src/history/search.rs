@@ -3,19 +3,39 @@
 use super::{TieredBackend, client::unavailable};
 use crate::quorum::search::{entries_path, sources_path};
 use cretoai_entry::{EntryPage, EntryView, SourceList};
-use cretoai_http_api::{ApiError, Lookup, ReadBackend};
+use cretoai_http_api::{ApiError, Lookup, ReadBackend, history::LostRanges};
 use cretoai_search::{Census, Fields, Found, Pager, Search};
 use cretoai_types::{Hash, Outcome, Payload};
-use std::num::NonZeroU64;
-use tokio::{runtime::Handle, task::spawn_blocking};
+use std::{num::NonZeroU64, time::Duration};
+use tokio::{runtime::Handle, task::spawn_blocking, time::timeout};
 
-/// What is left of a search on each side of `boundary`, in its order.
-fn split(search: &Search, boundary: u64) -> Vec<Search> {
-    let mut parts = vec![
-        Search { to: search.to.min(boundary - 1), ..search.clone() },
-        Search { from: search.from.max(boundary), ..search.clone() },
-    ];
-    parts.retain(|part| !Pager::new(part).records().is_empty());
+/// The time for which a page with recent entries waits for older ones. Released clients wait 4 s.
+const ARCHIVE_WAIT: Duration = Duration::from_secs(2);
+
+/// A part of a search's range.
+enum Part {
+    Archived(Search),
+    /// Archived records from this one on whose loss was accepted.
+    Lost(u64),
+    Live(Search),
+}
+
+/// What is left of a search on each side of `boundary` and of the lost ranges, in its order.
+fn split(search: &Search, boundary: u64, lost: &LostRanges) -> Vec<Part> {
+    let within = |from: u64, to: u64| {
+        let part = Search { from: search.from.max(from), to: search.to.min(to), ..search.clone() };
+        Some(part).filter(|part| !Pager::new(part).records().is_empty())
+    };
+    let (mut parts, mut next, end) = (Vec::new(), 0, boundary - 1);
+    for range in lost.ranges() {
+        parts.extend(within(next, end.min(range.start().saturating_sub(1))).map(Part::Archived));
+        parts.extend(
+            within(*range.start(), end.min(*range.end())).map(|part| Part::Lost(part.from)),
+        );
+        next = range.end().saturating_add(1);
+    }
+    parts.extend(within(next, end).map(Part::Archived));
+    parts.extend(within(boundary, u64::MAX).map(Part::Live));
     if search.descending {
         parts.reverse();
     }
@@ -28,26 +48,38 @@ impl TieredBackend {
         search: &Search,
         boundary: u64,
     ) -> Result<Found, ApiError> {
-        let mut entries: Vec<EntryView> = Vec::new();
-        for mut part in split(search, boundary) {
+        let (mut entries, mut lost) = (Vec::<EntryView>::new(), None);
+        for part in split(search, boundary, &self.history.lost()) {
             let next = entries.last().map(EntryView::cursor);
-            part.limit = search.limit.saturating_sub(entries.len());
-            let found = match part.limit {
-                0 => Ok(Found { next, ..Found::default() }),
-                _ if part.from < boundary => self.find_archived(&part).await,
-                _ => self.find_live(part).await,
+            let limit = search.limit.saturating_sub(entries.len());
+            let page_end = || Ok(Found { next, ..Found::default() });
+            let found = match part {
+                // The entries before the loss come first, for readers that must not skip it.
+                Part::Lost(_) if next.is_some() => page_end(),
+                Part::Lost(first) => {
+                    lost.get_or_insert(first);
+                    continue;
+                }
+                _ if limit == 0 => page_end(),
+                Part::Archived(part) if next.is_some() => {
+                    let part = Search { limit, ..part };
+                    let found = timeout(ARCHIVE_WAIT, self.find_archived(&part)).await;
+                    found.unwrap_or_else(|_| page_end())
+                }
+                Part::Archived(part) => self.find_archived(&Search { limit, ..part }).await,
+                Part::Live(part) => self.find_live(Search { limit, ..part }).await,
             };
             // Recent entries stay readable without the bucket. The next page reports the error.
             let mut found = match found {
-                Err(_) if next.is_some() => Found { next, ..Found::default() },
+                Err(_) if next.is_some() => page_end()?,
                 found => found?,
             };
             entries.append(&mut found.entries);
             if found.next.is_some() {
-                return Ok(Found { entries, ..found });
+                return Ok(Found { entries, unreadable: lost.or(found.unreadable), ..found });
             }
         }
-        Ok(Found { entries, ..Found::default() })
+        Ok(Found { entries, unreadable: lost, ..Found::default() })
     }
 
     /// Nodes may have pruned the parts of an entry that they still hold, each at its own time. So
@@ -97,14 +129,17 @@ impl TieredBackend {
         interval_ms: Option<NonZeroU64>,
         boundary: u64,
     ) -> Result<SourceList, ApiError> {
-        let mut census = Census::new(search, interval_ms);
-        for part in split(search, boundary) {
-            census.merge(if part.from < boundary {
-                self.history.json(&sources_path(&part, interval_ms)).await?
-            } else {
-                self.live.sources(part, interval_ms).await?
-            });
+        let (mut census, mut complete) = (Census::new(search, interval_ms), true);
+        for part in split(search, boundary, &self.history.lost()) {
+            match part {
+                Part::Archived(part) => {
+                    census.merge(self.history.json(&sources_path(&part, interval_ms)).await?);
+                }
+                Part::Lost(_) => complete = false,
+                Part::Live(part) => census.merge(self.live.sources(part, interval_ms).await?),
+            }
         }
-        Ok(census.finish())
+        let list = census.finish();
+        Ok(SourceList { complete: complete && list.complete, ..list })
     }
 }

@@ -15,10 +15,12 @@ use axum::{
 };
 use cretoai_control::archive::{
     ARCHIVE_PATH, ARCHIVER_LINEAGE_PATH, ARCHIVER_PATH, ARCHIVER_SNAPSHOT_PATH, ArchiveInfo,
-    BLOCKS_PATH, CUTOFF_PATH, INCREMENT_PATH, INFO_PATH, LINEAGE_PATH, OpenArchive, RECORDS_PATH,
-    Read, SNAPSHOT_PATH, WATERMARK_PATH,
+    BLOCKS_PATH, CUTOFF_PATH, INCREMENT_PATH, INFO_PATH, LINEAGE_PATH, LOSS_PATH, OpenArchive,
+    RECORDS_PATH, Read, SNAPSHOT_PATH, WATERMARK_PATH,
 };
-use cretoai_control::archiver::{CUTOFF_TOPIC, Cutoff, PruningStatus, SetWatermark};
+use cretoai_control::archiver::{
+    CUTOFF_TOPIC, Cutoff, LOSS_TOPIC, Loss, PruningStatus, SetWatermark,
+};
 use cretoai_store::Watermark;
 use cretoai_types::{Epoch, Genesis, Hash, Sequence, encode};
 use futures::stream;
@@ -46,6 +48,7 @@ pub(super) fn routes() -> Router<Arc<ServerState>> {
         .route(INCREMENT_PATH, get(increment))
         .route(WATERMARK_PATH, put(set_watermark))
         .route(CUTOFF_PATH, post(log_cutoff))
+        .route(LOSS_PATH, post(log_loss))
 }
 
 type Parameters = HashMap<String, String>;
@@ -241,6 +244,16 @@ async fn log_cutoff(
     let cutoff: Cutoff = serde_json::from_slice(&body(bytes)?)
         .map_err(|error| ApiError::new(StatusCode::BAD_REQUEST, "bad_cutoff", error.to_string()))?;
     super::client_api::log(server, CUTOFF_TOPIC, cutoff.to_json()).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn log_loss(
+    State(server): State<Arc<ServerState>>,
+    bytes: Result<Bytes, BytesRejection>,
+) -> Result<StatusCode, ApiError> {
+    let loss: Loss = serde_json::from_slice(&body(bytes)?)
+        .map_err(|error| ApiError::new(StatusCode::BAD_REQUEST, "bad_loss", error.to_string()))?;
+    super::client_api::log(server, LOSS_TOPIC, loss.to_json()).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -26,7 +26,7 @@ use cretoai_control::{
     },
     archive::{
         ARCHIVE_PATH, ARCHIVER_LINEAGE_PATH, ARCHIVER_SNAPSHOT_PATH, BLOCKS_PATH, CUTOFF_PATH,
-        INCREMENT_PATH, INFO_PATH, LINEAGE_PATH, RECORDS_PATH, RESTORE_BLOCKS_PATH,
+        INCREMENT_PATH, INFO_PATH, LINEAGE_PATH, LOSS_PATH, RECORDS_PATH, RESTORE_BLOCKS_PATH,
         RESTORE_LINEAGE_PATH, RESTORE_PLAN_PATH, RESTORE_RECORDS_PATH, SNAPSHOT_PATH,
         WATERMARK_PATH,
     },
@@ -47,7 +47,7 @@ const PATHS: &str = "POST /v1/attest, POST /v1/datagrams, GET and PUT /v1/genesi
     GET /v1/archive/records, GET /v1/archive/blocks, GET /v1/archive/info, \
     GET /v1/archive/snapshot, PUT and DELETE /v1/archiver, GET /v1/archiver/lineage, \
     GET /v1/archiver/snapshot, GET /v1/archiver/increment, PUT /v1/archiver/watermark, \
-    POST /v1/archiver/cutoff, \
+    POST /v1/archiver/cutoff, POST /v1/archiver/loss, \
     PUT /v1/rejoin, GET and PUT /v1/restore, \
     PUT /v1/restore/lineage, PUT /v1/restore/plan, PUT /v1/restore/records and \
     PUT /v1/restore/blocks";
@@ -71,7 +71,8 @@ enum Role {
     Control,
     /// The reader of the archive. It may do nothing else.
     Reader,
-    /// The continuous archiver. It may only read certified records, set watermarks and log cutoffs.
+    /// The continuous archiver. It may only read certified records, set watermarks, and log cutoffs
+    /// and losses.
     Archiver,
     /// The writer of a restore. It may do nothing else.
     Writer,
@@ -107,6 +108,7 @@ impl Role {
                         | INCREMENT_PATH
                         | WATERMARK_PATH
                         | CUTOFF_PATH
+                        | LOSS_PATH
                 )
             }
             Self::Writer => matches!(

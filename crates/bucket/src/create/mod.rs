@@ -8,12 +8,16 @@
 //! same records, because a checkpoint has the signatures that came to that node first. So without
 //! the note a backup that breaks off would begin anew at the next node.
 
+mod pace;
 mod upload;
+
+pub use pace::SLOW_NODE;
 
 use crate::{
     BackupError,
     cutoff::{self, expired_segments},
-    manifest::{Manifest, Object, VERSION, is_merged},
+    inventory::prepend_older_records,
+    manifest::{Manifest, Object, Segment, VERSION, is_merged},
     repository::{Repository, note_of},
     reuse::{Writer, known},
     verify::check_snapshot,
@@ -26,7 +30,9 @@ use cretoai_control::{
     client::ControlError,
 };
 use cretoai_types::{EpochPin, Hash, decode, encode};
+use futures::{StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
+use pace::Pace;
 use serde::Serialize;
 use std::{pin::pin, time::Duration};
 use tracing::{info, warn};
@@ -38,6 +44,8 @@ pub const UPLOADS: usize = 3;
 /// The number of requests for one segment, and the pause between them.
 const TRIES: u32 = 5;
 const WAIT: Duration = Duration::from_secs(2);
+/// The default of [`ArchiveSource::grace`]. One segment at the least rate takes less.
+const GRACE: Duration = Duration::from_secs(300);
 /// How often the node is asked for something while only the bucket is at work.
 const AWAKE: Duration = Duration::from_secs(120);
 
@@ -59,6 +67,10 @@ pub trait ArchiveSource: Sync {
     /// The encoded snapshot, if there is one.
     async fn snapshot(&self) -> Result<Option<Bytes>, ControlError> {
         Ok(None)
+    }
+    /// The time by which the node may fall behind the least rate before a backup gives it up.
+    fn grace(&self) -> Duration {
+        GRACE
     }
 }
 
@@ -138,6 +150,21 @@ pub async fn create(
     repository: &Repository,
     subject: Subject,
 ) -> Result<Created, BackupError> {
+    match attempt(node, repository, subject.clone()).await {
+        // The copy to a new key has marked all unreadable objects, so they are replaced now.
+        Err(error) if error.is_lost() => {
+            warn!(%error, "starting the backup again without this object");
+            attempt(node, repository, subject).await
+        }
+        created => created,
+    }
+}
+
+async fn attempt(
+    node: &dyn ArchiveSource,
+    repository: &Repository,
+    subject: Subject,
+) -> Result<Created, BackupError> {
     let encoded = tried(|| node.lineage()).await?;
     let lineage: Lineage =
         decode(&encoded).map_err(|error| BackupError::Archive(error.to_string()))?;
@@ -169,13 +196,19 @@ pub async fn create(
         start: None,
         segments: Vec::new(),
     };
-    let upload = Upload { node, blocks, first, repository, lineage: &lineage, empty };
+    let pace = Pace::new(&empty.node, node.grace());
+    let upload = Upload { node, pace, blocks, first, repository, lineage: &lineage, empty };
     let Made { mut manifest, mut new_data } = upload.run(&mut known).await?;
     // The cutoff may have moved during the upload.
     let cutoff = if blocks { repository.reencrypt_cutoff(&manifest.cluster).await? } else { None };
     let expired = cutoff::expired(cutoff.as_ref(), manifest.start, &manifest.segments);
     manifest.skip(expired_segments(&manifest, expired));
     new_data += awake(node, AWAKE, reencrypt(repository, &mut manifest, known.doubt)).await?;
+    if manifest.start.is_some_and(|start| start.sequence > expired) {
+        // The future is large, and rarely needed.
+        let older = Box::pin(prepend_older_records(repository, &mut manifest, &lineage));
+        awake(node, AWAKE, older).await?;
+    }
     let signed_by = lineage.0.last().and_then(|chain| {
         let epoch = chain.checkpoint.as_ref()?.state.epoch;
         Some(EpochPin { epoch, validators: chain.signing_validators(epoch)? }.to_string())
@@ -226,19 +259,37 @@ pub async fn create(
 
 /// Copies reused segments to the current key, so that a backup needs only one key even if the nodes
 /// have pruned its oldest records. Returns the bytes that were written.
+///
+/// A copy's name is known beforehand, so an interrupted run skips what the bucket has.
 async fn reencrypt(
     repository: &Repository,
     manifest: &mut Manifest,
     doubt: bool,
 ) -> Result<u64, BackupError> {
-    let mut written = 0;
-    for segment in &mut manifest.segments {
-        if segment.object.key != repository.key_id() {
-            let (object, new) =
-                repository.put(repository.get(&segment.object).await?, doubt).await?;
-            segment.object = object;
-            written += if new { object.stored } else { 0 };
+    let key = repository.key_id();
+    if manifest.segments.iter().all(|segment| segment.object.key == key) {
+        return Ok(0);
+    }
+    let listed = &repository.intact_objects().await?;
+    let copies = stream::iter(manifest.segments.clone()).map(|Segment { object, .. }| async move {
+        let copy = Object { key, ..object };
+        if let Some(found) = listed.get(&copy.name()).filter(|_| object.key != key) {
+            return Ok(Ok((Object { stored: found.size, ..copy }, false)));
         }
+        if object.key == key {
+            return Ok(Ok((object, false)));
+        }
+        match repository.get_or_mark(&object).await {
+            Err(error) if error.is_lost() => Ok(Err(error)),
+            content => repository.put(content?, doubt).await.map(Ok),
+        }
+    });
+    let copies: Vec<Result<_, BackupError>> = copies.buffered(UPLOADS).try_collect().await?;
+    let mut written = 0;
+    for (segment, copy) in manifest.segments.iter_mut().zip(copies) {
+        let (object, is_new) = copy?;
+        segment.object = object;
+        written += if is_new { object.stored } else { 0 };
     }
     Ok(written)
 }
@@ -309,7 +360,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
-    use crate::{key::BackupKey, manifest::Segment, reuse::Known};
+    use crate::{key::BackupKey, reuse::Known};
     use cretoai_control::keys::SecretKey;
     use object_store::{ObjectStoreExt, memory::InMemory, path::Path};
     use std::sync::Arc;

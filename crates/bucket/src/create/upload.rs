@@ -1,6 +1,6 @@
 //! Reads, replays and uploads the records that the bucket lacks.
 
-use super::{AWAKE, ArchiveSource, UPLOADS, awake, tried};
+use super::{AWAKE, ArchiveSource, UPLOADS, awake, pace::Pace, tried};
 use crate::{
     BackupError,
     content::{Content, Fault},
@@ -61,6 +61,7 @@ impl Note {
 /// The upload of one node's archive.
 pub(super) struct Upload<'a> {
     pub(super) node: &'a dyn ArchiveSource,
+    pub(super) pace: Pace,
     /// Whether the node serves segment blocks.
     pub(super) blocks: bool,
     /// The first record that the node has.
@@ -202,7 +203,8 @@ impl Upload<'_> {
             return Ok(None);
         }
         let (node, blocks, from) = (self.node, self.blocks, last.next().0);
-        let bytes = tried(|| if blocks { node.blocks(from) } else { node.records(from) }).await?;
+        let read = tried(|| if blocks { node.blocks(from) } else { node.records(from) });
+        let bytes = self.pace.read(read).await?;
         Ok(Some(Content { bytes, blocks }))
     }
 }

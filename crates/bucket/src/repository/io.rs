@@ -32,19 +32,86 @@ impl Repository {
         }
     }
 
+    /// As [`Self::failed`], for a read. Ceph responds with 403 for a missing object if listing is
+    /// limited to a prefix, so a listing decides between a refusal and an absence.
+    pub(super) async fn failed_read(&self, path: &Path, error: &Error) -> BackupError {
+        let failure = self.failed("reading", path, error);
+        let is_refused = matches!(error, Error::PermissionDenied { .. }) && !failure.is_lost();
+        if is_refused && matches!(self.is_listed(path).await, Ok(false)) {
+            return BackupError::Missing(self.shown(path));
+        }
+        failure
+    }
+
+    async fn is_listed(&self, path: &Path) -> Result<bool, Error> {
+        let mut parts = path.parts();
+        let mut before = parts.next_back().map(|name| name.as_ref().to_owned()).unwrap_or_default();
+        // This name sorts just before the object's, so the first page decides.
+        match before.pop() {
+            Some(last @ ('1'..='9' | 'b'..='z')) => before.push(char::from(last as u8 - 1)),
+            Some('a') => before.push('Z'),
+            _ => before.push('.'),
+        }
+        let directory: Path = parts.collect();
+        let offset = Path::parse(format!("{directory}/{before}zz"))?;
+        let mut listed = self.store.list_with_offset(Some(&directory), &offset);
+        while let Some(found) = listed.try_next().await? {
+            if found.location >= *path {
+                return Ok(found.location == *path);
+            }
+        }
+        Ok(false)
+    }
+
+    /// Reads an object of at most `most` bytes. Returns `None` only if it is confirmed absent.
+    ///
+    /// # Errors
+    /// The bucket failed, or the object is larger or in an archive storage class.
+    pub async fn read_optional(
+        &self,
+        path: &Path,
+        most: u64,
+    ) -> Result<Option<Bytes>, BackupError> {
+        match self.read(path, most).await {
+            Err(BackupError::Missing(_)) => Ok(None),
+            read => read.map(Some),
+        }
+    }
+
     /// Reads an object that has at most `most` bytes, and nothing of a larger one.
     pub(super) async fn read(&self, path: &Path, most: u64) -> Result<Bytes, BackupError> {
-        let failed = |error| self.failed("reading", path, &error);
+        let read = self.read_if_changed(path, most, None).await?;
+        read.map(|(bytes, _)| bytes).ok_or_else(|| self.unexpected_not_modified(path))
+    }
+
+    pub(super) fn unexpected_not_modified(&self, path: &Path) -> BackupError {
+        let why = "the server responded with 304 to an unconditional request".to_owned();
+        BackupError::Bucket { action: "reading", object: self.shown(path), why }
+    }
+
+    /// As [`Self::read`], and also returns the ETag. Returns `None` if that is the `known` one.
+    pub(super) async fn read_if_changed(
+        &self,
+        path: &Path,
+        most: u64,
+        known: Option<String>,
+    ) -> Result<Option<(Bytes, Option<String>)>, BackupError> {
         let mut extensions = Extensions::new();
         extensions.insert(Most(most));
-        let options = GetOptions::new().with_extensions(extensions);
-        let found = self.store.get_opts(path, options).await.map_err(failed)?;
+        let options = GetOptions::new().with_extensions(extensions).with_if_none_match(known);
+        let found = match self.store.get_opts(path, options).await {
+            Ok(found) => found,
+            Err(Error::NotModified { .. }) => return Ok(None),
+            Err(error) => return Err(self.failed_read(path, &error).await),
+        };
         if found.meta.size > most {
             let why = format!("it has {} bytes, and at most {most} were written", found.meta.size);
             return Err(BackupError::Damaged { object: self.shown(path), why });
         }
         self.bytes_read.fetch_add(found.meta.size, Ordering::Relaxed);
-        found.bytes().await.map_err(failed)
+        let e_tag = found.meta.e_tag.clone();
+        let bytes = found.bytes().await.map_err(|error| self.failed("reading", path, &error))?;
+        Ok(Some((bytes, e_tag)))
     }
 
     /// Reads stored bytes as they are. The range may reach past their end.
@@ -55,9 +122,25 @@ impl Repository {
     ) -> Result<Bytes, BackupError> {
         let failed = |error| self.failed("reading", path, &error);
         let mut extensions = Extensions::new();
-        extensions.insert(Most(range.end - range.start));
+        let start = range.start;
+        extensions.insert(Most(range.end - start));
         let options = GetOptions::new().with_range(Some(range)).with_extensions(extensions);
-        let found = self.store.get_opts(path, options).await.map_err(failed)?;
+        let found = match self.store.get_opts(path, options).await {
+            Ok(found) => found,
+            Err(error) => {
+                let failure = self.failed_read(path, &error).await;
+                // Stores report a range beyond the end in different ways, so the size decides.
+                let is_unknown = matches!(error, Error::Generic { .. }) && !failure.is_lost();
+                if is_unknown
+                    && let Ok(found) = self.store.head(path).await
+                    && found.size <= start
+                {
+                    let why = format!("it is truncated to {} bytes", found.size);
+                    return Err(BackupError::Damaged { object: self.shown(path), why });
+                }
+                return Err(failure);
+            }
+        };
         self.bytes_read.fetch_add(found.range.end - found.range.start, Ordering::Relaxed);
         found.bytes().await.map_err(failed)
     }

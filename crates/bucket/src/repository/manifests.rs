@@ -8,13 +8,16 @@ use crate::{
 };
 use jiff::Timestamp;
 use object_store::{Error, ObjectStore, ObjectStoreExt, PutMode, PutOptions, path::Path};
-use std::collections::BTreeSet;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 /// The most that a manifest may have.
 pub(super) const MAX_MANIFEST: u64 = 256 << 20;
 
 impl Repository {
-    pub(super) fn manifest_path(&self, id: &str) -> Path {
+    pub(crate) fn manifest_path(&self, id: &str) -> Path {
         self.root.clone().join("backups").join(format!("{id}.json"))
     }
 
@@ -48,7 +51,10 @@ impl Repository {
     pub async fn published_at(&self, id: &str) -> Result<Timestamp, BackupError> {
         let path = self.manifest_path(id);
         let found = self.store.head(&path).await;
-        let found = found.map_err(|error| self.failed("looking for", &path, &error))?;
+        let found = match found {
+            Ok(found) => found,
+            Err(error) => return Err(self.failed_read(&path, &error).await),
+        };
         Ok(Timestamp::from_second(found.last_modified.timestamp()).unwrap_or_default())
     }
 
@@ -62,7 +68,35 @@ impl Repository {
 
     async fn manifest_once(&self, id: &str) -> Result<Manifest, BackupError> {
         let path = self.manifest_path(id);
-        self.decoded(&path, id, &self.read(&path, MAX_MANIFEST).await?)
+        let cached = self.caches.manifests.get(&path);
+        let known = cached.as_ref().map(|(e_tag, _)| e_tag.clone());
+        let Some((bytes, e_tag)) = self.read_if_changed(&path, MAX_MANIFEST, known).await? else {
+            let unchanged = cached.map(|(_, manifest)| Manifest::clone(&manifest));
+            return unchanged.ok_or_else(|| self.unexpected_not_modified(&path));
+        };
+        let manifest = self.decoded(&path, id, &bytes)?;
+        if let Some(e_tag) = e_tag {
+            let size = size_of::<Manifest>() + size_of_val(&*manifest.segments);
+            self.caches.manifests.insert(path, (e_tag, Arc::new(manifest.clone())), size);
+        }
+        Ok(manifest)
+    }
+
+    /// As [`Self::manifest`], without a request if the listing's ETag is that of the cached one.
+    async fn listed_manifest(
+        &self,
+        id: &str,
+        e_tag: Option<&str>,
+    ) -> Result<Manifest, BackupError> {
+        match self.caches.manifests.get(&self.manifest_path(id)).zip(e_tag) {
+            // Azure quotes ETags only in headers.
+            Some(((known, manifest), listed))
+                if known.trim_matches('"') == listed.trim_matches('"') =>
+            {
+                Ok(Manifest::clone(&manifest))
+            }
+            _ => self.manifest(id).await,
+        }
     }
 
     /// The manifest of the backup `id` of this chain, as it was read from `path`.
@@ -119,14 +153,17 @@ impl Repository {
             self.list("verified").await?.into_iter().map(|(id, _)| id).collect();
         let listed = self.list("backups").await?;
         // An id begins with the time.
-        let ids: BTreeSet<&str> =
-            listed.iter().filter_map(|(name, _)| name.strip_suffix(".json")).collect();
+        let e_tags = listed.iter().filter_map(|(name, found)| {
+            Some((name.strip_suffix(".json")?, found.e_tag.as_deref()))
+        });
+        let e_tags: BTreeMap<&str, Option<&str>> = e_tags.collect();
+        let ids: Vec<&str> = e_tags.keys().copied().collect();
         let mut backups = Vec::new();
         // A superseded backup is the only one left if its successor was lost.
         let (hidden, newest) = (self.hidden().await?, ids.iter().rfind(|id| marks.contains(**id)));
         for &id in ids.iter().filter(|id| Some(*id) == newest || !hidden.contains(**id)) {
             let verified = marks.contains(id);
-            let manifest = match self.manifest(id).await {
+            let manifest = match self.listed_manifest(id, e_tags[id]).await {
                 Ok(manifest) => {
                     let summary = manifest.summary();
                     look(manifest, verified);

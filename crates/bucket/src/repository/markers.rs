@@ -19,7 +19,7 @@ impl Repository {
         self.root.clone().join("held").join(id)
     }
 
-    pub(super) async fn mark(&self, path: &Path) -> Result<(), BackupError> {
+    pub(crate) async fn mark(&self, path: &Path) -> Result<(), BackupError> {
         let written = self.store.put(path, Timestamp::now().to_string().into()).await;
         written.map(drop).map_err(|error| self.failed("writing", path, &error))
     }
@@ -61,9 +61,19 @@ impl Repository {
 
     /// Whether one of `backups` was found damaged, and has not been verified since.
     pub(crate) async fn has_damaged(&self, backups: &[Listed]) -> Result<bool, BackupError> {
-        let marks: BTreeSet<String> =
-            self.list("damaged").await?.into_iter().map(|(id, _)| id).collect();
+        let marks = self.damaged().await?;
         Ok(backups.iter().any(|backup| !backup.verified && marks.contains(&backup.id)))
+    }
+
+    /// The IDs of the backups that a verification has ever found damaged.
+    pub(crate) async fn damaged(&self) -> Result<BTreeSet<String>, BackupError> {
+        Ok(self.list("damaged").await?.into_iter().map(|(id, _)| id).collect())
+    }
+
+    /// Whether a verified backup has lost its manifest.
+    pub(crate) async fn has_marker_without_manifest(&self) -> Result<bool, BackupError> {
+        let (markers, manifests) = (self.list("verified").await?, self.list("backups").await?);
+        Ok(markers.iter().any(|(id, _)| !manifests.iter().any(|(name, _)| name.starts_with(id))))
     }
 
     /// Exempts a backup from retention.

@@ -13,24 +13,36 @@
 //! PREFIX/CHAIN/unfinished/NAME    the segments that a cluster's unfinished backup has
 //! PREFIX/CHAIN/cutoffs/NAME       the point up to which records have expired; encrypted
 //! PREFIX/CHAIN/superseded/ID      there if the bucket refused to delete an outdated backup
+//! PREFIX/CHAIN/inventory/NAME     the sequence from which the bucket must hold the ledger
+//! PREFIX/CHAIN/losses/NAME        a hole that an administrator has accepted; encrypted
+//! PREFIX/CHAIN/unreadable/NAME    there while an object is known to fail a read
+//! PREFIX/CHAIN/rereads/NAME       the re-read cursor of objects before the newest backup
+//! PREFIX/CHAIN/expiry/NAME        the running time that the next expiry has waited; encrypted
+//! PREFIX/anchors/CHAIN/...        the anchor log that the chain started
 //! ```
 
+mod anchors;
+mod documents;
 mod io;
 mod manifests;
 mod markers;
 mod objects;
 mod superseded;
 mod unfinished;
+mod unreadable;
 mod versioning;
 
+pub use anchors::PACK_LEAVES;
 pub(crate) use unfinished::note_of;
+pub(crate) use unreadable::UNREADABLE;
 pub use versioning::LOCK_WARNING;
 
 use crate::{
     BackupError,
     advice::failed,
+    cache::Cache,
     key::{BackupKey, KeyId},
-    manifest::{Object, Summary},
+    manifest::{Manifest, Object, Summary},
     s3::S3Api,
     trust::Trust,
 };
@@ -44,6 +56,9 @@ use std::sync::{
 
 /// The directory of increments.
 pub(crate) const INCREMENTS: &str = "continuous";
+/// Enough for eight manifests of 30,000 objects each.
+const MANIFEST_CACHE_BYTES: usize = 32 << 20;
+const INCREMENT_CACHE_BYTES: usize = 1 << 20;
 
 /// A backup that is in the bucket.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -54,6 +69,15 @@ pub struct Listed {
     pub manifest: Result<Summary, String>,
     /// Whether it was verified.
     pub verified: bool,
+}
+
+/// What a repository and its clones remember, so that they read only what is new.
+#[derive(Debug)]
+pub(crate) struct Caches {
+    /// Manifests with their ETags.
+    manifests: Cache<Path, (String, Arc<Manifest>)>,
+    /// The chain hashes before an increment and after a sequence in it.
+    pub(crate) increments: Cache<(Hash, u64), (Hash, Hash)>,
 }
 
 /// The backups of one chain.
@@ -67,6 +91,7 @@ pub struct Repository {
     old_keys: Vec<BackupKey>,
     s3: Option<Arc<S3Api>>,
     bytes_read: Arc<AtomicU64>,
+    pub(crate) caches: Arc<Caches>,
     /// Set in the archiver's view: the sequence from which it lists increments.
     first_increment: Option<Arc<AtomicU64>>,
 }
@@ -93,6 +118,10 @@ impl Repository {
             old_keys: Vec::new(),
             s3: None,
             bytes_read,
+            caches: Arc::new(Caches {
+                manifests: Cache::new(MANIFEST_CACHE_BYTES),
+                increments: Cache::new(INCREMENT_CACHE_BYTES),
+            }),
             first_increment: None,
         }
     }
@@ -146,7 +175,8 @@ impl Repository {
     }
 
     /// Another chain below the same prefix. Pins apply to one chain only.
-    pub(crate) fn of_chain(&self, chain: Hash) -> Self {
+    #[must_use]
+    pub fn of_chain(&self, chain: Hash) -> Self {
         Self {
             root: self.shared().1.join(chain.to_string()),
             trust: Trust::default(),

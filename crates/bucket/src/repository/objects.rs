@@ -24,7 +24,7 @@ const FRESH_SECONDS: i64 = 12 * 3600;
 const PAGE: usize = 1000;
 
 impl Repository {
-    pub(super) fn object(&self, name: &str) -> Path {
+    pub(crate) fn object(&self, name: &str) -> Path {
         self.root.clone().join("objects").join(name)
     }
 
@@ -113,11 +113,34 @@ impl Repository {
         object: &Object,
         size: Option<u64>,
     ) -> Result<Bytes, BackupError> {
-        let key = self.key_of(object)?.cloned();
-        let (hash, limit) =
-            (object.hash, usize::try_from(size.unwrap_or(MAX_OBJECT)).unwrap_or(usize::MAX));
-        let packed = self.read(&path, most_packed(limit) + ADDED).await?;
-        let damaged = |why| BackupError::Damaged { object: self.shown(&path), why };
+        self.key_of(object)?;
+        let packed = self.read(&path, stored_limit(size)).await?;
+        self.unpacked(&path, object, size, packed).await
+    }
+
+    /// Reads stored bytes as they are. With `content`, it checks that they unpack to that object.
+    pub(crate) async fn read_stored(
+        &self,
+        path: &Path,
+        content: Option<&Object>,
+    ) -> Result<Bytes, BackupError> {
+        let size = content.map(|object| object.bytes);
+        let packed = self.read(path, stored_limit(size)).await?;
+        if let Some(object) = content {
+            self.unpacked(path, object, size, packed.clone()).await?;
+        }
+        Ok(packed)
+    }
+
+    async fn unpacked(
+        &self,
+        path: &Path,
+        object: &Object,
+        size: Option<u64>,
+        packed: Bytes,
+    ) -> Result<Bytes, BackupError> {
+        let (key, hash, limit) = (self.key_of(object)?.cloned(), object.hash, content_limit(size));
+        let damaged = |why| BackupError::Damaged { object: self.shown(path), why };
         let unpacked = tokio::task::spawn_blocking(move || {
             let decompress = |packed: &[u8]| {
                 unpack(packed, if size.is_some() { limit } else { stated_length(packed, limit)? })
@@ -179,6 +202,15 @@ impl Repository {
     pub async fn remove_object(&self, name: &str) -> Result<(), BackupError> {
         self.remove(&self.object(name)).await
     }
+}
+
+fn content_limit(size: Option<u64>) -> usize {
+    usize::try_from(size.unwrap_or(MAX_OBJECT)).unwrap_or(usize::MAX)
+}
+
+/// The most bytes that the bucket stores for content of this size.
+fn stored_limit(size: Option<u64>) -> u64 {
+    most_packed(content_limit(size)) + ADDED
 }
 
 /// Whether no pruning takes the object soon.

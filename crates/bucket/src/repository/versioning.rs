@@ -1,37 +1,101 @@
-//! Object Lock and undeletion in versioned S3 buckets.
+//! Object Lock and undeletion in versioned S3 buckets. Both cover the whole inventory.
 
 use super::Repository;
-use crate::{BackupError, manifest::Manifest};
+use crate::{BackupError, inventory::Inventory, manifest::Manifest, verify::lineage};
+use cretoai_types::Hash;
 use jiff::Timestamp;
+use object_store::path::Path;
+use tracing::warn;
 
 /// Starts the warning about a refused extension.
 pub const LOCK_WARNING: &str = "Object Lock was not extended";
 
 impl Repository {
-    /// Under S3 Object Lock, locks the objects of a backup for as long as its manifest.
+    /// Under S3 Object Lock, locks all that the ledger needs for as long as a backup's manifest:
+    /// its objects, the older records, the cutoff, the client lists and the anchor logs.
     pub async fn extend_locks(&self, id: &str, manifest: &Manifest) -> Result<(), String> {
         let Some(s3) = &self.s3 else { return Ok(()) };
-        let objects = manifest.objects().map(|object| self.object(&object.name())).collect();
-        s3.extend(&self.manifest_path(id), objects).await.map_err(|why| {
+        let refused = |why| {
             format!(
                 "{LOCK_WARNING} on reused objects; allow s3:GetObjectRetention and \
                  s3:PutObjectRetention ({why})"
             )
-        })
+        };
+        let Some(retention) = s3.retention(&self.manifest_path(id)).await.map_err(refused)? else {
+            return Ok(());
+        };
+        let own = manifest.objects().map(|object| self.object(&object.name())).collect();
+        s3.extend(own, &retention).await.map_err(refused)?;
+        let others = self.other_paths(id, manifest).await;
+        let others = others.map_err(|error| format!("{LOCK_WARNING} on older objects: {error}"))?;
+        s3.extend(others, &retention).await.map_err(refused)
     }
 
-    /// Recovers what was deleted from a versioned S3 bucket at or after `since`. Returns the number
-    /// of delete markers that it removed.
+    async fn other_paths(&self, id: &str, manifest: &Manifest) -> Result<Vec<Path>, BackupError> {
+        let lineage = lineage(self, id, manifest).await?;
+        let inventory = Inventory::of_backup(self, manifest.clone(), lineage).await?;
+        let mut paths = inventory.other_paths().await?;
+        for chain in inventory.chain_ids() {
+            paths.extend(self.of_chain(chain).anchor_paths().await?);
+        }
+        Ok(paths)
+    }
+
+    /// Recovers what was deleted from a versioned S3 bucket at or after `since`: this chain's
+    /// backups and anchor log, and those of the chains that it continues. Returns the number of
+    /// delete markers that it removed.
     ///
     /// # Errors
     /// [`BackupError::Bucket`], and [`BackupError::Settings`] for other stores.
     pub async fn undelete(&self, since: Timestamp) -> Result<usize, BackupError> {
+        let mut removed = self.undelete_chain(since).await?;
+        for ancestor in self.ancestors().await? {
+            removed += self.of_chain(ancestor).undelete_chain(since).await?;
+        }
+        Ok(removed)
+    }
+
+    async fn undelete_chain(&self, since: Timestamp) -> Result<usize, BackupError> {
         let why = "undelete supports only S3; on Azure and Google, restore soft-deleted objects";
         let s3 = self.s3.as_ref().ok_or_else(|| BackupError::Settings(why.to_owned()))?;
-        s3.undelete(&self.root, since).await.map_err(|why| BackupError::Bucket {
-            action: "undeleting",
-            object: self.location(),
-            why: format!("{why}; this needs s3:ListBucketVersions and s3:DeleteObjectVersion"),
+        let mut removed = 0;
+        for directory in [self.anchor_directory(), self.root.clone()] {
+            removed += s3.undelete(&directory, since).await.map_err(|why| BackupError::Bucket {
+                action: "undeleting",
+                object: self.shown(&directory),
+                why: format!("{why}; this needs s3:ListBucketVersions and s3:DeleteObjectVersion"),
+            })?;
+        }
+        Ok(removed)
+    }
+
+    /// Returns the chains that this one continues, by the newest certificates that can be read.
+    async fn ancestors(&self) -> Result<Vec<Hash>, BackupError> {
+        for backup in self.backups().await?.iter().rev().filter(|backup| backup.manifest.is_ok()) {
+            match lineage(self, &backup.id, &self.manifest(&backup.id).await?).await {
+                Ok(lineage) => {
+                    let geneses = lineage.0.iter().map(|chain| &chain.genesis.genesis);
+                    let origins = geneses.filter_map(|genesis| genesis.origin.as_ref());
+                    return Ok(origins.map(|origin| origin.chain_id).collect());
+                }
+                Err(error @ BackupError::Bucket { .. }) => return Err(error),
+                Err(error) => warn!(%error, "cannot tell which chains this one continues"),
+            }
+        }
+        Ok(Vec::new())
+    }
+
+    /// Whether a versioned S3 bucket hides the object at `path` behind a delete marker, so that
+    /// [`Self::undelete`] would recover it. Other stores do not tell.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn is_deleted(&self, path: &Path) -> Result<bool, BackupError> {
+        let Some(s3) = &self.s3 else { return Ok(false) };
+        s3.has_delete_marker(path).await.map_err(|why| BackupError::Bucket {
+            action: "looking for",
+            object: self.shown(path),
+            why,
         })
     }
 }

@@ -45,6 +45,21 @@ impl S3Api {
         query: &str,
         body: String,
     ) -> Result<HttpResponse, String> {
+        let response = self.exchange(method.clone(), object, query, body).await?;
+        if response.status().is_client_error() {
+            return Err(format!("{method} {object}{query}: {}", response.status()));
+        }
+        Ok(response)
+    }
+
+    /// As [`Self::send`], and also returns a response with a status of 4xx.
+    async fn exchange(
+        &self,
+        method: Method,
+        object: &Path,
+        query: &str,
+        body: String,
+    ) -> Result<HttpResponse, String> {
         let failed = |why: &dyn std::fmt::Display| format!("{method} {object}{query}: {why}");
         let url = format!("{}/{}{query}", self.url, utf8_percent_encode(object.as_ref(), ESCAPED));
         let mut attempt = 1;
@@ -62,9 +77,7 @@ impl S3Api {
             signed.map_err(|error| failed(&error))?;
             let why = match self.connector.call(request).await {
                 Ok(response) if response.status().is_success() => return Ok(response),
-                Ok(response) if response.status().is_client_error() => {
-                    return Err(failed(&response.status()));
-                }
+                Ok(response) if response.status().is_client_error() => return Ok(response),
                 Ok(response) => failed(&response.status()),
                 Err(error) => failed(&error),
             };

@@ -45,6 +45,13 @@ impl S3Api {
         Ok(count)
     }
 
+    /// Whether the current version of an object is a delete marker. This needs no permission to
+    /// list versions.
+    pub(crate) async fn has_delete_marker(&self, object: &Path) -> Result<bool, String> {
+        let response = self.exchange(Method::HEAD, object, "", String::new()).await?;
+        Ok(response.headers().get("x-amz-delete-marker").is_some_and(|value| value == "true"))
+    }
+
     async fn markers(&self, root: &Path, since: Timestamp) -> Result<Vec<Marker>, String> {
         let (mut markers, mut cursor) = (Vec::new(), String::new());
         loop {

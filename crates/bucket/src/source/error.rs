@@ -14,6 +14,14 @@ pub enum ReadError {
         /// The cause.
         source: Box<BackupError>,
     },
+    /// The records are in a hole that an administrator has accepted.
+    #[error("records {first} to {last} are lost, and an administrator has accepted that")]
+    Lost {
+        /// The first sequence of the span that was needed.
+        first: u64,
+        /// Its last sequence.
+        last: u64,
+    },
     /// The record is before the first or after the last one of the archive.
     #[error("record {0} is not in the archive")]
     OutOfRange(u64),
@@ -23,7 +31,7 @@ pub enum ReadError {
     /// The request met too many objects without a summary.
     #[error("{0} has no summary yet")]
     Unsummarized(String),
-    /// The request exceeded its deadline.
+    /// The request exceeded its deadline, or its client has left.
     #[error("reading the bucket timed out")]
     TimedOut,
     /// An invariant of the reader does not hold.
@@ -33,6 +41,19 @@ pub enum ReadError {
 
 impl ReadError {
     pub(super) fn of(span: &Span, source: BackupError) -> Self {
+        if span.is_accepted && !matches!(source, BackupError::Bucket { .. }) {
+            return Self::Lost { first: span.first, last: span.segment.last };
+        }
         Self::Object { object: span.to_string(), source: Box::new(source) }
+    }
+
+    /// Whether the error concerns one object, so that others may still be read.
+    #[must_use]
+    pub fn is_local(&self) -> bool {
+        match self {
+            Self::Object { source, .. } => !matches!(**source, BackupError::Bucket { .. }),
+            Self::Lost { .. } => true,
+            _ => false,
+        }
     }
 }

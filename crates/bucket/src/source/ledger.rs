@@ -46,7 +46,10 @@ impl RecordSource for Scan<'_> {
 
     /// A page ends with the archive at the latest, and the nodes continue from its cursor.
     fn ends_page(&self, page: &PageProgress) -> bool {
-        page.is_full || page.next.0 > self.catalog.range.last || self.is_over_budget()
+        page.is_full
+            || page.next.0 > self.catalog.range.last
+            || self.is_over_budget()
+            || self.catalog.starts_hole(page.next.0)
     }
 }
 
@@ -67,7 +70,9 @@ impl EntryIndex for Scan<'_> {
         if descending {
             spans.reverse();
         }
+        let mut following = spans.clone().into_iter().skip(1);
         let visit = |span: &Span, result| {
+            self.is_before_hole.set(following.next().is_some_and(|next| next.fault.is_some()));
             let records = span.first.max(first)..=span.segment.last.min(last);
             Ok(visit(Coverage { records, holes: Vec::new() }, result)?.break_value())
         };

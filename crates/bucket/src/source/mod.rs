@@ -3,7 +3,6 @@
 //! Invariant: a record is served only after it was replayed up to a certificate, and an object that
 //! cannot be read is never skipped.
 
-mod cache;
 mod catalog;
 mod error;
 mod ledger;
@@ -20,21 +19,26 @@ pub use record::ArchivedRecord;
 pub use scan::Scan;
 pub use summarize::summarize;
 
-use crate::{BackupError, repository::Repository};
+use crate::{BackupError, cache::Cache, inventory::MARKER_DIRECTORIES, repository::Repository};
 use bytes::Bytes;
-use cache::Cache;
 use cretoai_types::Hash;
+use futures::future::try_join_all;
 use object::Replayed;
 use std::sync::{
     Arc,
     atomic::{AtomicU64, Ordering},
 };
 
+/// The memory for the progress of lookups that a client may repeat.
+const SEARCHED_BYTES: usize = 256 << 10;
+
 /// A repository, and the caches that all [`Scan`]s of it share.
 pub struct Archive {
     repository: Repository,
     objects: Cache<Hash, Arc<Replayed>>,
     pages: Cache<(Hash, u64), Bytes>,
+    /// For a lookup, the sequence from which on no record has its key.
+    searched: Cache<Hash, u64>,
     downloads: AtomicU64,
 }
 
@@ -46,6 +50,7 @@ impl Archive {
             repository: repository.without_superseded(),
             objects: Cache::new(cache_bytes / 2),
             pages: Cache::new(cache_bytes / 2),
+            searched: Cache::new(SEARCHED_BYTES),
             downloads: AtomicU64::new(0),
         }
     }
@@ -60,13 +65,13 @@ impl Archive {
         self.downloads.load(Ordering::Relaxed)
     }
 
-    /// Lists the verified backups and cutoffs. A [`Catalog`] is current until they change.
+    /// Lists the markers of verified backups, cutoffs, losses and unreadable objects. A [`Catalog`]
+    /// is current until they change, or an object goes or returns.
     ///
     /// # Errors
     /// [`BackupError::Bucket`].
     pub async fn markers(&self) -> Result<Vec<String>, BackupError> {
-        let mut listed = self.repository.list("verified").await?;
-        listed.extend(self.repository.list("cutoffs").await?);
-        Ok(listed.into_iter().map(|(name, _)| name).collect())
+        let listings = try_join_all(MARKER_DIRECTORIES.map(|name| self.repository.list(name)));
+        Ok(listings.await?.into_iter().flatten().map(|(name, _)| name).collect())
     }
 }

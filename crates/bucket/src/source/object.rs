@@ -9,10 +9,9 @@ use crate::{
     BackupError,
     content::{Content, Fault},
 };
-use cretoai_archive::{ArchiveError, Blocks, Frame, FrameError, Frames, Replay};
-use cretoai_control::keys::MlDsa87;
+use cretoai_archive::{ArchiveError, Blocks, Frame, FrameError, Frames};
 use cretoai_types::Sequence;
-use std::{ops::Range, rc::Rc, sync::Arc};
+use std::{ops::Range, rc::Rc};
 
 /// The size from which uncompressed frames start a new chunk.
 const CHUNK_BYTES: usize = 256 << 10;
@@ -31,13 +30,6 @@ pub(super) struct Replayed {
 impl From<FrameError> for Fault {
     fn from(error: FrameError) -> Self {
         Self::Damaged(error.to_string())
-    }
-}
-
-fn attribute(span: &Span, fault: Fault) -> BackupError {
-    match fault {
-        Fault::Damaged(why) => BackupError::Damaged { object: span.to_string(), why },
-        Fault::Refused(why) => BackupError::Refused { object: span.to_string(), why },
     }
 }
 
@@ -72,21 +64,14 @@ impl Replayed {
         span: &Span,
         content: &Content,
     ) -> Result<Self, BackupError> {
-        Self::replay(catalog, span, content).map_err(|fault| attribute(span, fault))
+        Self::replay(catalog, span, content).map_err(|fault| span.error(fault))
     }
 
     fn replay(catalog: &Catalog, span: &Span, content: &Content) -> Result<Self, Fault> {
-        let (last, mut times) = (Sequence(span.segment.last), Vec::new());
-        let content = content.clip(span.first..=last.0)?;
-        let eras = catalog.eras_from(span.first).iter().take_while(|era| era.opening < last);
-        let replay = Replay::of_eras(eras.cloned().collect(), Arc::new(MlDsa87));
-        let mut replay = replay.after(Sequence(span.first - 1), span.previous, 0);
-        content.replay(&mut replay, |taken| {
+        let mut times = Vec::new();
+        let (content, replay) = span.replay(&catalog.eras, content, |taken| {
             times.extend(taken.finished.map(|it| it.record.proposal.time_ms));
         })?;
-        if (replay.sequence(), replay.chain_hash()) != (last, span.segment.chain_hash) {
-            return Err(ArchiveError::OtherHistory(last).into());
-        }
         let certified = replay.certified().map_or(0, |sequence| sequence.0);
         Ok(Self { span: span.clone(), certified, times, chunks: chunks(&content)?, content })
     }
@@ -110,8 +95,7 @@ impl Replayed {
         sequence: u64,
     ) -> Result<Vec<ArchivedRecord>, ReadError> {
         let records = self.decode(catalog, sequence);
-        let records =
-            records.map_err(|fault| ReadError::of(&self.span, attribute(&self.span, fault)))?;
+        let records = records.map_err(|fault| ReadError::of(&self.span, self.span.error(fault)))?;
         Ok(records.into_iter().map(Rc::new).map(ArchivedRecord).collect())
     }
 

@@ -14,16 +14,20 @@ use std::{
     cell::{Cell, RefCell},
     io,
     ops::Range,
-    sync::{Arc, atomic::Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     thread,
     time::{Duration, Instant},
 };
 use tokio::runtime::Handle;
 
-/// A page ends after so many downloaded objects or read summaries, or after this time.
+/// A page ends after so many downloaded objects or read summaries, or after this time. Released
+/// clients wait 4 s, and the step that is under way still has to finish.
 const PAGE_OBJECTS: usize = 8;
 const PAGE_SUMMARIES: usize = 2_048;
-const PAGE_TIME: Duration = Duration::from_secs(5);
+const PAGE_TIME: Duration = Duration::from_millis(1_500);
 /// A request without pages fails after so many objects that have no summary, or after this time.
 const MAX_UNSUMMARIZED: usize = 16;
 const TIMEOUT: Duration = Duration::from_secs(50);
@@ -40,6 +44,9 @@ pub struct Scan<'a> {
     pub(super) valid_until_ms: Option<u64>,
     runtime: &'a Handle,
     started: Instant,
+    is_cancelled: Arc<AtomicBool>,
+    /// Whether the next span of a page has a fault. The page ends before it.
+    pub(super) is_before_hole: Cell<bool>,
     downloads: Cell<usize>,
     summaries: Cell<usize>,
     unsummarized: Cell<usize>,
@@ -58,6 +65,8 @@ impl<'a> Scan<'a> {
             valid_until_ms: None,
             runtime,
             started: Instant::now(),
+            is_cancelled: Arc::default(),
+            is_before_hole: Cell::default(),
             downloads: Cell::default(),
             summaries: Cell::default(),
             unsummarized: Cell::default(),
@@ -73,15 +82,23 @@ impl<'a> Scan<'a> {
         Self { valid_until_ms, ..self }
     }
 
+    /// Ends the scan before its next request to the bucket once `is_cancelled` is set. A download
+    /// that is under way finishes, so that a retry finds the object in the cache.
+    #[must_use]
+    pub fn cancelled_by(self, is_cancelled: Arc<AtomicBool>) -> Self {
+        Self { is_cancelled, ..self }
+    }
+
     /// Whether a page has to end with a cursor.
     pub(super) fn is_over_budget(&self) -> bool {
         self.downloads.get().max(self.unsummarized.get()) >= PAGE_OBJECTS
             || self.summaries.get() >= PAGE_SUMMARIES
             || self.started.elapsed() >= PAGE_TIME
+            || self.is_before_hole.get()
     }
 
     fn check_deadline(&self) -> Result<(), ReadError> {
-        if self.started.elapsed() < TIMEOUT {
+        if self.started.elapsed() < TIMEOUT && !self.is_cancelled.load(Ordering::Relaxed) {
             return Ok(());
         }
         Err(ReadError::TimedOut)
@@ -146,6 +163,16 @@ impl<'a> Scan<'a> {
         query: impl Fn(&Summary<Storage<'_>>) -> io::Result<T> + Sync,
         mut visit: impl FnMut(&Span, T) -> Result<Option<R>, ReadError>,
     ) -> Result<Option<R>, ReadError> {
+        self.try_find_map(spans, query, |span, found| visit(span, found?))
+    }
+
+    /// As [`Self::find_map`], and leaves it to `visit` whether an unreadable span ends the search.
+    pub(super) fn try_find_map<T: Send, R>(
+        &self,
+        spans: impl IntoIterator<Item = &'a Span>,
+        query: impl Fn(&Summary<Storage<'_>>) -> io::Result<T> + Sync,
+        mut visit: impl FnMut(&Span, Result<T, ReadError>) -> Result<Option<R>, ReadError>,
+    ) -> Result<Option<R>, ReadError> {
         let (archive, runtime, mut spans, mut width) =
             (self.archive, self.runtime, spans.into_iter(), 1);
         let run = |storage: Storage<'a>| query(&Summary::open(storage)?);
@@ -165,9 +192,10 @@ impl<'a> Scan<'a> {
                 self.summaries.update(|count| count + 1);
                 let found =
                     match result.map_err(|_| ReadError::Internal("a query panicked".into()))? {
-                        Ok(found) => found,
-                        Err(error) => run(self.rebuild(span, error)?)
-                            .map_err(|error| ReadError::Internal(error.to_string()))?,
+                        Ok(found) => Ok(found),
+                        Err(error) => self.rebuild(span, error).and_then(|built| {
+                            run(built).map_err(|error| ReadError::Internal(error.to_string()))
+                        }),
                     };
                 if let Some(result) = visit(span, found)? {
                     return Ok(Some(result));
@@ -190,7 +218,7 @@ impl<'a> Scan<'a> {
                 "unreadable summary; delete it to have it rewritten"
             ),
         }
-        self.unsummarized.update(|count| count + 1);
+        self.unsummarized.update(|count| count + usize::from(span.fault.is_none()));
         if self.unsummarized.get() > MAX_UNSUMMARIZED {
             return Err(ReadError::Unsummarized(span.to_string()));
         }

@@ -10,11 +10,20 @@ use cretoai_client::api::RecordPage;
 use cretoai_entry::Cursor;
 use cretoai_ledger::{OrderedVertex, RecordPager, decided, ordered_vertex};
 use cretoai_search::records_with_key;
-use cretoai_types::{Hash, Height, NodeId, Outcome, Sequence, Topic, VALIDITY_WINDOW_MS};
-use std::ops::RangeInclusive;
+use cretoai_types::{Hash, Height, NodeId, Outcome, Sequence, Topic, VALIDITY_WINDOW_MS, encode};
+use std::{collections::BTreeMap, ops::RangeInclusive};
 
 /// The recently used objects in which a lookup starts: most follow a search or another lookup.
 const RECENT: usize = 7;
+
+/// What a record has to say about a key.
+enum Lookup<R> {
+    /// The record does not have the key: its summary gave a false positive.
+    Absent,
+    /// The record has the key, but the search goes on.
+    Seen,
+    Found(R),
+}
 
 impl<'a> Scan<'a> {
     /// Returns a page of at most `limit` records. With a topic, other records are not downloaded.
@@ -32,12 +41,13 @@ impl<'a> Scan<'a> {
         let mut add = |sequences: Vec<u64>, through: u64| {
             for sequence in sequences {
                 pager.push(decided(&self.read(sequence)?, topic)?);
-                if pager.wanted().is_none() || self.is_over_budget() {
+                let is_last = self.catalog.starts_hole(sequence + 1);
+                if pager.wanted().is_none() || self.is_over_budget() || is_last {
                     return Ok(true);
                 }
             }
             pager.skip_through(Sequence(through));
-            Ok::<_, ReadError>(self.is_over_budget())
+            Ok::<_, ReadError>(self.is_over_budget() || self.catalog.starts_hole(through + 1))
         };
         if let Some(key) = topic.map(topic_key) {
             self.find_map(
@@ -52,46 +62,86 @@ impl<'a> Scan<'a> {
     }
 
     /// The first result of `check` among those `records` that may have a key.
+    ///
+    /// An unreadable object fails the lookup only if no other has a result. The records without
+    /// the key are remembered, so that a client's retries add up to one pass.
     fn find_key<R>(
         &self,
         key: &[u8],
         records: RangeInclusive<u64>,
-        mut check: impl FnMut(ArchivedRecord) -> Result<Option<R>, ReadError>,
+        mut check: impl FnMut(ArchivedRecord) -> Result<Lookup<R>, ReadError>,
     ) -> Result<Option<R>, ReadError> {
         let recent: Vec<u64> =
             self.archive.objects.recent(RECENT).iter().map(|it| it.span.first).collect();
+        let overlapping = self.catalog.overlapping(*records.start(), *records.end());
+        let Some(newest) = overlapping.last() else { return Ok(None) };
+        let progress_key =
+            Hash::of_bytes(&encode(&(key, records.start(), records.end(), newest.id())));
+        // All records from this one on are known not to have the key.
+        let mut searched =
+            self.archive.searched.get(&progress_key).unwrap_or(newest.segment.last + 1);
         let mut spans: Vec<&'a Span> =
-            self.catalog.overlapping(*records.start(), *records.end()).iter().rev().collect();
+            overlapping.iter().rev().filter(|span| span.first < searched).collect();
         spans.sort_by_key(|span| recent.iter().position(|it| *it == span.first).unwrap_or(RECENT));
-        self.find_map(
+        let (mut failure, mut without_key) = (None, BTreeMap::new());
+        let found = self.try_find_map(
             spans,
             |summary| records_with_key(summary, key, &records),
-            |_, sequences| {
-                let mut results = sequences.into_iter().map(|sequence| check(self.read(sequence)?));
-                results.find_map(Result::transpose).transpose()
+            |span, sequences| {
+                let lookup = sequences.and_then(|sequences| {
+                    let mut lookup = Lookup::Absent;
+                    for sequence in sequences {
+                        match check(self.read(sequence)?)? {
+                            Lookup::Absent => {}
+                            Lookup::Seen => lookup = Lookup::Seen,
+                            found => return Ok(found),
+                        }
+                    }
+                    Ok(lookup)
+                });
+                match lookup {
+                    Ok(Lookup::Found(result)) => return Ok(Some(result)),
+                    Ok(Lookup::Seen) => {}
+                    Ok(Lookup::Absent) => drop(without_key.insert(span.segment.last, span.first)),
+                    Err(ReadError::Lost { .. }) => {}
+                    Err(error) if error.is_local() => drop(failure.get_or_insert(error)),
+                    Err(error) => return Err(error),
+                }
+                while let Some(first) = without_key.remove(&(searched - 1)) {
+                    searched = first;
+                }
+                Ok(None)
             },
-        )
+        );
+        self.archive.searched.insert(progress_key, searched, 0);
+        match found? {
+            None => failure.map_or(Ok(None), Err),
+            found => Ok(found),
+        }
     }
 
     /// Finds the position at which a payload executed, or else that of its newest outcome.
     pub(super) fn find_payload(&self, id: Hash) -> Result<Option<Cursor>, ReadError> {
         let mut records = 1..=u64::MAX;
         if let Some(end) = self.valid_until_ms {
-            let Some(first) = self.span_since(end.saturating_sub(VALIDITY_WINDOW_MS))? else {
-                return Ok(None);
-            };
-            let last = self.span_since(end.saturating_add(1))?;
-            records = first.first..=last.map_or(u64::MAX, |span| span.segment.last);
+            let (first, _) =
+                self.spans_around(end.saturating_sub(VALIDITY_WINDOW_MS))?.into_inner();
+            let (_, last) = self.spans_around(end.saturating_add(1))?.into_inner();
+            let Some(first) = self.catalog.spans.get(first) else { return Ok(None) };
+            records = first.first
+                ..=self.catalog.spans.get(last).map_or(u64::MAX, |span| span.segment.last);
         }
         let mut newest = None;
         let executed = self.find_key(&payload_key(id), records, |record| {
-            let mut copies =
-                decided(&record, None)?.outcomes.into_iter().filter(|leaf| leaf.payload == id);
-            Ok(copies.find_map(|leaf| {
-                let at = Some(Cursor { sequence: record.sequence(), index: leaf.index });
-                newest = newest.max(at);
-                at.filter(|_| leaf.outcome == Outcome::Executed)
-            }))
+            let mut lookup = Lookup::Absent;
+            for leaf in decided(&record, None)?.outcomes.iter().filter(|leaf| leaf.payload == id) {
+                let at = Cursor { sequence: record.sequence(), index: leaf.index };
+                if leaf.outcome == Outcome::Executed {
+                    return Ok(Lookup::Found(at));
+                }
+                (newest, lookup) = (newest.max(Some(at)), Lookup::Seen);
+            }
+            Ok(lookup)
         })?;
         Ok(executed.or(newest))
     }
@@ -103,28 +153,34 @@ impl<'a> Scan<'a> {
     pub fn vertex(&self, lane: NodeId, height: Height) -> Result<Option<OrderedVertex>, ReadError> {
         let opening = self.catalog.lineage.0.last().map_or(0, |it| it.genesis.genesis.opening().0);
         self.find_key(&vertex_key(lane, height), opening + 1..=u64::MAX, |record| {
-            ordered_vertex(&record, lane, height)
+            Ok(ordered_vertex(&record, lane, height)?.map_or(Lookup::Absent, Lookup::Found))
         })
     }
 
-    /// The first span that does not end before a time.
-    fn span_since(&self, time_ms: u64) -> Result<Option<&'a Span>, ReadError> {
+    /// Returns the positions that the first span which does not end before a time can have. All but
+    /// the last of them are of unreadable spans, and the last may be the one after all spans.
+    fn spans_around(&self, time_ms: u64) -> Result<RangeInclusive<usize>, ReadError> {
         let spans = &self.catalog.spans;
-        let (mut low, mut high) = (0, spans.len());
+        let (mut low, mut high, mut known) = (0, spans.len(), spans.len());
         while low < high {
             let middle = low.midpoint(high);
-            let end = self.find_map(
-                [&spans[middle]],
-                |it| it.storage.last_time_ms(),
-                |_, end| Ok(Some(end)),
+            let readable = self.try_find_map(
+                &spans[middle..high],
+                |summary| summary.storage.last_time_ms(),
+                |span, end| match end {
+                    Err(error) if error.is_local() => Ok(None),
+                    end => {
+                        Ok(Some((spans.partition_point(|other| other.first < span.first), end?)))
+                    }
+                },
             )?;
-            if end < Some(time_ms) {
-                low = middle + 1;
-            } else {
-                high = middle;
+            match readable {
+                Some((at, end)) if end < time_ms => low = at + 1,
+                Some((at, _)) => (high, known) = (middle, at),
+                None => high = middle,
             }
         }
-        Ok(spans.get(low))
+        Ok(low..=known)
     }
 
     /// The first record that is not before a time, or the one after the last.
@@ -132,10 +188,23 @@ impl<'a> Scan<'a> {
     /// # Errors
     /// An object or summary cannot be read.
     pub fn first_since(&self, time_ms: u64) -> Result<Sequence, ReadError> {
-        let Some(span) = self.span_since(time_ms)? else {
-            return Ok(Sequence(self.catalog.range.last + 1));
+        let (first, last) = self.spans_around(time_ms)?.into_inner();
+        let spans = &self.catalog.spans;
+        let earlier = match spans.get(last) {
+            Some(span) => self.object(span.first)?.times.partition_point(|time| *time < time_ms),
+            None => 0,
         };
-        let earlier = self.object(span.first)?.times.partition_point(|time| *time < time_ms);
-        Ok(Sequence(self.read(span.first + earlier as u64)?.sequence()))
+        if earlier == 0 && first < last {
+            // The time may lie in the unreadable span, whose error names it.
+            self.object(spans[last - 1].segment.last)?;
+            return Err(ReadError::Internal(format!(
+                "{} has no readable summary",
+                spans[last - 1]
+            )));
+        }
+        Ok(Sequence(match spans.get(last) {
+            Some(span) => self.read(span.first + earlier as u64)?.sequence(),
+            None => self.catalog.range.last + 1,
+        }))
     }
 }

@@ -19,7 +19,7 @@ pub async fn summarize(repository: &Repository) -> Result<usize, BackupError> {
     let mut unused: BTreeSet<String> = listed.map(|(name, _)| name).collect();
     let (catalog, mut written) = (Arc::new(Catalog::open(repository).await?), 0);
     for span in catalog.spans.iter().rev() {
-        if unused.remove(&summary::name(span)) {
+        if unused.remove(&summary::name(span)) || span.fault.is_some() {
             continue;
         }
         match write(repository, &catalog, span).await {

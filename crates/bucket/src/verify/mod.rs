@@ -179,14 +179,13 @@ fn damaged(id: &str, object: &Object, why: String) -> BackupError {
     BackupError::Damaged { object: named(id, object), why }
 }
 
-/// The content of `segments` in their order, not verified yet.
+/// The content of `segments` in their order, not verified yet. It marks an unreadable object.
 pub(crate) fn segments<'a>(
     repository: &'a Repository,
     segments: &'a [Segment],
 ) -> impl Stream<Item = Result<(Segment, Bytes), BackupError>> + 'a {
     let contents = stream::iter(segments).map(move |segment| async move {
-        let content = repository.get(&segment.object).await?;
-        Ok((*segment, content))
+        Ok((*segment, repository.get_or_mark(&segment.object).await?))
     });
     contents.buffered(AHEAD)
 }

@@ -17,11 +17,11 @@ pub struct Reread {
 }
 
 /// The share of one verification.
-pub(super) struct Share {
-    pub(super) due: Vec<Segment>,
+pub(crate) struct Share {
+    pub(crate) due: Vec<Segment>,
     /// The bytes that are due too, but exceed the limit.
-    pub(super) overdue: u64,
-    pub(super) cursor: Timestamp,
+    pub(crate) overdue: u64,
+    pub(crate) cursor: Timestamp,
 }
 
 impl Reread {
@@ -32,7 +32,7 @@ impl Reread {
         after + (i128::from(phase) - after).rem_euclid(self.period.as_millis().max(1))
     }
 
-    pub(super) fn share(&self, old: &[Segment], since: Timestamp, now: Timestamp) -> Share {
+    pub(crate) fn share(&self, old: &[Segment], since: Timestamp, now: Timestamp) -> Share {
         // After the clock went back, everything is due.
         let since = if since > now {
             now.checked_sub(self.period).unwrap_or(Timestamp::MIN)

@@ -248,7 +248,7 @@ async fn gateway_serves_pruned_records_across_a_restore_and_a_new_backup_key() {
         node.close().await.unwrap();
         verify(&repository, &id, None).await.unwrap();
         assert!(summarize(&repository).await.unwrap() > 0);
-        (repository.manifest(&id).await.unwrap(), repository)
+        repository
     };
     let indexed = async |client: &Client| {
         until("the index", async || client.get("/v1/sources").await.success().ok()).await
@@ -268,7 +268,7 @@ async fn gateway_serves_pruned_records_across_a_restore_and_a_new_backup_key() {
         })
         .await;
     }
-    let (manifest, repository) = backup("2").await;
+    let repository = backup("2").await;
     let (gateway, _reader) = start_gateway(directory.path(), &signed, &all, &repository).await;
     let (root, shop) = (Client::new(gateway, "root"), Client::new(gateway, "shop"));
     indexed(&root).await;
@@ -289,7 +289,11 @@ async fn gateway_serves_pruned_records_across_a_restore_and_a_new_backup_key() {
     assert_eq!(retried["sequence"], rare[10]["sequence"]);
     assert_eq!(root.code(&format!("/v1/payloads/{chain_id}")).await, "unknown_payload");
 
-    repository.remove_object(&manifest.segments[0].object.name()).await.unwrap();
+    // The backup under the earlier key has these records too.
+    for backup in repository.backups().await.unwrap() {
+        let oldest = repository.manifest(&backup.id).await.unwrap().segments[0].object;
+        repository.remove_object(&oldest.name()).await.unwrap();
+    }
     let (gateway, reader) = start_gateway(directory.path(), &signed, &all, &repository).await;
     let root = Client::new(gateway, "root");
     for path in ["/v1/records/1", "/v1/entries", &by_id[0], &by_id[1]] {

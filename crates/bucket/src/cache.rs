@@ -14,13 +14,19 @@ struct State<K, V> {
     bytes: usize,
 }
 
-pub(super) struct Cache<K, V> {
+pub(crate) struct Cache<K, V> {
     state: Mutex<State<K, V>>,
     capacity: usize,
 }
 
+impl<K, V> std::fmt::Debug for Cache<K, V> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Cache").field("capacity", &self.capacity).finish_non_exhaustive()
+    }
+}
+
 impl<K: Hash + Eq, V: Clone> Cache<K, V> {
-    pub(super) fn new(capacity: usize) -> Self {
+    pub(crate) fn new(capacity: usize) -> Self {
         Self { state: Mutex::new(State { entries: LruCache::unbounded(), bytes: 0 }), capacity }
     }
 
@@ -28,16 +34,16 @@ impl<K: Hash + Eq, V: Clone> Cache<K, V> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn get(&self, key: &K) -> Option<V> {
+    pub(crate) fn get(&self, key: &K) -> Option<V> {
         self.state().entries.get(key).map(|(value, _)| value.clone())
     }
 
     /// The values that were used last.
-    pub(super) fn recent(&self, count: usize) -> Vec<V> {
+    pub(crate) fn recent(&self, count: usize) -> Vec<V> {
         self.state().entries.iter().take(count).map(|(_, (value, _))| value.clone()).collect()
     }
 
-    pub(super) fn insert(&self, key: K, value: V, bytes: usize) {
+    pub(crate) fn insert(&self, key: K, value: V, bytes: usize) {
         let (mut state, bytes) = (self.state(), bytes + OVERHEAD);
         let replaced = state.entries.put(key, (value, bytes)).map_or(0, |(_, bytes)| bytes);
         state.bytes = state.bytes + bytes - replaced;

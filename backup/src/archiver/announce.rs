@@ -1,0 +1,91 @@
+//! Logs cutoffs and accepted losses in the chain, where an auditor sees them.
+
+use super::{Archiver, LiveSource};
+use crate::{timeline::Timeline, verify::Check};
+use anyhow::{Context, Result, anyhow, bail, ensure};
+use cretoai_control::archiver::{CUTOFF_TOPIC, Cutoff, LOSS_TOPIC, Loss};
+use cretoai_types::{Outcome, Payload};
+use futures::TryStreamExt;
+use std::{pin::pin, time::Duration};
+use tokio::time::{sleep, timeout};
+
+/// Rounds within which a logged entry has to reach the archive.
+const ROUNDS: u32 = 3;
+const LOG_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// An entry that the archiver has a node submit.
+#[derive(Clone, Copy)]
+pub(super) enum Announcement<'a> {
+    Cutoff(&'a Cutoff),
+    Loss(&'a Loss),
+}
+
+impl Announcement<'_> {
+    fn topic_and_data(self) -> (&'static str, Vec<u8>) {
+        match self {
+            Self::Cutoff(cutoff) => (CUTOFF_TOPIC, cutoff.to_json()),
+            Self::Loss(loss) => (LOSS_TOPIC, loss.to_json()),
+        }
+    }
+
+    async fn submit(self, node: &dyn LiveSource) -> Result<()> {
+        match self {
+            Self::Cutoff(cutoff) => ensure!(node.log_cutoff(cutoff).await?, "upgrade it to 0.3"),
+            Self::Loss(loss) => ensure!(node.log_loss(loss).await?, "upgrade it to 0.4"),
+        }
+        Ok(())
+    }
+}
+
+impl Archiver {
+    pub(super) async fn current_timeline(&self) -> Result<Timeline> {
+        ensure!(self.round().await?, "the archive is not up to date");
+        self.state().timeline.clone().context("a merge is under way")
+    }
+
+    /// Has a node submit an entry. Only a certified record after the sequence `after` is proof of
+    /// that, because the node may be Byzantine.
+    pub(super) async fn announce(&self, entry: Announcement<'_>, after: u64) -> Result<()> {
+        let mut failure = anyhow!("no address resolves");
+        for (name, node) in self.nodes.resolve().await {
+            let logged = async {
+                timeout(LOG_TIMEOUT, entry.submit(&*node)).await??;
+                for _ in 0..ROUNDS {
+                    if self.is_logged(entry, after).await? {
+                        return Ok(());
+                    }
+                    sleep(self.max_lag / super::ROUNDS).await;
+                }
+                bail!("it did not reach the archive")
+            };
+            match logged.await {
+                Ok(()) => return Ok(()),
+                Err(error) => failure = error.context(format!("{name} did not log it")),
+            }
+        }
+        Err(failure)
+    }
+
+    async fn is_logged(&self, entry: Announcement<'_>, after: u64) -> Result<bool> {
+        let (timeline, (name, data)) = (self.current_timeline().await?, entry.topic_and_data());
+        let is_entry = |(payload, outcome): (&Payload, &Outcome)| {
+            *outcome == Outcome::Executed
+                && payload.topic.as_ref().is_some_and(|topic| topic.as_str() == name)
+                && payload.data == data
+        };
+        let Timeline { id, manifest, lineage, .. } = &timeline;
+        let index = manifest.segments.partition_point(|segment| segment.last <= after);
+        let mut check = Check::begin(id, manifest, lineage)?.skip(index);
+        let (mut contents, mut found) = (pin!(timeline.contents(&self.repository, index)), false);
+        while !found && let Some((segment, content)) = contents.try_next().await? {
+            check.visit(&segment, &content, |taken| {
+                found |= taken.vertex.is_some_and(|it| {
+                    it.vertex.payloads().map(|it| it.1).zip(&it.outcomes).any(is_entry)
+                }) || taken
+                    .unsigned
+                    .is_some_and(|it| it.vertex.payloads.iter().zip(&it.outcomes).any(is_entry));
+            })?;
+        }
+        Ok(found)
+    }
+}

@@ -1,0 +1,123 @@
+//! Watches the inventory: reports holes, and asks for the merge that mends them.
+
+use super::{Archiver, Inventory, MAX_TIMEOUT, announce::Announcement};
+use crate::BackupError;
+use cretoai_control::archiver::Loss;
+use cretoai_types::Hash;
+use tokio::time::timeout;
+use tracing::{info, warn};
+
+/// The interval between two inventories, in multiples of the permitted lag.
+const INTERVAL_LAGS: u32 = 5;
+/// Consecutive failures after which the archive is degraded, because its state is unknown.
+const FAILURES: u32 = 3;
+
+/// What the last inventory found.
+#[derive(Default)]
+pub(super) struct Findings {
+    /// Describes the holes that nobody has accepted.
+    pub(super) problem: Option<String>,
+    /// A fact for the status that needs no action.
+    pub(super) notice: Option<String>,
+    pub(super) error: Option<String>,
+    failures: u32,
+    /// The end of the newest such hole, or 0.
+    pub(super) lacking: u64,
+    /// Identifies what a merge would mend.
+    pub(super) repair: Option<Hash>,
+    /// The accepted losses that the chain has no entry for yet.
+    unlogged: Vec<Loss>,
+    /// The last repair that a merge has attempted. It is not attempted again.
+    pub(super) attempted: Option<Hash>,
+}
+
+impl Findings {
+    pub(super) const fn is_degraded(&self) -> bool {
+        self.problem.is_some() || self.failures >= FAILURES
+    }
+
+    pub(super) fn needs_merge(&self) -> bool {
+        self.repair.is_some() && self.repair != self.attempted
+    }
+}
+
+impl Archiver {
+    /// Takes the inventory now and then, until it is dropped.
+    pub(super) async fn run_inventory(&self) {
+        loop {
+            let interval = if self.state().inventory.error.is_some() { 1 } else { INTERVAL_LAGS };
+            timeout(self.max_lag * interval, self.needs_inventory.notified()).await.unwrap_or(());
+            self.take_inventory().await;
+            // Validators with full disks log nothing, so the acceptance does not wait for this.
+            let failure = self.log_losses().await.err();
+            let warning = failure.map(|error| format!("an accepted loss is not logged: {error:#}"));
+            warning.iter().for_each(|warning| warn!("{warning}"));
+            self.state().loss_warning = warning;
+        }
+    }
+
+    async fn log_losses(&self) -> anyhow::Result<()> {
+        let losses = std::mem::take(&mut self.state().inventory.unlogged);
+        for loss in &losses {
+            let after = self.current_timeline().await?.manifest.sequence;
+            self.announce(Announcement::Loss(loss), after).await?;
+            self.repository.mark_logged(loss).await?;
+        }
+        Ok(())
+    }
+
+    /// Compares the bucket with what it must hold. [`Self::status`] shows the result.
+    pub async fn take_inventory(&self) {
+        match Inventory::open(&self.repository).await {
+            // The rounds report that there is no verified backup.
+            Err(BackupError::Settings(_) | BackupError::Key { .. }) => {}
+            inventory => self.note_inventory(inventory).await,
+        }
+    }
+
+    /// As [`Self::take_inventory`] within a round, which leaves a long one to the background.
+    pub(super) async fn take_inventory_briefly(
+        &self,
+        inventory: impl Future<Output = Result<Inventory, BackupError>>,
+    ) {
+        let noted = async { self.note_inventory(inventory.await).await };
+        if timeout(MAX_TIMEOUT / 2, noted).await.is_err() {
+            self.needs_inventory.notify_one();
+        }
+    }
+
+    async fn note_inventory(&self, inventory: Result<Inventory, BackupError>) {
+        let inventory = async { inventory?.maintain().await }.await;
+        let mut state = self.state();
+        let nodes_first = state.nodes_first.unwrap_or(u64::MAX);
+        let findings = &mut state.inventory;
+        let inventory = match inventory {
+            Ok(inventory) => inventory,
+            Err(error) => {
+                warn!(%error, "the inventory failed; retrying");
+                findings.error = Some(format!("the inventory failed: {error}"));
+                findings.failures = findings.failures.saturating_add(1);
+                return;
+            }
+        };
+        let (problem, holes) = (inventory.problem(), inventory.holes());
+        match &problem {
+            _ if problem == findings.problem => {}
+            Some(problem) => warn!(problem, "the archive has a hole"),
+            None => info!("the archive has no open hole"),
+        }
+        let late_start = (inventory.first() > 1 && !inventory.starts_at_cutoff()).then(|| {
+            format!("the archive starts at record {}; earlier ones were pruned", inventory.first())
+        });
+        *findings = Findings {
+            problem,
+            notice: inventory.old_key_notice().or(late_start),
+            error: None,
+            failures: 0,
+            lacking: holes.iter().rfind(|hole| !hole.accepted).map_or(0, |hole| hole.last),
+            repair: inventory.repair(nodes_first),
+            unlogged: inventory.unlogged_losses().to_vec(),
+            attempted: findings.attempted,
+        };
+    }
+}

@@ -1,0 +1,240 @@
+//! The commands for the whole ledger in a bucket: `check`, `rebuild`, `accept-loss`, `copy` and
+//! `anchors`.
+
+use super::witnesses::anchor_key;
+use crate::Place;
+use anyhow::{Context, Result, bail, ensure};
+use clap::{Args, Subcommand};
+use cretoai_backup::{
+    BackupError, anchors,
+    bucket::Bucket,
+    environment::Environment,
+    inventory::{Inventory, accept_loss, copy, rebuild},
+    repository::Repository,
+    verify::Reread,
+};
+use cretoai_verify::extract::parse_time;
+use serde_json::{Value, json};
+use std::{
+    io::{BufWriter, Write},
+    ops::RangeInclusive,
+    path::{Path, PathBuf},
+};
+use tempfile::NamedTempFile;
+
+/// Prefixes the variables that hold the source's credentials, if they differ from the target's.
+const SOURCE_PREFIX: &str = "CRETO_FROM_";
+/// The longest description of a hole in a result. Kubernetes keeps 4096 bytes of a Job's.
+const MAX_PROBLEM: usize = 300;
+
+#[derive(Subcommand)]
+pub enum Command {
+    /// Check that the bucket holds the whole ledger, across restores. Exits with 1 and names the
+    /// ranges if it does not.
+    #[command(after_help = "Examples:
+  cretoai-backup check --bucket chains --chain-id $ID")]
+    Check {
+        #[command(flatten)]
+        place: Place,
+        /// Only list the objects. The default downloads and replays all of them.
+        #[arg(long)]
+        quick: bool,
+    },
+    /// Write a new manifest for the objects of a backup that has lost its own, and verify it.
+    Rebuild {
+        #[command(flatten)]
+        place: Place,
+        /// The name of the cluster, as for `create`. In Kubernetes it is NAMESPACE/NAME. The default
+        /// is that of the newest manifest.
+        #[arg(long)]
+        cluster: Option<String>,
+    },
+    /// Give up the records of a hole, so that the status turns healthy. Deletes nothing.
+    #[command(after_help = "Examples:
+  cretoai-backup accept-loss 351-512 --bucket chains --chain-id $ID")]
+    AcceptLoss {
+        #[command(flatten)]
+        place: Place,
+        /// The first and the last sequence of the hole, as `check` prints them.
+        #[arg(value_name = "FIRST-LAST", value_parser = sequences)]
+        records: RangeInclusive<u64>,
+    },
+    /// Copy the ledger and its anchor logs from an earlier destination into this one. Repeat the
+    /// command to continue after an interruption.
+    ///
+    /// The source uses this destination's credentials, unless variables such as
+    /// CRETO_FROM_AWS_ACCESS_KEY_ID and CRETO_FROM_AWS_SECRET_ACCESS_KEY give it its own.
+    #[command(after_help = "Examples:
+  cretoai-backup copy --from-bucket old-chains --bucket chains --chain-id $ID")]
+    Copy {
+        #[command(flatten)]
+        place: Place,
+        #[command(flatten)]
+        source: Source,
+    },
+    /// Write the witnessed anchors of a period, from the bucket alone. Needs CRETO_ANCHOR_KEY.
+    #[command(after_help = "Examples:
+  cretoai-backup anchors --bucket chains --chain-id $ID --since 2026-01-01 --file q1.extract.anchors")]
+    Anchors {
+        #[command(flatten)]
+        place: Place,
+        /// The start of the period, such as 2026-01-01.
+        #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
+        since: Option<u64>,
+        /// The end of the period. The default is the end of the log.
+        #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
+        until: Option<u64>,
+        /// The file to write. It must not exist.
+        #[arg(long, value_name = "FILE")]
+        file: PathBuf,
+    },
+}
+
+/// The earlier destination. What is not given is taken from the present one.
+#[derive(Args)]
+#[group(required = true, multiple = true)]
+pub struct Source {
+    /// Its bucket.
+    #[arg(long, value_name = "NAME", help_heading = "Source")]
+    from_bucket: Option<String>,
+    /// Its prefix.
+    #[arg(long, value_name = "PATH", help_heading = "Source")]
+    from_prefix: Option<String>,
+    /// Its server, or an empty value for the cloud's public endpoint.
+    #[arg(long, value_name = "URL", help_heading = "Source")]
+    from_endpoint: Option<String>,
+    /// Its S3 region.
+    #[arg(long, value_name = "NAME", help_heading = "Source")]
+    from_region: Option<String>,
+}
+
+impl Source {
+    fn open(self, target: &Place) -> Result<Repository> {
+        let own = |name: &str| std::env::var(format!("{SOURCE_PREFIX}{name}")).ok();
+        let present = target.bucket.clone();
+        let mut bucket = Bucket {
+            bucket: self.from_bucket.unwrap_or(present.bucket),
+            prefix: self.from_prefix.unwrap_or(present.prefix),
+            endpoint: self.from_endpoint.or(present.endpoint).filter(|url| !url.is_empty()),
+            region: self.from_region.unwrap_or(present.region),
+            kms_key: None,
+            ..present
+        };
+        let place = |bucket: &Bucket| {
+            (
+                bucket.bucket.clone(),
+                bucket.prefix.trim_matches('/').to_owned(),
+                bucket.endpoint.clone(),
+            )
+        };
+        ensure!(place(&bucket) != place(&target.bucket), "the source is this destination itself");
+        if let Some(key_id) = own("AWS_ACCESS_KEY_ID") {
+            let secret = own("AWS_SECRET_ACCESS_KEY");
+            bucket.secret_access_key =
+                secret.with_context(|| format!("set {SOURCE_PREFIX}AWS_SECRET_ACCESS_KEY too"))?;
+            (bucket.access_key_id, bucket.session_token) = (key_id, own("AWS_SESSION_TOKEN"));
+        }
+        let variables = || {
+            let all = std::env::vars_os();
+            all.filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()))
+        };
+        let overrides = variables().filter_map(|(name, value)| {
+            Some((name.strip_prefix(SOURCE_PREFIX)?.to_owned(), value))
+        });
+        let environment = Environment::from_iter(variables().chain(overrides));
+        Ok(bucket.repository_with(target.chain_id, &environment)?.with_trust(target.trust()))
+    }
+}
+
+fn sequences(text: &str) -> Result<RangeInclusive<u64>, &'static str> {
+    let (first, last) = text.split_once('-').unwrap_or((text, text));
+    let range = first.trim().parse().ok().zip(last.trim().parse().ok());
+    let range = range.map(|(first, last)| first..=last).filter(|range| !range.is_empty());
+    range.ok_or("name the first and the last sequence, such as 351-512")
+}
+
+pub async fn run(command: Command) -> Result<Value> {
+    Ok(match command {
+        Command::Check { place, quick } => check(&place.open()?, quick).await?,
+        Command::Rebuild { place, cluster } => {
+            json!(rebuild(&place.open()?, place.chain_id, cluster.as_deref()).await?)
+        }
+        Command::AcceptLoss { place, records } => {
+            json!(accept_loss(&place.open()?, records).await?)
+        }
+        Command::Copy { place, source } => {
+            let copied = copy(&source.open(&place)?, &place.open()?).await?;
+            if let Some(hole) = copied.holes.iter().find(|hole| !hole.accepted) {
+                bail!("all else was copied, but in the source, {hole}\n{:#}", json!(copied));
+            }
+            json!(copied)
+        }
+        Command::Anchors { place, since, until, file } => {
+            export_anchors(&place.open()?, (since.unwrap_or(0), until), &file).await?
+        }
+    })
+}
+
+async fn check(repository: &Repository, is_quick: bool) -> Result<Value> {
+    let mut inventory = Inventory::open(repository).await?;
+    if !is_quick {
+        inventory = inventory.replay_all().await?;
+    }
+    let logs = anchors::check(repository, &inventory.chain_ids()).await?;
+    let mut problems = Vec::from_iter(inventory.problem());
+    problems.extend(logs.iter().filter_map(|log| log.problem.clone()));
+    let mut report = json!(inventory.report());
+    report["anchorLogs"] = json!(logs);
+    for (part, result) in [
+        ("the client list", repository.client_list().await.map(drop)),
+        ("the continuous archive", inventory.check_increments().await),
+    ] {
+        match result {
+            Err(error @ BackupError::Bucket { .. }) => return Err(error.into()),
+            Err(error) => problems.push(format!("{part}: {error}")),
+            Ok(()) => {}
+        }
+    }
+    ensure!(problems.is_empty(), "the ledger is incomplete: {}\n{report:#}", problems.join("; "));
+    Ok(report)
+}
+
+async fn export_anchors(
+    repository: &Repository,
+    (since, until): (u64, Option<u64>),
+    file: &Path,
+) -> Result<Value> {
+    ensure!(until.is_none_or(|until| until > since), "--until must be after --since");
+    ensure!(!file.exists(), "{} exists; choose another --file", file.display());
+    let (seed, lineage) = (anchor_key()?, Inventory::open(repository).await?.chain_ids());
+    let directory = file.parent().filter(|parent| !parent.as_os_str().is_empty());
+    let part = NamedTempFile::new_in(directory.unwrap_or(Path::new(".")));
+    let part = part.with_context(|| file.display().to_string())?;
+    let mut output = BufWriter::new(part.as_file());
+    let origin =
+        anchors::export(repository, &seed.0, &lineage, (since, until), &mut output).await?;
+    output.flush().and_then(|()| part.as_file().sync_all())?;
+    drop(output);
+    part.persist_noclobber(file).with_context(|| file.display().to_string())?;
+    Ok(json!({ "file": file, "origin": origin }))
+}
+
+/// Re-reads the share of the records before the newest backup that is due, and names a hole as
+/// `missingRecords`. The verified backup itself is sound, so this never fails its verification.
+pub async fn add_to_verification(repository: &Repository, reread: Reread, result: &mut Value) {
+    let checked = async {
+        let inventory = Inventory::open(repository).await?.maintain().await?;
+        inventory.reread_older(reread).await
+    };
+    let (problem, overdue) = match checked.await {
+        Ok((inventory, overdue)) => (inventory.problem(), overdue),
+        Err(error) => (Some(format!("the inventory failed: {error}")), 0),
+    };
+    if let Some(problem) = problem {
+        tracing::warn!(problem, "the backup is verified, but the ledger may be incomplete");
+        result["missingRecords"] = json!(problem.chars().take(MAX_PROBLEM).collect::<String>());
+    }
+    if overdue > 0 {
+        result["rereadOverdue"] = json!(overdue + result["rereadOverdue"].as_u64().unwrap_or(0));
+    }
+}

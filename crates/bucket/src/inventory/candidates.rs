@@ -1,0 +1,201 @@
+//! Gathers the objects that may hold the ledger's records, from all chains of its lineage.
+
+use super::{Cause, Chain, Span};
+use crate::{
+    BackupError,
+    cutoff::expired,
+    manifest::{Manifest, owner},
+    repository::{Listed, Repository},
+};
+use cretoai_control::archiver::Cutoff;
+use object_store::{ObjectMeta, path::Path};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A span that may be chosen.
+pub(super) struct Candidate {
+    pub(super) span: Span,
+    /// The order of preference: 0 for the newest backup, and then one number for each source.
+    pub(super) rank: usize,
+}
+
+/// The spans of the newest backup, and those of other sources for the records that it lacks.
+#[derive(Default)]
+pub(super) struct Candidates {
+    pub(super) all: Vec<Candidate>,
+    /// The manifest, markers and certificates of the source with each rank.
+    pub(super) descriptions: Vec<Vec<Path>>,
+    /// The last sequence before a cutoff that matches a backup's chain hash.
+    pub(super) cutoff: u64,
+    /// That cutoff, if it is an ancestor's.
+    pub(super) inherited: Option<Cutoff>,
+    /// Whether a backup of this cluster is known to have lost its manifest.
+    pub(super) has_lost_manifest: bool,
+    /// Whether the directory of an ancestor chain has a backup.
+    pub(super) has_ancestor: bool,
+    /// The sequence before the start of the newest backup.
+    before_head: u64,
+    /// The last sequence that the newest backup cannot supply.
+    lacking: u64,
+    /// The first sequence and the path of each span, to skip those that backups share.
+    seen: BTreeSet<(u64, Path)>,
+}
+
+/// The state of the objects in one chain's directory.
+struct Listing<'a> {
+    objects: BTreeMap<String, ObjectMeta>,
+    unreadable: &'a BTreeSet<Path>,
+}
+
+impl Listing<'_> {
+    fn fault(&self, span: &Span) -> Option<Cause> {
+        let object = span.segment.object;
+        if span.increment.is_none() && !self.objects.contains_key(&object.name()) {
+            Some(Cause::Missing)
+        } else if !span.source.decrypts(object.key) {
+            object.key.map(Cause::Encrypted)
+        } else {
+            let is_marked = !self.unreadable.is_empty() && self.unreadable.contains(&span.path());
+            is_marked.then_some(Cause::Unreadable)
+        }
+    }
+}
+
+impl Candidates {
+    /// Reads other manifests only if `head` lacks a record.
+    pub(super) async fn gather(chains: &[Chain], head: &Manifest) -> Result<Self, BackupError> {
+        let own = &chains[0].directory;
+        let unreadable = &own.unreadable().await?;
+        let mut listing = Listing { objects: own.objects().await?, unreadable };
+        let before_head = head.first() - 1;
+        let mut candidates = Self { before_head, lacking: before_head, ..Self::default() };
+        candidates.note_cutoff(own, head, None).await?;
+        candidates.descriptions.push(Vec::new());
+        for span in Span::of_manifest(own, head) {
+            let fault = listing.fault(&span);
+            if fault.is_some() {
+                candidates.lacking = span.segment.last;
+            }
+            candidates.all.push(Candidate { span: Span { fault, ..span }, rank: 0 });
+        }
+        for (depth, chain) in chains.iter().enumerate() {
+            if candidates.lacking <= candidates.cutoff {
+                break;
+            }
+            if depth > 0 {
+                listing.objects = chain.directory.objects().await?;
+            }
+            let cluster = (depth == 0).then_some(owner(&head.cluster));
+            let count = candidates.add_backups(chain, &listing, cluster).await?;
+            candidates.has_ancestor |= depth > 0 && count > 0;
+            // A chain's increments start after its genesis.
+            if chains.get(depth + 1).is_none_or(|parent| parent.end < candidates.lacking) {
+                candidates.add_increments(chain, &listing).await?;
+            }
+        }
+        Ok(candidates)
+    }
+
+    /// Notes the cutoff that matches a manifest. An ancestor that ends at `ancestor_end` may still
+    /// run, so its cutoff excuses only its own records, and none that the newest backup has.
+    async fn note_cutoff(
+        &mut self,
+        directory: &Repository,
+        manifest: &Manifest,
+        ancestor_end: Option<u64>,
+    ) -> Result<(), BackupError> {
+        let cutoff = directory.cutoff(&manifest.cluster).await?;
+        let sequence = expired(cutoff.as_ref(), manifest.start, &manifest.segments);
+        let limit = ancestor_end.map_or(u64::MAX, |end| end.min(self.before_head));
+        if ancestor_end.is_some() && self.cutoff < sequence && sequence <= limit {
+            self.inherited = cutoff;
+        }
+        self.cutoff = self.cutoff.max(sequence.min(limit));
+        Ok(())
+    }
+
+    /// Adds the backups that are verified, and then those that were found damaged, newest first.
+    /// Returns their number. In a running chain's directory, `cluster` names the owner.
+    async fn add_backups(
+        &mut self,
+        chain: &Chain,
+        listing: &Listing<'_>,
+        cluster: Option<&str>,
+    ) -> Result<usize, BackupError> {
+        let directory = &chain.directory;
+        let (mut backups, damaged) = (directory.backups().await?, directory.damaged().await?);
+        self.has_lost_manifest |= backups.iter().any(|backup| backup.manifest.is_err())
+            || directory.has_marker_without_manifest().await?;
+        backups.retain(|backup| backup.verified || damaged.contains(&backup.id));
+        backups.sort_by_key(|backup| backup.verified);
+        let mut clusters = BTreeSet::new();
+        for Listed { id, manifest, verified } in backups.iter().rev() {
+            let Ok(summary) = manifest else { continue };
+            // Other owners who share the bucket have keys and archives of their own.
+            let is_own = cluster.is_none_or(|cluster| cluster == owner(&summary.cluster));
+            // An ancestor's backup without such records may show that they have expired.
+            let is_useless = summary.first > self.lacking && cluster.is_some();
+            if is_useless || !(is_own || directory.decrypts(summary.key)) {
+                continue;
+            }
+            let manifest = match directory.manifest(id).await {
+                // Pruning has removed it since the listing, because another backup contains it.
+                Err(BackupError::Missing(_)) => continue,
+                manifest => manifest?,
+            };
+            if is_own && clusters.insert((owner(&summary.cluster), summary.first)) {
+                self.note_cutoff(directory, &manifest, cluster.is_none().then_some(chain.end))
+                    .await?;
+            }
+            let marker = if *verified { "verified" } else { "damaged" };
+            let mut paths = vec![directory.manifest_path(id), directory.path_in(marker, id)];
+            let certificates = [manifest.lineage].into_iter().chain(manifest.snapshot);
+            let names = certificates.map(|object| object.name());
+            let present = names.filter(|name| listing.objects.contains_key(name));
+            paths.extend(present.map(|name| directory.object(&name)));
+            self.add(Span::of_manifest(directory, &manifest), chain.end, listing, paths);
+        }
+        Ok(backups.len())
+    }
+
+    async fn add_increments(
+        &mut self,
+        chain: &Chain,
+        listing: &Listing<'_>,
+    ) -> Result<(), BackupError> {
+        let names = chain.directory.readable_increments().await?;
+        let spans = names.into_iter().filter(|name| name.first > 0).map(|name| Span {
+            increment: Some(Box::new(name)),
+            ..Span::new(&chain.directory, name.object, name.first, name.last)
+        });
+        self.add(spans, chain.end, listing, Vec::new());
+        Ok(())
+    }
+
+    fn add(
+        &mut self,
+        spans: impl Iterator<Item = Span>,
+        end: u64,
+        listing: &Listing<'_>,
+        description: Vec<Path>,
+    ) {
+        let rank = self.descriptions.len();
+        self.descriptions.push(description);
+        for mut span in spans {
+            if span.first > self.lacking.min(end) || !self.seen.insert((span.first, span.path())) {
+                continue;
+            }
+            if span.segment.last > end {
+                // The chain hash there is that of the genesis which continues this chain.
+                (span.segment.last, span.payloads) = (end, None);
+            }
+            self.all.push(Candidate { span: Span { fault: listing.fault(&span), ..span }, rank });
+        }
+    }
+
+    /// Adds spans that were read from objects which no manifest names.
+    pub(super) fn add_unnamed(&mut self, spans: Vec<Span>) {
+        let rank = self.descriptions.len();
+        self.descriptions.push(Vec::new());
+        self.all.extend(spans.into_iter().map(|span| Candidate { span, rank }));
+    }
+}

@@ -1,0 +1,161 @@
+//! Re-reads the objects of an inventory, and records what is owed and what is damaged.
+
+use super::{Cause, Hole, Inventory, Span};
+use crate::{
+    BackupError,
+    history::LATEST,
+    repository::Repository,
+    timeline::Timeline,
+    verify::{AHEAD, Reread},
+};
+use cretoai_archive::Era;
+use futures::{StreamExt, TryStreamExt, stream};
+use jiff::Timestamp;
+use serde::Serialize;
+use std::collections::BTreeSet;
+use tracing::warn;
+
+/// The directory of the time up to which the re-reads of older objects are done.
+const CURSORS: &str = "rereads";
+
+/// The result of a check.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Checked {
+    /// The first sequence that the bucket must hold.
+    pub first: u64,
+    /// Whether the records before it have expired.
+    pub starts_at_cutoff: bool,
+    /// The last sequence of the newest backup.
+    pub sequence: u64,
+    /// The chain and its ancestors, oldest first.
+    pub chains: Vec<String>,
+    /// The number of objects with records.
+    pub objects: usize,
+    /// The ranges that cannot be read.
+    pub holes: Vec<Hole>,
+}
+
+impl Inventory {
+    /// Summarizes the inventory.
+    #[must_use]
+    pub fn report(&self) -> Checked {
+        Checked {
+            first: self.first(),
+            starts_at_cutoff: self.is_expired,
+            sequence: self.last(),
+            chains: self.chain_ids().iter().map(ToString::to_string).collect(),
+            objects: self.spans.iter().filter(|span| span.fault.is_none()).count(),
+            holes: self.holes(),
+        }
+    }
+
+    /// Records the start of the archive, and reads the objects again that are marked as
+    /// unreadable. Returns the inventory after that.
+    ///
+    /// # Errors
+    /// The bucket failed, or refuses writes.
+    pub async fn maintain(self) -> Result<Self, BackupError> {
+        self.duty.record(self.head.chain_id).await?;
+        if self.repository().recheck_unreadable().await? {
+            return self.retake().await;
+        }
+        Ok(self)
+    }
+
+    async fn retake(self) -> Result<Self, BackupError> {
+        Self::of_backup(&self.chains[0].directory, self.head, self.lineage).await
+    }
+
+    /// Replays every object, including those marked as unreadable. This needs only read access; with
+    /// write access it updates the marks, so that archiver and reader learn the result.
+    ///
+    /// # Errors
+    /// The bucket failed, or an object contradicts the certificates.
+    pub async fn replay_all(mut self) -> Result<Self, BackupError> {
+        let is_listed = |span: &Span| matches!(span.fault, None | Some(Cause::Unreadable));
+        let due: Vec<usize> =
+            (0..self.spans.len()).filter(|at| is_listed(&self.spans[*at])).collect();
+        let failed = self.replay(due.iter().copied()).await?;
+        for at in due {
+            let (fault, duty) = (failed.contains(&at).then_some(Cause::Unreadable), &self.duty);
+            let span = &mut self.spans[at];
+            span.is_accepted = fault.is_some() && duty.accepts(span.first, span.segment.last);
+            span.fault = fault;
+        }
+        if let Err(error) = self.repository().recheck_unreadable().await {
+            warn!(%error, "cannot remove the marks of repaired objects");
+        }
+        Ok(self)
+    }
+
+    /// Replays the increments after the newest backup.
+    ///
+    /// # Errors
+    /// One is lost or damaged although later ones exist, or the bucket failed.
+    pub async fn check_increments(&self) -> Result<(), BackupError> {
+        match Timeline::open_buffered(self.repository(), LATEST, 0).await {
+            // No backup is verified, and the holes say why.
+            Err(BackupError::Settings(_)) if self.problem().is_some() => Ok(()),
+            timeline => timeline?.check_complete(),
+        }
+    }
+
+    /// Replays the share of the objects before the newest backup that is due. Verifications of that
+    /// backup cover its own objects. Returns the inventory after that, and the overdue bytes.
+    ///
+    /// # Errors
+    /// As [`Self::replay_all`].
+    pub async fn reread_older(self, reread: Reread) -> Result<(Self, u64), BackupError> {
+        let older: Vec<_> = self.older_spans().map(|span| span.segment).collect();
+        if older.is_empty() {
+            return Ok((self, 0));
+        }
+        let (repository, now) = (self.repository(), Timestamp::now());
+        let cursors = repository.document_names(CURSORS).await?;
+        let mut since = now.checked_sub(reread.period).unwrap_or(Timestamp::MIN);
+        if let Some((name, object)) = cursors.first().filter(|_| reread.period.as_secs() > 0) {
+            since = repository.document(CURSORS, name, object).await?.unwrap_or(since);
+        }
+        let share = reread.share(&older, since, now);
+        let due = if reread.period.as_secs() > 0 { &share.due } else { &older };
+        let position = |last| self.spans.partition_point(|span| span.segment.last < last);
+        let failed = self
+            .replay(due.iter().map(|segment| position(segment.last)).collect::<Vec<_>>())
+            .await?;
+        let number = now.as_millisecond().unsigned_abs();
+        repository.replace_documents(CURSORS, number, &share.cursor, &cursors).await?;
+        let inventory = if failed.is_empty() { self } else { self.retake().await? };
+        Ok((inventory, share.overdue))
+    }
+
+    /// Replays the spans at these positions, and returns the positions of the unreadable ones.
+    async fn replay(
+        &self,
+        positions: impl IntoIterator<Item = usize>,
+    ) -> Result<BTreeSet<usize>, BackupError> {
+        let reads = stream::iter(positions).map(|at| async move {
+            let is_readable = is_readable(self.repository(), &self.spans[at], &self.eras).await?;
+            Ok::<_, BackupError>((!is_readable).then_some(at))
+        });
+        let failed: Vec<Option<usize>> = reads.buffered(AHEAD).try_collect().await?;
+        Ok(failed.into_iter().flatten().collect())
+    }
+}
+
+async fn is_readable(
+    repository: &Repository,
+    span: &Span,
+    eras: &[Era],
+) -> Result<bool, BackupError> {
+    match span.download().await {
+        Ok(content) => {
+            span.replay(eras, &content, drop).map(|_| true).map_err(|why| span.error(why))
+        }
+        Err(error) if error.is_lost() => {
+            repository.mark_unreadable(&span.path(), &error).await;
+            Ok(false)
+        }
+        Err(error) => Err(error),
+    }
+}

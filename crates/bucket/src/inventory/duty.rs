@@ -1,0 +1,208 @@
+//! The sequence from which a bucket must hold the ledger, and the losses that were accepted.
+//!
+//! The marker `inventory/from-SEQUENCE-OWNER` records that the archive has held the records from
+//! there on. The lowest one counts, so a forged marker can raise an alarm, but cannot silence one.
+//! Only a cutoff or an accepted loss excuses a record, and both are encrypted with the backup key.
+
+use super::{Chain, Inventory, candidates::Candidates};
+use crate::{
+    BackupError,
+    manifest::{Manifest, owner},
+    repository::Repository,
+};
+use cretoai_control::archiver::{Cutoff, Loss};
+use cretoai_types::Hash;
+use jiff::Timestamp;
+use std::{collections::BTreeSet, ops::RangeInclusive, sync::Arc};
+
+pub(super) const MARKERS: &str = "inventory";
+pub(super) const LOSSES: &str = "losses";
+/// Marks a directory that was empty while the nodes pruned only archived records.
+const REQUIRED: &str = "required";
+
+/// What the bucket owes.
+pub(super) struct Duty {
+    pub(super) directory: Arc<Repository>,
+    /// The first sequence, before expiry.
+    pub(super) first: u64,
+    /// The last sequence that has expired.
+    pub(super) expired: u64,
+    /// The marker that records `first`, if it is yet to be written.
+    unrecorded: Option<String>,
+    /// An ancestor's cutoff, as this chain is to store it.
+    inherited: Option<Cutoff>,
+    /// The accepted losses, each with whether the chain's own directory has it under its key.
+    losses: Vec<(Loss, bool)>,
+    /// The accepted losses that the chain has no entry for yet.
+    unlogged: Vec<Loss>,
+}
+
+fn owner_tag(cluster: &str) -> String {
+    format!("{:.16}", Hash::of_bytes(owner(cluster).as_bytes()).to_string())
+}
+
+fn logged_marker(loss: &Loss) -> String {
+    format!("logged-{}-{}", loss.first, loss.last)
+}
+
+fn parse_marker(name: &str, tag: &str) -> Option<u64> {
+    let (first, owner) = name.strip_prefix("from-")?.split_once('-')?;
+    first.parse().ok().filter(|first| *first > 0 && owner == tag)
+}
+
+impl Duty {
+    pub(super) async fn load(
+        chains: &[Chain],
+        head: &Manifest,
+        candidates: &Candidates,
+    ) -> Result<Self, BackupError> {
+        let (directory, tag) = (Arc::clone(&chains[0].directory), owner_tag(&head.cluster));
+        let (mut recorded, mut is_required, mut losses) = (Vec::new(), false, Vec::new());
+        let mut names = BTreeSet::new();
+        for (depth, chain) in chains.iter().enumerate() {
+            let markers = chain.directory.list(MARKERS).await?;
+            names.extend(markers.iter().map(|(name, _)| name.clone()));
+            is_required |= depth == 0 && markers.iter().any(|(name, _)| name == REQUIRED);
+            recorded.push(markers.iter().filter_map(|(name, _)| parse_marker(name, &tag)).min());
+            for (name, object) in chain.directory.document_names(LOSSES).await? {
+                let loss = chain.directory.document::<Loss>(LOSSES, &name, &object).await?;
+                // After a restore to an earlier point, the sequences name other records.
+                if let Some(loss) = loss.filter(|loss| loss.first <= chain.end)
+                    && chain.directory.is_of_chain(&loss.chain_id)
+                {
+                    let is_current = depth == 0 && object.key == directory.key_id();
+                    losses.push((Loss { last: loss.last.min(chain.end), ..loss }, is_current));
+                }
+            }
+        }
+        let held = candidates.all.iter().map(|candidate| candidate.span.first).min();
+        let held = held.unwrap_or(head.first()).min(head.first());
+        // A bucket of an earlier release has no marker, and owes what it has.
+        let is_doubtful = recorded.iter().all(Option::is_none) && candidates.has_lost_manifest;
+        let owes_all = is_doubtful || (is_required && !candidates.has_ancestor);
+        let first = recorded.iter().flatten().copied().fold(held, u64::min);
+        let first = if owes_all { 1 } else { first };
+        let is_new = !is_doubtful && recorded[0].is_none_or(|recorded| first < recorded);
+        let cutoff = directory.cutoff(&head.cluster).await?.map_or(0, |cutoff| cutoff.sequence);
+        let all = losses.iter().map(|(loss, _)| loss);
+        let unlogged = all.filter(|loss| names.insert(logged_marker(loss))).cloned().collect();
+        Ok(Self {
+            unlogged,
+            inherited: candidates.inherited.clone().map(|cutoff| Cutoff {
+                chain_id: head.chain_id.to_string(),
+                cluster: owner(&head.cluster).to_owned(),
+                ..cutoff
+            }),
+            directory,
+            first,
+            // The backup that had the cutoff's chain hash may be among the lost ones.
+            expired: cutoff.max(candidates.cutoff),
+            unrecorded: is_new.then(|| format!("from-{first}-{tag}")),
+            losses,
+        })
+    }
+
+    /// Whether accepted losses cover all these records.
+    pub(super) fn accepts(&self, first: u64, last: u64) -> bool {
+        let mut next = first;
+        while let Some((loss, _)) =
+            self.losses.iter().find(|(loss, _)| (loss.first..=loss.last).contains(&next))
+        {
+            if loss.last >= last {
+                return true;
+            }
+            next = loss.last + 1;
+        }
+        false
+    }
+
+    /// Returns the highest sequence up to `last` at which an accepted loss starts or has ended.
+    pub(super) fn boundary_before(&self, last: u64) -> u64 {
+        let ends =
+            self.losses.iter().flat_map(|(loss, _)| [loss.first, loss.last.saturating_add(1)]);
+        ends.filter(|boundary| *boundary <= last).max().unwrap_or(1)
+    }
+
+    /// Writes the start if it has moved back. Copies accepted losses and an ancestor's cutoff to the
+    /// chain's own directory and key, so that they outlive that directory and the old key.
+    pub(super) async fn record(&self, chain_id: Hash) -> Result<(), BackupError> {
+        if let Some(name) = &self.unrecorded {
+            self.directory.mark(&self.directory.path_in(MARKERS, name)).await?;
+        }
+        if let Some(cutoff) = &self.inherited {
+            self.directory.put_cutoff(cutoff).await?;
+        }
+        for (loss, _) in &self.losses {
+            let is_copy = |(other, is_current): &(Loss, bool)| {
+                *is_current && (other.first, other.last) == (loss.first, loss.last)
+            };
+            if !self.losses.iter().any(is_copy) {
+                let copy = Loss { chain_id: chain_id.to_string(), ..loss.clone() };
+                self.directory.put_document(LOSSES, copy.first, &copy).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Inventory {
+    /// Returns the accepted losses that are yet to be logged in the chain.
+    #[must_use]
+    pub fn unlogged_losses(&self) -> &[Loss] {
+        &self.duty.unlogged
+    }
+}
+
+impl Repository {
+    /// Records that the chain has an entry for an accepted loss.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn mark_logged(&self, loss: &Loss) -> Result<(), BackupError> {
+        self.mark(&self.path_in(MARKERS, &logged_marker(loss))).await
+    }
+
+    /// Records that the nodes prune only archived records, if this directory has no backup yet.
+    /// Whatever they have pruned is then in an earlier destination, and this one owes it too.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn require_whole_ledger(&self) -> Result<(), BackupError> {
+        if self.list("backups").await?.is_empty() && self.list(MARKERS).await?.is_empty() {
+            self.mark(&self.path_in(MARKERS, REQUIRED)).await?;
+        }
+        Ok(())
+    }
+}
+
+/// Gives up records that the bucket cannot supply. It needs no node, and deletes nothing: records
+/// whose object returns are served again.
+///
+/// # Errors
+/// [`BackupError::Settings`] if one of the records can be read, and the bucket's errors.
+pub async fn accept_loss(
+    repository: &Repository,
+    records: RangeInclusive<u64>,
+) -> Result<Loss, BackupError> {
+    let (inventory, (first, last)) = (Inventory::open(repository).await?, records.into_inner());
+    let holes = inventory.holes();
+    let mut run = holes.iter().skip_while(|hole| hole.first != first).peekable();
+    while let Some(hole) = run.next() {
+        if hole.last == last {
+            let chain_id = inventory.head.chain_id.to_string();
+            let accepted_ms = Timestamp::now().as_millisecond().unsigned_abs();
+            let loss = Loss { chain_id, first, last, accepted_ms };
+            repository.put_document(LOSSES, first, &loss).await?;
+            return Ok(loss);
+        }
+        if run.peek().is_some_and(|next| next.first != hole.last + 1) {
+            break;
+        }
+    }
+    let ranges: Vec<_> = holes.iter().map(|hole| format!("{}-{}", hole.first, hole.last)).collect();
+    let known = if ranges.is_empty() { "none".to_owned() } else { ranges.join(", ") };
+    Err(BackupError::Settings(format!(
+        "records {first} to {last} are not a hole; name one, or several that adjoin. The \
+         inventory has: {known}"
+    )))
+}

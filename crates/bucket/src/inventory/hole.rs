@@ -1,0 +1,79 @@
+//! A range of records that the bucket must hold, but cannot supply.
+
+use super::span::{Cause, Span};
+use crate::key::OLD_KEYS;
+use serde::Serialize;
+use std::fmt;
+
+/// Consecutive records that cannot be read for one cause.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Hole {
+    /// The first sequence.
+    pub first: u64,
+    /// The last sequence.
+    pub last: u64,
+    /// The reason why the records cannot be read.
+    #[serde(flatten)]
+    pub cause: Cause,
+    /// The path of the first object concerned, if any backup names one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub object: Option<String>,
+    /// Whether an administrator has accepted the loss.
+    pub accepted: bool,
+}
+
+impl Hole {
+    /// Joins the faulty ones among consecutive spans.
+    pub(super) fn among(spans: &[Span]) -> Vec<Self> {
+        let state = |span: &Span| (span.fault, span.is_accepted);
+        let runs = spans.chunk_by(|one, next| state(one) == state(next));
+        let holes = runs.filter_map(|run| {
+            let (oldest, newest) = (run.first()?, run.last()?);
+            Some(Self {
+                first: oldest.first,
+                last: newest.segment.last,
+                cause: oldest.fault?,
+                object: oldest.has_object().then(|| oldest.path().to_string()),
+                accepted: oldest.is_accepted,
+            })
+        });
+        holes.collect()
+    }
+}
+
+/// States the range, the cause and the next step. Status messages are truncated, so the object's
+/// long path is left to `cretoai-backup check`.
+impl fmt::Display for Hole {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { first, last, .. } = *self;
+        let next = last.saturating_add(1);
+        match self.cause {
+            Cause::NoBackup if first == 1 => write!(
+                f,
+                "no backup here has records 1 to {last}; keep any earlier destination until \
+                 `cretoai-backup copy` has brought them, or recover their manifest"
+            ),
+            Cause::NoBackup => write!(
+                f,
+                "no backup has the records between sequences {} and {next}; recover their \
+                 manifest, or copy them from an earlier destination",
+                first - 1
+            ),
+            Cause::Missing => write!(
+                f,
+                "an object with records {first} to {last} is missing; `cretoai-backup check` names it"
+            ),
+            Cause::Unreadable => write!(
+                f,
+                "an object with records {first} to {last} is damaged or in an archive storage \
+                 class; `cretoai-backup check` names it"
+            ),
+            Cause::Encrypted(key) => write!(
+                f,
+                "records before {next} are encrypted with key {key}, from {first} on; add it to \
+                 {OLD_KEYS}"
+            ),
+        }
+    }
+}

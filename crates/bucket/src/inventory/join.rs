@@ -1,0 +1,109 @@
+//! Extends a new backup backwards, so that a backup that once started late does not stay short.
+
+use super::{Inventory, Span};
+use crate::{
+    BackupError,
+    manifest::{Manifest, Object, Position, Segment},
+    repository::Repository,
+};
+use cretoai_archive::Lineage;
+use cretoai_types::Hash;
+use object_store::ObjectMeta;
+use std::collections::BTreeMap;
+use tracing::{info, warn};
+
+impl Inventory {
+    /// Returns the spans that a new backup would take over, oldest first.
+    ///
+    /// An ancestor's objects stay where they are, and are copied only to move them to a new key.
+    pub(super) fn adjoining(&self) -> &[Span] {
+        let end = self.spans.partition_point(|span| span.segment.last < self.head.first());
+        let start = self.spans[..end].iter().rposition(|span| span.fault.is_some());
+        let readable = &self.spans[start.map_or(0, |hole| hole + 1)..end];
+        let is_wanted = |span: &Span| {
+            self.is_own(span) || span.segment.object.key != self.repository().key_id()
+        };
+        &readable[readable.iter().position(is_wanted).unwrap_or(readable.len())..]
+    }
+
+    fn is_own(&self, span: &Span) -> bool {
+        span.source.is_of_chain(&self.head.chain_id.to_string())
+    }
+
+    /// Identifies what a new backup would mend, if anything: an object that it would replace or take
+    /// over, or the hole before it, if a node still has the records from `nodes_first` on.
+    #[must_use]
+    pub fn repair(&self, nodes_first: u64) -> Option<Hash> {
+        let is_mended = |span: &&Span| {
+            span.fault.is_some()
+                && (span.segment.last >= self.head.first() || span.segment.last >= nodes_first)
+        };
+        self.spans.iter().rfind(is_mended).or(self.adjoining().last()).map(Span::id)
+    }
+
+    /// Returns a span as an object of the chain's own directory under the current key, with the
+    /// number of its payloads.
+    async fn adopt(
+        &self,
+        span: &Span,
+        listed: &BTreeMap<String, ObjectMeta>,
+    ) -> Result<(Object, u64), BackupError> {
+        let repository = self.repository();
+        let object = Object { key: repository.key_id(), ..span.segment.object };
+        let plausible = span.payloads.filter(|payloads| *payloads <= u32::MAX.into());
+        if let Some((payloads, found)) = plausible.zip(listed.get(&object.name())) {
+            return Ok((Object { stored: found.size, ..object }, payloads));
+        }
+        let whole = span.download().await?;
+        let (part, replay) =
+            span.replay(&self.eras, &whole, drop).map_err(|why| span.error(why))?;
+        let content = if span.payloads.is_some() { whole } else { part };
+        Ok((repository.put(content.bytes, false).await?.0, replay.payloads()))
+    }
+
+    /// Puts the adjoining spans before the segments of `manifest`, as far as they can be read.
+    pub(super) async fn prepend_to(&self, manifest: &mut Manifest) -> Result<(), BackupError> {
+        if self.adjoining().is_empty() {
+            return Ok(());
+        }
+        let (listed, mut adopted) = (self.repository().intact_objects().await?, Vec::new());
+        for span in self.adjoining().iter().rev() {
+            match self.adopt(span, &listed).await {
+                Ok((object, payloads)) => adopted.push((span, object, payloads)),
+                Err(error) if error.is_lost() || matches!(error, BackupError::Refused { .. }) => {
+                    warn!(%error, "the backup starts after this object");
+                    self.repository().mark_unreadable(&span.path(), &error).await;
+                    break;
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        let Some((oldest, ..)) = adopted.last() else { return Ok(()) };
+        info!(first = oldest.first, "taking over older records");
+        let start =
+            Position { sequence: oldest.first - 1, chain_hash: oldest.previous, payloads: 0 };
+        let (mut segments, mut total) = (Vec::new(), 0_u64);
+        for (span, object, payloads) in adopted.into_iter().rev() {
+            // The counts come from manifests, and the verification checks them.
+            total = payloads.saturating_add(total);
+            segments.push(Segment { object, payloads: total, ..span.segment });
+        }
+        let before = manifest.start.map_or(0, |start| start.payloads);
+        segments.extend(manifest.segments.iter().map(|segment| Segment {
+            payloads: segment.payloads.saturating_sub(before).saturating_add(total),
+            ..*segment
+        }));
+        (manifest.start, manifest.segments) = ((start.sequence > 0).then_some(start), segments);
+        Ok(())
+    }
+}
+
+/// Extends an unpublished backup by the readable records before its start.
+pub(crate) async fn prepend_older_records(
+    repository: &Repository,
+    manifest: &mut Manifest,
+    lineage: &Lineage,
+) -> Result<(), BackupError> {
+    let inventory = Inventory::of_backup(repository, manifest.clone(), lineage.clone()).await?;
+    inventory.prepend_to(manifest).await
+}

@@ -1,0 +1,226 @@
+//! The records that a bucket must hold, and the objects that hold them.
+//!
+//! The newest backup names the end of the ledger, and its certificates name the chains that it
+//! continues. The start is recorded in the bucket. Invariant: the spans of an [`Inventory`] cover
+//! every sequence in between that has not expired, so records without a readable object show as a
+//! [`Hole`] and never as a later start.
+
+mod candidates;
+mod check;
+mod copy;
+mod duty;
+mod hole;
+mod join;
+mod rebuild;
+mod span;
+mod walk;
+
+pub use check::Checked;
+pub use copy::{Copied, copy};
+pub use duty::accept_loss;
+pub use hole::Hole;
+pub(crate) use join::prepend_older_records;
+pub use rebuild::rebuild;
+pub use span::Cause;
+pub(crate) use span::{Span, eras_from};
+
+use crate::{
+    BackupError,
+    history::select,
+    manifest::Manifest,
+    repository::{Listed, Repository},
+    timeline::Timeline,
+    verify::Check,
+};
+use candidates::Candidates;
+use cretoai_archive::{Era, Lineage};
+use cretoai_control::keys::MlDsa87;
+use cretoai_types::Hash;
+use duty::Duty;
+use object_store::path::Path;
+use std::sync::Arc;
+
+/// The directories whose names decide an inventory, apart from those of manifests and objects.
+pub(crate) const MARKER_DIRECTORIES: [&str; 5] =
+    ["verified", "cutoffs", duty::MARKERS, duty::LOSSES, crate::repository::UNREADABLE];
+
+/// A chain of the lineage.
+struct Chain {
+    directory: Arc<Repository>,
+    /// The last sequence that belongs to the ledger. A restore discarded any later ones.
+    end: u64,
+}
+
+/// The ledger in a bucket, from its start or cutoff to the end of one backup.
+pub struct Inventory {
+    /// The manifest of that backup.
+    pub(crate) head: Manifest,
+    /// The verified certificates of the chain and its ancestors.
+    pub(crate) lineage: Lineage,
+    pub(crate) eras: Vec<Era>,
+    /// Consecutive spans, oldest first.
+    pub(crate) spans: Vec<Span>,
+    /// Whether the records before the first span have expired.
+    pub(crate) is_expired: bool,
+    /// The chain, and then its ancestors, newest first.
+    chains: Vec<Chain>,
+    duty: Duty,
+    /// The manifests, markers and certificates of the older backups that name spans.
+    descriptions: Vec<Path>,
+}
+
+impl Inventory {
+    /// Takes the inventory up to the verified backup with the most records.
+    ///
+    /// # Errors
+    /// The bucket failed, or has no backup whose certificates can be read.
+    pub async fn open(repository: &Repository) -> Result<Self, BackupError> {
+        match Self::open_once(repository).await {
+            // A merge may have replaced the newest backup meanwhile.
+            Err(BackupError::Missing(_)) => Self::open_once(repository).await,
+            opened => opened,
+        }
+    }
+
+    async fn open_once(repository: &Repository) -> Result<Self, BackupError> {
+        let id = head_id(repository, &repository.backups().await?).await?;
+        let Timeline { manifest, lineage, .. } =
+            Timeline::open_buffered(repository, &id, 0).await?;
+        // The gateway vouches for the end in the manifest, so the certificates must lead there.
+        Check::begin(&id, &manifest, &lineage)?;
+        Self::of_backup(repository, manifest, lineage).await
+    }
+
+    /// Takes the inventory up to a backup, which need not be published yet.
+    ///
+    /// # Errors
+    /// The bucket failed, or the certificates are invalid.
+    pub async fn of_backup(
+        repository: &Repository,
+        head: Manifest,
+        lineage: Lineage,
+    ) -> Result<Self, BackupError> {
+        Self::with_spans(repository, head, lineage, Vec::new()).await
+    }
+
+    /// As [`Self::of_backup`]. The spans in `unnamed` serve for records that no backup has.
+    async fn with_spans(
+        repository: &Repository,
+        head: Manifest,
+        lineage: Lineage,
+        unnamed: Vec<Span>,
+    ) -> Result<Self, BackupError> {
+        let eras = lineage.verify(head.chain_id, &MlDsa87).map_err(|why| BackupError::Refused {
+            object: format!("the certificates of chain {}", head.chain_id),
+            why,
+        })?;
+        let geneses = lineage.0.iter().rev().map(|chain| &chain.genesis.genesis);
+        let ancestors = geneses.filter_map(|genesis| {
+            let directory = Arc::new(repository.of_chain(genesis.origin.as_ref()?.chain_id));
+            Some(Chain { directory, end: genesis.opening().0 })
+        });
+        let own = Chain { directory: Arc::new(repository.clone()), end: head.sequence };
+        let chains: Vec<Chain> = [own].into_iter().chain(ancestors).collect();
+        let mut candidates = Candidates::gather(&chains, &head).await?;
+        candidates.add_unnamed(unnamed);
+        let duty = Duty::load(&chains, &head, &candidates).await?;
+        let (spans, descriptions) = walk::select(candidates, &head, &eras, &duty).await?;
+        let first = spans.first().map_or(head.sequence.saturating_add(1), |span| span.first);
+        let is_expired = (1..=duty.expired).contains(&(first - 1));
+        Ok(Self { head, lineage, eras, spans, is_expired, chains, duty, descriptions })
+    }
+
+    fn repository(&self) -> &Repository {
+        &self.chains[0].directory
+    }
+
+    /// Returns the first sequence that the bucket must hold.
+    #[must_use]
+    pub fn first(&self) -> u64 {
+        self.spans.first().map_or(self.head.sequence.saturating_add(1), |span| span.first)
+    }
+
+    /// Returns the last sequence of the newest backup.
+    #[must_use]
+    pub const fn last(&self) -> u64 {
+        self.head.sequence
+    }
+
+    /// Whether the records before [`Self::first`] have expired. If not, they were pruned before
+    /// the first backup.
+    #[must_use]
+    pub const fn starts_at_cutoff(&self) -> bool {
+        self.is_expired
+    }
+
+    /// Returns the IDs of the chain and its ancestors, oldest first.
+    #[must_use]
+    pub fn chain_ids(&self) -> Vec<Hash> {
+        self.lineage.0.iter().map(|chain| chain.genesis.genesis.chain_id()).collect()
+    }
+
+    /// Returns the ranges that cannot be read, oldest first, including accepted losses.
+    #[must_use]
+    pub fn holes(&self) -> Vec<Hole> {
+        Hole::among(&self.spans)
+    }
+
+    /// Describes the oldest hole that nobody has accepted, and counts the others.
+    #[must_use]
+    pub fn problem(&self) -> Option<String> {
+        let mut open = self.holes().into_iter().filter(|hole| !hole.accepted);
+        let oldest = open.next()?;
+        Some(match open.count() {
+            0 => oldest.to_string(),
+            more => format!("{oldest} (and {more} more)"),
+        })
+    }
+
+    /// Describes the records that no new backup can take over, and that still need an old key.
+    #[must_use]
+    pub fn old_key_notice(&self) -> Option<String> {
+        let hole = self.spans.iter().rposition(|span| span.fault.is_some())?;
+        let current = self.repository().key_id();
+        let mut readable = self.spans[..hole].iter().filter(|span| span.fault.is_none());
+        let span =
+            readable.rfind(|span| span.segment.object.key.is_some_and(|id| Some(id) != current))?;
+        let (last, key) = (span.segment.last, span.segment.object.key?);
+        Some(format!("records up to {last} lie before a hole, and still need key {key}"))
+    }
+
+    /// Returns the paths of all that the ledger needs apart from the newest backup: older records,
+    /// the backups that name them, cutoffs, client lists and accepted losses.
+    pub(crate) async fn other_paths(&self) -> Result<Vec<Path>, BackupError> {
+        let mut paths = self.descriptions.clone();
+        paths.extend(self.older_spans().map(Span::path));
+        for Chain { directory, .. } in &self.chains {
+            for name in ["cutoffs", "clients", duty::MARKERS, duty::LOSSES] {
+                let listed = directory.list(name).await?;
+                paths.extend(listed.into_iter().map(|(_, found)| found.location));
+            }
+        }
+        Ok(paths)
+    }
+
+    /// Returns the readable spans before the start of the newest backup.
+    fn older_spans(&self) -> impl Iterator<Item = &Span> {
+        let older = self.spans.iter().take_while(|span| span.segment.last < self.head.first());
+        older.filter(|span| span.fault.is_none())
+    }
+}
+
+/// Returns the ID of the verified backup with the most records. If verifications have found all
+/// backups damaged, their other objects still hold records, so the longest of those stands in.
+async fn head_id(repository: &Repository, backups: &[Listed]) -> Result<String, BackupError> {
+    let error = match select(repository, backups).await {
+        Ok((id, _)) => return Ok(id),
+        Err(error @ BackupError::Settings(_)) => error,
+        Err(error) => return Err(error),
+    };
+    let damaged = repository.damaged().await?;
+    let ends = backups.iter().filter(|backup| damaged.contains(&backup.id)).filter_map(|backup| {
+        let summary = backup.manifest.as_ref().ok()?;
+        Some((repository.decrypts(summary.key), summary.sequence, &backup.id))
+    });
+    ends.max().map(|(.., id)| id.clone()).ok_or(error)
+}

@@ -1,0 +1,131 @@
+//! Writes a manifest for the objects of a backup whose own manifest is lost.
+
+use super::{Inventory, Span};
+use crate::{
+    BackupError,
+    content::Content,
+    manifest::{MERGED, Manifest, Object, Position, Segment, VERSION, owner},
+    repository::Repository,
+    verify::{Verified, check_snapshot, verify},
+};
+use bytes::Bytes;
+use cretoai_archive::{Lineage, Replay};
+use cretoai_control::keys::MlDsa87;
+use cretoai_types::{Hash, Snapshot, decode, encode};
+use jiff::Timestamp;
+use std::{collections::BTreeSet, sync::Arc};
+use tracing::warn;
+
+/// The objects that no readable manifest names, by their content.
+#[derive(Default)]
+struct Orphans {
+    spans: Vec<Span>,
+    /// Each has the end that its certificates prove.
+    lineages: Vec<(Position, Object, Lineage)>,
+    snapshots: Vec<(u64, Bytes)>,
+    /// The cluster of the newest readable manifest.
+    cluster: String,
+}
+
+impl Orphans {
+    async fn read(repository: &Repository, chain_id: Hash) -> Result<Self, BackupError> {
+        let (mut named, mut cluster) = (BTreeSet::new(), String::new());
+        let look = |manifest: Manifest, is_verified: bool| {
+            let segments = manifest.segments.iter().filter(|_| is_verified);
+            named.extend(segments.map(|segment| segment.object.name()));
+            cluster = owner(&manifest.cluster).to_owned();
+        };
+        repository.look_through(look).await?;
+        let (source, mut orphans) =
+            (Arc::new(repository.clone()), Self { cluster, ..Self::default() });
+        for (name, found) in repository.objects().await? {
+            let object = Object::parse_name(&name).filter(|_| !named.contains(&name));
+            let Some(object) = object.filter(|object| repository.decrypts(object.key)) else {
+                continue;
+            };
+            match repository.get_unsized(&object).await {
+                Ok(bytes) => {
+                    let object = Object { bytes: bytes.len() as u64, stored: found.size, ..object };
+                    orphans.add(&source, chain_id, object, bytes);
+                }
+                Err(error) if error.is_lost() => warn!(%error, "skipping an object"),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(orphans)
+    }
+
+    fn add(&mut self, source: &Arc<Repository>, chain_id: Hash, object: Object, bytes: Bytes) {
+        if let Some((content, first, last)) = Content::detect(&bytes) {
+            let span = Span::new(source, object, first.sequence.0, last);
+            let segment = Segment { blocks: content.blocks, ..span.segment };
+            self.spans.push(Span { previous: first.prev, segment, ..span });
+        } else if let Ok(lineage) = decode::<Lineage>(&bytes) {
+            if let Ok(replay) = Replay::begin(&lineage, chain_id, Arc::new(MlDsa87)) {
+                let (sequence, chain_hash) = replay.end();
+                let end = Position { sequence: sequence.0, chain_hash, payloads: 0 };
+                self.lineages.push((end, object, lineage));
+            }
+        } else if let Ok(snapshot) = decode::<Snapshot>(&bytes) {
+            self.snapshots.push((snapshot.certificate.state.sequence.0, bytes));
+        }
+    }
+}
+
+/// Publishes and verifies a backup with the newest records that only orphans hold. It reaches back
+/// as far as objects adjoin, and belongs to `cluster`, or else to that of the newest manifest.
+///
+/// # Errors
+/// [`BackupError::Settings`] if there are no such records or no certificates lead to them, and the
+/// errors of [`verify`].
+pub async fn rebuild(
+    repository: &Repository,
+    chain_id: Hash,
+    cluster: Option<&str>,
+) -> Result<Verified, BackupError> {
+    let Orphans { spans, mut lineages, snapshots, cluster: newest } =
+        Orphans::read(repository, chain_id).await?;
+    // Such a backup is replaced by the first merge that contains it.
+    let cluster = format!("{}{MERGED}", cluster.unwrap_or(&newest));
+    let orphans: BTreeSet<_> = spans.iter().map(Span::path).collect();
+    lineages.sort_by_key(|(end, ..)| end.sequence);
+    for (end, object, lineage) in lineages.into_iter().rev() {
+        let mut manifest = Manifest {
+            version: VERSION,
+            chain_id,
+            cluster: cluster.clone(),
+            node: String::new(),
+            made_at: Timestamp::now(),
+            sequence: end.sequence,
+            chain_hash: end.chain_hash,
+            lineage: object,
+            snapshot: None,
+            start: Some(end),
+            segments: Vec::new(),
+        };
+        let inventory =
+            Inventory::with_spans(repository, manifest.clone(), lineage, spans.clone()).await?;
+        if !inventory.adjoining().iter().any(|span| orphans.contains(&span.path())) {
+            continue;
+        }
+        inventory.prepend_to(&mut manifest).await?;
+        if manifest.segments.is_empty() {
+            continue;
+        }
+        manifest.lineage = repository.put(encode(&inventory.lineage).into(), false).await?.0;
+        let fitting = snapshots.iter().filter(|(sequence, bytes)| {
+            *sequence <= end.sequence && check_snapshot(&inventory.lineage, chain_id, bytes).is_ok()
+        });
+        if let Some((_, bytes)) = fitting.max_by_key(|(sequence, _)| *sequence) {
+            manifest.snapshot = Some(repository.put(bytes.clone(), false).await?.0);
+        }
+        manifest.set_version();
+        return verify(repository, &repository.publish(&manifest).await?, None).await;
+    }
+    Err(BackupError::Settings(format!(
+        "nothing to rebuild in {}: of {} readable objects that no verified backup names, none has \
+         missing records to which certificates lead; check the prefix and the key ring",
+        repository.location(),
+        spans.len()
+    )))
+}

@@ -1,0 +1,151 @@
+//! Chooses one object for each record, from the end of the ledger back to its start.
+
+use super::{
+    Cause, Span,
+    candidates::{Candidate, Candidates},
+    duty::Duty,
+    eras_from,
+};
+use crate::{
+    BackupError,
+    content::Content,
+    history::claimed_hash,
+    manifest::{Manifest, Object},
+};
+use cretoai_archive::Era;
+use cretoai_types::Hash;
+use object_store::path::Path;
+use std::collections::BTreeSet;
+
+/// The state of the walk at the sequence `last`.
+struct Walk {
+    /// The candidates that end before `last`, ordered by their end.
+    earlier: Vec<Candidate>,
+    /// The candidates that hold `last`.
+    current: Vec<Candidate>,
+    last: u64,
+    /// The chain hash after `last`. It is unknown before a range that no backup names.
+    chain_hash: Option<Hash>,
+}
+
+/// Returns consecutive spans, oldest first, and the paths that describe their sources.
+pub(super) async fn select(
+    candidates: Candidates,
+    head: &Manifest,
+    eras: &[Era],
+    duty: &Duty,
+) -> Result<(Vec<Span>, Vec<Path>), BackupError> {
+    let Candidates { all: mut earlier, descriptions, cutoff, .. } = candidates;
+    earlier.retain(|candidate| candidate.span.segment.last > cutoff);
+    earlier.sort_by_key(|candidate| candidate.span.segment.last);
+    let (last, chain_hash) = (head.sequence, Some(head.chain_hash));
+    let mut walk = Walk { earlier, current: Vec::new(), last, chain_hash };
+    let (mut spans, mut ranks) = (Vec::<Span>::new(), BTreeSet::new());
+    while walk.last > cutoff {
+        // The first record of a restored chain names the chain ID instead of this hash.
+        let ended = eras_from(eras, walk.last).first().filter(|era| era.end.0 == walk.last);
+        walk.chain_hash = ended.map(|era| era.chain_hash).or(walk.chain_hash);
+        let span = match walk.choose().await? {
+            Some(Candidate { span, rank }) => {
+                ranks.insert(rank);
+                span
+            }
+            None => match walk.gap(duty) {
+                Some(gap) => gap,
+                None => break,
+            },
+        };
+        (walk.last, walk.chain_hash) = (span.first - 1, span.has_object().then_some(span.previous));
+        let is_accepted = span.fault.is_some() && duty.accepts(span.first, span.segment.last);
+        spans.push(Span { is_accepted, ..span });
+    }
+    spans.reverse();
+    let paths = ranks.into_iter().filter_map(|rank| descriptions.get(rank)).flatten();
+    Ok((spans, paths.cloned().collect()))
+}
+
+impl Walk {
+    /// Returns the best candidate for `last`, cut to the records that it is to supply.
+    async fn choose(&mut self) -> Result<Option<Candidate>, BackupError> {
+        let last = self.last;
+        let reached = self.earlier.partition_point(|candidate| candidate.span.segment.last < last);
+        self.current.extend(self.earlier.drain(reached..));
+        self.current.retain(|candidate| candidate.span.first <= last);
+        loop {
+            let order = |index: &usize| {
+                let Candidate { span, rank } = &self.current[*index];
+                (span.fault.is_some(), *rank, span.first)
+            };
+            let Some(best) = (0..self.current.len()).min_by_key(order) else { return Ok(None) };
+            let Candidate { mut span, rank } = self.current.swap_remove(best);
+            let is_whole = span.segment.last == last && span.payloads.is_some();
+            let mut claimed = is_whole.then_some(span.segment.chain_hash);
+            if span.increment.is_some() && span.fault.is_none() {
+                match increment_hashes(&span, last).await? {
+                    Some((previous, end)) => (span.previous, claimed) = (previous, Some(end)),
+                    None => {
+                        span.fault = Some(Cause::Unreadable);
+                        self.current.push(Candidate { span, rank });
+                        continue;
+                    }
+                }
+            }
+            let is_fork = claimed.zip(self.chain_hash).is_some_and(|(own, needed)| own != needed);
+            if is_fork && rank > 0 {
+                continue;
+            }
+            if let Some(chain_hash) = self.chain_hash.or(claimed) {
+                span.segment.chain_hash = chain_hash;
+            }
+            (span.segment.last, span.payloads) = (last, span.payloads.filter(|_| is_whole));
+            if span.fault.is_some() || span.increment.is_some() {
+                self.yield_start(&mut span);
+            }
+            return Ok(Some(Candidate { span, rank }));
+        }
+    }
+
+    /// Leaves the oldest records of a faulty span or an increment to a readable object.
+    fn yield_start(&self, span: &mut Span) {
+        let earlier = self.earlier.iter().rev().map(|candidate| &candidate.span);
+        let mut inside = earlier.take_while(|other| other.segment.last >= span.first);
+        let is_better = |other: &&Span| other.fault.is_none() && other.increment.is_none();
+        if let Some(other) = inside.find(is_better) {
+            (span.first, span.previous) = (other.segment.last + 1, other.segment.chain_hash);
+            span.payloads = None;
+        }
+    }
+
+    /// Returns the span of the records up to `last` that no candidate has, or `None` if the
+    /// bucket owes none of them.
+    fn gap(&self, duty: &Duty) -> Option<Span> {
+        let held = self.earlier.last().map(|candidate| candidate.span.segment.last + 1);
+        let first = held.unwrap_or(duty.first).max(duty.expired.saturating_add(1));
+        if first > self.last {
+            return None;
+        }
+        let first = first.max(duty.boundary_before(self.last));
+        let nothing = Object { hash: Hash::ZERO, bytes: 0, stored: 0, key: None };
+        let span = Span::new(&duty.directory, nothing, first, self.last);
+        Some(Span { fault: Some(Cause::NoBackup), ..span })
+    }
+}
+
+/// Returns the chain hashes that an increment claims before its first record and after `last`, or
+/// `None` if it is damaged. No manifest states them, so they are cached.
+async fn increment_hashes(span: &Span, last: u64) -> Result<Option<(Hash, Hash)>, BackupError> {
+    let Some(name) = &span.increment else { return Ok(None) };
+    let (cache, key) = (&span.source.caches.increments, (name.object.hash, last));
+    if let Some(hashes) = cache.get(&key) {
+        return Ok(Some(hashes));
+    }
+    let increment = match span.source.increment(name).await {
+        Err(error) if error.is_lost() => return Ok(None),
+        read => read?.1,
+    };
+    let end = claimed_hash(&increment, last);
+    let first = Content::of_blocks(increment.blocks.into()).proposals().next();
+    let hashes =
+        first.filter(|first| first.sequence.0 == span.first).map(|first| first.prev).zip(end);
+    Ok(hashes.inspect(|hashes| cache.insert(key, *hashes, 0)))
+}

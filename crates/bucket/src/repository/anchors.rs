@@ -1,0 +1,47 @@
+//! The place of a chain's anchor log, `PREFIX/anchors/CHAIN`, and the objects that it needs.
+
+use super::Repository;
+use crate::BackupError;
+use futures::{TryStreamExt, future::ready};
+use object_store::path::Path;
+
+/// The leaves in a pack of the log.
+pub const PACK_LEAVES: usize = 1_024;
+
+impl Repository {
+    /// Returns the directory of the anchor log that this chain started.
+    pub(super) fn anchor_directory(&self) -> Path {
+        self.shared().1.join("anchors").join(self.root.filename().unwrap_or_default())
+    }
+
+    /// Lists the key and the packs of that log, and the leaves and cosignatures after the packs.
+    pub(crate) async fn anchor_paths(&self) -> Result<Vec<Path>, BackupError> {
+        let directory = self.anchor_directory();
+        let packs = self.paths_below(&directory.clone().join("packs"), |_| true).await?;
+        let has_pack = |nth: &usize| {
+            let prefix = format!("{nth:08}-");
+            packs.iter().any(|path| path.filename().is_some_and(|name| name.starts_with(&prefix)))
+        };
+        let packed = (0..).take_while(has_pack).count() * PACK_LEAVES;
+        let is_needed = |path: &Path| {
+            let index = path.filename().and_then(|name| name.parse::<usize>().ok());
+            index.is_none_or(|index| index >= packed)
+        };
+        self.paths_below(&directory, is_needed).await
+    }
+
+    /// Lists all objects in the chain's directory.
+    pub(crate) async fn paths(&self) -> Result<Vec<Path>, BackupError> {
+        self.paths_below(&self.root, |_| true).await
+    }
+
+    async fn paths_below(
+        &self,
+        directory: &Path,
+        is_wanted: impl Fn(&Path) -> bool,
+    ) -> Result<Vec<Path>, BackupError> {
+        let paths = self.store.list(Some(directory)).map_ok(|found| found.location);
+        let paths = paths.try_filter(|path| ready(is_wanted(path))).try_collect().await;
+        paths.map_err(|error| self.failed("listing", directory, &error))
+    }
+}
