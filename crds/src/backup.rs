@@ -409,6 +409,9 @@ pub struct CretoBackupStatus {
     /// Bytes that were due for re-reading, but exceeded `spec.backup.rereadLimitMb`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reread_overdue_bytes: Option<i64>,
+    /// Earlier records that the destination must hold, but could not supply at the verification.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub missing_records: Option<String>,
     /// Time at which the first attempt started.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub started_at: Option<Time>,

@@ -187,6 +187,7 @@ pub fn judge(
     );
     let newest = ours().find(|it| it.metadata.name.as_ref() == last.as_ref().map(|it| &it.name));
     let overdue = newest.and_then(|backup| reread_overdue(backup.status.as_ref()?));
+    let missing = newest.and_then(|backup| backup.status.as_ref()?.missing_records.as_ref());
     let finding = if let Some(failed) = failed {
         let name = failed.metadata.name.as_deref().unwrap_or_default();
         let status = failed.status.as_ref();
@@ -195,6 +196,8 @@ pub fn judge(
     } else if let Some((at, (_, why))) = lateness.filter(|(_, (deadline, _))| now > *deadline) {
         // The cause comes first: the status column truncates.
         ("False", "BackupLate", format!("{why}; a backup was due by {at}, and {newest_good}"))
+    } else if let Some(why) = missing {
+        ("False", "RecordsMissing", format!("{why}; {newest_good}"))
     } else if let Some(why) = overdue {
         ("False", "RereadOverdue", format!("{why}; {newest_good}"))
     } else if let Some(LastBackup { name, sequence, .. }) = &last {
@@ -320,6 +323,16 @@ mod tests {
         let good = judge(Some(&spec(Some("0 2 * * *"))), CHAIN, &backups, Some(&due(26)), at(3));
         assert!(!good.clone().unobserved("timeout", at(27)).is_ill());
         assert!(good.unobserved("timeout", at(28)).is_ill());
+    }
+
+    #[test]
+    fn verified_backup_after_a_hole_is_unhealthy_until_a_later_one_finds_none() {
+        let mut backups = vec![backup(2, "Completed")];
+        backups[0].status.as_mut().unwrap().missing_records = Some("records 3 to 5".into());
+        let health = judge(Some(&spec(None)), CHAIN, &backups, None, at(4));
+        assert_eq!(reason(&health), ("False", "RecordsMissing"));
+        backups.push(backup(5, "Completed"));
+        assert!(!judge(Some(&spec(None)), CHAIN, &backups, None, at(7)).is_ill());
     }
 
     #[test]

@@ -199,6 +199,11 @@ async fn report(ip: IpAddr) -> Result<NodeStatus> {
 
 fn judge(reports: &[NodeStatus], cause: Option<String>) -> Finding {
     if let Some(report) = reports.iter().find(|report| report.ready) {
+        // A ready reader names a hole in place of what it waits for.
+        let mut ready = reports.iter().filter(|report| report.ready);
+        if let Some(report) = ready.find(|report| !report.waiting_for.is_empty()) {
+            return ("False", "RecordsMissing", report.waiting_for.clone());
+        }
         return (
             "True",
             "ReaderReady",
@@ -220,5 +225,12 @@ mod tests {
         assert_eq!(judge(&reports, None).0, "True");
         assert_eq!(judge(&reports[..1], None), ("False", "ReaderUnavailable", "no backup".into()));
         assert_eq!(judge(&[], Some("quota".into())).2, "quota");
+    }
+
+    #[test]
+    fn hole_that_a_ready_reader_reports_makes_history_unavailable() {
+        let ready = NodeStatus { ready: true, ..NodeStatus::default() };
+        let reports = [ready.clone(), NodeStatus { waiting_for: "records 3 to 5".into(), ..ready }];
+        assert_eq!(judge(&reports, None), ("False", "RecordsMissing", "records 3 to 5".into()));
     }
 }

@@ -270,6 +270,9 @@ impl Frame<'_> {
             format!("--reader=/etc/key/{SEED_KEY}"),
         ];
         let mut job = self.job(&name, arguments, 0, Some(&name));
+        if self.cluster.limits_records() && self.cluster.requires_archived() {
+            tell(&mut job, "CRETO_BACKUP_REQUIRE_ARCHIVED", "true");
+        }
         let annotations = job.metadata.annotations.get_or_insert_default();
         annotations.insert(NODE.into(), source.pod.clone());
         job

@@ -293,7 +293,9 @@ impl Pass<'_> {
                 status.phase = Some(COMPLETED.into());
                 status.verified_at = Some(Time(Timestamp::now()));
                 status.reread_overdue_bytes = checked.reread_overdue;
-                let notes = checked.pruned.trouble().or(kept).into_iter();
+                status.missing_records.clone_from(&checked.missing_records);
+                let notes = checked.missing_records.into_iter();
+                let notes = notes.chain(checked.pruned.trouble().or(kept));
                 let notes = notes.chain(health::reread_overdue(status)).chain(created.warnings);
                 let notes = notes.reduce(|all, next| format!("{all}; {next}"));
                 status.message = notes.as_deref().map(progress::shorten);

@@ -384,6 +384,10 @@ spec:
                 description: Progress of the backup, or the reason why it waits or failed, with the fix.
                 nullable: true
                 type: string
+              missingRecords:
+                description: Earlier records that the destination must hold, but could not supply at the verification.
+                nullable: true
+                type: string
               newBytes:
                 description: Bytes of it that the bucket lacked.
                 format: int64

@@ -86,6 +86,8 @@ pub struct Created {
 pub struct Checked {
     /// The bytes that were due for re-reading, but exceeded the limit.
     pub reread_overdue: Option<i64>,
+    /// Describes a hole in the ledger before this backup.
+    pub missing_records: Option<String>,
     /// The backups that were removed from the bucket.
     pub pruned: Removed,
 }
