@@ -1,7 +1,7 @@
 # Each target runs a script that documents itself, installs what it needs, and may be run again.
 .DEFAULT_GOAL := help
 .PHONY: $(shell sed -n 's/^\([a-z0-9-]*\):.*\#\#.*/\1/p' $(lastword $(MAKEFILE_LIST)))
-quickstart demo demo-down docker-demo e2e clients compatibility: export CRETO_PROFILE ?= dev
+quickstart demo demo-down docker-demo e2e clients compatibility robustness: export CRETO_PROFILE ?= dev
 TEST_BINARIES := CRETO_ROCKSDB=$${CRETO_ROCKSDB:-prebuilt} scripts/build/binaries
 WITHOUT_RELEASE_SETTINGS := env -u CRETO_IMAGE_REPOSITORY -u COSIGN_KEY -u COSIGN_PRIVATE_KEY -u COSIGN_PASSWORD
 .NOTPARALLEL:
@@ -61,6 +61,9 @@ clients: ## the Python and JavaScript clients, the web page and the HTTP API aga
 
 compatibility: ## stores, backups, receipts and interfaces of released commits still work (1 min)
 	@$(TEST_BINARIES) && scripts/check/lint rustdoc && scripts/check/compatibility
+
+robustness: ## seeded faults of nodes and bucket lose no acknowledged event; SEEDS="1 2" (1 min each)
+	@$(TEST_BINARIES) && SEEDS="$(SEEDS)" scripts/check/robustness -s
 
 sim: ## the simulator with faults and Byzantine nodes; SEEDS=3000 SEED_BASE=0 (1 min)
 	@scripts/check/sim $(or $(SEEDS),3000) $(or $(SEED_BASE),0)

@@ -1,0 +1,219 @@
+"""Four nodes, a gateway, an archiver, a reader, a monitor, a witness and MinIO, on loopback."""
+
+import json
+import os
+import re
+import shutil
+import signal
+import subprocess
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from hashlib import sha256
+from pathlib import Path
+from typing import Any
+
+from bucket import ACCESS_KEY, SECRET_KEY, Bucket
+from cretoai.receipt import genesis_of
+from forger import Signer  # type: ignore
+from harness import ROOT, body_of, serving, wait_for
+from network import BucketProxy, Relay
+from witness import Witness
+
+BINARIES = Path(os.environ["CRETO_BINARIES"]).resolve()
+# Runs with different networks can share a host.
+NETWORK = os.environ.get("CRETO_NETWORK", "127.0.82")
+NODES = {f"node-{nth}": f"{NETWORK}.{nth + 1}" for nth in range(4)}
+HOST = f"{NETWORK}.9"
+GATEWAY, GATEWAY_STATUS, ARCHIVER, READER, PROXY, S3, WITNESS = (
+    f"http://{HOST}:{port}" for port in range(8000, 8007)
+)
+SERVICES = ["gateway", "archiver", "reader", "monitor"]
+# The gateway and the archiver reach each node's ports through relays, which listen this far above.
+RELAYED = 1_000
+COSIGNER = Signer("witness.example.org", 4)
+DAY = 86_400
+
+
+def address(url: str) -> tuple[str, int]:
+    return HOST, int(url.rpartition(":")[2])
+
+
+def listen(url: str) -> str:
+    return url.removeprefix("http://")
+
+
+def status_of(url: str) -> dict[str, Any]:
+    """Returns a JSON status, which is empty while its server does not respond."""
+    return dict(json.loads(body_of(url) or "{}"))
+
+
+class Cluster:
+    """The processes of one ledger. All its files and logs are in `directory`."""
+
+    def __init__(self, directory: Path, seed: int) -> None:
+        self.directory, self.seed = directory, seed
+        self.processes: dict[str, subprocess.Popen[bytes]] = {}
+        self.bucket, self.prefix = Bucket(f"{S3}/chains"), "first"
+        self.keys = ["1" * 64]
+        """The key ring. The last key encrypts."""
+        self.seconds_ago = 0
+        """How far the clocks of nodes, gateway and monitor are set back. S3 needs the true time."""
+        self.archiver_flags: list[str] = []
+
+    def initialize(self) -> None:
+        clock = ROOT / "e2e/compatibility/clock.c"
+        subprocess.run(["cc", "-shared", "-fPIC", clock, "-o", self.clock], check=True)
+        (self.directory / "history.key").write_bytes(os.urandom(32))
+        self.run("cretoai-node", "init", f"--host={','.join(NODES.values())}", "chain")
+        for node in NODES:
+            self.configure(node, "network", discovery='"static"')
+            self.configure(node, "storage", retention_mb=1, seal_records=64)
+            self.configure(node, "storage", require_archived="true")
+
+    @contextmanager
+    def running(self) -> Iterator[None]:
+        """Starts the bucket and the network, and ends every process afterwards."""
+        with ExitStack() as stack:
+            self.proxy = BucketProxy(address(PROXY), address(S3), self.seed)
+            log = Signer(f"cretoai.io/anchors/{self.chain_id}", 1, "log").text
+            self.witness = Witness(address(WITNESS), log, [COSIGNER])
+            self.relays = {
+                node: [Relay((host, port + RELAYED), (host, port)) for port in (8080, 9000)]
+                for node, host in NODES.items()
+            }
+            relays = [relay for pair in self.relays.values() for relay in pair]
+            for server in (self.proxy, self.witness, *relays):
+                stack.enter_context(serving(server))
+            stack.callback(lambda: self.kill(*self.processes))
+            self.start("s3")
+            wait_for("MinIO", lambda: body_of(f"{S3}/minio/health/cluster") is not None)
+            yield
+
+    @property
+    def clock(self) -> Path:
+        return self.directory / "clock.so"
+
+    @property
+    def chain_id(self) -> str:
+        return genesis_of((self.directory / "chain/genesis").read_bytes()).chain_id.hex()
+
+    def now_ms(self) -> int:
+        """Returns the time on the nodes' clocks."""
+        return int((time.time() - self.seconds_ago) * 1000)
+
+    def configure(self, node: str, section: str, **settings: object) -> None:
+        file = self.directory / "chain" / node / "node.toml"
+        for name, value in settings.items():
+            text = re.sub(f"(?m)^{name} = .*\n", "", file.read_text())
+            file.write_text(text.replace(f"[{section}]\n", f"[{section}]\n{name} = {value}\n"))
+
+    def environment(self, program: str) -> dict[str, str]:
+        variables = {
+            "PATH": os.environ["PATH"],
+            "HOME": str(self.directory),
+            "AWS_ACCESS_KEY_ID": ACCESS_KEY,
+            "AWS_SECRET_ACCESS_KEY": SECRET_KEY,
+            "CRETO_ANCHOR_KEY": sha256(b"log").hexdigest(),
+            "CRETO_BACKUP_BUCKET": "chains",
+            "CRETO_BACKUP_ENDPOINT": PROXY,
+            "CRETO_BACKUP_KEY": self.keys[-1],
+            "CRETO_BACKUP_OLD_KEYS": ",".join(self.keys[:-1]),
+            "CRETO_BACKUP_PREFIX": self.prefix,
+            "CRETO_RELOAD_INTERVAL_MS": "500",
+            "CRETO_SERVER": GATEWAY,
+        }
+        if program == "minio":
+            account = {"MINIO_ROOT_USER": ACCESS_KEY, "MINIO_ROOT_PASSWORD": SECRET_KEY}
+            offline = {"MINIO_BROWSER": "off", "MINIO_UPDATE": "off", "MINIO_CI_CD": "on"}
+            return variables | account | offline
+        variables["LD_PRELOAD"] = str(self.clock)
+        if program == "cretoai-backup":
+            return variables | {"CRETO_CHAIN_ID": self.chain_id}
+        return variables | {"SECONDS_AGO": str(self.seconds_ago)}
+
+    def command(self, name: str) -> list[str]:
+        key, genesis = "--history-key=history.key", "--genesis=chain/genesis"
+        if name in NODES:
+            flags = [f"--config=chain/{name}/node.toml", f"--api-listen={NODES[name]}:8080"]
+            return ["cretoai-node", "run", *flags]
+        if name == "gateway":
+            flags = [
+                f"--node={node}=http://{host}:{8080 + RELAYED}" for node, host in NODES.items()
+            ]
+            flags += [f"--listen={listen(GATEWAY)}", f"--metrics-listen={listen(GATEWAY_STATUS)}"]
+            return ["cretoai-api", genesis, key, f"--history=https://{HOST}:8010", *flags]
+        if name == "archiver":
+            flags = [f"--node={host}:{9000 + RELAYED}" for host in NODES.values()]
+            flags += ["--reader=chain/control/control.key", f"--listen={listen(ARCHIVER)}"]
+            flags += [f"--witness={COSIGNER.text} {WITNESS}", "--anchor-interval=2s", "--summaries"]
+            return ["cretoai-backup", "archive", *flags, *self.archiver_flags]
+        if name == "reader":
+            flags = [f"--listen={HOST}:8010", f"--metrics-listen={listen(READER)}"]
+            return ["cretoai-backup", "serve", key, *flags]
+        if name == "monitor":
+            return ["cretoai", "monitor", genesis, "--interval=3s"]
+        return ["minio", "server", "--quiet", f"--address={listen(S3)}", "s3"]
+
+    def start(self, *names: str, **variables: str) -> None:
+        for name in names:
+            program, *arguments = self.command(name)
+            path = shutil.which(program) if name == "s3" else BINARIES / program
+            env = self.environment(program) | variables
+            with open(self.directory / f"{name}.log", "ab") as log:
+                self.processes[name] = subprocess.Popen(
+                    [str(path), *arguments], cwd=self.directory, env=env, stdout=log, stderr=log
+                )
+
+    def kill(self, *names: str) -> None:
+        for process in [self.processes.pop(name) for name in names if name in self.processes]:
+            process.kill()
+            process.wait()
+
+    def restart(self, *names: str, **variables: str) -> None:
+        self.kill(*names)
+        self.start(*names, **variables)
+
+    def pause(self, name: str, is_paused: bool) -> None:
+        self.processes[name].send_signal(signal.SIGSTOP if is_paused else signal.SIGCONT)
+
+    def attempt(self, program: str, *arguments: str) -> subprocess.CompletedProcess[str]:
+        command, env = [str(BINARIES / program), *arguments], self.environment(program)
+        result = subprocess.CompletedProcess(command, 124, "", "timed out")
+        with suppress(subprocess.TimeoutExpired):
+            result = subprocess.run(
+                command, cwd=self.directory, env=env, capture_output=True, text=True, timeout=120
+            )
+        with open(self.directory / "commands.log", "a") as log:
+            print(program, *arguments, f"-> {result.returncode}\n{result.stderr}", file=log)
+        return result
+
+    def run(self, program: str, *arguments: str) -> str:
+        result = self.attempt(program, *arguments)
+        if result.returncode:
+            raise RuntimeError(f"{program} {' '.join(arguments)} failed: {result.stderr[-1500:]}")
+        return result.stdout
+
+    def node_status(self, node: str) -> dict[str, Any]:
+        return status_of(f"http://{NODES[node]}:8080/v1/status")
+
+    def await_nodes(self, what: str, condition: Callable[[dict[str, Any]], object]) -> None:
+        wait_for(what, lambda: all(condition(self.node_status(node)) for node in NODES))
+
+    def advance_clocks(self, seconds: int) -> None:
+        """Cuts the power for that long. Nodes prune only before a snapshot that is minutes old."""
+        names = [name for name in (*NODES, "gateway", "monitor") if name in self.processes]
+        self.kill(*names)
+        self.seconds_ago -= seconds
+        self.start(*names)
+        self.await_nodes("the nodes", lambda status: status.get("ready"))
+
+    def backup(self, node: str, *flags: str) -> dict[str, Any]:
+        """Creates and verifies a backup, as the operator's Jobs do."""
+        source = f"--node={NODES[node]}:9000", "--reader=chain/control/control.key", "--open"
+        key = f"--node-key={self.node_status(node)['keyFingerprint']}"
+        created = json.loads(self.run("cretoai-backup", "create", *source, key))
+        return dict(json.loads(self.run("cretoai-backup", "verify", created["id"], *flags)))
+
+    def objects(self, directory: str) -> list[str]:
+        return self.bucket.keys(f"{self.prefix}/{self.chain_id}/{directory}/")

@@ -1,0 +1,244 @@
+"""The faults and operations that a seed picks from.
+
+Each is a generator. It starts the fault, yields a description while the oracle looks, and then
+ends it as an administrator would.
+"""
+
+import json
+import re
+import time
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from random import Random
+
+from cluster import ARCHIVER, NODES, READER, SERVICES, Cluster, status_of
+from harness import wait_for
+from oracle import Oracle, require
+from traffic import LARGE, Traffic
+
+
+@dataclass(frozen=True)
+class Run:
+    cluster: Cluster
+    traffic: Traffic
+    oracle: Oracle
+    random: Random
+
+    def node(self) -> str:
+        return self.random.choice(list(NODES))
+
+
+Operation = Callable[[Run], Iterator[str]]
+OPERATIONS: dict[str, Operation] = {}
+
+
+def operation(function: Operation) -> Operation:
+    OPERATIONS[function.__name__] = function
+    return function
+
+
+def restart_bucket_clients(cluster: Cluster) -> None:
+    """Restarts archiver and reader, and waits, so that their start hides no wrong status."""
+
+    def has_started() -> bool:
+        archiver = status_of(f"{ARCHIVER}/status")
+        is_archiving = archiver.get("lagSeconds") is not None or archiver.get("error")
+        return bool(is_archiving and status_of(f"{READER}/status").get("ready"))
+
+    cluster.restart("archiver", "reader")
+    wait_for("the archiver and the reader", has_started)
+
+
+def restart_and_await_merge(cluster: Cluster) -> None:
+    before = set(cluster.objects("verified"))
+    restart_bucket_clients(cluster)
+    wait_for("a merge", lambda: bool(set(cluster.objects("verified")) - before))
+
+
+def oldest_objects(cluster: Cluster) -> list[str]:
+    segments = json.loads(cluster.bucket.get(cluster.objects("backups")[-1]))["segments"]
+    directory = f"{cluster.prefix}/{cluster.chain_id}/objects"
+    return [f"{directory}/{segment['hash']}.{segment['key']}" for segment in segments[:3]]
+
+
+def spoil(run: Run, key: str) -> Iterator[str]:
+    """Deletes, truncates or alters an object, and later puts it back."""
+    cluster, how = run.cluster, run.random.choice(["deleted", "truncated", "altered"])
+    content = cluster.bucket.get(key)
+    middle = len(content) // 2
+    if how == "deleted":
+        cluster.bucket.delete(key)
+    elif how == "truncated":
+        cluster.bucket.put(key, content[: run.random.choice([0, middle])])
+    else:
+        altered = bytes([content[middle] ^ 1])
+        cluster.bucket.put(key, content[:middle] + altered + content[middle + 1 :])
+    # Scheduled backups re-read the objects, and caches would hide the fault.
+    cluster.attempt("cretoai-backup", "verify", "latest")
+    restart_bucket_clients(cluster)
+    yield f"{key} {how}"
+    cluster.bucket.put(key, content)
+
+
+@operation
+def kill(run: Run) -> Iterator[str]:
+    name = run.random.choice([*NODES, *SERVICES])
+    run.cluster.kill(name)
+    yield name
+    run.cluster.start(name)
+
+
+@operation
+def pause(run: Run) -> Iterator[str]:
+    name = run.node()
+    run.cluster.pause(name, True)
+    yield name
+    run.cluster.pause(name, False)
+
+
+@operation
+def partition(run: Run) -> Iterator[str]:
+    """Gateway and archiver lose a node."""
+    name = run.node()
+    for relay in run.cluster.relays[name]:
+        relay.is_cut = True
+    yield name
+    for relay in run.cluster.relays[name]:
+        relay.is_cut = False
+
+
+@operation
+def slow_node(run: Run) -> Iterator[str]:
+    """A merge must finish although the node with the oldest records is slow to read."""
+    name = min(NODES, key=lambda node: run.cluster.node_status(node).get("first", 1))
+    _, control = run.cluster.relays[name]
+    control.is_slow = True
+    run.traffic.write(1, LARGE)
+    try:
+        yield from new_key(run)
+    finally:
+        control.is_slow = False
+
+
+@operation
+def bucket_errors(run: Run) -> Iterator[str]:
+    run.cluster.proxy.error_rate = run.random.choice([0.1, 1.0])
+    run.cluster.restart("reader")
+    yield f"{run.cluster.proxy.error_rate:.0%} of the requests"
+    run.cluster.proxy.error_rate = 0
+
+
+@operation
+def data_object(run: Run) -> Iterator[str]:
+    """Spoils one of the oldest objects, whose records some nodes have pruned."""
+    yield from spoil(run, run.random.choice(oldest_objects(run.cluster)))
+
+
+@operation
+def manifest(run: Run) -> Iterator[str]:
+    """Spoils the only manifest, as in a bucket without a schedule."""
+    cluster = run.cluster
+    next(new_key(run))
+    *older, newest = cluster.objects("backups")
+    for key in older:
+        cluster.attempt("cretoai-backup", "delete", key.rpartition("/")[2].removesuffix(".json"))
+    cluster.proxy.age_objects()
+    yield from spoil(run, newest)
+
+
+@operation
+def small_object(run: Run) -> Iterator[str]:
+    cluster = run.cluster
+    directory = run.random.choice(["summaries", "verified", "inventory"])
+    if keys := cluster.objects(directory):
+        yield from spoil(run, run.random.choice(keys))
+
+
+@operation
+def anchor(run: Run) -> Iterator[str]:
+    cluster = run.cluster
+    leaves = cluster.bucket.keys(f"{cluster.prefix}/anchors/{cluster.chain_id}/leaves/")
+    for description in spoil(run, run.random.choice(leaves)):
+        wait_for("an attempt", lambda: any(status_of(f"{ARCHIVER}/status/anchors").values()))
+        yield description
+
+
+@operation
+def backup(run: Run) -> Iterator[str]:
+    name = run.node()
+    run.cluster.proxy.age_objects()
+    run.cluster.backup(name, "--prune", "--keep=1", "--reread-within=168h")
+    yield name
+
+
+@operation
+def prune(run: Run) -> Iterator[str]:
+    """Lets time pass, and moves one node's limit, so that the nodes' first records differ."""
+    name, limit = run.node(), run.random.choice([1, 1_000])
+    run.cluster.configure(name, "storage", retention_mb=limit)
+    run.traffic.write(64)
+    run.cluster.advance_clocks(300)
+    yield f"{name} keeps {limit} MB"
+
+
+@operation
+def expiry(run: Run) -> Iterator[str]:
+    cluster, skip = run.cluster, run.cluster.directory / "skip"
+    if not run.oracle.may_expire:
+        run.oracle.may_expire, cluster.archiver_flags = True, ["--max-age-days=1"]
+        # The bucket's clock counts too, by the newest manifest.
+        cluster.backup(run.node())
+        cluster.restart("archiver", SKIP_FILE=str(skip))
+        wait_for("the archiver", lambda: bool(status_of(f"{ARCHIVER}/status").get("sequence")))
+        skip.touch()
+        wait_for("a cutoff", lambda: bool(cluster.objects("cutoffs")))
+    yield "after a day"
+
+
+@operation
+def new_key(run: Run) -> Iterator[str]:
+    cluster = run.cluster
+    cluster.keys.append(run.random.randbytes(32).hex())
+    restart_and_await_merge(cluster)
+    yield f"key {len(cluster.keys)}"
+
+
+@operation
+def new_destination(run: Run) -> Iterator[str]:
+    cluster, old = run.cluster, run.cluster.prefix
+    cluster.prefix = f"after-{old}"
+    restart_and_await_merge(cluster)
+    yield cluster.prefix
+    cluster.run("cretoai-backup", "copy", f"--from-prefix={old}")
+
+
+@operation
+def undelete(run: Run) -> Iterator[str]:
+    cluster = run.cluster
+    cluster.kill("archiver")
+    since = datetime.now(UTC).isoformat()
+    # The server rounds the times of delete markers down.
+    time.sleep(1)
+    cluster.bucket.delete(*cluster.bucket.keys(f"{cluster.prefix}/"))
+    restart_and_await_merge(cluster)
+    yield "all objects deleted"
+    removed = json.loads(cluster.run("cretoai-backup", "undelete", f"--since={since}"))
+    require(removed["deleteMarkersRemoved"], "undelete found nothing")
+
+
+@operation
+def accepted_loss(run: Run) -> Iterator[str]:
+    """Gives up the second object. Its events return with it, because nothing was deleted."""
+    cluster = run.cluster
+    key = oldest_objects(cluster)[1]
+    content = cluster.bucket.get(key)
+    cluster.bucket.delete(key)
+    restart_bucket_clients(cluster)
+    checked = cluster.attempt("cretoai-backup", "check", "--quick")
+    if hole := re.search(r'"first": (\d+),\s+"last": (\d+)', checked.stderr):
+        cluster.run("cretoai-backup", "accept-loss", f"{hole[1]}-{hole[2]}")
+        run.oracle.check_accepted_loss(int(hole[1]))
+    cluster.bucket.put(key, content)
+    cluster.restart("reader")
+    yield f"{key} is back"

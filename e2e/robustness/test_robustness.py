@@ -1,0 +1,87 @@
+"""Plays seeded faults and operations against a whole ledger, and lets the oracle judge.
+
+A seed fixes the operations and their targets, but not the timing. SEEDS lists the seeds, each with
+its own operations if a colon follows: SEEDS="7 8:new_key,undelete".
+"""
+
+import os
+import shutil
+import time
+from random import Random
+
+import pytest
+from cluster import NODES, SERVICES, Cluster
+from harness import ROOT, wait_for
+from operations import OPERATIONS, Run
+from oracle import Oracle
+from traffic import Traffic, write_history
+
+SEEDS = os.environ.get("SEEDS") or "1:data_object,undelete,kill 2:manifest,new_destination"
+STEPS = 6
+
+
+@pytest.fixture(scope="session")
+def history(tmp_path_factory):
+    """A stopped cluster and its events. Every seed starts from a copy, at the same path."""
+    root = tmp_path_factory.mktemp("robustness")
+    (root / "run").mkdir()
+    cluster = Cluster(root / "run", 0)
+    events = write_history(cluster)
+    (root / "run").rename(root / "template")
+    return root, events, cluster.seconds_ago
+
+
+def play(cluster, events, plan, note):
+    random, traffic = Random(cluster.seed), Traffic(cluster, events)
+    oracle = Oracle(cluster, events)
+    # With one node that keeps more, the bucket can heal. With two, a weak quorum has old records.
+    keeping = random.sample(list(NODES), random.choice([0, 0, 1, 2]) if not plan else 0)
+    for node in keeping:
+        cluster.configure(node, "storage", retention_mb=1_000)
+    cluster.proxy.hides_missing = cluster.seed % 2 == 0
+    cluster.proxy.latency = 0.15 if cluster.seed % 4 == 3 else 0
+    cluster.start(*NODES, *SERVICES)
+    with traffic.flowing():
+        pruning = [node for node in NODES if node not in keeping]
+        wait_for(
+            "pruning", lambda: all(cluster.node_status(n).get("first", 1) > 1 for n in pruning)
+        )
+        oracle.check_recovery(is_thorough=False)
+        for name in plan or random.choices(list(OPERATIONS), k=STEPS):
+            for description in OPERATIONS[name](Run(cluster, traffic, oracle, random)):
+                note(f"{name}: {description}")
+                note(f"  {oracle.check_during_fault()}")
+            oracle.check_recovery(is_thorough=False)
+            note("  recovered")
+    oracle.check_backup()
+    cluster.restart("reader")
+    oracle.check_recovery(is_thorough=True)
+    note(f"all {len(events)} events are there")
+
+
+@pytest.mark.parametrize("case", SEEDS.split())
+def test_every_acknowledged_event_stays_readable(history, case):
+    root, events, seconds_ago = history
+    seed, _, plan = case.partition(":")
+    shutil.rmtree(root / "run", ignore_errors=True)
+    cluster = Cluster(shutil.copytree(root / "template", root / "run"), int(seed))
+    cluster.seconds_ago, events, started = seconds_ago - 300, list(events), time.monotonic()
+
+    def note(text):
+        line = f"{time.monotonic() - started:5.0f} s  {text}"
+        print(line[:600])
+        with open(cluster.directory / "history.log", "a") as log:
+            print(line, file=log)
+
+    try:
+        with cluster.running():
+            play(cluster, events, plan.split(",") if plan else [], note)
+    except Exception:
+        saved = ROOT / "target/robustness" / seed
+        shutil.rmtree(saved, ignore_errors=True)
+        saved.mkdir(parents=True)
+        for log in cluster.directory.glob("*.log"):
+            shutil.copy(log, saved)
+        (saved / "events.log").write_text("".join(f"{event}\n" for event in events))
+        print(f"history and logs: {saved}\nreplay: make robustness SEEDS={case}")
+        raise
