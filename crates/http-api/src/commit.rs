@@ -1,7 +1,9 @@
 //! Turns events into entries, and waits until they are final.
 //!
 //! An envelope names its request and its position, so equal events are separate entries. The id of
-//! a request is random, unless its caller names it to make retries idempotent.
+//! a request is random, unless its caller names it to make retries idempotent. Each payload of an
+//! unnamed request has its own random key, so that one payload does not help to confirm a guess of
+//! another from its id.
 //!
 //! Payloads go to the ledger one window at a time, which bounds memory and keeps their order. The
 //! timeout applies to each window: a timeout for the whole request would fail a large one forever,
@@ -104,7 +106,8 @@ struct Window<'a> {
     ledger: &'a dyn ReadBackend,
     live: &'a dyn WriteBackend,
     topic: &'a Topic,
-    key: [u8; 16],
+    /// The key of all payloads, if the caller chose it.
+    key: Option<[u8; 16]>,
     /// The end of the validity, if the caller chose it.
     valid_until_ms: Option<u64>,
     data: Vec<Vec<u8>>,
@@ -129,7 +132,8 @@ impl Window<'_> {
         let now_ms = self.live.time_ms()?;
         let valid_until_ms = self.valid_until_ms.unwrap_or(now_ms + VALIDITY_MS);
         let topic = Some(self.topic.clone());
-        let payload = |data| Payload { key: self.key, valid_until_ms, topic: topic.clone(), data };
+        let key = || self.key.unwrap_or_else(rand::random);
+        let payload = |data| Payload { key: key(), valid_until_ms, topic: topic.clone(), data };
         let payloads: Vec<Payload> = self.data.drain(..).map(payload).collect();
         self.bytes = 0;
         if valid_until_ms <= now_ms {
@@ -140,22 +144,29 @@ impl Window<'_> {
 }
 
 /// Stores each event as an entry. `shared` has what they have in common, and the default subject.
-/// Returns the ids of the entries.
+/// `has_key` is whether the caller chose the key of `naming`. Returns the ids of the entries.
 pub(crate) async fn store(
     (ledger, live): (&dyn ReadBackend, &dyn WriteBackend),
     topic: &Topic,
     shared: Metadata,
     salt: Option<&[u8]>,
     events: Vec<Event>,
-    naming: Option<Naming>,
+    (naming, has_key): (Option<Naming>, bool),
 ) -> Result<Vec<Hash>, ApiError> {
     let key = naming.map_or_else(rand::random, |naming| naming.key);
     let valid_until_ms = naming.map(|naming| naming.valid_until_ms);
     // Retries depend on this derivation, also across an upgrade.
     let request = Hash::of_bytes(&encode(&(&shared.sender, topic.as_str(), key, valid_until_ms)));
     let request = hex::encode(&request.0[..12]);
-    let mut window =
-        Window { ledger, live, topic, key, valid_until_ms, data: Vec::new(), bytes: 0 };
+    let mut window = Window {
+        ledger,
+        live,
+        topic,
+        key: has_key.then_some(key),
+        valid_until_ms,
+        data: Vec::new(),
+        bytes: 0,
+    };
     let (mut metadata, mut entries) = (shared.clone(), Vec::with_capacity(events.len()));
     for (position, event) in events.into_iter().enumerate() {
         let data = event.data();

@@ -16,6 +16,7 @@ use crate::{
     payloads::{INTAKE, read_body},
     request::{Shared, WriteApi, of},
     shipper::{HEC, Protocol, Shipper},
+    writer::check_reserved,
 };
 use axum::{
     Extension, Json,
@@ -25,7 +26,7 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{get, head, post},
 };
-use cretoai_entry::{IntakeResult, Metadata, clip_subject};
+use cretoai_entry::{Delivery, IntakeResult, Metadata, clip_subject};
 use cretoai_intake::{Events, Rejection, charset, split};
 use cretoai_serve::{Caller, Charge};
 use serde::Deserialize;
@@ -126,6 +127,7 @@ impl Drop for Upload<'_> {
 async fn ingest(api: &WriteApi, shipper: &Shipper, request: Request) -> Result<Response, ApiError> {
     let (parts, body) = request.into_parts();
     let topic = permitted_topic(Some(&shipper.topic), parts.extensions.get::<Topics>())?;
+    check_reserved(parts.extensions.get(), topic.as_ref())?;
     let topic = topic.ok_or_else(|| ApiError::internal("the path has no topic"))?;
     let Query(query) = Query::<IntakeQuery>::try_from_uri(&parts.uri).map_err(bad_query)?;
     if query.ids == Some(true) && shipper.protocol != Protocol::Plain {
@@ -174,6 +176,7 @@ async fn ingest(api: &WriteApi, shipper: &Shipper, request: Request) -> Result<R
     let subject = subject.map(|text| clip_subject(text).to_owned());
     let sender = shipper.sender.to_string();
     let shared = Metadata { id: String::new(), sender, content_type, subject, attributes };
+    let naming = (naming, delivery == Some(Delivery::ExactlyOnce));
     let ids =
         store((&*api.ledger, &*api.live), &topic, shared, salt.as_deref(), events, naming).await?;
     drop(charge);

@@ -68,4 +68,4 @@ pub use request::unix_ms;
 pub use router::{api_router, read_router};
 pub use shipper::{Sender, is_hec_probe, is_intake_path};
 pub use sources::sender_state;
-pub use writer::{AuthenticatedGateway, RELAYED};
+pub use writer::{AuthenticatedGateway, RELAYED, ReservedTopics};

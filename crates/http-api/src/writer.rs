@@ -25,6 +25,27 @@ pub const RELAYED: HeaderName = HeaderName::from_static("x-creto-relayed-entries
 #[derive(Clone, Copy, Debug)]
 pub struct AuthenticatedGateway;
 
+/// Topics that only the server itself writes. A layer before the router adds them to the extensions
+/// of a request.
+#[derive(Clone, Copy, Debug)]
+pub struct ReservedTopics(pub &'static [&'static str]);
+
+/// Rejects a write to one of those topics.
+pub(crate) fn check_reserved(
+    reserved: Option<&ReservedTopics>,
+    topic: Option<&Topic>,
+) -> Result<(), ApiError> {
+    match reserved.zip(topic.map(Topic::as_str)) {
+        Some((ReservedTopics(topics), topic)) if topics.contains(&topic) => {
+            let detail = format!("topic {topic:?} is written only by the gateway");
+            Err(ApiError::new(StatusCode::BAD_REQUEST, "reserved_topic", detail)
+                .field("topic")
+                .fix("choose another topic"))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Whether a request relays entries, and from whom.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Relay {
@@ -37,6 +58,7 @@ enum Relay {
 /// The write permissions of a request.
 pub(crate) struct Writer {
     pub(crate) topics: Option<Topics>,
+    reserved: Option<ReservedTopics>,
     rules: Option<Rules>,
     relay: Relay,
 }
@@ -58,7 +80,8 @@ impl Writer {
             (true, Some(_)) => Relay::Authenticated,
         };
         let topics = parts.extensions.get::<Topics>().cloned();
-        Self { topics, rules: api.live.intake_rules(), relay }
+        let reserved = parts.extensions.get().copied();
+        Self { topics, reserved, rules: api.live.intake_rules(), relay }
     }
 
     /// Whether the request relays entries, and may write to any topic.
@@ -68,6 +91,7 @@ impl Writer {
 
     /// Rejects a raw payload that a reader could mistake for an entry.
     pub(crate) fn check(&self, topic: Option<&Topic>, data: &[u8]) -> Result<(), ApiError> {
+        check_reserved(self.reserved.as_ref(), topic)?;
         let is_reserved = |topic: &&Topic| self.rules.iter().any(|all| all.get(topic).is_some());
         let (code, field, detail) = if self.relay == Relay::Authenticated {
             return Ok(());
