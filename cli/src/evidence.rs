@@ -3,18 +3,20 @@
 use crate::{read, remembered};
 use anyhow::{Context, Result, ensure};
 use cretoai_control::clock::unix_ms;
+use cretoai_types::Topic;
 use cretoai_verify::{
     anchor::{Anchors, Policy},
     audit::Evidence,
+    extract::parse_time,
 };
 use jiff::SignedDuration;
 use std::{
     fmt,
+    fs::File,
+    io,
     path::{Path, PathBuf},
     time::Duration,
 };
-
-pub(crate) const MAX_ANCHORS: u64 = 2 << 30;
 
 /// Nothing is false, but something is unproved. The exit code is 3.
 #[derive(Debug)]
@@ -32,7 +34,8 @@ pub(crate) struct Flags {
     /// Earlier receipts, proof files or extracts that the file must not contradict.
     #[arg(long, value_name = "FILE", num_args = 1..)]
     pub(crate) with: Vec<PathBuf>,
-    /// Anchors from `cretoai monitor`, or witnessed ones. Exits with 3 if they leave a gap.
+    /// Anchors that you kept with `cretoai monitor`, or witnessed ones. Exits with 3 if one file
+    /// leaves a gap.
     #[arg(long, value_name = "FILE")]
     pub(crate) anchors: Vec<PathBuf>,
     /// A C2SP policy that names the log and its witnesses. The default anchors are EXTRACT.anchors.
@@ -45,6 +48,15 @@ pub(crate) struct Flags {
     /// began, or unchecked or future dates.
     #[arg(long)]
     pub(crate) strict: bool,
+    /// The topic that the extract must have.
+    #[arg(long)]
+    pub(crate) topic: Option<Topic>,
+    /// The start that its period must have.
+    #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
+    pub(crate) since: Option<u64>,
+    /// The end that its period must have.
+    #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
+    pub(crate) until: Option<u64>,
 }
 
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, &'static str> {
@@ -61,18 +73,29 @@ pub(crate) fn of_home(home: Option<&Path>) -> Evidence {
     evidence
 }
 
+pub(crate) fn read_policy(path: &Path) -> Result<Policy> {
+    Policy::decode(&read(path, 1 << 20)?).with_context(|| path.display().to_string())
+}
+
+/// Reads a file of anchors; `-` is standard input.
+pub(crate) fn read_anchors(path: &Path, policy: Option<&Policy>) -> Result<Anchors> {
+    let anchors = if path == Path::new("-") {
+        Anchors::read(io::stdin(), policy)
+    } else {
+        let file = File::open(path).with_context(|| format!("reading {}", path.display()))?;
+        Anchors::read(file, policy)
+    };
+    Ok(anchors.map_err(|error| error.of(path))?)
+}
+
 impl Flags {
     pub(crate) fn load(&self, file: &Path, home: Option<&Path>) -> Result<Evidence> {
         let mut evidence = of_home(home);
         evidence.files.clone_from(&self.with);
         evidence.max_delay_ms = self.max_delay.as_millis().try_into()?;
-        let policy = self.policy.as_deref().map(|path| {
-            Policy::decode(&read(path, 1 << 20)?).with_context(|| path.display().to_string())
-        });
-        let policy = policy.transpose()?;
+        let policy = self.policy.as_deref().map(read_policy).transpose()?;
         let load = |path: &PathBuf| {
-            let anchors = Anchors::decode(&read(path, MAX_ANCHORS)?, policy.as_ref());
-            anyhow::Ok((path.display().to_string(), anchors.map_err(|error| error.of(path))?))
+            anyhow::Ok((path.display().to_string(), read_anchors(path, policy.as_ref())?))
         };
         evidence.anchors = self.anchors.iter().map(load).collect::<Result<_>>()?;
         if policy.is_some() && !evidence.anchors.iter().any(|(_, it)| it.is_witnessed()) {

@@ -3,8 +3,10 @@
 //! No response is trusted. The file gets its name only after it has passed the offline verifier.
 
 mod anchors;
+pub(crate) mod bundle;
 mod rows;
 mod spool;
+mod thinning;
 pub(crate) mod verify;
 
 use crate::{
@@ -17,10 +19,11 @@ use crate::{
 use anyhow::{Context, Result, bail, ensure};
 use cretoai_client::{Client, Error, ExtractDownload, Query};
 use cretoai_control::clock::unix_ms;
-use cretoai_types::{EpochPin, Topic};
+use cretoai_types::{EpochPin, Topic, quoted};
 use cretoai_verify::{
     Restored,
     anchor::MONITOR_HEADER,
+    audit::Audit,
     extract::{Header, parse_time},
     follow_restores,
 };
@@ -30,8 +33,10 @@ use std::{
     fs,
     io::{self, Write},
     path::{Path, PathBuf},
-    time::Duration,
+    time::{Duration, Instant},
 };
+
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(clap::Args)]
 pub(crate) struct Options {
@@ -46,8 +51,8 @@ pub(crate) struct Options {
     /// open-ended, and stops at the newest payload.
     #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
     until: Option<u64>,
-    /// How far the records reach past --until, without their data. An anchor must fall into this
-    /// time, so it should exceed the interval of monitor and witnesses. The default is 6m if the
+    /// How far the records reach past --until, without their data. It should exceed the auditor's
+    /// maximum delay by the interval of monitor and witnesses. The default is 21m if the
     /// chain has witnesses or a monitor has polled the server, and otherwise none.
     #[arg(long, value_name = "DURATION", value_parser = parse_duration)]
     margin: Option<Duration>,
@@ -79,15 +84,44 @@ pub(crate) async fn run(
     home: Option<&Path>,
     json: bool,
 ) -> Result<()> {
+    let file = options.file.clone().unwrap_or_else(|| default_file(&options.topic));
+    let (audit, anchors) = save(client, options, (&file, true), home).await?;
+    let summary = &audit.scan.summary;
+    if let Some(text) = anchors {
+        let path = file.with_added_extension("anchors");
+        let is_monitored =
+            fs::read(&path).is_ok_and(|it| it.starts_with(MONITOR_HEADER.as_bytes()));
+        ensure!(!is_monitored, "not replacing {}, which is a monitor's file", path.display());
+        files::write(&path, text.as_bytes())?;
+        eprintln!("cretoai: also saved {}, which `cretoai verify --policy` needs", path.display());
+    }
+    remembered::note(home, &file, summary.report.verified.pin(), &audit.scan.points());
+    let text = if json {
+        let mut statement = verify::statement(&audit);
+        statement["file"] = file.display().to_string().into();
+        format!("{statement}\n")
+    } else {
+        format!("{}\n{summary}", file.display())
+    };
+    report(&text, Some(&file))
+}
+
+/// Downloads and verifies an extract into a file. Also returns the witnessed anchors, if they are
+/// wanted and the chain has any.
+async fn save(
+    client: &Client,
+    options: &Options,
+    (file, wants_anchors): (&Path, bool),
+    home: Option<&Path>,
+) -> Result<(Audit, Option<String>)> {
     if let (Some(since), Some(until)) = (options.since, options.until) {
         ensure!(since < until, "--until is exclusive, so it must be later than --since");
     }
-    let file = options.file.clone().unwrap_or_else(|| default_file(&options.topic));
-    let mut spool = Spool::new(&file)?;
+    let mut spool = Spool::new(file)?;
     let prover = Prover::new(client, home, options.pin, &options.form).await?;
     let mut download = client.start_extract(options.topic.as_str(), query(options)).await?;
     let mut page = first_page(&mut download, options).await?;
-    let anchors = if spool.is_stream {
+    let anchors = if spool.is_stream || !wants_anchors {
         None
     } else {
         fetch_anchors(client, options, &mut download, &mut page).await?
@@ -115,14 +149,12 @@ pub(crate) async fn run(
         download.leave_open();
     }
     spool.write_all(&page)?;
-    while let Some(page) = download.next_page().await? {
-        spool.write_all(&page)?;
-    }
+    copy_records(&mut download, &mut spool).await?;
     let evidence = evidence::of_home(home);
-    let mut scan = evidence.scan(&checks, (&file, spool.read()?), &genesis, |_| Ok(()))?;
+    let mut scan = evidence.scan(&checks, (file, spool.read()?), &genesis, |_| Ok(()))?;
     let (verified, time_ms) = (scan.summary.report.verified, scan.summary.last_time_ms);
     scan.summary.report.verified = remembered::check_dates(home, verified, Some(time_ms))?;
-    let audit = match evidence.audit(&checks, &file, scan) {
+    let audit = match evidence.audit(&checks, file, scan) {
         // Both files are evidence, and the earlier one may have this name.
         Err(error) if !spool.is_stream => {
             let kept = file.with_added_extension("conflict");
@@ -133,15 +165,14 @@ pub(crate) async fn run(
     };
     let summary = &audit.scan.summary;
     spool.commit()?;
-    if let Some(text) = anchors {
-        let path = file.with_added_extension("anchors");
-        let is_monitored =
-            fs::read(&path).is_ok_and(|it| it.starts_with(MONITOR_HEADER.as_bytes()));
-        ensure!(!is_monitored, "not replacing {}, which is a monitor's file", path.display());
-        files::write(&path, text.as_bytes())?;
-        eprintln!("cretoai: also saved {}, which `cretoai verify --policy` needs", path.display());
+    let others = audit.scan.other_topics().map(Topic::as_str).filter(|name| *name != "creto.close");
+    let others: Vec<_> = others.map(quoted).collect();
+    if !others.is_empty() {
+        let others = others.join(", ");
+        eprintln!(
+            "cretoai: the extract reveals names, volume and timing of other topics: {others}"
+        );
     }
-    remembered::note(home, &file, summary.report.verified.pin(), &audit.scan.points());
 
     // Dates are for the reader of the file to check, with a trust file of their own.
     let undated = evidence.time_warnings(&summary.report.verified, 0);
@@ -162,14 +193,27 @@ pub(crate) async fn run(
             date(until)
         );
     }
-    let text = if json {
-        let mut statement = verify::statement(&audit);
-        statement["file"] = file.display().to_string().into();
-        format!("{statement}\n")
-    } else {
-        format!("{}\n{summary}", file.display())
-    };
-    report(&text, Some(&file))
+    Ok((audit, anchors))
+}
+
+/// Copies the pages after the header, and shows the progress of a long download.
+async fn copy_records(download: &mut ExtractDownload, spool: &mut Spool) -> Result<()> {
+    let (total, mut bytes, mut shown) = (download.remaining_records(), 0, Instant::now());
+    while let Some(page) = download.next_page().await? {
+        spool.write_all(&page)?;
+        bytes += page.len() as u128;
+        if let Some((total, left)) = total.zip(download.remaining_records())
+            && left < total
+            && shown.elapsed() >= PROGRESS_INTERVAL
+        {
+            let done = total - left;
+            let estimate = bytes * u128::from(total) / u128::from(done);
+            let [so_far, estimate] = [bytes, estimate].map(|bytes| bytes.div_ceil(1_000_000));
+            eprintln!("cretoai: {done} of {total} records, {so_far} MB of about {estimate} MB");
+            shown = Instant::now();
+        }
+    }
+    Ok(())
 }
 
 /// Prints a result, on standard error if the command's file went to standard output.
@@ -222,7 +266,7 @@ async fn fetch_anchors(
 ) -> Result<Option<String>> {
     let scope = Header::read("the server's extract".as_ref(), &page[..])?.scope;
     let text = match options.witnessed.fetch(client, scope.since_ms, scope.until_ms).await {
-        Err(error) if options.witnessed.anchor_log.is_none() => {
+        Err(error) if !options.witnessed.is_required() => {
             eprintln!("cretoai: warning: no witnessed anchors were saved: {error:#}");
             None
         }

@@ -1,6 +1,7 @@
 //! `cretoai`: submits payloads to a ledger, reads them, follows its decisions, and verifies
 //! receipts. It speaks to port 8080 of a gateway, of a node, or of a Service before several nodes.
 
+mod audit;
 mod bench;
 mod connection;
 mod epochs;
@@ -172,6 +173,15 @@ enum Verb {
   cretoai monitor --genesis genesis --file chain.anchors
   cretoai monitor --genesis genesis --once")]
     Monitor(monitor::Options),
+    /// Audits a period: the auditor's directory and monitor, the owner's bundle, and the check.
+    #[command(
+        subcommand,
+        after_help = "Examples:
+  cretoai audit init march --genesis genesis --topic audit --since 2026-03-01 --until 2026-04-01
+  cretoai audit watch march
+  cretoai audit check march audit.zip"
+    )]
+    Audit(audit::Command),
     /// Prints the status of one node, its quorum and its disk.
     Status,
     /// Submits payloads at a constant rate, and prints how soon they are final.
@@ -240,6 +250,10 @@ async fn run(arguments: &Arguments) -> Result<()> {
         Verb::Monitor(options) => {
             let client = arguments.connection.client(arguments.home().as_deref())?;
             return monitor::run(&client, options, json).await;
+        }
+        Verb::Audit(command) => {
+            return audit::run(command, &arguments.connection, arguments.home().as_deref(), json)
+                .await;
         }
         Verb::Completion { shell } => {
             let mut script: Vec<u8> = Vec::new();
@@ -338,7 +352,7 @@ async fn run(arguments: &Arguments) -> Result<()> {
         }
         Verb::Status => status::run(&client, json).await?,
         Verb::Bench(load) => bench::run(&client, load, VALID, json).await?,
-        Verb::Verify(_) | Verb::Monitor(_) | Verb::Completion { .. } => {}
+        Verb::Verify(_) | Verb::Monitor(_) | Verb::Audit(_) | Verb::Completion { .. } => {}
     }
     Ok(())
 }

@@ -3,6 +3,7 @@
 //! A server that is unreachable, behind or pruned is no conflict. A server can hide a fork from the
 //! monitor, but not from `verify --anchors`, which recomputes every chain hash.
 
+mod clocks;
 mod file;
 mod metrics;
 
@@ -33,15 +34,25 @@ const POLL_TIMEOUT: Duration = Duration::from_secs(120);
 pub(crate) struct Options {
     /// The file to append to. Keep it where the ledger's owner cannot write.
     #[arg(long, visible_alias = "anchors", default_value = "chain.anchors")]
-    file: PathBuf,
+    pub(crate) file: PathBuf,
     /// The genesis of the chain, or of one that it was restored from. The default is the chain of
     /// the file's first anchor.
     #[arg(long, value_name = "FILE")]
-    genesis: Option<PathBuf>,
+    pub(crate) genesis: Option<PathBuf>,
     /// A trusted epoch of that chain and the hash of its validators, which the server must prove.
     #[arg(long, value_name = "EPOCH:HASH")]
-    pin: Option<EpochPin>,
-    /// Takes one anchor and exits, as for cron: with 1 on a conflict, and 3 if there is no anchor.
+    pub(crate) pin: Option<EpochPin>,
+    /// Warns of a record that appears later than this after its date.
+    #[arg(long, default_value = "15m", value_name = "DURATION", value_parser = parse_duration)]
+    pub(crate) max_delay: Duration,
+    #[command(flatten)]
+    pub(crate) polling: Polling,
+}
+
+#[derive(clap::Args, Clone)]
+pub(crate) struct Polling {
+    /// Takes one anchor and exits, as for cron: with 1 on a conflict, and 3 if there is no anchor
+    /// or a clock is off.
     #[arg(long, conflicts_with_all = ["interval", "metrics"])]
     once: bool,
     /// The time between anchors.
@@ -136,29 +147,45 @@ impl Monitor<'_> {
 }
 
 pub(crate) async fn run(client: &Client, options: &Options, json: bool) -> Result<()> {
-    ensure!(!options.interval.is_zero(), "--interval must be longer than 0");
+    let Polling { once, interval, metrics: address } = options.polling;
+    ensure!(!interval.is_zero(), "--interval must be longer than 0");
+    let delay_ms = options.max_delay.as_millis().try_into()?;
+    if !once && interval >= options.max_delay {
+        eprintln!(
+            "cretoai: warning: --interval is not below the maximum delay, so gaps will result"
+        );
+    }
     let genesis = options.genesis.as_deref().map(read_genesis).transpose()?;
     let mut file = AnchorFile::open(&options.file)?;
     let root = genesis.map(|it| it.chain_id()).or(file.first_chain);
     let mut monitor = Monitor { client, pin: options.pin, root, trust: None };
     let metrics = Arc::new(Metrics::default());
     file.last.iter().for_each(|last| metrics.anchored(last));
-    if let Some(address) = options.metrics {
+    if let Some(address) = address {
         Arc::clone(&metrics).serve(address).await?;
     }
     loop {
         let poll = timeout(POLL_TIMEOUT, monitor.poll(file.last.map(|it| it.anchor))).await;
         match poll.unwrap_or_else(|_| Err(anyhow!("the server is too slow"))) {
             Ok(Poll::Anchored(anchor, proof)) => {
-                metrics.anchored(&file.append(anchor, unix_ms(), proof.as_ref())?);
+                let (previous, line) = (file.last, file.append(anchor, unix_ms(), proof.as_ref())?);
+                metrics.anchored(&line);
                 print(describe(anchor, "anchored", json).as_bytes())?;
+                if let Some(why) = clocks::doubt(previous, line, delay_ms) {
+                    let error = anyhow!(why).context(Incomplete("this anchor may leave a gap"));
+                    if once {
+                        return Err(error);
+                    }
+                    metrics.doubted();
+                    eprintln!("cretoai: warning: {error:#}");
+                }
             }
             Ok(Poll::Conflict(why, proof)) => {
                 let why = format!("conflict: {why}");
                 let kept = file.keep_conflict(proof.as_ref()).with_context(|| why.clone())?;
                 bail!("{why}; the proofs are in {}", kept.display());
             }
-            Err(error) if options.once => {
+            Err(error) if once => {
                 return Err(error.context(Incomplete("no anchor was taken")));
             }
             Err(error) => {
@@ -167,10 +194,10 @@ pub(crate) async fn run(client: &Client, options: &Options, json: bool) -> Resul
                 eprintln!("cretoai: warning: no anchor was taken: {error:#}");
             }
         }
-        if options.once {
+        if once {
             return Ok(());
         }
-        sleep(options.interval).await;
+        sleep(interval).await;
     }
 }
 

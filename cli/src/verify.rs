@@ -35,16 +35,19 @@ pub(crate) struct Options {
 }
 
 pub(crate) fn run(options: &Options, home: Option<&Path>, json: bool) -> Result<()> {
-    let result = verify(options, home, json);
-    if let Err(error) = &result
-        && let Some(FileError::Invalid { error: Error::Conflict(why), .. }) = error.downcast_ref()
+    let entries = options.export.entries.as_deref();
+    verify(options, home, json).inspect_err(|error| report_conflict(error, json, entries))
+}
+
+/// With `-o json`, a conflict is a verdict on standard output too.
+pub(crate) fn report_conflict(error: &anyhow::Error, json: bool, entries: Option<&Path>) {
+    if let Some(FileError::Invalid { error: Error::Conflict(why), .. }) = error.downcast_ref()
         && json
     {
         let text = format!("{}\n", json!({"verdict": "conflict", "error": why}));
         // The failure counts even if nobody reads the output.
-        drop(extract::report(&text, options.export.entries.as_deref()));
+        drop(extract::report(&text, entries));
     }
-    result
 }
 
 fn verify(options: &Options, home: Option<&Path>, json: bool) -> Result<()> {
@@ -53,6 +56,8 @@ fn verify(options: &Options, home: Option<&Path>, json: bool) -> Result<()> {
         return export.run((receipt.as_path(), reader), genesis, checks, flags, home, json);
     }
     let genesis = read_genesis(genesis)?;
+    let has_scope = flags.topic.is_some() || flags.since.or(flags.until).is_some();
+    ensure!(!has_scope, "--topic, --since and --until need an extract");
     let has_anchors = !flags.anchors.is_empty() || flags.policy.is_some();
     if receipt.is_file() && read_file(receipt)?.starts_with(RECORD_MAGIC) {
         let has_flags = has_anchors

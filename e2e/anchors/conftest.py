@@ -132,9 +132,9 @@ class Lab:
         command = "cretoai-backup", "archive", "--anchor-interval=1s", *flags, *more
         self.spawn(name, *command, CRETO_ANCHOR_KEY=sha256(b"log").hexdigest())
 
-    def start_monitor(self) -> None:
+    def start_monitor(self, *more: str) -> None:
         flags = f"--server={GATEWAY}", "--token=monitor", f"--metrics={HOST}:8003", "--home=monitor"
-        self.spawn("monitor", "cretoai", "monitor", "--interval=500ms", *flags)
+        self.spawn("monitor", "cretoai", "monitor", "--interval=500ms", *flags, *more)
 
     def observe(self) -> None:
         self.start_archiver()

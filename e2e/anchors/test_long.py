@@ -1,5 +1,6 @@
 """Histories that need real time to pass, and further programs. `make witnesses` runs them."""
 
+import json
 import os
 import random
 import shutil
@@ -52,8 +53,26 @@ def test_backdating_is_late(lab):
     assert lab.verdicts(since, f"{DELAY}s") == ["late"] * 2
 
 
+def test_clock_that_dates_entries_before_the_period_is_late(lab):
+    lab.init()
+    lab.start(**shifted(-3600))
+    lab.start_witnesses()
+    lab.start_archiver()
+    lab.start_monitor(f"--max-delay={DELAY}s")
+    lab.await_anchors(lab.log("before the period"))
+    since = now()
+    time.sleep(DELAY + 2)
+    lab.await_anchors(lab.log("exported"))
+    lab.stop()
+    lab.start()
+    assert lab.verdicts(since, f"{DELAY}s") == ["late"] * 2
+    assert "after its date" in Path("monitor.log").read_text()
+
+
 def test_restore_to_an_earlier_time_is_lost_and_only_a_takeover_continues_the_log(lab):
     since, old = begin(lab), lab.chain_id
+    init = "cretoai", "audit", "init", "own", "--genesis=chain/genesis", "--policy=policy"
+    lab.run(*init, "--topic=audit", f"--since={since}")
     lab.await_anchors(lab.log("login"))
     point = now()
     lab.await_anchors(lab.log("exported"))
@@ -73,6 +92,11 @@ def test_restore_to_an_earlier_time_is_lost_and_only_a_takeover_continues_the_lo
     assert lab.verdicts(since) == ["lost"] * 2
     assert [it["entries"] for it in lab.reports] == [2, 2]
     assert "warning: lost" in Path("monitor.log").read_text()
+    flags = f"--server={GATEWAY}", "--token=extract", f"--since={since}", f"--until={now()}"
+    lab.run("cretoai", "audit", "bundle", "--topic=audit", *flags)
+    checked = lab.attempt("cretoai", "-ojson", "audit", "check", "own", "audit.zip")
+    report = json.loads(checked.stdout)
+    assert report["verdict"] == "lost" and report["topics"][0]["cutRecords"] > 0
 
     lab.copy_volumes("original", "chain")
     assert lab.running["monitor"].wait(60) == 1, "a return to the older chain is a conflict"

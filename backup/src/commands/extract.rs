@@ -24,7 +24,7 @@ pub struct Arguments {
     /// The end of the period, exclusive. The default is the end of the backup.
     #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
     until: Option<u64>,
-    /// How far the records reach past --until. To verify with anchors, use 6m or more.
+    /// How far the records reach past --until. To verify with anchors, use 21m or more.
     #[arg(long, value_name = "DURATION", default_value = "0s")]
     margin: jiff::SignedDuration,
     /// The file to write. It is not encrypted, even if the backup is.

@@ -14,7 +14,7 @@ use cretoai_intake::FieldRule;
 use cretoai_verify::{
     Restored,
     audit::Audit,
-    extract::{EXTRACT_MAGIC, Summary},
+    extract::{EXTRACT_MAGIC, Extracted, Summary},
     read_genesis,
 };
 use serde_json::json;
@@ -92,6 +92,8 @@ impl Export {
         let mut scan = evidence.scan(checks, (path, reader), &genesis, |payload| {
             rows.as_mut().map_or(Ok(()), |rows| rows.add(payload))
         })?;
+        let scoped = scan.check_scope(flags.topic.as_ref(), flags.since, flags.until);
+        scoped.map_err(|error| error.of(path))?;
         let fragments = rows.as_mut().map_or(Ok(0), Rows::finish)?;
         let warning = rows.as_ref().and_then(Rows::warning);
         let own = scan.summary.report.verified.clone();
@@ -131,8 +133,25 @@ impl Export {
     }
 }
 
+/// Runs an audit, and writes its entries as CSV for spreadsheets if it succeeds.
+pub(crate) fn with_entries(
+    file: Option<&Path>,
+    audit: impl FnOnce(&mut dyn FnMut(Extracted) -> io::Result<()>) -> Result<Audit>,
+) -> Result<Audit> {
+    let Some(file) = file else { return audit(&mut |_| Ok(())) };
+    let mut spool = Spool::new(file)?;
+    let mut rows = Rows::new(&mut spool, Format::CsvExcel, None)?;
+    let audit = audit(&mut |payload| rows.add(payload))?;
+    rows.finish()?;
+    if let Some(warning) = rows.warning() {
+        eprintln!("cretoai: warning: {}: {warning}", file.display());
+    }
+    spool.commit()?;
+    Ok(audit)
+}
+
 /// The summary as JSON, with the field names of the JavaScript client.
-pub(super) fn statement(audit: &Audit) -> serde_json::Value {
+pub(crate) fn statement(audit: &Audit) -> serde_json::Value {
     let Summary { scope, payloads, first, last_time_ms, report } = &audit.scan.summary;
     let (verified, receipt) = (&report.verified, report.verified.receipt());
     let mut statement = json!({

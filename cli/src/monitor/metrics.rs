@@ -35,6 +35,7 @@ pub(super) struct Metrics {
     seen: AtomicU64,
     sequence: AtomicU64,
     failures: AtomicU64,
+    clock_warnings: AtomicU64,
 }
 
 impl Metrics {
@@ -47,6 +48,10 @@ impl Metrics {
         self.failures.fetch_add(1, Relaxed);
     }
 
+    pub(super) fn doubted(&self) {
+        self.clock_warnings.fetch_add(1, Relaxed);
+    }
+
     fn response(&self) -> Response<Full<Bytes>> {
         let metrics = [
             (
@@ -57,6 +62,12 @@ impl Metrics {
             ),
             ("sequence", "gauge", "The sequence of the last anchor.", &self.sequence),
             ("failures_total", "counter", "Polls that gave no anchor.", &self.failures),
+            (
+                "clock_warnings_total",
+                "counter",
+                "Anchors whose date disagreed with the monitor's clock.",
+                &self.clock_warnings,
+            ),
         ];
         let text = metrics.map(|(name, kind, help, value)| {
             let (name, value) = (format!("creto_monitor_{name}"), value.load(Relaxed));

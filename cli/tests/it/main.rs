@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod audits;
+mod bundles;
 mod connection;
 mod extracts;
 mod output;

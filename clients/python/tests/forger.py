@@ -1,9 +1,11 @@
 """What the owner of all keys can sign: any history, and any log of anchors."""
 
+import io
 from base64 import b64encode
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from copy import copy
 from hashlib import sha256
+from zipfile import ZIP_DEFLATED, ZipFile, ZipInfo
 
 from builder import KEY, VALID_UNTIL, Chain, End, blob, number, option, vector
 from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
@@ -35,6 +37,24 @@ class Fork(Ledger):
         fork.records = [*self.records, record]
         return fork
 
+    def idle(self, minute: float) -> "Fork":
+        """Adds a record without payloads, which no observer anchors."""
+        fork = self.add(minute)
+        fork.records[-1].payloads = []
+        return fork
+
+    def without_last(self) -> "Fork":
+        fork = copy(self)
+        fork.records = self.records[:-1]
+        return fork
+
+    def newest(self) -> Anchor:
+        """What an observer anchors: the newest record with a payload, or else the genesis."""
+        for record in reversed(self.records):
+            if record.payloads:
+                return self.chain.id, record.sequence, self.chain_hash(record), record.time_ms
+        return self.chain.id, self.older.records[-1].sequence if self.older else 0, self.chain.id, 0
+
     def rotate(self, like: "Fork | None" = None) -> "Fork":
         fork, last = copy(self), self.records[-1]
         end = End(last.sequence, [0], [0, 1], self.chain_hash(last))
@@ -63,20 +83,23 @@ class Fork(Ledger):
         head = b"creto proof\1" + KEY + number(VALID_UNTIL)
         return head + option(last.proposal) + self.receipt(last)
 
-    def frames(self, since: int, until: int, first: int) -> Iterator[bytes]:
+    def frames(self, since: int, until: int, first: int, wanted: str) -> Iterator[bytes]:
         if self.older:
-            yield from self.older.frames(since, until, first)
+            yield from self.older.frames(since, until, first, wanted)
         for record in (it for it in self.records if it.sequence >= first):
             count = number(len(record.payloads), 4)
             yield number(record.epoch) + record.proposal + record.vertices + count
             for leaf, (topic, data, _) in zip(self.leaves(record), record.payloads, strict=True):
-                is_selected = topic == "audit" and since <= record.time_ms < until
+                is_selected = topic == wanted and since <= record.time_ms < until
                 yield leaf + option(KEY + number(VALID_UNTIL) + blob(data) if is_selected else None)
 
-    def file(self, since: float = 10, until: float | None = 60, first: int = 1) -> bytes:
+    def file(
+        self, since: float = 10, until: float | None = 60, first: int = 1, topic: str = "audit"
+    ) -> bytes:
         end = None if until is None else at(until)
-        head = [scope("audit", at(since), end), self.receipt(self.records[-1])]
-        return join([*head, vector(self.geneses()), *self.frames(at(since), end or 2**63, first)])
+        head = [scope(topic, at(since), end), self.receipt(self.records[-1])]
+        frames = self.frames(at(since), end or 2**63, first, topic)
+        return join([*head, vector(self.geneses()), *frames])
 
 
 class Signer:
@@ -101,6 +124,13 @@ class Signer:
 
 
 LOG = Signer(ORIGIN, 1)
+
+
+def bundle(members: Mapping[str, bytes], compression: int = ZIP_DEFLATED) -> bytes:
+    with ZipFile(file := io.BytesIO(), "w") as archive:
+        for name, content in members.items():
+            archive.writestr(ZipInfo(name), content, compression)
+    return file.getvalue()
 
 
 def line(anchor: Anchor) -> str:

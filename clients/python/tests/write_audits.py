@@ -43,7 +43,9 @@ def run(case: dict[str, str], *more: str) -> tuple[int, str]:
 
 def case(name: str, code: int, phrase: str, file: str, **flags: str) -> None:
     """`code` is the exit code with `--strict`, and `phrase` is part of the output."""
-    given = {"file": file, "genesis": "chain.genesis"} | {k.strip("_"): v for k, v in flags.items()}
+    given = {"file": file, "genesis": "chain.genesis"} | {
+        flag.strip("_").replace("_", "-"): value for flag, value in flags.items()
+    }
     found, text = run(given, "--strict")
     assert (found, phrase in text) == (code, True), f"{name}: {found} {text}"
     result: dict[str, object] = {"refuses": phrase}
@@ -114,6 +116,10 @@ def histories(base: Fork, true: Fork, steady: Seen) -> None:
     restored = save("restored.extract", new.file())
     genesis = save("restored.genesis", new.chain.genesis)
     both("restore", "lost", restored, early + new.seen(42, 52, 62), genesis=genesis)
+    kept = save("lossless.anchors", monitored(base.seen(2, 12, 22, 32) + new.seen(42, 52, 62)))
+    case("lossless restore", 3, "restore discarded: 0", restored, anchors=kept, genesis=genesis)
+    cut = "restore.anchors"
+    case("lossy restore", 3, "restore discarded: 1", restored, anchors=cut, genesis=genesis)
     abandoned = base.restore(33).add(34).seen(35)
     both("second restore", "lost", restored, early + abandoned + new.seen(42), genesis=genesis)
     both("later restore", "witnessed", honest, steady + true.restore(70).add(71).seen(72))
@@ -134,6 +140,81 @@ def histories(base: Fork, true: Fork, steady: Seen) -> None:
     case("file of a newer chain", 3, "of another chain", honest, with_=restored)
     forged = save("unsigned.receipt", Path(receipt).read_bytes()[:-99] + bytes(99))
     case("forged earlier file", 1, forged, honest, with_=forged)
+
+
+def clocks(chain: Chain, steady: Seen) -> None:
+    """Whatever an observer saw appear in the period counts, whatever its date."""
+    honest, quiet, polls = "honest.extract", Fork(chain).add(1), range(2, 63, 5)
+
+    def watch(*stages: tuple[float, Fork]) -> Seen:
+        return [(t, [fork for since, fork in stages if since <= t][-1].newest()) for t in polls]
+
+    behind = quiet.add(2, event("export"))
+    closed = behind.add(50, event("logout")).add(61)
+    file = save("clock-behind.extract", closed.file(first=2))
+    ending = (50, closed.without_last()), (61, closed)
+    both("clock behind", "late", file, watch((0, quiet), (40, behind), *ending))
+    both("clock behind between polls", "late", file, watch((0, quiet), *ending))
+    both("lag at the start", "witnessed", file, watch((0, quiet), (20, behind), *ending))
+    other = Fork(chain).add(0.5, event("hidden"))
+    both("backdated fork", "late", file, watch((0, behind), (35, other), (40, behind), *ending))
+    ahead = quiet.add(61, event("export"))
+    both(
+        "clock ahead",
+        "unwitnessed",
+        save("ahead.extract", ahead.file()),
+        watch((0, quiet), (55, ahead)),
+    )
+
+    # Observers anchor no empty record, so an extract reaches back to the last one with a payload.
+    idle = quiet.idle(2).idle(3).add(61)
+    seen = watch((0, quiet), (61, idle))
+    for first, verdict in enumerate(("witnessed", "witnessed", "unwitnessed"), 1):
+        both(
+            f"from record {first}", verdict, save(f"{first}.extract", idle.file(first=first)), seen
+        )
+
+    busy = Fork(chain)
+    for minute in range(1, 64):
+        busy = busy.add(minute)
+    slow = [(t - 1.5 * (t < 50), head) for t, head in busy.seen(*polls)]
+    both("slow observer", "witnessed", save("busy.extract", busy.file()), slow)
+    for name, clock in ("ahead", 525_600), ("behind", -525_600):
+        both(
+            f"one poll {name}", "witnessed", honest, [steady[0], (clock, steady[0][1]), *steady[1:]]
+        )
+    minutes = (minute for n in range(2, 12) for minute in (n * n / 2, n * n / 2 + 0.5))
+    patchy = save("patchy.anchors", monitored(busy.seen(*minutes)))
+    case("many gaps", 3, "unwitnessed: 2 more", "busy.extract", anchors=patchy, max_delay="1m")
+
+
+def scopes(true: Fork, steady: Seen) -> None:
+    honest, look_alike = "honest.extract", save("look-alike.extract", true.file(topic="\u0430udit"))
+    case("look-alike", 3, '(spelled "\\u{430}udit")', look_alike)
+    case("other topic", 1, "its topic is", look_alike, topic="audit")
+    period = {"since": "2026-03-01T00:10:00Z", "until": "2026-03-01T01:00:00Z"}
+    case(
+        "expected scope",
+        0,
+        "if you kept",
+        honest,
+        anchors="honest.anchors",
+        topic="audit",
+        **period,
+    )
+    case("other start", 1, "its period starts at", honest, since="2026-03-01")
+    case("other end", 1, "should end at", honest, until="2026-03-02")
+    case("no end", 1, "is open-ended", "open.extract", until=period["until"])
+    case("parting", 1, "parted between", "rolled-back.extract", anchors="honest.anchors")
+
+    old, new = ONE, Signer(ONE.name, 6)
+    early = [(-6, steady[0][1])] * 2 + steady
+    before, after = (witnessed(early, key, start=1).splitlines(True) for key in (old, new))
+    file = policy("new key", "group g any w0 w1\nquorum g", old, new)
+    logged(
+        "new key", 3, "verdict: witnessed", honest, "".join(before[:12] + after[12:]), policy=file
+    )
+    logged("truncated", 1, "cut short", honest, witnessed(steady, ONE)[:-200])
 
 
 def logs(steady: Seen) -> None:
@@ -217,6 +298,10 @@ def main() -> None:
     exported = base.add(30, event("export"))
     true = exported.add(45, event("logout")).add(61)
     case("alone", 3, "nobody outside", save("honest.extract", true.file()))
+    head = true.head(61)
+    certificate = b"\1" + vector([]) + b"\1" + chain.checkpoint(0, head[1], head[2], [0])
+    record = save("head.record", b"creto record\1" + true.header() + certificate + vector([]))
+    save("head.txt", run({"file": record, "genesis": "chain.genesis"})[1])
     proof = save("event.proof", exported.proof())
     save("event.envelope", event("export"))
     case("event", 0, "given event", proof, data=save("event.txt", "export"), epochs="first.epochs")
@@ -226,6 +311,8 @@ def main() -> None:
     case("other envelope", 1, "not that of payload", swapped, data="other.txt")
     steady = true.seen(*range(2, 63, 10))
     histories(base, true, steady)
+    clocks(chain, steady)
+    scopes(true, steady)
     logs(steady)
     dates(base)
 

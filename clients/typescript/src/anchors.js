@@ -5,10 +5,12 @@
  */
 
 import { sha256 } from "@noble/hashes/sha2.js";
-import { concatBytes, hexToBytes, utf8ToBytes } from "@noble/hashes/utils.js";
+import { bytesToHex, concatBytes, hexToBytes, utf8ToBytes } from "@noble/hashes/utils.js";
 import { quoted, refuse, u64 } from "./encoding.js";
+import { chunks } from "./extract.js";
 import { textOf } from "./policy.js";
 
+/** @import { Source } from "./extract.js" */
 /** @import { Policy } from "./policy.js" */
 /** @import { Anchor } from "./record.js" */
 
@@ -21,8 +23,15 @@ import { textOf } from "./policy.js";
  *   leaves, and when it had seen exactly those.
  * @property {boolean} isFromStart Whether no leaf precedes the first one.
  * @property {Policy} [policy] A monitor's file has none.
+ * @property {string} sha256 The hash of the file.
  */
+/** @typedef {(nth: number, line: string, isTorn: boolean) => void} LineReader */
 
+const MAX_LINE = 16 << 10;
+// 28 years at one a minute.
+const MAX_LEAVES = 15_000_000;
+const MAX_UTF16 = 256 << 20;
+const SPACES = [0x20, 0x09, 0x0d, 0x0c];
 const ANCHOR = /^([0-9a-f]{64}) ([0-9]{1,15}) ([0-9]{1,15}) ([0-9a-f]{64})$/;
 const START = /^([^ ]*) ([0-9]{1,15})((?: [0-9a-fA-F]{64})*)$/;
 
@@ -52,34 +61,52 @@ function fold(peaks) {
 const peaksOf = (size) => size.toString(2).replaceAll("0", "").length;
 
 /** @param {number} line */
-const damaged = (line) => refuse(`line ${line} is damaged, or an anchor before it was removed`);
+const damaged = (line, isTorn = false) =>
+  refuse(
+    isTorn
+      ? "it is cut short; copy or download it again"
+      : `line ${line} is damaged, or an anchor before it was removed`,
+  );
 
 /**
- * @param {string[]} lines
- * @param {boolean} mayBeTorn
- * @returns {Anchors}
+ * @param {Anchors} file
+ * @param {Anchor} anchor
  */
-function monitored(lines, mayBeTorn) {
-  const leaves = [];
-  const seen = [];
-  for (const [nth, line] of lines.entries()) {
-    const [, index, time, rest = ""] = /^([0-9]{1,15}) ([0-9]{1,15}) (.*)$/.exec(line) ?? [];
-    const anchor = parseAnchor(rest);
-    if (anchor && Number(index) === nth) {
-      seen.push({ count: leaves.push(anchor), seenMs: Number(time) });
-    } else if (anchor || !mayBeTorn || nth + 1 < lines.length) {
-      damaged(nth + 2);
-    }
-  }
-  return { leaves, sightings: [seen], isFromStart: true };
+function add({ leaves }, anchor) {
+  if (leaves.length >= MAX_LEAVES) refuse(`it has more than ${MAX_LEAVES} anchors`);
+  const last = leaves.at(-1);
+  // A quiet chain repeats its head, so equal leaves share one object.
+  const isRepeated =
+    last?.chainHash === anchor.chainHash &&
+    last.chainId === anchor.chainId &&
+    last.sequence === anchor.sequence &&
+    last.timeMs === anchor.timeMs;
+  return leaves.push(isRepeated ? last : anchor);
 }
 
 /**
- * @param {string[]} lines
- * @param {Policy} policy
- * @returns {Anchors}
+ * @param {Anchors} file
+ * @returns {LineReader}
  */
-function witnessed([start = "", ...lines], policy) {
+function monitored(file) {
+  return (nth, line, isTorn) => {
+    const [, index, time, rest = ""] = /^([0-9]{1,15}) ([0-9]{1,15}) (.*)$/.exec(line) ?? [];
+    const anchor = parseAnchor(rest);
+    if (anchor && Number(index) === file.leaves.length) {
+      file.sightings[0]?.push({ count: add(file, anchor), seenMs: Number(time) });
+    } else if (anchor || !isTorn) {
+      damaged(nth);
+    }
+  };
+}
+
+/**
+ * @param {Anchors} file Its last sightings become those of the log's own key.
+ * @param {string} start
+ * @param {Policy} policy
+ * @returns {LineReader}
+ */
+function witnessed(file, start, policy) {
   const [, origin = "", first, hashes = ""] = START.exec(start) ?? damaged(2);
   if (origin !== policy.log.name) {
     refuse(`its origin is ${quoted(origin)}, not the policy's ${quoted(policy.log.name)}`);
@@ -89,40 +116,102 @@ function witnessed([start = "", ...lines], policy) {
   let size = Number(first);
   if (peaksOf(size) !== peaks.length) damaged(2);
   const keys = [...policy.witnesses, policy.log];
-  /** @type {Anchors} */
-  const file = { leaves: [], sightings: keys.map(() => []), isFromStart: size === 0, policy };
-  for (const [nth, line] of lines.entries()) {
-    const anchor = parseAnchor(line);
-    if (anchor) {
-      file.leaves.push(anchor);
+  [file.sightings, file.isFromStart] = [keys.map(() => []), size === 0];
+  return (nth, line, isTorn) => {
+    if (!line.startsWith("— ")) {
+      const anchor = parseAnchor(line) ?? damaged(nth, isTorn);
+      add(file, anchor);
       size += 1;
       peaks.push(fold([...peaks.splice(peaksOf(size) - 1), leafHash(anchor)]));
-      continue;
+      return;
     }
-    if (file.leaves.length === 0 || !line.startsWith("— ")) damaged(nth + 3);
+    if (file.leaves.length === 0) damaged(nth, isTorn);
     for (const [who, key] of keys.entries()) {
       const signature = key.signature(line);
       if (!signature) continue;
-      const seenMs = key.verify({ origin, size, root: fold(peaks) }, signature) ?? damaged(nth + 3);
-      file.sightings[who]?.push({ count: file.leaves.length, seenMs });
+      const checkpoint = { origin, size, root: fold(peaks) };
+      const seenMs = key.verify(checkpoint, signature) ?? damaged(nth, isTorn);
+      if ((file.sightings[who]?.push({ count: file.leaves.length, seenMs }) ?? 0) > MAX_LEAVES) {
+        refuse(`it has more than ${MAX_LEAVES} signatures of one key`);
+      }
     }
-  }
-  if (file.sightings.pop()?.at(-1)?.count !== file.leaves.length) {
-    refuse("the policy's log did not sign its last anchor");
-  }
-  return file;
+  };
 }
 
 /**
- * Reads either file, and verifies the signatures of a witnessed one.
+ * Passes each line to `read`, and returns the file's SHA-256. Blank lines may only end the file.
  *
- * @param {Uint8Array | string} file
- * @param {Policy} [policy]
+ * @param {Source} source
+ * @param {LineReader} read
+ * @param {(bytes: number) => unknown} [onRead]
  */
-export function decodeAnchors(file, policy) {
-  const text = textOf(file);
-  const [header, ...lines] = text.trimEnd().split("\n").map((line) => line.trimEnd());
-  if (header === "creto anchors v1") return monitored(lines, !text.endsWith("\n"));
-  if (header !== "creto witnessed anchors v1") refuse("it is not a file of anchors");
-  return witnessed(lines, policy ?? refuse("witnessed anchors need a policy"));
+async function readLines(source, read, onRead) {
+  const [digest, decoder] = [sha256.create(), new TextDecoder("utf-8", { ignoreBOM: true })];
+  let [nth, blank, size] = [0, 0, 0];
+  /** @type {Uint8Array} */
+  let rest = new Uint8Array(0);
+  /** @type {Uint8Array[] | undefined} */
+  let utf16;
+  /** @type {(bytes: Uint8Array, isTorn: boolean) => void} */
+  const take = (bytes, isTorn) => {
+    let end = bytes.length;
+    while (SPACES.includes(bytes[end - 1] ?? 0)) end -= 1;
+    nth += 1;
+    if (nth > 1 && (bytes.length + 1 >= MAX_LINE || (end && blank))) damaged(blank || nth);
+    // Each line is decoded by itself, or its substrings would keep the whole chunk alive.
+    if (nth === 1) read(nth, textOf(bytes.subarray(0, end)), isTorn);
+    else if (end) read(nth, decoder.decode(bytes.subarray(0, end)), isTorn);
+    else blank ||= nth;
+  };
+  const split = (/** @type {Uint8Array} */ chunk) => {
+    rest = rest.length > 0 ? concatBytes(rest, chunk) : chunk;
+    for (let end = rest.indexOf(10); end >= 0; end = rest.indexOf(10)) {
+      take(rest.subarray(0, end), false);
+      rest = rest.subarray(end + 1);
+    }
+    if (rest.length >= MAX_LINE) take(rest, false);
+  };
+  for await (const chunk of chunks(source)) {
+    if (size === 0 && (chunk[0] ?? 0) >= 0xfe) utf16 = [];
+    size += chunk.length;
+    digest.update(chunk);
+    onRead?.(chunk.length);
+    if (!utf16) split(chunk);
+    else if (size <= MAX_UTF16) utf16.push(chunk);
+    else refuse("it is too large for UTF-16; save it as UTF-8");
+  }
+  if (utf16) split(utf8ToBytes(textOf(concatBytes(...utf16))));
+  if (rest.length > 0 || nth === 0) take(rest, true);
+  return bytesToHex(digest.digest());
+}
+
+/**
+ * Reads either file line by line, and verifies the signatures of a witnessed one.
+ *
+ * @param {Source | string} source
+ * @param {Policy} [policy]
+ * @param {(bytes: number) => unknown} [onRead]
+ */
+export async function readAnchors(source, policy, onRead) {
+  /** @type {Anchors} */
+  const file = { leaves: [], sightings: [[]], isFromStart: true, sha256: "" };
+  /** @type {LineReader} */
+  let read = (_, header) => {
+    if (header === "creto anchors v1") {
+      read = monitored(file);
+      return;
+    }
+    if (header !== "creto witnessed anchors v1") refuse("it is not a file of anchors");
+    const trusted = policy ?? refuse("witnessed anchors need a policy");
+    file.policy = trusted;
+    read = (_, start) => {
+      read = witnessed(file, start, trusted);
+    };
+  };
+  const bytes = typeof source === "string" ? utf8ToBytes(source) : source;
+  file.sha256 = await readLines(bytes, (...line) => read(...line), onRead);
+  if (file.policy && file.sightings.pop()?.at(-1)?.count !== file.leaves.length) {
+    refuse("the policy's log did not sign its last anchor; it may be cut short");
+  }
+  return file;
 }

@@ -4,28 +4,38 @@
  * @module
  */
 
-import { decodeAnchors } from "./anchors.js";
+import { readAnchors } from "./anchors.js";
 import { only } from "./arguments.js";
-import { CLOCK_SKEW_MS, Coverage, normalize } from "./coverage.js";
+import { KINDS, findGaps, normalize, share } from "./coverage.js";
 import { asBytes, quoted, refuse, rethrowAs } from "./encoding.js";
 import { compare, scanReceipt, sequencesIn } from "./evidence.js";
 import { openEndWarnings } from "./extract.js";
 import { Policy } from "./policy.js";
 import { date, verifiedGenesis } from "./receipt.js";
 import { scanExtract } from "./scan.js";
+import { CLOCK_SKEW_MS, Comparison } from "./sightings.js";
 
+/** @import { Anchors } from "./anchors.js" */
 /** @import { Gap } from "./coverage.js" */
 /** @import { Entry } from "./envelope.js" */
 /** @import { Evidence } from "./evidence.js" */
 /** @import { Extract, Source } from "./extract.js" */
 /** @import { Restore } from "./record.js" */
+/** @import { Scan, TestEvent } from "./scan.js" */
 
 const EVIDENCE = ["pin", "epochs", "earlier", "restored", "nowMs"];
 
 /**
- * `anchors` maps names to the contents of anchor files. Witnessed ones need `policy`.
+ * The scope that an extract must have, as far as it is given.
  *
- * @typedef {Evidence & { anchors?: Record<string, Uint8Array | string>,
+ * @typedef {{ topic?: string, sinceMs?: number, untilMs?: number }} Expected
+ */
+
+/**
+ * `anchors` maps names to anchor files. Witnessed ones need `policy`. Unsigned ones count only if
+ * you kept them yourself.
+ *
+ * @typedef {Evidence & Expected & { anchors?: Record<string, Source | string>,
  *   policy?: Uint8Array | string, maxDelayMs?: number,
  *   onEntry?: (entry: Entry) => unknown }} AuditOptions
  */
@@ -35,7 +45,8 @@ const EVIDENCE = ["pin", "epochs", "earlier", "restored", "nowMs"];
  *
  * @typedef {object} Audit
  * @property {Extract} extract What the file proves by itself.
- * @property {"witnessed" | "unanchored" | Gap["kind"]} verdict With gaps, the gravest kind.
+ * @property {"witnessed" | "unanchored" | "missing" | Gap["kind"]} verdict With gaps, the gravest
+ *   kind. Only the audit of a bundle has test events, which can be `missing`.
  * @property {boolean} isComplete Whether `--strict` passes.
  * @property {string} chainName
  * @property {number} createdMs
@@ -47,6 +58,17 @@ const EVIDENCE = ["pin", "epochs", "earlier", "restored", "nowMs"];
  * @property {{ name: string, entries: number, silentFromMs: number, silentToMs: number }[]} senders
  * @property {Restore[]} restores
  * @property {Gap[]} gaps The intervals for which the anchors do not vouch.
+ * @property {number} periodMs
+ * @property {number} witnessedMs
+ * @property {number} witnessedEntries A lower bound: the entries between two anchors count only if
+ *   none is in a gap.
+ * @property {number} withheldEntries
+ * @property {number} cutRecords How many anchored records restores discarded.
+ * @property {number} idleFromMs The start of the longest interval without a payload of any topic.
+ * @property {number} idleToMs
+ * @property {TestEvent[]} missingTestEvents
+ * @property {string[]} witnesses
+ * @property {{ name: string, sha256: string }[]} files The hashes of the inputs.
  * @property {string[]} notes
  * @property {string[]} warnings
  * @property {string} report All lines that `cretoai verify` prints.
@@ -60,31 +82,108 @@ const REASONS = {
 const OUTSIDERS = new Map([
   ["unanchored", "nobody outside vouches for this history"],
   ["witnessed", "outside observers vouch for this history"],
+  ["missing", "it lacks a test event of the auditor"],
 ]);
+// The report lists this many gaps of each kind.
+const LISTED_GAPS = 5;
+const UNITS = Object.entries({ d: 86_400_000, h: 3_600_000, min: 60_000, s: 1000 });
 
 const at = (/** @type {number} */ timeMs) => date(BigInt(timeMs));
 const count = (/** @type {number} */ n) => (n === 1 ? "1 entry" : `${n} entries`);
+const length = (/** @type {Gap} */ gap) => gap.toMs - gap.fromMs;
+
+/**
+ * A duration, rounded down to its largest unit that leaves at least 2.
+ *
+ * @param {number} ms
+ */
+function span(ms) {
+  const [unit, size] = UNITS.find(([, size]) => ms >= 2 * size) ?? ["ms", 1];
+  return `${Math.floor(ms / size)} ${unit}`;
+}
+
+/**
+ * A topic in quotes. One that is not ASCII may be a look-alike, so its escapes follow.
+ *
+ * @param {string} topic
+ */
+function spelled(topic) {
+  const text = quoted(topic);
+  const escape = (/** @type {string} */ char) => `\\u{${char.codePointAt(0)?.toString(16)}}`;
+  const escaped = text.replace(/[^\0-\x7f]/gu, escape);
+  return escaped === text ? text : `${text} (spelled ${escaped})`;
+}
+
+/**
+ * @param {Extract} extract
+ * @param {Expected} expected
+ */
+export function checkScope(extract, { topic, sinceMs, untilMs }) {
+  if (topic !== undefined && topic !== extract.topic) {
+    refuse(`its topic is ${spelled(extract.topic)}, not ${spelled(topic)}`);
+  }
+  if (sinceMs !== undefined && sinceMs !== extract.sinceMs) {
+    refuse(`its period starts at ${at(extract.sinceMs)}, not at ${at(sinceMs)}`);
+  }
+  if (untilMs !== undefined && untilMs !== extract.untilMs) {
+    const end = extract.untilMs;
+    const found = end === undefined ? "is open-ended" : `ends at ${at(end)}`;
+    refuse(`its period ${found}, and should end at ${at(untilMs)}`);
+  }
+}
 
 /** @param {Omit<Audit, "report">} audit */
-function describe(audit) {
-  const { extract, verdict, gaps } = audit;
+function* describeCoverage(audit) {
+  const share = (BigInt(audit.witnessedMs) * 10_000n) / BigInt(Math.max(audit.periodMs, 1));
+  const percent = `${share / 100n}.${`${share % 100n}`.padStart(2, "0")}%`;
+  const entries = `${audit.witnessedEntries} of ${count(audit.entries)}`;
+  yield `coverage: ${percent} of the time, and ${entries}`;
+  for (const kind of KINDS) {
+    const own = audit.gaps.filter((gap) => gap.kind === kind).sort((a, b) => length(b) - length(a));
+    for (const gap of own.splice(0, LISTED_GAPS)) {
+      const interval = `from ${at(gap.fromMs)} to ${at(gap.toMs)} (${span(length(gap))})`;
+      yield `${kind}: ${interval}, ${REASONS[kind]}`;
+    }
+    const rest = own.reduce((sum, gap) => sum + length(gap), 0);
+    if (own.length > 0) yield `${kind}: ${own.length} more, of ${span(rest)} in all`;
+  }
+  if (audit.restores.length > 0 || audit.cutRecords) {
+    yield `anchored records that a restore discarded: ${audit.cutRecords}`;
+  }
+}
+
+/**
+ * @param {Omit<Audit, "report">} audit
+ * @param {{ isAnchored: boolean, hasUnsigned: boolean }} sources
+ */
+function describe(audit, { isAnchored, hasUnsigned }) {
+  const { extract, verdict, idleFromMs, idleToMs, withheldEntries } = audit;
   const restored = audit.restores.length > 0 ? ", but a restore may have discarded more" : "";
-  const partly = "outside observers do not vouch for all of this history";
+  let outside = OUTSIDERS.get(verdict) ?? "outside observers do not vouch for all of this history";
+  if (verdict === "witnessed" && hasUnsigned) {
+    outside += ", if you kept the unsigned anchors yourself";
+  }
   return [
     `Ledger ${quoted(audit.chainName)} holds ${count(audit.entries)} of topic ` +
-      `${quoted(extract.topic)} in this period${restored}; ${OUTSIDERS.get(verdict) ?? partly}.`,
+      `${spelled(extract.topic)} in this period${restored}; ${outside}.`,
     `verdict: ${verdict}`,
-    ...gaps.map((it) => `${it.kind}: from ${at(it.fromMs)} to ${at(it.toMs)}, ${REASONS[it.kind]}`),
+    ...audit.missingTestEvents.map(
+      ({ text, timeMs }) => `missing: test event ${quoted(text)} of ${at(timeMs)} is in no entry`,
+    ),
+    ...(isAnchored ? describeCoverage(audit) : []),
     extract.report,
     `the chain was created at ${at(audit.createdMs)}`,
     `record ${extract.firstSequence} has chain hash ${audit.firstChainHash}`,
     `record ${extract.lastSequence} has chain hash ${audit.lastChainHash}`,
+    `the head stood still for at most ${span(idleToMs - idleFromMs)}, from ${at(idleFromMs)}`,
+    ...(withheldEntries ? [`the content of ${count(withheldEntries)} is withheld`] : []),
     ...audit.senders.map(
       ({ name, entries, silentFromMs, silentToMs }) =>
         `sender ${quoted(name)}: ${count(entries)}, longest silence ` +
         `${Math.floor((silentToMs - silentFromMs) / 1000)} s from ${at(silentFromMs)}`,
     ),
     ...audit.notes,
+    ...audit.files.map(({ name, sha256 }) => `SHA-256 of ${name}: ${sha256}`),
     ...audit.warnings.map((warning) => `warning: ${warning}`),
   ].join("\n");
 }
@@ -104,15 +203,13 @@ function* timeWarnings(timeMs, isChecked, nowMs = Date.now()) {
 }
 
 /** @param {AuditOptions} options */
-function readAnchors({ anchors = {}, policy }) {
+async function readFiles({ anchors = {}, policy }) {
   const parsed = policy == null ? undefined : new Policy(policy);
-  const files = Object.entries(anchors).map(([name, file]) => {
-    try {
-      return { name, ...decodeAnchors(file, parsed) };
-    } catch (error) {
-      return rethrowAs(name, error);
-    }
-  });
+  const files = [];
+  for (const [name, source] of Object.entries(anchors)) {
+    const file = await readAnchors(source, parsed).catch((error) => rethrowAs(name, error));
+    files.push({ name, ...file });
+  }
   if (parsed && !files.some((file) => file.policy)) refuse("a policy needs witnessed anchors");
   return files;
 }
@@ -126,44 +223,79 @@ function readAnchors({ anchors = {}, policy }) {
  * @returns {Promise<Audit>} A contradiction rejects with `Conflict`; a gap only sets the verdict.
  */
 export async function auditExtract(extract, genesis, options = {}) {
-  only(options, [...EVIDENCE, "anchors", "policy", "maxDelayMs", "onEntry"]);
+  const expected = ["topic", "sinceMs", "untilMs"];
+  only(options, [...EVIDENCE, ...expected, "anchors", "policy", "maxDelayMs", "onEntry"]);
   const { maxDelayMs = 900_000, nowMs } = options;
   if (!Number.isSafeInteger(maxDelayMs)) throw new TypeError("maxDelayMs must be an integer");
-  const [chain, files] = [verifiedGenesis(genesis), readAnchors(options)];
+  const [chain, files] = [verifiedGenesis(genesis), await readFiles(options)];
   const anchored = files.flatMap((file) => file.leaves.map((leaf) => leaf.sequence));
   const wanted = new Set([chain.opening, ...anchored, ...(await sequencesIn(options))]);
   const scan = await scanExtract(extract, chain, wanted, options);
-  const { notes, warnings } = await compare(scan.history, options);
-  const found = files.flatMap((file) => {
-    const coverage = new Coverage(scan, file.name, file, maxDelayMs);
-    const own = coverage.gaps();
-    const isClassical = JSON.stringify(coverage.gaps(true)) !== JSON.stringify(own);
-    const witnesses = isClassical ? "witnesses whose quorum is not post-quantum" : "witnesses";
-    notes.push(
-      `${file.name} has the anchors of ${file.policy ? witnesses : "a monitor"}; ` +
-        `the maximum delay is ${Math.floor(maxDelayMs / 1000)} s`,
-    );
-    if (file.policy?.hasDisjointQuorums) {
+  checkScope(scan.extract, options);
+  const remarks = await compare(scan.history, options);
+  return judge(scan, files, { ...remarks, maxDelayMs, nowMs, isKept: false });
+}
+
+/**
+ * If the auditor kept the unsigned files, all add up. Otherwise each must cover the period.
+ *
+ * @param {Scan} scan
+ * @param {(Anchors & { name: string })[]} files
+ * @param {{ maxDelayMs: number, nowMs?: number, notes: string[], warnings: string[],
+ *   isKept: boolean }} options
+ * @returns {Audit}
+ */
+export function judge(scan, files, { maxDelayMs, nowMs, notes, warnings, isKept }) {
+  const chain = /** @type {Scan["history"]["chains"][number]} */ (scan.history.chains[0]);
+  const [{ restores }, isAnchored] = [scan.extract, files.length > 0];
+  const compared = files.map((file) => new Comparison(scan, file.name, file, maxDelayMs));
+  for (const file of compared) {
+    const { name, anchors, isPastEnd } = file;
+    const own = (/** @type {boolean} */ onlyPostQuantum) =>
+      JSON.stringify(findGaps(scan, [file], maxDelayMs, onlyPostQuantum));
+    let who = anchors.policy ? "witnesses" : "a monitor";
+    if (anchors.policy && own(true) !== own(false)) who += " whose quorum is not post-quantum";
+    const delay = `the maximum delay is ${Math.floor(maxDelayMs / 1000)} s`;
+    notes.push(`${name} has the anchors of ${who}; ${delay}`);
+    if (!anchors.policy && !isKept) {
+      notes.push(`${name} is unsigned, so it counts only if you kept it yourself`);
+    }
+    if (isPastEnd && !scan.extract.untilMs) {
+      warnings.push(`${name} has anchors past the end of this open-ended extract`);
+    }
+  }
+  const groups = isKept && isAnchored ? [compared] : compared.map((file) => [file]);
+  const gaps = normalize(groups.flatMap((group) => findGaps(scan, group, maxDelayMs)), scan);
+  const hashed = [{ name: "the extract", sha256: scan.sha256 }, ...files];
+  const policy = files.find((file) => file.policy)?.policy;
+  const witnesses = policy?.witnesses.map((key) => key.label) ?? [];
+  if (policy) {
+    notes.push(`the policy has log ${policy.log.label} and witnesses ${witnesses.join(", ")}`);
+    hashed.push({ name: "the policy", sha256: policy.sha256 });
+    if (policy.hasDisjointQuorums) {
       warnings.push("the policy has disjoint quorums, which can vouch for two histories");
     }
-    if (coverage.isPastEnd && !scan.extract.untilMs) {
-      warnings.push(`${file.name} has anchors past the end of this open-ended extract`);
-    }
-    return own;
-  });
-  const [gaps, { restores }, isAnchored] = [normalize(found, scan), scan.extract, files.length > 0];
+  }
+  // An event that was announced near the end may have arrived after it.
+  const due = scan.testEvents.filter(
+    ({ timeMs }) => scan.start <= timeMs && timeMs < scan.end - maxDelayMs,
+  );
+  const missing = due.filter(({ text }) => scan.unseen.has(text));
+  if (due.length > 0) {
+    notes.push(`test events found: ${due.length - missing.length} of ${due.length}`);
+  }
   if (scan.start < scan.beganMs) {
     warnings.push(`the period starts before the chain began, at ${at(scan.beganMs)}`);
   }
   warnings.push(...timeWarnings(scan.last.timeMs, isAnchored || scan.areDatesChecked, nowMs));
-  const isComplete = warnings.length + gaps.length + restores.length === 0;
+  const isComplete = warnings.length + gaps.length + missing.length + restores.length === 0;
   if (scan.entries === 0) {
     warnings.push("the topic is empty in this period; check its spelling and case");
   }
   /** @type {Omit<Audit, "report">} */
   const audit = {
     extract: scan.extract,
-    verdict: gaps[0]?.kind ?? (isAnchored ? "witnessed" : "unanchored"),
+    verdict: missing[0] ? "missing" : (gaps[0]?.kind ?? (isAnchored ? "witnessed" : "unanchored")),
     chainName: chain.name,
     createdMs: Number(chain.createdMs),
     startMs: scan.start,
@@ -172,11 +304,20 @@ export async function auditExtract(extract, genesis, options = {}) {
     firstChainHash: scan.first.chainHash,
     lastChainHash: scan.last.chainHash,
     senders: scan.senders,
-    isComplete, restores, gaps, notes, warnings,
+    periodMs: scan.end - scan.start,
+    ...(isAnchored ? share(scan, gaps) : { witnessedMs: 0, witnessedEntries: 0 }),
+    withheldEntries: scan.withheld,
+    cutRecords: scan.history.countCut(compared.flatMap((file) => file.lost)),
+    idleFromMs: scan.idle[0],
+    idleToMs: scan.idle[1],
+    missingTestEvents: missing.map(({ text, timeMs }) => ({ text, timeMs })),
+    files: hashed.map(({ name, sha256 }) => ({ name, sha256 })),
+    isComplete, restores, gaps, witnesses, notes, warnings,
   };
   // The text has this warning already, in the extract's own lines.
   const openEnd = openEndWarnings(scan.extract);
-  return { ...audit, warnings: [...openEnd, ...warnings], report: describe(audit) };
+  const report = describe(audit, { isAnchored, hasUnsigned: !isKept && !policy });
+  return { ...audit, warnings: [...openEnd, ...warnings], report };
 }
 
 /**

@@ -9,7 +9,7 @@
  * @module
  */
 
-import { concatBytes } from "@noble/hashes/utils.js";
+import { bytesToHex, concatBytes } from "@noble/hashes/utils.js";
 import {
   batch,
   checkedOptions,
@@ -23,10 +23,11 @@ import {
   text,
 } from "./arguments.js";
 import { events, json, octets, payloadStatus } from "./bodies.js";
+import { thinning, zip } from "./bundle-writer.js";
 import { Coalescer } from "./coalescing.js";
 import { Events } from "./events.js";
 import { verifyExtract } from "./extract.js";
-import { InvalidReceipt } from "./receipt.js";
+import { InvalidReceipt, verifiedGenesis } from "./receipt.js";
 import { PAUSE, Rotation, ServerClock, bearer, parseServer } from "./servers.js";
 import {
   Refused,
@@ -361,6 +362,39 @@ export class Client {
     const extract = await verifyExtract(file, genesis ?? (await this.genesis()), { pin });
     if (extract.topic !== topic) throw new InvalidReceipt("the server sent another topic");
     return Object.assign(extract, { file });
+  }
+
+  /**
+   * Makes an auditor's bundle of one topic and a past period: a ZIP `file` with the verified
+   * `extract`, the witnessed anchors and the geneses of restored chains. Unlike `cretoai audit
+   * bundle` it waits for no witness, so make it some minutes after the period.
+   *
+   * @param {string} topic
+   * @param {Abortable & { since?: Time, until?: Time, maxDelayMs?: number }} options
+   */
+  async bundle(topic, options) {
+    const { maxDelayMs = 900_000, ...period } = only(options, ["since", "until", "maxDelayMs"]);
+    const marginMs = Math.max(maxDelayMs, 900_000) + 360_000;
+    const [genesis, waiting] = [await this.genesis(), { signal: period.signal }];
+    const extract = await this.extract(topic, { ...period, marginMs, genesis });
+    const { sinceMs: since, untilMs: until } = extract;
+    if (until === undefined) throw new RangeError("a bundle needs a period that has ended");
+    /** @type {Record<string, Blob>} */
+    const members = { "1.extract": extract.file };
+    const thin = thinning(since, until, maxDelayMs);
+    const anchors = await this.#events.anchors({ since, until }, thin, waiting);
+    if (anchors) members["witnessed.anchors"] = anchors;
+    for (let [bytes, nth] = [genesis, 1]; bytes; nth += 1) {
+      const { origin } = verifiedGenesis(bytes);
+      if (!origin) break;
+      members[`${nth}.genesis`] = new Blob([concatBytes(bytes)]);
+      const older = this.#get("/v1/genesis", octets, { chain: bytesToHex(origin.chainId) });
+      // A server lacks the geneses of chains whose records it has pruned.
+      bytes = await older.catch((error) => {
+        if (!(error instanceof Refused && error.problem.status === 404)) throw error;
+      });
+    }
+    return { extract, file: await zip(members) };
   }
 
   /**

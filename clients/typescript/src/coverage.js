@@ -1,22 +1,20 @@
 /**
- * The intervals of a period for which anchors do not vouch. Two extracts of one period without
- * gaps, under one log or monitor, have the same entries.
+ * The intervals of a period for which anchors do not vouch. Without gaps, the extract has every
+ * record that an observer saw appear in the period, whatever date the chain gave it.
  *
  * @module
  */
 
-import { Conflict, partitionPoint } from "./history.js";
+import { partitionPoint } from "./history.js";
+import { gap } from "./sightings.js";
 
-/** @import { Anchors } from "./anchors.js" */
 /** @import { Scan } from "./scan.js" */
-/** @typedef {{ kind: "lost" | "late" | "unwitnessed", fromMs: number, toMs: number }} Gap */
+/** @import { Comparison, Track } from "./sightings.js" */
+/** @typedef {import("./sightings.js").Gap} Gap */
 
-/** How far a record may be ahead of an outsider's clock. */
-export const CLOCK_SKEW_MS = 60_000;
-const KINDS = ["lost", "late", "unwitnessed"];
+/** @type {Gap["kind"][]} */
+export const KINDS = ["lost", "late", "unwitnessed"];
 
-/** @type {(kind: Gap["kind"], fromMs: number, toMs: number) => Gap} */
-const gap = (kind, fromMs, toMs) => ({ kind, fromMs, toMs });
 /** @type {(a: Gap, b: Gap) => number} */
 const order = (a, b) => KINDS.indexOf(a.kind) - KINDS.indexOf(b.kind) || a.fromMs - b.fromMs;
 
@@ -47,97 +45,91 @@ function has(gaps, part) {
   return found?.kind === part.kind && part.fromMs < found.toMs;
 }
 
-/** A file of anchors that does not contradict an extract. */
-export class Coverage {
-  /** @type {string[]} */
-  #relations = [];
-
-  /**
-   * @param {Scan} scan
-   * @param {string} name
-   * @param {Anchors} anchors
-   * @param {number} delay
-   */
-  constructor(scan, name, anchors, delay) {
-    const { restores, sinceMs } = scan.extract;
-    this.scan = scan;
-    this.anchors = anchors;
-    this.delay = delay;
-    this.lost = restores.map((it) => gap("lost", it.fromMs, it.toMs));
-    this.isPastEnd = false;
-    for (const anchor of anchors.leaves) {
-      const { timeMs } = anchor;
-      let relation = scan.history.relate(anchor);
-      // By time, because a fork chooses its own sequences.
-      if (timeMs < Math.max(sinceMs, 1)) {
-        relation = ["foreign", "conflict"].includes(relation) ? "foreign" : "outside";
-      } else if (relation === "lost" && (timeMs < scan.end || restores.length > 0)) {
-        const restore = restores.findLast((it) => it.fromMs <= timeMs);
-        this.lost.push(gap("lost", restore?.fromMs ?? 0, timeMs + 1));
-      } else if (relation === "conflict" || (relation === "foreign" && timeMs < scan.end)) {
-        throw new Conflict(name, anchor);
-      } else if (relation !== "same") {
-        // It may commit to other entries of the period, so nothing from here on vouches.
-        this.isPastEnd = true;
-      }
-      if (!this.isPastEnd) this.#relations.push(relation);
+/**
+ * The gaps of tracks that add up to one observer.
+ *
+ * @param {Scan} scan
+ * @param {Track[]} tracks
+ * @param {number} delay
+ */
+function observe(scan, tracks, delay) {
+  const { start, end, floor } = scan;
+  const [gaps, runs] = [tracks.flatMap((track) => track.objections), scan.runs.toReversed()];
+  gaps.push(gap("unwitnessed", 0, Math.min(end, ...tracks.map((track) => track.opensMs))));
+  const sightings = tracks.flatMap((track) => track.sightings);
+  sightings.sort((a, b) => a.seenMs - b.seenMs || Number(a.sequence - b.sequence));
+  let [previous, covered] = [0, 0n];
+  for (const { seenMs, sequence } of sightings) {
+    if (previous && seenMs - Math.max(previous, start) > delay) {
+      // Entries that were not yet overdue when the outage began are part of it.
+      const pending = Math.min(runs.at(-1)?.fromMs ?? previous, previous);
+      gaps.push(gap("unwitnessed", Math.max(pending, previous - delay), seenMs));
+    }
+    if (covered < floor && floor <= sequence && seenMs > start + delay) {
+      gaps.push(gap(scan.hasFloor ? "late" : "unwitnessed", start, seenMs));
+    }
+    [previous, covered] = [seenMs, sequence > covered ? sequence : covered];
+    for (let run = runs.at(-1); run && run.last <= covered; run = runs.at(-1)) {
+      gaps.push(gap("late", run.fromMs, Math.min(run.toMs, seenMs - delay)));
+      runs.pop();
     }
   }
+  const closes = covered >= floor ? Math.max(0, ...tracks.map((track) => track.closesMs)) : 0;
+  gaps.push(gap("unwitnessed", Math.min(closes, runs.at(-1)?.fromMs ?? closes), end));
+  return normalize(gaps, scan);
+}
 
-  /** @param {Anchors["sightings"][number]} sightings */
-  #observe(sightings) {
-    const { scan, anchors, delay } = this;
-    const [relations, runs] = [this.#relations, scan.runs.toReversed()];
-    const gaps = [];
-    let [previous, read, covered, isClosed] = [0, 0, { sequence: 0n, timeMs: 0 }, false];
-    for (const { count, seenMs } of sightings) {
-      if (count > relations.length) break;
-      for (const anchor of anchors.leaves.slice(read, count)) {
-        if (relations[read] === "same" && anchor.sequence > covered.sequence) covered = anchor;
-        read += 1;
-      }
-      if (relations[count - 1] === "foreign" || covered.timeMs > seenMs + CLOCK_SKEW_MS) continue;
-      const seen = Math.max(seenMs, covered.timeMs + 1, previous);
-      if (!previous && !anchors.isFromStart) {
-        // A leaf that the file omits may be dated up to the delay ahead, and still count.
-        gaps.push(gap("unwitnessed", 0, seen + delay));
-      } else if (seen - (previous || scan.start) > delay) {
-        // Entries that were not yet overdue when the outage began are part of it.
-        const pending = Math.min(runs.at(-1)?.fromMs ?? previous, previous);
-        gaps.push(gap("unwitnessed", Math.max(pending, previous - delay), seen));
-      }
-      previous = seen;
-      for (let run = runs.at(-1); run && run.last <= covered.sequence; run = runs.at(-1)) {
-        gaps.push(gap("late", run.fromMs, Math.min(run.toMs, seen - delay)));
-        runs.pop();
-      }
-      isClosed = covered.timeMs >= scan.end || covered.sequence === scan.last.sequence;
-    }
-    // The owner chooses where a range and an extract end, and the next leaf may be in time.
-    const observed = previous - ((anchors.policy || this.isPastEnd) && !isClosed ? delay : 0);
-    gaps.push(gap("unwitnessed", Math.min(observed, runs.at(-1)?.fromMs ?? observed), scan.end));
-    return normalize(gaps, scan);
+/**
+ * The intervals in which no quorum vouches, if the files add up.
+ *
+ * @param {Scan} scan
+ * @param {Comparison[]} files
+ * @param {number} delay
+ */
+export function findGaps(scan, files, delay, onlyPostQuantum = false) {
+  const logs = files.filter((file) => file.anchors.policy);
+  const monitors = files.flatMap((file) => (file.anchors.policy ? [] : file.tracks));
+  const policy = logs[0]?.anchors.policy;
+  const counts = policy?.witnesses.map((key) => !onlyPostQuantum || key.isPostQuantum);
+  const observers = counts?.map((_, nth) => {
+    const peers = policy?.peers(nth).filter((peer) => counts[peer]) ?? [];
+    return [...monitors, ...logs.flatMap((log) => peers.flatMap((peer) => log.tracks[peer] ?? []))];
+  });
+  const each = (observers ?? [monitors]).map((tracks) => observe(scan, tracks, delay));
+  const isFreeOf = (/** @type {Gap[]} */ ...parts) => {
+    const vouches = each.map((gaps) => !parts.some((part) => has(gaps, part)));
+    return policy ? policy.isQuorum((nth) => Boolean(vouches[nth])) : vouches[0];
+  };
+  const { restores } = scan.extract;
+  const found = restores.map((restore) => gap("lost", restore.fromMs, restore.toMs));
+  for (const { timeMs } of files.flatMap((file) => file.lost)) {
+    const restore = restores.findLast(({ fromMs }) => fromMs <= timeMs);
+    found.push(gap("lost", restore?.fromMs ?? 0, timeMs + 1));
   }
+  const bounds = [scan.end, ...each.flat().flatMap(({ fromMs, toMs }) => [fromMs, toMs])];
+  let from = scan.start;
+  for (const to of bounds.sort((a, b) => a - b)) {
+    const [unwitnessed, late] = [gap("unwitnessed", from, to), gap("late", from, to)];
+    if (!isFreeOf(unwitnessed)) found.push(unwitnessed);
+    else if (!isFreeOf(unwitnessed, late)) found.push(late);
+    from = to;
+  }
+  return normalize(found, scan);
+}
 
-  /** The intervals in which no quorum vouches. */
-  gaps(onlyPostQuantum = false) {
-    const { sightings, policy } = this.anchors;
-    const each = sightings.map((it) => this.#observe(it));
-    const isFreeOf = (/** @type {Gap[]} */ ...parts) => {
-      const vouches = each.map((gaps) => !parts.some((part) => has(gaps, part)));
-      if (!policy) return vouches[0];
-      const counts = policy.witnesses.map((key) => !onlyPostQuantum || key.isPostQuantum);
-      return policy.isQuorum((nth) => Boolean(vouches[nth] && counts[nth]));
-    };
-    const bounds = [this.scan.end, ...each.flat().flatMap((it) => [it.fromMs, it.toMs])];
-    const found = [...this.lost];
-    let from = this.scan.start;
-    for (const to of bounds.sort((a, b) => a - b)) {
-      const [unwitnessed, late] = [gap("unwitnessed", from, to), gap("late", from, to)];
-      if (!isFreeOf(unwitnessed)) found.push(unwitnessed);
-      else if (!isFreeOf(unwitnessed, late)) found.push(late);
-      from = to;
-    }
-    return normalize(found, this.scan);
+/**
+ * The milliseconds outside all gaps, and the entries of the runs that touch no gap.
+ *
+ * @param {Scan} scan
+ * @param {Gap[]} gaps
+ */
+export function share(scan, gaps) {
+  const union = normalize(gaps.map(({ fromMs, toMs }) => gap("lost", fromMs, toMs)), scan);
+  let witnessedEntries = 0;
+  for (const run of scan.runs) {
+    const next = union[partitionPoint(union, ({ toMs }) => toMs <= run.fromMs)];
+    if (!next || run.toMs <= next.fromMs) witnessedEntries += run.entries;
   }
+  const missed = union.reduce((sum, { fromMs, toMs }) => sum + toMs - fromMs, 0);
+  return { witnessedMs: scan.end - scan.start - missed, witnessedEntries };
 }

@@ -8,6 +8,7 @@ import { blake3 } from "@noble/hashes/blake3.js";
 import { concatBytes, utf8ToBytes } from "@noble/hashes/utils.js";
 
 export const VERSION = 1;
+const utf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
 /**
  * Controls, invisible and bidirectional formatting, all spaces but U+0020, and private use. The
@@ -105,7 +106,7 @@ export class Reader {
   text() {
     const bytes = this.take(this.u32());
     try {
-      return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes);
+      return utf8.decode(bytes);
     } catch {
       return refuse("a text is not UTF-8");
     }

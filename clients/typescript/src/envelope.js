@@ -48,8 +48,8 @@ const STRINGS = [
   "sender", "subject", "datacontenttype", "attributes", "sha256", "hmacsha256", "parts",
   "data_base64",
 ];
-const MEMBERS = [...CONSTANTS, ...STRINGS, "id", "size", "data"];
-const TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|[[\]{}:,]/g;
+const MEMBERS = new Set([...CONSTANTS, ...STRINGS, "id", "size", "data"]);
+const utf8 = new TextDecoder("utf-8", { fatal: true });
 const JSON_TYPE = /^\s*(application\/json|[^;]*\+json)\s*(;|$)/i;
 
 /** @returns {never} */
@@ -66,6 +66,15 @@ function string(value) {
   return typeof value === "string" && !/\p{Cs}/u.test(value) ? value : malformed();
 }
 
+/**
+ * As `string`, for valid JSON that was decoded from UTF-8. Most strings have no escapes.
+ *
+ * @param {string} json
+ */
+function parseString(json) {
+  return json[0] === '"' && !json.includes("\\") ? json.slice(1, -1) : string(JSON.parse(json));
+}
+
 /** @param {string | undefined} text */
 function unsigned(text) {
   return text && /^\+?[0-9]+$/.test(text) && BigInt(text) < 1n << 64n ? BigInt(text) : malformed();
@@ -75,7 +84,9 @@ function unsigned(text) {
 export function fromBase64(text) {
   const binary = atob(string(text));
   if (btoa(binary) !== text) malformed();
-  return Uint8Array.from(binary, (char) => char.charCodeAt(0));
+  const bytes = new Uint8Array(binary.length);
+  for (let at = 0; at < bytes.length; at += 1) bytes[at] = binary.charCodeAt(at);
+  return bytes;
 }
 
 /** @param {Uint8Array} bytes */
@@ -91,14 +102,18 @@ function splitMembers(text) {
   /** @type {Record<string, string | undefined>} */
   const members = {};
   let [depth, name, start] = [0, "", 1];
-  for (const { 0: token, index } of text.matchAll(TOKEN)) {
-    if (depth === 1 && ":,}".includes(token)) {
-      const piece = text.slice(start, index).trim();
-      start = index + 1;
-      if (token === ":") name = string(JSON.parse(piece));
-      else if (MEMBERS.includes(name)) members[name] = name in members ? malformed() : piece;
+  for (let at = 0; at < text.length; at += 1) {
+    const char = text[at];
+    if (char === '"') {
+      for (at += 1; text[at] !== '"'; at += 1) if (text[at] === "\\") at += 1;
+    } else if (depth === 1 && (char === ":" || char === "," || char === "}")) {
+      const piece = text.slice(start, at).trim();
+      start = at + 1;
+      if (char === ":") name = parseString(piece);
+      else if (MEMBERS.has(name)) members[name] = name in members ? malformed() : piece;
     }
-    depth += Number("{[".includes(token)) - Number("}]".includes(token));
+    if (char === "{" || char === "[") depth += 1;
+    else if (char === "}" || char === "]") depth -= 1;
   }
   return members;
 }
@@ -108,11 +123,13 @@ function splitMembers(text) {
  * @returns {Envelope | { part: string, event: Uint8Array }}
  */
 function readEnvelope(payload) {
-  const raw = splitMembers(new TextDecoder("utf-8", { fatal: true }).decode(payload));
-  const text = (/** @type {string} */ name) => string(JSON.parse(raw[name] ?? '""'));
+  const raw = splitMembers(utf8.decode(payload));
+  const text = (/** @type {string} */ name) => parseString(raw[name] ?? '""');
   const isSet = (/** @type {string} */ name) => (raw[name] ?? "null") !== "null";
   if (CONSTANTS.some((name) => !/^"[^\\]*$/.test(raw[name] ?? '""'))) malformed();
-  const found = Object.fromEntries(STRINGS.filter(isSet).map((name) => [name, text(name)]));
+  /** @type {Record<string, string | undefined>} */
+  const found = {};
+  for (const name of STRINGS) found[name] = isSet(name) ? text(name) : undefined;
   const [id, type] = [text("id"), text("type")];
   const size = isSet("size") ? Number(unsigned(raw.size)) : undefined;
   if (type === "ai.creto.entry.part.v1") {
@@ -132,7 +149,7 @@ function readEnvelope(payload) {
   };
   if (found.hmacsha256 !== undefined) return { ...metadata, hmacsha256: found.hmacsha256 };
   if (size === undefined || size > MAX_EVENT) malformed();
-  const envelope = { ...metadata, sha256: string(found.sha256), size };
+  const envelope = Object.assign(metadata, { sha256: string(found.sha256), size });
   if (found.parts !== undefined) {
     const parts = found.parts.toLowerCase().split(" ");
     return parts.every((id) => /^[0-9a-f]{64}$/.test(id)) ? { ...envelope, parts } : malformed();
@@ -142,7 +159,7 @@ function readEnvelope(payload) {
   // A JSON event is embedded verbatim, just before the closing brace.
   else if (JSON_TYPE.test(metadata.datacontenttype)) event = payload.slice(-1 - size, -1);
   else event = utf8ToBytes(isSet("data") ? text("data") : malformed());
-  return isEventOf(envelope, event) ? { ...envelope, event } : malformed();
+  return isEventOf(envelope, event) ? Object.assign(envelope, { event }) : malformed();
 }
 
 /**
@@ -193,10 +210,14 @@ export class Entries {
     } else {
       const { id: envelope, sender, subject, datacontenttype: contentType, attributes } = found;
       const data = found.parts ? this.#assemble(found, found.parts) : found.event;
-      const entry = { ...payload, envelope, sender, subject, contentType, attributes, data };
-      yield found.hmacsha256 === undefined
-        ? { ...entry, kind: data ? "event" : "incomplete", digest: `sha256:${found.sha256}` }
-        : { ...entry, kind: "withheld", digest: `hmac-sha256:${found.hmacsha256}` };
+      const { sequence, index, timeMs, id } = payload;
+      const isWithheld = found.hmacsha256 !== undefined;
+      // Spreading objects here takes a tenth of the time of a whole verification.
+      yield {
+        sequence, index, timeMs, id, data, envelope, sender, subject, contentType, attributes,
+        kind: isWithheld ? "withheld" : data ? "event" : "incomplete",
+        digest: isWithheld ? `hmac-sha256:${found.hmacsha256}` : `sha256:${found.sha256}`,
+      };
     }
   }
 

@@ -274,6 +274,31 @@ export class Events {
   }
 
   /**
+   * The witnessed anchors of a period, unverified, unless the server has none.
+   *
+   * @param {{ since: number, until: number }} period
+   * @param {(page: string) => string} thin
+   * @param {Waiting} waiting
+   */
+  async anchors(period, thin, waiting) {
+    /** @type {Parser} */
+    const parse = (body, type, head) => octets(body, type) && [body, head?.get("x-creto-cursor")];
+    /** @type {Record<string, unknown>} */
+    const query = { ...period };
+    const parts = [];
+    do {
+      const page = await this.#get("/v1/anchors", query, parse, waiting).catch((error) => {
+        if (!(error instanceof Refused && error.problem.code === "no_anchor_log")) throw error;
+        if (query.cursor) throw error;
+      });
+      if (!page) return undefined;
+      parts.push(new Blob([thin(new TextDecoder().decode(page[0]))]));
+      query.cursor = page[1];
+    } while (query.cursor);
+    return new Blob(parts);
+  }
+
+  /**
    * @param {EntryView} view
    * @param {(content: string) => unknown} parseJson
    * @param {Waiting} waiting

@@ -6,7 +6,7 @@
 
 import { bytesToHex } from "@noble/hashes/utils.js";
 import { asBytes, equal, rethrowAs } from "./encoding.js";
-import { receiptOfExtract } from "./extract.js";
+import { headOfExtract } from "./extract.js";
 import { decodeReceipt } from "./files.js";
 import { Conflict, History } from "./history.js";
 import { chainHashes, verifiedGenesis, verifyAgainst } from "./receipt.js";
@@ -25,7 +25,7 @@ import { scanExtract } from "./scan.js";
 
 /** @param {Uint8Array | Blob} file */
 async function open(file) {
-  const inner = await receiptOfExtract(file);
+  const inner = (await headOfExtract(file))?.receipt;
   const bytes = inner ?? asBytes(file instanceof Blob ? await file.arrayBuffer() : file, "earlier");
   return { bytes, isExtract: Boolean(inner), receipt: decodeReceipt(bytes).receipt };
 }

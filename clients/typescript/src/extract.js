@@ -5,6 +5,7 @@
  * @module
  */
 
+import { sha256 } from "@noble/hashes/sha2.js";
 import { bytesToHex, utf8ToBytes } from "@noble/hashes/utils.js";
 import { readProposal } from "./certificates.js";
 import { Reader, asBytes, equal, quoted, refuse, tagged, u64 } from "./encoding.js";
@@ -63,7 +64,7 @@ const MAX_LEAVES = 1 << 21;
 const CHUNK = 1 << 18;
 
 /** @param {Source} source */
-async function* chunks(source) {
+export async function* chunks(source) {
   if (source instanceof Blob) {
     for (let at = 0; at < source.size; at += CHUNK) {
       yield new Uint8Array(await source.slice(at, at + CHUNK).arrayBuffer());
@@ -77,6 +78,10 @@ async function* chunks(source) {
 
 /** Splits chunks of any size into frames. */
 class Frames {
+  digest = sha256.create();
+  /** The number of executed payloads so far, of any topic. */
+  executed = 0;
+
   /** @param {Source} source */
   constructor(source) {
     this.chunks = chunks(source);
@@ -88,6 +93,7 @@ class Frames {
     while (this.rest.length === 0) {
       const { value } = await this.chunks.next();
       if (!value) return false;
+      this.digest.update(value);
       this.rest = value;
     }
     return true;
@@ -107,6 +113,14 @@ class Frames {
 
   /** @param {number} limit */
   async bytes(limit) {
+    // Most frames are within the current chunk.
+    const { rest } = this;
+    const [a = 0, b = 0, c = 0, d = 1] = [rest[0], rest[1], rest[2], rest[3]];
+    const end = 4 + a + (b << 8) + (c << 16);
+    if (d === 0 && end <= rest.length && end - 4 <= limit) {
+      this.rest = rest.subarray(end);
+      return new Uint8Array(rest.subarray(4, end));
+    }
     const length = new Reader(await this.take(4)).u32();
     if (length > limit) refuse(`it is damaged: a frame has ${length} bytes`);
     return this.take(length);
@@ -264,6 +278,7 @@ async function readRecord(frames, { topic, since, until }, chainId, head, sink) 
     const { leaf, hash, content } = await frames.value(readOutcome);
     const id = bytesToHex(leaf.payload);
     tree.add(hash);
+    if (leaf.outcome === "executed") frames.executed += 1;
     if (leaf.outcome !== "executed" || leaf.topic !== topic || !isInPeriod) {
       if (content) refuse(`payload ${id} is outside its topic or period`);
       continue;
@@ -293,16 +308,20 @@ export async function verifyExtract(extract, genesis, options) {
 }
 
 /**
- * The bytes of an extract's receipt, unless the file is something else.
+ * The unverified topic and receipt of an extract, unless the file is something else.
  *
- * @param {Uint8Array | Blob} file
+ * @param {Source} file
  */
-export async function receiptOfExtract(file) {
+export async function headOfExtract(file) {
   const frames = new Frames(file);
-  if (!equal(await frames.take(EXTRACT_MAGIC.length), EXTRACT_MAGIC)) return undefined;
-  new Reader(await frames.take(1)).version();
-  await frames.value(readScope);
-  return frames.bytes(MAX_RECEIPT);
+  try {
+    if (!equal(await frames.take(EXTRACT_MAGIC.length), EXTRACT_MAGIC)) return undefined;
+    new Reader(await frames.take(1)).version();
+    const { topic } = await frames.value(readScope);
+    return { topic, receipt: await frames.bytes(MAX_RECEIPT) };
+  } finally {
+    await frames.chunks.return();
+  }
 }
 
 /**
@@ -327,9 +346,11 @@ async function checkChain(frames, found, given) {
  *
  * @param {Source} extract
  * @param {Chain} genesis
- * @param {Parameters<typeof verifyExtract>[2] & { onRecord?: (record: Anchor) => unknown }} options
+ * @param {Parameters<typeof verifyExtract>[2] & { onRecord?: (record: Anchor, hasExecuted: boolean,
+ *   period: [number, number]) => unknown }} options
  * @returns {Promise<{ extract: Extract, chains: Chain[], first: Anchor, last: Anchor,
- *   areDatesChecked: boolean }>}
+ *   areDatesChecked: boolean, previous: string, sha256: string }>} `previous` is the chain hash
+ *   before the first record.
  */
 export async function walkExtract(extract, genesis, options) {
   const frames = new Frames(extract);
@@ -367,6 +388,9 @@ async function verifyFrames(frames, genesis, options) {
     refuse("its records do not reach back to the start of its period");
   }
   let payloads = 0;
+  const before = bytesToHex(head.previous);
+  /** @type {[number, number]} */
+  const period = [Number(since), Number(until ?? Infinity)];
   const [entries, onEntry] = [new Entries(), options?.onEntry];
   const sink = async (/** @type {Extracted} */ payload) => {
     payloads += 1;
@@ -376,7 +400,7 @@ async function verifyFrames(frames, genesis, options) {
   const restores = [];
   let first, newest;
   for (let previousMs = since; ; ) {
-    const { sequence, timeMs } = head;
+    const [{ sequence, timeMs }, { executed }] = [head, frames];
     const broken = `record ${sequence} was changed, or the next one is missing`;
     const chain = lineage.chainOf(sequence) ?? refuse(broken);
     const chainHash = await readRecord(frames, scope, chain.chainId, head, sink);
@@ -385,7 +409,7 @@ async function verifyFrames(frames, genesis, options) {
     if (closing && !equal(closing.chainHash, chainHash)) conflict(Number(closing.epoch));
     newest = anchorOf(chain.chainId, head, chainHash);
     first ??= newest;
-    options.onRecord?.(newest);
+    options.onRecord?.(newest, frames.executed > executed, period);
     if (since <= timeMs && (until === undefined || previousMs < until)) {
       restores.push(...lineage.restores(Number(previousMs), newest));
     }
@@ -430,7 +454,9 @@ async function verifyFrames(frames, genesis, options) {
     report: [statement, ...warnings, ...receipt.report.split("\n").slice(1)].join("\n"),
   };
   Object.defineProperty(result, "toJSON", { value: toJSON });
-  return { extract: result, chains: lineage.chains, first, last: newest, areDatesChecked };
+  const hashes = { previous: before, sha256: bytesToHex(frames.digest.digest()) };
+  const { chains } = lineage;
+  return { extract: result, chains, first, last: newest, areDatesChecked, ...hashes };
 }
 
 /**

@@ -17,11 +17,22 @@ export class Conflict extends InvalidReceipt {
   /**
    * @param {string} name
    * @param {Point} point
+   * @param {string} [extent] The end of the message.
    */
-  constructor(name, { sequence, chainId }) {
-    super(
-      `conflict with ${name}, whose record ${sequence} of chain ${chainId} is not in this history`,
-    );
+  constructor(name, { sequence, chainId }, extent = "") {
+    const record = `record ${sequence} of chain ${chainId}`;
+    super(`conflict with ${name}, whose ${record} is not in this history${extent}`);
+  }
+
+  /**
+   * The conflict at which a monitor stopped.
+   *
+   * @param {string} directory
+   */
+  static kept(directory) {
+    const conflict = new Conflict(directory, { chainId: "", sequence: 0n, chainHash: "" });
+    conflict.message = `conflict: a monitor kept the proofs of one in ${directory}`;
+    return conflict;
   }
 }
 
@@ -68,6 +79,26 @@ export class History {
       if (opening < limit) limit = opening;
       if (origin) this.#kept.set(bytesToHex(origin.chainId), limit);
     }
+  }
+
+  /**
+   * The number of records that restores discarded, as far as these anchors show.
+   *
+   * @param {Point[]} lost
+   */
+  countCut(lost) {
+    /** @type {Map<string, Set<bigint>>} */
+    const chains = new Map();
+    for (const { chainId, sequence } of lost) {
+      chains.set(chainId, (chains.get(chainId) ?? new Set()).add(sequence));
+    }
+    let count = 0;
+    for (const [chainId, sequences] of chains) {
+      const kept = this.#kept.get(chainId);
+      const newest = [...sequences].reduce((a, b) => (a > b ? a : b));
+      count += kept === undefined ? sequences.size : Number(newest - kept);
+    }
+    return count;
   }
 
   /** @param {Point} point */

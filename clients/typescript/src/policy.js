@@ -50,6 +50,7 @@ export class Key {
     this.bytes = bytes;
     this.isPostQuantum = kind === ML_DSA_44;
     this.id = sha256(concatBytes(utf8ToBytes(`${name}\n`), Uint8Array.of(kind), bytes)).slice(0, 4);
+    this.label = `${name}+${bytesToHex(this.id)}`;
   }
 
   /** @param {string} text */
@@ -109,6 +110,8 @@ export class Policy {
 
   /** @param {Uint8Array | string} file */
   constructor(file) {
+    const bytes = typeof file === "string" ? utf8ToBytes(file) : asBytes(file, "a policy");
+    this.sha256 = bytesToHex(sha256(bytes));
     for (const [nth, line] of textOf(file).split("\n").entries()) {
       const [keyword = "#", ...words] = line.match(/[^ \t\r\f]+/g) ?? [];
       try {
@@ -175,6 +178,20 @@ export class Policy {
       if (holds) holding.add(name);
     }
     return holding.has(this.#quorum);
+  }
+
+  /**
+   * A witness, and those that share a group of threshold 1 with it: each can replace it.
+   *
+   * @param {number} nth
+   */
+  peers(nth) {
+    for (const rule of this.#rules.values()) {
+      if (typeof rule === "number" || rule.threshold > 1) continue;
+      const members = rule.members.map((name) => this.#rules.get(name));
+      if (members.includes(nth)) return members.filter((member) => typeof member === "number");
+    }
+    return [nth];
   }
 
   /** @param {(nth: number) => boolean} vouches */

@@ -4,6 +4,7 @@
  * @module
  */
 
+import { utf8ToBytes } from "@noble/hashes/utils.js";
 import { walkExtract } from "./extract.js";
 import { History } from "./history.js";
 
@@ -14,21 +15,70 @@ import { History } from "./history.js";
 /** @import { Anchor } from "./record.js" */
 /** @typedef {Awaited<ReturnType<typeof scanExtract>>} Scan */
 /** @typedef {[number, number]} Interval */
+/** @typedef {{ text: string, timeMs: number }} TestEvent */
+/**
+ * The payloads between two anchors, which are all first covered at the same time.
+ *
+ * @typedef {{ last: bigint, fromMs: number, toMs: number, entries: number }} Run
+ */
 
 // Entries of further senders count only towards the total.
 const MAX_SENDERS = 1000;
+// Longer entries are not searched for test events.
+const MAX_SEARCHED = 64 << 10;
 
 /** @param {...Interval} intervals */
 const longest = (...intervals) => intervals.reduce((a, b) => (b[1] - b[0] > a[1] - a[0] ? b : a));
 
+/**
+ * @param {Uint8Array} data
+ * @param {Uint8Array} text
+ */
+function contains(data, text) {
+  for (let at = data.indexOf(text[0] ?? 0); at >= 0; at = data.indexOf(text[0] ?? 0, at + 1)) {
+    if (text.every((byte, nth) => data[at + nth] === byte)) return true;
+  }
+  return false;
+}
+
+/** The records that executed a payload. Observers anchor only those. */
+class Heads {
+  /** The sequence of the last one before the period. */
+  before = 0n;
+  /** @type {{ first: number, last: number, idle: Interval } | undefined} */
+  #inside;
+
+  /**
+   * @param {Anchor} record
+   * @param {Interval} period
+   */
+  add({ sequence, timeMs }, [since, until]) {
+    if (timeMs < since) {
+      this.before = sequence;
+    } else if (timeMs < until) {
+      const inside = (this.#inside ??= { first: timeMs, last: timeMs, idle: [0, 0] });
+      [inside.idle, inside.last] = [longest(inside.idle, [inside.last, timeMs]), timeMs];
+    }
+  }
+
+  /** @param {Interval} period */
+  longestIdle(period) {
+    if (!this.#inside) return period;
+    const { first, last, idle } = this.#inside;
+    return longest([period[0], first], idle, [last, period[1]]);
+  }
+}
+
 class Tally {
   entries = 0;
+  withheld = 0;
   /** @type {Map<string, { entries: number, first: number, last: number, silence: Interval }>} */
   #senders = new Map();
 
   /** @param {Entry} entry */
   add({ kind, sender, timeMs }) {
     if (kind !== "part") this.entries += 1;
+    if (kind === "withheld") this.withheld += 1;
     if (sender === undefined) return;
     const known = this.#senders.get(sender);
     if (known) {
@@ -52,38 +102,67 @@ class Tally {
  * @param {Source} source
  * @param {Chain} genesis
  * @param {Set<bigint>} wanted The sequences of the records to keep.
- * @param {VerifyOptions & { onEntry?: (entry: Entry) => unknown }} options
+ * @param {VerifyOptions & { onEntry?: (entry: Entry) => unknown,
+ *   testEvents?: TestEvent[] }} options
  */
-export async function scanExtract(source, genesis, wanted, { pin, epochs, onEntry }) {
-  const tally = new Tally();
+export async function scanExtract(source, genesis, wanted, options) {
+  const { pin, epochs, onEntry, testEvents = [] } = options;
+  const [tally, heads] = [new Tally(), new Heads()];
+  const unseen = new Map(testEvents.map(({ text }) => [text, utf8ToBytes(text)]));
   /** @type {Anchor[]} */
   const points = [];
-  /**
-   * The payloads between two anchors, which are all first covered at the same time.
-   *
-   * @type {Map<number, { last: bigint, fromMs: number, toMs: number }>}
-   */
+  /** @type {Map<number, Run>} */
   const runs = new Map();
-  const { extract, chains, first, last, areDatesChecked } = await walkExtract(source, genesis, {
+  /** @type {Run} */
+  let run;
+  const walk = await walkExtract(source, genesis, {
     pin,
     epochs,
-    onRecord: (record) => wanted.has(record.sequence) && points.push(record),
+    onRecord(record, hasExecuted, period) {
+      if (wanted.has(record.sequence)) points.push(record);
+      if (hasExecuted) heads.add(record, period);
+    },
     onPayload({ sequence, timeMs }) {
-      const fromMs = runs.get(points.length)?.fromMs ?? timeMs;
-      runs.set(points.length, { last: sequence, fromMs, toMs: timeMs + 1 });
+      run = runs.get(points.length) ?? { last: sequence, fromMs: timeMs, toMs: 0, entries: 0 };
+      [run.last, run.toMs] = [sequence, timeMs + 1];
+      runs.set(points.length, run);
     },
     onEntry(entry) {
+      const { kind, data } = entry;
       tally.add(entry);
+      if (kind !== "part") run.entries += 1;
+      if (kind !== "part" && data && data.length <= MAX_SEARCHED) {
+        for (const [text, bytes] of unseen) if (contains(data, bytes)) unseen.delete(text);
+      }
       return onEntry?.(entry);
     },
   });
+  const { extract, chains, first, last, areDatesChecked, previous, sha256 } = walk;
   const created = Number(chains.at(-1)?.createdMs);
   const beganMs = first.sequence === 1n ? Math.min(created, first.timeMs) : 0;
   const end = extract.untilMs ?? last.timeMs + 1;
   const start = extract.sinceMs || (beganMs < end ? beganMs : 0);
+  const history = new History(chains, [first, ...points, last], extract.restores);
   return {
-    extract, first, last, beganMs, start, end, areDatesChecked,
-    history: new History(chains, [first, ...points, last], extract.restores),
+    extract, first, last, beganMs, start, end, areDatesChecked, sha256, history, testEvents,
+    /** The newest record before the period that may have executed a payload. */
+    floor: heads.before || first.sequence - 1n,
+    hasFloor: heads.before > 0n,
+    idle: heads.longestIdle([start, end]),
+    /** The texts of the test events that no entry contains. */
+    unseen: new Set(unseen.keys()),
+    /**
+     * As `History.relate`, which does not know the hash before the first record.
+     *
+     * @param {Anchor} anchor
+     */
+    relate(anchor) {
+      const relation = history.relate(anchor);
+      const isPrevious = anchor.sequence + 1n === first.sequence && anchor.chainHash === previous;
+      const isEarlier = anchor.timeMs < Math.max(extract.sinceMs, 1);
+      return relation === "outside" && isPrevious && isEarlier ? "same" : relation;
+    },
+    withheld: tally.withheld,
     runs: [...runs.values()],
     entries: tally.entries,
     senders: tally.senders([start, end]),

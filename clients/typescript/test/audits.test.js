@@ -5,6 +5,7 @@ import { readFileSync } from "node:fs";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { InvalidReceipt, auditExtract, auditReceipt, verify, verifyProof } from "../src/index.js";
+import { verifyRecord } from "../src/record-proof.js";
 
 const vectors = process.env.CRETO_VECTORS ?? fileURLToPath(import.meta.resolve("../../vectors"));
 const read = (name) => name && readFileSync(`${vectors}/audits/${name}`);
@@ -15,7 +16,10 @@ async function run(given) {
   const options = { pin: given.pin, epochs: read(given.epochs), earlier: named(given.with) };
   if (given.file.endsWith(".extract")) {
     const anchored = { anchors: named(given.anchors), policy: read(given.policy) };
-    return auditExtract(file, genesis, { ...options, ...anchored });
+    const time = (text) => text && Date.parse(text);
+    const expected = { topic: given.topic, sinceMs: time(given.since), untilMs: time(given.until) };
+    const maxDelayMs = given["max-delay"] && parseInt(given["max-delay"], 10) * 60_000;
+    return auditExtract(file, genesis, { ...options, ...anchored, ...expected, maxDelayMs });
   }
   const envelope = read(given.file.replace(".proof", ".envelope"));
   const receipt = given.data
@@ -23,6 +27,16 @@ async function run(given) {
     : verify(file, genesis, options);
   return { report: receipt.report, ...(await auditReceipt(file, genesis, options)) };
 }
+
+test("a record proof verifies, unless its record or a signature is changed", () => {
+  const genesis = read("chain.genesis");
+  assert.equal(`${verifyRecord(read("head.record"), genesis).report}\n`, `${read("head.txt")}`);
+  for (const offset of [30, 1000]) {
+    const changed = read("head.record");
+    changed[offset] ^= 1;
+    assert.throws(() => verifyRecord(changed, genesis), InvalidReceipt);
+  }
+});
 
 const cases = JSON.parse(read("index.json"));
 for (const [name, { given, refuses, says, json }] of Object.entries(cases)) {
@@ -33,7 +47,8 @@ for (const [name, { given, refuses, says, json }] of Object.entries(cases)) {
     }
     const audit = await run(given);
     assert.deepEqual(audit.report.split("\n"), says);
-    for (const field of ["isComplete", "senders", "restores", "gaps", "warnings"]) {
+    const sizes = ["witnessedMs", "witnessedEntries", "cutRecords", "idleToMs", "files"];
+    for (const field of ["isComplete", "senders", "restores", "gaps", "warnings", ...sizes]) {
       assert.deepEqual(audit[field] ?? [], json[field] ?? []);
     }
   });

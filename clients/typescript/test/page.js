@@ -8,7 +8,7 @@ import { readFileSync } from "node:fs";
 import { createServer, request as forward } from "node:http";
 import axe from "axe-core";
 import { chromium } from "playwright-core";
-import { Client, notarize, verifyExtract, verifyProof } from "../src/index.js";
+import { Client, auditBundle, notarize, verifyExtract, verifyProof } from "../src/index.js";
 
 const [, server, other] = process.env.CRETO_SERVERS.split(" ");
 const ledgers = [new Client(server), new Client(other)];
@@ -156,6 +156,10 @@ async function investigate(page) {
   await search(page, { topic: "page-quiet", text: "until:now" });
   const closed = await download(page, "Download extract");
   assert.ok((await verifyExtract(closed, await ledger.genesis())).untilMs);
+  const settings = JSON.stringify({ version: 1, topics: ["page-quiet"], maxDelayMs: 900_000 });
+  const own = { "audit.json": new Blob([settings]), genesis: new Blob([await ledger.genesis()]) };
+  const bundle = new Blob([await download(page, "Download audit bundle")]);
+  assert.equal((await auditBundle(own, bundle)).verdict, "unanchored");
 
   for (const [type, bytes] of [
     ["text/plain", "\x1b[31mred\x1b[0m alert\nK\xf6ln"],
@@ -290,6 +294,8 @@ try {
   const faults = [];
   page.on("pageerror", (error) => faults.push(`${error}`));
   page.on("console", (line) => {
+    // A bundle asks for witnessed anchors, which this chain does not have.
+    if (line.location().url.includes("/v1/anchors?") && line.text().includes("404")) return;
     // A receipt may take a moment, and the page asks again.
     // So may the search index of a new chain.
     const isIndexing =

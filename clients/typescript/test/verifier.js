@@ -31,6 +31,7 @@ after(async () => {
 
 async function verify({ pin, ...files }) {
   await page.evaluate(() => document.forms[0].reset());
+  await page.evaluate(() => (document.getElementById("single").open = true));
   if (files.data) files.envelope = files.file.replace(".proof", ".envelope");
   for (const [role, name] of Object.entries(files)) {
     await page.setInputFiles(`[name=${role}]`, vector(name));
@@ -46,8 +47,12 @@ test("the build is reproducible", () => assert.ok(build("again.html") === html))
 const SAMPLE = [
   "honest", "rollback", "paused", "backdated in a log", "removed anchor", "second origin",
   "padded fork", "retired key", "policy: post-quantum", "contradicts honest.extract", "event",
+  "clock behind",
 ];
-for (const name of CRETO_LARGE ? Object.keys(cases) : SAMPLE) {
+// The form has no input for these flags.
+const FLAGS = ["topic", "since", "until", "max-delay"];
+const ALL = Object.keys(cases).filter((name) => !FLAGS.some((flag) => flag in cases[name].given));
+for (const name of CRETO_LARGE ? ALL : SAMPLE) {
   test(name, async () => {
     const { given, refuses, says, code } = cases[name];
     const lines = await verify(given);
@@ -56,6 +61,41 @@ for (const name of CRETO_LARGE ? Object.keys(cases) : SAMPLE) {
     if (code !== 0) assert.notEqual(await page.getAttribute("#result", "class"), "good");
   });
 }
+
+test("a monitor's record proof", async () => {
+  const lines = await verify({ file: "head.record", genesis: "chain.genesis" });
+  assert.equal(`${lines}\n`, readFileSync(vector("head.txt"), "utf8"));
+});
+
+async function audit(directory, bundle) {
+  await page.evaluate(() => document.forms[0].reset());
+  await page.setInputFiles("[name=directory]", directory);
+  await page.setInputFiles("[name=bundle]", bundle);
+  await page.click("#verify");
+  await page.waitForSelector("#result");
+  return page.locator("#sentence, #report li").allTextContents();
+}
+
+const bundles = JSON.parse(readFileSync(resolve(CRETO_VECTORS, "bundles/index.json")));
+const BUNDLES = ["monitor-fills-outage", "idle-copy", "unsigned-anchors", "kept-conflict"];
+for (const name of CRETO_LARGE ? Object.keys(bundles) : BUNDLES) {
+  test(`bundle: ${name}`, async () => {
+    const { refuses, says, code } = bundles[name];
+    const path = resolve(CRETO_VECTORS, "bundles", name);
+    const lines = await audit(path, `${path}.zip`);
+    if (refuses) assert.ok(lines[0].includes(refuses), lines);
+    else assert.deepEqual(lines, says.filter(Boolean));
+    assert.equal((await page.getAttribute("#result", "class")) === "good", code === 0);
+  });
+}
+
+test("each topic of a bundle has its own entries", async () => {
+  const path = resolve(CRETO_VECTORS, "bundles/two-topics");
+  await audit(path, `${path}.zip`);
+  await page.getByText("Rows 1 to 3", { exact: true }).waitFor();
+  await page.selectOption("#topic", "other");
+  await page.getByText("Rows 1 to 1", { exact: true }).waitFor();
+});
 
 test("a restore is on the timeline and prints on one page, until an input changes", async () => {
   await verify(cases.restore.given);

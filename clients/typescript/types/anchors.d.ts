@@ -1,10 +1,11 @@
 /**
- * Reads either file, and verifies the signatures of a witnessed one.
+ * Reads either file line by line, and verifies the signatures of a witnessed one.
  *
- * @param {Uint8Array | string} file
+ * @param {Source | string} source
  * @param {Policy} [policy]
+ * @param {(bytes: number) => unknown} [onRead]
  */
-export function decodeAnchors(file: Uint8Array | string, policy?: Policy): Anchors;
+export function readAnchors(source: Source | string, policy?: Policy, onRead?: (bytes: number) => unknown): Promise<Anchors>;
 /**
  * Consecutive anchors, and when each observer saw them.
  */
@@ -26,6 +27,12 @@ export type Anchors = {
      * A monitor's file has none.
      */
     policy?: Policy | undefined;
+    /**
+     * The hash of the file.
+     */
+    sha256: string;
 };
+export type LineReader = (nth: number, line: string, isTorn: boolean) => void;
+import type { Source } from "./extract.js";
 import type { Policy } from "./policy.js";
 import type { Anchor } from "./record.js";

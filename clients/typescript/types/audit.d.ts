@@ -1,4 +1,9 @@
 /**
+ * @param {Extract} extract
+ * @param {Expected} expected
+ */
+export function checkScope(extract: Extract, { topic, sinceMs, untilMs }: Expected): void;
+/**
  * Verifies an extract as `verifyExtract` does, and compares it with other evidence.
  *
  * @param {Source} extract
@@ -7,6 +12,24 @@
  * @returns {Promise<Audit>} A contradiction rejects with `Conflict`; a gap only sets the verdict.
  */
 export function auditExtract(extract: Source, genesis: Uint8Array | ArrayBuffer | string, options?: AuditOptions): Promise<Audit>;
+/**
+ * If the auditor kept the unsigned files, all add up. Otherwise each must cover the period.
+ *
+ * @param {Scan} scan
+ * @param {(Anchors & { name: string })[]} files
+ * @param {{ maxDelayMs: number, nowMs?: number, notes: string[], warnings: string[],
+ *   isKept: boolean }} options
+ * @returns {Audit}
+ */
+export function judge(scan: Scan, files: (Anchors & {
+    name: string;
+})[], { maxDelayMs, nowMs, notes, warnings, isKept }: {
+    maxDelayMs: number;
+    nowMs?: number;
+    notes: string[];
+    warnings: string[];
+    isKept: boolean;
+}): Audit;
 /**
  * As `auditExtract`, for a receipt or proof file.
  *
@@ -20,10 +43,19 @@ export function auditReceipt(receipt: Uint8Array | ArrayBuffer, genesis: Uint8Ar
     warnings: string[];
 }>;
 /**
- * `anchors` maps names to the contents of anchor files. Witnessed ones need `policy`.
+ * The scope that an extract must have, as far as it is given.
  */
-export type AuditOptions = Evidence & {
-    anchors?: Record<string, Uint8Array | string>;
+export type Expected = {
+    topic?: string;
+    sinceMs?: number;
+    untilMs?: number;
+};
+/**
+ * `anchors` maps names to anchor files. Witnessed ones need `policy`. Unsigned ones count only if
+ * you kept them yourself.
+ */
+export type AuditOptions = Evidence & Expected & {
+    anchors?: Record<string, Source | string>;
     policy?: Uint8Array | string;
     maxDelayMs?: number;
     onEntry?: (entry: Entry) => unknown;
@@ -37,9 +69,10 @@ export type Audit = {
      */
     extract: Extract;
     /**
-     * With gaps, the gravest kind.
+     * With gaps, the gravest
+     * kind. Only the audit of a bundle has test events, which can be `missing`.
      */
-    verdict: "witnessed" | "unanchored" | Gap["kind"];
+    verdict: "witnessed" | "unanchored" | "missing" | Gap["kind"];
     /**
      * Whether `--strict` passes.
      */
@@ -65,6 +98,32 @@ export type Audit = {
      * The intervals for which the anchors do not vouch.
      */
     gaps: Gap[];
+    periodMs: number;
+    witnessedMs: number;
+    /**
+     * A lower bound: the entries between two anchors count only if
+     * none is in a gap.
+     */
+    witnessedEntries: number;
+    withheldEntries: number;
+    /**
+     * How many anchored records restores discarded.
+     */
+    cutRecords: number;
+    /**
+     * The start of the longest interval without a payload of any topic.
+     */
+    idleFromMs: number;
+    idleToMs: number;
+    missingTestEvents: TestEvent[];
+    witnesses: string[];
+    /**
+     * The hashes of the inputs.
+     */
+    files: {
+        name: string;
+        sha256: string;
+    }[];
     notes: string[];
     warnings: string[];
     /**
@@ -72,9 +131,12 @@ export type Audit = {
      */
     report: string;
 };
+import type { Extract } from "./extract.js";
 import type { Source } from "./extract.js";
+import type { Scan } from "./scan.js";
+import type { Anchors } from "./anchors.js";
 import type { Evidence } from "./evidence.js";
 import type { Entry } from "./envelope.js";
-import type { Extract } from "./extract.js";
 import type { Gap } from "./coverage.js";
 import type { Restore } from "./record.js";
+import type { TestEvent } from "./scan.js";

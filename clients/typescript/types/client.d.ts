@@ -105,6 +105,24 @@ export class Client {
         file: Blob;
     }>;
     /**
+     * Makes an auditor's bundle of one topic and a past period: a ZIP `file` with the verified
+     * `extract`, the witnessed anchors and the geneses of restored chains. Unlike `cretoai audit
+     * bundle` it waits for no witness, so make it some minutes after the period.
+     *
+     * @param {string} topic
+     * @param {Abortable & { since?: Time, until?: Time, maxDelayMs?: number }} options
+     */
+    bundle(topic: string, options: Abortable & {
+        since?: Time;
+        until?: Time;
+        maxDelayMs?: number;
+    }): Promise<{
+        extract: import("./extract.js").Extract & {
+            file: Blob;
+        };
+        file: Blob;
+    }>;
+    /**
      * The state of a payload. An executed one has its bytes in `data`, in Base64.
      *
      * @param {string} id

@@ -4,55 +4,30 @@
  * @param {Gap[]} gaps
  * @param {Scan} scan
  */
-export function normalize(gaps: Gap[], { start, end }: Scan): Gap[];
-/** @import { Anchors } from "./anchors.js" */
-/** @import { Scan } from "./scan.js" */
-/** @typedef {{ kind: "lost" | "late" | "unwitnessed", fromMs: number, toMs: number }} Gap */
-/** How far a record may be ahead of an outsider's clock. */
-export const CLOCK_SKEW_MS: 60000;
-/** A file of anchors that does not contradict an extract. */
-export class Coverage {
-    /**
-     * @param {Scan} scan
-     * @param {string} name
-     * @param {Anchors} anchors
-     * @param {number} delay
-     */
-    constructor(scan: Scan, name: string, anchors: Anchors, delay: number);
-    scan: {
-        extract: import("./extract.js").Extract;
-        first: Required<import("./record.js").Point>;
-        last: Required<import("./record.js").Point>;
-        beganMs: number;
-        start: number;
-        end: number;
-        areDatesChecked: boolean;
-        history: import("./history.js").History;
-        runs: {
-            last: bigint;
-            fromMs: number;
-            toMs: number;
-        }[];
-        entries: number;
-        senders: {
-            name: string;
-            entries: number;
-            silentFromMs: number;
-            silentToMs: number;
-        }[];
-    };
-    anchors: Anchors;
-    delay: number;
-    lost: Gap[];
-    isPastEnd: boolean;
-    /** The intervals in which no quorum vouches. */
-    gaps(onlyPostQuantum?: boolean): Gap[];
-    #private;
-}
-export type Gap = {
-    kind: "lost" | "late" | "unwitnessed";
-    fromMs: number;
-    toMs: number;
+export function normalize(gaps: Gap[], { start, end }: Scan): import("./sightings.js").Gap[];
+/**
+ * The intervals in which no quorum vouches, if the files add up.
+ *
+ * @param {Scan} scan
+ * @param {Comparison[]} files
+ * @param {number} delay
+ */
+export function findGaps(scan: Scan, files: Comparison[], delay: number, onlyPostQuantum?: boolean): import("./sightings.js").Gap[];
+/**
+ * The milliseconds outside all gaps, and the entries of the runs that touch no gap.
+ *
+ * @param {Scan} scan
+ * @param {Gap[]} gaps
+ */
+export function share(scan: Scan, gaps: Gap[]): {
+    witnessedMs: number;
+    witnessedEntries: number;
 };
+/** @import { Scan } from "./scan.js" */
+/** @import { Comparison, Track } from "./sightings.js" */
+/** @typedef {import("./sightings.js").Gap} Gap */
+/** @type {Gap["kind"][]} */
+export const KINDS: Gap["kind"][];
+export type Gap = import("./sightings.js").Gap;
 import type { Scan } from "./scan.js";
-import type { Anchors } from "./anchors.js";
+import type { Comparison } from "./sightings.js";

@@ -28,6 +28,17 @@ export class Events {
     download(topic: string, { signal, ...period }: Filters & {
         margin?: number;
     }): Promise<Blob>;
+    /**
+     * The witnessed anchors of a period, unverified, unless the server has none.
+     *
+     * @param {{ since: number, until: number }} period
+     * @param {(page: string) => string} thin
+     * @param {Waiting} waiting
+     */
+    anchors(period: {
+        since: number;
+        until: number;
+    }, thin: (page: string) => string, waiting: Waiting): Promise<Blob | undefined>;
     #private;
 }
 export type EntryView = components["schemas"]["EntryView"];

@@ -1,3 +1,5 @@
+/** @param {Source} source */
+export function chunks(source: Source): AsyncGenerator<Uint8Array<ArrayBufferLike>, void, unknown>;
 /**
  * Verifies an extract. `onPayload` gets the payloads in order, and `onEntry` the entries that
  * `cretoai verify --entries` writes. Both are awaited, before the file is known to be valid:
@@ -14,28 +16,35 @@ export function verifyExtract(extract: Source, genesis: Uint8Array | ArrayBuffer
     onEntry?: (entry: Entry) => unknown;
 }): Promise<Extract>;
 /**
- * The bytes of an extract's receipt, unless the file is something else.
+ * The unverified topic and receipt of an extract, unless the file is something else.
  *
- * @param {Uint8Array | Blob} file
+ * @param {Source} file
  */
-export function receiptOfExtract(file: Uint8Array | Blob): Promise<Uint8Array<ArrayBuffer> | undefined>;
+export function headOfExtract(file: Source): Promise<{
+    topic: string;
+    receipt: Uint8Array<ArrayBuffer>;
+} | undefined>;
 /**
  * Verifies an extract against a trusted genesis, and also returns what an audit needs.
  *
  * @param {Source} extract
  * @param {Chain} genesis
- * @param {Parameters<typeof verifyExtract>[2] & { onRecord?: (record: Anchor) => unknown }} options
+ * @param {Parameters<typeof verifyExtract>[2] & { onRecord?: (record: Anchor, hasExecuted: boolean,
+ *   period: [number, number]) => unknown }} options
  * @returns {Promise<{ extract: Extract, chains: Chain[], first: Anchor, last: Anchor,
- *   areDatesChecked: boolean }>}
+ *   areDatesChecked: boolean, previous: string, sha256: string }>} `previous` is the chain hash
+ *   before the first record.
  */
 export function walkExtract(extract: Source, genesis: Chain, options: Parameters<typeof verifyExtract>[2] & {
-    onRecord?: (record: Anchor) => unknown;
+    onRecord?: (record: Anchor, hasExecuted: boolean, period: [number, number]) => unknown;
 }): Promise<{
     extract: Extract;
     chains: Chain[];
     first: Anchor;
     last: Anchor;
     areDatesChecked: boolean;
+    previous: string;
+    sha256: string;
 }>;
 /**
  * The warning about an extract's period, if that has no end.

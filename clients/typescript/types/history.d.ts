@@ -11,10 +11,17 @@ export function partitionPoint<T>(items: T[], test: (item: T) => boolean): numbe
 /** The file contradicts an earlier file or an anchor. */
 export class Conflict extends InvalidReceipt {
     /**
+     * The conflict at which a monitor stopped.
+     *
+     * @param {string} directory
+     */
+    static kept(directory: string): Conflict;
+    /**
      * @param {string} name
      * @param {Point} point
+     * @param {string} [extent] The end of the message.
      */
-    constructor(name: string, { sequence, chainId }: Point);
+    constructor(name: string, { sequence, chainId }: Point, extent?: string);
 }
 /** Some records of a verified file: the first, the last, and those that other files name. */
 export class History {
@@ -67,6 +74,12 @@ export class History {
     }[];
     restores: Restore[];
     points: Map<bigint, Point>;
+    /**
+     * The number of records that restores discarded, as far as these anchors show.
+     *
+     * @param {Point[]} lost
+     */
+    countCut(lost: Point[]): number;
     /** @param {Point} point */
     relate({ chainId, sequence, chainHash, timeMs }: Point): "lost" | "foreign" | "conflict" | "outside" | "same";
     #private;

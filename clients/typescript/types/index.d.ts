@@ -1,3 +1,4 @@
+export { auditBundle } from "./bundle.js";
 export { verifyExtract } from "./extract.js";
 export { Conflict } from "./history.js";
 export { fetchEpochs } from "./trust.js";

@@ -18,6 +18,7 @@ export class Key {
     bytes: Uint8Array<ArrayBufferLike>;
     isPostQuantum: boolean;
     id: Uint8Array<ArrayBuffer>;
+    label: string;
     /**
      * The signature in a line of a note, if the line names this key.
      *
@@ -42,7 +43,14 @@ export class Policy {
     constructor(file: Uint8Array | string);
     /** @type {Key[]} */
     witnesses: Key[];
+    sha256: string;
     log: Key;
+    /**
+     * A witness, and those that share a group of threshold 1 with it: each can replace it.
+     *
+     * @param {number} nth
+     */
+    peers(nth: number): number[];
     /** @param {(nth: number) => boolean} vouches */
     isQuorum(vouches: (nth: number) => boolean): boolean;
     get hasDisjointQuorums(): boolean;

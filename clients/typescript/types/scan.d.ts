@@ -2,10 +2,12 @@
  * @param {Source} source
  * @param {Chain} genesis
  * @param {Set<bigint>} wanted The sequences of the records to keep.
- * @param {VerifyOptions & { onEntry?: (entry: Entry) => unknown }} options
+ * @param {VerifyOptions & { onEntry?: (entry: Entry) => unknown,
+ *   testEvents?: TestEvent[] }} options
  */
-export function scanExtract(source: Source, genesis: Chain, wanted: Set<bigint>, { pin, epochs, onEntry }: VerifyOptions & {
+export function scanExtract(source: Source, genesis: Chain, wanted: Set<bigint>, options: VerifyOptions & {
     onEntry?: (entry: Entry) => unknown;
+    testEvents?: TestEvent[];
 }): Promise<{
     extract: import("./extract.js").Extract;
     first: Required<import("./record.js").Point>;
@@ -14,12 +16,23 @@ export function scanExtract(source: Source, genesis: Chain, wanted: Set<bigint>,
     start: number;
     end: number;
     areDatesChecked: boolean;
+    sha256: string;
     history: History;
-    runs: {
-        last: bigint;
-        fromMs: number;
-        toMs: number;
-    }[];
+    testEvents: TestEvent[];
+    /** The newest record before the period that may have executed a payload. */
+    floor: bigint;
+    hasFloor: boolean;
+    idle: Interval;
+    /** The texts of the test events that no entry contains. */
+    unseen: Set<string>;
+    /**
+     * As `History.relate`, which does not know the hash before the first record.
+     *
+     * @param {Anchor} anchor
+     */
+    relate(anchor: Anchor): "lost" | "foreign" | "conflict" | "outside" | "same";
+    withheld: number;
+    runs: Run[];
     entries: number;
     senders: {
         name: string;
@@ -30,8 +43,22 @@ export function scanExtract(source: Source, genesis: Chain, wanted: Set<bigint>,
 }>;
 export type Scan = Awaited<ReturnType<typeof scanExtract>>;
 export type Interval = [number, number];
+export type TestEvent = {
+    text: string;
+    timeMs: number;
+};
+/**
+ * The payloads between two anchors, which are all first covered at the same time.
+ */
+export type Run = {
+    last: bigint;
+    fromMs: number;
+    toMs: number;
+    entries: number;
+};
 import type { Source } from "./extract.js";
 import type { Chain } from "./genesis.js";
 import type { VerifyOptions } from "./receipt.js";
 import type { Entry } from "./envelope.js";
 import { History } from "./history.js";
+import type { Anchor } from "./record.js";

@@ -8,11 +8,12 @@
 
 const PAGE_ROWS = 50;
 const BARS = 125;
-// So many lines of one kind fit a printed page.
+// So many senders fit a printed page.
 const PRINTED = 5;
 const TITLES = new Map([
   ["witnessed", "Witnessed"],
   ["unanchored", "Signed, but not anchored"],
+  ["missing", "A test event is missing"],
   ["lost", "Entries may be lost"],
   ["late", "Entries appeared late"],
   ["unwitnessed", "Not witnessed throughout"],
@@ -23,10 +24,17 @@ const TITLES = new Map([
 const at = (/** @type {string} */ id) => /** @type {HTMLElement} */ (document.getElementById(id));
 const form = /** @type {HTMLFormElement} */ (at("inputs"));
 const filter = /** @type {HTMLInputElement} */ (at("filter"));
+const topic = /** @type {HTMLSelectElement} */ (at("topic"));
 const source = URL.createObjectURL(new Blob([at("worker").innerText], { type: "text/javascript" }));
 /** @type {Worker | undefined} */
 let worker;
 let [offset, download] = [0, ""];
+/**
+ * For each topic, its audit and the numbers of its entries by time.
+ *
+ * @type {{ audit: Audit, counts: Map<number, number> }[]}
+ */
+let topics = [];
 
 /**
  * @param {string} tag
@@ -48,7 +56,8 @@ function rectangle(attributes) {
  * @param {Audit} audit
  * @param {Map<number, number>} counts
  */
-function drawTimeline({ startMs, endMs, verdict, gaps, restores }, counts) {
+function drawTimeline({ startMs, endMs, witnessedMs, gaps, restores }, counts) {
+  const isAnchored = witnessedMs > 0 || gaps.length > 0;
   const x = (/** @type {number} */ time) =>
     Math.min(Math.max((1000 * (time - startMs)) / (endMs - startMs), 0), 997);
   const sums = new Array(BARS).fill(0);
@@ -59,7 +68,7 @@ function drawTimeline({ startMs, endMs, verdict, gaps, restores }, counts) {
     return rectangle({ class: "entries", x: left, y: 66 - height, width: 6, height });
   });
   const spans = [
-    { kind: verdict === "unanchored" ? verdict : "witnessed", fromMs: startMs, toMs: endMs },
+    { kind: isAnchored ? "witnessed" : "unanchored", fromMs: startMs, toMs: endMs },
     ...gaps.toReversed(),
     ...restores.map((restore) => ({ ...restore, kind: "lost" })),
   ];
@@ -74,34 +83,46 @@ function drawTimeline({ startMs, endMs, verdict, gaps, restores }, counts) {
 }
 
 /**
- * @param {{ report: string, failure?: string, isVouchedFor?: boolean, audit?: Audit,
- *   counts?: Map<number, number> }} result
+ * @param {{ report: string, failure?: string, isVouchedFor?: boolean, verdict?: string,
+ *   audits?: typeof topics }} result
  */
-function showResult({ report, failure, isVouchedFor, audit, counts }) {
-  const [sentence = "", ...lines] = report.split("\n");
-  const seen = new Map();
+function showResult({ report, failure, isVouchedFor, verdict, audits = [] }) {
+  const [sentence = "", ...lines] = report.split("\n").filter(Boolean);
+  let senders = 0;
   const items = lines.map((line) => {
-    const [, kind] = /^(lost|late|unwitnessed|sender)\b/.exec(line) ?? [];
+    const [, kind] = /^(missing|lost|late|unwitnessed|sender)\b/.exec(line) ?? [];
     const tone = line.startsWith("warning") ? "qualified" : kind === "sender" ? undefined : kind;
     const item = element("li", line, tone);
-    seen.set(kind, (seen.get(kind) ?? 0) + 1);
-    if (kind && seen.get(kind) > PRINTED) item.classList.add("excess");
+    senders = kind === "sender" ? senders + 1 : 0;
+    if (senders > PRINTED) item.classList.add("excess");
     return item;
   });
   const isGood = isVouchedFor && !lines.some((line) => line.startsWith("warning"));
   const omitted = items.filter((item) => item.matches(".excess")).length;
   at("result").className = failure ? "bad" : isGood ? "good" : "qualified";
   at("verdict").textContent =
-    TITLES.get(failure ?? audit?.verdict ?? "") ?? (failure ? "Not verified" : "Signed");
+    TITLES.get(failure ?? verdict ?? "") ?? (failure ? "Not verified" : "Signed");
   at("sentence").textContent = sentence;
   at("report").replaceChildren(...items);
-  at("omitted").textContent = omitted ? `${omitted} more gaps or senders are not printed.` : "";
-  at("timeline").hidden = at("entries").hidden = !audit;
+  at("omitted").textContent = omitted ? `${omitted} more senders are not printed.` : "";
+  topics = audits;
+  topic.replaceChildren(...topics.map(({ audit }) => element("option", audit.extract.topic)));
+  at("topics").hidden = topics.length < 2;
+  at("timeline").hidden = at("entries").hidden = topics.length === 0;
   [at("result").hidden, at("progress").hidden] = [false, true];
-  if (audit && counts) {
-    drawTimeline(audit, counts);
-    list(0);
-  }
+  showTopic();
+}
+
+function showTopic() {
+  const chosen = topics[topic.selectedIndex];
+  if (!chosen) return;
+  drawTimeline(chosen.audit, chosen.counts);
+  list(0);
+}
+
+/** The topic and the filter that select the rows. */
+function selection() {
+  return { topic: topics[topic.selectedIndex]?.audit.extract.topic, filter: filter.value };
 }
 
 /** @param {{ rows: string[][], hasMore: boolean }} page */
@@ -128,7 +149,7 @@ function offerCsv({ csv, status }) {
 function list(from) {
   offset = Math.max(from, 0);
   at("status").textContent = "Searching…";
-  worker?.postMessage({ list: { filter: filter.value, offset, limit: PAGE_ROWS } });
+  worker?.postMessage({ list: { ...selection(), offset, limit: PAGE_ROWS } });
 }
 
 function discardResult() {
@@ -158,8 +179,13 @@ form.addEventListener("submit", (event) => {
     else if (data.csv) offerCsv(data);
   };
   const maxDelayMs = Math.round(form.delay.valueAsNumber * 60_000);
-  worker.postMessage({ check: { files, maxDelayMs, pin: form.pin.value.trim() || undefined } });
+  // A file's path starts with the name of the chosen directory.
+  const pathOf = (/** @type {File} */ file) => file.webkitRelativePath.replace(/^.*?\//, "");
+  const paths = files.directory?.map((file) => [pathOf(file), file]);
+  const [directory, pin] = [Object.fromEntries(paths ?? []), form.pin.value.trim() || undefined];
+  worker.postMessage({ check: { files, directory, maxDelayMs, pin } });
 });
+topic.addEventListener("change", showTopic);
 filter.addEventListener("input", () => list(0));
 at("previous").addEventListener("click", () => list(offset - PAGE_ROWS));
 at("next").addEventListener("click", () => list(offset + PAGE_ROWS));
@@ -167,6 +193,6 @@ at("print").addEventListener("click", () => print());
 for (const id of ["csv-excel", "csv-exact"]) {
   at(id).addEventListener("click", () => {
     at("status").textContent = "Saving…";
-    worker?.postMessage({ save: { filter: filter.value, isExact: id === "csv-exact" } });
+    worker?.postMessage({ save: { ...selection(), isExact: id === "csv-exact" } });
   });
 }

@@ -5,18 +5,27 @@
  */
 
 import { auditExtract, auditReceipt } from "../src/audit.js";
+import { auditBundle } from "../src/bundle.js";
 import { quoted } from "../src/encoding.js";
+import { headOfExtract } from "../src/extract.js";
 import { verifyProof } from "../src/proof.js";
 import { verify } from "../src/receipt.js";
+import { verifyRecord } from "../src/record-proof.js";
 import { Csv, toRow } from "./csv.js";
 import { Store, textIn } from "./store.js";
 
+/** @import { Audit } from "../src/audit.js" */
+/** @import { Entry } from "../src/envelope.js" */
 /** @import { Row } from "./csv.js" */
-/** @typedef {{ files: Record<string, File[]>, pin?: string, maxDelayMs: number }} Inputs */
+/**
+ * @typedef {{ files: Record<string, File[]>, directory: Record<string, File>, pin?: string,
+ *   maxDelayMs: number }} Inputs
+ */
 
 const READ_BYTES = 1 << 18;
 const SHOWN_CHARACTERS = 2000;
-const store = new Store();
+/** @type {Map<string, { store: Store, histogram: Histogram }>} */
+const topics = new Map();
 let newestSearch = 0;
 
 const bytesOf = async (/** @type {Blob} */ blob) => new Uint8Array(await blob.arrayBuffer());
@@ -46,14 +55,70 @@ class Histogram {
   }
 }
 
+/** @param {string} topic */
+function entriesOf(topic) {
+  const entries = topics.get(topic) ?? { store: new Store(), histogram: new Histogram() };
+  topics.set(topic, entries);
+  return entries;
+}
+
+/**
+ * @param {string} topic
+ * @param {Entry} entry
+ */
+function keep(topic, entry) {
+  const { store, histogram } = entriesOf(topic);
+  if (entry.kind !== "part") histogram.add(entry.timeMs);
+  return store.add(toRow(entry));
+}
+
+/**
+ * @param {{ report: string, verdict: string }} result
+ * @param {Audit[]} all
+ */
+async function conclude({ report, verdict }, all) {
+  const audits = [];
+  for (const audit of all) {
+    const { store, histogram } = entriesOf(audit.extract.topic);
+    await store.flush();
+    audits.push({ audit, counts: histogram.counts });
+  }
+  return { report, verdict, isVouchedFor: verdict === "witnessed", audits };
+}
+
 /** @param {Inputs} inputs */
-async function check({ files, pin, maxDelayMs }) {
+async function checkBundle({ files, directory, pin }) {
+  const { bundle: [bundle] = [], directory: own = [], ...single } = files;
+  if (!bundle || own.length === 0) throw new Error("Choose your directory and the owner's bundle.");
+  if (pin || Object.values(single).flat().length > 0) {
+    throw new Error("An audit takes only the directory and the bundle. Clear the other inputs.");
+  }
+  const onProgress = (/** @type {number} */ progress) => postMessage({ progress });
+  const result = await auditBundle(directory, bundle, { onEntry: keep, onProgress });
+  return conclude(result, result.audits);
+}
+
+/** @param {Inputs} inputs */
+async function check(inputs) {
+  const { files, pin, maxDelayMs } = inputs;
+  if (files.bundle?.length || files.directory?.length) return checkBundle(inputs);
   const read = async (/** @type {string} */ role) => files[role]?.[0] && bytesOf(files[role][0]);
   const [file, data, genesis] = [files.file?.[0], files.data?.[0], await read("genesis")];
-  if (!file || !genesis) throw new Error("Choose a file and its genesis.");
+  if (!file || !genesis) {
+    throw new Error("Choose a directory and a bundle, or a file and its genesis.");
+  }
   const earlier = Object.fromEntries((files.with ?? []).map((it) => [it.name, it]));
   const options = { pin, earlier, epochs: await read("epochs") };
   const policy = await read("policy");
+  if ((await file.slice(0, 4).text()) === "PK\x03\x04") {
+    throw new Error("This is a ZIP file. Unpack it, or choose it as the owner's bundle.");
+  }
+  if ((await file.slice(0, 12).text()) === "creto record") {
+    if (Object.values(files).flat().length > 2) {
+      throw new Error("A record proof is verified with its genesis and a pin alone.");
+    }
+    return { report: verifyRecord(await bytesOf(file), genesis, pin).report };
+  }
   if ((await file.slice(0, 13).text()) !== "creto extract") {
     if (policy || files.anchors?.length) throw new Error("Anchors need an extract.");
     const [bytes, envelope] = [await bytesOf(file), await read("envelope")];
@@ -65,21 +130,16 @@ async function check({ files, pin, maxDelayMs }) {
     return { report: lines.join("\n"), isVouchedFor: Boolean(data) };
   }
   if (data) throw new Error("A document belongs to a proof; an extract holds its data.");
-  const histogram = new Histogram();
-  const anchors = (files.anchors ?? []).map(async (it) => [it.name, await bytesOf(it)]);
+  const anchors = (files.anchors ?? []).map((chosen) => [chosen.name, withProgress(chosen)]);
+  const topic = (await headOfExtract(file))?.topic ?? "";
   const audit = await auditExtract(withProgress(file), genesis, {
     ...options,
     policy,
     maxDelayMs,
-    anchors: Object.fromEntries(await Promise.all(anchors)),
-    onEntry(entry) {
-      if (entry.kind !== "part") histogram.add(entry.timeMs);
-      return store.add(toRow(entry));
-    },
+    anchors: Object.fromEntries(anchors),
+    onEntry: (entry) => keep(topic, entry),
   });
-  await store.flush();
-  const isVouchedFor = audit.verdict === "witnessed";
-  return { report: audit.report, isVouchedFor, audit, counts: histogram.counts };
+  return conclude(audit, [audit]);
 }
 
 /**
@@ -96,13 +156,13 @@ function shown([, , time, , kind, , sender, subject, , , digest, data, base64]) 
   });
 }
 
-/** @param {{ filter: string, offset: number, limit: number }} query */
-async function list({ filter, offset, limit }) {
+/** @param {{ topic: string, filter: string, offset: number, limit: number }} query */
+async function list({ topic, filter, offset, limit }) {
   newestSearch += 1;
   const mine = newestSearch;
   const rows = [];
   let skipped = 0;
-  for await (const chunk of store.matching(filter)) {
+  for await (const chunk of entriesOf(topic).store.matching(filter)) {
     if (mine !== newestSearch) return {};
     rows.push(...chunk.slice(Math.max(offset - skipped, 0)));
     skipped += chunk.length;
@@ -111,12 +171,12 @@ async function list({ filter, offset, limit }) {
   return { rows: rows.slice(0, limit).map(shown), hasMore: rows.length > limit };
 }
 
-/** @param {{ filter: string, isExact: boolean }} query */
-async function save({ filter, isExact }) {
+/** @param {{ topic: string, filter: string, isExact: boolean }} query */
+async function save({ topic, filter, isExact }) {
   const csv = new Csv(isExact);
   const parts = [new Blob([csv.header])];
   let count = 0;
-  for await (const rows of store.matching(filter)) {
+  for await (const rows of entriesOf(topic).store.matching(filter)) {
     parts.push(new Blob([rows.map((row) => csv.line(row)).join("")]));
     count += rows.length;
   }

@@ -139,19 +139,20 @@ function typed() {
   return query;
 }
 
-async function makeExtract() {
+async function makeExtract(isBundle) {
   const query = typed();
   const show = (...result) => showResult(at("extracted"), ...result);
   const listed = shown.entries.map(({ topic }) => topic);
   const [topic, another] = new Set(query.has("topic") ? query.getAll("topic") : listed);
   at("extracted").hidden = false;
   if (!topic || another) return show("waits", "Choose one topic", "Click it, or type topic:NAME.");
-  const name = `${topic.replace(/[^\p{L}\p{N}-]/gu, "_")}.extract`;
+  const name = `${topic.replace(/[^\p{L}\p{N}-]/gu, "_")}.${isBundle ? "zip" : "extract"}`;
   show("waits", `Downloading and verifying ${name}`);
   try {
     const period = { since: query.get("since"), until: query.get("until") };
-    const { file, report, payloads, untilMs, restores } = await ledger.extract(topic, period);
-    save(name, file);
+    const made = await (isBundle ? ledger.bundle(topic, period) : ledger.extract(topic, period));
+    const { report, payloads, untilMs, restores } = isBundle ? made.extract : made;
+    save(name, made.file);
     query.delete("topic");
     const ignored = formatQuery(query) && `, not ${formatQuery(query)}`;
     const scope = `Only the topic and the period apply${ignored}. The genesis is this server's.`;
@@ -159,7 +160,7 @@ async function makeExtract() {
     const state = payloads && untilMs && !restores.length ? "good" : "waits";
     return show(state, `Saved ${name}`, report, empty + scope);
   } catch (error) {
-    return show("bad", "No extract was made", error.message);
+    return show("bad", `No ${isBundle ? "bundle" : "extract"} was made`, error.message);
   }
 }
 
@@ -185,7 +186,8 @@ form.elements.period.addEventListener("change", ({ target: { value } }) => {
   [since.value, until.value] = isCustom ? [query.get("since"), query.get("until")] : [value, ""];
   return isCustom ? since.focus() : form.requestSubmit();
 });
-at("extract").addEventListener("click", makeExtract);
+at("extract").addEventListener("click", () => makeExtract(false));
+at("bundle").addEventListener("click", () => makeExtract(true));
 form.addEventListener("reset", () => setTimeout(() => form.requestSubmit()));
 at("follow").addEventListener("change", ({ target }) => target.checked && load([]));
 at("entries-newer").addEventListener("click", () => cursors.length && load(cursors.slice(0, -1)));

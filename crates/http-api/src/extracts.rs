@@ -35,8 +35,9 @@ use utoipa_axum::{router::OpenApiRouter, routes};
 const SEARCHED: usize = 4_096;
 /// A week.
 const MAX_MARGIN_MS: u64 = 604_800_000;
-/// The default margin of a server that a monitor polls. It suits a poll every five minutes.
-const MONITORED_MARGIN_MS: u64 = 360_000;
+/// The default margin of a server that a monitor polls: the default maximum delay, a poll every
+/// five minutes, and the tolerated skew.
+const MONITORED_MARGIN_MS: u64 = 21 * 60_000;
 /// How far a correct chain's time can be ahead of this server's clock.
 const CLOCK_SKEW_MS: u64 = 1_000;
 
@@ -165,7 +166,11 @@ async fn first_page(
              it from a backup",
         ));
     }
-    let first = Sequence(start.0.saturating_sub(1)).max(kept);
+    let mut first = Sequence(start.0.saturating_sub(1)).max(kept);
+    if first < start {
+        let opening = chains.iter().map(Genesis::opening).find(|opening| *opening < first);
+        first = reach_back(api, first, opening.map_or(kept, |last| last.next().max(kept))).await?;
+    }
     let newest = *api.ledger.newest()?.borrow();
     let newest = newest.ok_or_else(|| ApiError::not_ready("this server is stopping"))?;
     let end = match until {
@@ -188,6 +193,21 @@ async fn first_page(
     write_header(&mut bytes, &scope, &receipt, &older.collect::<Vec<_>>())
         .map_err(|error| ApiError::internal(format!("the extract: {error}")))?;
     Ok(Page { bytes, next: Some(Cursor { sequence: first, frames: 0, last: receipt.sequence }) })
+}
+
+/// The last record up to `from` that executed a payload, or else `lowest`. Observers anchor only
+/// such records, and a verifier must see that they knew the last one before the period.
+async fn reach_back(api: &Api, from: Sequence, lowest: Sequence) -> Result<Sequence, ApiError> {
+    for sequence in (lowest.0..=from.0).rev().take(SEARCHED).map(Sequence) {
+        if sequence == lowest {
+            return Ok(lowest);
+        }
+        let page = api.ledger.records(sequence, 1, None).await?;
+        if page.records.first().and_then(executed_in).is_some() {
+            return Ok(sequence);
+        }
+    }
+    Ok(from)
 }
 
 /// A receipt from the last record after `last` and before a time, within the chain of `last`.

@@ -57,6 +57,12 @@ const FILES: &[(&str, &str, &str)] = &[
     ("/page/policy.js", SCRIPT, include_str!("../../../clients/typescript/src/policy.js")),
     ("/page/record.js", SCRIPT, include_str!("../../../clients/typescript/src/record.js")),
     ("/page/scan.js", SCRIPT, include_str!("../../../clients/typescript/src/scan.js")),
+    ("/page/sightings.js", SCRIPT, include_str!("../../../clients/typescript/src/sightings.js")),
+    (
+        "/page/bundle-writer.js",
+        SCRIPT,
+        include_str!("../../../clients/typescript/src/bundle-writer.js"),
+    ),
     ("/page/proof.js", SCRIPT, include_str!("../../../clients/typescript/src/proof.js")),
     ("/page/files.js", SCRIPT, include_str!("../../../clients/typescript/src/files.js")),
     ("/page/formats.js", SCRIPT, include_str!("../../../clients/typescript/src/formats.js")),

@@ -4,6 +4,7 @@
 //! witness has seen. `docs/reference/anchors.md` specifies the files and the rules.
 
 mod file;
+mod lines;
 mod note;
 mod policy;
 mod proof;

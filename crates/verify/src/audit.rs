@@ -5,11 +5,15 @@
 
 mod coverage;
 mod evidence;
+mod gap;
 mod history;
 mod report;
+mod sightings;
 mod tally;
+mod wording;
 
-pub use coverage::{Gap, GapKind};
-pub use evidence::{Comparison, Evidence, Scan};
+pub use evidence::{Comparison, Evidence, Scan, TestEvent};
+pub use gap::{Gap, GapKind};
 pub use history::{History, Point};
 pub use report::Audit;
+pub use sightings::CLOCK_SKEW_MS;

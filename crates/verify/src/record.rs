@@ -1,9 +1,12 @@
 //! A record without its payloads: its anchor, and the preimage of its chain hash.
 
-use aws_lc_rs::digest::{SHA256, digest};
+use aws_lc_rs::digest::{Context, SHA256, digest};
 use borsh::{BorshDeserialize, BorshSerialize};
 use cretoai_types::{Domain, Epoch, Genesis, Hash, Proposal, RecordLink, Sequence, encode};
-use std::fmt;
+use std::{
+    fmt,
+    io::{self, Read},
+};
 
 /// A commitment to a chain's history up to one record. As text: `CHAIN SEQUENCE TIME HASH`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
@@ -102,6 +105,29 @@ pub(crate) fn sha256(parts: &[&[u8]]) -> Hash {
     let mut hash = Hash::ZERO;
     hash.0.copy_from_slice(digest(&SHA256, &parts.concat()).as_ref());
     hash
+}
+
+/// A reader that computes the SHA-256 of what passes through it.
+pub(crate) struct Hashing<R>(R, Context);
+
+impl<R> Hashing<R> {
+    pub(crate) fn new(reader: R) -> Self {
+        Self(reader, Context::new(&SHA256))
+    }
+
+    pub(crate) fn finish(self) -> Hash {
+        let mut hash = Hash::ZERO;
+        hash.0.copy_from_slice(self.1.finish().as_ref());
+        hash
+    }
+}
+
+impl<R: Read> Read for Hashing<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let size = self.0.read(buffer)?;
+        self.1.update(&buffer[..size]);
+        Ok(size)
+    }
 }
 
 /// A decimal number without a sign, small enough to be exact in JavaScript.

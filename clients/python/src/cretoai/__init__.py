@@ -5,6 +5,7 @@
 
 from .async_client import AsyncClient
 from .audit import Audit, audit_extract, audit_receipt
+from .bundle import BundleAudit, audit_bundle
 from .client import Client, OtherHistory, Refused, UnexpectedResponse, Unreachable
 from .entries import Entry, Extracted
 from .extract import Extract, verify_extract
@@ -18,6 +19,7 @@ from .trust import fetch_epochs
 __all__ = [
     "AsyncClient",
     "Audit",
+    "BundleAudit",
     "Client",
     "Conflict",
     "Entry",
@@ -33,6 +35,7 @@ __all__ = [
     "SpoolStatus",
     "UnexpectedResponse",
     "Unreachable",
+    "audit_bundle",
     "audit_extract",
     "audit_receipt",
     "fetch_epochs",

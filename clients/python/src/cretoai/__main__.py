@@ -1,4 +1,4 @@
-"""`python -m cretoai verify`: the flags, report and exit codes of `cretoai verify`."""
+"""`python -m cretoai verify` and `audit check`: the flags, reports and exit codes of `cretoai`."""
 
 import io
 import json
@@ -8,11 +8,13 @@ import shutil
 import sys
 import tempfile
 from argparse import ArgumentParser, Namespace
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
 from .anchors import WITNESSED_HEADER
-from .audit import audit_extract, audit_receipt
+from .audit import Audit, audit_extract, audit_receipt
+from .bundle import audit_bundle
 from .encoding import InvalidReceipt, refuse
 from .epochs import TIMED_MAGIC
 from .evidence import receipt_in
@@ -37,8 +39,30 @@ def duration(text: str) -> int:
     return sum(int(number) * UNITS[unit] for number, unit in re.findall(part, text))
 
 
+def instant(text: str) -> int:
+    """Unix milliseconds, or an ISO 8601 date or time, which is in UTC unless it has an offset."""
+    if re.fullmatch("0|[0-9]{11,}", text):
+        return int(text)
+    time = datetime.fromisoformat(text)
+    elapsed = time.replace(tzinfo=time.tzinfo or UTC) - datetime.fromtimestamp(0, UTC)
+    return -(-elapsed // timedelta(milliseconds=1))
+
+
+def audit_parser() -> ArgumentParser:
+    parser = ArgumentParser("python -m cretoai audit", description="Checks a bundle offline.")
+    parser.add_argument("command", choices=["check"])
+    parser.add_argument("directory", type=Path, help="the directory from `cretoai audit init`")
+    parser.add_argument("file", type=Path, metavar="bundle", help="the owner's ZIP file")
+    parser.add_argument("-o", "--output", choices=["human", "json"], default="human")
+    parser.set_defaults(entries=None)
+    return parser
+
+
 def parser() -> ArgumentParser:
-    parser = ArgumentParser("python -m cretoai", description="Verifies a file offline.")
+    epilog = "`python -m cretoai audit check DIRECTORY BUNDLE` checks an owner's bundle."
+    parser = ArgumentParser(
+        "python -m cretoai", description="Verifies a file offline.", epilog=epilog
+    )
     add = parser.add_argument
     many: dict[str, Any] = {"type": Path, "default": [], "metavar": "FILE"}
     add("command", choices=["verify"])
@@ -49,9 +73,12 @@ def parser() -> ArgumentParser:
     add("--data", "--payload", type=Path, help="the document or event of a proof file")
     add("--restored", action="append", help="the genesis of a chain that must keep it", **many)
     add("--with", dest="earlier", action="extend", nargs="+", help="earlier files", **many)
-    add("--anchors", action="append", help="a monitor's anchors, or witnessed ones", **many)
+    add("--anchors", action="append", help="your monitor's anchors, or witnessed ones", **many)
     add("--policy", type=Path, help="a C2SP policy; the default anchors are FILE.anchors")
     add("--max-delay", type=duration, default="15m", help="the longest time without an anchor")
+    add("--topic", help="the topic that an extract must have")
+    add("--since", type=instant, help="the start that its period must have")
+    add("--until", type=instant, help="the end that its period must have")
     add("--strict", action="store_true", help="exit with 3 on a gap")
     add("--entries", help="where to write the entries of an extract; - is standard output")
     add("--format", choices=FORMATS, help="the format of --entries")
@@ -137,20 +164,41 @@ def entries_format(flags: Namespace) -> str:
     return flags.format or ("csv" if target.suffix.lower() == ".csv" else "jsonl")
 
 
+def is_witnessed(path: Path) -> bool:
+    """A pipe can be read only once, so it is taken to hold the witnessed anchors."""
+    if not path.is_file():
+        return True
+    with path.open("rb") as file:
+        return text_of(file.read(64)).startswith(WITNESSED_HEADER)
+
+
+def statement_of(audit: Audit) -> dict[str, object]:
+    names = "topic since_ms until_ms payloads first_sequence last_sequence last_time_ms"
+    return fields(audit.extract, names) | fields(audit.extract.receipt, SIGNERS) | audit.to_json()
+
+
+def check_bundle(flags: Namespace) -> Result:
+    result = audit_bundle(flags.directory, flags.file)
+    topics = [statement_of(audit) | {"keptBy": None} for audit in result.audits]
+    statement: dict[str, object] = {"verdict": result.verdict, "notes": result.notes}
+    return result.report, statement | {"topics": topics}, result.verdict != "witnessed"
+
+
 def check_extract(flags: Namespace, source: Path | bytes, shared: dict[str, Any]) -> Result:
     if flags.data:
         raise ValueError("--data is for proof files; an extract holds its data")
-    anchors = {str(path): text_of(path.read_bytes()) for path in flags.anchors}
-    if flags.policy and not any(it.startswith(WITNESSED_HEADER) for it in anchors.values()):
+    if flags.policy and not any(map(is_witnessed, flags.anchors)):
         beside = Path(f"{flags.file}.anchors")
         if beside.exists():
             flags.anchors.append(beside)
-            anchors[str(beside)] = text_of(beside.read_bytes())
     with tempfile.TemporaryFile() as spool:
         rows = Rows(spool, entries_format(flags))
         audit = audit_extract(
             source,
-            anchors=anchors,
+            anchors={str(path): path for path in flags.anchors},
+            topic=flags.topic,
+            since_ms=flags.since,
+            until_ms=flags.until,
             policy=flags.policy and flags.policy.read_bytes(),
             max_delay_ms=flags.max_delay,
             on_entry=rows.add if flags.entries else None,
@@ -171,10 +219,8 @@ def check_extract(flags: Namespace, source: Path | bytes, shared: dict[str, Any]
             f"{rows.long} {fate}; --format csv-exact and jsonl change nothing",
             file=sys.stderr,
         )
-    names = "topic since_ms until_ms payloads first_sequence last_sequence last_time_ms"
-    statement = fields(audit.extract, names) | fields(audit.extract.receipt, SIGNERS)
     fails = bool(audit.gaps) or (flags.strict and not audit.is_complete)
-    return audit.report, statement | audit.to_json(), fails
+    return audit.report, statement_of(audit), fails
 
 
 def check(flags: Namespace) -> Result:
@@ -183,6 +229,10 @@ def check(flags: Namespace) -> Result:
     else:
         source = sys.stdin.buffer.read() if str(flags.file) == "-" else flags.file.read_bytes()
     (data, is_extract), restored = receipt_in(source), [it.read_bytes() for it in flags.restored]
+    if not is_extract and data.startswith(b"PK\3\4"):
+        refuse("it is a ZIP file; unpack it first, or give a bundle to `audit check`")
+    if not is_extract and (flags.topic, flags.since, flags.until) != (None, None, None):
+        raise ValueError("--topic, --since and --until need an extract")
     if not is_extract and data.startswith(RECORD_MAGIC):
         return check_record(flags, data)
     chain = kept_by(data, restored) if restored else None
@@ -202,12 +252,14 @@ def check(flags: Namespace) -> Result:
 
 
 def main(arguments: list[str] | None = None) -> int:
-    flags = parser().parse_args(arguments)
+    arguments = sys.argv[1:] if arguments is None else arguments
+    is_audit = arguments[:1] == ["audit"]
+    flags = audit_parser().parse_args(arguments[1:]) if is_audit else parser().parse_args(arguments)
     out, is_json = sys.stderr if flags.entries == "-" else sys.stdout, flags.output == "json"
     if isinstance(out, io.TextIOWrapper):
         out.reconfigure(errors="backslashreplace")
     try:
-        text, statement, fails = check(flags)
+        text, statement, fails = check_bundle(flags) if is_audit else check(flags)
     except (OSError, ValueError) as error:
         if isinstance(error, Conflict) and is_json:
             print(json.dumps({"verdict": "conflict", "error": str(error)}), file=out)

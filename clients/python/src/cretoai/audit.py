@@ -1,10 +1,11 @@
 """Judges a file against all else that its reader holds, as `cretoai verify` does."""
 
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from typing import NamedTuple
 
-from .anchors import Anchors
-from .coverage import Coverage, Gap, normalize
+from .anchors import Anchors, AnchorSource
+from .coverage import KINDS, find_gaps, normalize, share
 from .encoding import InvalidReceipt, quoted, refuse
 from .entries import Entry
 from .evidence import File, compare, receipt_history, sequences_in, time_warnings
@@ -13,6 +14,7 @@ from .policy import Policy
 from .receipt import date, decode, genesis_of, verify
 from .remembered import Remembered
 from .scan import Scan, Sender
+from .sightings import Comparison, Gap
 
 REASONS = {
     "lost": "a restore discarded whatever was recorded",
@@ -22,7 +24,41 @@ REASONS = {
 OUTSIDERS = {
     "unanchored": "nobody outside vouches for this history",
     "witnessed": "outside observers vouch for this history",
+    "missing": "it lacks a test event of the auditor",
 }
+# The report lists this many gaps of each kind.
+LISTED_GAPS = 5
+
+
+def span(ms: int) -> str:
+    """A duration, rounded down to its largest unit that leaves at least 2."""
+    units = ("d", 86_400_000), ("h", 3_600_000), ("min", 60_000), ("s", 1000)
+    return next((f"{ms // size} {unit}" for unit, size in units if ms >= 2 * size), f"{ms} ms")
+
+
+def spelled(topic: str) -> str:
+    """A topic in quotes. One that is not ASCII may be a look-alike, so its escapes follow."""
+    text = quoted(topic)
+    escaped = "".join(char if char.isascii() else f"\\u{{{ord(char):x}}}" for char in text)
+    return text if escaped == text else f"{text} (spelled {escaped})"
+
+
+class Expected(NamedTuple):
+    """The scope that an extract must have. `None` accepts any value."""
+
+    topic: str | None = None
+    since_ms: int | None = None
+    until_ms: int | None = None
+
+    def check(self, extract: Extract) -> None:
+        if self.topic not in (None, extract.topic):
+            refuse(f"its topic is {spelled(extract.topic)}, not {spelled(self.topic or '')}")
+        if self.since_ms is not None and self.since_ms != extract.since_ms:
+            refuse(f"its period starts at {date(extract.since_ms)}, not at {date(self.since_ms)}")
+        if self.until_ms is not None and self.until_ms != extract.until_ms:
+            end = extract.until_ms
+            found = "is open-ended" if end is None else f"ends at {date(end)}"
+            refuse(f"its period {found}, and should end at {date(self.until_ms)}")
 
 
 def count(entries: int) -> str:
@@ -35,7 +71,8 @@ class Audit:
 
     extract: Extract
     verdict: str
-    """`witnessed`, the kind of the gravest gap, or `unanchored` if no anchors were given."""
+    """`witnessed`, the kind of the gravest gap, `unanchored` if no anchors were given, or
+    `missing` if a test event is."""
     is_complete: bool
     """Whether `--strict` passes."""
     chain_name: str
@@ -47,6 +84,44 @@ class Audit:
     gaps: list[Gap]
     notes: list[str]
     warnings: list[str]
+    period_ms: int = 0
+    witnessed_ms: int = 0
+    witnessed_entries: int = 0
+    """A lower bound: the entries between two anchors count only if none is in a gap."""
+    withheld_entries: int = 0
+    cut_records: int = 0
+    """How many anchored records restores discarded."""
+    idle: tuple[int, int] = (0, 0)
+    """The longest interval in which the chain executed no payload of any topic."""
+    missing_test_events: list[tuple[str, int]] = field(default_factory=list)
+    witnesses: list[str] = field(default_factory=list)
+    files: list[tuple[str, str]] = field(default_factory=list)
+    """The names of the inputs, and their SHA-256."""
+    is_anchored: bool = False
+    has_unsigned: bool = False
+    """Whether the verdict rests on unsigned anchors that are not from an auditor's directory."""
+
+    def _coverage(self) -> list[str]:
+        lines = [
+            f"missing: test event {quoted(text)} of {date(time_ms)} is in no entry"
+            for text, time_ms in self.missing_test_events
+        ]
+        if not self.is_anchored:
+            return lines
+        percent = divmod(self.witnessed_ms * 10_000 // max(self.period_ms, 1), 100)
+        entries = f"{self.witnessed_entries} of {count(self.entries)}"
+        lines.append(f"coverage: {percent[0]}.{percent[1]:02}% of the time, and {entries}")
+        for kind in KINDS:
+            own = [gap for gap in self.gaps if gap.kind == kind]
+            own.sort(key=lambda gap: gap.from_ms - gap.to_ms)
+            for _, start, end in own[:LISTED_GAPS]:
+                interval = f"from {date(start)} to {date(end)} ({span(end - start)})"
+                lines.append(f"{kind}: {interval}, {REASONS[kind]}")
+            if rest := [gap.to_ms - gap.from_ms for gap in own[LISTED_GAPS:]]:
+                lines.append(f"{kind}: {len(rest)} more, of {span(sum(rest))} in all")
+        if self.extract.restores or self.cut_records:
+            lines.append(f"anchored records that a restore discarded: {self.cut_records}")
+        return lines
 
     @property
     def report(self) -> str:
@@ -54,25 +129,32 @@ class Audit:
         extract = self.extract
         restored = ", but a restore may have discarded more" if extract.restores else ""
         partly = "outside observers do not vouch for all of this history"
+        outside = OUTSIDERS.get(self.verdict, partly)
+        if self.verdict == "witnessed" and self.has_unsigned:
+            outside += ", if you kept the unsigned anchors yourself"
         opening = (
             f"Ledger {quoted(self.chain_name)} holds {count(self.entries)} of topic "
-            f"{quoted(extract.topic)} in this period{restored}; "
-            f"{OUTSIDERS.get(self.verdict, partly)}."
+            f"{spelled(extract.topic)} in this period{restored}; {outside}."
         )
         lines = [
             opening,
             f"verdict: {self.verdict}",
-            *(f"{kind}: from {date(a)} to {date(b)}, {REASONS[kind]}" for kind, a, b in self.gaps),
+            *self._coverage(),
             extract.report,
             f"the chain was created at {date(self.created_ms)}",
             f"record {extract.first_sequence} has chain hash {self.first_chain_hash}",
             f"record {extract.last_sequence} has chain hash {self.last_chain_hash}",
+            f"the head stood still for at most {span(self.idle[1] - self.idle[0])}, "
+            f"from {date(self.idle[0])}",
         ]
+        if self.withheld_entries:
+            lines.append(f"the content of {count(self.withheld_entries)} is withheld")
         for sender in self.senders:
             start, end = sender.silence
             silence = f"longest silence {(end - start) // 1000} s from {date(start)}"
             lines.append(f"sender {quoted(sender.name)}: {count(sender.entries)}, {silence}")
-        return "\n".join([*lines, *self.notes, *(f"warning: {it}" for it in self.warnings)])
+        lines += [*self.notes, *(f"SHA-256 of {name}: {digest}" for name, digest in self.files)]
+        return "\n".join([*lines, *(f"warning: {it}" for it in self.warnings)])
 
     def to_json(self) -> dict[str, object]:
         """The fields that `cretoai verify -o json` adds to those of the extract."""
@@ -92,11 +174,21 @@ class Audit:
             "senders": rows("name entries silentFromMs silentToMs", senders),
             "restores": rows("chainId lastKept fromMs toMs", self.extract.restores),
             "gaps": rows("kind fromMs toMs", self.gaps),
+            "periodMs": self.period_ms,
+            "witnessedMs": self.witnessed_ms,
+            "witnessedEntries": self.witnessed_entries,
+            "withheldEntries": self.withheld_entries,
+            "cutRecords": self.cut_records,
+            "idleFromMs": self.idle[0],
+            "idleToMs": self.idle[1],
+            "missingTestEvents": rows("text timeMs", self.missing_test_events),
+            "witnesses": self.witnesses,
+            "files": rows("name sha256", self.files),
             "warnings": open_end_warnings(self.extract) + self.warnings,
         }
 
 
-def read_anchors(files: Mapping[str, bytes | str], text: bytes | str | None) -> dict[str, Anchors]:
+def read_anchors(files: Mapping[str, AnchorSource], text: bytes | str | None) -> dict[str, Anchors]:
     policy, found = None if text is None else Policy(text), {}
     for name, data in files.items():
         try:
@@ -115,51 +207,87 @@ def audit_extract(
     pin: str | None = None,
     epochs: bytes | None = None,
     earlier: Mapping[str, File] | None = None,
-    anchors: Mapping[str, bytes | str] | None = None,
+    anchors: Mapping[str, AnchorSource] | None = None,
     policy: bytes | str | None = None,
     restored: Sequence[bytes] = (),
     max_delay_ms: int = 900_000,
     now_ms: int | None = None,
     on_entry: Callable[[Entry], object] | None = None,
     remembered: Remembered | None = None,
+    topic: str | None = None,
+    since_ms: int | None = None,
+    until_ms: int | None = None,
 ) -> Audit:
     """Verifies an extract as `verify_extract` does, and compares it with other evidence.
 
-    `earlier` maps names to receipts, proof files and extracts, and `anchors` to the contents of
-    anchor files. Witnessed ones need `policy`. `restored` has the geneses of any newer chains that
-    files in `earlier` are from. A contradiction raises `Conflict`; a gap only sets the verdict.
-    The extract is also compared with `remembered`, and added to it.
+    `earlier` maps names to receipts, proof files and extracts, and `anchors` to the contents or
+    paths of anchor files. Witnessed ones need `policy`. Unsigned ones count only if you kept them.
+    `restored` has the geneses of any newer chains that files in `earlier` are from. A
+    contradiction raises `Conflict`; a gap only sets the verdict.
+    The extract is also compared with `remembered`, and added to it. It is refused unless it has
+    the `topic`, `since_ms` and `until_ms` that are given.
     """
     files, chain, trust = read_anchors(anchors or {}, policy), genesis_of(genesis), (pin, epochs)
     wanted = {leaf.sequence for file in files.values() for leaf in file.leaves} | {chain.opening}
     wanted |= remembered.sequences if remembered else set()
     scan = Scan(extract, chain, trust, wanted | sequences_in(earlier or {}), on_entry)
+    Expected(topic, since_ms, until_ms).check(scan.extract)
     notes, warnings = compare(scan.history, earlier or {}, trust, list(map(genesis_of, restored)))
     warnings += remembered.compare(scan.history, trust) if remembered else []
-    gaps: list[Gap] = []
-    for name, file in files.items():
-        coverage = Coverage(scan, name, file, max_delay_ms)
-        own, who = coverage.gaps(), "witnesses" if file.policy else "a monitor"
-        if coverage.gaps(only_post_quantum=True) != own:
+    audit = judge(scan, files, max_delay_ms, now_ms, (notes, warnings), is_kept=False)
+    if remembered:
+        remembered.add(scan.extract.receipt.pin, [scan.first, scan.inside, scan.last])
+    return audit
+
+
+def judge(
+    scan: Scan,
+    files: Mapping[str, Anchors],
+    max_delay_ms: int,
+    now_ms: int | None,
+    remarks: tuple[list[str], list[str]],
+    is_kept: bool,
+) -> Audit:
+    """If the auditor kept the unsigned files, all add up. Otherwise each must cover the period."""
+    (notes, warnings), chain = remarks, scan.history.chains[0]
+    compared = {name: Comparison(scan, name, file, max_delay_ms) for name, file in files.items()}
+    for name, file in compared.items():
+        who = "witnesses" if file.anchors.policy else "a monitor"
+        if file.anchors.policy and find_gaps([file], only_post_quantum=True) != find_gaps([file]):
             who += " whose quorum is not post-quantum"
         delay = f"the maximum delay is {max_delay_ms // 1000} s"
         notes.append(f"{name} has the anchors of {who}; {delay}")
-        if file.policy and file.policy.has_disjoint_quorums:
-            warnings.append("the policy has disjoint quorums, which can vouch for two histories")
-        if coverage.is_past_end and scan.extract.until_ms is None:
+        if not file.anchors.policy and not is_kept:
+            notes.append(f"{name} is unsigned, so it counts only if you kept it yourself")
+        if file.is_past_end and scan.extract.until_ms is None:
             warnings.append(f"{name} has anchors past the end of this open-ended extract")
-        gaps = normalize(gaps + own, scan)
+    groups = [[*compared.values()]] if is_kept and files else [[file] for file in compared.values()]
+    gaps = normalize([gap for group in groups for gap in find_gaps(group)], scan)
+    digests = [("the extract", scan.sha256), *((name, file.sha256) for name, file in files.items())]
+    witnesses = []
+    if policy := next((file.policy for file in files.values() if file.policy), None):
+        witnesses = [key.label for key in policy.witnesses]
+        notes.append(f"the policy has log {policy.log.label} and witnesses {', '.join(witnesses)}")
+        digests.append(("the policy", policy.sha256))
+        if policy.has_disjoint_quorums:
+            warnings.append("the policy has disjoint quorums, which can vouch for two histories")
+    # An event that was announced near the end may have arrived after it.
+    due = [event for event in scan.test_events if scan.start <= event[1] < scan.end - max_delay_ms]
+    missing = [event for event in due if event[0].encode() in scan.unseen]
+    if due:
+        notes.append(f"test events found: {len(due) - len(missing)} of {len(due)}")
     if scan.start < scan.began_ms:
         warnings.append(f"the period starts before the chain began, at {date(scan.began_ms)}")
     warnings += time_warnings(scan.extract.receipt, scan.last.time_ms, now_ms, bool(files))
-    is_complete = not (warnings or gaps or scan.extract.restores)
+    is_complete = not (warnings or gaps or missing or scan.extract.restores)
     if not scan.entries:
         warnings.append("the topic is empty in this period; check its spelling and case")
-    if remembered:
-        remembered.add(scan.extract.receipt.pin, [scan.first, scan.inside, scan.last])
+    verdict = gaps[0].kind if gaps else "witnessed" if files else "unanchored"
+    witnessed_ms, witnessed_entries = share(scan, gaps) if files else (0, 0)
+    lost = (anchor for file in compared.values() for anchor in file.lost)
     return Audit(
         extract=scan.extract,
-        verdict=gaps[0].kind if gaps else "witnessed" if files else "unanchored",
+        verdict="missing" if missing else verdict,
         is_complete=is_complete,
         chain_name=chain.name,
         created_ms=chain.created_ms,
@@ -170,6 +298,17 @@ def audit_extract(
         gaps=gaps,
         notes=notes,
         warnings=warnings,
+        period_ms=scan.end - scan.start,
+        witnessed_ms=witnessed_ms,
+        witnessed_entries=witnessed_entries,
+        withheld_entries=scan.withheld,
+        cut_records=scan.history.count_cut(lost),
+        idle=scan.idle,
+        missing_test_events=missing,
+        witnesses=witnesses,
+        files=digests,
+        is_anchored=bool(files),
+        has_unsigned=not is_kept and not witnesses,
     )
 
 

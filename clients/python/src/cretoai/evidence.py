@@ -6,13 +6,13 @@ import time
 from collections.abc import Mapping, Sequence
 from typing import BinaryIO
 
-from .coverage import CLOCK_SKEW_MS
 from .encoding import InvalidReceipt, refuse
 from .extract import EXTRACT_MAGIC, MAX_RECEIPT, Frames
 from .genesis import Genesis
 from .history import History, conflict_with
 from .receipt import Receipt, chain_hashes, date, decode, verify_against
 from .scan import Scan
+from .sightings import CLOCK_SKEW_MS
 
 File = bytes | os.PathLike[str]
 Trust = tuple[str | None, bytes | None]

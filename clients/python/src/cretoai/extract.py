@@ -3,12 +3,13 @@
 The file is read once, one frame at a time. `docs/reference/extracts.md` specifies the bytes.
 """
 
+import hashlib
 import io
 import os
 from collections.abc import Callable
 from dataclasses import dataclass
 from itertools import pairwise
-from typing import BinaryIO
+from typing import BinaryIO, NamedTuple
 
 from .certificates import Proposal, read_proposal
 from .encoding import Reader, quoted, read_version, refuse, tagged, u64
@@ -76,7 +77,9 @@ class Frames:
     """The frames of an extract, after its magic bytes, version and scope."""
 
     def __init__(self, file: BinaryIO) -> None:
-        self.file = file
+        self.file, self.digest = file, hashlib.sha256()
+        self.executed = 0
+        """The number of executed payloads so far, of any topic."""
         if self.take(len(EXTRACT_MAGIC)) != EXTRACT_MAGIC:
             refuse("it is not an extract")
         read_version(Reader(self.take(1)))
@@ -94,6 +97,7 @@ class Frames:
         while len(data) < count:
             chunk = as_bytes(self.file.read(count - len(data)), "extract")
             data += chunk or refuse("it is cut short; copy or download it again")
+        self.digest.update(data)
         return bytes(data)
 
     def next(self, limit: int = MAX_FRAME) -> Reader:
@@ -122,6 +126,7 @@ class Frames:
             lambda: (frame.take(16), frame.number(8), frame.take(frame.number(4)))
         )
         frame.end()
+        self.executed += outcome == "executed"
         is_in_period = self.since <= time_ms and (self.until is None or time_ms < self.until)
         if outcome != "executed" or topic != self.topic or not is_in_period:
             if content:
@@ -194,6 +199,20 @@ class Lineage:
         return chain_hash
 
 
+class Walk(NamedTuple):
+    """A verified extract, with what an audit needs besides its statement."""
+
+    extract: Extract
+    chains: list[Genesis]
+    first: Anchor
+    inside: Anchor
+    """The last record before the period's end, or else the first."""
+    last: Anchor
+    previous: bytes
+    """The chain hash before the first record."""
+    sha256: str
+
+
 def verify_extract(
     extract: bytes | bytearray | memoryview | BinaryIO | os.PathLike[str],
     genesis: bytes | str,
@@ -230,11 +249,11 @@ def walk_extract(
     trust: tuple[str | None, bytes | None],
     on_payload: Callable[[Extracted], object] | None,
     on_entry: Callable[[Entry], object] | None,
-    on_record: Callable[[Anchor], object] = lambda _: None,
-) -> tuple[Extract, list[Genesis], Anchor, Anchor, Anchor]:
+    on_record: Callable[[Anchor, bool, range], object] = lambda *_: None,
+) -> Walk:
     """Verifies an extract.
 
-    Also returns its chains, its first record, the last before the period's end, and the last.
+    `on_record` gets a record, whether it executed a payload, and the period.
     """
     if isinstance(extract, os.PathLike):
         with open(extract, "rb") as file:
@@ -261,8 +280,9 @@ def walk_extract(
         refuse("its records do not reach back to the start of its period")
     first, payloads, previous_ms, restores = None, 0, since, list[Restore]()
     inside: Anchor | None = None
+    before = proposal.previous
     while True:
-        tree, sequence = Tree(), proposal.sequence
+        tree, sequence, executed = Tree(), proposal.sequence, frames.executed
         broken = f"record {sequence} was changed, or the next one is missing"
         chain_id = (lineage.chain_of(sequence) or refuse(broken)).chain_id
         for _ in range(leaves):
@@ -279,7 +299,7 @@ def walk_extract(
         # Otherwise the keys of one epoch could rewrite all earlier ones.
         if end and chain_id == anchor.chain_id and end.chain_hash != chain_hash:
             refuse(conflict(end.epoch))
-        on_record(record)
+        on_record(record, frames.executed > executed, range(since, until or 1 << 64))
         if until is None or record.time_ms < until:
             inside = record
         if since <= record.time_ms and (until is None or previous_ms < until):
@@ -305,4 +325,5 @@ def walk_extract(
         known.check_date(it.sequence, it.time_ms)
     span = first.sequence, last, record.time_ms
     result = Extract(frames.topic, since, until, payloads, *span, receipt, tuple(restores))
-    return result, lineage.chains, first, inside or first, record
+    digest = frames.digest.hexdigest()
+    return Walk(result, lineage.chains, first, inside or first, record, before, digest)

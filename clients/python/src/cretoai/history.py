@@ -6,7 +6,7 @@ from typing import Literal
 
 from .encoding import InvalidReceipt
 from .genesis import Genesis
-from .records import Restore
+from .records import Anchor, Restore
 
 Point = tuple[bytes, int, bytes, int | None]
 """The fields of an anchor. A plain receipt does not have the time."""
@@ -39,6 +39,16 @@ class History:
         self.chains, self.restores, self._kept = chains, restores, kept_through(chains)
         self.points = {point[1]: point for point in points}
         self._times = [(at, time) for _, at, _, time in self.points.values() if time is not None]
+
+    def count_cut(self, lost: Iterable[Anchor]) -> int:
+        """The number of records that restores discarded, as far as these anchors show."""
+        chains: dict[bytes, set[int]] = {}
+        for anchor in lost:
+            chains.setdefault(anchor.chain_id, set()).add(anchor.sequence)
+        return sum(
+            max(sequences) - self._kept[chain] if chain in self._kept else len(sequences)
+            for chain, sequences in chains.items()
+        )
 
     def relate(self, point: Point) -> Relation:
         chain_id, sequence, _, time = point

@@ -51,6 +51,10 @@ class Key:
     def id(self) -> bytes:
         return sha256(f"{self.name}\n".encode() + bytes([self.kind]) + self.public).digest()[:4]
 
+    @property
+    def label(self) -> str:
+        return f"{self.name}+{self.id.hex()}"
+
     def signature(self, line: str) -> bytes | None:
         """The signature in a line of a note, if the line names this key."""
         prefix = f"— {self.name} "
@@ -86,6 +90,7 @@ class Policy:
         self._rules: dict[str, int | tuple[int, list[str]]] = {}
         self._members: set[str] = set()
         self._quorum = ""
+        self.sha256 = sha256(data.encode() if isinstance(data, str) else data).hexdigest()
         for nth, line in enumerate(text_of(data).split("\n"), 1):
             words = re.findall(r"[^ \t\r\f]+", line)
             try:
@@ -143,6 +148,15 @@ class Policy:
             else:
                 holds[name] = group(rule[0], sum(holds[it] for it in rule[1]), len(rule[1]))
         return holds[self._quorum]
+
+    def peers(self, nth: int) -> list[int]:
+        """A witness, and those that share a group of threshold 1 with it: each can replace it."""
+        for rule in self._rules.values():
+            if isinstance(rule, tuple) and rule[0] == 1:
+                members = [self._rules[name] for name in rule[1]]
+                if nth in members:
+                    return [member for member in members if isinstance(member, int)]
+        return [nth]
 
     def is_quorum(self, vouches: Callable[[int], bool]) -> bool:
         return self._fold(vouches, lambda threshold, count, _: count >= threshold)

@@ -1,17 +1,19 @@
 """Verifies an extract, and keeps what an audit needs in memory that does not grow with it."""
 
 from bisect import bisect_left
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from .entries import Entry, Extracted
 from .extract import Source, walk_extract
 from .genesis import Genesis
-from .history import History
+from .history import History, Relation
 from .records import Anchor
 
 # Entries of further senders count only towards the total.
 MAX_SENDERS = 1000
+# Longer entries are not searched for test events.
+MAX_SEARCHED = 64 << 10
 
 
 def longest(*intervals: tuple[int, int]) -> tuple[int, int]:
@@ -30,6 +32,40 @@ class Sender:
     """The longest interval of the period without an entry."""
 
 
+@dataclass(slots=True)
+class Run:
+    """The payloads between two anchors, which are all first covered at the same time."""
+
+    last: int
+    from_ms: int
+    to_ms: int
+    entries: int = 0
+
+
+class Heads:
+    """The records that executed a payload. Observers anchor only those."""
+
+    def __init__(self) -> None:
+        self.before = 0
+        """The sequence of the last one before the period."""
+        self._first_ms: int | None = None
+        self._last_ms, self._idle = 0, (0, 0)
+
+    def add(self, record: Anchor, period: range) -> None:
+        time = record.time_ms
+        if time < period.start:
+            self.before = record.sequence
+        elif time < period.stop:
+            if self._first_ms is None:
+                self._first_ms = self._last_ms = time
+            self._idle, self._last_ms = longest(self._idle, (self._last_ms, time)), time
+
+    def longest_idle(self, start: int, end: int) -> tuple[int, int]:
+        if self._first_ms is None:
+            return start, end
+        return longest((start, self._first_ms), self._idle, (self._last_ms, end))
+
+
 class Scan:
     """A verified extract, with its records of the `wanted` sequences."""
 
@@ -40,36 +76,60 @@ class Scan:
         trust: tuple[str | None, bytes | None],
         wanted: set[int],
         on_entry: Callable[[Entry], object] | None = None,
+        test_events: Sequence[tuple[str, int]] = (),
     ) -> None:
-        self.entries = 0
+        self.entries = self.withheld = 0
         self.senders: dict[str, Sender] = {}
-        self.runs: dict[int, tuple[int, int, int]] = {}
-        """For the payloads between two anchors: their last sequence and their interval."""
+        self.runs: dict[int, Run] = {}
+        self.test_events = test_events
+        self.unseen = {text.encode() for text, _ in test_events}
+        """The texts of the test events that no entry contains."""
         self._anchored, self._on_entry = sorted(wanted), on_entry
         points: list[Anchor] = []
+        heads = Heads()
 
-        def sample(record: Anchor) -> None:
+        def sample(record: Anchor, has_executed: bool, period: range) -> None:
             if record.sequence in wanted:
                 points.append(record)
+            if has_executed:
+                heads.add(record, period)
 
         walk = walk_extract(source, genesis, trust, self._add_payload, self._add_entry, sample)
-        self.extract, chains, self.first, self.inside, self.last = walk
+        self.extract, chains, self.first, self.inside, self.last, self._previous, self.sha256 = walk
         self.history = History(chains, [self.first, *points, self.last], self.extract.restores)
+        self.has_floor = heads.before > 0
+        self.floor = heads.before or self.first.sequence - 1
+        """The newest record before the period that may have executed a payload."""
         began = min(chains[-1].created_ms, self.first.time_ms)
         self.began_ms = began if self.first.sequence == 1 else 0
         self.end = self.extract.until_ms or self.last.time_ms + 1
         self.start = self.extract.since_ms or (self.began_ms if self.began_ms < self.end else 0)
+        self.idle = heads.longest_idle(self.start, self.end)
         for it in self.senders.values():
             it.silence = longest((self.start, it.first_ms), it.silence, (it.last_ms, self.end))
 
+    def relate(self, anchor: Anchor) -> Relation:
+        """As `History.relate`, which does not know the hash before the first record."""
+        relation = self.history.relate(anchor)
+        is_previous = (anchor.sequence + 1, anchor.chain_hash) == (
+            self.first.sequence,
+            self._previous,
+        )
+        is_earlier = anchor.time_ms < max(self.extract.since_ms, 1)
+        return "same" if relation == "outside" and is_previous and is_earlier else relation
+
     def _add_payload(self, payload: Extracted) -> None:
-        run = bisect_left(self._anchored, payload.sequence)
-        from_ms = self.runs[run][1] if run in self.runs else payload.time_ms
-        self.runs[run] = payload.sequence, from_ms, payload.time_ms + 1
+        nth = bisect_left(self._anchored, payload.sequence)
+        self._run = self.runs.setdefault(nth, Run(0, payload.time_ms, 0))
+        self._run.last, self._run.to_ms = payload.sequence, payload.time_ms + 1
 
     def _add_entry(self, entry: Entry) -> None:
         name, time = entry.sender, entry.time_ms
-        self.entries += entry.kind != "part"
+        if entry.kind != "part":
+            self.entries, self._run.entries = self.entries + 1, self._run.entries + 1
+            self.withheld += entry.kind == "withheld"
+            if self.unseen and entry.data and len(entry.data) <= MAX_SEARCHED:
+                self.unseen = {text for text in self.unseen if text not in entry.data}
         if name is not None and (name in self.senders or len(self.senders) < MAX_SENDERS):
             sender = self.senders.setdefault(name, Sender(name, 0, time, time, (time, time)))
             sender.silence = longest(sender.silence, (sender.last_ms, time))

@@ -31,6 +31,13 @@ impl ExtractDownload {
         self.close_error.as_ref()
     }
 
+    /// Returns how many records the remaining pages have, once the header has arrived.
+    #[must_use]
+    pub fn remaining_records(&self) -> Option<u64> {
+        let [next, _, last] = position(self.cursor.as_deref()?)?;
+        Some(last.saturating_sub(next).saturating_add(1))
+    }
+
     /// Starts again at the header, with records that reach this far past the end of the period.
     pub fn restart_with_margin(&mut self, margin: Duration) {
         self.cursor = None;

@@ -1,14 +1,25 @@
 //! The two text files of anchors: a monitor's own, and a range of the witnessed log.
 
-use super::{Anchor, Checkpoint, CompactRange, Policy};
-use crate::{Error, record::number};
-use cretoai_types::{decode_text_lossy, quoted};
-use std::fmt;
+use super::{
+    Anchor, Checkpoint, CompactRange, Policy,
+    lines::{Lines, damaged},
+};
+use crate::{
+    Error,
+    record::{Hashing, number},
+};
+use cretoai_types::{Hash, quoted};
+use std::{
+    fmt,
+    io::{BufReader, Read},
+};
 
 /// The first line of a monitor's file.
 pub const MONITOR_HEADER: &str = "creto anchors v1";
 /// The first line of a range of the witnessed log.
 pub const WITNESSED_HEADER: &str = "creto witnessed anchors v1";
+/// 28 years at one a minute.
+const MAX_LEAVES: usize = 15_000_000;
 
 /// A line of a monitor's file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,28 +65,46 @@ pub struct Anchors {
     pub(crate) is_from_start: bool,
     /// The policy of witnesses. A monitor's file has none.
     pub(crate) policy: Option<Policy>,
+    /// The hash of the file.
+    pub(crate) sha256: Hash,
 }
 
-fn damaged(line: usize) -> Error {
-    Error::Anchors(format!("line {line} is damaged, or an anchor before it was removed"))
+fn push<T>(items: &mut Vec<T>, item: T, what: &str) -> Result<(), Error> {
+    if items.len() >= MAX_LEAVES {
+        return Err(Error::Anchors(format!("it has more than {MAX_LEAVES} {what}")));
+    }
+    items.push(item);
+    Ok(())
 }
 
 impl Anchors {
-    /// Reads either file, and verifies the signatures of a witnessed one.
+    /// As [`Self::read`], for a file in memory.
     ///
     /// # Errors
     /// The first thing that is wrong.
     pub fn decode(bytes: &[u8], policy: Option<&Policy>) -> Result<Self, Error> {
-        let text = decode_text_lossy(bytes);
-        let lines: Vec<_> = text.trim_ascii_end().lines().map(str::trim_ascii_end).collect();
-        match (lines.as_slice(), policy) {
-            ([MONITOR_HEADER, rest @ ..], _) => Self::monitored(rest, !text.ends_with('\n')),
-            ([WITNESSED_HEADER, start, rest @ ..], Some(it)) => Self::witnessed(start, rest, it),
-            ([WITNESSED_HEADER, ..], None) => {
-                Err(Error::Anchors("witnessed anchors need a policy".into()))
+        Self::read(bytes, policy)
+    }
+
+    /// Reads either file line by line, and verifies the signatures of a witnessed one.
+    ///
+    /// # Errors
+    /// The first thing that is wrong, or the reader's error.
+    pub fn read(reader: impl Read, policy: Option<&Policy>) -> Result<Self, Error> {
+        let mut hashing = Hashing::new(reader);
+        let mut lines = Lines::new(BufReader::new(&mut hashing))?;
+        let file = match (lines.next()?.unwrap_or_default().text.as_str(), policy) {
+            (MONITOR_HEADER, _) => Self::monitored(lines),
+            (WITNESSED_HEADER, Some(policy)) => Self::witnessed(lines, policy),
+            (header, _) => {
+                drop(lines);
+                Err(Error::Anchors(match header {
+                    WITNESSED_HEADER => "witnessed anchors need a policy".into(),
+                    _ => "it is not a file of anchors".into(),
+                }))
             }
-            _ => Err(Error::Anchors("it is not a file of anchors".into())),
-        }
+        }?;
+        Ok(Self { sha256: hashing.finish(), ..file })
     }
 
     /// Whether witnesses vouch for the anchors, and not a monitor.
@@ -84,22 +113,24 @@ impl Anchors {
         self.policy.is_some()
     }
 
-    fn monitored(lines: &[&str], may_be_torn: bool) -> Result<Self, Error> {
+    fn monitored(mut lines: Lines<'_>) -> Result<Self, Error> {
         let (mut leaves, mut seen) = (Vec::new(), Vec::new());
-        for (nth, line) in lines.iter().enumerate() {
-            match Observation::parse(line) {
-                Some(it) if it.index == nth as u64 => {
-                    leaves.push(it.anchor);
-                    seen.push((nth + 1, it.seen_ms));
+        while let Some(line) = lines.next()? {
+            match Observation::parse(&line.text) {
+                Some(observation) if observation.index == leaves.len() as u64 => {
+                    push(&mut leaves, observation.anchor, "anchors")?;
+                    seen.push((leaves.len(), observation.seen_ms));
                 }
-                None if may_be_torn && nth + 1 == lines.len() => {}
-                _ => return Err(damaged(nth + 2)),
+                None if line.is_torn => {}
+                _ => return Err(damaged(line.number)),
             }
         }
-        Ok(Self { leaves, sightings: vec![seen], is_from_start: true, policy: None })
+        let sightings = vec![seen];
+        Ok(Self { leaves, sightings, is_from_start: true, policy: None, sha256: Hash::ZERO })
     }
 
-    fn witnessed(start: &str, lines: &[&str], policy: &Policy) -> Result<Self, Error> {
+    fn witnessed(mut lines: Lines<'_>, policy: &Policy) -> Result<Self, Error> {
+        let start = lines.next()?.unwrap_or_default().text;
         let words: Vec<_> = start.split(' ').collect();
         let [origin, size, peaks @ ..] = words.as_slice() else { return Err(damaged(2)) };
         if *origin != policy.log.name() {
@@ -114,25 +145,27 @@ impl Anchors {
         let keys: Vec<_> = policy.witnesses.iter().map(|it| &it.key).chain([&policy.log]).collect();
         let (mut leaves, mut sightings) = (Vec::new(), vec![Vec::new(); keys.len()]);
         let is_from_start = tree.size() == 0;
-        for (nth, line) in (3..).zip(lines) {
-            if let Some(anchor) = Anchor::parse(&line.split(' ').collect::<Vec<_>>()) {
+        while let Some(line) = lines.next()? {
+            if let Some(anchor) = Anchor::parse(&line.text.split(' ').collect::<Vec<_>>()) {
                 tree.push(anchor.leaf_hash());
-                leaves.push(anchor);
+                push(&mut leaves, anchor, "anchors")?;
                 continue;
             }
-            if leaves.is_empty() || !line.starts_with("— ") {
-                return Err(damaged(nth));
+            if leaves.is_empty() || !line.text.starts_with("— ") {
+                return Err(line.damaged());
             }
             for (key, seen) in keys.iter().zip(&mut sightings) {
-                let Some(signature) = key.signature(line) else { continue };
+                let Some(signature) = key.signature(&line.text) else { continue };
                 let checkpoint = Checkpoint { origin, size: tree.size(), root: tree.root() };
-                let time_ms = key.verify(&checkpoint, &signature).ok_or_else(|| damaged(nth))?;
-                seen.push((leaves.len(), time_ms));
+                let time_ms = key.verify(&checkpoint, &signature).ok_or_else(|| line.damaged())?;
+                push(seen, (leaves.len(), time_ms), "signatures of one key")?;
             }
         }
         if sightings.pop().and_then(|mut log| log.pop()) != Some((leaves.len(), 0)) {
-            return Err(Error::Anchors("the policy's log did not sign its last anchor".into()));
+            let why = "the policy's log did not sign its last anchor; it may be cut short";
+            return Err(Error::Anchors(why.into()));
         }
-        Ok(Self { leaves, sightings, is_from_start, policy: Some(policy.clone()) })
+        let policy = Some(policy.clone());
+        Ok(Self { leaves, sightings, is_from_start, policy, sha256: Hash::ZERO })
     }
 }

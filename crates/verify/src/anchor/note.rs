@@ -59,6 +59,11 @@ impl VerifierKey {
         &self.name
     }
 
+    /// The name and the id, which tell two keys of one witness apart.
+    pub(crate) fn label(&self) -> String {
+        format!("{}+{}", self.name, hex::encode(self.id))
+    }
+
     /// Whether the key resists a quantum computer.
     #[must_use]
     pub const fn is_post_quantum(&self) -> bool {
@@ -114,7 +119,7 @@ impl VerifierKey {
 impl fmt::Display for VerifierKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let key = encode_base64(&[&[self.kind], self.public.as_slice()].concat());
-        write!(f, "{}+{}+{key}", self.name, hex::encode(self.id))
+        write!(f, "{}+{key}", self.label())
     }
 }
 

@@ -1,8 +1,11 @@
 //! The C2SP `tlog-policy` file: a log, its witnesses, and which of them make a quorum.
 
 use super::VerifierKey;
-use crate::{Error, record::number};
-use cretoai_types::decode_text_lossy;
+use crate::{
+    Error,
+    record::{number, sha256},
+};
+use cretoai_types::{Hash, decode_text_lossy};
 
 /// A witness of the anchor log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,6 +41,8 @@ enum Rule {
 pub struct Policy {
     pub(crate) log: VerifierKey,
     pub(crate) witnesses: Vec<Witness>,
+    /// The hash of the file.
+    pub(crate) sha256: Hash,
     /// The last one is the quorum.
     rules: Vec<Rule>,
 }
@@ -124,7 +129,7 @@ impl Policy {
             return Err(Error::Anchors("a policy needs a log and a quorum".into()));
         };
         rules.truncate(quorum + 1);
-        Ok(Self { log, witnesses, rules })
+        Ok(Self { log, witnesses, sha256: sha256(&[bytes]), rules })
     }
 
     /// Evaluates the rules. `group` gets a threshold, the members that hold, and all members.
@@ -144,6 +149,19 @@ impl Policy {
             });
         }
         holds.last() == Some(&true)
+    }
+
+    /// A witness, and those that share a group of threshold 1 with it: each can replace it.
+    pub(crate) fn peers(&self, nth: usize) -> Vec<usize> {
+        let witness = |member: &usize| match self.rules[*member] {
+            Rule::Witness(nth) => Some(nth),
+            Rule::Group(..) => None,
+        };
+        let mut groups = self.rules.iter().filter_map(|rule| match rule {
+            Rule::Group(1, members) => Some(members.iter().filter_map(witness).collect::<Vec<_>>()),
+            _ => None,
+        });
+        groups.find(|group| group.contains(&nth)).unwrap_or_else(|| vec![nth])
     }
 
     pub(crate) fn is_quorum(&self, vouches: impl Fn(usize) -> bool) -> bool {

@@ -2,7 +2,8 @@
 
 use super::{
     history::{History, Point, Relation},
-    tally::Tally,
+    tally::{Heads, Tally},
+    wording::spelled,
 };
 use crate::{
     Error, FileError, Options, Proof,
@@ -10,8 +11,10 @@ use crate::{
     command::{proof_beside, unreadable},
     extract::{EXTRACT_MAGIC, Extracted, Header, Summary},
     read_file, read_genesis,
+    record::Hashing,
+    verified::date,
 };
-use cretoai_types::{Genesis, Hash, PROOF_MAGIC, Receipt, Sequence};
+use cretoai_types::{Genesis, Hash, PROOF_MAGIC, Receipt, Sequence, Topic};
 use std::{
     collections::{BTreeMap, BTreeSet},
     fs::File,
@@ -33,12 +36,35 @@ pub struct Evidence {
     /// By chain and path, the records that such files span. An extract is read again if the new file
     /// ends within it.
     pub spans: BTreeMap<(Hash, PathBuf), Range<Sequence>>,
-    /// Files of anchors. Each of them must cover the period.
+    /// Files of anchors. Each of them must cover the period, unless `are_anchors_kept` is set.
     pub anchors: Vec<(String, Anchors)>,
+    /// Whether the reader kept the unsigned files of anchors. All files then add up, so the
+    /// witnessed ones must have one policy.
+    pub are_anchors_kept: bool,
+    /// The events that the reader caused in the extract's topic.
+    pub test_events: Vec<TestEvent>,
     /// The longest time that a record may go unanchored.
     pub max_delay_ms: u64,
     /// The reader's clock, in Unix milliseconds.
     pub now_ms: u64,
+}
+
+/// An event that the reader caused, and that the extract must therefore have.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TestEvent {
+    /// Text in the content of its entry, which has at most 64 KiB.
+    pub text: String,
+    /// When the reader caused it, in Unix milliseconds.
+    pub time_ms: u64,
+}
+
+impl TestEvent {
+    /// The event that was caused at a time.
+    #[must_use]
+    pub const fn new(text: String, time_ms: u64) -> Self {
+        Self { text, time_ms }
+    }
 }
 
 /// A verified extract, before it is compared with [`Evidence`].
@@ -52,6 +78,12 @@ pub struct Scan {
     pub(super) last: Anchor,
     /// The last record in the period, or the one before an empty period.
     inside: Anchor,
+    pub(super) heads: Heads,
+    /// The chain hash before the first record.
+    previous: Hash,
+    other_topics: BTreeSet<Topic>,
+    /// The hash of the file.
+    pub(super) sha256: Hash,
 }
 
 /// The result of a comparison without a conflict.
@@ -75,24 +107,94 @@ impl Scan {
         options: &Options,
         (path, reader): (&Path, impl Read),
         genesis: &Genesis,
-        wanted: &BTreeSet<Sequence>,
+        (wanted, test_events): (&BTreeSet<Sequence>, &[TestEvent]),
         mut sink: impl FnMut(Extracted) -> io::Result<()>,
     ) -> Result<Self, FileError> {
         let (mut tally, mut points) = (Tally::default(), BTreeMap::new());
+        tally.unseen.extend(test_events.iter().map(|event| event.text.clone()));
+        let (mut reader, mut heads) = (Hashing::new(reader), Heads::default());
         let count = |payload| {
             tally.add(&payload, wanted);
             sink(payload)
         };
-        let walk = options.walk_extract(path, reader, genesis, count, |record| {
-            if wanted.contains(&record.sequence) {
-                points.insert(record.sequence, record.into());
-            }
-        })?;
+        let walk = options.walk_extract(
+            path,
+            &mut reader,
+            genesis,
+            count,
+            |record, has_executed, scope| {
+                if has_executed {
+                    heads.add(record, scope);
+                }
+                if wanted.contains(&record.sequence) {
+                    points.insert(record.sequence, record.into());
+                }
+            },
+        )?;
         let (first, inside, last) = (walk.first, walk.inside, walk.last);
         points.extend([first, last].map(|record| (record.sequence, record.into())));
         let restores = walk.summary.restores().to_vec();
         let history = History { chains: walk.chains, points, restores };
-        Ok(Self { summary: walk.summary, history, tally, first, last, inside })
+        let (summary, previous, other_topics) = (walk.summary, walk.previous, walk.other_topics);
+        let sha256 = reader.finish();
+        Ok(Self {
+            summary,
+            history,
+            tally,
+            first,
+            last,
+            inside,
+            heads,
+            previous,
+            other_topics,
+            sha256,
+        })
+    }
+
+    /// Refuses an extract of another topic or period. `None` accepts any value.
+    ///
+    /// # Errors
+    /// The first value that differs.
+    pub fn check_scope(
+        &self,
+        topic: Option<&Topic>,
+        since_ms: Option<u64>,
+        until_ms: Option<u64>,
+    ) -> Result<(), Error> {
+        let scope = &self.summary.scope;
+        let why = if let Some(topic) = topic.filter(|topic| **topic != scope.topic) {
+            format!("its topic is {}, not {}", spelled(&scope.topic), spelled(topic))
+        } else if let Some(since) = since_ms.filter(|since| *since != scope.since_ms) {
+            format!("its period starts at {}, not at {}", date(scope.since_ms), date(since))
+        } else if let Some(until) = until_ms.filter(|until| Some(*until) != scope.until_ms) {
+            let found = scope.until_ms.map(|end| format!("ends at {}", date(end)));
+            let found = found.as_deref().unwrap_or("is open-ended");
+            format!("its period {found}, and should end at {}", date(until))
+        } else {
+            return Ok(());
+        };
+        Err(Error::Extract(why))
+    }
+
+    /// The first 100 other topics whose names the file reveals, sorted.
+    pub fn other_topics(&self) -> impl Iterator<Item = &Topic> {
+        self.other_topics.iter()
+    }
+
+    /// The newest record before the period that may have executed a payload.
+    pub(super) fn floor(&self) -> Sequence {
+        self.heads.before.unwrap_or(Sequence(self.first.sequence.0.saturating_sub(1)))
+    }
+
+    /// As [`History::relate`], which does not know the hash before the first record.
+    pub(super) fn relate(&self, anchor: Anchor) -> Relation {
+        let is_previous = self.first.sequence.0.checked_sub(1) == Some(anchor.sequence.0)
+            && anchor.chain_hash == self.previous
+            && anchor.time_ms < self.summary.scope.since_ms.max(1);
+        match self.history.relate(anchor.into()) {
+            Relation::Outside if is_previous => Relation::Same,
+            relation => relation,
+        }
     }
 
     /// The records to remember, so that another extract of this period must agree.
@@ -152,7 +254,7 @@ fn history_of(path: &Path, options: &Options, own: &History) -> Result<Option<Hi
     let genesis = &geneses[nth];
     if let Some(reader) = open_extract(path)? {
         let wanted = own.points.keys().copied().collect();
-        let scan = Scan::read(&options, (path, reader), genesis, &wanted, |_| Ok(()))?;
+        let scan = Scan::read(&options, (path, reader), genesis, (&wanted, &[]), |_| Ok(()))?;
         return Ok(Some(scan.history));
     }
     let bytes = read_file(path)?;
@@ -164,8 +266,18 @@ impl Evidence {
     /// No evidence, and a maximum delay of 15 minutes.
     #[must_use]
     pub fn new(now_ms: u64) -> Self {
-        let (files, remembered, disputed, spans, anchors) = Default::default();
-        Self { files, remembered, disputed, spans, anchors, max_delay_ms: 15 * 60_000, now_ms }
+        let (files, remembered, disputed, spans, anchors, test_events) = Default::default();
+        Self {
+            files,
+            remembered,
+            disputed,
+            spans,
+            anchors,
+            are_anchors_kept: false,
+            test_events,
+            max_delay_ms: 15 * 60_000,
+            now_ms,
+        }
     }
 
     /// Verifies an extract as [`Options::verify_extract`] does, and keeps the records that this
@@ -188,7 +300,7 @@ impl Evidence {
             let Receipt { sequence: Sequence(first), following, .. } = receipt_of(file)?;
             wanted.extend((first..=u64::MAX).take(following.len() + 1).map(Sequence));
         }
-        Scan::read(options, extract, genesis, &wanted, sink)
+        Scan::read(options, extract, genesis, (&wanted, &self.test_events), sink)
     }
 
     /// Compares the history of the file at `path` with the earlier files and remembered records.

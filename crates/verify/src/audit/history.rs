@@ -2,7 +2,7 @@
 
 use crate::{Verified, anchor::Anchor, extract::Restore};
 use cretoai_types::{Genesis, Hash, Sequence};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A record that some file names. A plain receipt does not have its time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -93,6 +93,19 @@ impl History {
             }
         }
         None
+    }
+
+    /// The number of records that restores discarded, as far as these anchors show.
+    pub(super) fn count_cut<'a>(&self, lost: impl Iterator<Item = &'a Anchor>) -> u64 {
+        let mut chains = BTreeMap::<_, BTreeSet<_>>::new();
+        for anchor in lost {
+            chains.entry(anchor.chain_id).or_default().insert(anchor.sequence.0);
+        }
+        let count = |(chain_id, sequences): (Hash, BTreeSet<u64>)| {
+            let bounds = self.kept_through(chain_id).zip(sequences.last());
+            bounds.map_or(sequences.len() as u64, |(kept, newest)| newest.saturating_sub(kept.0))
+        };
+        chains.into_iter().map(count).fold(0, u64::saturating_add)
     }
 
     pub(super) fn relate(&self, point: Point) -> Relation {

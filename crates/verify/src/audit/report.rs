@@ -1,13 +1,19 @@
 //! The verdict on an extract, as text and as JSON.
 
 use super::{
-    coverage::{CLOCK_SKEW_MS, Coverage, Gap, GapKind, normalize},
-    evidence::{Comparison, Evidence, Scan},
+    coverage::{find_gaps, share},
+    evidence::{Comparison, Evidence, Scan, TestEvent},
+    gap::{Gap, GapKind, normalize},
+    sightings::{CLOCK_SKEW_MS, Observed},
+    wording::{entries, span, spelled},
 };
 use crate::{FileError, Options, Verified, verified::date};
-use cretoai_types::{Genesis, quoted};
+use cretoai_types::{Genesis, Hash, quoted};
 use serde_json::{Value, json};
-use std::{fmt, path::Path};
+use std::{cmp::Reverse, fmt, path::Path, slice};
+
+/// The report lists this many gaps of each kind.
+const LISTED_GAPS: usize = 5;
 
 /// All that is known about an extract. It displays as the lines that `verify` prints.
 #[derive(Clone, Debug)]
@@ -15,13 +21,24 @@ use std::{fmt, path::Path};
 pub struct Audit {
     /// The extract.
     pub scan: Scan,
-    /// `witnessed`, the kind of the gravest gap, or `unanchored` if no anchors were given.
+    /// `witnessed`, the kind of the gravest gap, `unanchored` if no anchors were given, or
+    /// `missing` if a test event is.
     pub verdict: &'static str,
     /// The intervals for which the anchors do not vouch.
     pub gaps: Vec<Gap>,
     /// Whether `--strict` passes.
     pub is_complete: bool,
     remarks: Comparison,
+    /// The milliseconds and the entries outside all gaps, if anchors were given.
+    witnessed: Option<(u64, u64)>,
+    /// How many anchored records restores discarded.
+    cut_records: u64,
+    missing: Vec<TestEvent>,
+    witnesses: Vec<String>,
+    /// The names of the inputs, and their SHA-256.
+    files: Vec<(String, Hash)>,
+    /// Whether the verdict rests on unsigned anchors that may not be the reader's own.
+    has_unsigned: bool,
 }
 
 impl Evidence {
@@ -43,32 +60,48 @@ impl Evidence {
     pub fn audit(&self, options: &Options, path: &Path, scan: Scan) -> Result<Audit, FileError> {
         let mut remarks = self.compare(options, path, &scan.history)?;
         let Comparison { notes, warnings } = &mut remarks;
-        let mut gaps = Vec::new();
-        for file in &self.anchors {
-            let coverage = Coverage::new(&scan, file, self.max_delay_ms);
-            let coverage = coverage.map_err(|error| error.of(path))?;
-            let (own, policy) = (coverage.gaps(false), file.1.policy.as_ref());
-            let who = match policy {
+        let delay = self.max_delay_ms;
+        let observed = self.anchors.iter().map(|file| Observed::new(&scan, file, delay));
+        let observed = observed.collect::<Result<Vec<_>, _>>().map_err(|error| error.of(path))?;
+        for ((name, anchors), file) in self.anchors.iter().zip(&observed) {
+            let own = |post_quantum| find_gaps(&scan, slice::from_ref(file), delay, post_quantum);
+            let who = match anchors.policy {
                 None => "a monitor",
-                Some(_) if coverage.gaps(true) == own => "witnesses",
+                Some(_) if own(true) == own(false) => "witnesses",
                 Some(_) => "witnesses whose quorum is not post-quantum",
             };
-            let (name, seconds) = (&file.0, self.max_delay_ms / 1000);
+            let seconds = delay / 1000;
             notes
                 .push(format!("{name} has the anchors of {who}; the maximum delay is {seconds} s"));
-            if policy.is_some_and(|policy| policy.has_disjoint_quorums()) {
+            if !anchors.is_witnessed() && !self.are_anchors_kept {
+                notes
+                    .push(format!("{name} is unsigned, so it counts only if you kept it yourself"));
+            }
+            if file.is_past_end() && scan.summary.scope.until_ms.is_none() {
+                warnings
+                    .push(format!("{name} has anchors past the end of this open-ended extract"));
+            }
+        }
+        let groups = observed.chunks(if self.are_anchors_kept { usize::MAX } else { 1 });
+        let gaps = groups.flat_map(|group| find_gaps(&scan, group, delay, false));
+        let gaps = normalize(gaps.collect(), scan.period());
+        let mut files = vec![("the extract".to_owned(), scan.sha256)];
+        files.extend(self.anchors.iter().map(|(name, anchors)| (name.clone(), anchors.sha256)));
+        let mut witnesses = Vec::new();
+        if let Some(policy) = self.anchors.iter().find_map(|(_, file)| file.policy.as_ref()) {
+            witnesses.extend(policy.witnesses.iter().map(|witness| witness.key.label()));
+            let (log, listed) = (policy.log.label(), witnesses.join(", "));
+            notes.push(format!("the policy has log {log} and witnesses {listed}"));
+            files.push(("the policy".to_owned(), policy.sha256));
+            if policy.has_disjoint_quorums() {
                 warnings.push(
                     "the policy has disjoint quorums, which can vouch for two histories".into(),
                 );
             }
-            if coverage.is_past_end && scan.summary.scope.until_ms.is_none() {
-                warnings
-                    .push(format!("{name} has anchors past the end of this open-ended extract"));
-            }
-            gaps.extend(own);
         }
-        let gaps = normalize(gaps, scan.period());
+        let missing = self.missing_events(&scan, notes);
         let verdict = match gaps.first() {
+            _ if !missing.is_empty() => "missing",
             _ if self.anchors.is_empty() => "unanchored",
             None => "witnessed",
             Some(gap) => gap.kind.as_str(),
@@ -77,17 +110,42 @@ impl Evidence {
             warnings.push(format!("the period starts before the chain began, at {}", date(began)));
         }
         warnings.extend(self.time_warnings(&scan.summary.report.verified, scan.last.time_ms));
-        let is_complete =
-            warnings.is_empty() && gaps.is_empty() && scan.history.restores.is_empty();
+        let is_complete = warnings.is_empty()
+            && gaps.is_empty()
+            && missing.is_empty()
+            && scan.history.restores.is_empty();
         if scan.tally.entries == 0 {
             warnings.push("the topic is empty in this period; check its spelling and case".into());
         }
-        Ok(Audit { scan, verdict, gaps, is_complete, remarks })
+        Ok(Audit {
+            witnessed: (!observed.is_empty()).then(|| share(&scan, &gaps)),
+            cut_records: scan.history.count_cut(observed.iter().flat_map(|file| &file.lost)),
+            has_unsigned: !self.are_anchors_kept && witnesses.is_empty(),
+            scan,
+            verdict,
+            gaps,
+            is_complete,
+            remarks,
+            missing,
+            witnesses,
+            files,
+        })
     }
-}
 
-fn entries(count: u64) -> String {
-    format!("{count} {}", if count == 1 { "entry" } else { "entries" })
+    /// The test events of the period that the extract lacks.
+    fn missing_events(&self, scan: &Scan, notes: &mut Vec<String>) -> Vec<TestEvent> {
+        let (start, end) = scan.period();
+        // An event that was announced near the end may have arrived after it.
+        let period = start..end.saturating_sub(self.max_delay_ms);
+        let mut events = self.test_events.clone();
+        events.retain(|event| period.contains(&event.time_ms));
+        let due = events.len();
+        events.retain(|event| scan.tally.unseen.contains(&event.text));
+        if due > 0 {
+            notes.push(format!("test events found: {} of {due}", due - events.len()));
+        }
+        events
+    }
 }
 
 impl Audit {
@@ -117,6 +175,12 @@ impl Audit {
             |it: &Gap| json!({"kind": it.kind.as_str(), "fromMs": it.from_ms, "toMs": it.to_ms});
         let open_end = self.scan.summary.open_end_warning();
         let warnings: Vec<_> = open_end.iter().chain(self.warnings()).collect();
+        let (start, end) = self.scan.period();
+        let (witnessed_ms, witnessed_entries) = self.witnessed.unwrap_or((0, 0));
+        let (idle_from, idle_to) = self.scan.heads.longest_idle((start, end));
+        let event = |event: &TestEvent| json!({"text": event.text, "timeMs": event.time_ms});
+        let file =
+            |(name, hash): &(String, Hash)| json!({"name": name, "sha256": hash.to_string()});
         json!({
             "verdict": self.verdict,
             "isComplete": self.is_complete,
@@ -128,16 +192,60 @@ impl Audit {
             "senders": senders.collect::<Value>(),
             "restores": restores.collect::<Value>(),
             "gaps": self.gaps.iter().map(gap).collect::<Value>(),
+            "periodMs": end - start,
+            "witnessedMs": witnessed_ms,
+            "witnessedEntries": witnessed_entries,
+            "withheldEntries": tally.withheld,
+            "cutRecords": self.cut_records,
+            "idleFromMs": idle_from,
+            "idleToMs": idle_to,
+            "missingTestEvents": self.missing.iter().map(event).collect::<Value>(),
+            "witnesses": self.witnesses,
+            "files": self.files.iter().map(file).collect::<Value>(),
             "warnings": warnings,
         })
+    }
+
+    fn write_coverage(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for TestEvent { text, time_ms } in &self.missing {
+            let (text, time) = (quoted(text), date(*time_ms));
+            writeln!(f, "missing: test event {text} of {time} is in no entry")?;
+        }
+        let Some((witnessed_ms, count)) = self.witnessed else { return Ok(()) };
+        let (start, end) = self.scan.period();
+        let share = u128::from(witnessed_ms) * 10_000 / u128::from((end - start).max(1));
+        let (whole, fraction, all) = (share / 100, share % 100, entries(self.scan.tally.entries));
+        writeln!(f, "coverage: {whole}.{fraction:02}% of the time, and {count} of {all}")?;
+        let mut gaps = self.gaps.clone();
+        gaps.sort_by_key(|gap| (gap.kind, Reverse(gap.length_ms())));
+        for alike in gaps.chunk_by(|a, b| a.kind == b.kind) {
+            let (listed, rest) = alike.split_at(alike.len().min(LISTED_GAPS));
+            for gap in listed {
+                let why = match gap.kind {
+                    GapKind::Lost => "a restore discarded whatever was recorded",
+                    GapKind::Late => "entries were first seen long after their time",
+                    GapKind::Unwitnessed => "no anchor in this extract was seen in time",
+                };
+                let (from, to, length) =
+                    (date(gap.from_ms), date(gap.to_ms), span(gap.length_ms()));
+                writeln!(f, "{}: from {from} to {to} ({length}), {why}", gap.kind.as_str())?;
+            }
+            if let Some(gap) = rest.first() {
+                let length = span(rest.iter().map(Gap::length_ms).sum());
+                writeln!(f, "{}: {} more, of {length} in all", gap.kind.as_str(), rest.len())?;
+            }
+        }
+        if !self.scan.history.restores.is_empty() || self.cut_records > 0 {
+            writeln!(f, "anchored records that a restore discarded: {}", self.cut_records)?;
+        }
+        Ok(())
     }
 }
 
 impl fmt::Display for Audit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Scan { summary, tally, history, first, last, .. } = &self.scan;
-        let (name, topic) =
-            (quoted(&self.genesis().chain_name), quoted(summary.scope.topic.as_str()));
+        let (name, topic) = (quoted(&self.genesis().chain_name), spelled(&summary.scope.topic));
         let restored = if history.restores.is_empty() {
             ""
         } else {
@@ -145,6 +253,11 @@ impl fmt::Display for Audit {
         };
         let outside = match self.verdict {
             "unanchored" => "nobody outside vouches for this history",
+            "missing" => "it lacks a test event of the auditor",
+            "witnessed" if self.has_unsigned => {
+                "outside observers vouch for this history, if you kept the unsigned anchors \
+                 yourself"
+            }
             "witnessed" => "outside observers vouch for this history",
             _ => "outside observers do not vouch for all of this history",
         };
@@ -154,18 +267,17 @@ impl fmt::Display for Audit {
             "Ledger {name} holds {count} of topic {topic} in this period{restored}; {outside}."
         )?;
         writeln!(f, "verdict: {}", self.verdict)?;
-        for Gap { kind, from_ms, to_ms } in &self.gaps {
-            let why = match kind {
-                GapKind::Lost => "a restore discarded whatever was recorded",
-                GapKind::Late => "entries were first seen long after their time",
-                GapKind::Unwitnessed => "no anchor in this extract was seen in time",
-            };
-            writeln!(f, "{}: from {} to {}, {why}", kind.as_str(), date(*from_ms), date(*to_ms))?;
-        }
+        self.write_coverage(f)?;
         write!(f, "{summary}")?;
         writeln!(f, "the chain was created at {}", date(self.genesis().created_ms))?;
         for record in [first, last] {
             writeln!(f, "record {} has chain hash {}", record.sequence, record.chain_hash)?;
+        }
+        let (from, to) = self.scan.heads.longest_idle(self.scan.period());
+        let idle = span(to.saturating_sub(from));
+        writeln!(f, "the head stood still for at most {idle}, from {}", date(from))?;
+        if tally.withheld > 0 {
+            writeln!(f, "the content of {} is withheld", entries(tally.withheld))?;
         }
         for sender in &tally.senders {
             let (name, count) = (quoted(&sender.name), entries(sender.entries));
@@ -173,7 +285,9 @@ impl fmt::Display for Audit {
             let (seconds, from) = (to.saturating_sub(from) / 1000, date(from));
             writeln!(f, "sender {name}: {count}, longest silence {seconds} s from {from}")?;
         }
-        write!(f, "{}", self.remarks)
+        self.remarks.notes.iter().try_for_each(|note| writeln!(f, "{note}"))?;
+        self.files.iter().try_for_each(|(name, hash)| writeln!(f, "SHA-256 of {name}: {hash}"))?;
+        self.warnings().iter().try_for_each(|warning| writeln!(f, "warning: {warning}"))
     }
 }
 

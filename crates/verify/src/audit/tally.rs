@@ -1,12 +1,17 @@
 //! Counts the entries of an extract, in memory that does not grow with their number.
 
-use crate::extract::Extracted;
-use cretoai_entry::Stored;
+use crate::{
+    anchor::Anchor,
+    extract::{Extracted, Scope},
+};
+use cretoai_entry::{Content, Stored};
 use cretoai_types::Sequence;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Entries of further senders count only towards the total.
 const MAX_SENDERS: usize = 1_000;
+/// Longer entries are not searched for test events.
+const MAX_SEARCHED: usize = 64 << 10;
 
 #[derive(Clone, Debug)]
 pub(super) struct Sender {
@@ -28,17 +33,49 @@ const fn longer(a: (u64, u64), b: (u64, u64)) -> (u64, u64) {
     if b.1.saturating_sub(b.0) > a.1.saturating_sub(a.0) { b } else { a }
 }
 
+/// The records that executed a payload. Observers anchor only those.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Heads {
+    /// The last one before the period.
+    pub(super) before: Option<Sequence>,
+    /// The times of the first and the last one in the period.
+    inside: Option<(u64, u64)>,
+    idle: (u64, u64),
+}
+
+impl Heads {
+    pub(super) fn add(&mut self, Anchor { sequence, time_ms, .. }: Anchor, scope: &Scope) {
+        if time_ms < scope.since_ms {
+            self.before = Some(sequence);
+        } else if scope.until_ms.is_none_or(|until| time_ms < until) {
+            let (_, last_ms) = self.inside.get_or_insert((time_ms, time_ms));
+            self.idle = longer(self.idle, (std::mem::replace(last_ms, time_ms), time_ms));
+        }
+    }
+
+    /// The earliest of the longest intervals without such a record, within a period.
+    pub(super) fn longest_idle(&self, (start, end): (u64, u64)) -> (u64, u64) {
+        self.inside.map_or((start, end), |(first_ms, last_ms)| {
+            longer(longer((start, first_ms), self.idle), (last_ms, end))
+        })
+    }
+}
+
 /// The payloads between two anchors, which are all first covered at the same time.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Run {
     pub(super) last: Sequence,
     pub(super) from_ms: u64,
     pub(super) to_ms: u64,
+    pub(super) entries: u64,
 }
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Tally {
     pub(super) entries: u64,
+    pub(super) withheld: u64,
+    /// The texts of the test events that no entry contains.
+    pub(super) unseen: BTreeSet<String>,
     /// In order of their first entries.
     pub(super) senders: Vec<Sender>,
     positions: BTreeMap<String, usize>,
@@ -46,18 +83,35 @@ pub(super) struct Tally {
 }
 
 impl Tally {
+    fn search(&mut self, data: &[u8]) {
+        if !self.unseen.is_empty() && data.len() <= MAX_SEARCHED {
+            let data = String::from_utf8_lossy(data);
+            self.unseen.retain(|text| !data.contains(text));
+        }
+    }
+
     pub(super) fn add(&mut self, payload: &Extracted, anchored: &BTreeSet<Sequence>) {
         let (last, time_ms) = (payload.sequence, payload.time_ms);
         let to_ms = time_ms.saturating_add(1);
+        let stored = cretoai_entry::read(&payload.data);
+        let entries = u64::from(!matches!(stored, Some(Stored::Part(_))));
+        self.entries += entries;
         match self.runs.last_mut() {
             Some(run) if anchored.range(run.last..).next().is_none_or(|next| last <= *next) => {
-                (run.last, run.to_ms) = (last, to_ms);
+                (run.last, run.to_ms, run.entries) = (last, to_ms, run.entries + entries);
             }
-            _ => self.runs.push(Run { last, from_ms: time_ms, to_ms }),
+            _ => self.runs.push(Run { last, from_ms: time_ms, to_ms, entries }),
         }
-        let stored = cretoai_entry::read(&payload.data);
-        self.entries += u64::from(!matches!(stored, Some(Stored::Part(_))));
-        let Some(Stored::Entry(entry)) = stored else { return };
+        let entry = match stored {
+            Some(Stored::Entry(entry)) => entry,
+            Some(Stored::Part(_)) => return,
+            None => return self.search(&payload.data),
+        };
+        match &entry.content {
+            Content::Inline(data) => self.search(data),
+            Content::Withheld => self.withheld += 1,
+            Content::Parts { .. } => {}
+        }
         let name = entry.metadata.sender;
         if let Some(sender) = self.positions.get(&name).map(|nth| &mut self.senders[*nth]) {
             sender.silence = longer(sender.silence, (sender.last_ms, time_ms));

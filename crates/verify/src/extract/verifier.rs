@@ -9,11 +9,11 @@ use crate::{
 };
 use borsh::BorshDeserialize;
 use cretoai_types::{
-    Epoch, EpochError, Genesis, Hash, MAX_RECEIPT, OutcomeLeaf, PROOF_MAGIC, Payload, Proposal,
-    Receipt, ReceiptError, Sequence, decode, merkle_root, quoted,
+    Epoch, EpochError, Genesis, Hash, MAX_RECEIPT, Outcome, OutcomeLeaf, PROOF_MAGIC, Payload,
+    Proposal, Receipt, ReceiptError, Sequence, Topic, decode, merkle_root, quoted,
 };
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fmt,
     io::{self, ErrorKind, Read},
     path::Path,
@@ -23,6 +23,8 @@ use std::{
 const MAX_FRAME: usize = 256 << 10;
 /// More outcomes than any decision can order.
 const MAX_LEAVES: u32 = 1 << 21;
+/// Further names of other topics are not collected.
+const MAX_OTHER_TOPICS: usize = 100;
 
 /// A payload of an extract. It is proved only once the whole file has verified.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -85,6 +87,9 @@ pub(crate) struct Walk {
     /// The last record before the end of the period, or else the first one.
     pub(crate) inside: Anchor,
     pub(crate) last: Anchor,
+    /// The chain hash before the first record.
+    pub(crate) previous: Hash,
+    pub(crate) other_topics: BTreeSet<Topic>,
 }
 
 impl fmt::Display for Summary {
@@ -171,22 +176,31 @@ impl<R: Read> Frames<'_, R> {
         Ok(scope)
     }
 
-    /// Reads the outcomes of a record, and returns their Merkle root.
+    /// Reads the outcomes of a record, and returns their Merkle root and whether one executed.
     fn outcomes(
         &mut self,
         scope: &Scope,
         chain_id: Hash,
         head: &RecordHead,
+        other_topics: &mut BTreeSet<Topic>,
         sink: &mut impl FnMut(Extracted) -> io::Result<()>,
-    ) -> Result<Hash, FileError> {
+    ) -> Result<(Hash, bool), FileError> {
         let Proposal { sequence, time_ms, .. } = head.proposal;
         self.require(head.leaves <= MAX_LEAVES, || {
             format!("it is damaged: record {sequence} has too many outcomes")
         })?;
-        let mut hashes = Vec::new();
+        let (mut hashes, mut has_executed) = (Vec::new(), false);
         for _ in 0..head.leaves {
             let (leaf, content): (OutcomeLeaf, Option<Content>) = self.value(MAX_FRAME)?;
             hashes.push(leaf.hash());
+            has_executed |= leaf.outcome == Outcome::Executed;
+            if let Some(topic) = &leaf.topic
+                && *topic != scope.topic
+                && other_topics.len() < MAX_OTHER_TOPICS
+                && !other_topics.contains(topic)
+            {
+                other_topics.insert(topic.clone());
+            }
             let (id, index) = (leaf.payload, leaf.index);
             match (scope.selects(&leaf, time_ms), content) {
                 (false, None) => {}
@@ -203,7 +217,7 @@ impl<R: Read> Frames<'_, R> {
                 }
             }
         }
-        Ok(merkle_root(&hashes))
+        Ok((merkle_root(&hashes), has_executed))
     }
 
     /// Says so if the extract claims to continue the chain of the given genesis.
@@ -312,16 +326,17 @@ impl Options {
         genesis: &Genesis,
         sink: impl FnMut(Extracted) -> io::Result<()>,
     ) -> Result<Summary, FileError> {
-        Ok(self.walk_extract(path, reader, genesis, sink, drop)?.summary)
+        Ok(self.walk_extract(path, reader, genesis, sink, |_, _, _| {})?.summary)
     }
 
+    /// `on_record` gets a record, whether it executed a payload, and the scope.
     pub(crate) fn walk_extract(
         &self,
         path: &Path,
         reader: impl Read,
         genesis: &Genesis,
         mut sink: impl FnMut(Extracted) -> io::Result<()>,
-        mut on_record: impl FnMut(Anchor),
+        mut on_record: impl FnMut(Anchor, bool, &Scope),
     ) -> Result<Walk, FileError> {
         let mut frames = Frames { path, reader };
         let scope = frames.scope()?;
@@ -347,12 +362,14 @@ impl Options {
             .filter_map(|epoch| epochs.end(Epoch(epoch)).map(|end| (end.sequence, (epoch, end))))
             .collect();
         let (mut seen, mut restores, mut previous_ms) = (None, Vec::new(), scope.since_ms);
+        let (previous, mut other_topics) = (head.proposal.prev, BTreeSet::new());
         let (first, inside, last) = loop {
             let Proposal { sequence, time_ms, .. } = head.proposal;
             let broken = || format!("record {sequence} was changed, or the next one is missing");
             let &(chain_id, _) =
                 lineage.chain_of(sequence).ok_or_else(|| frames.refuse(broken()))?;
-            let outcomes = frames.outcomes(&scope, chain_id, &head, &mut counted)?;
+            let (outcomes, has_executed) =
+                frames.outcomes(&scope, chain_id, &head, &mut other_topics, &mut counted)?;
             let RecordHead { epoch, proposal, vertices, .. } = head;
             let record = RecordHeader { epoch, proposal, vertices, outcomes }.anchor(chain_id);
             // Otherwise the keys of one epoch could rewrite all earlier ones.
@@ -362,7 +379,7 @@ impl Options {
             {
                 return Err(Error::from(EpochError::Conflict(Epoch(*epoch))).of(path));
             }
-            on_record(record);
+            on_record(record, has_executed, &scope);
             restores.extend(lineage.restores(&scope, previous_ms, record));
             previous_ms = time_ms;
             let (first, inside) = seen.get_or_insert((record, record));
@@ -392,6 +409,6 @@ impl Options {
         report.verified.dates = [first, last].map(|it| (it.sequence, it.time_ms)).into();
         report.verified.check_dates().map_err(|error| error.of(path))?;
         let summary = Summary { scope, payloads, first: first.sequence, last_time_ms, report };
-        Ok(Walk { summary, chains: lineage.0, first, inside, last })
+        Ok(Walk { summary, chains: lineage.0, first, inside, last, previous, other_topics })
     }
 }

@@ -11,6 +11,9 @@ use cretoai_types::{
 };
 use std::io::{self, BufWriter, ErrorKind, Read, Seek, Write};
 
+/// The most records before the period that an extract has.
+const MAX_BEFORE: usize = 4_096;
+
 /// What [`Writer::finish`] wrote.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Written {
@@ -46,8 +49,9 @@ pub struct Writer<'a, S: Write> {
     chains: &'a [(&'a Genesis, &'a [EpochStep])],
     spool: BufWriter<S>,
     length: u64,
-    /// The frames of the latest record before the period, until the period starts.
-    before: Vec<u8>,
+    /// The frames of each record from the last one before the period that executed a payload, until
+    /// the period starts. Observers anchor only such records.
+    before: Vec<Vec<u8>>,
     open: Option<Open>,
     pending: Option<End>,
     certified: Option<(End, CheckpointCertificate)>,
@@ -154,12 +158,17 @@ impl<'a, S: Read + Write + Seek> Writer<'a, S> {
         let chain_hash = link.chain_hash(head.proposal.prev, head.proposal.sequence);
         let bytes = [frame(&head), frames].concat();
         if head.proposal.time_ms < self.scope.since_ms {
-            self.before = bytes;
+            let has_executed = leaves.iter().any(|leaf| leaf.outcome == Outcome::Executed);
+            let opens_chain = head.proposal.prev == domain.chain_id;
+            if has_executed || opens_chain || self.before.len() >= MAX_BEFORE {
+                self.before.clear();
+            }
+            self.before.push(bytes);
             return Ok(());
         }
         let is_closed = self.pending.as_ref().is_some_and(|end| self.is_past_period(end));
         if !is_closed {
-            for bytes in [std::mem::take(&mut self.before), bytes] {
+            for bytes in self.before.drain(..).chain([bytes]) {
                 self.spool.write_all(&bytes)?;
                 self.length += bytes.len() as u64;
             }

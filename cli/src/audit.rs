@@ -1,0 +1,67 @@
+//! `cretoai audit`: an audit from the auditor's directory, which holds all that is trusted, and the
+//! owner's bundle, in which nothing is.
+
+mod check;
+mod directory;
+
+use crate::{connection, extract::bundle, monitor, signed_points};
+use anyhow::{Result, ensure};
+use directory::Settings;
+use std::path::{Path, PathBuf};
+
+#[derive(clap::Subcommand)]
+pub(crate) enum Command {
+    /// Makes the auditor's directory, before the period.
+    Init(directory::Init),
+    /// Runs a monitor that keeps its anchors in that directory.
+    Watch(Watch),
+    /// Notes a test event that the auditor is about to cause, and that the bundle must have.
+    Expect(directory::Expect),
+    /// For the owner: writes the ZIP file with the extracts and witnessed anchors of a period.
+    Bundle(bundle::Options),
+    /// Verifies a bundle offline. Exits with 0 if it is witnessed, and with 3 on a gap.
+    Check(check::Options),
+}
+
+#[derive(clap::Args)]
+pub(crate) struct Watch {
+    /// The directory from `cretoai audit init`.
+    directory: PathBuf,
+    /// The monitor's name. Each one needs its own, and writes NAME.anchors.
+    #[arg(long, default_value = "monitor")]
+    name: String,
+    #[command(flatten)]
+    polling: monitor::Polling,
+}
+
+pub(crate) async fn run(
+    command: &Command,
+    connection: &connection::Flags,
+    home: Option<&Path>,
+    json: bool,
+) -> Result<()> {
+    match command {
+        Command::Init(options) => options.run(json),
+        Command::Expect(options) => options.run(json),
+        Command::Check(options) => options.run(json),
+        Command::Bundle(options) => {
+            let client = connection.client(home)?.expecting(signed_points::of_home(home)?);
+            options.run(&client, home, json).await
+        }
+        Command::Watch(Watch { directory, name, polling }) => {
+            let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
+            ensure!(
+                !name.is_empty() && name.chars().all(is_plain),
+                "--name may have only ASCII letters, digits, - and _"
+            );
+            let options = monitor::Options {
+                file: directory.join(format!("{name}.anchors")),
+                genesis: Some(directory.join(directory::GENESIS)),
+                pin: None,
+                max_delay: Settings::read(directory)?.max_delay(),
+                polling: polling.clone(),
+            };
+            monitor::run(&connection.client(home)?, &options, json).await
+        }
+    }
+}

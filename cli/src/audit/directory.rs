@@ -1,0 +1,228 @@
+//! The auditor's directory. `docs/reference/audits.md` specifies its files.
+
+use crate::{
+    LARGEST_FILE,
+    evidence::{parse_duration, read_anchors, read_policy},
+    extract::date,
+    files, print, read,
+};
+use anyhow::{Context, Result, ensure};
+use cretoai_control::clock::unix_ms;
+use cretoai_types::{Genesis, Topic, decode_text_lossy, quoted};
+use cretoai_verify::{
+    Error,
+    anchor::{Anchors, Policy},
+    extract::parse_time,
+    read_genesis,
+};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use std::{
+    fs::{self, File},
+    io::Write,
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+pub(super) const GENESIS: &str = "genesis";
+const SETTINGS: &str = "audit.json";
+const POLICY: &str = "policy";
+const TEST_EVENTS: &str = "test-events.jsonl";
+/// Shorter text could be in an entry by chance.
+const MIN_TEST_TEXT: usize = 8;
+
+/// What the auditor and the owner agreed on.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(super) struct Settings {
+    version: u32,
+    pub(super) topics: Vec<String>,
+    pub(super) since_ms: Option<u64>,
+    pub(super) until_ms: Option<u64>,
+    pub(super) max_delay_ms: u64,
+}
+
+impl Settings {
+    pub(super) fn read(directory: &Path) -> Result<Self> {
+        let path = directory.join(SETTINGS);
+        ensure!(
+            path.is_file(),
+            "{} has no {SETTINGS}; make the directory with `cretoai audit init`",
+            directory.display()
+        );
+        let damaged = || format!("{} is damaged, or of a later version", path.display());
+        let bytes = read(&path, LARGEST_FILE)?;
+        let own: Self = serde_json::from_str(&decode_text_lossy(&bytes)).with_context(damaged)?;
+        ensure!(own.version == 1 && !own.topics.is_empty(), damaged());
+        Ok(own)
+    }
+
+    pub(super) const fn max_delay(&self) -> Duration {
+        Duration::from_millis(self.max_delay_ms)
+    }
+}
+
+/// A line of the file of test events.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct TestLine {
+    pub(super) topic: String,
+    pub(super) text: String,
+    pub(super) time_ms: u64,
+}
+
+/// All that the auditor trusts.
+pub(super) struct Directory {
+    pub(super) settings: Settings,
+    pub(super) genesis: Genesis,
+    pub(super) policy: Option<Policy>,
+    pub(super) anchors: Vec<(String, Anchors)>,
+    pub(super) test_events: Vec<TestLine>,
+}
+
+fn read_test_events(path: &Path) -> Result<Vec<TestLine>> {
+    let bytes = if path.try_exists()? { read(path, LARGEST_FILE)? } else { Vec::new() };
+    let parse = |(nth, line): (usize, &str)| {
+        let event =
+            serde_json::from_str(line).ok().filter(|event: &TestLine| !event.text.is_empty());
+        event.with_context(|| format!("line {nth} of {TEST_EVENTS} is damaged"))
+    };
+    let text = decode_text_lossy(&bytes);
+    (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty()).map(parse).collect()
+}
+
+impl Directory {
+    pub(super) fn read(path: &Path) -> Result<Self> {
+        let (settings, mut names) = (Settings::read(path)?, Vec::new());
+        for entry in fs::read_dir(path).with_context(|| format!("reading {}", path.display()))? {
+            names.push(entry?.file_name().to_string_lossy().into_owned());
+        }
+        names.sort();
+        if let Some(name) = names.iter().find(|name| name.ends_with(".anchors.conflict")) {
+            let why = format!("conflict: a monitor kept the proofs of one in {name}");
+            return Err(Error::Conflict(why).of(path).into());
+        }
+        let policy = path.join(POLICY);
+        let policy = policy.try_exists()?.then(|| read_policy(&policy)).transpose()?;
+        let mut anchors = Vec::new();
+        for name in names {
+            if name.ends_with(".anchors") && !name.starts_with('.') {
+                let file = read_anchors(&path.join(&name), policy.as_ref())?;
+                anchors.push((name, file));
+            }
+        }
+        let genesis = read_genesis(&path.join(GENESIS))?;
+        let test_events = read_test_events(&path.join(TEST_EVENTS))?;
+        Ok(Self { settings, genesis, policy, anchors, test_events })
+    }
+}
+
+#[derive(clap::Args)]
+pub(crate) struct Init {
+    /// The directory to make. Keep it where the ledger's owner cannot write.
+    directory: PathBuf,
+    /// The chain's genesis, or the YAML or JSON of its ConfigMap.
+    #[arg(long, value_name = "FILE")]
+    genesis: PathBuf,
+    /// A topic to audit. Repeat it for each.
+    #[arg(long = "topic", value_name = "TOPIC", required = true)]
+    topics: Vec<Topic>,
+    /// The start of the period, inclusive. Without it, the owner's bundle sets the start.
+    #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
+    since: Option<u64>,
+    /// The end of the period, exclusive. Without it, the owner's bundle sets the end.
+    #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
+    until: Option<u64>,
+    /// A C2SP policy that names the ledger's log and the witnesses to trust.
+    #[arg(long, value_name = "FILE")]
+    policy: Option<PathBuf>,
+    /// The longest time that a record may go unanchored.
+    #[arg(long, default_value = "15m", value_name = "DURATION", value_parser = parse_duration)]
+    max_delay: Duration,
+}
+
+/// A word for a POSIX shell.
+fn shell_word(text: &str) -> String {
+    let is_plain = text.chars().all(|c| c.is_ascii_alphanumeric() || "-_./:".contains(c));
+    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
+}
+
+impl Init {
+    pub(super) fn run(&self, json: bool) -> Result<()> {
+        let Self { directory, since, until, .. } = self;
+        if let Some((since, until)) = since.zip(*until) {
+            ensure!(since < until, "--until is exclusive, so it must be later than --since");
+        }
+        ensure!(!self.max_delay.is_zero(), "--max-delay must be longer than 0");
+        let mut copies = vec![(GENESIS, read(&self.genesis, LARGEST_FILE)?)];
+        let genesis = cretoai_verify::verify_genesis(&copies[0].1);
+        let chain_id = genesis.map_err(|error| error.of(&self.genesis))?.genesis.chain_id();
+        if let Some(path) = &self.policy {
+            let bytes = read(path, LARGEST_FILE)?;
+            Policy::decode(&bytes).with_context(|| path.display().to_string())?;
+            copies.push((POLICY, bytes));
+        }
+        let mut topics: Vec<_> =
+            self.topics.iter().map(|topic| topic.as_str().to_owned()).collect();
+        topics.sort();
+        topics.dedup();
+        let max_delay_ms = self.max_delay.as_millis().try_into()?;
+        let settings =
+            Settings { version: 1, topics, since_ms: *since, until_ms: *until, max_delay_ms };
+        copies.push((SETTINGS, format!("{:#}\n", json!(settings)).into_bytes()));
+        let name = directory.display();
+        fs::create_dir_all(directory).with_context(|| format!("making {name}"))?;
+        ensure!(fs::read_dir(directory)?.next().is_none(), "{name} is not empty; name a new one");
+        copies.iter().try_for_each(|(file, bytes)| files::write(&directory.join(file), bytes))?;
+
+        let mut command = "cretoai audit bundle".to_owned();
+        command
+            .extend(settings.topics.iter().map(|topic| format!(" --topic={}", shell_word(topic))));
+        let [start, end] = [(since, "START"), (until, "END")]
+            .map(|(time, unset)| time.map_or_else(|| unset.to_owned(), date));
+        command += &format!(" --since={start} --until={end}");
+        if self.max_delay != Duration::from_mins(15) {
+            command += &format!(" --max-delay={max_delay_ms}ms");
+        }
+        let text = if json {
+            json!({"chainId": chain_id.to_string(), "bundleCommand": command}).to_string()
+        } else {
+            format!("made {name} for chain {chain_id}\nafter the period, the owner runs: {command}")
+        };
+        print(format!("{text}\n").as_bytes())
+    }
+}
+
+#[derive(clap::Args)]
+pub(crate) struct Expect {
+    /// The directory from `cretoai audit init`.
+    directory: PathBuf,
+    /// Text that the event will contain and the owner cannot foresee, such as an order's reference.
+    text: String,
+    /// The event's topic, if the directory has several.
+    #[arg(long)]
+    topic: Option<String>,
+}
+
+impl Expect {
+    pub(super) fn run(&self, json: bool) -> Result<()> {
+        let Settings { topics, .. } = Settings::read(&self.directory)?;
+        let topic = self.topic.as_ref().or(topics.first().filter(|_| topics.len() == 1));
+        let topic = topic.filter(|topic| topics.contains(topic));
+        let topic = topic.with_context(|| format!("--topic must be one of {topics:?}"))?.clone();
+        ensure!(self.text.len() >= MIN_TEST_TEXT, "the text needs {MIN_TEST_TEXT} bytes or more");
+        let event = TestLine { topic, text: self.text.clone(), time_ms: unix_ms() };
+        let (path, line) = (self.directory.join(TEST_EVENTS), format!("{}\n", json!(event)));
+        let append = || {
+            let mut file = File::options().create(true).append(true).open(&path)?;
+            // The line break ends a last line that an editor left open.
+            let is_open = fs::read(&path)?.last().is_some_and(|byte| *byte != b'\n');
+            file.write_all(format!("{}{line}", if is_open { "\n" } else { "" }).as_bytes())?;
+            file.sync_all()
+        };
+        append().with_context(|| format!("writing {}", path.display()))?;
+        let (topic, text) = (quoted(&event.topic), quoted(&event.text));
+        let sentence = format!("expecting {text} in topic {topic}; cause that event now\n");
+        print(if json { line } else { sentence }.as_bytes())
+    }
+}

@@ -1,0 +1,136 @@
+//! `cretoai audit bundle`: the ZIP file that an owner hands to an auditor.
+
+use super::{
+    anchors::{DEFAULT_MARGIN, POLL_ALLOWANCE, Source},
+    date, report, save,
+    spool::Spool,
+    thinning::Thinning,
+    verify::statement,
+};
+use crate::{epochs::Form, evidence::parse_duration};
+use anyhow::{Context, Result, ensure};
+use cretoai_client::Client;
+use cretoai_control::clock::unix_ms;
+use cretoai_types::Topic;
+use cretoai_verify::{extract::parse_time, verify_genesis};
+use serde_json::json;
+use std::{
+    collections::BTreeSet,
+    fs::{self, File},
+    io::{self, BufWriter, Seek, Write},
+    path::{Path, PathBuf},
+    time::Duration,
+};
+use zip::{CompressionMethod, ZipWriter, write::SimpleFileOptions};
+
+#[derive(clap::Args)]
+pub(crate) struct Options {
+    /// A topic of the audit. Repeat it for each.
+    #[arg(long = "topic", value_name = "TOPIC", required = true)]
+    topics: Vec<Topic>,
+    /// The start of the period, inclusive.
+    #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
+    since: u64,
+    /// The end of the period, exclusive. It must have passed.
+    #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
+    until: u64,
+    /// The auditor's maximum delay. It sets how far the records reach past --until, and how many
+    /// cosignatures the bundle needs.
+    #[arg(long, default_value = "15m", value_name = "DURATION", value_parser = parse_duration)]
+    max_delay: Duration,
+    /// The file to write; - is standard output.
+    #[arg(long, default_value = "audit.zip")]
+    file: PathBuf,
+    #[command(flatten, next_help_heading = "Witnessed anchors")]
+    witnessed: Source,
+}
+
+fn add(archive: &mut ZipWriter<impl Write + Seek>, name: &str, size: u64) -> Result<()> {
+    let options = SimpleFileOptions::default().compression_method(CompressionMethod::Deflated);
+    // Deflate can grow its input a little.
+    Ok(archive.start_file(name, options.large_file(size > 1 << 31))?)
+}
+
+/// The genesis files of the server's chain and of the restored chains before it.
+async fn restored_geneses(client: &Client) -> Result<Vec<Vec<u8>>> {
+    let (mut geneses, mut path) = (Vec::new(), "/v1/genesis".to_owned());
+    let mut seen = BTreeSet::new();
+    loop {
+        let response = client.get(&path).await?;
+        // A server lacks the geneses of chains whose records it has pruned.
+        if response.status == 404 && !geneses.is_empty() {
+            return Ok(geneses);
+        }
+        let bytes = response.success()?.body;
+        let genesis = verify_genesis(&bytes).with_context(|| format!("GET {path}"))?.genesis;
+        ensure!(seen.insert(genesis.chain_id()), "the server sent another older genesis");
+        let Some(origin) = genesis.origin else { return Ok(geneses) };
+        geneses.push(bytes.to_vec());
+        path = format!("/v1/genesis?chain={}", origin.chain_id);
+    }
+}
+
+impl Options {
+    pub(crate) async fn run(&self, client: &Client, home: Option<&Path>, json: bool) -> Result<()> {
+        let (since, until) = (self.since, self.until);
+        ensure!(until <= unix_ms(), "the period ends at {}; repeat after that time", date(until));
+        let mut spool = Spool::new(&self.file)?;
+        let beside = Path::new(".").join(&self.file).with_file_name(".");
+        let parent = if spool.is_stream { std::env::temp_dir() } else { beside };
+        let work = tempfile::Builder::new().prefix(".cretoai-").tempdir_in(parent)?;
+        let mut archive = ZipWriter::new(BufWriter::new(tempfile::tempfile_in(&work)?));
+        let margin = self.max_delay.saturating_add(POLL_ALLOWANCE).max(DEFAULT_MARGIN);
+        let thinning = Thinning::new(since..until, self.max_delay.as_millis().try_into()?);
+        let (mut text, mut statements) = (String::new(), Vec::new());
+        for (nth, topic) in (1..).zip(BTreeSet::from_iter(&self.topics)) {
+            let (name, file) = (format!("{nth}.extract"), work.path().join("extract"));
+            let options = super::Options {
+                topic: topic.clone(),
+                since: Some(since),
+                until: Some(until),
+                margin: Some(margin),
+                file: None,
+                pin: None,
+                form: Form { short: false, epochs: None },
+                witnessed: self.witnessed.thinned(thinning.clone()),
+            };
+            let saved = save(client, &options, (&file, nth == 1), home).await;
+            let conflict = file.with_added_extension("conflict");
+            if conflict.exists() {
+                let kept = self.file.with_added_extension("conflict");
+                fs::copy(conflict, &kept)?;
+                eprintln!("cretoai: the server's extract is kept in {}", kept.display());
+            }
+            let (audit, anchors) = saved?;
+            let is_closed = audit.scan.summary.scope.until_ms.is_some();
+            ensure!(is_closed, "the server has not closed the period at {}", date(until));
+            add(&mut archive, &name, file.metadata()?.len())?;
+            io::copy(&mut File::open(&file)?, &mut archive)?;
+            if let Some(anchors) = anchors {
+                add(&mut archive, "witnessed.anchors", anchors.len() as u64)?;
+                archive.write_all(anchors.as_bytes())?;
+            }
+            text += audit.scan.summary.to_string().split_inclusive('\n').next().unwrap_or("");
+            statements.push(statement(&audit));
+        }
+        for (nth, genesis) in (1..).zip(restored_geneses(client).await?) {
+            add(&mut archive, &format!("{nth}.genesis"), genesis.len() as u64)?;
+            archive.write_all(&genesis)?;
+        }
+        let mut written = archive.finish()?.into_inner().map_err(io::IntoInnerError::into_error)?;
+        written.rewind()?;
+        io::copy(&mut written, &mut spool)?;
+        spool.commit()?;
+        let settled = until.saturating_add(margin.as_millis().try_into()?);
+        if unix_ms() < settled {
+            eprintln!(
+                "cretoai: if the auditor finds the end of the period unwitnessed, repeat after {}",
+                date(settled)
+            );
+        }
+        let file = self.file.display().to_string();
+        let statement = json!({"file": file, "topics": statements});
+        let text = if json { format!("{statement}\n") } else { format!("{file}\n{text}") };
+        report(&text, Some(&self.file))
+    }
+}

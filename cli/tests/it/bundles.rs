@@ -1,0 +1,54 @@
+//! `audit` on the bundles that the verifiers of all languages share, and its directory.
+
+use serde_json::{Map, Value};
+use std::{fs, path::Path, process::Command};
+
+const VECTORS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../clients/vectors/bundles");
+
+/// The exit code, standard output and standard error.
+fn audit(arguments: &str) -> (i32, String, String) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_cretoai"));
+    command.current_dir(VECTORS).arg("audit");
+    let output = command.args(arguments.split_whitespace()).output().unwrap();
+    let text = |bytes| String::from_utf8(bytes).unwrap();
+    (output.status.code().unwrap(), text(output.stdout), text(output.stderr))
+}
+
+#[test]
+fn shared_bundles_have_the_expected_results() {
+    let index = fs::read(Path::new(VECTORS).join("index.json")).unwrap();
+    for (name, case) in serde_json::from_slice::<Map<String, Value>>(&index).unwrap() {
+        let (code, text, error) = audit(&format!("check {name} {name}.zip"));
+        assert_eq!(case["code"], code, "{name}: {text}{error}");
+        if let Some(cause) = case["refuses"].as_str() {
+            assert!(error.contains(cause), "{name}: {error}");
+            continue;
+        }
+        assert_eq!(case["says"], text.lines().collect::<Value>(), "{name}");
+        let text = audit(&format!("check {name} {name}.zip -ojson")).1;
+        assert_eq!(case["json"], text.parse::<Value>().unwrap(), "{name}");
+    }
+}
+
+#[test]
+fn new_directory_judges_a_bundle_and_is_never_overwritten() {
+    let work = tempfile::tempdir().unwrap();
+    let own = work.path().join("march").display().to_string();
+    let init = format!(
+        "init {own} --genesis=witnesses/genesis --topic=audit --policy=witnesses/policy \
+         --since=2026-03-01T00:10Z --until=2026-03-01T01:00Z"
+    );
+    let (code, text, _) = audit(&init);
+    assert!(code == 0 && text.contains("audit bundle --topic=audit --since=2026-03-01T00:10"));
+    assert!(audit(&init).2.contains("is not empty"));
+    assert!(audit(&format!("expect {own} short")).2.contains("8 bytes"));
+    assert!(audit(&format!("expect {own} order-4711 --topic=other")).2.contains("must be one of"));
+    assert_eq!(audit(&format!("expect {own} order-4711")).0, 0);
+    assert!(audit(&format!("watch {own} --name=../x --once")).2.contains("--name"));
+    let check = format!("check {own} --entries={own}/entries");
+    assert_eq!(audit(&format!("{check} other-period.zip")).0, 1);
+    let entries = work.path().join("march/entries/1-audit.csv");
+    assert!(!entries.exists());
+    assert_eq!(audit(&format!("{check} witnesses.zip")).0, 0);
+    assert_eq!(fs::read_to_string(entries).unwrap().lines().count(), 4);
+}

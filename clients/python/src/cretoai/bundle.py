@@ -1,0 +1,215 @@
+"""Checks an owner's bundle against an auditor's directory, as `cretoai audit check` does."""
+
+import json
+import os
+import zlib
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path, PurePosixPath
+from typing import BinaryIO, cast
+from zipfile import BadZipFile, ZipFile
+
+from .anchors import Anchors
+from .audit import Audit, Expected, judge
+from .encoding import InvalidReceipt, quoted, refuse
+from .entries import Entry
+from .extract import MAX_RECEIPT, Frames
+from .genesis import Genesis
+from .history import Conflict
+from .policy import Policy, text_of
+from .receipt import decode, genesis_of
+from .scan import Scan
+
+MAX_MEMBERS = 1000
+MAX_GENESIS = 1 << 20
+VERDICTS = ("missing", "lost", "late", "unwitnessed", "unanchored", "witnessed")
+
+
+@dataclass(frozen=True, slots=True)
+class BundleAudit:
+    """The audits of a directory's topics, in its order."""
+
+    audits: list[Audit]
+    notes: list[str]
+
+    @property
+    def verdict(self) -> str:
+        """The gravest verdict. Only `witnessed` passes."""
+        return min((audit.verdict for audit in self.audits), key=VERDICTS.index)
+
+    @property
+    def report(self) -> str:
+        """All lines that `cretoai audit check` prints."""
+        head = "\n".join([f"verdict of the audit: {self.verdict}", *self.notes])
+        return "\n\n".join([head, *(audit.report for audit in self.audits)])
+
+
+@contextmanager
+def naming(name: str) -> Iterator[None]:
+    try:
+        yield
+    except Conflict:
+        raise
+    except (InvalidReceipt, BadZipFile, zlib.error, EOFError, RuntimeError) as error:
+        refuse(f"{name}: {error}")
+
+
+def is_time(value: object) -> bool:
+    return type(value) is int and value >= 0
+
+
+class Directory:
+    """All that the auditor trusts."""
+
+    def __init__(self, path: Path) -> None:
+        if not (path / "audit.json").is_file():
+            refuse(f"{path} has no audit.json; make the directory with `cretoai audit init`")
+        try:
+            settings = json.loads(text_of((path / "audit.json").read_bytes()))
+            self.topics: list[str] = settings.pop("topics")
+            self.max_delay_ms: int = settings.pop("maxDelayMs")
+            self.period = settings.pop("sinceMs", None), settings.pop("untilMs", None)
+            is_valid = settings == {"version": 1} and isinstance(self.topics, list) and self.topics
+        except (ValueError, KeyError, AttributeError, TypeError):
+            is_valid = False
+        if not (
+            is_valid
+            and all(isinstance(topic, str) for topic in self.topics)
+            and is_time(self.max_delay_ms)
+            and all(time is None or is_time(time) for time in self.period)
+        ):
+            refuse("audit.json is damaged, or of a later version")
+        for conflict in sorted(path.glob("*.anchors.conflict")):
+            raise Conflict(f"conflict: a monitor kept the proofs of one in {conflict.name}")
+        with naming("genesis"):
+            self.genesis = genesis_of((path / "genesis").read_bytes())
+        policy = path / "policy"
+        self.policy = Policy(policy.read_bytes()) if policy.exists() else None
+        self.anchors: dict[str, Anchors] = {}
+        for file in sorted(path.glob("*.anchors"), key=str):
+            if not file.name.startswith("."):
+                with naming(file.name):
+                    self.anchors[file.name] = Anchors(file, self.policy)
+        events = path / "test-events.jsonl"
+        lines = text_of(events.read_bytes()).split("\n") if events.exists() else []
+        self.events = [parse_event(nth, line) for nth, line in enumerate(lines, 1) if line.strip()]
+
+
+def parse_event(nth: int, line: str) -> tuple[str, str, int]:
+    try:
+        match json.loads(line):
+            case {"topic": str(topic), "text": str(text), "timeMs": int(time_ms)} if text:
+                return topic, text, time_ms
+    except ValueError:
+        pass
+    refuse(f"line {nth} of test-events.jsonl is damaged")
+
+
+class Bundle:
+    """The members of a ZIP file, by their extension. None of them is trusted."""
+
+    def __init__(self, archive: ZipFile) -> None:
+        self.archive = archive
+        if len(archive.namelist()) > MAX_MEMBERS:
+            refuse(f"the bundle has more than {MAX_MEMBERS} files")
+
+    def members(self, extension: str) -> list[str]:
+        names = (name for name in self.archive.namelist() if name.endswith(extension))
+        return sorted({name for name in names if not PurePosixPath(name).name.startswith(".")})
+
+    @contextmanager
+    def open(self, name: str) -> Iterator[BinaryIO]:
+        with naming(label(name)), self.archive.open(name) as file:
+            yield cast(BinaryIO, file)
+
+    def chains(self, trusted: Genesis) -> dict[bytes, Genesis]:
+        """The trusted chain, and those that the bundle shows to be restored from it."""
+        later, chains = [], {trusted.chain_id: trusted}
+        for name in self.members(".genesis"):
+            with self.open(name) as file:
+                later.append(genesis_of(file.read(MAX_GENESIS)))
+        for _ in later:
+            chains |= {chain.chain_id: chain for chain in later if chain.origin_id in chains}
+        return chains
+
+    def extracts(self) -> dict[str, tuple[str, bytes]]:
+        """For each topic, the name of its extract and the chain that this claims."""
+        found = {}
+        for name in self.members(".extract"):
+            with self.open(name) as file:
+                frames = Frames(file)
+                if frames.topic in found:
+                    refuse(f"it is the second extract of topic {quoted(frames.topic)}")
+                found[frames.topic] = name, decode(frames.next(MAX_RECEIPT).data)[0].chain_id
+        return found
+
+
+def label(member: str) -> str:
+    return f"the bundle's {quoted(member)}"
+
+
+def audit_bundle(
+    directory: str | os.PathLike[str],
+    bundle: str | os.PathLike[str] | BinaryIO,
+    *,
+    now_ms: int | None = None,
+    on_entry: Callable[[str, Entry], object] | None = None,
+) -> BundleAudit:
+    """Verifies a bundle, and judges it by the auditor's directory alone.
+
+    `on_entry` gets each topic's entries before they are known to be valid. A contradiction raises
+    `Conflict`, and any other fault `InvalidReceipt`; a gap only sets the verdict.
+    """
+    own = Directory(Path(directory))
+    try:
+        archive = ZipFile(bundle)
+    except BadZipFile:
+        refuse("the bundle is not a ZIP file, or is cut short")
+    with archive:
+        return check(own, Bundle(archive), now_ms, on_entry)
+
+
+def check(
+    own: Directory,
+    bundle: Bundle,
+    now_ms: int | None,
+    on_entry: Callable[[str, Entry], object] | None,
+) -> BundleAudit:
+    files, notes, logs = dict(own.anchors), [], bundle.members(".anchors")
+    if len(logs) > 1:
+        refuse("the bundle has more than one file of anchors")
+    if logs and own.policy:
+        with bundle.open(logs[0]) as file:
+            files[label(logs[0])] = log = Anchors(file, own.policy)
+            if not log.policy:
+                refuse("its anchors are unsigned, and count only in the auditor's directory")
+    elif logs:
+        notes.append("the bundle's anchors are ignored, because the directory has no policy")
+    elif own.policy:
+        notes.append("the directory has a policy, but the bundle has no witnessed anchors")
+    if None in own.period:
+        notes.append("the directory leaves the period open, so check the one that the owner chose")
+    chains, extracts, audits = bundle.chains(own.genesis), bundle.extracts(), []
+    since, until = own.period
+    for topic in own.topics:
+        name, chain_id = extracts.get(topic) or refuse(
+            f"the bundle has no extract of topic {quoted(topic)}"
+        )
+        wanted = {leaf.sequence for file in files.values() for leaf in file.leaves}
+        events = [event[1:] for event in own.events if event[0] == topic]
+        with bundle.open(name) as file:
+            chain = chains.get(chain_id) or refuse("its chain does not continue the directory's")
+            sink = partial(on_entry, topic) if on_entry else None
+            scan = Scan(file, chain, (None, None), wanted | {chain.opening}, sink, events)
+            Expected(topic, since, until).check(scan.extract)
+            if scan.extract.until_ms is None:
+                refuse("it is open-ended")
+        # All topics must have one period.
+        since, until = scan.extract.since_ms, scan.extract.until_ms
+        restored = f"chain {chain_id.hex()} was restored from the directory's, by the bundle's word"
+        if chain is not own.genesis and restored not in notes:
+            notes.append(restored)
+        audits.append(judge(scan, files, own.max_delay_ms, now_ms, ([], []), is_kept=True))
+    return BundleAudit(audits, notes)

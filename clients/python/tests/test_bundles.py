@@ -1,0 +1,50 @@
+"""`python -m cretoai audit check` on the bundles that the verifiers of all languages share."""
+
+import io
+import json
+from bisect import bisect_right
+from operator import itemgetter
+from pathlib import Path
+
+import pytest
+from builder import Chain
+from cretoai import audit_bundle
+from forger import Fork, at, bundle, monitored
+from write_bundles import BUNDLES, SETTINGS, run
+
+INDEX = json.loads((BUNDLES / "index.json").read_text())
+
+
+@pytest.mark.parametrize("name", INDEX)
+def test_shared_bundle_has_the_expected_result(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.chdir(BUNDLES)
+    case, (code, text) = INDEX[name], run(name)
+    assert code == case["code"]
+    if "refuses" in case:
+        assert case["refuses"] in text
+    else:
+        assert text.splitlines() == case["says"]
+        assert json.loads(run(name, "-ojson")[1]) == case["json"]
+
+
+def test_honest_year_with_monitors_that_fail_in_turn_is_witnessed(tmp_path: Path) -> None:
+    day, year = 1440, 365 * 1440
+    fork = Fork(Chain(name="payments", created_ms=at(-year - day))).add(-year - 600)
+    heads = [(-year - 600, fork.newest())]
+    # Three events in office hours, and an empty record after each.
+    for minute in [*(t for t in range(-year, 0, 180) if 540 <= t % day < 1080), 1]:
+        fork = fork.rotate() if minute == -100 * day + 540 else fork
+        fork = fork.add(minute, b"event")
+        heads.append((minute, fork.newest()))
+        fork = fork.idle(minute) if minute < 0 else fork
+    for turn in range(2):
+        polls = (t for t in range(-year - 10, 30, 10) if t // (7 * day) % 2 == turn)
+        seen = ((t, heads[bisect_right(heads, t, key=itemgetter(0)) - 1][1]) for t in polls)
+        (tmp_path / f"{turn}.anchors").write_text(monitored(seen))
+    period = {"sinceMs": at(-year), "untilMs": at(0), "maxDelayMs": 900_000}
+    (tmp_path / "audit.json").write_text(json.dumps(SETTINGS | period))
+    (tmp_path / "genesis").write_bytes(fork.chain.genesis)
+    result = audit_bundle(tmp_path, io.BytesIO(bundle({"1.extract": fork.file(-year, 0)})))
+    [audit] = result.audits
+    assert (result.verdict, result.notes, audit.warnings) == ("witnessed", [], [])
+    assert (audit.witnessed_entries, audit.extract.receipt.epoch) == (1095, 1)

@@ -1,0 +1,224 @@
+/**
+ * Checks an owner's bundle against an auditor's directory, as `cretoai audit check` does.
+ *
+ * @module
+ */
+
+import { bytesToHex, concatBytes } from "@noble/hashes/utils.js";
+import { readAnchors } from "./anchors.js";
+import { only } from "./arguments.js";
+import { checkScope, judge } from "./audit.js";
+import { quoted, refuse, rethrowAs } from "./encoding.js";
+import { headOfExtract } from "./extract.js";
+import { decodeReceipt } from "./files.js";
+import { Conflict } from "./history.js";
+import { Policy, textOf } from "./policy.js";
+import { verifiedGenesis } from "./receipt.js";
+import { scanExtract } from "./scan.js";
+import { membersOf, readMember } from "./zip.js";
+
+/** @import { Audit } from "./audit.js" */
+/** @import { Entry } from "./envelope.js" */
+/** @import { Member } from "./zip.js" */
+
+/**
+ * @typedef {object} BundleAudit
+ * @property {Audit["verdict"]} verdict The gravest verdict. Only `witnessed` passes.
+ * @property {Audit[]} audits Those of the directory's topics, in its order.
+ * @property {string[]} notes
+ * @property {string} report All lines that `cretoai audit check` prints.
+ */
+
+const MAX_GENESIS = 1 << 20;
+/** @type {Audit["verdict"][]} */
+const VERDICTS = ["missing", "lost", "late", "unwitnessed", "unanchored"];
+
+const bytesOf = async (/** @type {Blob} */ blob) => new Uint8Array(await blob.arrayBuffer());
+const label = (/** @type {Member} */ member) => `the bundle's ${quoted(member.name)}`;
+const isTime = (/** @type {any} */ value) => Number.isSafeInteger(value) && value >= 0;
+const isText = (/** @type {unknown} */ value) => typeof value === "string" && value !== "";
+
+/** @param {string} text */
+function parseJson(text) {
+  try {
+    return JSON.parse(text) ?? {};
+  } catch {
+    return {};
+  }
+}
+
+/**
+ * @template T
+ * @param {string} name
+ * @param {() => Promise<T>} read
+ */
+const naming = (name, read) => read().catch((error) => rethrowAs(name, error));
+
+/**
+ * Reads all that the auditor trusts, except the anchors.
+ *
+ * @param {Record<string, Blob>} files
+ */
+async function readDirectory(files) {
+  const { "audit.json": settings, "test-events.jsonl": tests, genesis, policy } = files;
+  if (!settings || !genesis) {
+    refuse("the directory has no audit.json or genesis; make it with `cretoai audit init`");
+  }
+  const { version, topics, maxDelayMs, sinceMs, untilMs, ...unknown } = parseJson(
+    textOf(await bytesOf(settings)),
+  );
+  const hasTopics = Array.isArray(topics) && topics.length > 0 && topics.every(isText);
+  const hasTimes = [maxDelayMs, sinceMs ?? 0, untilMs ?? 0].every(isTime);
+  if (version !== 1 || !hasTopics || !hasTimes || Object.keys(unknown).length > 0) {
+    refuse("audit.json is damaged, or of a later version");
+  }
+  for (const path of Object.keys(files).sort()) {
+    const [, name] = /^([^/]*\.anchors\.conflict)(\/|$)/.exec(path) ?? [];
+    if (name) throw Conflict.kept(name);
+  }
+  const lines = tests ? textOf(await bytesOf(tests)).split("\n") : [];
+  const events = lines.flatMap((line, nth) => {
+    if (!line.trim()) return [];
+    const { topic, text, timeMs } = parseJson(line);
+    if (isText(topic) && isText(text) && isTime(timeMs)) return { topic, text, timeMs };
+    return refuse(`line ${nth + 1} of test-events.jsonl is damaged`);
+  });
+  return {
+    topics: /** @type {string[]} */ (topics),
+    period: { sinceMs: sinceMs ?? undefined, untilMs: untilMs ?? undefined },
+    genesis: await naming("genesis", async () => verifiedGenesis(await bytesOf(genesis))),
+    policy: policy && new Policy(await bytesOf(policy)),
+    maxDelayMs, events,
+  };
+}
+
+/** The members of a ZIP file, by their extension. None of them is trusted. */
+class Bundle {
+  /**
+   * @param {Blob} file
+   * @param {Member[]} all
+   */
+  constructor(file, all) {
+    this.file = file;
+    this.all = all.toSorted((a, b) => Number(a.name > b.name) - Number(a.name < b.name));
+  }
+
+  /** @param {string} extension */
+  members(extension) {
+    return this.all.filter(({ name }) => name.endsWith(extension) && !/(^|\/)\.[^/]*$/.test(name));
+  }
+
+  /**
+   * The trusted chain, and those that the bundle shows to be restored from it.
+   *
+   * @param {ReturnType<typeof verifiedGenesis>} trusted
+   */
+  async chains(trusted) {
+    const later = [];
+    for (const member of this.members(".genesis")) {
+      const read = async () => {
+        let bytes = new Uint8Array(0);
+        for await (const chunk of readMember(this.file, member)) {
+          bytes = concatBytes(bytes, chunk);
+          if (bytes.length > MAX_GENESIS) break;
+        }
+        return verifiedGenesis(bytes);
+      };
+      later.push(await naming(label(member), read));
+    }
+    const chains = new Map([[bytesToHex(trusted.chainId), trusted]]);
+    // The iteration also visits the chains that it adds.
+    for (const chainId of chains.keys()) {
+      for (const chain of later) {
+        if (!chain.origin || bytesToHex(chain.origin.chainId) !== chainId) continue;
+        chains.set(bytesToHex(chain.chainId), chain);
+      }
+    }
+    return chains;
+  }
+
+  /** For each topic, its extract and the chain that this claims. */
+  async extracts() {
+    /** @type {Map<string, { member: Member, chainId: string }>} */
+    const found = new Map();
+    for (const member of this.members(".extract")) {
+      await naming(label(member), async () => {
+        const head = await headOfExtract(readMember(this.file, member));
+        const { topic, receipt } = head ?? refuse("it is not an extract");
+        if (found.has(topic)) refuse(`it is the second extract of topic ${quoted(topic)}`);
+        found.set(topic, { member, chainId: bytesToHex(decodeReceipt(receipt).receipt.chainId) });
+      });
+    }
+    return found;
+  }
+}
+
+/**
+ * Verifies a bundle, and judges it by the auditor's directory alone. `onEntry` gets each topic's
+ * entries before they are known to be valid, and `onProgress` the share of the bytes that are read.
+ *
+ * @param {Record<string, Blob>} directory The files by their paths within the directory.
+ * @param {Blob} file The bundle, such as a `File` or the result of `fs.openAsBlob`.
+ * @param {{ nowMs?: number, onEntry?: (topic: string, entry: Entry) => unknown,
+ *   onProgress?: (share: number) => unknown }} [options]
+ * @returns {Promise<BundleAudit>} A contradiction rejects with `Conflict`, and any other fault with
+ *   `InvalidReceipt`; a gap only sets the verdict.
+ */
+export async function auditBundle(directory, file, options = {}) {
+  const { nowMs, onEntry, onProgress } = only(options, ["nowMs", "onEntry", "onProgress"]);
+  const { topics, genesis, policy, maxDelayMs, events, ...own } = await readDirectory(directory);
+  const kept = Object.entries(directory).filter(([name]) => /^[^./][^/]*\.anchors$/.test(name));
+  let [done, period] = [0, own.period];
+  const total = kept.reduce((sum, [, blob]) => sum + blob.size, file.size);
+  const onRead = (/** @type {number} */ bytes) => onProgress?.((done += bytes) / total);
+  const files = [];
+  for (const [name, blob] of kept.sort(([a], [b]) => (a < b ? -1 : 1))) {
+    files.push({ name, ...(await naming(name, () => readAnchors(blob, policy, onRead))) });
+  }
+  const bundle = new Bundle(file, await membersOf(file));
+  const [notes, [log, second]] = [/** @type {string[]} */ ([]), bundle.members(".anchors")];
+  if (second) refuse("the bundle has more than one file of anchors");
+  if (log && policy) {
+    const read = async () => {
+      const anchors = await readAnchors(readMember(file, log, onRead), policy);
+      if (anchors.policy) return anchors;
+      return refuse("its anchors are unsigned, and count only in the auditor's directory");
+    };
+    files.push({ name: label(log), ...(await naming(label(log), read)) });
+  } else if (log) {
+    notes.push("the bundle's anchors are ignored, because the directory has no policy");
+  } else if (policy) {
+    notes.push("the directory has a policy, but the bundle has no witnessed anchors");
+  }
+  if (period.sinceMs === undefined || period.untilMs === undefined) {
+    notes.push("the directory leaves the period open, so check the one that the owner chose");
+  }
+  const [chains, extracts] = [await bundle.chains(genesis), await bundle.extracts()];
+  const wanted = new Set(files.flatMap(({ leaves }) => leaves.map((leaf) => leaf.sequence)));
+  /** @type {Audit[]} */
+  const audits = [];
+  for (const topic of topics) {
+    const { member, chainId } =
+      extracts.get(topic) ?? refuse(`the bundle has no extract of topic ${quoted(topic)}`);
+    const scan = await naming(label(member), async () => {
+      const chain = chains.get(chainId) ?? refuse("its chain does not continue the directory's");
+      const source = readMember(file, member, onRead);
+      const found = await scanExtract(source, chain, wanted.add(chain.opening), {
+        onEntry: (entry) => onEntry?.(topic, entry),
+        testEvents: events.filter((event) => event.topic === topic),
+      });
+      checkScope(found.extract, { topic, ...period });
+      return found.extract.untilMs === undefined ? refuse("it is open-ended") : found;
+    });
+    // All topics must have one period.
+    period = { sinceMs: scan.extract.sinceMs, untilMs: scan.extract.untilMs };
+    const restored = `chain ${chainId} was restored from the directory's, by the bundle's word`;
+    if (chains.get(chainId) !== genesis && !notes.includes(restored)) notes.push(restored);
+    audits.push(judge(scan, files, { maxDelayMs, nowMs, notes: [], warnings: [], isKept: true }));
+  }
+  const isFound = (/** @type {string} */ kind) => audits.some((audit) => audit.verdict === kind);
+  const verdict = VERDICTS.find(isFound) ?? "witnessed";
+  const head = [`verdict of the audit: ${verdict}`, ...notes].join("\n");
+  const report = [head, ...audits.map((audit) => audit.report)].join("\n\n");
+  return { verdict, audits, notes, report };
+}

@@ -1,0 +1,15 @@
+/** @param {Blob} file */
+export function membersOf(file: Blob): Promise<Member[]>;
+/**
+ * @param {Blob} file
+ * @param {Member} member
+ * @param {(bytes: number) => unknown} [onRead] Gets the number of compressed bytes of each read.
+ * @returns {AsyncGenerator<Uint8Array>}
+ */
+export function readMember(file: Blob, { isDeflated, offset, size }: Member, onRead?: (bytes: number) => unknown): AsyncGenerator<Uint8Array>;
+export type Member = {
+    name: string;
+    isDeflated: boolean;
+    offset: number;
+    size: number;
+};

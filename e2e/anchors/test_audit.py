@@ -1,0 +1,55 @@
+"""An audit in three commands, with real programs."""
+
+import json
+from pathlib import Path
+from zipfile import ZipFile
+
+from conftest import GATEWAY, get, now
+from cretoai import audit_bundle
+
+
+def test_bundle_is_witnessed_until_a_test_event_is_missing(lab):
+    lab.init()
+    lab.start()
+    lab.start_witnesses()
+    lab.observe()
+    lab.await_anchors(lab.log("before the period"))
+    since, scope = now(), ["--topic=audit", "--topic=other"]
+    init = "cretoai", "audit", "init", "own", "--genesis=chain/genesis", "--policy=policy"
+    lab.run(*init, *scope, f"--since={since}")
+    watch = "cretoai", "audit", "watch", "own", "--once", f"--server={GATEWAY}", "--token=monitor"
+    lab.run(*watch)
+    lab.run("cretoai", "audit", "expect", "own", "order-4711", "--topic=audit")
+    lab.log("order-4711 was placed")
+    lab.run(*watch, "--name=second")
+    flags = f"--server={GATEWAY}", "--token=extract", f"--since={since}", f"--until={now()}"
+    made = json.loads(lab.run("cretoai", "-ojson", "audit", "bundle", *scope, *flags))
+    assert ZipFile("audit.zip").namelist() == ["1.extract", "witnessed.anchors", "2.extract"]
+    first = f"http://{lab.hosts[0]}:8080/v1/records/{made['topics'][0]['firstSequence']}"
+    assert json.loads(get(first))["payloads"], "an extract starts at a record that was anchored"
+
+    check = "cretoai", "audit", "check", "own", "audit.zip"
+    report = lab.run(*check)
+    assert report == audit_bundle("own", "audit.zip").report + "\n"
+    assert report.startswith("verdict of the audit: witnessed") and "holds 1 entry" in report
+
+    settings = json.loads(Path("own/audit.json").read_text())
+    event = {"topic": "other", "text": "order-4711", "timeMs": settings["sinceMs"]}
+    Path("own/test-events.jsonl").write_text(json.dumps(event))
+    Path("own/audit.json").write_text(json.dumps(settings | {"maxDelayMs": 1}))
+    result = lab.attempt(*check)
+    assert (result.returncode, result.stdout.split("\n")[0]) == (3, "verdict of the audit: missing")
+
+
+def test_monitor_whose_clock_went_back_says_so_at_that_poll(lab):
+    lab.init()
+    lab.start()
+    lab.log("login")
+    once = "cretoai", "monitor", "--once", f"--server={GATEWAY}", "--token=monitor"
+    lab.run(*once)
+    header, line = Path("chain.anchors").read_text().splitlines()
+    index, seen, anchor = line.split(" ", 2)
+    Path("chain.anchors").write_text(f"{header}\n{index} {int(seen) + 600_000} {anchor}\n")
+    result = lab.attempt(*once)
+    assert result.returncode == 3 and "clock went back" in result.stderr
+    lab.run(*once)
