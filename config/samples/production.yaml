@@ -20,6 +20,7 @@ spec:
   api:
     replicas: 2
     requestsPerSecond: 500
+    accessRecord: bestEffort # reads and refusals become entries of the topic creto.access
     service:
       type: LoadBalancer
     tls:

@@ -36,8 +36,8 @@ pub use destination::{Access, Azure, Destination, Gcs, S3, Store};
 pub use gateway::client::ApiClient;
 pub use gateway::intake::{Intake, IntakeSender, IntakeTopic};
 pub use gateway::{
-    Cors, EnvKey, EnvSource, Gateway, GatewayEnv, GatewayService, GatewayTls, GatewayTokens,
-    ParentRef, Route, ServiceType, TrafficPolicy,
+    AccessRecord, Cors, EnvKey, EnvSource, Gateway, GatewayEnv, GatewayService, GatewayTls,
+    GatewayTokens, ParentRef, Route, ServiceType, TrafficPolicy,
 };
 pub use generate::{MAX_YAML_BYTES, backup_crd, crd, files};
 pub use history::History;

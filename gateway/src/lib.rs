@@ -16,6 +16,7 @@ mod senders;
 mod text;
 mod tls;
 
+pub use auth::access_record::AccessRecordMode;
 pub use metrics::Metrics;
 pub use quorum::members::{MembersError, NamedAddress};
 pub use run::{Arguments, Listening, run_until};

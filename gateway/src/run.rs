@@ -6,10 +6,13 @@
 
 use crate::{
     auth::{
+        access_record::{AccessRecord, AccessRecordMode},
         cors::Cors,
+        entry_queue::EntryQueue,
         middleware::{Guard, guard},
         oidc::Keys,
         rate_limit::Rates,
+        redaction::Redaction,
         rejection::LogThrottle,
         tokens::Tokens,
     },
@@ -180,6 +183,10 @@ pub struct Arguments {
     /// Log every API request with its caller, URI and status.
     #[arg(long, env = "CRETO_ACCESS_LOG")]
     pub access_log: bool,
+    /// Store reads and refusals in the topic creto.access, and changes of principals in
+    /// creto.admin. It is off by default.
+    #[arg(long, env = "CRETO_ACCESS_RECORD", value_name = "MODE")]
+    pub access_record: Option<AccessRecordMode>,
     /// The interval at which token, certificate and pin files are checked for changes.
     #[arg(long, env = "CRETO_RELOAD_INTERVAL_MS", value_name = "MS", default_value_t = 5000,
         value_parser = clap::value_parser!(u64).range(10..=3_600_000))]
@@ -290,6 +297,8 @@ pub async fn run_until(
         ),
         None => {}
     }
+    // Nodes accept an entry with a sender only from a gateway that proves its key.
+    let sender = if key.is_some() { "creto.gateway" } else { cretoai_entry::ANONYMOUS };
     let addresses = Addresses { template: arguments.node_address, named, key };
     let chain = Chain::new(signed.genesis, addresses.clone(), Arc::clone(&metrics))?;
 
@@ -347,8 +356,16 @@ pub async fn run_until(
 
     let archiver = arguments.anchor_log.map(|url| Server::new(&url, &Credentials::default()));
     let anchor_log = archiver.transpose().context("--anchor-log")?;
-    let settings = Settings { name: arguments.name, genesis: bytes, rules, anchor_log };
-    let backend = QuorumBackend::new(Arc::clone(&chain), Arc::clone(&metrics), settings);
+    let redaction = Redaction { hides_names: rules.digest_topics().next().is_some() };
+    let settings = Settings { name: arguments.name.clone(), genesis: bytes, rules, anchor_log };
+    let backend = Arc::new(QuorumBackend::new(Arc::clone(&chain), Arc::clone(&metrics), settings));
+    let access_record = arguments.access_record.map(|mode| {
+        let queue = EntryQueue::new(backend.clone(), sender, arguments.name);
+        let record = Arc::new(AccessRecord::new(mode, redaction, queue));
+        let reload = Duration::from_millis(arguments.reload_interval_ms);
+        tasks.spawn(Arc::clone(&record).run(tokens.clone(), reload));
+        record
+    });
     let rates = (arguments.requests_per_second > 0)
         .then(|| Arc::new(Rates::new(arguments.requests_per_second)));
     let description =
@@ -361,11 +378,12 @@ pub async fn run_until(
         rates,
         cors,
         access_log: arguments.access_log,
+        access_record: access_record.clone(),
+        redaction,
         log_throttle: LogThrottle::default(),
         metrics: Arc::clone(&metrics),
         stopping: Arc::clone(&stopping),
     });
-    let backend = Arc::new(backend);
     tasks.spawn(senders::watch(backend.clone(), Arc::clone(&metrics)));
     let history = match arguments.history.zip(arguments.history_key) {
         Some((url, key)) => {
@@ -416,6 +434,9 @@ pub async fn run_until(
     tracing::info!(grace_ms = arguments.stop_grace_ms, "stopping: not ready from now on");
     stopping.store(true, Ordering::Relaxed);
     tokio::time::sleep(Duration::from_millis(arguments.stop_grace_ms)).await;
+    if let Some(record) = &access_record {
+        record.stop().await;
+    }
     chain.stop();
     close.send_replace(true);
     while ports.join_next().await.is_some() {}

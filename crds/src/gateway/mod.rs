@@ -64,6 +64,9 @@ pub struct Gateway {
     /// Log every API request with its caller, URI and status. The default is false.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access_log: Option<bool>,
+    /// Whether the ledger records its own use.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub access_record: Option<AccessRecord>,
     /// Additional environment variables, such as HTTPS_PROXY and NO_PROXY for fetching OIDC keys.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32))]
@@ -77,6 +80,18 @@ impl Gateway {
     pub const fn authenticates(&self) -> bool {
         self.tokens.is_some() || self.clients.is_some()
     }
+}
+
+/// Store reads and refusals in the topic creto.access, and changes of principals in creto.admin. If
+/// the ledger takes no writes, `required` refuses reads and `bestEffort` queues their entries. The
+/// default is to store none.
+#[derive(JsonSchema, Clone, Copy, Debug, Deserialize, Serialize, PartialEq, Eq)]
+#[serde(rename_all = "camelCase")]
+pub enum AccessRecord {
+    /// Responds with 503.
+    Required,
+    /// Serves it, and queues the entry in memory.
+    BestEffort,
 }
 
 /// Cross-origin resource sharing.

@@ -1,5 +1,6 @@
 //! The access log: who requested what, and with which result.
 
+use super::redaction::Redaction;
 use axum::{
     extract::Request,
     http::{Method, StatusCode, Uri},
@@ -7,13 +8,13 @@ use axum::{
 use cretoai_http_api::{Sender, is_intake_path};
 use std::{net::IpAddr, sync::Arc};
 
-/// A request to the API that is logged once its status is known.
+/// A request to the API, and who made it.
 pub(crate) struct Access {
     /// The authenticated caller, also of a request that is then refused.
-    caller: Option<Arc<str>>,
-    client: IpAddr,
-    method: Method,
-    uri: Uri,
+    pub(crate) caller: Option<Arc<str>>,
+    pub(crate) client: IpAddr,
+    pub(crate) method: Method,
+    pub(crate) uri: Uri,
 }
 
 impl Access {
@@ -24,9 +25,10 @@ impl Access {
         is_api.then_some(Self { caller, client, method, uri })
     }
 
-    pub(crate) fn log(self, status: StatusCode) {
+    pub(crate) fn log(self, status: StatusCode, redaction: Redaction) {
         let Self { caller, client, method, uri } = self;
         let (caller, status) = (caller.as_deref().unwrap_or("-"), status.as_u16());
+        let uri = redaction.uri(&uri);
         tracing::info!(caller, %client, %method, %uri, status, "access");
     }
 }

@@ -50,6 +50,11 @@ impl Certificates {
         Ok(Self { authorities: Some(authorities), holders })
     }
 
+    /// Each DNS name, with its holder.
+    pub(crate) fn holders(&self) -> &[(ServerName<'static>, Holder)] {
+        &self.holders
+    }
+
     /// The holder of a certificate that an authority has signed.
     pub(crate) fn holder(&self, certificate: &CertificateDer<'_>) -> Option<&Holder> {
         let certificate = ParsedCertificate::try_from(certificate).ok()?;

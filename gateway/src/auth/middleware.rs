@@ -2,10 +2,13 @@
 
 use super::{
     access_log::Access,
+    access_record::AccessRecord,
     cors::Cors,
+    entry_queue::{ACCESS_TOPIC, ADMIN_TOPIC},
     oidc::Keys,
     principal::{Holder, Role},
     rate_limit::{RateKey, Rates},
+    redaction::Redaction,
     rejection::{Check, LogThrottle, Rejection},
     tokens::Tokens,
 };
@@ -17,7 +20,9 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use cretoai_control::api::decode_base64;
-use cretoai_http_api::{ApiError, Layered, Rights, Sender, Tally, is_hec_probe, is_intake_path};
+use cretoai_http_api::{
+    ApiError, Layered, ReservedTopics, Rights, Sender, Tally, is_hec_probe, is_intake_path,
+};
 use cretoai_serve::{Caller, PeerCertificate};
 use std::{
     net::{IpAddr, Ipv4Addr},
@@ -40,6 +45,8 @@ pub(crate) struct Guard {
     pub(crate) rates: Option<Arc<Rates>>,
     pub(crate) cors: Option<Cors>,
     pub(crate) access_log: bool,
+    pub(crate) access_record: Option<Arc<AccessRecord>>,
+    pub(crate) redaction: Redaction,
     pub(crate) log_throttle: LogThrottle,
     pub(crate) metrics: Arc<Metrics>,
     /// Whether the gateway was told to stop.
@@ -201,8 +208,14 @@ impl Guard {
 
 async fn admit_and_serve(guard: &Arc<Guard>, api: Layered, mut request: Request) -> Response {
     let client = address(&request).into();
-    let admitted = guard.admit(&mut request);
-    let access = guard.access_log.then(|| Access::of(&request, client)).flatten();
+    let (mut admitted, record) = (guard.admit(&mut request), guard.access_record.as_deref());
+    let is_wanted = guard.access_log || record.is_some();
+    let access = is_wanted.then(|| Access::of(&request, client)).flatten();
+    if let Some((record, access)) = record.zip(access.as_ref()).filter(|_| admitted.is_ok()) {
+        request.extensions_mut().insert(ReservedTopics(&[ACCESS_TOPIC, ADMIN_TOPIC]));
+        // Boxed, so that the future of every other request stays small.
+        admitted = Box::pin(record.admit(access)).await;
+    }
     let response = match admitted {
         Ok(()) => api.answer(request).await,
         Err(error) => {
@@ -214,8 +227,11 @@ async fn admit_and_serve(guard: &Arc<Guard>, api: Layered, mut request: Request)
             }
         }
     };
-    if let Some(access) = access {
-        access.log(response.status());
+    if let Some((record, access)) = record.zip(access.as_ref()) {
+        record.responded(access, response.status());
+    }
+    if let Some(access) = access.filter(|_| guard.access_log) {
+        access.log(response.status(), guard.redaction);
     }
     response
 }

@@ -1,13 +1,16 @@
 //! Authentication, authorization and rate limits of the client port.
 
 mod access_log;
+pub(crate) mod access_record;
 pub(crate) mod certificates;
 mod claims;
 pub(crate) mod cors;
+pub(crate) mod entry_queue;
 mod jwt;
 pub(crate) mod middleware;
 pub(crate) mod oidc;
 pub(crate) mod principal;
 pub(crate) mod rate_limit;
+pub(crate) mod redaction;
 pub(crate) mod rejection;
 pub(crate) mod tokens;

@@ -76,6 +76,13 @@ impl Holder {
         Ok(Self { name: name.into(), roles, topics: topics.map(|topics| Topics(Arc::new(topics))) })
     }
 
+    /// The roles and topics, in words.
+    pub(crate) fn rights(&self) -> String {
+        let roles: Vec<_> = self.roles.iter().map(|role| role.as_str()).collect();
+        let topics = self.topics.as_ref().map(|Topics(topics)| format!("{topics:?}"));
+        format!("{} on {}", roles.join(", "), topics.as_deref().unwrap_or("all topics"))
+    }
+
     /// The caller to which streams, memory and payloads of this holder at an address are charged,
     /// here and at the nodes: a private network of its own. All clients of a load balancer have one
     /// address, and one of them could otherwise take the whole share of it.

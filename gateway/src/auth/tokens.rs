@@ -144,6 +144,24 @@ impl Tokens {
         Ok(tokens)
     }
 
+    /// Who may do what: a line of at most 16 KiB for each principal, without any secret.
+    pub(crate) fn principals(&self) -> BTreeSet<String> {
+        let tokens =
+            self.hashes.values().map(|holder| (format!("token {:?}", holder.name), holder));
+        let certificates = self.certificates.holders().iter().map(|(dns, holder)| {
+            (format!("certificate {:?} of {}", holder.name, dns.to_str()), holder)
+        });
+        let providers = self.providers.iter().map(|provider| {
+            let Provider { issuer, audience, claims, rights, .. } = provider;
+            (format!("oidc {issuer:?} for {audience:?} with {claims:?}"), rights)
+        });
+        let line = |(who, holder): (String, &Holder)| {
+            let line = format!("{who}: {}", holder.rights());
+            line[..line.floor_char_boundary(16 << 10)].to_owned()
+        };
+        tokens.chain(certificates).chain(providers).map(line).collect()
+    }
+
     fn parse_file(file: &[u8]) -> Result<Self> {
         let text = text::decode(file)?;
         let file: File = toml::from_str(&text).map_err(|error| fault(&text, &error))?;

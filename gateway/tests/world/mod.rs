@@ -692,6 +692,7 @@ impl World {
                     Manner::Impostor => key(99),
                     _ => shared.keys[index].clone(),
                 };
+                let api = api.layer(axum::Extension(cretoai_http_api::AuthenticatedGateway));
                 let (address, task) = serve_one(api, &own, gateway).await;
                 addresses.push(format!("https://{address}"));
                 served.push(task);
@@ -878,6 +879,10 @@ impl World {
     }
 
     /// The sequence and record in which a payload was ordered first.
+    pub fn payloads(&self) -> Vec<Payload> {
+        self.shared.chain.lock().unwrap().iter().map(|decided| decided.payload.clone()).collect()
+    }
+
     pub fn record_of(&self, id: &str) -> Option<(u64, RecordView)> {
         let records = self.records();
         let record = records.into_iter().find(|record| record.payloads[0].id == id)?;

@@ -1,7 +1,7 @@
 //! The gateway's settings for the intake. They are environment variables, not flags, so that an
 //! older gateway image ignores them and still starts.
 
-use cretoai_crds::{Gateway, IntakeTopic};
+use cretoai_crds::{AccessRecord, Gateway, IntakeTopic};
 use k8s_openapi::api::core::v1::{EnvVar, EnvVarSource, SecretKeySelector};
 
 pub(super) fn variables(gateway: &Gateway) -> Vec<EnvVar> {
@@ -14,8 +14,13 @@ pub(super) fn variables(gateway: &Gateway) -> Vec<EnvVar> {
     });
     let senders = gateway.intake.iter().flat_map(|intake| &intake.senders);
     let intervals = senders.map(|it| format!("{}={}", it.name, it.expected_interval));
+    let record = gateway.access_record.map_or("", |mode| match mode {
+        AccessRecord::Required => "required",
+        AccessRecord::BestEffort => "bestEffort",
+    });
     let values = [
         ("CRETO_ACCESS_LOG", if gateway.access_log == Some(true) { "true" } else { "" }.to_owned()),
+        ("CRETO_ACCESS_RECORD", record.to_owned()),
         ("CRETO_INTAKE_TOPICS", list(|it| Some(it.name.clone()))),
         ("CRETO_INTAKE_SUBJECTS", list(|it| Some(format!("{}={}", it.name, it.subject.as_ref()?)))),
         ("CRETO_INTAKE_DIGEST_TOPICS", list(|it| it.digest_only?.then(|| it.name.clone()))),
@@ -53,6 +58,14 @@ mod tests {
     #[test]
     fn gateway_without_intake_settings_gets_no_variables() {
         assert_eq!(of(json!({ "accessLog": false, "intake": {} })), json!([]));
+    }
+
+    #[test]
+    fn access_record_keeps_the_name_of_its_mode() {
+        for mode in ["required", "bestEffort"] {
+            let expected = json!([{ "name": "CRETO_ACCESS_RECORD", "value": mode }]);
+            assert_eq!(of(json!({ "accessRecord": mode })), expected);
+        }
     }
 
     #[test]

@@ -481,6 +481,16 @@ spec:
                     description: Log every API request with its caller, URI and status. The default is false.
                     nullable: true
                     type: boolean
+                  accessRecord:
+                    description: |-
+                      Store reads and refusals in the topic creto.access, and changes of principals in creto.admin. If
+                      the ledger takes no writes, `required` refuses reads and `bestEffort` queues their entries. The
+                      default is to store none.
+                    enum:
+                    - required
+                    - bestEffort
+                    nullable: true
+                    type: string
                   clients:
                     description: |-
                       Callers for which the operator creates the Secret `NAME-client-CLIENT`, with `token`, `url`

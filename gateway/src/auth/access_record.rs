@@ -1,0 +1,213 @@
+//! The access record: reads, refusals and changes of principals become entries of the ledger.
+//!
+//! The rule of `required`: a request that can return content is served only after an entry for it
+//! is final. One entry covers a caller's equal requests for five minutes.
+
+use super::{
+    access_log::Access,
+    entry_queue::{ACCESS_TOPIC, ADMIN_TOPIC, EntryQueue},
+    redaction::{Redaction, bounded, parameters},
+    tokens::Tokens,
+};
+use crate::kept::Kept;
+use axum::http::{Method, StatusCode};
+use cretoai_http_api::ApiError;
+use cretoai_types::{Hash, encode};
+use serde_json::json;
+use std::{
+    collections::{BTreeMap, BTreeSet, HashMap},
+    net::IpAddr,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    time::Duration,
+};
+use tokio::time::{Instant, sleep};
+
+const COVERED_FOR: Duration = Duration::from_mins(5);
+const MAX_COVERED: usize = 10_000;
+const REFUSAL_INTERVAL: Duration = Duration::from_mins(1);
+/// Refusals of further callers in an interval count only towards its total.
+const MAX_REFUSED_CALLERS: usize = 32;
+
+/// What a gateway does with a read that it cannot record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum, serde::Serialize)]
+#[serde(rename_all = "camelCase")]
+#[value(rename_all = "camelCase")]
+#[non_exhaustive]
+pub enum AccessRecordMode {
+    /// Responds with 503.
+    Required,
+    /// Serves it, and queues the entry in memory.
+    BestEffort,
+}
+
+/// Whether a request can return payloads, entries or their ids. An unknown route is assumed to.
+fn is_read(method: &Method, path: &str) -> bool {
+    let is_public = matches!(path, "/v1/status" | "/v1/genesis" | "/v1/epochs" | "/v1/validators")
+        || path == "/v1/anchors"
+        || path.starts_with("/v1/anchors/")
+        || path.starts_with("/v1/intake/");
+    matches!(*method, Method::GET | Method::HEAD) && path.starts_with("/v1/") && !is_public
+}
+
+#[derive(Default)]
+struct Refusals {
+    total: u64,
+    /// By caller, address and status.
+    counts: BTreeMap<(Option<Arc<str>>, IpAddr, u16), u64>,
+}
+
+pub(crate) struct AccessRecord {
+    mode: AccessRecordMode,
+    redaction: Redaction,
+    queue: EntryQueue,
+    /// By the hash of a request, when its entry stops covering it.
+    covered: Mutex<HashMap<Hash, Instant>>,
+    refusals: Mutex<Refusals>,
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl AccessRecord {
+    pub(crate) fn new(mode: AccessRecordMode, redaction: Redaction, queue: EntryQueue) -> Self {
+        Self { mode, redaction, queue, covered: Mutex::default(), refusals: Mutex::default() }
+    }
+
+    /// Records an admitted request if it is a read. After an error it must not be served.
+    pub(crate) async fn admit(&self, access: &Access) -> Result<(), ApiError> {
+        let Access { caller, client, method, uri } = access;
+        if !is_read(method, uri.path()) {
+            return Ok(());
+        }
+        // A cursor only moves within the result of the other parameters.
+        let mut parameters = parameters(uri);
+        parameters.retain(|(name, _)| name != "cursor");
+        let request = (caller.as_deref(), client.to_string(), uri.path(), &parameters);
+        let (key, now) = (Hash::of_bytes(&encode(&request)), Instant::now());
+        if lock(&self.covered).get(&key).is_some_and(|until| now < *until) {
+            return Ok(());
+        }
+        let event = json!({
+            "action": if uri.path().starts_with("/v1/extracts/") { "export" } else { "read" },
+            "actor": caller.as_deref().map(bounded),
+            "address": client,
+            "path": bounded(uri.path()),
+            "query": self.redaction.filters(&parameters),
+        });
+        if self.mode == AccessRecordMode::Required {
+            self.queue.commit(ACCESS_TOPIC, event).await.map_err(|error| {
+                let code = error.code();
+                ApiError::not_ready(&format!("the access record cannot be written now ({code})"))
+            })?;
+        } else if !self.queue.push(ACCESS_TOPIC, event) {
+            return Ok(());
+        }
+        let mut covered = lock(&self.covered);
+        if covered.len() >= MAX_COVERED {
+            covered.clear();
+        }
+        covered.insert(key, now + COVERED_FOR);
+        Ok(())
+    }
+
+    /// Counts a response if it refuses the caller.
+    pub(crate) fn responded(&self, access: &Access, status: StatusCode) {
+        if matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
+            let key = (access.caller.clone(), access.client, status.as_u16());
+            let mut refusals = lock(&self.refusals);
+            refusals.total += 1;
+            if refusals.counts.len() < MAX_REFUSED_CALLERS || refusals.counts.contains_key(&key) {
+                *refusals.counts.entry(key).or_default() += 1;
+            }
+        }
+    }
+
+    fn sum_refusals(&self) {
+        let Refusals { total, counts } = std::mem::take(&mut *lock(&self.refusals));
+        let callers = counts.into_iter().map(|((caller, address, status), count)| {
+            let actor = caller.as_deref().map(bounded);
+            json!({"actor": actor, "address": address, "status": status, "count": count})
+        });
+        if total > 0 {
+            let callers: Vec<_> = callers.collect();
+            let event = json!({"action": "refuse", "count": total, "callers": callers});
+            self.queue.push(ACCESS_TOPIC, event);
+        }
+    }
+
+    /// Records the principals at the start, and whenever their files change.
+    async fn follow_principals(&self, tokens: &Kept<Tokens>, interval: Duration) {
+        let (mut files, mut known) = (Vec::new(), BTreeSet::new());
+        loop {
+            let loaded = tokens.loaded().0;
+            if loaded != files {
+                let principals = tokens.get().principals();
+                let event = json!({"action": "loadPrincipals", "files": loaded});
+                self.queue.push(ADMIN_TOPIC, event);
+                let changes = [("revoke", &known, &principals), ("grant", &principals, &known)];
+                for (action, from, without) in changes {
+                    for principal in from.difference(without) {
+                        let event = json!({"action": action, "principal": principal});
+                        self.queue.push(ADMIN_TOPIC, event);
+                    }
+                }
+                (files, known) = (loaded, principals);
+            }
+            sleep(interval).await;
+        }
+    }
+
+    /// Writes the queued entries until the task is dropped.
+    pub(crate) async fn run(self: Arc<Self>, tokens: Option<Arc<Kept<Tokens>>>, reload: Duration) {
+        let (mode, version) = (self.mode, env!("CARGO_PKG_VERSION"));
+        let event = json!({"action": "start", "accessRecord": mode, "version": version});
+        self.queue.push(ADMIN_TOPIC, event);
+        let principals = async {
+            if let Some(tokens) = &tokens {
+                self.follow_principals(tokens, reload / 2).await;
+            }
+        };
+        let refusals = async {
+            loop {
+                sleep(REFUSAL_INTERVAL).await;
+                self.sum_refusals();
+            }
+        };
+        tokio::join!(self.queue.drain(), principals, refusals);
+    }
+
+    /// Records that the gateway stops, and waits a few seconds for the queue to empty.
+    pub(crate) async fn stop(&self) {
+        self.sum_refusals();
+        self.queue.push(ADMIN_TOPIC, json!({"action": "stop"}));
+        self.queue.flush().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    #[test]
+    fn every_route_that_returns_content_is_recorded() {
+        let document = include_str!("../../../docs/openapi.json");
+        let document: serde_json::Value = serde_json::from_str(document).unwrap();
+        let mut unrecorded = Vec::new();
+        for (path, methods) in document["paths"].as_object().unwrap() {
+            for method in methods.as_object().unwrap().keys() {
+                if !is_read(&method.to_uppercase().parse().unwrap(), path) {
+                    unrecorded.push(format!("{method} {path}"));
+                }
+            }
+        }
+        unrecorded.sort();
+        let expected = "get /v1/anchors, get /v1/anchors/{sequence}, get /v1/epochs, \
+            get /v1/genesis, get /v1/status, get /v1/validators, post /v1/intake/{topic}, \
+            post /v1/intake/{topic}/v1/logs, post /v1/payloads, post /v1/payloads:batch, \
+            post /v1/periods:close";
+        assert_eq!(unrecorded.join(", "), expected);
+    }
+}

@@ -1,0 +1,135 @@
+//! The access record, and the keys of the intake's entries.
+
+use crate::{
+    token,
+    world::{
+        Gateway,
+        Manner::{self, Full, Honest},
+        World, gateway, key, server,
+    },
+};
+use cretoai_client::{Answer, Credentials, Server};
+use cretoai_entry::{Content, Stored};
+use cretoai_test_support::poll::until_true;
+use cretoai_types::Payload;
+use serde_json::{Value, json};
+use std::{collections::BTreeSet, time::Duration};
+use tempfile::TempDir;
+
+const LIMIT: Duration = Duration::from_secs(60);
+
+async fn setup(manner: Manner, mode: &str) -> (World, Gateway, TempDir) {
+    let world = World::closed([manner; 4], key(9).public_key().clone()).await;
+    (0..3).for_each(|number| world.decide(number));
+    let directory = tempfile::tempdir().unwrap();
+    let file = |name: &str, content: &[u8]| {
+        std::fs::write(directory.path().join(name), content).unwrap();
+        format!("--{name}={}", directory.path().join(name).display())
+    };
+    let tokens = file("tokens", token("ada", "roles = ['read', 'submit']").as_bytes());
+    let (key, mode) = (file("key", &[9; 32]), format!("--access-record={mode}"));
+    let flags = [&tokens, &key, &mode, "--stop-grace-ms=0", "--reload-interval-ms=50"];
+    let (_, gateway) = gateway(&world, &flags).await;
+    (world, gateway, directory)
+}
+
+fn caller(gateway: &Gateway, token: &str) -> Server {
+    let credentials = Credentials { token: Some(token.into()), authorities: None };
+    Server::new(&format!("http://{}", gateway.clients), &credentials).unwrap()
+}
+
+async fn get(gateway: &Gateway, token: &str, path: &str) -> Answer {
+    caller(gateway, token).get(path, LIMIT).await.unwrap()
+}
+
+fn payloads(world: &World, topic: &str) -> Vec<Payload> {
+    let mut payloads = world.payloads();
+    payloads.retain(|payload| payload.topic.as_ref().is_some_and(|own| own.as_str() == topic));
+    payloads
+}
+
+fn events(world: &World, topic: &str) -> Vec<Value> {
+    let event = |payload: Payload| match cretoai_entry::read(&payload.data) {
+        Some(Stored::Entry(entry)) => match entry.content {
+            Content::Inline(event) => serde_json::from_slice(&event).unwrap(),
+            other => panic!("{other:?}"),
+        },
+        other => panic!("{other:?}"),
+    };
+    payloads(world, topic).into_iter().map(event).collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn read_is_final_in_the_record_before_its_response_and_without_the_searched_text() {
+    let (world, gateway, _directory) = setup(Honest, "required").await;
+    for path in ["/v1/status", "/v1/records/1", "/v1/records/1"] {
+        assert_eq!(get(&gateway, "ada", path).await.status, 200);
+    }
+    // A cursor is covered by an earlier entry, and exempts no request without one.
+    for query in ["contains=pin-1", "contains=pin-1&cursor=1.0", "contains=pin-2&cursor=1.0"] {
+        get(&gateway, "ada", &format!("/v1/entries?topic=orders&{query}")).await;
+    }
+    let found = events(&world, "creto.access");
+    let found: Vec<_> =
+        found.iter().map(|event| json!([event["actor"], event["path"], event["query"]])).collect();
+    let search = json!(["ada", "/v1/entries", {"contains": "REDACTED", "topic": "orders"}]);
+    assert_eq!(found, [json!(["ada", "/v1/records/1", {}]), search.clone(), search]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn read_that_cannot_be_recorded_is_served_only_with_best_effort() {
+    for (mode, status) in [("required", 503), ("bestEffort", 200)] {
+        let (world, gateway, _directory) = setup(Full, mode).await;
+        assert_eq!(get(&gateway, "ada", "/v1/records/1").await.status, status, "{mode}");
+        assert_eq!(get(&gateway, "ada", "/v1/status").await.status, 200);
+        assert_eq!(events(&world, "creto.access"), [] as [Value; 0]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn refusals_are_summed_and_changes_of_principals_recorded_and_no_client_can_forge_either() {
+    let (world, mut gateway, directory) = setup(Honest, "bestEffort").await;
+    for path in ["/v1/intake/creto.access", "/v1/payloads?topic=creto.admin"] {
+        let response = caller(&gateway, "ada").post(path, b"x".to_vec(), 1 << 16, LIMIT).await;
+        assert_eq!(response.unwrap().problem().unwrap().code, "reserved_topic", "{path}");
+    }
+    for _ in 0..50 {
+        assert_eq!(get(&gateway, "guess", "/v1/records/1").await.status, 401);
+    }
+    assert_eq!(get(&gateway, "ada", "/v1/records/1").await.status, 200);
+    let (new, tokens) = (directory.path().join("new"), directory.path().join("tokens"));
+    std::fs::write(&new, token("bob", "roles = ['read']\ntopics = ['orders']")).unwrap();
+    std::fs::rename(new, tokens).unwrap();
+    until_true("the change", async || events(&world, "creto.admin").len() == 6).await;
+    gateway.stop();
+    gateway.ended().await;
+    let brief = |topic, field: &str| {
+        let events = events(&world, topic);
+        events.iter().map(|event| json!([event["action"], event[field]])).collect::<Value>()
+    };
+    assert_eq!(brief("creto.access", "count"), json!([["read", null], ["refuse", 50]]));
+    let (ada, bob) =
+        ("token \"ada\": submit, read on all topics", "token \"bob\": read on {\"orders\"}");
+    let expected = json!([
+        ["start", null],
+        ["loadPrincipals", null],
+        ["grant", ada],
+        ["loadPrincipals", null],
+        ["revoke", ada],
+        ["grant", bob],
+        ["stop", null],
+    ]);
+    assert_eq!(brief("creto.admin", "principal"), expected);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn events_of_an_unnamed_request_share_no_key() {
+    let world = World::new([Honest; 4]).await;
+    let (client, gateway) = gateway(&world, &[]).await;
+    let response = client.post("/v1/intake/audit", "text/plain", "a\nb\nc\n".into()).await;
+    assert_eq!(response.unwrap().status, 200);
+    let keys: BTreeSet<_> = payloads(&world, "audit").iter().map(|payload| payload.key).collect();
+    assert_eq!(keys.len(), 3);
+    assert_eq!(server(gateway.clients).get("/v1/records/1", LIMIT).await.unwrap().status, 200);
+    assert!(payloads(&world, "creto.access").is_empty(), "the record is off by default");
+}
