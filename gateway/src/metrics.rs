@@ -36,6 +36,8 @@ pub struct Metrics {
     pub(crate) ready: IntGauge,
     /// Warnings about the tokens file.
     pub(crate) config_warnings: IntGauge,
+    /// Whether a client still uses a token that is being replaced.
+    pub(crate) retiring_token: IntGaugeVec,
     /// Submissions that were sent to one more node.
     pub(crate) repeated: IntCounter,
     /// Nodes whose streams are open.
@@ -106,8 +108,15 @@ impl Metrics {
         );
         let sender_silent = IntGaugeVec::new(sender_silent, &["sender"])?;
         registry.register(Box::new(sender_silent.clone()))?;
+        let retiring_token = Opts::new(
+            "cretoai_api_retiring_token_in_use",
+            "1 if this client used a token that is being replaced in the last five minutes",
+        );
+        let retiring_token = IntGaugeVec::new(retiring_token, &["client"])?;
+        registry.register(Box::new(retiring_token.clone()))?;
         Ok(Self {
             sender_silent,
+            retiring_token,
             requests: counters(
                 "cretoai_api_requests_total",
                 "Requests by response status",

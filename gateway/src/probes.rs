@@ -39,6 +39,15 @@ pub(crate) struct Probes {
 }
 
 impl Probes {
+    /// Each caller that has a retiring token, and whether it still uses it.
+    fn retiring(&self) -> impl Iterator<Item = (String, bool)> {
+        self.tokens.iter().flat_map(|tokens| {
+            let tokens = tokens.get();
+            let usage = tokens.retiring.usage(std::time::Instant::now());
+            usage.into_iter().map(|(name, used)| (name.to_owned(), used)).collect::<Vec<_>>()
+        })
+    }
+
     /// The reason why clients are to go elsewhere, or nothing.
     fn hindrance(&self) -> Option<String> {
         let stopping = self.stopping.load(Ordering::Relaxed);
@@ -79,6 +88,11 @@ async fn config(State(probes): State<Arc<Probes>>) -> Json<LoadedConfig> {
     Json(LoadedConfig {
         tokens,
         tokens_error,
+        retiring_in_use: probes
+            .retiring()
+            .filter(|(_, used)| *used)
+            .map(|(name, _)| name)
+            .collect(),
         certificate: certificate.and_then(|it| tls::validity(&it.get())),
         certificate_error: certificate.and_then(|it| it.loaded().1),
     })
@@ -88,6 +102,10 @@ async fn metrics(State(probes): State<Arc<Probes>>) -> Result<impl IntoResponse,
     probes.metrics.ready.set(i64::from(probes.hindrance().is_none()));
     let warnings = probes.tokens.as_ref().map_or(0, |tokens| tokens.get().warnings.len());
     probes.metrics.config_warnings.set(i64::try_from(warnings).unwrap_or(i64::MAX));
+    probes.metrics.retiring_token.reset();
+    for (client, used) in probes.retiring() {
+        probes.metrics.retiring_token.with_label_values(&[client]).set(used.into());
+    }
     let text = probes.metrics.render();
     let text = text.map_err(|e| ApiError::internal(format!("the metrics: {e}")))?;
     Ok(([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text))

@@ -27,6 +27,7 @@ pipeline:
       format: json_lines
       json_date_key: "false"
       compress: gzip
+      # Restart Fluent Bit after a token rotation.
       header: Authorization Bearer ${CRETO_TOKEN}
       tls: "on"
       tls.verify_hostname: "on"

@@ -14,6 +14,7 @@ exporters:
     # The exporter appends /v1/logs.
     endpoint: https://ledger.example.com/v1/intake/otel
     headers:
+      # Restart the Collector after a token rotation.
       Authorization: Bearer ${env:CRETO_TOKEN}
     tls:
       ca_file: /etc/creto/ca.crt

@@ -28,6 +28,7 @@ sinks:
     compression: zstd
     auth:
       strategy: bearer
+      # Restart Vector after a token rotation.
       token: SECRET[creto.token]
     tls:
       ca_file: /etc/creto/ca.crt

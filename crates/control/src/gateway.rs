@@ -13,6 +13,8 @@ pub struct LoadedConfig {
     pub tokens: Vec<String>,
     /// Why newer tokens files were rejected.
     pub tokens_error: Option<String>,
+    /// The callers that used a `previous_sha256` token in the last five minutes.
+    pub retiring_in_use: Vec<String>,
     /// The start and end of the certificate's validity, in Unix seconds.
     pub certificate: Option<(u64, u64)>,
     /// Why a newer certificate was rejected.

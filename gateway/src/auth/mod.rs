@@ -13,4 +13,5 @@ pub(crate) mod principal;
 pub(crate) mod rate_limit;
 pub(crate) mod redaction;
 pub(crate) mod rejection;
+mod retiring;
 pub(crate) mod tokens;

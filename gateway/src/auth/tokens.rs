@@ -28,12 +28,16 @@ use super::{
     claims::Rules,
     oidc::Provider,
     principal::{Holder, Role},
+    retiring::Retiring,
 };
 use crate::text;
 use anyhow::{Context, Error, Result, anyhow, ensure};
 use aws_lc_rs::digest::{SHA256, digest};
 use serde::Deserialize;
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::{
+    collections::{BTreeSet, HashMap, HashSet},
+    time::Instant,
+};
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -101,6 +105,8 @@ fn one_or_many<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Vec<String>,
 pub(crate) struct Tokens {
     /// The holders of the file's own tokens, by hash.
     hashes: HashMap<Vec<u8>, Holder>,
+    /// Those of the tokens that are being replaced.
+    pub(crate) retiring: Retiring,
     pub(crate) providers: Vec<Provider>,
     pub(crate) certificates: Certificates,
     /// Entries that are valid but probably admit more callers than intended.
@@ -140,6 +146,7 @@ impl Tokens {
                 "--extra-tokens takes only [[token]] entries"
             );
             tokens.hashes.extend(more.hashes);
+            tokens.retiring.extend(more.retiring);
         }
         Ok(tokens)
     }
@@ -166,6 +173,7 @@ impl Tokens {
         let text = text::decode(file)?;
         let file: File = toml::from_str(&text).map_err(|error| fault(&text, &error))?;
         let (mut names, mut hashes) = (HashSet::new(), HashMap::new());
+        let mut retiring = Retiring::default();
         let mut is_new = |name: &str| {
             ensure!(
                 (1..=64).contains(&name.len()) && names.insert(name.to_owned()),
@@ -176,7 +184,7 @@ impl Tokens {
         for TokenEntry { name, sha256, previous_sha256, roles, topics } in file.token {
             is_new(&name)?;
             let holder = Holder::new(&name, roles, topics)?;
-            for sha256 in [sha256].into_iter().chain(previous_sha256) {
+            for (index, sha256) in [sha256].into_iter().chain(previous_sha256).enumerate() {
                 let hash = hex::decode(&sha256).ok().filter(|hash| hash.len() == 32);
                 let hash = hash.with_context(|| {
                     format!(
@@ -184,6 +192,9 @@ impl Tokens {
                          printf %s \"$TOKEN\" | sha256sum"
                     )
                 })?;
+                if index > 0 {
+                    retiring.add(hash.clone(), &name);
+                }
                 let other = hashes.insert(hash, holder.clone());
                 ensure!(other.is_none(), "token {name:?} has the sha256 of another one");
             }
@@ -220,13 +231,14 @@ impl Tokens {
         for warning in &warnings {
             tracing::warn!("{warning}");
         }
-        Ok(Self { hashes, providers, certificates, warnings })
+        Ok(Self { hashes, retiring, providers, certificates, warnings })
     }
 
     /// The holder of one of the file's own tokens.
     pub(crate) fn holder(&self, token: &str) -> Option<&Holder> {
         let hash = digest(&SHA256, token.as_bytes());
         let hash: &[u8] = hash.as_ref();
+        self.retiring.record_use(hash, Instant::now);
         self.hashes.get(hash)
     }
 }
@@ -266,7 +278,12 @@ mod tests {
             "[[token]]\nname='a'\nsha256='{new}'\nprevious_sha256='{HASH}'\nroles=['submit']"
         );
         let tokens = parse(&text).unwrap();
-        assert_eq!(["new", "secret"].map(|it| &*tokens.holder(it).unwrap().name), ["a"; 2]);
+        for (token, in_use) in [("new", false), ("secret", true)] {
+            assert_eq!(&*tokens.holder(token).unwrap().name, "a");
+            assert_eq!(tokens.retiring.usage(Instant::now()), [("a", in_use)].into());
+        }
+        let later = Instant::now() + std::time::Duration::from_secs(301);
+        assert_eq!(tokens.retiring.usage(later), [("a", false)].into());
     }
 
     #[test]

@@ -363,6 +363,18 @@ groups:
           description: None has been ready for 2 minutes.
           runbook_url: docs/runbooks/GatewayNotReady.md
 
+      # A client that reloads its Secret stops using the old token within two minutes.
+      - alert: RetiringTokenInUse
+        expr: max by (namespace, creto, client) (cretoai_api_retiring_token_in_use) == 1
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.client }} still uses its old token for
+            {{ $labels.namespace }}/{{ $labels.creto }}'
+          description: It gets 401 once the overlap ends, and most shippers then drop events.
+          runbook_url: docs/runbooks/RetiringTokenInUse.md
+
       - alert: SenderSilent
         expr: min by (namespace, creto, sender) (cretoai_api_sender_silent) == 1
         for: 2m

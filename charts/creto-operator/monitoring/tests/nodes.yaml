@@ -1092,6 +1092,25 @@ tests:
       - eval_time: 95m
         alertname: GatewayReloadFails
         exp_alerts: []
+  - name: one client reloads its token, and one does not
+    interval: 1m
+    input_series:
+      - series: 'cretoai_api_retiring_token_in_use{namespace="n", creto="prod", client="vector"}'
+        values: '1x7 0x13'
+      - series: 'cretoai_api_retiring_token_in_use{namespace="n", creto="prod", client="syslog"}'
+        values: '1x20'
+    alert_rule_test:
+      - eval_time: 9m
+        alertname: RetiringTokenInUse
+        exp_alerts: []
+      - eval_time: 15m
+        alertname: RetiringTokenInUse
+        exp_alerts:
+          - exp_labels: { namespace: 'n', creto: 'prod', severity: 'warning', client: 'syslog' }
+            exp_annotations:
+              description: 'It gets 401 once the overlap ends, and most shippers then drop events.'
+              runbook_url: 'docs/runbooks/RetiringTokenInUse.md'
+              summary: 'syslog still uses its old token for n/prod'
   - name: a sender that falls silent
     interval: 1m
     input_series:
