@@ -4,6 +4,7 @@ mod commands {
     pub mod archive;
     pub mod extract;
     pub mod inventory;
+    pub mod ledgers;
     pub mod restore;
     pub mod serve;
     pub mod witnesses;
@@ -115,6 +116,8 @@ enum Command {
         #[arg(long, value_name = "ID")]
         chain_id: Option<Hash>,
     },
+    /// List the chains that have backups of one cluster, newest first. Needs no backup key.
+    Ledgers(commands::ledgers::Arguments),
     /// Write a backup into one file, FILE.tar.zst or FILE.tar.gz. The file is not encrypted, even
     /// if the backup is.
     Export {
@@ -434,6 +437,7 @@ async fn run(command: Command) -> Result<Value> {
             json!({ "deleteMarkersRemoved": removed })
         }
         Command::List { bucket, chain_id } => list(&bucket, chain_id).await?,
+        Command::Ledgers(arguments) => commands::ledgers::run(arguments).await?,
         Command::Export { place, id, file } => {
             let (repository, id) = place.find(&id).await?;
             let bytes = file::export(&repository, &id, &file).await?;

@@ -9,7 +9,7 @@ use cretoai_backup::{
     point::{Point, parse_timestamp},
     repository::Repository,
     restore::{open, restore_timeline},
-    rollback::newer_backup,
+    rollback::{later_chains, newer_backup},
     timeline::Retained,
 };
 use cretoai_control::archive::ArchiveClient;
@@ -106,13 +106,22 @@ async fn check_rollback(
         chains => chains?,
     };
     let others = chains.into_iter().filter(|chain| *chain != place.chain_id);
-    let mut repositories =
-        others.map(|chain| repository(bucket, chain)).collect::<Result<Vec<_>>>()?;
+    let others = others.map(|chain| Ok((chain, repository(bucket, chain)?)));
+    let mut chains = others.collect::<Result<Vec<_>>>()?;
+    let except = |chains: &[(Hash, Repository)], skipped: &[Hash]| -> Vec<Repository> {
+        let kept = chains.iter().filter(|(chain, _)| !skipped.contains(chain));
+        kept.map(|(_, repository)| repository.clone()).collect()
+    };
     if let Some(requested_at) = requested_at
-        && let Some(later) = newer_backup(&repositories, cluster, requested_at).await?
+        && let Some(later) = newer_backup(&except(&chains, &[]), cluster, requested_at).await?
     {
         return Err(BackupError::Rollback(later).into());
     }
-    repositories.push(place.open()?);
-    Ok(newer_backup(&repositories, cluster, made_at).await?)
+    chains.push((place.chain_id, place.open()?));
+    // Leaving out a chain that started empty beside this one is no rollback, if that was requested.
+    let unrelated = match requested_at {
+        Some(_) => later_chains(&chains, place.chain_id).await?.unrelated,
+        None => Vec::new(),
+    };
+    Ok(newer_backup(&except(&chains, &unrelated), cluster, made_at).await?)
 }

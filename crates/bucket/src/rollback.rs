@@ -40,8 +40,20 @@ pub struct Successor {
     pub is_authentic: bool,
 }
 
-/// The successors of `chain` among `repositories`, by the time of their newest backup. A chain that
-/// cannot be read counts if it has the same cluster name.
+/// The chains whose newest verified backup is newer than that of one chain, each kind oldest first.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LaterChains {
+    /// Those whose geneses show that they continue it.
+    pub successors: Vec<Successor>,
+    /// Those of the same cluster name whose geneses show that they do not.
+    pub unrelated: Vec<Hash>,
+    /// Those of the same cluster name whose geneses are lost, or need another key.
+    pub unreadable: Vec<Hash>,
+}
+
+/// The chains among `repositories` whose geneses show that they continue `chain`, by the time of
+/// their newest backup.
 ///
 /// # Errors
 /// [`BackupError::Bucket`].
@@ -49,6 +61,17 @@ pub async fn successors(
     repositories: &[(Hash, Repository)],
     chain: Hash,
 ) -> Result<Vec<Successor>, BackupError> {
+    Ok(later_chains(repositories, chain).await?.successors)
+}
+
+/// Classifies the chains among `repositories` that have newer backups than `chain`.
+///
+/// # Errors
+/// [`BackupError::Bucket`].
+pub async fn later_chains(
+    repositories: &[(Hash, Repository)],
+    chain: Hash,
+) -> Result<LaterChains, BackupError> {
     let mut newest = Vec::new();
     for (chain_id, repository) in repositories {
         let mut verified = repository.backups().await?.into_iter().rev().filter(|it| it.verified);
@@ -58,25 +81,27 @@ pub async fn successors(
     }
     newest.sort_by_key(|(_, summary, ..)| summary.made_at);
     let own = newest.iter().find(|it| it.2 == chain).map(|it| &it.1);
-    let mut found = Vec::new();
+    let mut later = LaterChains::default();
     for (id, summary, chain_id, repository) in &newest {
         if own.is_some_and(|own| summary.made_at <= own.made_at) {
             continue;
         }
         let (chain_id, cluster) = (*chain_id, owner(&summary.cluster).to_owned());
-        let (follows, is_authentic) =
-            match lineage(repository, id, &repository.manifest(id).await?).await {
-                Ok(lineage) => {
-                    let ids: Vec<Hash> =
-                        lineage.0.iter().map(|it| it.genesis.genesis.chain_id()).collect();
-                    (ids.contains(&chain), summary.key.is_some() && ids.last() == Some(&chain_id))
-                }
-                Err(error) if error.is_lost() || matches!(error, BackupError::Key { .. }) => {
-                    (own.is_some_and(|own| owner(&own.cluster) == cluster), false)
-                }
-                Err(error) => return Err(error),
-            };
-        found.extend(follows.then_some(Successor { chain_id, cluster, is_authentic }));
+        let namesake = own.filter(|own| owner(&own.cluster) == cluster).map(|_| chain_id);
+        let ids: Vec<Hash> = match lineage(repository, id, &repository.manifest(id).await?).await {
+            Ok(lineage) => lineage.0.iter().map(|part| part.genesis.genesis.chain_id()).collect(),
+            Err(error) if error.is_lost() || matches!(error, BackupError::Key { .. }) => {
+                later.unreadable.extend(namesake);
+                continue;
+            }
+            Err(error) => return Err(error),
+        };
+        if ids.contains(&chain) {
+            let is_authentic = summary.key.is_some() && ids.last() == Some(&chain_id);
+            later.successors.push(Successor { chain_id, cluster, is_authentic });
+        } else {
+            later.unrelated.extend(namesake);
+        }
     }
-    Ok(found)
+    Ok(later)
 }

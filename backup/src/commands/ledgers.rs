@@ -1,0 +1,52 @@
+//! `cretoai-backup ledgers`.
+
+use crate::repository;
+use anyhow::Result;
+use clap::Args;
+use cretoai_backup::{
+    bucket::Bucket, environment::Environment, manifest::owner, repository::Repository,
+};
+use cretoai_types::Hash;
+use serde_json::{Value, json};
+use std::{cmp::Reverse, time::Duration};
+
+/// The most chains in the result, which has to fit into a termination message and a condition.
+const MAX_LISTED: usize = 12;
+/// A bootstrap waits for the result, so an unreachable bucket is reported early.
+const RETRY: Duration = Duration::from_secs(20);
+
+#[derive(Args)]
+pub struct Arguments {
+    #[command(flatten)]
+    bucket: Bucket,
+    /// The cluster, as its backups name it: NAMESPACE/NAME in Kubernetes.
+    #[arg(long, value_name = "NAME")]
+    cluster: String,
+    /// Leave this chain out.
+    #[arg(long, value_name = "ID", value_delimiter = ',')]
+    except: Vec<Hash>,
+}
+
+pub async fn run(Arguments { bucket, cluster, except }: Arguments) -> Result<Value> {
+    let bucket = Bucket { retry: RETRY, ..bucket };
+    let store = bucket.open_with(&Environment::of_process())?;
+    let chains = Repository::chains(&*store, &bucket.bucket, &bucket.prefix).await?;
+    let mut found = Vec::new();
+    for chain in chains.into_iter().filter(|chain| !except.contains(chain)) {
+        let backups = repository(&bucket, chain)?.backups().await?;
+        let readable = || backups.iter().filter_map(|backup| backup.manifest.as_ref().ok());
+        let own = readable().filter(|summary| owner(&summary.cluster) == cluster);
+        let newest = own.map(|summary| (summary.made_at, summary.sequence)).max();
+        // A chain without a readable manifest may belong to any cluster.
+        if newest.is_some() || (!backups.is_empty() && readable().next().is_none()) {
+            found.push((Reverse(newest), chain));
+        }
+    }
+    found.sort();
+    let ledgers = found.iter().take(MAX_LISTED).map(|(Reverse(newest), chain)| {
+        let (made_at, sequence) = newest.unzip();
+        json!({ "chainId": chain.to_string(), "sequence": sequence, "madeAt": made_at })
+    });
+    let omitted = found.len().saturating_sub(MAX_LISTED);
+    Ok(json!({ "ledgers": ledgers.collect::<Vec<_>>(), "omitted": omitted }))
+}
