@@ -34,6 +34,7 @@ spec:
     continuous:
       history: {replicas: 2}
     generateKey: true
+    waitForRestore: true # start no empty ledger if the bucket has this one
     destination:
       s3:
         bucket: chains # must exist

@@ -41,6 +41,16 @@ pub struct Backup {
     /// `NAME-backup-key`. Nothing is pruned until `kubectl creto recovery-file` has saved the key.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub generate_key: Option<bool>,
+    /// Start no empty chain while the destination has a ledger of this namespace and name, or
+    /// cannot be read; wait for `kubectl creto restore` instead. Otherwise such a chain starts, and
+    /// is Degraded. Needs a node image of 0.4.0 or later.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub wait_for_restore: Option<bool>,
+    /// IDs of earlier chains of this cluster that are not to be restored. Their backups are kept.
+    /// Any other chain still counts, so the list may stay in the manifest.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64), inner(length(min = 64, max = 64), pattern(r"^[0-9a-f]{64}$")))]
+    pub abandoned_chains: Vec<String>,
     /// Backups that are kept.
     #[serde(default)]
     pub retention: Retention,

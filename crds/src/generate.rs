@@ -126,6 +126,7 @@ pub fn files() -> Result<Vec<(String, String)>> {
         files.push((format!("charts/creto-crds/templates/{name}"), yaml));
         files.push((format!("charts/creto-operator/templates/crds/{name}"), optional));
     }
+    files.push(("docs/reference/conditions.md".into(), crate::conditions::reference()));
     Ok(files)
 }
 

@@ -8,8 +8,45 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Annotation on a CretoCluster: the [`Digests`] of its last recovery file, as JSON.
 pub const ANNOTATION: &str = "cretoai.io/recovery-file";
 
-/// A digest for `spec`, and one for each `Secret NAME` and `ConfigMap NAME`.
+/// A digest for [`SPEC`], one for [`SETTINGS`], and one for each `Secret NAME` and `ConfigMap NAME`.
 pub type Digests = BTreeMap<String, String>;
+
+/// The part that covers the whole spec. Releases before 0.4 know no other.
+const SPEC: &str = "spec";
+/// The part that covers the fields of the spec that a recovery depends on.
+const SETTINGS: &str = "settings";
+
+/// The fields of the spec that only size, place, schedule or tune the cluster. A restore with older
+/// values loses no record and locks out no client.
+const TUNING: [&str; 27] = [
+    "/replicas",
+    "/imagePullPolicy",
+    "/resources",
+    "/affinity",
+    "/topologySpreadConstraints",
+    "/podTemplate",
+    "/storage/size",
+    "/storage/autoExpand",
+    "/remediation",
+    "/consensus",
+    "/tuning",
+    "/preflight",
+    "/monitoring",
+    "/maintenanceWindows",
+    "/members",
+    "/api/replicas",
+    "/api/image",
+    "/api/resources",
+    "/api/requestsPerSecond",
+    "/backup/schedule",
+    "/backup/timeZone",
+    "/backup/suspend",
+    "/backup/resources",
+    "/backup/rereadWithinDays",
+    "/backup/rereadLimitMb",
+    "/backup/continuous/maxLagSeconds",
+    "/backup/continuous/history/replicas",
+];
 
 /// The objects that a cluster depends on, by name.
 #[derive(Debug, Default)]
@@ -62,11 +99,35 @@ fn lasting(spec: &CretoClusterSpec) -> Value {
     spec.keys.rotation = crate::Rotation::default();
     if let Some(backup) = &mut spec.backup {
         backup.take_over_anchors(None);
+        (backup.wait_for_restore, backup.abandoned_chains) = (None, Vec::new());
     }
     if let Some(api) = &mut spec.api {
         (api.clients, api.tokens) = (None, None);
     }
     json!(spec)
+}
+
+/// The spec without [`TUNING`].
+fn settings(spec: &CretoClusterSpec) -> Value {
+    let mut spec = lasting(spec);
+    for (parent, field) in TUNING.iter().filter_map(|pointer| pointer.rsplit_once('/')) {
+        if let Some(parent) = spec.pointer_mut(parent).and_then(Value::as_object_mut) {
+            parent.remove(field);
+        }
+    }
+    spec
+}
+
+/// The parts of `current` that a recovery needs, and that the `saved` file lacks.
+#[must_use]
+pub fn outdated(saved: &Digests, current: &Digests) -> Vec<String> {
+    let differs = |part: &str| saved.get(part) != current.get(part);
+    let is_outdated = |part: &&String| match part.as_str() {
+        SPEC => differs(SPEC) && differs(SETTINGS),
+        SETTINGS => false,
+        object => differs(object),
+    };
+    current.keys().filter(is_outdated).cloned().collect()
 }
 
 /// The digests of a spec and its objects. A Secret's UID salts its digest, so that reading the
@@ -92,7 +153,37 @@ pub fn digests(spec: &CretoClusterSpec, secrets: &[Secret], config_maps: &[Confi
     };
     secrets
         .chain(config_maps)
-        .chain([("spec".to_owned(), lasting(spec))])
+        .chain([(SPEC.to_owned(), lasting(spec)), (SETTINGS.to_owned(), settings(spec))])
         .map(|(part, it)| (part, digest(it)))
         .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    fn digests_with(replicas: i32, bucket: &str, waits: Option<bool>) -> Digests {
+        let destination = json!({ "s3": { "bucket": bucket } });
+        let backup = json!({ "destination": destination, "waitForRestore": waits });
+        let storage = json!({ "size": format!("{replicas}Gi") });
+        let spec = json!({ "replicas": replicas, "storage": storage, "backup": backup });
+        digests(&serde_json::from_value(spec).unwrap(), &[], &[])
+    }
+
+    #[test]
+    fn scaling_keeps_the_file_current_and_another_destination_outdates_it() {
+        let saved = digests_with(4, "chains", None);
+        assert!(outdated(&saved, &digests_with(7, "chains", Some(true))).is_empty());
+        assert_eq!(outdated(&saved, &digests_with(4, "other", None)), [SPEC]);
+    }
+
+    #[test]
+    fn file_of_an_earlier_release_stays_current_until_the_spec_changes() {
+        let mut saved = digests_with(4, "chains", None);
+        saved.remove(SETTINGS);
+        assert!(outdated(&saved, &digests_with(4, "chains", Some(true))).is_empty());
+        assert_eq!(outdated(&saved, &digests_with(4, "other", None)), [SPEC]);
+    }
 }

@@ -110,11 +110,8 @@ pub struct CretoClusterStatus {
     /// Human-readable summary: the columns of `kubectl get`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<Summary>,
-    /// Conditions: Ready, QuorumAvailable, Progressing, Degraded, KeysValid, ByzantineSuspected,
-    /// FailureDomains, BackupHealthy, Monitored, Routed, PreflightPassed, Paused, Hibernated,
-    /// ConfigWarning, ContinuousArchiving, Witnessed, PruningBlocked,
-    /// CredentialsApplied, CertificateValid, SearchAvailable, VolumesFilling, RecoveryFileCurrent,
-    /// HistoryComplete, and for kstatus Reconciling and Stalled.
+    /// Ready, Degraded and ConfigWarning sum up the others; Reconciling and Stalled are for kstatus.
+    /// `kubectl creto status` lists those that need attention, each with its next step.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".into()]))]

@@ -1,9 +1,11 @@
 //! The Secrets that the operator maintains for a cluster.
 //!
 //! They are read by name. A write requires the cluster's labels and the version that was read.
+//! A generated Secret that others depend on has a copy, `NAME-copy`, from which it is rebuilt after
+//! its deletion. The copy is deleted with the CretoCluster.
 
 use crate::{
-    cluster::validate::Cluster,
+    cluster::{apply::Notice, validate::Cluster},
     names::{CLUSTER, MANAGER, retained_annotations},
     resources::parts::{metadata, owner},
 };
@@ -14,7 +16,10 @@ use kube::{
     api::{DeleteParams, Patch, PatchParams, PostParams, Preconditions},
 };
 use serde_json::json;
-use std::collections::BTreeMap;
+use std::{
+    collections::BTreeMap,
+    sync::{Mutex, PoisonError},
+};
 
 /// The text under `key`, which is empty if the Secret or the key is missing.
 pub(crate) fn text(secret: Option<&Secret>, key: &str) -> String {
@@ -26,18 +31,88 @@ pub(crate) fn text(secret: Option<&Secret>, key: &str) -> String {
 pub(crate) struct Secrets<'a> {
     api: Api<Secret>,
     cluster: &'a Cluster,
+    notices: Mutex<Vec<Notice>>,
 }
 
 impl<'a> Secrets<'a> {
     pub(crate) fn new(client: &Client, cluster: &'a Cluster) -> Self {
-        Self { api: Api::namespaced(client.clone(), &cluster.names.namespace), cluster }
+        let api = Api::namespaced(client.clone(), &cluster.names.namespace);
+        Self { api, cluster, notices: Mutex::default() }
+    }
+
+    /// The Events about Secrets that were rebuilt or lost.
+    pub(crate) fn into_notices(self) -> Vec<Notice> {
+        self.notices.into_inner().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn announce(&self, reason: &'static str, note: String) {
+        // A paused operator writes nothing, and would repeat the Event in every pass.
+        if !self.cluster.spec.paused {
+            tracing::warn!(cluster = self.cluster.names.cluster, "{note}");
+            let notice = Notice { reason, action: "Create", note, warning: true, related: None };
+            self.notices.lock().unwrap_or_else(PoisonError::into_inner).push(notice);
+        }
+    }
+
+    /// Records an Event about a Secret that cannot be rebuilt.
+    pub(crate) fn announce_loss(&self, name: &str, effect: &str) {
+        self.announce("SecretLost", format!("Secret {name} and its copy are gone, so {effect}"));
+    }
+
+    fn is_copy(&self, secret: &Secret) -> bool {
+        secret.owner_references().iter().any(|owner| owner.uid == self.cluster.uid)
+    }
+
+    /// `live`, or else the copy of the Secret `name`, from which the caller has to rebuild it.
+    pub(crate) async fn or_copy(
+        &self,
+        name: &str,
+        live: Option<&Secret>,
+    ) -> Result<Option<Secret>> {
+        if live.is_some() {
+            return Ok(live.cloned());
+        }
+        let copy = self.get(&format!("{name}-copy")).await?.filter(|copy| self.is_copy(copy));
+        if copy.is_some() {
+            let note = format!(
+                "Secret {name} was deleted, and is rebuilt from {name}-copy; to replace its \
+                 content, set spec.paused while you delete both"
+            );
+            self.announce("SecretRebuilt", note);
+        }
+        Ok(copy)
+    }
+
+    /// Brings the copy of a valid Secret up to date. A failure must not delay a revocation, so it is
+    /// only logged.
+    pub(crate) async fn keep_copy(&self, live: Option<&Secret>) {
+        let Some(live) = live.filter(|_| !self.cluster.spec.paused) else { return };
+        let (name, names) = (format!("{}-copy", live.name_any()), &self.cluster.names);
+        let written = async {
+            match self.api.get_opt(&name).await? {
+                Some(copy) if copy.data == live.data || !self.is_copy(&copy) => Ok(copy),
+                Some(_) => {
+                    let patch = Patch::Merge(json!({ "data": live.data }));
+                    self.api.patch(&name, &PatchParams::default(), &patch).await
+                }
+                None => {
+                    let metadata = metadata(names, &name, names.labels(), owner(self.cluster));
+                    let copy = Secret { metadata, data: live.data.clone(), ..Secret::default() };
+                    self.api.create(&PostParams::default(), &copy).await
+                }
+            }
+        };
+        if let Err(error) = written.await {
+            tracing::warn!(secret = name, %error, "cannot write the copy of a Secret");
+        }
     }
 
     pub(crate) async fn get(&self, name: &str) -> Result<Option<Secret>> {
         self.api.get_opt(name).await.with_context(|| format!("reading Secret {name}"))
     }
 
-    fn owns(&self, secret: &Secret) -> bool {
+    /// Whether the operator generated `secret` for a cluster of this name.
+    pub(crate) fn owns(&self, secret: &Secret) -> bool {
         let label = |key: &str| secret.labels().get(key).map(String::as_str);
         label("app.kubernetes.io/managed-by") == Some(MANAGER)
             && label(CLUSTER) == Some(&self.cluster.names.cluster)

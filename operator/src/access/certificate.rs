@@ -71,16 +71,22 @@ pub(super) async fn renew(
     now: Timestamp,
 ) -> Result<()> {
     let Some(ca_name) = tls.ca_secret(&cluster.names.cluster) else { return Ok(()) };
-    let (ca, ca_key) = match secrets.get_owned(&ca_name).await? {
-        Some(live) => (text(Some(&live), "ca.crt"), text(Some(&live), "ca.key")),
+    let (name, hosts) = (tls.secret(&cluster.names.cluster), hosts(cluster, tls));
+    let live_ca = secrets.get_owned(&ca_name).await?;
+    let (ca, ca_key) = match secrets.or_copy(&ca_name, live_ca.as_ref()).await? {
+        Some(known) => (text(Some(&known), "ca.crt"), text(Some(&known), "ca.key")),
         None => {
+            if secrets.get(&name).await?.is_some_and(|issued| secrets.owns(&issued)) {
+                secrets.announce_loss(&ca_name, "there is a new CA; give clients its ca.crt");
+            }
             let key = KeyPair::generate()?;
-            let (ca, key) = (ca_parameters(now)?.self_signed(&key)?.pem(), key.serialize_pem());
-            secrets.put(&ca_name, None, &[("ca.crt", &ca), ("ca.key", &key)]).await?;
-            (ca, key)
+            (ca_parameters(now)?.self_signed(&key)?.pem(), key.serialize_pem())
         }
     };
-    let (name, hosts) = (tls.secret(&cluster.names.cluster), hosts(cluster, tls));
+    secrets.put(&ca_name, live_ca.as_ref(), &[("ca.crt", &ca), ("ca.key", &ca_key)]).await?;
+    if KeyPair::from_pem(&ca_key).is_ok() {
+        secrets.keep_copy(live_ca.as_ref()).await;
+    }
     let live = secrets.get_owned(&name).await?;
     let (live, listed) = (live.as_ref(), hosts.join(","));
     if text(live, "ca.crt") == ca

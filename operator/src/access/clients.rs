@@ -16,7 +16,7 @@ use cretoai_crds::{
     client_list::{ClientList, Issued, LIST_KEY, SEED_KEY, TOKENS_KEY, list_secret, seed_secret},
 };
 use cretoai_types::Hash;
-use k8s_openapi::jiff::Timestamp;
+use k8s_openapi::{api::core::v1::Secret, jiff::Timestamp};
 use serde_json::json;
 
 /// The default of `overlapSeconds`.
@@ -94,10 +94,50 @@ async fn downgraded_file(
 async fn seed(secrets: &Secrets<'_>, cluster: &Cluster) -> Result<Vec<u8>> {
     let name = seed_secret(&cluster.names.cluster);
     let live = secrets.get_owned(&name).await?;
-    let seed = if live.is_some() { text(live.as_ref(), SEED_KEY) } else { random() };
-    ensure!(seed.len() >= 64, "Secret {name} has no seed; delete it to rotate all tokens");
+    let known = secrets.or_copy(&name, live.as_ref()).await?;
+    let seed = if known.is_some() { text(known.as_ref(), SEED_KEY) } else { random() };
+    ensure!(seed.len() >= 64, "Secret {name} has no seed; delete it, and it is created again");
+    if known.is_none() && secrets.get(&list_secret(&cluster.names.cluster)).await?.is_some() {
+        secrets.announce_loss(&name, "all tokens rotate; the old ones work during their overlap");
+    }
     secrets.put(&name, live.as_ref(), &[(SEED_KEY, &seed)]).await?;
+    secrets.keep_copy(live.as_ref()).await;
     Ok(seed.into())
+}
+
+/// The stored list. If it is lost, the tokens in the clients' Secrets stand in for it, so that they
+/// retire with an overlap.
+async fn stored_list(
+    secrets: &Secrets<'_>,
+    cluster: &Cluster,
+    live: Option<&Secret>,
+) -> Result<ClientList> {
+    let name = list_secret(&cluster.names.cluster);
+    if let Some(known) = secrets.or_copy(&name, live).await? {
+        let list = ClientList::decode(&text(Some(&known), LIST_KEY));
+        let list = list.with_context(|| format!("Secret {name}"))?;
+        secrets.keep_copy(live).await;
+        return Ok(list);
+    }
+    let mut list = ClientList::default();
+    for spec in cluster.spec.api.iter().flat_map(|api| api.clients.iter().flatten()) {
+        let name = ApiClient::secret_name(&cluster.names.cluster, &spec.name);
+        let secret = secrets.get(&name).await?.filter(|secret| secrets.owns(secret));
+        let token = text(secret.as_ref(), "token");
+        if !token.is_empty() {
+            list.clients.push(Issued {
+                spec: spec.clone(),
+                nonce: random(),
+                sha256: hex::encode(digest(&SHA256, token.as_bytes())),
+                retiring: Vec::new(),
+                published_at: None,
+            });
+        }
+    }
+    if !list.clients.is_empty() {
+        secrets.announce_loss(&name, "all tokens rotate; the old ones work during their overlap");
+    }
+    Ok(list)
 }
 
 /// Writes the clients' Secrets. One that fails does not hold up the others.
@@ -143,8 +183,7 @@ pub(super) async fn reconcile(
     let (api, name) = (cluster.spec.api.as_ref(), list_secret(&cluster.names.cluster));
     let declared = api.and_then(|api| api.clients.as_ref());
     let (seed, live) = (seed(secrets, cluster).await?, secrets.get_owned(&name).await?);
-    let before = live.as_ref().map(|live| ClientList::decode(&text(Some(live), LIST_KEY)));
-    let before = before.transpose().with_context(|| format!("Secret {name}"))?.unwrap_or_default();
+    let before = stored_list(secrets, cluster, live.as_ref()).await?;
     let clients = declared.into_iter().flatten().map(|spec| {
         let before = before.clients.iter().find(|it| it.spec.name == spec.name);
         advance(spec, before, &seed, now.as_second())

@@ -13,7 +13,7 @@ use cretoai_control::gateway::{CONFIG_PATH, LoadedConfig};
 use futures::future::join_all;
 use k8s_openapi::{api::core::v1::Pod, jiff::Timestamp};
 use kube::{Api, Client, ResourceExt, api::ListParams};
-use std::net::SocketAddr;
+use std::{collections::BTreeSet, net::SocketAddr};
 
 /// A certificate is about to expire in its last 14 days, or the last fifth of a shorter life.
 const EXPIRY_WARNING_SECONDS: u64 = 14 * 86_400;
@@ -25,6 +25,11 @@ pub(super) struct Gateways {
     reports: Vec<LoadedConfig>,
     /// Why the reports are incomplete.
     missing: Option<String>,
+    /// Silent pods that are terminating or on a lost Node. The Service sends them no new clients, so
+    /// they delay no new token. They may still admit a revoked one over an open connection.
+    unconfirmed: Vec<String>,
+    /// Whether no gateway is meant to run: before the bootstrap, or during hibernation.
+    is_stopped: bool,
 }
 
 async fn report(ip: &str) -> Result<LoadedConfig> {
@@ -36,8 +41,9 @@ async fn report(ip: &str) -> Result<LoadedConfig> {
 }
 
 impl Gateways {
-    pub(super) async fn observe(client: &Client, cluster: &Cluster) -> Self {
-        let mut found = Self::default();
+    pub(super) async fn observe(client: &Client, cluster: &Cluster, lost_nodes: &[&str]) -> Self {
+        let is_stopped = !cluster.status.bootstrapped || cluster.refuses_clients();
+        let mut found = Self { is_stopped, ..Self::default() };
         if !cluster.spec.api.iter().any(|api| api.authenticates() || api.tls.is_some()) {
             return found;
         }
@@ -52,23 +58,48 @@ impl Gateways {
             let container =
                 status.container_statuses.iter().flatten().find(|it| it.name == "api")?;
             let ip = container.state.as_ref()?.running.as_ref().and(status.pod_ip.as_ref())?;
-            Some(async move { (pod.name_any(), report(ip).await) })
+            Some(async move { (pod, report(ip).await) })
         });
         for (pod, report) in join_all(requests.collect::<Vec<_>>()).await {
-            match report {
-                Ok(report) => found.reports.push(report),
-                Err(_) if found.is_outdated() => {}
-                Err(error) => {
-                    found.missing = Some(format!("{pod} does not report its files: {error}"))
-                }
-            }
+            found.add(pod, report, lost_nodes);
         }
         found
     }
 
+    fn add(&mut self, pod: &Pod, report: Result<LoadedConfig>, lost_nodes: &[&str]) {
+        let host = pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref()).unwrap_or_default();
+        let is_leaving = pod.metadata.deletion_timestamp.is_some() || lost_nodes.contains(&host);
+        let name = pod.name_any();
+        match report {
+            Ok(report) => self.reports.push(report),
+            Err(error) if is_leaving && error.to_string() != OUTDATED => {
+                self.unconfirmed.push(format!("{name} on Node {host}"));
+            }
+            Err(_) if self.is_outdated() => {}
+            Err(error) => self.missing = Some(format!("{name} does not report its files: {error}")),
+        }
+    }
+
     fn unknown(&self) -> Option<Finding> {
         let none = self.reports.is_empty().then(|| "no gateway pod runs".to_owned());
-        Some(("Unknown", "NotReported", self.missing.clone().or(none)?))
+        let reason = match (self.is_outdated(), self.is_stopped) {
+            (true, _) => "WaitingForImage",
+            (false, true) => "NotRunning",
+            (false, false) => "NotReported",
+        };
+        Some(("Unknown", reason, self.missing.clone().or(none)?))
+    }
+
+    /// The condition TokensCurrent. It is present only while it is False.
+    pub(super) fn retiring_tokens(&self) -> Option<Finding> {
+        let clients = self.reports.iter().flat_map(|report| &report.retiring_in_use);
+        let clients = Vec::from_iter(clients.map(String::as_str).collect::<BTreeSet<_>>());
+        let why = format!(
+            "these clients used a token that is being replaced in the last five minutes, and get \
+             401 once its overlap ends: {}; restart them, unless they reload their token",
+            clients.join(", ")
+        );
+        (!clients.is_empty()).then_some(("False", "RetiringTokenInUse", why))
     }
 
     /// Whether gateways run, and all of them report.
@@ -98,6 +129,13 @@ impl Gateways {
         if self.reports.iter().any(|report| report.tokens != hashes) {
             let why = format!("not every gateway has loaded {secrets} yet; that takes two minutes");
             return ("False", "Propagating", why);
+        }
+        if !self.unconfirmed.is_empty() {
+            let why = format!(
+                "{} does not respond, so it may still admit revoked tokens until the pod is gone",
+                self.unconfirmed.join(", ")
+            );
+            return ("Unknown", "Unconfirmed", why);
         }
         self.unknown().unwrap_or(("True", "Applied", format!("every gateway has loaded {secrets}")))
     }
@@ -138,7 +176,7 @@ mod tests {
     use super::*;
 
     fn two(report: LoadedConfig) -> Gateways {
-        Gateways { reports: vec![report; 2], missing: None }
+        Gateways { reports: vec![report; 2], ..Gateways::default() }
     }
 
     #[test]
@@ -154,6 +192,37 @@ mod tests {
         gateways.reports[1].tokens_error = Some("line 3".into());
         assert_eq!(state(&gateways), ("TokensRejected", false));
         assert_eq!(state(&Gateways::default()), ("NotReported", false));
+    }
+
+    #[test]
+    fn silent_gateway_on_a_lost_node_delays_no_token_and_confirms_no_revocation() {
+        let hashes = ["new".to_owned()];
+        let pod = |deleted: Option<&str>| -> Pod {
+            let metadata = serde_json::json!({ "name": "api-x", "deletionTimestamp": deleted });
+            let spec = serde_json::json!({ "nodeName": "host-2", "containers": [] });
+            serde_json::from_value(serde_json::json!({ "metadata": metadata, "spec": spec }))
+                .unwrap()
+        };
+        for (pod, lost, reason, publishes) in [
+            (pod(None), "host-1", "NotReported", false),
+            (pod(None), "host-2", "Unconfirmed", true),
+            (pod(Some("2026-01-01T00:00:00Z")), "host-1", "Unconfirmed", true),
+        ] {
+            let report = LoadedConfig { tokens: hashes.to_vec(), ..LoadedConfig::default() };
+            let mut gateways = two(report);
+            gateways.add(&pod, Err(anyhow::anyhow!("timed out")), &[lost]);
+            let (status, found, _) = gateways.credentials("it", &hashes);
+            assert_eq!((status, found), ("Unknown", reason));
+            assert_eq!(gateways.have_loaded(&hashes[0]), publishes, "{reason}");
+        }
+    }
+
+    #[test]
+    fn client_with_a_retiring_token_is_named_once() {
+        assert_eq!(two(LoadedConfig::default()).retiring_tokens(), None);
+        let report = LoadedConfig { retiring_in_use: vec!["shipper".into()], ..Default::default() };
+        let (status, _, message) = two(report).retiring_tokens().unwrap();
+        assert!(status == "False" && message.contains(": shipper;"), "{message}");
     }
 
     #[test]

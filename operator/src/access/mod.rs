@@ -10,12 +10,13 @@ mod recovery;
 
 use crate::{
     cluster::{
+        apply::Notice,
         status::{self, condition},
         validate::Cluster,
     },
     secrets::Secrets,
 };
-use cretoai_crds::CretoClusterStatus;
+use cretoai_crds::{CretoClusterStatus, conditions::lost_nodes};
 use gateways::Gateways;
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 use kube::Client;
@@ -42,10 +43,19 @@ fn check_deadline(finding: Finding, status: &CretoClusterStatus, now: Timestamp)
     ("False", "NotApplied", why.to_owned())
 }
 
-/// Maintains the generated Secrets, and sets the conditions about them.
-pub(crate) async fn reconcile(client: &Client, cluster: &Cluster, status: &mut CretoClusterStatus) {
+/// Maintains the generated Secrets, and sets the conditions about them. Returns Events about
+/// Secrets that were deleted.
+pub(crate) async fn reconcile(
+    client: &Client,
+    cluster: &Cluster,
+    status: &mut CretoClusterStatus,
+) -> Vec<Notice> {
+    if cluster.awaits_destination() {
+        // A restore brings the Secrets.
+        return Vec::new();
+    }
     let (secrets, now) = (Secrets::new(client, cluster), Timestamp::now());
-    let gateways = Gateways::observe(client, cluster).await;
+    let gateways = Gateways::observe(client, cluster, &lost_nodes(&status.conditions)).await;
     let (mut certificate, mut credentials) = (None, None);
     if let Some(tls) = cluster.spec.api.as_ref().and_then(|api| api.tls.as_ref()) {
         let secret = tls.secret(&cluster.names.cluster);
@@ -66,7 +76,9 @@ pub(crate) async fn reconcile(client: &Client, cluster: &Cluster, status: &mut C
     });
     status::set(status, condition::CERTIFICATE, certificate);
     status::set(status, condition::CREDENTIALS, credentials);
+    status::set(status, condition::TOKENS, gateways.retiring_tokens());
     status::set(status, condition::RECOVERY_FILE, recovery);
+    secrets.into_notices()
 }
 
 #[cfg(test)]

@@ -3,7 +3,7 @@
 use super::Finding;
 use crate::{backup::keyring, cluster::validate::Cluster, secrets::Secrets, version};
 use anyhow::Result;
-use cretoai_crds::recovery_file::{References, digests};
+use cretoai_crds::recovery_file::{References, digests, outdated};
 use kube::{Api, Client};
 
 /// Compares the last recovery file with the cluster, if there is one or the cluster needs one.
@@ -24,9 +24,7 @@ pub(super) async fn check(client: &Client, cluster: &Cluster) -> Result<Option<F
         secrets.extend(Secrets::new(client, cluster).get(&secret).await?);
     }
     let saved = cluster.recovery_file.clone().unwrap_or_default();
-    let current = digests(&cluster.spec, &secrets, &config_maps).into_iter();
-    let changed: Vec<_> =
-        current.filter(|(part, it)| saved.get(part) != Some(it)).map(|it| it.0).collect();
+    let changed = outdated(&saved, &digests(&cluster.spec, &secrets, &config_maps));
     let key = backup.destination.encryption_secret.as_ref().map(|name| format!("Secret {name}"));
     let is_outdated =
         cluster.status.version.as_ref().is_some_and(|it| !version::at_least(it, (0, 3)));

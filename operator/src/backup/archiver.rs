@@ -7,7 +7,7 @@
 use super::{
     access::control_key,
     anchoring,
-    deployments::{INPUTS, TIMEOUT, has_labels, inputs, ip, pods, seed, why_no_pod},
+    deployments::{INPUTS, TIMEOUT, has_labels, inputs, ip, keep_running, pods, seed, why_no_pod},
     expiry, history,
     jobs::{Frame, PLACE},
     labels,
@@ -94,8 +94,7 @@ pub(super) fn objects(
     annotations.insert(READER.into(), reader.to_string());
     annotations.insert(INPUTS.into(), inputs.to_string());
     if let Some(pod) = &mut template.spec {
-        pod.restart_policy = Some("Always".into());
-        pod.priority_class_name.clone_from(&cluster.spec.pod_template.priority_class_name);
+        keep_running(pod, cluster, &selector);
         for container in &mut pod.containers {
             container.env.get_or_insert_default().extend(
                 spec.anchoring.iter().flat_map(anchoring::variables).chain(expiry.cloned()),
@@ -253,6 +252,8 @@ async fn check(
     let (place, selector) = (frame.destination.place(), selector(cluster));
     let own = || {
         let own = pods.iter().filter(|pod| has_labels(pod, &selector));
+        // A terminating pod on a lost Node stays, and never responds.
+        let own = own.filter(|pod| pod.metadata.deletion_timestamp.is_none());
         // A pod with outdated Secrets must not hide that its successor fails.
         let is_stale =
             |pod: &Pod| current.is_some() && pod.annotations().get(INPUTS) != current.as_ref();

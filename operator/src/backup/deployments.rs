@@ -1,19 +1,20 @@
 //! What the archiver's and the history reader's Deployments share: keys, inputs and pods.
 
-use super::{
-    access::made_key, anchoring, environment::variables, jobs::Frame, keyring, objects::read,
-};
+use super::{access, anchoring, environment::variables, jobs::Frame, keyring, objects::read};
 use crate::{
     cluster::{apply::api_error, validate::Cluster},
     context::Context,
     names::{CLUSTER, label_selector},
-    resources::{Key, Kind},
+    resources::{
+        Key, Kind,
+        parts::{spread, stateless_tolerations},
+    },
     secrets::{Secrets, text},
 };
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use cretoai_crds::client_list::{LIST_KEY, list_secret};
 use cretoai_types::Hash;
-use k8s_openapi::api::core::v1::{Pod, Secret};
+use k8s_openapi::api::core::v1::{Pod, PodSpec, Secret};
 use kube::{
     Api, ResourceExt,
     api::{DynamicObject, ListParams},
@@ -85,13 +86,36 @@ pub(super) async fn inputs(context: &Context, frame: &Frame<'_>, salt: &[u8]) ->
     Ok(Hash::of_bytes(&serde_json::to_vec(&(salt, values))?))
 }
 
-/// The seed in the Secret `name`, which is created on first use.
+/// The seed in the Secret `name`, which is created on first use. A deleted one gets the same seed
+/// again, because kubelets and running pods keep the one that they have.
 pub(super) async fn seed(context: &Context, frame: &Frame<'_>, name: String) -> Result<[u8; 32]> {
-    let api: Api<Secret> = Api::namespaced(context.client.clone(), &frame.cluster.names.namespace);
-    let secret = api.get_opt(&name).await.map_err(api_error(format!("reading Secret {name}")))?;
-    let seed = match secret {
-        Some(secret) => super::access::seed(&secret, frame),
-        None => made_key(&context.client, frame, &name).await?,
+    let secrets = Secrets::new(&context.client, frame.cluster);
+    let live = secrets.get(&name).await?;
+    let seed = match secrets.or_copy(&name, live.as_ref()).await? {
+        Some(known) => access::seed(&known, frame),
+        None => Some(rand::random()),
     };
-    seed.with_context(|| format!("Secret {name} has another owner; delete it"))
+    let seed = seed.with_context(|| format!("Secret {name} has another owner; delete it"))?;
+    if live.is_none() {
+        // A kubelet never refreshes an immutable Secret, even one that was created anew.
+        let secret = Secret { immutable: None, ..frame.key(&name, &seed) };
+        let created = access::create(&context.client, &secret).await;
+        let is_new = created.map_err(api_error(format!("creating Secret {name}")))?;
+        ensure!(is_new, "Secret {name} was created meanwhile; retrying");
+        secrets.keep_copy(Some(&secret)).await;
+    }
+    secrets.keep_copy(live.as_ref()).await;
+    Ok(seed)
+}
+
+/// Turns the pod of a Job into one of a Deployment, which is spread and leaves a lost Node.
+pub(super) fn keep_running(
+    pod: &mut PodSpec,
+    cluster: &Cluster,
+    labels: &BTreeMap<String, String>,
+) {
+    pod.restart_policy = Some("Always".into());
+    pod.priority_class_name.clone_from(&cluster.spec.pod_template.priority_class_name);
+    pod.tolerations = Some(stateless_tolerations(cluster));
+    pod.topology_spread_constraints = Some(spread(labels));
 }

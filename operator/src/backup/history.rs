@@ -4,7 +4,7 @@
 //! them. That key opens nothing at the validators.
 
 use super::{
-    deployments::{INPUTS, TIMEOUT, has_labels, inputs, ip, pods, seed, why_no_pod},
+    deployments::{INPUTS, TIMEOUT, has_labels, inputs, ip, keep_running, pods, seed, why_no_pod},
     jobs::Frame,
     labels,
     objects::{keep, read},
@@ -59,7 +59,7 @@ pub(super) fn destination(backups: &Destination, spec: &History) -> Destination 
     own
 }
 
-pub(super) fn objects(frame: &Frame<'_>, spec: &History, inputs: Hash) -> [Wanted; 3] {
+pub(super) fn objects(frame: &Frame<'_>, spec: &History, inputs: Hash) -> [Wanted; 4] {
     let (cluster, names) = (frame.cluster, &frame.cluster.names);
     let (name, selector) = (names.history(), selector(cluster));
     let address = |port: u16| SocketAddr::new(frame.settings.listen_ip, port);
@@ -73,8 +73,7 @@ pub(super) fn objects(frame: &Frame<'_>, spec: &History, inputs: Hash) -> [Wante
     let annotations = template.metadata.get_or_insert_default().annotations.get_or_insert_default();
     annotations.insert(INPUTS.into(), inputs.to_string());
     if let Some(pod) = &mut template.spec {
-        pod.restart_policy = Some("Always".into());
-        pod.priority_class_name.clone_from(&cluster.spec.pod_template.priority_class_name);
+        keep_running(pod, cluster, &selector);
         for container in &mut pod.containers {
             container.ports = Some(vec![
                 container_port("history", API_PORT, "TCP"),
@@ -112,6 +111,11 @@ pub(super) fn objects(frame: &Frame<'_>, spec: &History, inputs: Hash) -> [Wante
         wanted(Kind::NetworkPolicy, &name, Some(policy(metadata(), selector.clone(), ingress))),
         wanted(Kind::Deployment, &name, Some(deployment)),
         wanted(Kind::Service, &name, Some(service)),
+        wanted(
+            Kind::PodDisruptionBudget,
+            &name,
+            Some(parts::one_at_a_time(metadata(), selector.clone())),
+        ),
     ]
 }
 
@@ -156,7 +160,7 @@ pub(super) async fn remove(
     cluster: &Cluster,
     notices: &mut Vec<Notice>,
 ) -> Result<()> {
-    for kind in [Kind::Service, Kind::Deployment, Kind::NetworkPolicy] {
+    for kind in [Kind::Service, Kind::Deployment, Kind::NetworkPolicy, Kind::PodDisruptionBudget] {
         let wanted = Wanted { key: Key { kind, name: cluster.names.history() }, object: None };
         let live = read(&context.client, cluster, &wanted.key).await?;
         keep(&context.client, cluster, &wanted, live, notices).await?;

@@ -63,6 +63,8 @@ pub const WITNESS: &str = "cretoai.io/witness";
 pub const UPLOADED: &str = "cretoai.io/uploaded";
 /// Annotation on the Job of a restore: the backup, the point in it, and its place.
 pub const RESTORES: &str = "cretoai.io/restores";
+/// Annotation on the Job that searches for earlier ledgers: its image and arguments.
+pub const SEARCHES: &str = "cretoai.io/searches";
 /// The argument by which a verification removes old backups at its end.
 pub(super) const PRUNE: &str = "--prune";
 /// The most characters of a label. The pods of a Job carry its name as one.
@@ -344,6 +346,18 @@ impl Frame<'_> {
         for (name, value) in self.restore_variables() {
             tell(&mut job, name, &value);
         }
+        job
+    }
+
+    /// The Job that lists the cluster's chains in the destination, without those in `except`.
+    #[must_use]
+    pub fn ledgers<'a>(&self, except: impl Iterator<Item = &'a String>) -> Job {
+        let mut arguments =
+            vec!["ledgers".to_owned(), format!("--cluster={}", self.cluster.names.chain())];
+        arguments.extend(except.map(|chain| format!("--except={chain}")));
+        let inputs = format!("{} {}", self.image, arguments.join(" "));
+        let mut job = self.job(self.name, arguments, 0, None);
+        job.metadata.annotations.get_or_insert_default().insert(SEARCHES.into(), inputs);
         job
     }
 

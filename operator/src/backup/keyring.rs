@@ -35,6 +35,7 @@ pub(crate) async fn update(client: &Client, cluster: &Cluster) -> Result<Vec<Str
     }
     let (secrets, name) = (Secrets::new(client, cluster), cluster.names.key_ring());
     if let Some(name) = names.first().filter(|_| cluster.generates_backup_key())
+        && !cluster.awaits_destination()
         && secrets.get(name).await?.is_none()
     {
         secrets.put(name, None, &[(KEY, &Hash(rand::random()).to_string())]).await?;

@@ -8,6 +8,7 @@
 //! | `archiver` | the Deployment that archives continuously, and its reports |
 //! | `history` | the Deployment that serves pruned records; the condition HistoryAvailable |
 //! | `lag` | the condition ContinuousArchiving: pure |
+//! | [`ledgers`] | searches the destination for an earlier ledger; the condition EarlierLedger |
 //! | `first` | the backup that a new chain takes at once |
 //! | `keyring` | the Secret with earlier backup keys |
 //! | `watermark` | tells the nodes what they may prune; the condition PruningBlocked |
@@ -41,6 +42,7 @@ mod history;
 pub mod jobs;
 pub(crate) mod keyring;
 mod lag;
+pub mod ledgers;
 mod missed;
 mod objects;
 pub mod phase;

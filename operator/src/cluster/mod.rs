@@ -5,6 +5,7 @@
 //! | [`observe`], [`view`] | all input of a pass, and the form that it takes |
 //! | [`validate`] | the specification, checked and with its defaults |
 //! | [`identity`], [`members`] | whose chain this is, and the state of each member |
+//! | `hosts` | the Nodes that do not respond |
 //! | [`plan`] | the steps of the pass: pure, at most one of them disruptive |
 //! | [`preflight`] | disks, clocks and the network before the birth of the chain: pure |
 //! | [`repair`] | what has to be made or put back: pure, part of the plan |
@@ -13,6 +14,7 @@
 //! | [`reconcile`] | the pass itself |
 
 pub mod apply;
+pub(crate) mod hosts;
 pub mod identity;
 pub mod members;
 pub mod observe;

@@ -9,12 +9,15 @@ use cretoai_control::{api::decode_base64, keys::MlDsa87, peer_address::PeerAddre
 use cretoai_crds::{
     AdminSigner, CretoCluster, CretoClusterSpec, CretoClusterStatus, ExternalMember, Members,
     PROTOCOL_VERSION,
+    conditions::kind::EARLIER_LEDGER,
+    ownership,
     recovery_file::{self, Digests},
 };
 use cretoai_roster::budget::ACCEPT_DISRUPTION;
 use cretoai_types::{
     FaultModel, Genesis, GenesisMember, MAX_MEMBERS, PublicKey, Quorum, Signature, Verifier,
 };
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
 use std::net::{IpAddr, SocketAddr, SocketAddrV4};
 
 pub use crate::schedule::{cron as schedule, never_fires as never_comes};
@@ -61,6 +64,8 @@ pub struct Cluster {
     pub protocol: Option<u32>,
     /// What the last recovery file holds, if one was saved.
     pub recovery_file: Option<Digests>,
+    /// Why the manifest does not control the spec, with the fix.
+    pub ownership_fault: Option<String>,
     /// The status after the last pass.
     pub status: CretoClusterStatus,
 }
@@ -209,6 +214,7 @@ impl Cluster {
             spec,
             recovery_file: annotation(recovery_file::ANNOTATION)
                 .and_then(|text| serde_json::from_str(text).ok()),
+            ownership_fault: ownership::fault(cluster),
             replicas,
             external,
             signer_key,
@@ -245,6 +251,32 @@ impl Cluster {
     #[must_use]
     pub fn hibernates(&self) -> bool {
         self.refuses_clients() && !self.drains()
+    }
+
+    /// Whether `spec.backup.waitForRestore` applies. One of several owners cannot restore a chain.
+    #[must_use]
+    pub fn waits_for_restore(&self) -> bool {
+        self.spec.backup.iter().any(|backup| backup.wait_for_restore == Some(true))
+            && self.spec.bootstrap.is_none()
+            && self.spec.owners().is_none()
+    }
+
+    /// The condition EarlierLedger, if it is about this generation of the spec.
+    #[must_use]
+    pub fn earlier_ledger(&self) -> Option<&Condition> {
+        self.status.conditions.iter().find(|condition| {
+            condition.type_ == EARLIER_LEDGER
+                && condition.observed_generation == Some(self.generation)
+        })
+    }
+
+    /// Whether the destination may hold a ledger to restore. Neither a genesis nor credentials are
+    /// generated meanwhile.
+    #[must_use]
+    pub fn awaits_destination(&self) -> bool {
+        self.waits_for_restore()
+            && !self.status.bootstrapped
+            && self.earlier_ledger().is_none_or(|condition| condition.status != "False")
     }
 
     /// Whether clients need credentials.

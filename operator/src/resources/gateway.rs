@@ -4,8 +4,9 @@
 use super::{
     Blueprint, Key, Kind, Owner, owner_of,
     parts::{
-        all_pods, container_port, container_security, field, filled, pod_metadata, pod_security,
-        policy, probe, pull_secrets, read_only, secret_volume, selecting, spread, variable, way_in,
+        all_pods, container_port, container_security, field, filled, one_at_a_time, pod_metadata,
+        pod_security, policy, probe, pull_secrets, read_only, secret_volume, selecting, spread,
+        stateless_tolerations, variable, way_in,
     },
 };
 use crate::{
@@ -25,7 +26,7 @@ use k8s_openapi::{
             KeyToPath, PodSpec, PodTemplateSpec, ResourceRequirements, SecretKeySelector, Volume,
         },
         networking::v1::NetworkPolicy,
-        policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec},
+        policy::v1::PodDisruptionBudget,
     },
     apimachinery::pkg::{apis::meta::v1::ObjectMeta, util::intstr::IntOrString},
     jiff::Timestamp,
@@ -256,7 +257,7 @@ fn deployment(blueprint: &Blueprint<'_>, gateway: &Gateway, key: Hash) -> Deploy
         volumes: Some(volumes(blueprint, gateway)),
         topology_spread_constraints: Some(spread(&selector(names))),
         node_selector: filled(&template.node_selector),
-        tolerations: filled(&template.tolerations),
+        tolerations: Some(stateless_tolerations(blueprint.cluster)),
         priority_class_name: template.priority_class_name.clone(),
         image_pull_secrets: filled(&pull_secrets(blueprint.cluster)),
         ..PodSpec::default()
@@ -405,19 +406,9 @@ fn user_variable(variable: &GatewayEnv) -> EnvVar {
     EnvVar { name: variable.name.clone(), value, value_from }
 }
 
-/// A drain takes one pod at a time. A single pod does not hold a drain up.
 fn disruption_budget(blueprint: &Blueprint<'_>) -> PodDisruptionBudget {
     let names = &blueprint.cluster.names;
-    PodDisruptionBudget {
-        metadata: metadata(blueprint, &names.api()),
-        spec: Some(PodDisruptionBudgetSpec {
-            max_unavailable: Some(IntOrString::Int(1)),
-            selector: Some(selecting(managed_selector(names))),
-            unhealthy_pod_eviction_policy: Some("AlwaysAllow".into()),
-            ..PodDisruptionBudgetSpec::default()
-        }),
-        status: None,
-    }
+    one_at_a_time(metadata(blueprint, &names.api()), managed_selector(names))
 }
 
 /// Clients may come from anywhere that the Service lets them, and Prometheus from the Kubernetes

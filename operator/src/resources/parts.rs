@@ -11,12 +11,13 @@ use k8s_openapi::{
         core::v1::{
             Capabilities, ContainerPort, EnvVar, EnvVarSource, HTTPGetAction, LocalObjectReference,
             ObjectFieldSelector, PodSecurityContext, Probe, SeccompProfile, SecretVolumeSource,
-            SecurityContext, TopologySpreadConstraint, Volume, VolumeMount,
+            SecurityContext, Toleration, TopologySpreadConstraint, Volume, VolumeMount,
         },
         networking::v1::{
             NetworkPolicy, NetworkPolicyIngressRule, NetworkPolicyPeer, NetworkPolicyPort,
             NetworkPolicySpec,
         },
+        policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec},
     },
     apimachinery::pkg::{
         apis::meta::v1::{LabelSelector, ObjectMeta, OwnerReference},
@@ -90,6 +91,42 @@ pub(crate) fn spread(labels: &BTreeMap<String, String>) -> Vec<TopologySpreadCon
         ..TopologySpreadConstraint::default()
     };
     vec![over("kubernetes.io/hostname"), over("topology.kubernetes.io/zone")]
+}
+
+/// The spec's tolerations for a pod without a volume. Unless they say otherwise, the pod is evicted
+/// 30 s after its Node is tainted as lost, instead of Kubernetes' five minutes.
+pub(crate) fn stateless_tolerations(cluster: &Cluster) -> Vec<Toleration> {
+    let own = &cluster.spec.pod_template.tolerations;
+    let is_tolerated = |taint: &&str| {
+        own.iter().any(|toleration| {
+            toleration.key.as_deref().is_none_or(|key| key.is_empty() || key == *taint)
+                && matches!(toleration.effect.as_deref(), None | Some("" | "NoExecute"))
+        })
+    };
+    let taints = ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
+    let added = taints.into_iter().filter(|taint| !is_tolerated(taint)).map(|taint| Toleration {
+        key: Some(taint.into()),
+        operator: Some("Exists".into()),
+        effect: Some("NoExecute".into()),
+        toleration_seconds: Some(30),
+        value: None,
+    });
+    own.iter().cloned().chain(added).collect()
+}
+
+/// A budget under which a drain takes one of the pods with `labels` at a time. A single pod does not
+/// hold a drain up.
+pub(crate) fn one_at_a_time(
+    metadata: ObjectMeta,
+    labels: BTreeMap<String, String>,
+) -> PodDisruptionBudget {
+    let spec = PodDisruptionBudgetSpec {
+        max_unavailable: Some(IntOrString::Int(1)),
+        selector: Some(selecting(labels)),
+        unhealthy_pod_eviction_policy: Some("AlwaysAllow".into()),
+        ..PodDisruptionBudgetSpec::default()
+    };
+    PodDisruptionBudget { metadata, spec: Some(spec), status: None }
 }
 
 /// The security context of a pod. The kubelet gives the volumes to the pod's group, whether the

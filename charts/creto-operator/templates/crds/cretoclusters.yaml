@@ -1021,6 +1021,17 @@ spec:
                 description: Backups of the chain. If omitted, there are none.
                 nullable: true
                 properties:
+                  abandonedChains:
+                    description: |-
+                      IDs of earlier chains of this cluster that are not to be restored. Their backups are kept.
+                      Any other chain still counts, so the list may stay in the manifest.
+                    items:
+                      maxLength: 64
+                      minLength: 64
+                      pattern: ^[0-9a-f]{64}$
+                      type: string
+                    maxItems: 64
+                    type: array
                   continuous:
                     description: |-
                       Archives certified records to the destination between backups. `{}` enables it with the
@@ -1495,6 +1506,13 @@ spec:
                     minLength: 1
                     nullable: true
                     type: string
+                  waitForRestore:
+                    description: |-
+                      Start no empty chain while the destination has a ledger of this namespace and name, or
+                      cannot be read; wait for `kubectl creto restore` instead. Otherwise such a chain starts, and
+                      is Degraded. Needs a node image of 0.4.0 or later.
+                    nullable: true
+                    type: boolean
                 required:
                 - destination
                 type: object
@@ -2626,11 +2644,8 @@ spec:
                 type: string
               conditions:
                 description: |-
-                  Conditions: Ready, QuorumAvailable, Progressing, Degraded, KeysValid, ByzantineSuspected,
-                  FailureDomains, BackupHealthy, Monitored, Routed, PreflightPassed, Paused, Hibernated,
-                  ConfigWarning, ContinuousArchiving, Witnessed, PruningBlocked,
-                  CredentialsApplied, CertificateValid, SearchAvailable, VolumesFilling, RecoveryFileCurrent,
-                  HistoryComplete, and for kstatus Reconciling and Stalled.
+                  Ready, Degraded and ConfigWarning sum up the others; Reconciling and Stalled are for kstatus.
+                  `kubectl creto status` lists those that need attention, each with its next step.
                 items:
                   description: >-
                     Condition contains details for one aspect of the current state of this API

@@ -166,9 +166,15 @@ fn history_reader_has_its_own_credentials_and_admits_only_the_gateway() {
     let spec = backup.continuous.unwrap().history.unwrap();
     let destination = &history::destination(&backup.destination, &spec);
     let frame = Frame { destination, ..frame(&cluster, &settings) };
-    let [policy, deployment, service] =
+    let [policy, deployment, service, budget] =
         history::objects(&frame, &spec, cretoai_types::Hash::ZERO).map(|it| it.object.unwrap());
     assert_eq!(deployment["spec"]["replicas"], 3);
+    assert_eq!(budget["spec"]["selector"], deployment["spec"]["selector"]);
+    let pod = &deployment["spec"]["template"]["spec"];
+    assert_eq!(pod["topologySpreadConstraints"][0]["labelSelector"], budget["spec"]["selector"]);
+    let toleration = &pod["tolerations"][1];
+    assert_eq!(toleration["key"], "node.kubernetes.io/unreachable");
+    assert_eq!(toleration["tolerationSeconds"], 30);
     let found = variables(&deployment).join(" ");
     assert!(
         found.contains("AWS_SECRET_ACCESS_KEY<read-only") && !found.contains("<bucket"),

@@ -5,12 +5,12 @@
 
 use super::labelled;
 use crate::{
-    cluster::{validate::Cluster, view::View},
+    cluster::{hosts::is_overdue, validate::Cluster, view::View},
     names::METRICS_PORT,
     resources,
 };
 use cretoai_client::{Credentials, Server};
-use k8s_openapi::api::core::v1::Pod;
+use k8s_openapi::{api::core::v1::Pod, jiff::Timestamp};
 use kube::{Api, Client};
 use std::{net::SocketAddr, time::Duration};
 
@@ -57,14 +57,16 @@ async fn metrics(client: &Client, view: &View) -> Result<Option<String>, kube::E
     Ok(scrape(address).await)
 }
 
-/// Whether a draining cluster still has a gateway pod. A terminating one serves for a while.
+/// Whether a draining cluster still has a gateway pod. A terminating one serves for a while, but
+/// one on a lost Node never goes.
 pub(super) async fn remains(client: &Client, cluster: &Cluster) -> Result<bool, kube::Error> {
     if !cluster.drains() {
         return Ok(false);
     }
     let pods: Api<Pod> = Api::namespaced(client.clone(), &cluster.names.namespace);
     let pods = pods.list(&labelled(&resources::gateway_managed_selector(&cluster.names))).await?;
-    Ok(pods.iter().flat_map(|pod| &pod.status).any(|it| it.phase.as_deref() == Some("Running")))
+    let live = pods.iter().filter(|pod| !is_overdue(pod, Timestamp::now()));
+    Ok(live.flat_map(|pod| &pod.status).any(|status| status.phase.as_deref() == Some("Running")))
 }
 
 async fn scrape(address: SocketAddr) -> Option<String> {

@@ -31,6 +31,9 @@ pub(super) enum Unborn {
         /// The others, each with the reason.
         waits: Vec<String>,
     },
+    /// The backup destination may hold a ledger to restore.
+    #[error("{0}")]
+    Destination(String),
     /// A pod that is replaced after the birth would take the quorum away.
     #[error("all nodes are attested; waiting until their pods are of the newest template")]
     Template,
@@ -90,6 +93,10 @@ pub(super) fn attested(
     if !waits.is_empty() {
         let (attested, of) = (members.len(), view.cluster.replicas);
         return Err(Unborn::Nodes { attested, of, waits });
+    }
+    if view.cluster.awaits_destination() {
+        let found = view.cluster.earlier_ledger().map(|condition| condition.message.as_str());
+        return Err(Unborn::Destination(found.unwrap_or("searching for an earlier ledger").into()));
     }
     if !current {
         return Err(Unborn::Template);

@@ -10,9 +10,12 @@ use crate::{
     quantity,
 };
 use cretoai_crds::RetentionPolicy;
+use cretoai_types::believed;
 
 /// The days before a volume is full from which the status warns and `autoExpand` acts.
 pub(crate) const WARNING_DAYS: u64 = 14;
+/// The days of growth that one expansion makes room for. Providers limit how often a volume grows.
+const EXPANSION_DAYS: u64 = 2 * WARNING_DAYS;
 /// The default of the nodes' `storage.reserve_mb`, in bytes.
 const RESERVE: u64 = 256 << 20;
 
@@ -39,11 +42,16 @@ fn wanted_size(view: &View) -> String {
         has_grown && total > size / 4 * 3 && is_short
     });
     // One faulty node must not run up the bill.
-    let grows = short.count() >= view.quorum().w.min(view.cluster.replicas);
-    let next = if grows {
-        format!("{}Gi", size.saturating_add(size / 2).div_ceil(1 << 30))
-    } else {
-        largest.clone()
+    let growths = short.map(|(_, report)| {
+        // Without a day on which it is full, retention ends the growth.
+        report.days_until_full.and(report.growth_bytes_per_day).unwrap_or_default()
+    });
+    let next = match believed(growths, view.quorum().w.min(view.cluster.replicas)) {
+        Some(growth) => {
+            let step = growth.saturating_mul(EXPANSION_DAYS).max(size / 2);
+            format!("{}Gi", size.saturating_add(step).div_ceil(1 << 30))
+        }
+        None => largest.clone(),
     };
     let capped = if is_less(&auto.max_size, &next) { &auto.max_size } else { &next };
     if is_less(&storage.size, capped) { capped.clone() } else { storage.size.clone() }

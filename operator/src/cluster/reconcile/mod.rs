@@ -9,10 +9,11 @@ use self::{
 };
 use crate::{
     access,
-    backup::{restore, watch},
+    backup::{ledgers, restore, watch},
     clock::now_ms,
     cluster::{
         apply::{self, Notice, StepError},
+        hosts,
         identity::RefusalReason,
         observe::{Observation, observe},
         plan::{Plan, Stage, Step, plan},
@@ -236,8 +237,11 @@ async fn pass(place: &Place, context: &Context) -> Result<Done, ReconcileError> 
     };
     let notices = match &outcome {
         Ok(round) => {
-            check_access(context, &round.cluster, &mut status).await;
-            watch::look(context, &round.cluster, &mut status).await
+            ledgers::reconcile(context, &round.cluster, &mut status).await;
+            let mut notices = check_access(context, &round.cluster, &mut status).await;
+            notices.extend(watch::look(context, &round.cluster, &mut status).await);
+            status::escalate(&mut status, &round.cluster.status, Timestamp::now());
+            notices
         }
         Err(_) => Vec::new(),
     };
@@ -251,6 +255,7 @@ async fn pass(place: &Place, context: &Context) -> Result<Done, ReconcileError> 
     let answers = outcome.as_mut().ok().and_then(|round| round.answers.take());
     let rest = answers
         .filter(|_| stands && status::is_well(&status) && !status::awaits_credentials(&status))
+        .filter(|_| !ledgers::is_searching(&status))
         .map(|answers| {
             Arc::new(Rest::begin(answers, resource.metadata.resource_version.clone(), news))
         });
@@ -258,23 +263,40 @@ async fn pass(place: &Place, context: &Context) -> Result<Done, ReconcileError> 
     outcome.map(|_| done).map_err(ReconcileError::from)
 }
 
-/// Reconciles credentials and certificate if that is due, and lets their problems show.
-async fn check_access(context: &Context, cluster: &Cluster, status: &mut CretoClusterStatus) {
+/// Looks for lost Nodes, and reconciles credentials and certificate, if that is due.
+async fn check_access(
+    context: &Context,
+    cluster: &Cluster,
+    status: &mut CretoClusterStatus,
+) -> Vec<Notice> {
     let inputs = |status: &CretoClusterStatus| {
         // With the conditions among the inputs, a result that was not written is derived again.
-        let kinds = [condition::CREDENTIALS, condition::CERTIFICATE, condition::RECOVERY_FILE];
+        let kinds = [
+            condition::CREDENTIALS,
+            condition::CERTIFICATE,
+            condition::RECOVERY_FILE,
+            condition::TOKENS,
+            condition::HOSTS,
+        ];
         let found = kinds.map(|kind| status::find(&status.conditions, kind));
-        json!([cluster.generation, cluster.recovery_file, status.api, found])
+        let participating = status.quorum.as_ref().map(|quorum| quorum.participating);
+        let spec = json!([cluster.generation, cluster.recovery_file, cluster.awaits_destination()]);
+        json!([spec, status.api, participating, found])
     };
     let last = context.memories.of(&cluster.uid, |memory| memory.access.clone());
     let interval = context.settings.timing.check_credentials;
     let is_recent = last.is_some_and(|(at, of)| at.elapsed() < interval && of == inputs(status));
-    if !is_recent || status::awaits_credentials(status) {
-        access::reconcile(&context.client, cluster, status).await;
-        let checked = Some((Instant::now(), inputs(status)));
-        context.memories.of(&cluster.uid, |memory| memory.access = checked);
+    if is_recent && !status::awaits_credentials(status) {
+        return Vec::new();
     }
-    status::escalate(status, &cluster.status);
+    match hosts::lost(&context.client, cluster).await {
+        Ok(lost) => status::set(status, condition::HOSTS, hosts::finding(&lost)),
+        Err(error) => warn!(cluster = cluster.names.cluster, %error, "cannot check the Nodes"),
+    }
+    let notices = access::reconcile(&context.client, cluster, status).await;
+    let checked = Some((Instant::now(), inputs(status)));
+    context.memories.of(&cluster.uid, |memory| memory.access = checked);
+    notices
 }
 
 /// Says in the status of a CretoCluster that its spec makes no chain, and does nothing else.

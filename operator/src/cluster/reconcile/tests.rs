@@ -13,6 +13,7 @@ mod optional;
 mod owners;
 mod protocol;
 mod quiet;
+mod recovery;
 mod signer;
 
 use self::{fuse::Fuse, nodes::Nodes};
@@ -185,6 +186,7 @@ impl Server {
                 None if collection
                     || path.ends_with("/pods")
                     || path.ends_with("/events")
+                    || path.ends_with("/cretobackups")
                     || path.ends_with("/persistentvolumeclaims") =>
                 {
                     let prefix = format!("{path}/");

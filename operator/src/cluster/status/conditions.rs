@@ -20,7 +20,7 @@ use crate::{
     names::CLUSTER,
     resources::{self, GATEWAY_API, MONITORING_API, Unready},
 };
-use cretoai_crds::CretoClusterStatus;
+use cretoai_crds::{CretoClusterStatus, conditions::rule};
 use cretoai_roster::budget::Denial;
 use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::{Condition, Time},
@@ -294,10 +294,16 @@ fn progressing(cluster: &Cluster, plan: &Plan, errors: &[Arc<StepError>]) -> Fin
             finding("False", Reason::Refused(refusal.reason), refusal.message.clone())
         }
         Stage::Departing(what) => finding("True", Reason::WaitingForDeletion, what.clone()),
-        Stage::Unborn(waits) => match restore_failure(cluster, plan, waits) {
-            Some(why) => finding("False", Reason::RestoreFailed, why),
-            None => finding("True", Reason::Attesting, waits.clone()),
-        },
+        Stage::Unborn(waits) => {
+            let earlier = cluster.earlier_ledger().filter(|found| found.status == "True");
+            if let Some(found) = earlier.filter(|_| cluster.awaits_destination()) {
+                return finding("False", Reason::WaitingForRestore, found.message.clone());
+            }
+            match restore_failure(cluster, plan, waits) {
+                Some(why) => finding("False", Reason::RestoreFailed, why),
+                None => finding("True", Reason::Attesting, waits.clone()),
+            }
+        }
         Stage::Born => {
             let (status, reason, message) = changes(plan).unwrap_or_else(|| rollout(plan));
             let is_idle = matches!(reason, Reason::Settled | Reason::WaitingForWindow);
@@ -545,6 +551,7 @@ fn degraded(
         Reason::VolumesTooSmall
             | Reason::Attesting
             | Reason::RestoreFailed
+            | Reason::WaitingForRestore
             | Reason::ImageTooOld
             | Reason::Refused(RefusalReason::InvalidSpec)
     );
@@ -661,7 +668,7 @@ pub(super) fn conditions(
         })
         .collect();
     // One that no operator keeps up to date any more would stay as it is for ever.
-    let known = |old: &&Condition| condition::ALL.contains(&old.type_.as_str());
+    let known = |old: &&Condition| rule(&old.type_).is_some();
     let kept: Vec<Condition> = before
         .iter()
         .filter(known)

@@ -1,46 +1,83 @@
 //! Repeats specific conditions in Ready, Degraded and ConfigWarning, which people and tools watch.
+//! Their severities are in [`cretoai_crds::conditions::RULES`].
 
-use super::{condition, conditions::sentence, find, since};
-use cretoai_crds::CretoClusterStatus;
-use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Condition, jiff::Timestamp};
+use super::{Reason, condition, conditions::sentence, find, since};
+use cretoai_crds::{
+    CretoClusterStatus,
+    conditions::{Severity, problems, rule},
+};
+use k8s_openapi::{
+    apimachinery::pkg::apis::meta::v1::{Condition, Time},
+    jiff::Timestamp,
+};
 
 /// Whether the gateways have yet to confirm the current credentials.
 #[must_use]
 pub fn awaits_credentials(status: &CretoClusterStatus) -> bool {
-    find(&status.conditions, condition::CREDENTIALS).is_some_and(|it| it.status != "True")
+    find(&status.conditions, condition::CREDENTIALS).is_some_and(|found| found.status != "True")
 }
 
-/// The general conditions that `cause` sets, with their status.
-fn effects(cause: &Condition) -> &'static [(&'static str, &'static str)] {
-    use condition::{
-        CERTIFICATE, CONFIG_WARNING, CREDENTIALS, DEGRADED, FILLING, READY, RECOVERY_FILE, SEARCH,
-    };
-    match (cause.type_.as_str(), cause.status.as_str(), cause.reason.as_str()) {
-        (CERTIFICATE, _, "CertificateExpired" | "CertificateNotYetValid") => {
-            &[(READY, "False"), (DEGRADED, "True")]
+/// The general conditions that a problem sets, with their status.
+const fn effects(severity: Severity) -> &'static [(&'static str, &'static str)] {
+    match severity {
+        Severity::Outage => &[(condition::READY, "False"), (condition::DEGRADED, "True")],
+        Severity::Degraded => &[(condition::DEGRADED, "True")],
+        Severity::Warning => &[(condition::CONFIG_WARNING, "True")],
+        Severity::Progress | Severity::Notice | Severity::Info => &[],
+    }
+}
+
+fn has_reason(condition: &Condition, reasons: &[Reason]) -> bool {
+    reasons.iter().any(|reason| reason.as_str() == condition.reason)
+}
+
+/// Whether `general` reports only a symptom of `cause`, or something less urgent.
+fn yields_to(general: &Condition, cause: &Condition) -> bool {
+    let is_symptom = has_reason(general, &[Reason::MembersAbsent, Reason::GatewayNotReady]);
+    (is_symptom && cause.type_ == condition::HOSTS)
+        || (has_reason(general, &[Reason::BootstrapUnguarded]) && cause.type_ != general.type_)
+}
+
+/// Starts the deadline of a condition that had the same status for a harmless reason until now,
+/// such as hibernation.
+fn restart_deadlines(status: &mut CretoClusterStatus, before: &[Condition], now: Timestamp) {
+    for condition in &mut status.conditions {
+        let earlier = rule(&condition.type_).zip(find(before, &condition.type_));
+        if earlier
+            .is_some_and(|(rule, earlier)| rule.is_timed(condition) && !rule.is_timed(earlier))
+        {
+            condition.last_transition_time = Time(now);
         }
-        (CREDENTIALS, _, "Propagating") => &[],
-        (CERTIFICATE, _, "CertificateExpiring")
-        | (RECOVERY_FILE, "False", _)
-        | (FILLING, "True", _) => &[(CONFIG_WARNING, "True")],
-        (CERTIFICATE | CREDENTIALS | SEARCH, "False", _) => &[(DEGRADED, "True")],
-        _ => &[],
     }
 }
 
 /// Escalates the conditions of `status`. A problem that is reported already keeps its place.
-pub fn escalate(status: &mut CretoClusterStatus, before: &CretoClusterStatus) {
-    // The order is fixed, so that the same problems give the same status.
-    let mut causes = status.conditions.clone();
-    causes.sort_by(|one, other| one.type_.cmp(&other.type_));
-    for cause in causes {
-        for &(kind, value) in effects(&cause) {
-            let general = status.conditions.iter_mut().find(|it| it.type_ == kind);
-            if let Some(general) = general.filter(|general| general.status != value) {
+pub fn escalate(status: &mut CretoClusterStatus, before: &CretoClusterStatus, now: Timestamp) {
+    restart_deadlines(status, &before.conditions, now);
+    let causes = status.conditions.clone();
+    let is_rolling = find(&causes, condition::PROGRESSING)
+        .is_some_and(|progressing| has_reason(progressing, &[Reason::RollingOut]));
+    for problem in problems(&causes, now) {
+        let cause = problem.condition;
+        let mut effects = effects(problem.severity).to_vec();
+        if is_rolling && cause.type_ == condition::HOSTS {
+            // No rollout ends while its pods are on a lost Node.
+            effects.extend([
+                (condition::PROGRESSING, "False"),
+                (condition::RECONCILING, "False"),
+                (condition::STALLED, "True"),
+            ]);
+        }
+        for (kind, value) in effects {
+            let general = status.conditions.iter_mut().find(|general| general.type_ == kind);
+            if let Some(general) = general
+                && (general.status != value || yields_to(general, cause))
+            {
                 *general = Condition {
                     type_: kind.into(),
                     status: value.into(),
-                    last_transition_time: since(&before.conditions, kind, value, Timestamp::now()),
+                    observed_generation: general.observed_generation,
+                    last_transition_time: since(&before.conditions, kind, value, now),
                     ..cause.clone()
                 };
             }

@@ -1,92 +1,7 @@
 //! The types of conditions, and why one is as it is.
 
 use crate::cluster::identity::RefusalReason;
-
-/// Types of conditions.
-pub mod condition {
-    /// The chain takes payloads.
-    pub const READY: &str = "Ready";
-    /// Enough validators take part for decisions.
-    pub const QUORUM: &str = "QuorumAvailable";
-    /// Something is being changed.
-    pub const PROGRESSING: &str = "Progressing";
-    /// Something is not as it should be.
-    pub const DEGRADED: &str = "Degraded";
-    /// Genesis, admin key and the nodes' keys fit together.
-    pub const KEYS: &str = "KeysValid";
-    /// The chain holds proof that a validator broke the protocol.
-    pub const BYZANTINE: &str = "ByzantineSuspected";
-    /// The operator is at work: kstatus (`kubectl wait`, Argo CD, Flux) waits while it is True.
-    pub const RECONCILING: &str = "Reconciling";
-    /// The operator cannot go on by itself: kstatus calls it failed.
-    pub const STALLED: &str = "Stalled";
-    /// The members run on so many hosts and zones that the loss of one leaves a quorum.
-    pub const FAILURE_DOMAINS: &str = "FailureDomains";
-    /// Prometheus is told of the nodes as `spec.monitoring` asks.
-    pub const MONITORED: &str = "Monitored";
-    /// Gateways of the platform lead clients to the Service as `spec.api.service.route` asks.
-    pub const ROUTED: &str = "Routed";
-    /// Disks, clocks and the network between the pods were good enough before the chain began.
-    pub const PREFLIGHT: &str = "PreflightPassed";
-    /// `spec.paused`.
-    pub const PAUSED: &str = "Paused";
-    /// The newest backup was verified, and in time.
-    pub const BACKUP: &str = "BackupHealthy";
-    /// Certified records reach the bucket within `spec.backup.continuous.maxLagSeconds`.
-    pub const ARCHIVING: &str = "ContinuousArchiving";
-    /// All witnesses cosigned a recent anchor.
-    pub const WITNESSED: &str = "Witnessed";
-    /// A reader serves the records in the bucket.
-    pub const HISTORY: &str = "HistoryAvailable";
-    /// Nodes keep more than `spec.storage.records` allows, because no backup has those records.
-    pub const PRUNING: &str = "PruningBlocked";
-    /// Every gateway has loaded the current tokens and clients.
-    pub const CREDENTIALS: &str = "CredentialsApplied";
-    /// The gateway's certificate is in force, and not about to expire.
-    pub const CERTIFICATE: &str = "CertificateValid";
-    /// The last recovery file has the current spec and Secrets.
-    pub const RECOVERY_FILE: &str = "RecoveryFileCurrent";
-    /// No node lacks the space for its search index.
-    pub const SEARCH: &str = "SearchAvailable";
-    /// False while a validator copies older records.
-    pub const HISTORY_COMPLETE: &str = "HistoryComplete";
-    /// A volume is full within 14 days.
-    pub const FILLING: &str = "VolumesFilling";
-    /// `spec.hibernate` has stopped all pods.
-    pub const HIBERNATED: &str = "Hibernated";
-    /// The spec works, but has a risk that a person should know of.
-    pub const CONFIG_WARNING: &str = "ConfigWarning";
-
-    /// All of them. An operator of another version may have written more.
-    pub const ALL: &[&str] = &[
-        READY,
-        QUORUM,
-        PROGRESSING,
-        DEGRADED,
-        KEYS,
-        BYZANTINE,
-        RECONCILING,
-        STALLED,
-        FAILURE_DOMAINS,
-        MONITORED,
-        ROUTED,
-        PREFLIGHT,
-        PAUSED,
-        BACKUP,
-        ARCHIVING,
-        WITNESSED,
-        HISTORY,
-        PRUNING,
-        CREDENTIALS,
-        CERTIFICATE,
-        RECOVERY_FILE,
-        SEARCH,
-        FILLING,
-        HISTORY_COMPLETE,
-        HIBERNATED,
-        CONFIG_WARNING,
-    ];
-}
+pub use cretoai_crds::conditions::kind as condition;
 
 /// Why a condition is as it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -207,6 +122,16 @@ pub enum Reason {
     GatewayOutdated,
     /// The restore left out a newer backup of this cluster.
     RolledBack,
+    /// A Node with pods of the cluster does not respond.
+    HostLost,
+    /// The backup destination holds another ledger of this cluster.
+    LedgerFound,
+    /// The bootstrap waits, because the backup destination holds a ledger of this cluster.
+    WaitingForRestore,
+    /// `spec.backup.waitForRestore` is not set.
+    BootstrapUnguarded,
+    /// Removing a field from the manifest would not remove it from the spec.
+    SpecNotOwned,
     /// A person has to decide.
     Refused(RefusalReason),
 }
@@ -274,6 +199,11 @@ impl Reason {
             Self::GatewayOutdated => "GatewayOutdated",
             Self::SharedIssuer => "SharedIssuer",
             Self::RolledBack => "RolledBack",
+            Self::HostLost => "HostLost",
+            Self::LedgerFound => "LedgerFound",
+            Self::WaitingForRestore => "WaitingForRestore",
+            Self::BootstrapUnguarded => "BootstrapUnguarded",
+            Self::SpecNotOwned => "SpecNotOwned",
             Self::Refused(reason) => reason.as_str(),
         }
     }

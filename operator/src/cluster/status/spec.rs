@@ -30,6 +30,7 @@ pub(super) fn warning(cluster: &Cluster, plan: &Plan, status: &CretoClusterStatu
         let kind = condition::CONFIG_WARNING;
         return Finding { kind, status: "True", reason: Reason::RolledBack, message };
     }
+    warnings.extend(cluster.ownership_fault.clone().map(|fault| (Reason::SpecNotOwned, fault)));
     let was_shared = before.is_some_and(|before| before.reason == Reason::SharedIssuer.as_str());
     if plan.gateway_warnings.map_or(was_shared, |count| count > 0) {
         let message = "an [[oidc]] entry in spec.api.tokens admits every customer of a shared \
@@ -55,7 +56,7 @@ pub(super) fn warning(cluster: &Cluster, plan: &Plan, status: &CretoClusterStatu
     if let Some(restored) = status.restored.as_ref().filter(|_| cluster.spec.bootstrap.is_some()) {
         let message = format!(
             "the chain was restored to sequence {} ({}), without any later payload; remove \
-             spec.bootstrap from the manifest, or it restores that point again if the volumes \
+             spec.bootstrap, from the manifest too, or it restores that point again if the volumes \
              are lost",
             restored.sequence, restored.time.0
         );
@@ -70,6 +71,14 @@ pub(super) fn warning(cluster: &Cluster, plan: &Plan, status: &CretoClusterStatu
         let message = "nodes delete old records even if no backup has them; set \
                        spec.storage.records.requireArchived to true, or to false to accept that";
         warnings.push((Reason::PruningUnguarded, message.to_owned()));
+    }
+    if cluster.spec.backup.iter().any(|backup| backup.wait_for_restore.is_none())
+        && cluster.spec.owners().is_none()
+    {
+        let message = "after the loss of the namespace, this manifest would start an empty ledger \
+                       beside the backups; set spec.backup.waitForRestore to true, or to false to \
+                       accept that";
+        warnings.push((Reason::BootstrapUnguarded, message.to_owned()));
     }
     let kind = condition::CONFIG_WARNING;
     let Some(reason) = warnings.first().map(|(reason, _)| *reason) else {

@@ -45,6 +45,9 @@ pub fn transitions(
         notices.push(observed(Reason::MemberUnknown.as_str(), note, true));
     }
     for (kind, reason, warning) in [
+        (condition::HOSTS, Reason::HostLost, true),
+        (condition::EARLIER_LEDGER, Reason::LedgerFound, true),
+        (condition::CONFIG_WARNING, Reason::SpecNotOwned, true),
         (condition::DEGRADED, Reason::ForeignPods, true),
         (condition::DEGRADED, Reason::RestoreFailed, true),
         (condition::CONFIG_WARNING, Reason::BootstrapLeft, true),

@@ -142,3 +142,21 @@ fn auto_expansion_needs_a_weak_quorum_of_fresh_reports_and_stops_at_the_maximum(
         assert_eq!(sizes.collect::<Vec<_>>(), Vec::from_iter(expected).repeat(4), "{size}, {days}");
     }
 }
+
+#[test]
+fn auto_expansion_makes_room_for_four_weeks_of_the_growth_that_a_weak_quorum_reports() {
+    let mut world = World::alive(4);
+    world.resource.spec.storage.auto_expand =
+        Some(cretoai_crds::AutoExpand { max_size: "500Gi".into() });
+    let mut view = world.view();
+    let report = |gib_per_day: u64| cretoai_control::report::StorageStatus {
+        used_bytes: 6 << 30,
+        available_bytes: 3 << 30,
+        days_until_full: Some(1),
+        growth_bytes_per_day: Some(gib_per_day << 30),
+        ..Default::default()
+    };
+    view.storage = [3, 3, 2, 900].map(report).into_iter().enumerate().collect();
+    let expanded = Step::ExpandVolume { claim: "data-prod-0".into(), size: "94Gi".into() };
+    assert!(plan(&view, &settings(), world.now_ms).steps.contains(&expanded));
+}

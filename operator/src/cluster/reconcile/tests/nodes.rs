@@ -40,6 +40,7 @@ pub(super) struct Nodes {
     pub(super) suspected: Arc<Mutex<Vec<String>>>,
     /// How many nodes, the first ones, speak the protocol version after the present one.
     pub(super) newer: Arc<Mutex<usize>>,
+    pub(super) version: &'static str,
     /// The node that is still opening its store.
     pub(super) opening: Option<usize>,
     pub(super) storage: Option<StorageStatus>,
@@ -68,6 +69,7 @@ impl Nodes {
             genesis: Arc::default(),
             suspected: Arc::default(),
             newer: Arc::default(),
+            version: "0.1.0",
             opening: None,
             storage: None,
             posing_as: None,
@@ -194,7 +196,7 @@ impl NodeClient for Nodes {
             possession: encode_base64(possession.as_bytes()),
             token: format!("prod-{token_of}/pod-{token_of}"),
             chain_id: self.chains.lock().unwrap().get(&ordinal).cloned(),
-            version: "0.1.0".into(),
+            version: self.version.into(),
             preflight: Some(Preflight { clock_ms: 0, synced_write_ms: 70 }),
         };
         Ok((key.public_key().clone(), attestation))
@@ -239,7 +241,7 @@ impl NodeClient for Nodes {
         let mut status = crate::testing::report(&format!("prod-{ordinal}"), 5, "h");
         status.chain_id = self.chains.lock().unwrap().get(&ordinal).cloned();
         status.role = if status.chain_id.is_some() { Role::Validator } else { Role::Waiting };
-        status.ready = status.chain_id.is_some();
+        (status.ready, status.version) = (status.chain_id.is_some(), self.version.into());
         status.key_fingerprint = self.keys[ordinal].public_key().fingerprint().to_string();
         let clock_ms = Timestamp::now().as_millisecond() + self.clock_ahead_ms;
         status.clock_ms = Some(u64::try_from(clock_ms).unwrap());

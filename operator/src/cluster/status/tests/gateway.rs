@@ -182,6 +182,7 @@ fn specific_problems_show_in_the_general_conditions() {
         (condition::CREDENTIALS, failed("TokensRejected"), condition::DEGRADED, "True"),
         (condition::CERTIFICATE, failed("CertificateRejected"), condition::DEGRADED, "True"),
         (condition::CERTIFICATE, failed("CertificateExpired"), condition::READY, "False"),
+        (condition::BACKUP, failed("BackupFailed"), condition::DEGRADED, "True"),
         (condition::SEARCH, storage::search(&[report]), condition::DEGRADED, "True"),
         (
             condition::FILLING,
@@ -192,8 +193,22 @@ fn specific_problems_show_in_the_general_conditions() {
     ] {
         let mut status = healthy.clone();
         set(&mut status, kind, finding);
-        escalate(&mut status, &healthy);
+        escalate(&mut status, &healthy, Timestamp::now());
         assert_eq!(is(&status, general).0, expected, "{kind}");
+    }
+}
+
+#[test]
+fn unconfirmed_credentials_degrade_five_minutes_after_the_gateways_should_run() {
+    let mut before = status_now(&World::alive(4));
+    set(&mut before, condition::CREDENTIALS, Some(("Unknown", "NotRunning", String::new())));
+    let resumed = Timestamp::now() + SignedDuration::from_hours(24);
+    for (minutes, expected) in [(0, "False"), (4, "False"), (5, "True")] {
+        let mut status = before.clone();
+        set(&mut status, condition::CREDENTIALS, Some(("Unknown", "NotReported", String::new())));
+        escalate(&mut status, &before, resumed + SignedDuration::from_mins(minutes));
+        assert_eq!(is(&status, condition::DEGRADED).0, expected, "after {minutes} min");
+        before = status;
     }
 }
 

@@ -82,3 +82,13 @@ fn rollback_is_a_warning_until_bootstrap_is_removed() {
     world.resource.spec.bootstrap = None;
     assert_eq!(is(&status_now(&world), condition::CONFIG_WARNING).0, "False");
 }
+
+#[test]
+fn backups_without_a_decision_about_waiting_for_a_restore_get_a_warning() {
+    let mut world = World::alive(4);
+    for (waits, expected) in [(None, "BootstrapUnguarded"), (Some(false), "AsExpected")] {
+        let backup = json!({ "destination": { "s3": { "bucket": "b" } }, "waitForRestore": waits });
+        world.resource.spec.backup = serde_json::from_value(backup).unwrap();
+        assert_eq!(is(&status_now(&world), condition::CONFIG_WARNING).1, expected);
+    }
+}

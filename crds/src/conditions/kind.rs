@@ -1,0 +1,60 @@
+//! The types of conditions. Each needs a row in [`super::RULES`].
+
+/// The chain takes payloads.
+pub const READY: &str = "Ready";
+/// Enough validators take part for decisions.
+pub const QUORUM: &str = "QuorumAvailable";
+/// Something is being changed.
+pub const PROGRESSING: &str = "Progressing";
+/// Something is not as it should be.
+pub const DEGRADED: &str = "Degraded";
+/// Genesis, admin key and the nodes' keys fit together.
+pub const KEYS: &str = "KeysValid";
+/// The chain holds proof that a validator broke the protocol.
+pub const BYZANTINE: &str = "ByzantineSuspected";
+/// The operator is at work: kstatus (`kubectl wait`, Argo CD, Flux) waits while it is True.
+pub const RECONCILING: &str = "Reconciling";
+/// The operator cannot go on by itself: kstatus calls it failed.
+pub const STALLED: &str = "Stalled";
+/// The members run on so many hosts and zones that the loss of one leaves a quorum.
+pub const FAILURE_DOMAINS: &str = "FailureDomains";
+/// Prometheus is told of the nodes as `spec.monitoring` asks.
+pub const MONITORED: &str = "Monitored";
+/// Gateways of the platform lead clients to the Service as `spec.api.service.route` asks.
+pub const ROUTED: &str = "Routed";
+/// Disks, clocks and the network between the pods were good enough before the chain began.
+pub const PREFLIGHT: &str = "PreflightPassed";
+/// `spec.paused`.
+pub const PAUSED: &str = "Paused";
+/// The newest backup was verified, and in time.
+pub const BACKUP: &str = "BackupHealthy";
+/// Certified records reach the bucket within `spec.backup.continuous.maxLagSeconds`.
+pub const ARCHIVING: &str = "ContinuousArchiving";
+/// All witnesses cosigned a recent anchor.
+pub const WITNESSED: &str = "Witnessed";
+/// A reader serves the records in the bucket.
+pub const HISTORY: &str = "HistoryAvailable";
+/// Nodes keep more than `spec.storage.records` allows, because no backup has those records.
+pub const PRUNING: &str = "PruningBlocked";
+/// Every gateway has loaded the current tokens and clients.
+pub const CREDENTIALS: &str = "CredentialsApplied";
+/// The gateway's certificate is in force, and not about to expire.
+pub const CERTIFICATE: &str = "CertificateValid";
+/// The last recovery file has the current spec and Secrets.
+pub const RECOVERY_FILE: &str = "RecoveryFileCurrent";
+/// No node lacks the space for its search index.
+pub const SEARCH: &str = "SearchAvailable";
+/// False while a validator copies older records.
+pub const HISTORY_COMPLETE: &str = "HistoryComplete";
+/// A volume is full within 14 days.
+pub const FILLING: &str = "VolumesFilling";
+/// `spec.hibernate` has stopped all pods.
+pub const HIBERNATED: &str = "Hibernated";
+/// The spec works, but has a risk that a person should know of.
+pub const CONFIG_WARNING: &str = "ConfigWarning";
+/// False while pods are on a Node that does not respond.
+pub const HOSTS: &str = "HostsAvailable";
+/// The backup destination holds another ledger of this cluster.
+pub const EARLIER_LEDGER: &str = "EarlierLedger";
+/// False while a client uses a token that is being replaced.
+pub const TOKENS: &str = "TokensCurrent";

@@ -1,0 +1,180 @@
+//! The conditions of a CretoCluster, and how serious each state of them is.
+//!
+//! Invariant: a condition exists only if it has a row in [`RULES`]. The operator derives `Degraded`
+//! and `ConfigWarning` from that table, the plugin its status page, and `crdgen` the reference.
+
+pub mod kind;
+mod reference;
+mod table;
+
+pub(crate) use reference::reference;
+pub use table::RULES;
+
+use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Condition, jiff::Timestamp};
+use serde::Serialize;
+
+/// How serious a condition is. The most serious one sorts first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub enum Severity {
+    /// Clients cannot use the cluster. Sets `Ready` to False, and `Degraded`.
+    Outage,
+    /// Something is broken. Sets `Degraded`.
+    Degraded,
+    /// Something will break unless a person acts. Sets `ConfigWarning`.
+    Warning,
+    /// It is expected to pass without help.
+    Progress,
+    /// A person has something to do, but it is not urgent.
+    Notice,
+    /// There is nothing to do.
+    Info,
+}
+
+/// The meaning of one condition type.
+#[derive(Clone, Copy, Debug)]
+pub struct Rule {
+    /// The condition's type.
+    pub kind: &'static str,
+    /// When it is True, in Markdown.
+    pub meaning: &'static str,
+    /// Its healthy status. Any other one, including Unknown, is a problem.
+    pub healthy: &'static str,
+    /// The severity of a problem.
+    pub severity: Severity,
+    /// For this many minutes a problem counts as [`Severity::Progress`].
+    pub deadline_minutes: i64,
+    /// Reasons with another severity and no deadline. `None` is no problem at all.
+    pub exceptions: &'static [(&'static str, Option<Severity>)],
+    /// The command to run next, if there is one. `NAME` stands for the cluster.
+    pub command: Option<&'static str>,
+    /// What to do next.
+    pub advice: &'static str,
+}
+
+/// The rule for a condition type.
+#[must_use]
+pub fn rule(kind: &str) -> Option<&'static Rule> {
+    RULES.iter().find(|rule| rule.kind == kind)
+}
+
+impl Rule {
+    fn exception(&self, condition: &Condition) -> Option<Option<Severity>> {
+        let found = self.exceptions.iter().find(|(reason, _)| *reason == condition.reason);
+        found.map(|(_, severity)| *severity)
+    }
+
+    /// Whether the time that `condition` spends in this state counts towards the deadline.
+    #[must_use]
+    pub fn is_timed(&self, condition: &Condition) -> bool {
+        let is_excused = self
+            .exception(condition)
+            .is_some_and(|severity| severity.is_none_or(|severity| severity > Severity::Warning));
+        self.deadline_minutes > 0 && condition.status != self.healthy && !is_excused
+    }
+
+    /// The severity of `condition` at `now`, unless it is healthy.
+    #[must_use]
+    pub fn assess(&self, condition: &Condition, now: Timestamp) -> Option<Severity> {
+        if condition.status == self.healthy {
+            return None;
+        }
+        let minutes = now.duration_since(condition.last_transition_time.0).as_mins().max(0);
+        let is_due = minutes >= self.deadline_minutes;
+        self.exception(condition).unwrap_or(Some(if is_due {
+            self.severity
+        } else {
+            Severity::Progress
+        }))
+    }
+}
+
+/// A condition that is not healthy.
+#[derive(Clone, Copy, Debug)]
+pub struct Problem<'a> {
+    /// The condition.
+    pub condition: &'a Condition,
+    /// Its rule.
+    pub rule: &'static Rule,
+    /// Its severity now.
+    pub severity: Severity,
+}
+
+/// The problems among `conditions`: the most serious first, and otherwise in the order of [`RULES`].
+#[must_use]
+pub fn problems(conditions: &[Condition], now: Timestamp) -> Vec<Problem<'_>> {
+    let problem = |rule: &'static Rule| {
+        let condition = conditions.iter().find(|condition| condition.type_ == rule.kind)?;
+        Some(Problem { condition, rule, severity: rule.assess(condition, now)? })
+    };
+    let mut problems: Vec<Problem<'_>> = RULES.iter().filter_map(problem).collect();
+    problems.sort_by_key(|problem| problem.severity);
+    problems
+}
+
+/// The command that makes Kubernetes give up the pods of a Node. The message of `HostsAvailable`
+/// has one for each lost Node.
+#[must_use]
+pub fn out_of_service_command(node: &str) -> String {
+    format!("kubectl taint node {node} node.kubernetes.io/out-of-service=nodeshutdown:NoExecute")
+}
+
+/// The Nodes that the condition `HostsAvailable` reports as lost.
+#[must_use]
+pub fn lost_nodes(conditions: &[Condition]) -> Vec<&str> {
+    let lost = conditions
+        .iter()
+        .filter(|condition| condition.type_ == kind::HOSTS && condition.status == "False");
+    let commands =
+        lost.flat_map(|condition| condition.message.split("kubectl taint node ").skip(1));
+    commands.filter_map(|rest| rest.split(' ').next()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use k8s_openapi::{apimachinery::pkg::apis::meta::v1::Time, jiff::SignedDuration};
+    use std::collections::BTreeSet;
+
+    fn condition(kind: &str, status: &str, reason: &str) -> Condition {
+        Condition {
+            type_: kind.into(),
+            status: status.into(),
+            reason: reason.into(),
+            message: String::new(),
+            observed_generation: None,
+            last_transition_time: Time(Timestamp::UNIX_EPOCH),
+        }
+    }
+
+    fn severity(condition: Condition, minutes: i64) -> Option<Severity> {
+        let now = Timestamp::UNIX_EPOCH + SignedDuration::from_mins(minutes);
+        problems(&[condition], now).first().map(|problem| problem.severity)
+    }
+
+    #[test]
+    fn every_declared_type_has_exactly_one_rule() {
+        let declared = include_str!("kind.rs").lines().filter_map(|line| line.split('"').nth(1));
+        let ruled: BTreeSet<&str> = RULES.iter().map(|rule| rule.kind).collect();
+        assert_eq!(declared.collect::<BTreeSet<_>>(), ruled);
+        // The CRD's limit on `status.conditions`.
+        assert!(ruled.len() == RULES.len() && RULES.len() <= 32);
+    }
+
+    #[test]
+    fn unknown_counts_as_a_problem_once_its_deadline_has_passed() {
+        let unknown = || condition(kind::CREDENTIALS, "Unknown", "NotReported");
+        assert_eq!(severity(unknown(), 4), Some(Severity::Progress));
+        assert_eq!(severity(unknown(), 5), Some(Severity::Degraded));
+        assert_eq!(severity(condition(kind::CREDENTIALS, "Unknown", "NotRunning"), 99), None);
+        let rejected = condition(kind::CREDENTIALS, "False", "TokensRejected");
+        assert_eq!(severity(rejected, 0), Some(Severity::Degraded));
+    }
+
+    #[test]
+    fn lost_nodes_are_read_back_from_the_message() {
+        let [one, other] = ["host-a", "host-b"].map(out_of_service_command);
+        let message = format!("run `{one}`; run `{other}`");
+        let lost = [Condition { message, ..condition(kind::HOSTS, "False", "HostLost") }];
+        assert_eq!(lost_nodes(&lost), ["host-a", "host-b"]);
+    }
+}

@@ -1,0 +1,204 @@
+//! Which field manager owns the spec of a CretoCluster.
+//!
+//! Server-side apply removes a field only if no other manager owns it. So a plugin that kept what
+//! it wrote would turn the removal of a client from the manifest into a no-op.
+
+use crate::{CretoCluster, PROTOCOL_VERSION, recovery_file};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{FieldsV1, ManagedFieldsEntry};
+use serde_json::{Map, Value, json};
+
+/// The manager of a restore's request. Flux reverts the fields of managers named `kubectl*`.
+pub const RESTORE_MANAGER: &str = "creto-plugin";
+/// The manager under which the plugin of 0.3 and earlier created a CretoCluster.
+const UNNAMED_MANAGER: &str = "unknown";
+
+/// Whether `entry` owns something at this JSON pointer into its `fieldsV1`.
+#[must_use]
+pub fn owns(entry: &ManagedFieldsEntry, pointer: &str) -> bool {
+    entry.fields_v1.as_ref().is_some_and(|fields| fields.0.pointer(pointer).is_some())
+}
+
+/// Whether a restore created the resource, and still owns its spec.
+#[must_use]
+pub fn is_restorer(entry: &ManagedFieldsEntry) -> bool {
+    matches!(entry.manager.as_deref(), Some(RESTORE_MANAGER | UNNAMED_MANAGER))
+        && owns(entry, "/f:spec/.")
+}
+
+fn is_apply(entry: &ManagedFieldsEntry) -> bool {
+    entry.operation.as_deref() == Some("Apply")
+}
+
+/// The manager of the user's manifest: the one with most of the spec, preferring server-side apply.
+#[must_use]
+pub fn manifest_manager(entries: &[ManagedFieldsEntry]) -> Option<&ManagedFieldsEntry> {
+    let size = |entry: &ManagedFieldsEntry| {
+        Some(entry.fields_v1.as_ref()?.0.get("f:spec")?.to_string().len())
+    };
+    let candidates = entries.iter().filter(|entry| {
+        size(entry).is_some()
+            && entry.subresource.is_none()
+            && !is_restorer(entry)
+            && entry.manager.as_deref() != Some(RESTORE_MANAGER)
+    });
+    candidates.max_by_key(|entry| (is_apply(entry), size(entry)))
+}
+
+/// Why the manifest of `cluster` does not control its spec, with the fix.
+#[must_use]
+pub fn fault(cluster: &CretoCluster) -> Option<String> {
+    let entries = cluster.metadata.managed_fields.as_deref()?;
+    // Client-side apply and Helm 3 replace lists whoever owns them.
+    manifest_manager(entries).filter(|entry| is_apply(entry))?;
+    if entries.iter().any(is_restorer) {
+        return Some(format!(
+            "a restore still owns the spec, so a client or field that you remove from the manifest \
+             stays; run `kubectl creto release-fields {}`, then apply the manifest",
+            cluster.metadata.name.as_deref()?
+        ));
+    }
+    let clients = cluster.spec.api.as_ref()?.clients.iter().flatten();
+    let is_unowned = |name: &&str| {
+        let pointer = format!("/f:spec/f:api/f:clients/k:{}", json!({ "name": name }));
+        !entries.iter().any(|entry| owns(entry, &pointer))
+    };
+    let unowned: Vec<&str> =
+        clients.map(|client| client.name.as_str()).filter(is_unowned).collect();
+    (!unowned.is_empty()).then(|| {
+        format!(
+            "these clients are admitted but in no manifest: {}; add them to it, or remove them \
+             from spec.api.clients with `kubectl edit`",
+            unowned.join(", ")
+        )
+    })
+}
+
+/// Removes the field at `path`, and returns it with its parents.
+fn take(fields: &mut Value, path: &[&str]) -> Option<Value> {
+    let (name, rest) = path.split_first()?;
+    let (fields, key) = (fields.as_object_mut()?, format!("f:{name}"));
+    let taken =
+        if rest.is_empty() { fields.remove(&key) } else { take(fields.get_mut(&key)?, rest) }?;
+    if fields.get(&key) == Some(&json!({})) {
+        // An empty set would claim the parent itself.
+        fields.remove(&key);
+    }
+    Some(json!({ key: taken }))
+}
+
+fn unite(into: &mut Value, fields: &Value) {
+    let (Some(into), Some(fields)) = (into.as_object_mut(), fields.as_object()) else { return };
+    for (key, value) in fields {
+        unite(into.entry(key.as_str()).or_insert_with(|| Map::new().into()), value);
+    }
+}
+
+/// `entries` after those that `is_released` selects have given their part of the spec to `heir`, or
+/// to nobody. They keep the requests that no manifest has, which an heir's next apply would remove.
+#[must_use]
+pub fn release(
+    entries: &[ManagedFieldsEntry],
+    is_released: impl Fn(&ManagedFieldsEntry) -> bool,
+    heir: Option<&ManagedFieldsEntry>,
+) -> Vec<ManagedFieldsEntry> {
+    let requests: [&[&str]; 4] = [
+        &["spec", "bootstrap"],
+        &["spec", "backup", "continuous", "anchoring", "takeOverFrom"],
+        &["metadata", "annotations", recovery_file::ANNOTATION],
+        &["metadata", "annotations", PROTOCOL_VERSION],
+    ];
+    let (mut result, mut inherited, mut time) = (Vec::new(), json!({}), None);
+    for entry in entries {
+        let Some(FieldsV1(mut fields)) = entry.fields_v1.clone().filter(|_| is_released(entry))
+        else {
+            result.push(entry.clone());
+            continue;
+        };
+        let mut kept = json!({});
+        for request in requests.iter().filter_map(|path| take(&mut fields, path)) {
+            unite(&mut kept, &request);
+        }
+        unite(&mut inherited, &take(&mut fields, &["spec"]).unwrap_or_default());
+        time.clone_from(&entry.time);
+        if kept != json!({}) {
+            result.push(ManagedFieldsEntry { fields_v1: Some(FieldsV1(kept)), ..entry.clone() });
+        }
+    }
+    if let Some(heir) = heir.filter(|_| inherited != json!({})) {
+        let is_heir = |entry: &&mut ManagedFieldsEntry| {
+            (&entry.manager, &entry.operation) == (&heir.manager, &heir.operation)
+                && entry.subresource.is_none()
+        };
+        match result.iter_mut().find(is_heir).and_then(|entry| entry.fields_v1.as_mut()) {
+            Some(own) => unite(&mut own.0, &inherited),
+            None => {
+                let fields_v1 = Some(FieldsV1(inherited));
+                result.push(ManagedFieldsEntry { fields_v1, time, ..heir.clone() });
+            }
+        }
+    }
+    result
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, clippy::panic)]
+
+    use super::*;
+
+    const FORMER: &str = r#"/f:spec/f:api/f:clients/k:{"name":"former"}"#;
+
+    fn entry(manager: &str, operation: &str, spec: &Value) -> ManagedFieldsEntry {
+        let fields = json!({ "f:spec": spec });
+        let entry = json!({ "manager": manager, "operation": operation, "fieldsV1": fields });
+        serde_json::from_value(entry).unwrap()
+    }
+
+    /// A cluster that 0.3 restored, after `former` was removed from its manifest.
+    fn restored() -> CretoCluster {
+        let clients = json!([{ "name": "former", "roles": ["submit"] }]);
+        let spec = json!({ "replicas": 4, "api": { "clients": clients } });
+        let mut cluster = CretoCluster::new("prod", serde_json::from_value(spec).unwrap());
+        let created = json!({
+            ".": {}, "f:replicas": {}, "f:bootstrap": { ".": {} },
+            "f:api": { "f:clients": { r#"k:{"name":"former"}"#: { ".": {} } } },
+        });
+        cluster.metadata.managed_fields = Some(vec![
+            entry("unknown", "Update", &created),
+            entry("argocd-controller", "Apply", &json!({ "f:replicas": {} })),
+        ]);
+        cluster
+    }
+
+    #[test]
+    fn manifest_inherits_the_spec_but_not_the_restore_request() {
+        let mut cluster = restored();
+        assert!(fault(&cluster).unwrap().contains("release-fields prod"));
+        let entries = cluster.metadata.managed_fields.take().unwrap();
+        let released = release(&entries, is_restorer, manifest_manager(&entries));
+        let [plugin, manifest] = released.as_slice() else { panic!("{released:?}") };
+        assert_eq!(*plugin, entry("unknown", "Update", &json!({ "f:bootstrap": { ".": {} } })));
+        assert!(owns(manifest, FORMER) && !owns(manifest, "/f:spec/f:bootstrap"));
+        assert_eq!(release(&released, is_restorer, Some(manifest)), released);
+        cluster.metadata.managed_fields = Some(released);
+        assert_eq!(fault(&cluster), None);
+    }
+
+    #[test]
+    fn saved_manager_inherits_before_its_first_apply() {
+        let entries = restored().metadata.managed_fields.unwrap();
+        let released = release(&entries[..1], is_restorer, Some(&entries[1]));
+        assert_eq!(released[1].manager.as_deref(), Some("argocd-controller"));
+        assert!(is_apply(&released[1]) && owns(&released[1], FORMER));
+    }
+
+    #[test]
+    fn client_without_an_owner_is_named_under_server_side_apply_only() {
+        let mut cluster = restored();
+        let entries = cluster.metadata.managed_fields.as_mut().unwrap();
+        *entries = release(entries, is_restorer, None);
+        assert!(fault(&cluster).unwrap().contains("no manifest: former"));
+        cluster.metadata.managed_fields.as_mut().unwrap()[1].operation = Some("Update".into());
+        assert_eq!(fault(&cluster), None);
+    }
+}
