@@ -200,6 +200,9 @@ pub enum Error {
     /// A question needs a person.
     #[error("there is no terminal to ask on; pass --yes to confirm this: {0}")]
     NobodyToAsk(String),
+    /// `status --check` found something to do.
+    #[error("{0}")]
+    Check(String),
     /// A person said no.
     #[error("nothing was changed")]
     NotConfirmed,
@@ -252,6 +255,12 @@ impl Error {
             },
             _ => false,
         }
+    }
+
+    /// Whether the object exists already, or has changed since it was read.
+    pub fn is_conflict(&self) -> bool {
+        matches!(self, Self::Api { source, .. }
+            if matches!(&**source, kube::Error::Api(status) if status.code == 409))
     }
 
     /// The system's error about a file.

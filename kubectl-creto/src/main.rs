@@ -25,7 +25,9 @@ use cretoai_types::PROTOCOL;
 use error::Error;
 use kube::{Api, ResourceExt, api::ListParams, core::DeserializeGuard};
 use logs::Logs;
-use orders::{Backup, Ceremony, Protocol, Rejoin, Replace, Restart, Restore, Rotate};
+use orders::{
+    Backup, Ceremony, Protocol, Rejoin, ReleaseFields, Replace, Restart, Restore, Rotate,
+};
 use report::Report;
 use seen::Seen;
 use std::{
@@ -53,7 +55,7 @@ enum Verb {
     /// Shows a cluster on one screen, and the next steps.
     #[command(after_help = "Examples:
   kubectl creto status prod
-  kubectl creto status --all-namespaces")]
+  kubectl creto status --all-namespaces --check")]
     Status {
         /// The CretoCluster. If omitted, all in the namespace are shown.
         name: Option<String>,
@@ -63,6 +65,9 @@ enum Verb {
         /// The output format.
         #[arg(long, short, value_enum, default_value_t = Output::Human)]
         output: Output,
+        /// Exit with 1 unless there is nothing to do.
+        #[arg(long)]
+        check: bool,
     },
     /// Prints the logs of all nodes, merged by time.
     #[command(after_help = "Examples:
@@ -89,6 +94,8 @@ enum Verb {
     #[command(after_help = "Examples:
   kubectl creto recovery-file prod --file prod.recovery.age")]
     RecoveryFile(recovery_file::Save),
+    /// Gives the spec that a restore of 0.3 or earlier created back to the manifest.
+    ReleaseFields(ReleaseFields),
     /// Forwards a port to the gateway, and sets up `cretoai` for a client.
     #[command(after_help = "Examples:
   kubectl creto connect prod --client auditor -- cretoai extract --topic audit")]
@@ -149,16 +156,17 @@ async fn run(arguments: &Arguments) -> Result<(), Error> {
     }
     let scope = arguments.access.connect().await?;
     match &arguments.verb {
-        Verb::Status { name: Some(name), output, .. } => {
+        Verb::Status { name: Some(name), output, check, .. } => {
             let seen = seen::look(&scope, name).await?;
             let account = status::account(&seen);
-            match output {
-                Output::Json => print(&(serde_json::to_string_pretty(&account)? + "\n")),
-                Output::Human => print(&status::page(&account, seen.now, colour())),
-            }
+            let text = match output {
+                Output::Json => serde_json::to_string_pretty(&account)? + "\n",
+                Output::Human => status::page(&account, seen.now, colour()),
+            };
+            verdict(*check, &[account], print(&text))
         }
-        Verb::Status { name: None, all_namespaces, output } => {
-            several(&scope, *all_namespaces, *output).await
+        Verb::Status { name: None, all_namespaces, output, check } => {
+            several(&scope, *all_namespaces, *output, *check).await
         }
         Verb::Logs(wanted) => logs::print(&scope, wanted).await,
         Verb::Restart(wanted) => orders::restart(&scope, wanted).await,
@@ -171,6 +179,7 @@ async fn run(arguments: &Arguments) -> Result<(), Error> {
             None => orders::restore(&scope, wanted).await,
         },
         Verb::RecoveryFile(wanted) => print(&recovery_file::save(&scope, wanted).await?),
+        Verb::ReleaseFields(wanted) => orders::release_fields(&scope, wanted).await,
         Verb::Connect(wanted) => connect::connect(&scope, wanted).await,
         Verb::Ceremony(wanted) => orders::ceremony(&scope, wanted).await,
         Verb::Protocol(wanted) => orders::protocol(&scope, wanted).await,
@@ -187,8 +196,30 @@ async fn run(arguments: &Arguments) -> Result<(), Error> {
     }
 }
 
+/// The result of `status`. A failed check counts even if the reader has closed the pipe.
+fn verdict(
+    check: bool,
+    accounts: &[status::Account],
+    printed: Result<(), Error>,
+) -> Result<(), Error> {
+    let pending = accounts.iter().filter(|account| !account.has_nothing_to_do());
+    let pending: Vec<_> = pending.map(|one| format!("{}/{}", one.namespace, one.name)).collect();
+    match (check, accounts, pending.as_slice()) {
+        (true, [], _) => Err(Error::Check("there is no CretoCluster to check".into())),
+        (true, _, [_, ..]) => {
+            Err(Error::Check(format!("there is something to do for {}", pending.join(", "))))
+        }
+        _ => printed,
+    }
+}
+
 /// All clusters: one in full, more of them in a line each.
-async fn several(scope: &Scope, everywhere: bool, output: Output) -> Result<(), Error> {
+async fn several(
+    scope: &Scope,
+    everywhere: bool,
+    output: Output,
+    check: bool,
+) -> Result<(), Error> {
     let api: Api<DeserializeGuard<CretoCluster>> =
         if everywhere { Api::all(scope.client.clone()) } else { scope.api() };
     let now = scope.now().await?;
@@ -210,24 +241,30 @@ async fn several(scope: &Scope, everywhere: bool, output: Output) -> Result<(), 
             }
         }
     }
-    if let ([cluster], Output::Human) = (clusters.as_slice(), output) {
+    let is_page = clusters.len() == 1 && output == Output::Human;
+    let mut accounts = Vec::new();
+    for cluster in clusters {
         let scope = scope.within(&cluster.namespace().unwrap_or_default());
-        let seen = Seen::all(&scope, cluster.clone(), &operators, now).await;
-        return print(&status::page(&status::account(&seen), now, colour()));
+        accounts.push(status::account(&if is_page || check {
+            Seen::all(&scope, cluster, &operators, now).await
+        } else {
+            Seen::alone(&scope, cluster, &operators, now)
+        }));
     }
-    let accounts = clusters.into_iter().map(|cluster| {
-        let scope = scope.within(&cluster.namespace().unwrap_or_default());
-        status::account(&Seen::alone(&scope, cluster, &operators, now))
-    });
-    let accounts: Vec<status::Account> = accounts.collect();
-    match output {
-        Output::Json => print(&(serde_json::to_string_pretty(&accounts)? + "\n")),
-        Output::Human if accounts.is_empty() => {
+    let text = match (output, accounts.as_slice()) {
+        (Output::Json, _) => serde_json::to_string_pretty(&accounts)? + "\n",
+        (Output::Human, []) => {
             let place = if everywhere { "any namespace" } else { &scope.namespace };
-            print(&format!("There is no{other} CretoCluster in {place}.\n"))
+            format!("There is no{other} CretoCluster in {place}.\n")
         }
-        Output::Human => print(&status::overview(&accounts)),
+        (Output::Human, [account]) => status::page(account, now, colour()),
+        (Output::Human, _) => status::overview(&accounts),
+    };
+    let printed = print(&text);
+    if check && !other.is_empty() {
+        return Err(Error::Check("a CretoCluster could not be checked".into()));
     }
+    verdict(check, &accounts, printed)
 }
 
 /// Whether colours help: only on a terminal, and not where NO_COLOR forbids them.

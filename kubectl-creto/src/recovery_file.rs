@@ -13,9 +13,13 @@ use cretoai_control::files::sync_directory;
 use cretoai_crds::{
     CretoCluster, CretoClusterSpec,
     client_list::list_secret,
+    ownership::{RESTORE_MANAGER, manifest_manager},
     recovery_file::{ANNOTATION, References, digests},
 };
-use k8s_openapi::api::core::v1::{ConfigMap, Secret, ServiceAccount};
+use k8s_openapi::{
+    api::core::v1::{ConfigMap, Secret, ServiceAccount},
+    apimachinery::pkg::apis::meta::v1::ManagedFieldsEntry,
+};
 use kube::{
     Resource, ResourceExt,
     api::{Patch, PatchParams},
@@ -24,7 +28,7 @@ use kube::{
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::json;
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     fmt::{Debug, Display},
     io::{self, ErrorKind, IsTerminal, Write},
     path::{Path, PathBuf},
@@ -72,6 +76,30 @@ pub struct RecoveryFile {
     /// Verifies old receipts. A restored chain gets a new genesis and admin key.
     genesis: Option<ConfigMap>,
     admin_key: Option<Secret>,
+    /// Absent in the files of 0.3.
+    #[serde(default)]
+    pub manifest: Manifest,
+}
+
+/// What ties a CretoCluster to the tool that applies its manifest.
+#[derive(Clone, Default, Deserialize, Serialize)]
+pub struct Manifest {
+    /// Helm and Argo CD recognize their resources by labels and annotations.
+    pub labels: BTreeMap<String, String>,
+    pub annotations: BTreeMap<String, String>,
+    /// The tool's field manager, without its fields.
+    pub manager: Option<ManagedFieldsEntry>,
+}
+
+impl Manifest {
+    pub fn of(cluster: &CretoCluster) -> Self {
+        let mut annotations = cluster.annotations().clone();
+        // These are requests and notes about the old chain.
+        annotations.retain(|key, _| !key.starts_with("cretoai.io/"));
+        let manager = manifest_manager(cluster.managed_fields())
+            .map(|entry| ManagedFieldsEntry { fields_v1: None, ..entry.clone() });
+        Self { labels: cluster.labels().clone(), annotations, manager }
+    }
 }
 
 pub fn failed(why: impl Display) -> Error {
@@ -118,10 +146,63 @@ fn encrypt(mut recipient: scrypt::Recipient, content: &[u8]) -> Result<Vec<u8>, 
 }
 
 impl RecoveryFile {
-    /// Decrypts a file.
-    pub fn read(path: &Path) -> Result<Self, Error> {
+    /// Decrypts a file. Also returns its passphrase.
+    pub fn read(path: &Path) -> Result<(Self, SecretString), Error> {
         let encrypted = std::fs::read(path).map_err(Error::file(path))?;
-        Self::decrypt(path, &encrypted, passphrase(false)?)
+        let passphrase = passphrase(false)?;
+        Ok((Self::decrypt(path, &encrypted, passphrase.clone())?, passphrase))
+    }
+
+    /// Reads the objects that `cluster` depends on.
+    pub async fn collect(scope: &Scope, cluster: CretoCluster) -> Result<Self, Error> {
+        let (name, manifest) = (cluster.name_any(), Manifest::of(&cluster));
+        let CretoCluster { spec, status, .. } = cluster;
+        let backup = spec.backup.as_ref().ok_or_else(|| Error::NoDestination(name.clone()))?;
+        let chain_id = status.and_then(|status| status.chain_id);
+        let chain_id = chain_id
+            .ok_or_else(|| failed("the cluster has no chain yet; wait until it is Ready"))?;
+        let references = References::of(&name, &spec);
+        let list = spec.api.iter().any(|api| api.authenticates()).then(|| list_secret(&name));
+        let history = backup.continuous.as_ref().and_then(|continuous| continuous.history.as_ref());
+        let reader = history.and_then(|history| history.service_account_name.clone());
+        let accounts = reader.into_iter().chain(backup.destination.service_account_name.clone());
+        let (secrets, admin_key) = (scope.api(), format!("{name}-admin-key"));
+        Ok(Self {
+            version: VERSION,
+            namespace: scope.namespace.clone(),
+            chain_id,
+            secrets: fetch(scope, references.secrets.into_iter().chain(list)).await?,
+            config_maps: fetch(scope, references.config_maps).await?,
+            service_accounts: fetch(scope, BTreeSet::from_iter(accounts)).await?,
+            genesis: fetch(scope, [format!("{name}-genesis")]).await?.pop(),
+            admin_key: limited("reading the admin key", secrets.get_opt(&admin_key)).await?,
+            name,
+            spec,
+            manifest,
+        })
+    }
+
+    /// The annotation by which the operator tells whether this file is current.
+    pub fn annotation(&self) -> Result<String, Error> {
+        let (list, mut secrets) = (list_secret(&self.name), self.secrets.clone());
+        // Backups carry the client list.
+        secrets.retain(|secret| secret.name_any() != list);
+        Ok(serde_json::to_string(&digests(&self.spec, &secrets, &self.config_maps))?)
+    }
+
+    /// Encrypts and writes the file. With `replace`, one that has other keys is kept beside it.
+    pub fn write(
+        &self,
+        path: &Path,
+        passphrase: &SecretString,
+        replace: bool,
+    ) -> Result<(), Error> {
+        let recipient = scrypt::Recipient::new(passphrase.clone());
+        let encrypted = encrypt(recipient, &serde_json::to_vec(self)?)?;
+        if replace {
+            keep_old(path, self, passphrase.clone())?;
+        }
+        write(path, &encrypted, replace).map_err(Error::file(path))
     }
 
     fn decrypt(path: &Path, encrypted: &[u8], passphrase: SecretString) -> Result<Self, Error> {
@@ -213,37 +294,9 @@ pub async fn save(scope: &Scope, wanted: &Save) -> Result<String, Error> {
     if path.exists() && !wanted.force {
         return Err(failed(format!("{} exists; pass --force or another --file", path.display())));
     }
-    let CretoCluster { metadata, spec, status } = scope.cluster(name).await?;
-    let backup = spec.backup.as_ref().ok_or_else(|| Error::NoDestination(name.clone()))?;
-    let chain_id = status.and_then(|status| status.chain_id);
-    let chain_id =
-        chain_id.ok_or_else(|| failed("the cluster has no chain yet; wait until it is Ready"))?;
-    let references = References::of(name, &spec);
-    let mut secrets = fetch(scope, references.secrets).await?;
-    let config_maps = fetch(scope, references.config_maps).await?;
-    let saved = serde_json::to_string(&digests(&spec, &secrets, &config_maps))?;
-    let list = spec.api.iter().any(|api| api.authenticates()).then(|| list_secret(name));
-    secrets.extend(fetch(scope, list).await?);
-    let reader =
-        backup.continuous.iter().filter_map(|it| it.history.as_ref()?.service_account_name.clone());
-    let accounts =
-        BTreeSet::from_iter(reader.chain(backup.destination.service_account_name.clone()));
-    let file = RecoveryFile {
-        version: VERSION,
-        namespace: scope.namespace.clone(),
-        name: name.clone(),
-        chain_id,
-        secrets,
-        config_maps,
-        service_accounts: fetch(scope, accounts).await?,
-        genesis: fetch(scope, [format!("{name}-genesis")]).await?.pop(),
-        admin_key: limited(
-            "reading the admin key",
-            scope.api().get_opt(&format!("{name}-admin-key")),
-        )
-        .await?,
-        spec,
-    };
+    let cluster = scope.cluster(name).await?;
+    let uid = cluster.uid();
+    let file = RecoveryFile::collect(scope, cluster).await?;
     let passphrase = passphrase(true)?;
     if is_weak(passphrase.expose_secret()) {
         eprintln!(
@@ -251,16 +304,12 @@ pub async fn save(scope: &Scope, wanted: &Save) -> Result<String, Error> {
              at least {ADVISED_LENGTH} random characters, or six random words"
         );
     }
-    let recipient = scrypt::Recipient::new(passphrase.clone());
-    let encrypted = encrypt(recipient, &serde_json::to_vec(&file)?)?;
-    if wanted.force {
-        keep_old(&path, &file, passphrase)?;
-    }
-    write(&path, &encrypted, wanted.force).map_err(Error::file(&path))?;
-    let metadata = json!({ "uid": metadata.uid, "annotations": { ANNOTATION: saved } });
+    file.write(&path, &passphrase, wanted.force)?;
+    let metadata = json!({ "uid": uid, "annotations": { ANNOTATION: file.annotation()? } });
     let (api, patch) = (scope.api::<CretoCluster>(), Patch::Merge(json!({ "metadata": metadata })));
-    limited("annotating the CretoCluster", api.patch(name, &PatchParams::default(), &patch))
-        .await?;
+    let parameters =
+        PatchParams { field_manager: Some(RESTORE_MANAGER.into()), ..PatchParams::default() };
+    limited("annotating the CretoCluster", api.patch(name, &parameters, &patch)).await?;
     Ok(format!(
         "saved {0}; keep it and its passphrase away from the cluster and the bucket\n\
          after a disaster: kubectl creto restore --recovery-file {0}\n",

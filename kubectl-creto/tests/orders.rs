@@ -800,3 +800,44 @@ async fn forced_recovery_file_keeps_the_old_one_and_warns_of_a_weak_passphrase()
     assert!(read(".1") == b"older" && read(".2") == b"old");
     assert!(warnings.contains("prod.recovery.age.2") && warnings.contains("weak"), "{warnings}");
 }
+
+#[tokio::test]
+async fn check_fails_unless_there_is_nothing_to_do() {
+    let busy = World::new(None, |parts| parts["clusters"] = json!([parts["cluster"]])).await;
+    for arguments in [["status", "prod", "--check"], ["status", "-A", "--check"]] {
+        assert!(busy.refused(&arguments).await.contains("team/prod"));
+    }
+    let settled = World::new(None, |parts| {
+        with_backups(parts);
+        let conditions = parts["cluster"]["status"]["conditions"].as_array_mut().unwrap();
+        conditions.retain(|condition| condition["type"] == "Ready");
+    });
+    assert!(settled.await.done(&["status", "prod", "--check"]).await.contains("nothing to do"));
+}
+
+/// The field managers of a cluster whose manifest is applied on the server, and one more.
+fn with_manager(parts: &mut Value, manager: &str, spec: &Value) {
+    let applied = json!({ "f:spec": { "f:replicas": {} } });
+    parts["cluster"]["metadata"]["managedFields"] = json!([
+        { "manager": "flux", "operation": "Apply", "fieldsV1": applied },
+        { "manager": manager, "operation": "Update", "fieldsV1": { "f:spec": spec } },
+    ]);
+}
+
+#[tokio::test]
+async fn manifest_owns_the_spec_after_a_rotation_and_after_release_fields() {
+    let rotation = json!({ "f:keys": { "f:rotation": { "f:requestedAt": {} } } });
+    let created = json!({ ".": {}, "f:api": { ".": {} } });
+    let inherited = json!({ ".": {}, "f:api": { ".": {} }, "f:replicas": {} });
+    for (manager, fields, command, expected) in [
+        ("kubectl-creto", rotation, "rotate", json!({ "f:replicas": {} })),
+        ("unknown", created, "release-fields", inherited),
+    ] {
+        let world = World::new(None, |parts| with_manager(parts, manager, &fields)).await;
+        world.done(&[command, "prod"]).await;
+        let (_, _, patch) = world.writes().pop().unwrap();
+        let fields = json!({ "f:spec": expected });
+        let manifest = json!({ "manager": "flux", "operation": "Apply", "fieldsV1": fields });
+        assert_eq!(patch["metadata"]["managedFields"], json!([manifest]), "{command}");
+    }
+}

@@ -1,5 +1,6 @@
-//! A cluster with declared clients rotates its credentials under load, loses its namespace twice,
-//! and returns each time from one recovery file that predates the rotation.
+//! A cluster with declared clients rotates its credentials under load, loses its namespace three
+//! times, and returns each time from one recovery file that predates the rotation: into an empty
+//! Kubernetes, into a resource that waits, and in place of a chain that started empty.
 
 use super::{
     attacker::Folder,
@@ -9,7 +10,7 @@ use super::{
 use crate::{
     api::{API_PORT, metric},
     k8s::{Cluster, delete_namespace, kubectl, pod_ip, program, until},
-    s3::S3,
+    s3::{ACCESS_KEY, S3, SECRET_KEY},
 };
 use anyhow::{Context, Result, ensure};
 use cretoai_client::{Credentials, Server};
@@ -62,14 +63,17 @@ impl Client {
         Ok(Self { url, token: text("token"), ca: text("ca.crt") })
     }
 
-    /// Sends one event over a new connection, and says how the response differs from `expected`.
-    async fn ship(&self, expected: u16) -> Result<Result<(), String>> {
+    fn server(&self) -> Result<Server> {
         let credentials = Credentials {
             token: Some(self.token.clone()),
             authorities: Some(self.ca.clone().into()),
         };
-        let server = Server::new(&self.url, &credentials)?;
-        let response = server.post(INTAKE, b"event".to_vec(), 1 << 20, REQUEST).await?;
+        Ok(Server::new(&self.url, &credentials)?)
+    }
+
+    /// Sends one event over a new connection, and says how the response differs from `expected`.
+    async fn ship(&self, expected: u16) -> Result<Result<(), String>> {
+        let response = self.server()?.post(INTAKE, b"event".to_vec(), 1 << 20, REQUEST).await?;
         let (status, body) = (response.status, String::from_utf8_lossy(&response.body));
         Ok(if status == expected { Ok(()) } else { Err(format!("{status}: {body}")) })
     }
@@ -173,6 +177,20 @@ fn shipper(generation: u8) -> Value {
     json!({ "name": "shipper", "roles": roles, "tokenGeneration": generation })
 }
 
+/// Makes the kubelet refresh the gateway's Secrets, which it does at once when a pod changes.
+async fn refresh_gateway(lab: &Lab, cluster: &Cluster) -> Result<()> {
+    let note = format!("refresh={}", Timestamp::now());
+    let annotate = ["-n", &cluster.namespace, "annotate", "pods", "--overwrite", &note];
+    let selector = ["-l", "app.kubernetes.io/name=cretoai-api"];
+    kubectl(&lab.settings, &[&annotate[..], &selector].concat()).await?;
+    sleep(Duration::from_secs(2)).await;
+    Ok(())
+}
+
+fn submitter(name: &str) -> Value {
+    json!({ "name": name, "roles": ["submit"] })
+}
+
 /// Rotates token and certificate and revokes a client, while the shipper follows its Secret.
 /// Returns the number of events.
 async fn rotate(lab: &Lab, cluster: &Cluster, old: &Client) -> Result<usize> {
@@ -207,23 +225,70 @@ async fn rotate(lab: &Lab, cluster: &Cluster, old: &Client) -> Result<usize> {
         }
         anyhow::Ok(())
     };
-    let api = json!({ "clients": [shipper(2)], "tls": { "hosts": ["ledger.example"] } });
+    let clients = [shipper(2), submitter("temporary")];
+    let api = json!({ "clients": clients, "tls": { "hosts": ["ledger.example"] } });
     cluster.change(&json!({ "api": api })).await?;
     let published = until(LIMIT, "the new token and certificate", || async {
-        // The kubelet refreshes mounted Secrets at once when their pod changes.
-        let (selector, note) =
-            ("app.kubernetes.io/name=cretoai-api", format!("refresh={}", Timestamp::now()));
-        kubectl(
-            &lab.settings,
-            &["-n", &cluster.namespace, "annotate", "pods", "--overwrite", "-l", selector, &note],
-        )
-        .await?;
-        sleep(Duration::from_secs(2)).await;
+        refresh_gateway(lab, cluster).await?;
         Ok(if is_done.get() { Ok(()) } else { Err("an old one is in use".to_owned()) })
     });
     tokio::try_join!(load, published)?;
     ensure!(old.ship(200).await?.is_ok(), "the old token has no overlap");
+    let retiring = cluster.condition("TokensCurrent", "False", LIMIT).await?;
+    ensure!(retiring.contains("shipper"), "the client of the old token is not named: {retiring}");
     Ok(count.get() + 1)
+}
+
+/// Applies the manifest every five seconds, as a GitOps tool does. Returns only on an error.
+async fn keep_applying(cluster: &Cluster, manifest: &Value) -> Result<()> {
+    loop {
+        sleep(Duration::from_secs(5)).await;
+        cluster.apply(manifest).await?;
+    }
+}
+
+/// Lets the manifest recreate the lost namespace before anybody restores it, and then runs `restore`.
+async fn restore_under_gitops(
+    lab: &Lab,
+    cluster: &Cluster,
+    manifest: &Value,
+    mut restore: Command,
+) -> Result<()> {
+    let namespace = cluster.namespace.as_str();
+    kubectl(&lab.settings, &["create", "namespace", namespace]).await?;
+    let id = format!("--from-literal=AWS_ACCESS_KEY_ID={ACCESS_KEY}");
+    let key = format!("--from-literal=AWS_SECRET_ACCESS_KEY={SECRET_KEY}");
+    kubectl(&lab.settings, &["-n", namespace, "create", "secret", "generic", "bucket", &id, &key])
+        .await?;
+    cluster.apply(manifest).await?;
+    let waits = manifest["backup"]["waitForRestore"] == true;
+    let recovery = async {
+        lab.installation.operator(&lab.settings).await?;
+        let message = cluster.condition("EarlierLedger", "True", LIMIT).await?;
+        ensure!(message.contains("restore --recovery-file"), "it names no fix: {message}");
+        cluster.condition("Degraded", "True", LIMIT).await?;
+        let has_chain = cluster.get().await?.status.is_some_and(|status| status.bootstrapped);
+        ensure!(has_chain != waits, "waitForRestore is {waits}, and bootstrapped is {has_chain}");
+        let mut accidental = None;
+        if has_chain {
+            started(cluster).await?;
+            accidental.insert(Client::of(cluster, "shipper").await?).ship_until(200).await?;
+            ensure!(program(&mut restore).await.is_err(), "a chain went without a confirmation");
+            restore.arg("--yes");
+        }
+        program(&mut restore).await?;
+        started(cluster).await?;
+        match accidental {
+            Some(Client { token, .. }) => {
+                Client { token, ..Client::of(cluster, "shipper").await? }.ship_until(401).await
+            }
+            None => Ok(()),
+        }
+    };
+    tokio::select! {
+        failed = keep_applying(cluster, manifest) => failed,
+        recovered = recovery => recovered,
+    }
 }
 
 pub(super) async fn play(lab: &Lab, s3: &S3) -> Result<String> {
@@ -235,14 +300,15 @@ pub(super) async fn play(lab: &Lab, s3: &S3) -> Result<String> {
     let resources = json!({ "requests": { "cpu": "100m", "memory": "64Mi" } });
     let api = json!({
         "replicas": 1, "resources": resources, "tls": { "generate": true },
-        "clients": [shipper(1), { "name": "former", "roles": ["submit"] }],
+        "clients": [shipper(1), submitter("former"), submitter("temporary")],
     });
     let backup = json!({
         "destination": destination(s3), "continuous": { "maxLagSeconds": 15, "history": {} },
-        "generateKey": true, "resources": resources,
+        "generateKey": true, "waitForRestore": true, "resources": resources,
     });
     let fields = json!({ "replicas": 1, "resources": resources, "api": api, "backup": backup });
-    cluster.apply(&spec(&fields)).await?;
+    let mut manifest = spec(&fields);
+    cluster.apply(&manifest).await?;
     started(&cluster).await?;
     let (old, former) =
         (Client::of(&cluster, "shipper").await?, Client::of(&cluster, "former").await?);
@@ -262,8 +328,11 @@ pub(super) async fn play(lab: &Lab, s3: &S3) -> Result<String> {
     let current = Client::of(&cluster, "shipper").await?;
     cluster.condition("RecoveryFileCurrent", "False", LIMIT).await?;
 
-    for hibernates in [true, false] {
-        if hibernates {
+    let temporary = Client::of(&cluster, "temporary").await?;
+    manifest["api"]["clients"] = json!([shipper(2)]);
+    manifest["storage"]["records"] = json!({ "maxSizeMb": 500 });
+    for wait_for_restore in [None, Some(json!(true)), Some(Value::Null)] {
+        if wait_for_restore.is_none() {
             // Hibernation drains into the archive, so not one event may be missing afterwards.
             cluster.change(&json!({ "hibernate": true })).await?;
             cluster.condition("Hibernated", "True", LIMIT).await?;
@@ -272,10 +341,33 @@ pub(super) async fn play(lab: &Lab, s3: &S3) -> Result<String> {
         }
         operator.uninstall(&lab.settings).await?;
         delete_namespace(&lab.client, namespace, LIMIT).await?;
-        program(&mut plugin(lab, namespace, &["restore", "--recovery-file", file])).await?;
-        tokio::try_join!(operator.operator(&lab.settings), started(&cluster))?;
+        let mut restore = plugin(lab, namespace, &["restore", "--recovery-file", file]);
+        if let Some(value) = wait_for_restore {
+            let backup = manifest["backup"].as_object_mut().context("there is no backup")?;
+            backup.insert("waitForRestore".into(), value);
+            backup.retain(|_, value| !value.is_null());
+            Box::pin(restore_under_gitops(lab, &cluster, &manifest, restore)).await?;
+        } else {
+            program(&mut restore).await?;
+            tokio::try_join!(operator.operator(&lab.settings), started(&cluster))?;
+            temporary.ship_until(200).await?;
+            events += 1;
+            // The manifest owns the restored spec, so its first apply revokes this client.
+            let applied = cluster.apply(&manifest).await?.spec;
+            let clients = applied.api.and_then(|api| api.clients).unwrap_or_default();
+            ensure!(clients.len() == 1, "a client that left the manifest stays: {clients:?}");
+            ensure!(applied.bootstrap.is_some(), "the manifest removed the restore request");
+            until(LIMIT, "the revocation", || async {
+                refresh_gateway(lab, &cluster).await?;
+                // A read adds no event while the token still works.
+                let response = temporary.server()?.get("/v1/records/1", REQUEST).await?;
+                Ok(if response.status == 401 { Ok(()) } else { Err(response.status.to_string()) })
+            })
+            .await?;
+        }
         ensure!(Client::of(&cluster, "shipper").await? == current, "token, URL or CA changed");
         former.ship_until(401).await?;
+        temporary.ship_until(401).await?;
         current.ship_until(200).await?;
         events += 1;
         cluster.condition("RecoveryFileCurrent", "True", LIMIT).await?;
@@ -291,6 +383,7 @@ pub(super) async fn play(lab: &Lab, s3: &S3) -> Result<String> {
     history_joined(&cluster).await?;
     Ok(format!(
         "token, certificate and backup key rotated without a failed request; one recovery file \
-         restored all {events} events twice, closed to anonymous and revoked clients"
+         restored all {events} events three times, twice under GitOps, closed to anonymous and \
+         revoked clients"
     ))
 }

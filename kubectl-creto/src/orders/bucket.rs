@@ -9,7 +9,7 @@ use cretoai_bucket::{
     increment::continued_to,
     key::{OLD_KEYS, VARIABLE as KEY},
     repository::Repository,
-    rollback::{Successor, successors},
+    rollback::{LaterChains, later_chains},
 };
 use cretoai_crds::Destination;
 use cretoai_types::Hash;
@@ -119,14 +119,14 @@ impl Reader {
         self
     }
 
-    /// The chains that continue `chain`, the newest last.
-    pub async fn successors(&self, chain: Hash) -> Result<Vec<Successor>, BackupError> {
+    /// The chains with newer backups than `chain`.
+    pub async fn later(&self, chain: Hash) -> Result<LaterChains, BackupError> {
         let store = self.bucket.open_with(&self.environment)?;
         let mut repositories = Vec::new();
         for id in Repository::chains(&*store, &self.bucket.bucket, &self.bucket.prefix).await? {
             repositories.push((id, self.repository(id)?));
         }
-        successors(&repositories, chain).await
+        later_chains(&repositories, chain).await
     }
 
     /// The verified backups of each chain, one in a line.
@@ -137,7 +137,7 @@ impl Reader {
         for chain in Repository::chains(&*store, bucket, prefix).await? {
             let repository = self.repository(chain)?;
             writeln!(text, "chain {chain}").unwrap_or_default();
-            if let Some(next) = self.successors(chain).await?.last() {
+            if let Some(next) = self.later(chain).await?.successors.last() {
                 writeln!(text, "  continued by {}", next.chain_id).unwrap_or_default();
             }
             let (mut key, mut increments) = (None, repository.increments(None).await?);

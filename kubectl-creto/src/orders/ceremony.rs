@@ -80,7 +80,8 @@ pub async fn ceremony(scope: &Scope, wanted: &Ceremony) -> Result<(), Error> {
         let patch = Patch::Merge(json!({ "spec": { "members": wishes } }));
         let api = scope.api::<CretoCluster>();
         let patched = api.patch(name, &parameters, &patch);
-        limited("setting spec.members", patched).await?;
+        let patched = limited("setting spec.members", patched).await?;
+        super::ownership::disown(scope, trial, patched).await?;
     }
     let map = format!("{name}-ceremony");
     let api = scope.api::<ConfigMap>();

@@ -2,13 +2,104 @@
 //!
 //! They take precedence, so that new bucket credentials work. But a manifest that was applied again
 //! after the disaster leaves a new seed, CA and backup key behind, which must not displace the saved
-//! ones unnoticed.
+//! ones.
 
+use super::Trial;
+use crate::{
+    access::{Scope, limited},
+    error::Error,
+};
 use cretoai_bucket::key::OLD_KEYS;
-use cretoai_crds::client_list::{ClientList, LIST_KEY, SEED_KEY, list_secret, seed_secret};
-use k8s_openapi::api::core::v1::Secret;
-use kube::ResourceExt;
-use std::collections::BTreeSet;
+use cretoai_crds::{
+    CretoCluster,
+    client_list::{ClientList, LIST_KEY, SEED_KEY, list_secret, seed_secret},
+};
+use k8s_openapi::{ByteString, api::core::v1::Secret};
+use kube::{
+    Resource, ResourceExt,
+    api::{ObjectMeta, Patch},
+    core::NamespaceResourceScope,
+};
+use serde::{Serialize, de::DeserializeOwned};
+use serde_json::json;
+use std::{collections::BTreeSet, fmt::Debug, slice::from_ref};
+
+/// Whether the operator generated a Secret.
+pub(super) fn is_generated(secret: &Secret) -> bool {
+    let manager = secret.labels().get("app.kubernetes.io/managed-by");
+    manager.is_some_and(|manager| manager == "creto-operator")
+}
+
+/// Whether the operator generated a Secret for `cluster`, which does not run the lost ledger.
+pub(super) fn is_regenerated(secret: &Secret, cluster: &CretoCluster) -> bool {
+    is_generated(secret) && secret.creation_timestamp() >= cluster.creation_timestamp()
+}
+
+/// Creates `object` unless it exists, and gives it the UID that it has now. Returns the existing one.
+pub(super) async fn create_missing<K>(
+    scope: &Scope,
+    trial: Trial,
+    object: &mut K,
+) -> Result<Option<K>, Error>
+where
+    K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>
+        + Clone
+        + Debug
+        + Serialize
+        + DeserializeOwned,
+{
+    let (api, what) = (scope.api::<K>(), format!("{} {}", K::kind(&()), object.name_any()));
+    let ObjectMeta { name, labels, annotations, .. } = object.meta().clone();
+    *object.meta_mut() = ObjectMeta { name, labels, annotations, ..ObjectMeta::default() };
+    let (name, reading) = (object.name_any(), format!("reading {what}"));
+    let live = match limited(&reading, api.get_opt(&name)).await? {
+        Some(live) => live,
+        None => match limited(&format!("creating {what}"), api.create(&trial.post(), object)).await
+        {
+            Err(error) if error.is_conflict() => limited(&reading, api.get(&name)).await?,
+            created => {
+                object.meta_mut().uid = created?.uid();
+                return Ok(None);
+            }
+        },
+    };
+    object.meta_mut().uid = live.uid();
+    Ok(Some(live))
+}
+
+/// Writes the `saved` Secrets. Generated ones are overwritten unless they are among the `kept`. The
+/// key `ring` only ever grows.
+pub(super) async fn write_secrets(
+    scope: &Scope,
+    trial: Trial,
+    saved: &mut [Secret],
+    (kept, ring): (&[Secret], &str),
+) -> Result<(), Error> {
+    for secret in saved {
+        let Some(live) = create_missing(scope, trial, secret).await? else { continue };
+        let name = live.name_any();
+        let is_kept = !is_generated(&live) || kept.iter().any(|kept| kept.name_any() == name);
+        let mut data = if is_kept { live.data.clone() } else { secret.data.clone() };
+        if name == ring {
+            let own = value(from_ref(&live), ring, OLD_KEYS).to_vec();
+            let merged = merged_ring(from_ref(&live), from_ref(secret), ring).into_bytes();
+            let keys = if merged.len() > own.len() { merged } else { own };
+            data.get_or_insert_default().insert(OLD_KEYS.into(), ByteString(keys));
+        }
+        if is_kept {
+            eprintln!("Secret {name} exists, and is kept");
+        } else {
+            // The keys of an accidental chain do not outdate the recovery file.
+            secret.data.clone_from(&data);
+        }
+        if data != live.data {
+            let (api, patch) = (scope.api::<Secret>(), Patch::Merge(json!({ "data": data })));
+            limited(&format!("writing Secret {name}"), api.patch(&name, &trial.patch(), &patch))
+                .await?;
+        }
+    }
+    Ok(())
+}
 
 /// A value of the first Secret with this name.
 pub(super) fn value<'a>(secrets: &'a [Secret], name: &str, key: &str) -> &'a [u8] {
@@ -38,7 +129,7 @@ pub(super) fn check_unchanged(
 }
 
 /// The keys of both key rings.
-pub(super) fn merged_ring(live: &[Secret], saved: &[Secret], name: &str) -> String {
+fn merged_ring(live: &[Secret], saved: &[Secret], name: &str) -> String {
     let rings = [live, saved].map(|it| String::from_utf8_lossy(value(it, name, OLD_KEYS)));
     let keys: BTreeSet<&str> = rings.iter().flat_map(|ring| ring.split_whitespace()).collect();
     Vec::from_iter(keys).join("\n")
@@ -62,7 +153,6 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
-    use k8s_openapi::ByteString;
 
     /// The seed, list and key ring that the operator generates.
     fn generated(seed: &str, revision: i64) -> [Secret; 3] {

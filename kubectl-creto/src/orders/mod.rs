@@ -4,12 +4,15 @@
 //! its UID), and says afterwards how to watch it. `--dry-run` asks the API server for its judgement
 //! and changes nothing.
 
+mod accidental;
 mod backup;
 mod bucket;
 mod ceremony;
 mod cost;
 mod destination;
+mod establish;
 mod existing;
+mod ownership;
 mod protocol;
 mod recover;
 mod rejoin;
@@ -21,6 +24,7 @@ mod rotate;
 pub use backup::{Backup, backup};
 pub use ceremony::{Ceremony, ceremony};
 pub use cost::Cost;
+pub use ownership::{ReleaseFields, release_fields};
 pub use protocol::{Protocol, protocol};
 pub use recover::recover;
 pub use rejoin::{Rejoin, rejoin};
@@ -35,7 +39,7 @@ use crate::{
     seen::{self, CLUSTER, Seen},
     status::{Account, account},
 };
-use cretoai_crds::CretoCluster;
+use cretoai_crds::{CretoCluster, ownership::RESTORE_MANAGER};
 use k8s_openapi::api::core::v1::Pod;
 use kube::{
     ResourceExt,
@@ -65,6 +69,15 @@ impl Trial {
             field_manager: Some(MANAGER.into()),
             ..PatchParams::default()
         }
+    }
+
+    /// For the creation of a CretoCluster, whose fields [`ownership::hand_over`] then passes on.
+    fn restore_post(self) -> PostParams {
+        PostParams { field_manager: Some(RESTORE_MANAGER.into()), ..self.post() }
+    }
+
+    fn restore_patch(self) -> PatchParams {
+        PatchParams { field_manager: Some(RESTORE_MANAGER.into()), ..self.patch() }
     }
 
     /// Deletes an object only if it is still the one that was looked at.

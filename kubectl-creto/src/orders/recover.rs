@@ -1,39 +1,40 @@
 //! `kubectl creto restore --recovery-file`: recreates a cluster so that its clients resume
 //! unchanged.
 //!
-//! Everything is checked before anything is created, and the CretoCluster comes last, so a run that
-//! fails can be repeated.
+//! Everything is checked before anything is changed, and the restore request comes last, so a run
+//! that fails can be repeated. A CretoCluster that exists keeps its spec, which its manifest owns.
 
 use super::{
-    Trial,
+    accidental,
     bucket::Reader,
-    existing::{check_unchanged, client_list, merged_ring, value},
+    confirm,
+    establish::{Request, check_waiting, establish, undrained},
+    existing::{
+        check_unchanged, client_list, create_missing, is_regenerated, value, write_secrets,
+    },
     restore::{
-        Restore, check_newest, continued, inspect, prepare_namespace, recovery, volume_size,
+        Restore, check_not_continued, continued, inspect, prepare_namespace, recovery, volume_size,
     },
     status_of,
 };
 use crate::{
     access::{Scope, limited},
     error::Error,
-    recovery_file::{RecoveryFile, failed},
+    recovery_file::{Manifest, RecoveryFile, failed},
 };
-use cretoai_bucket::key::OLD_KEYS;
+use cretoai_bucket::rollback::LaterChains;
 use cretoai_crds::{
-    Backup, CretoCluster, GatewayTokens,
+    Backup, Bootstrap, CretoCluster, GatewayTokens, Recovery,
     client_list::{ClientList, LIST_KEY, SEED_KEY, TOKENS_KEY, list_secret, seed_secret},
-    recovery_file::{ANNOTATION, digests},
+    recovery_file::ANNOTATION,
 };
 use cretoai_types::Hash;
-use k8s_openapi::{ByteString, api::core::v1::Secret};
-use kube::{
-    Resource, ResourceExt,
-    api::{ObjectMeta, Patch},
-    core::NamespaceResourceScope,
+use k8s_openapi::{
+    ByteString, api::core::v1::Secret, apimachinery::pkg::apis::meta::v1::Time, jiff::Timestamp,
 };
-use serde::{Serialize, de::DeserializeOwned};
+use kube::{ResourceExt, api::Patch};
 use serde_json::json;
-use std::{fmt::Debug, path::Path};
+use std::path::Path;
 
 /// The file's chain and those that restores of the same cluster have made of it, the newest last.
 /// Also returns the chains that only claim to be among them.
@@ -45,7 +46,7 @@ async fn lineage(
     let first = file.chain_id.parse().map_err(failed)?;
     let own = [&file.namespace, &scope.namespace].map(|it| format!("{it}/{}", file.name));
     let (mut authentic, mut claimed) = (vec![first], Vec::new());
-    for later in reader.successors(first).await.map_err(failed)? {
+    for later in reader.later(first).await.map_err(failed)?.successors {
         if own.contains(&later.cluster) {
             if later.is_authentic { &mut authentic } else { &mut claimed }.push(later.chain_id);
         }
@@ -108,105 +109,68 @@ fn admit(file: &mut RecoveryFile, list: &ClientList) {
     file.secrets.push(secret);
 }
 
-/// Creates the objects that are missing, and gives each the UID that it has now.
-async fn create_missing<K>(scope: &Scope, trial: Trial, objects: &mut [K]) -> Result<(), Error>
-where
-    K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>
-        + Clone
-        + Debug
-        + Serialize
-        + DeserializeOwned,
-{
-    for object in objects {
-        let (api, what) = (scope.api::<K>(), format!("{} {}", K::kind(&()), object.name_any()));
-        let ObjectMeta { name, labels, annotations, .. } = object.meta().clone();
-        *object.meta_mut() = ObjectMeta { name, labels, annotations, ..ObjectMeta::default() };
-        let live = match limited(&format!("reading {what}"), api.get_opt(&object.name_any()))
-            .await?
-        {
-            Some(live) => {
-                eprintln!("{what} exists, and is kept");
-                live
-            }
-            None => limited(&format!("creating {what}"), api.create(&trial.post(), object)).await?,
-        };
-        object.meta_mut().uid = live.uid();
+/// The client list to restore, which the file's spec and Secrets then admit. `chains` may have newer
+/// lists than the file, and `live` are the Secrets that are kept.
+async fn clients(
+    scope: &Scope,
+    wanted: &Restore,
+    file: &mut RecoveryFile,
+    (reader, live): (&Reader, &[Secret]),
+    (chain, chains): (Hash, &[Hash]),
+) -> Result<Option<String>, Error> {
+    if !file.spec.api.iter().any(|api| api.authenticates()) {
+        let repository = reader.repository(chain).map_err(failed)?;
+        if !wanted.clients_from_file && repository.client_list().await.map_err(failed)?.is_some() {
+            return Err(failed(
+                "it admits everybody, but the cluster has had clients; use a newer file, or pass \
+                 --clients-from-file",
+            ));
+        }
+        eprintln!("admits anonymous clients");
+        return Ok(None);
     }
-    Ok(())
+    let seed = value(&[live, &file.secrets].concat(), &seed_secret(&file.name), SEED_KEY).to_vec();
+    let chains = if wanted.clients_from_file { &[][..] } else { chains };
+    let known = client_list(live, &file.secrets, &file.name).map_err(failed)?;
+    let list = newest_clients(reader, known, &seed, chains).await?;
+    admit(file, &list);
+    let tokens = file.spec.api.as_ref().and_then(|api| api.tokens.clone());
+    if let Some(GatewayTokens { secret_name, key }) = tokens.filter(|_| !wanted.keep_secrets) {
+        let live = limited("reading a Secret", scope.api().get_opt(&secret_name)).await?;
+        check_unchanged(live.as_slice(), &file.secrets, [(secret_name, key)]).map_err(failed)?;
+    }
+    Ok(Some(list.encode(&seed)))
 }
 
-/// Restores the cluster of the recovery file at `path`.
-pub async fn recover(scope: &Scope, wanted: &Restore, path: &Path) -> Result<(), Error> {
-    let mut file = RecoveryFile::read(path)?;
-    let (scope, name, trial) = (&scope.or_within(&file.namespace), file.name.clone(), wanted.trial);
-    if !wanted.new.is_empty() && wanted.new != name {
-        return Err(failed(format!("it is of cluster {name}; for a copy, pass another namespace")));
-    }
-    let clusters = scope.api::<CretoCluster>();
-    if limited("reading the CretoCluster", clusters.get_opt(&name)).await?.is_some() {
-        return Err(failed(format!("CretoCluster {name} exists; delete it, or pass another -n")));
-    }
-    let mut live = Vec::new();
-    for saved in &file.secrets {
-        live.extend(limited("reading a Secret", scope.api().get_opt(&saved.name_any())).await?);
-    }
-    if !wanted.keep_secrets {
-        let ca = file.spec.api.iter().filter_map(|api| api.tls.as_ref()?.ca_secret(&name));
-        let values =
-            ca.map(|ca| (ca, "ca.key".into())).chain([(seed_secret(&name), SEED_KEY.into())]);
-        check_unchanged(&live, &file.secrets, values).map_err(failed)?;
-    }
-    let secrets = [&live[..], &file.secrets].concat();
-    let seed = value(&secrets, &seed_secret(&name), SEED_KEY);
-    let mut config_maps = Vec::new();
-    for saved in &file.config_maps {
-        let live = limited("reading a ConfigMap", scope.api().get_opt(&saved.name_any())).await?;
-        config_maps.push(live.unwrap_or_else(|| saved.clone()));
-    }
-    let destination =
-        file.spec.backup.clone().ok_or_else(|| Error::NoDestination(name.clone()))?.destination;
-    let reader = Reader::with(&destination, &secrets, &config_maps).patient();
-    let [mut chains, claimed] = lineage(&reader, &file, scope).await?;
-    let named = wanted.chain_id.as_ref().and_then(|id| id.parse::<Hash>().ok());
-    chains.extend(named.filter(|id| !chains.contains(id)));
-    // A copy must take neither the anchor log nor the address of the original.
-    let is_copy = wanted.drill || scope.namespace != file.namespace;
-    let replaced = chains.last().filter(|_| !is_copy).map(Hash::to_string);
-    let chain = named.or(chains.last().copied()).unwrap_or(Hash::ZERO);
-    // A client list authenticates itself, so a rollback does not undo a revocation.
-    chains.extend(claimed);
-    let mut recovery = recovery(wanted, None, Some(&destination))?;
-    recovery.chain_id = Some(chain.to_string());
-    if !wanted.rolls_back() {
-        check_newest(&reader, chain).await.map_err(failed)?;
-        recovery.requested_at = None;
-    }
-    eprintln!("restoring chain {chain}");
-    let needed = inspect(&reader, &recovery, &file.spec).await.map_err(failed)?;
+/// The questions to confirm before newer chains of the same name are left out.
+fn questions(wanted: &Restore, later: &LaterChains, is_copy: bool) -> Vec<String> {
+    let accepts_all = wanted.rolls_back() && wanted.clients_from_file;
+    let unreadable = later.unreadable.iter().filter(|_| !accepts_all).map(|chain| {
+        format!(
+            "Chain {chain} has the same name and newer backups, which this file cannot read. If it \
+             continues this ledger under a newer key, use a newer file: its records and \
+             revocations are left out."
+        )
+    });
+    let unrelated = later.unrelated.iter().filter(|_| !wanted.rolls_back() && !is_copy);
+    let unrelated = unrelated.map(|chain| {
+        format!(
+            "Chain {chain} has the same name and newer backups, but does not continue this ledger. \
+             It stays in the bucket, and its records are left out."
+        )
+    });
+    unreadable.chain(unrelated).collect()
+}
 
-    let mut list = None;
-    if file.spec.api.iter().any(|api| api.authenticates()) {
-        let chains = if wanted.clients_from_file { &[][..] } else { &chains };
-        let known = client_list(&live, &file.secrets, &name).map_err(failed)?;
-        admit(&mut file, list.insert(newest_clients(&reader, known, seed, chains).await?));
-        let tokens = file.spec.api.as_ref().and_then(|api| api.tokens.clone());
-        if let Some(GatewayTokens { secret_name, key }) = tokens.filter(|_| !wanted.keep_secrets) {
-            let live = limited("reading a Secret", scope.api().get_opt(&secret_name)).await?;
-            check_unchanged(live.as_slice(), &file.secrets, [(secret_name, key)])
-                .map_err(failed)?;
-        }
-    } else if !wanted.clients_from_file
-        && reader.repository(chain).map_err(failed)?.client_list().await.map_err(failed)?.is_some()
-    {
-        return Err(failed(
-            "it admits everybody, but the cluster has had clients; use a newer file, or pass \
-             --clients-from-file",
-        ));
-    } else {
-        eprintln!("admits anonymous clients");
-    }
+/// The resource for a namespace that has none. Each volume needs `needed` bytes.
+fn from_file(
+    wanted: &Restore,
+    file: &RecoveryFile,
+    recovery: Recovery,
+    (needed, is_copy): (u64, bool),
+) -> Result<CretoCluster, Error> {
     let is_partial = recovery.sequence.is_some() || recovery.time.is_some();
-    let mut new = CretoCluster::new(&name, file.spec.clone());
+    let mut new = CretoCluster::new(&file.name, file.spec.clone());
     new.spec = continued(&new, recovery);
     if !is_copy {
         new.spec.api.clone_from(&file.spec.api);
@@ -216,12 +180,6 @@ pub async fn recover(scope: &Scope, wanted: &Restore, path: &Path) -> Result<(),
         new.spec.storage.records.iter_mut().for_each(|records| records.require_archived = None);
     } else if is_copy {
         eprintln!("warning: this copy backs up beside the original; for a rehearsal, pass --drill");
-    }
-    if let Some(backup) = &mut new.spec.backup
-        && backup.take_over_anchors(replaced.clone())
-        && let Some(chain) = replaced
-    {
-        eprintln!("takes over the witnessed anchor log of chain {chain}");
     }
     new.spec.replicas = wanted.replicas.unwrap_or(new.spec.replicas);
     // Volumes may have grown since the file was saved.
@@ -235,35 +193,185 @@ pub async fn recover(scope: &Scope, wanted: &Restore, path: &Path) -> Result<(),
         .or_else(|_| volume_size(None, needed, false)),
     }
     .map_err(failed)?;
+    Ok(new)
+}
 
+/// The resource with the spec of the one that exists.
+fn from_live(live: &CretoCluster, recovery: Recovery, needed: u64) -> Result<CretoCluster, Error> {
+    let is_partial = recovery.sequence.is_some() || recovery.time.is_some();
+    let mut new = CretoCluster::new(&live.name_any(), undrained(live).spec);
+    if volume_size(Some(new.spec.storage.size.clone()), needed, is_partial).is_err() {
+        return Err(failed(format!(
+            "the backup needs at least {} MiB on each volume; raise spec.storage.size in the \
+             manifest",
+            needed >> 20
+        )));
+    }
+    new.spec.bootstrap = Some(Bootstrap { recovery });
+    Ok(new)
+}
+
+/// The CretoCluster that has the name already, if a restore may use it.
+async fn existing(
+    scope: &Scope,
+    wanted: &Restore,
+    file: &RecoveryFile,
+) -> Result<Option<CretoCluster>, Error> {
+    let (api, name) = (scope.api::<CretoCluster>(), &file.name);
+    let Some(live) = limited("reading the CretoCluster", api.get_opt(name)).await? else {
+        return Ok(None);
+    };
+    if wanted.drill || (is_running(&live) && scope.namespace != file.namespace) {
+        return Err(failed(format!("CretoCluster {name} exists; delete it, or pass another -n")));
+    }
+    if wanted.replicas.is_some() || wanted.storage_size.is_some() {
+        return Err(failed(format!(
+            "CretoCluster {name} exists; set spec.replicas and spec.storage.size in its manifest"
+        )));
+    }
+    if !is_running(&live) {
+        check_waiting(scope, &live).await?;
+    }
+    Ok(Some(live))
+}
+
+fn is_running(cluster: &CretoCluster) -> bool {
+    cluster.status.as_ref().is_some_and(|status| status.bootstrapped)
+}
+
+/// Restores the cluster of the recovery file at `path`.
+pub async fn recover(scope: &Scope, wanted: &Restore, path: &Path) -> Result<(), Error> {
+    let (mut file, passphrase) = RecoveryFile::read(path)?;
+    let (scope, name, trial) = (&scope.or_within(&file.namespace), file.name.clone(), wanted.trial);
+    if !wanted.new.is_empty() && wanted.new != name {
+        return Err(failed(format!("it is of cluster {name}; for a copy, pass another namespace")));
+    }
+    let mut live: Vec<Secret> = Vec::new();
+    for saved in &file.secrets {
+        live.extend(limited("reading a Secret", scope.api().get_opt(&saved.name_any())).await?);
+    }
+    // It is read after the Secrets, so it is known if it has caused any of them.
+    let existing = existing(scope, wanted, &file).await?;
+    let (regenerated, kept): (Vec<_>, Vec<_>) = live.into_iter().partition(|secret| {
+        !wanted.keep_secrets && existing.iter().any(|cluster| is_regenerated(secret, cluster))
+    });
+    if !wanted.keep_secrets {
+        let ca = file.spec.api.iter().filter_map(|api| api.tls.as_ref()?.ca_secret(&name));
+        let values =
+            ca.map(|ca| (ca, "ca.key".into())).chain([(seed_secret(&name), SEED_KEY.into())]);
+        check_unchanged(&kept, &file.secrets, values).map_err(failed)?;
+    }
+    let mut config_maps = Vec::new();
+    for saved in &file.config_maps {
+        let live = limited("reading a ConfigMap", scope.api().get_opt(&saved.name_any())).await?;
+        config_maps.push(live.unwrap_or_else(|| saved.clone()));
+    }
+    let destination =
+        file.spec.backup.clone().ok_or_else(|| Error::NoDestination(name.clone()))?.destination;
+    let secrets = [&kept[..], &file.secrets, &regenerated].concat();
+    let reader = Reader::with(&destination, &secrets, &config_maps).patient();
+    let [mut chains, claimed] = lineage(&reader, &file, scope).await?;
+    let named = wanted.chain_id.as_ref().and_then(|id| id.parse::<Hash>().ok());
+    chains.extend(named.filter(|id| !chains.contains(id)));
+    let newest = chains.last().copied().unwrap_or(Hash::ZERO);
+    let chain = named.unwrap_or(newest);
+    // A copy must take neither the anchor log nor the address of the original.
+    let is_copy = wanted.drill || scope.namespace != file.namespace;
+    let replaced = (!is_copy).then(|| newest.to_string());
+    // A client list authenticates itself, so a rollback does not undo a revocation.
+    chains.extend(claimed);
+
+    let running = existing.as_ref().filter(|cluster| is_running(cluster));
+    let own: Vec<String> = chains.iter().map(Hash::to_string).collect();
+    let accident = running.map(|cluster| accidental::check(cluster, &own)).transpose()?;
+    let mut later =
+        reader.later(if wanted.rolls_back() { newest } else { chain }).await.map_err(failed)?;
+    if !wanted.rolls_back() {
+        check_not_continued(&later).map_err(failed)?;
+    }
+    let overrules =
+        running.is_some() || !later.unreadable.is_empty() || !later.unrelated.is_empty();
+    if let Some((running, _)) = &accident {
+        later.unreadable.retain(|chain| chain.to_string() != *running);
+        later.unrelated.retain(|chain| chain.to_string() != *running);
+    }
+    let mut recovery = recovery(wanted, None, Some(&destination))?;
+    recovery.chain_id = Some(chain.to_string());
+    recovery.requested_at.take_if(|_| !wanted.rolls_back());
+    eprintln!("restoring chain {chain}");
+    let spec = existing.as_ref().map_or(&file.spec, |cluster| &cluster.spec);
+    let needed = inspect(&reader, &recovery, spec).await.map_err(failed)?;
+    let list = clients(scope, wanted, &mut file, (&reader, &kept), (chain, &chains)).await?;
+    let (mut new, manifest) = match &existing {
+        Some(live) => {
+            eprintln!("CretoCluster {name} exists, so its spec decides which of them stay");
+            (from_live(live, recovery, needed)?, Manifest::of(live))
+        }
+        None => {
+            let manifest = if is_copy { Manifest::default() } else { file.manifest.clone() };
+            (from_file(wanted, &file, recovery, (needed, is_copy))?, manifest)
+        }
+    };
+    if let Some(backup) = &mut new.spec.backup
+        && backup.take_over_anchors(replaced.clone())
+        && let Some(chain) = &replaced
+    {
+        eprintln!("takes over the witnessed anchor log of chain {chain}");
+    }
+    let mut questions = questions(wanted, &later, is_copy);
+    questions.extend(accident.iter().map(|(_, question)| question.clone()));
+    if !questions.is_empty() {
+        confirm(wanted.yes, trial, &questions.join("\n"))?;
+        if wanted.yes || trial.dry_run {
+            eprintln!("{}", questions.join("\n"));
+        }
+    }
+
+    if let Some((cluster, (chain, _))) = running.zip(accident.as_ref()) {
+        if trial.dry_run {
+            return trial.done(&format!("cretocluster/{name} replaced"), "");
+        }
+        accidental::retire(scope, trial, (cluster, chain), (path, &passphrase)).await?;
+    }
+    if let Some(bootstrap) = new.spec.bootstrap.as_mut().filter(|_| overrules) {
+        // The Job refuses to leave out a backup that is newer than the request.
+        let now = scope.now().await?.max(Timestamp::now()).as_second();
+        bootstrap.recovery.requested_at = Timestamp::from_second(now + 1).ok().map(Time);
+    }
+    let mut verb = "created";
     if prepare_namespace(scope, wanted, None).await? {
-        create_missing(scope, trial, &mut file.secrets).await?;
-        create_missing(scope, trial, &mut file.config_maps).await?;
-        create_missing(scope, trial, &mut file.service_accounts).await?;
-        let ring = Backup::key_ring(&name);
-        if live.iter().any(|it| it.name_any() == ring) {
-            let keys = merged_ring(&live, &file.secrets, &ring);
-            let (api, patch) =
-                (scope.api::<Secret>(), Patch::Merge(json!({ "stringData": { OLD_KEYS: keys } })));
-            if keys.len() > value(&live, &ring, OLD_KEYS).len() {
-                limited("extending the key ring", api.patch(&ring, &trial.patch(), &patch)).await?;
-            }
+        write_secrets(scope, trial, &mut file.secrets, (&kept, &Backup::key_ring(&name))).await?;
+        for config_map in &mut file.config_maps {
+            create_missing(scope, trial, config_map).await?;
+        }
+        for account in &mut file.service_accounts {
+            create_missing(scope, trial, account).await?;
         }
         if let Some(list) = list.filter(|_| !trial.dry_run) {
             // The gateway admits no client until the operator has rendered this list.
-            let list = ByteString(list.encode(seed).into());
+            let list = ByteString(list.into());
             let patch = Patch::Merge(json!({ "data": { LIST_KEY: list, TOKENS_KEY: "" } }));
             let (api, secret) = (scope.api::<Secret>(), list_secret(&name));
             limited("writing the client list", api.patch(&secret, &trial.patch(), &patch)).await?;
         }
-        let saved = serde_json::to_string(&digests(&file.spec, &file.secrets, &file.config_maps))?;
-        new.annotations_mut().insert(ANNOTATION.into(), saved);
-        limited("creating the CretoCluster", clusters.create(&trial.post(), &new)).await?;
+        let Manifest { labels, annotations, manager } = manifest;
+        (*new.labels_mut(), *new.annotations_mut()) = (labels, annotations);
+        new.annotations_mut().insert(ANNOTATION.into(), file.annotation()?);
+        if let Some(cluster) = running {
+            accidental::delete(scope, trial, cluster).await?;
+        }
+        let request = Request {
+            new,
+            manager: manager.as_ref(),
+            take_over_from: replaced.as_deref(),
+            predecessor: running.and_then(ResourceExt::uid),
+        };
+        verb = establish(scope, trial, &request).await?;
     }
     eprintln!(
         "Entries after the last restored record are lost, even acknowledged ones.\n\
          Tell the auditor that a new chain continues chain {chain} from status.restored on, and \
          hand over the new genesis from ConfigMap {name}-genesis."
     );
-    trial.done(&format!("cretocluster/{name} created"), &status_of(scope, &name))
+    trial.done(&format!("cretocluster/{name} {verb}"), &status_of(scope, &name))
 }

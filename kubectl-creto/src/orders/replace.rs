@@ -5,7 +5,10 @@ use crate::{
     access::{Scope, limited},
     error::Error,
 };
-use cretoai_crds::{LostVolume, MemberStatus};
+use cretoai_crds::{
+    LostVolume, MemberStatus,
+    conditions::{lost_nodes, out_of_service_command},
+};
 use cretoai_roster::{account::History, membership::is_only_copy};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::ResourceExt;
@@ -85,7 +88,17 @@ pub async fn replace(scope: &Scope, wanted: &Replace) -> Result<(), Error> {
     let pods = scope.api::<Pod>();
     let parameters = trial.delete(pod.uid());
     limited(&format!("deleting pod {name}"), pods.delete(&name, &parameters)).await?;
-    let what = format!("persistentvolumeclaim/{claim} and pod/{name} deleted");
+    let mut what = format!("persistentvolumeclaim/{claim} and pod/{name} deleted");
+    let conditions = seen.cluster.status.as_ref().map_or(&[][..], |status| &status.conditions);
+    let host = pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref());
+    if let Some(host) = host.filter(|host| lost_nodes(conditions).contains(host)) {
+        what = format!(
+            "persistentvolumeclaim/{claim} and pod/{name} stay Terminating, because Node {host} \
+             does not respond; once it is surely powered off, run: {}{}",
+            out_of_service_command(host),
+            scope.way()
+        );
+    }
     trial.done(&what, &status_of(scope, &account.name))
 }
 

@@ -4,6 +4,7 @@ use super::{
     Trial,
     bucket::{Reader, local_credentials},
     destination::Location,
+    ownership::hand_over,
     status_of,
 };
 use crate::{
@@ -12,7 +13,7 @@ use crate::{
 };
 use cretoai_bucket::{
     BackupError, history::LATEST, key::VARIABLE as KEY, point::parse_timestamp, restore::open,
-    timeline::Retained,
+    rollback::LaterChains, timeline::Retained,
 };
 use cretoai_crds::{
     Bootstrap, CretoBackup, CretoBackupStatus, CretoCluster, CretoClusterSpec, Destination,
@@ -36,7 +37,8 @@ pub struct Restore {
     #[arg(default_value = "", hide_default_value = true)]
     pub new: String,
     /// Recreate the cluster of this recovery file under its name, with its gateway, clients and
-    /// backups, from the newest chain that continues it.
+    /// backups, from the newest chain that continues it. A CretoCluster that waits is filled, and a
+    /// chain that started empty in its place is replaced after a confirmation.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["list", "like", "bucket"])]
     #[arg(help_heading = "From a recovery file")]
     pub recovery_file: Option<std::path::PathBuf>,
@@ -49,6 +51,9 @@ pub struct Restore {
     /// Restores a copy without backups, which a later restore cannot mistake for the original.
     #[arg(long, requires = "recovery_file", help_heading = "From a recovery file")]
     pub drill: bool,
+    /// Skip the confirmations about other chains of the same name.
+    #[arg(long, short, requires = "recovery_file", help_heading = "From a recovery file")]
+    pub yes: bool,
     /// Restore this chain although a newer one continues it, without the newer one's records.
     #[arg(long, help_heading = "What to restore")]
     pub roll_back: bool,
@@ -107,15 +112,23 @@ impl Restore {
 }
 
 /// Refuses a chain that a newer one continues.
-pub(super) async fn check_newest(
-    reader: &Reader,
-    chain: cretoai_types::Hash,
-) -> Result<(), BackupError> {
-    let Some(next) = reader.successors(chain).await?.pop() else { return Ok(()) };
+pub(super) fn check_not_continued(later: &LaterChains) -> Result<(), BackupError> {
+    let Some(next) = later.successors.last() else { return Ok(()) };
     Err(BackupError::Settings(format!(
         "chain {} of {} continues this chain and has newer backups; if your records confirm that \
          ID, pass it as --chain-id, or leave its records out with --roll-back",
         next.chain_id, next.cluster
+    )))
+}
+
+/// Refuses a chain that a newer one continues, or may continue.
+async fn check_newest(reader: &Reader, chain: cretoai_types::Hash) -> Result<(), BackupError> {
+    let later = reader.later(chain).await?;
+    check_not_continued(&later)?;
+    let Some(other) = later.unreadable.last() else { return Ok(()) };
+    Err(BackupError::Settings(format!(
+        "chain {other} has the same cluster name and newer backups, but cannot be read, so it may \
+         continue this chain; provide its key, or leave its records out with --roll-back"
     )))
 }
 
@@ -201,9 +214,12 @@ pub async fn restore(scope: &Scope, wanted: &Restore) -> Result<(), Error> {
         return wanted.trial.done(&what, &status_of(scope, &wanted.new));
     }
     let api = scope.api::<CretoCluster>();
-    let parameters = wanted.trial.post();
+    let parameters = wanted.trial.restore_post();
     let created = api.create(&parameters, &new);
-    limited(&format!("creating CretoCluster {}", wanted.new), created).await?;
+    let created = limited(&format!("creating CretoCluster {}", wanted.new), created).await?;
+    if !wanted.trial.dry_run {
+        hand_over(scope, wanted.trial, created, None).await?;
+    }
     let settings = match &like {
         Some(like) => format!("{} is not touched", like.name_any()),
         None => format!(

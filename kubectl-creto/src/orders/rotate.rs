@@ -1,15 +1,18 @@
 //! `kubectl creto rotate`: sets `spec.keys.rotation`, and the operator does the rest.
 
-use super::{Trial, status_of, tell_pause};
+use super::{Trial, ownership::disown, status_of, tell_pause};
 use crate::{
     access::{Scope, limited},
     error::Error,
     status::keys_to_rotate,
 };
-use cretoai_crds::CretoCluster;
+use cretoai_crds::{
+    CretoCluster,
+    ownership::{manifest_manager, owns},
+};
 use cretoai_types::owner_of;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use kube::api::Patch;
+use kube::{ResourceExt, api::Patch};
 use serde_json::json;
 
 /// The validators whose keys are rotated.
@@ -52,7 +55,12 @@ pub async fn rotate(scope: &Scope, wanted: &Rotate) -> Result<(), Error> {
     let parameters = wanted.trial.patch().validation_strict();
     let api = scope.api::<CretoCluster>();
     let patched = api.patch(&wanted.name, &parameters, &patch);
-    limited("setting spec.keys.rotation", patched).await?;
+    let patched = limited("setting spec.keys.rotation", patched).await?;
+    disown(scope, wanted.trial, patched).await?;
+    let manifest = manifest_manager(cluster.managed_fields());
+    if manifest.is_some_and(|entry| owns(entry, "/f:spec/f:keys/f:rotation/f:requestedAt")) {
+        eprintln!("warning: the manifest sets spec.keys.rotation, so its next apply undoes this");
+    }
     let whose = wanted.pod.as_deref().unwrap_or("all validators, one after the other");
     let what = format!("cretocluster/{} asks for new keys: {whose}", wanted.name);
     wanted.trial.done(&what, &status_of(scope, &wanted.name))

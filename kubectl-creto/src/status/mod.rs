@@ -15,7 +15,10 @@ pub use table::{overview, page};
 
 use crate::seen::Seen;
 use cretoai_control::api::NodeStatus;
-use cretoai_crds::CretoClusterStatus;
+use cretoai_crds::{
+    CretoClusterStatus,
+    conditions::{Problem, Severity, problems},
+};
 use cretoai_roster::{
     account::{Account as Said, Role},
     agree::{Head, Term, agree},
@@ -69,6 +72,13 @@ pub struct Account {
     pub next: Vec<Step>,
 }
 
+impl Account {
+    /// Whether the only next step is to do nothing.
+    pub fn has_nothing_to_do(&self) -> bool {
+        self.next == [Step::nothing()]
+    }
+}
+
 /// Numbers of validators.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -107,6 +117,8 @@ pub struct Chain {
 pub struct Wait {
     /// The condition's type.
     pub condition: String,
+    /// How serious it is.
+    pub severity: Severity,
     /// Its reason.
     pub reason: String,
     /// Its sentence.
@@ -162,7 +174,7 @@ pub fn account(seen: &Seen) -> Account {
     let members = member::members(seen, &status, &heard, fresh);
     let quorum = counts(seen, &status, &heard, fresh);
     let (ready, summary) = headline(seen, &status, &quorum, &word, &members);
-    let waits = waits(&status);
+    let waits = waits(&status, seen.now);
     let unknown = unknown(seen, &status, &word, &members);
     let mut account = Account {
         namespace: seen.cluster.namespace().unwrap_or_default(),
@@ -371,40 +383,17 @@ fn chain(status: &CretoClusterStatus, heard: Heard) -> Chain {
     Chain { id: status.chain_id.clone(), sequence, decided_at, epoch, view, leader }
 }
 
-/// Conditions that are not as one wants them, the worst first, each sentence once.
-fn waits(status: &CretoClusterStatus) -> Vec<Wait> {
-    const WANTED: [(&str, &str); 15] = [
-        ("QuorumAvailable", "True"),
-        ("KeysValid", "True"),
-        ("ByzantineSuspected", "False"),
-        ("Stalled", "False"),
-        ("Degraded", "False"),
-        ("Paused", "False"),
-        ("Progressing", "False"),
-        ("Routed", "True"),
-        ("BackupHealthy", "True"),
-        ("ContinuousArchiving", "True"),
-        ("Witnessed", "True"),
-        ("HistoryAvailable", "True"),
-        ("ConfigWarning", "False"),
-        ("Monitored", "True"),
-        ("FailureDomains", "True"),
-    ];
+/// The problems among the conditions, the worst first. A message that several repeat appears once.
+fn waits(status: &CretoClusterStatus, now: Timestamp) -> Vec<Wait> {
     let mut waits: Vec<Wait> = Vec::new();
-    for (kind, wanted) in WANTED {
-        let Some(found) = condition(status, kind).filter(|found| found.status != wanted) else {
-            continue;
-        };
-        // A chain that is not born has no keys, hosts or backups to judge.
-        let early = found.reason == "NotBorn" && kind != "QuorumAvailable";
-        let said = waits.iter().any(|wait| wait.message == found.message);
-        let idle = matches!(&*found.reason, "NoSchedule" | "NotDueYet" | "NotAsked");
-        if !early && !said && !idle {
+    for Problem { condition, severity, .. } in problems(&status.conditions, now) {
+        if waits.iter().all(|wait| wait.message != condition.message) {
             waits.push(Wait {
-                condition: kind.into(),
-                reason: found.reason.clone(),
-                message: found.message.clone(),
-                since: found.last_transition_time.clone(),
+                condition: condition.type_.clone(),
+                severity,
+                reason: condition.reason.clone(),
+                message: condition.message.clone(),
+                since: condition.last_transition_time.clone(),
             });
         }
     }

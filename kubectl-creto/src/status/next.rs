@@ -1,13 +1,22 @@
 //! The commands to type next, the most urgent first.
 
-use super::{Account, Member, Trouble, Word, condition};
+use super::{Account, Member, Trouble, Wait, Word, condition};
 use crate::seen::Seen;
-use cretoai_crds::LostVolume;
+use cretoai_crds::{
+    LostVolume,
+    conditions::{Severity, kind, lost_nodes, out_of_service_command, rule},
+    ownership::is_restorer,
+};
 use cretoai_types::owner_of;
+use kube::ResourceExt;
 use serde::Serialize;
 
 /// More steps than this help nobody at three in the morning.
 const MOST: usize = 4;
+
+/// Reasons that need no step of their own if there is one for a Node or a member.
+const SYMPTOMS: [&str; 6] =
+    ["HostLost", "Unconfirmed", "QuorumLost", "NotConnected", "MembersAbsent", "MemberSuspected"];
 
 /// One thing to do.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -22,28 +31,72 @@ impl Step {
     fn new(command: String, why: impl Into<String>) -> Self {
         Self { command: Some(command), why: why.into() }
     }
+
+    pub(super) fn nothing() -> Self {
+        Self { command: None, why: "nothing to do".into() }
+    }
 }
 
 pub(super) fn steps(seen: &Seen, account: &Account, word: &Word) -> Vec<Step> {
-    let mut steps = Vec::new();
-    steps.extend(operator(seen, word));
-    // The pods of a hibernating cluster are absent on purpose.
-    let members = account.members.iter().filter(|_| !seen.cluster.spec.hibernate);
-    steps.extend(members.filter_map(|member| about_member(seen, account, member)));
-    let waits = account.waits.iter();
-    steps.extend(waits.filter_map(|wait| about_reason(seen, account, &wait.reason)));
+    let conditions = seen.cluster.status.as_ref().map_or(&[][..], |status| &status.conditions);
+    let lost = lost_nodes(conditions);
+    // The pods of a hibernating cluster are absent on purpose, and those of a lost Node are silent.
+    let members = account.members.iter().filter(|member| {
+        !seen.cluster.spec.hibernate
+            && member.host.as_deref().is_none_or(|host| !lost.contains(&host))
+    });
+    let mut causes: Vec<Step> = lost.iter().map(|node| about_lost_node(seen, node)).collect();
+    causes.extend(members.filter_map(|member| about_member(seen, account, member)));
+    let has_cause = !causes.is_empty();
+    let about = |wanted: fn(Severity) -> bool| {
+        let waits = account.waits.iter().filter(move |wait| wanted(wait.severity));
+        let waits = waits.filter(move |wait| !(has_cause && SYMPTOMS.contains(&&*wait.reason)));
+        waits.filter_map(move |wait| about_wait(seen, account, wait))
+    };
+    let mut steps = Vec::from_iter(operator(seen, word));
+    steps.extend(causes);
+    steps.extend(about(|severity| severity < Severity::Progress));
     steps.extend(blocked_backup(seen));
+    let passing = account.waits.iter().filter(|wait| wait.severity == Severity::Progress);
+    let passing = passing.filter(|wait| !(has_cause && SYMPTOMS.contains(&&*wait.reason)));
+    steps.extend(passing.filter_map(|wait| about_reason(seen, account, &wait.reason)));
+    let is_idle = steps.is_empty();
+    steps.extend(in_progress(seen, account).filter(|_| is_idle));
+    steps.extend(about(|severity| severity == Severity::Notice));
+    steps.extend(upkeep(seen, account).filter(|_| is_idle));
     let mut unique: Vec<Step> = Vec::new();
     for step in steps {
-        if unique.iter().all(|known| known.command != step.command) {
+        let repeats = |known: &Step| known.command.is_some() && known.command == step.command;
+        if !unique.iter().any(|known| *known == step || repeats(known)) {
             unique.push(step);
         }
     }
     unique.truncate(MOST);
     if unique.is_empty() {
-        unique.push(rest(seen, account));
+        unique.push(Step::nothing());
     }
     unique
+}
+
+fn about_lost_node(seen: &Seen, node: &str) -> Step {
+    Step::new(
+        format!("{}{}", out_of_service_command(node), seen.way),
+        format!(
+            "releases the pods of Node {node}; run it only once that Node is surely powered off"
+        ),
+    )
+}
+
+/// The step for the reason of a problem, or else that of its condition.
+fn about_wait(seen: &Seen, account: &Account, wait: &Wait) -> Option<Step> {
+    about_reason(seen, account, &wait.reason).or_else(|| {
+        let rule = rule(&wait.condition)?;
+        let command = rule.command.map(|command| command.replace("NAME", &account.name));
+        Some(Step {
+            command: command.map(|command| command + &seen.flags),
+            why: rule.advice.into(),
+        })
+    })
 }
 
 /// A backup that cannot proceed, which BackupHealthy reports only once a scheduled one is late.
@@ -85,6 +138,18 @@ fn about_member(seen: &Seen, account: &Account, member: &Member) -> Option<Step>
                 format!("its events say why {pod} is not created"),
             )),
             Trouble::Leaving => None,
+            // The scheduler has two wordings for a volume that is bound to an unavailable Node.
+            Trouble::Unscheduled(why)
+                if why.contains("volume node affinity")
+                    || why.contains("Volume's node affinity") =>
+            {
+                Some(Step::new(
+                    format!("kubectl creto replace {pod}{flags}"),
+                    format!(
+                        "discards the volume of {pod}; do that only if its Node is gone for good"
+                    ),
+                ))
+            }
             Trouble::Unscheduled(_) => Some(Step::new(
                 describe(),
                 format!("{pod} cannot be scheduled: its events say why"),
@@ -177,6 +242,30 @@ fn about_reason(seen: &Seen, account: &Account, reason: &str) -> Option<Step> {
             ),
             "the restore is complete; remove spec.bootstrap from your manifest, too",
         ),
+        "WaitingForRestore" => Step::new(
+            format!("kubectl creto restore --recovery-file {name}.recovery.age{flags}"),
+            "continues the earlier ledger",
+        ),
+        "CheckFailed" => Step::new(
+            format!("kubectl describe job {name}-ledgers{flags}"),
+            "correct spec.backup.destination or its credentials; the search is retried",
+        ),
+        "OlderLedger" => Step::new(
+            format!("kubectl edit creto {name}{flags}"),
+            "if the other chains are obsolete, list them in spec.backup.abandonedChains",
+        ),
+        "SpecNotOwned" if seen.cluster.managed_fields().iter().any(is_restorer) => Step::new(
+            format!("kubectl creto release-fields {name}{flags}"),
+            "gives the spec back to the manifest; then apply that",
+        ),
+        "WaitingForImage" | "GatewayOutdated" => Step::new(
+            format!("kubectl edit creto {name}{flags}"),
+            "upgrade spec.image or spec.api.image to the release that the message names",
+        ),
+        "KeyNotSaved" | "NotSaved" => Step::new(
+            format!("kubectl creto recovery-file {name}{flags}"),
+            "saves the keys; if that file exists, it may be the only key to an earlier ledger",
+        ),
         "RolloutBlocked" => Step::new(
             format!(
                 "kubectl annotate creto {name}{flags} --overwrite cretoai.io/accept-disruption={generation}"
@@ -247,41 +336,42 @@ fn about_reason(seen: &Seen, account: &Account, reason: &str) -> Option<Step> {
             "the containers run, but the operator cannot reach them: check the network and its \
              policies",
         ),
-        "QuorumLost" | "NotConnected" | "MembersAbsent" | "MemberSuspected" | "HostsShared"
-        | "ZonesShared" => {
-            return None;
-        }
-        "AdminKeyChanging" | "Attesting" | "NotBorn" | "RollingOut" | "ValidatorsChanging"
-        | "WaitingForDeletion" | "Hibernating" => {
-            return None;
-        }
-        // Its message says what a person has to decide.
-        _ => Step::new(
-            format!("kubectl describe creto {name}{flags}"),
-            format!("{reason}: the sentence above says what to do"),
-        ),
+        _ => return None,
     })
 }
 
 /// With fewer days until a volume is full, the next step is to enlarge it.
 const FULL_SOON_DAYS: i64 = 14;
 
-/// When nothing is broken.
-fn rest(seen: &Seen, account: &Account) -> Step {
+/// The step while nothing is broken, but not everything is finished.
+fn in_progress(seen: &Seen, account: &Account) -> Option<Step> {
     let (name, flags) = (&account.name, &seen.flags);
-    if account.waits.iter().any(|wait| wait.condition == "Progressing") {
-        return Step::new(
-            format!(
-                "kubectl wait creto/{name}{flags} --for=condition=Reconciling=False --timeout=10m"
-            ),
-            "nothing to do but wait",
-        );
+    let wait = |target: String| {
+        let command = format!("kubectl wait creto/{name}{flags} --for={target} --timeout=10m");
+        Some(Step::new(command, "this is expected to pass without help"))
+    };
+    let status = seen.cluster.status.as_ref();
+    let generation = seen.cluster.metadata.generation;
+    if status.and_then(|status| status.observed_generation) < generation {
+        return wait(format!("jsonpath='{{.status.observedGeneration}}'={}", generation?));
     }
-    if account.ready != "True" {
-        return Step::new(
-            format!("kubectl describe creto {name}{flags}"),
-            "its Events say what happened last",
-        );
+    let passing = || account.waits.iter().filter(|wait| wait.severity == Severity::Progress);
+    if passing().any(|wait| wait.condition == kind::PROGRESSING) {
+        return wait(format!("condition={}=False", kind::RECONCILING));
+    }
+    if let Some(rule) = passing().find_map(|wait| rule(&wait.condition)) {
+        return wait(format!("condition={}={}", rule.kind, rule.healthy));
+    }
+    let command = format!("kubectl describe creto {name}{flags}");
+    (account.ready != "True" && !seen.cluster.spec.hibernate)
+        .then(|| Step::new(command, "its Events say what happened last"))
+}
+
+/// What a person could do for a cluster that works.
+fn upkeep(seen: &Seen, account: &Account) -> Option<Step> {
+    let (name, flags) = (&account.name, &seen.flags);
+    if account.ready != "True" || in_progress(seen, account).is_some() {
+        return None;
     }
     let status = seen.cluster.status.as_ref();
     let progressing = status.and_then(|status| condition(status, "Progressing"));
@@ -289,25 +379,21 @@ fn rest(seen: &Seen, account: &Account) -> Step {
     let days = status.and_then(|status| status.storage.as_ref()?.days_until_full);
     let offered = progressing.is_some_and(|found| found.reason == "ProtocolPending");
     if days.is_some_and(|days| days < FULL_SOON_DAYS) && !offered {
-        return Step::new(
+        return Some(Step::new(
             format!("kubectl edit creto {name}{flags}"),
             "a volume is full soon: raise spec.storage.size, or limit spec.storage.records",
-        );
+        ));
     }
     if let Some(protocol) = spoken
         && offered
     {
-        return Step::new(
+        return Some(Step::new(
             format!("kubectl creto protocol {name} {protocol}{flags}"),
             "raises the protocol version permanently; do it once you are sure that you need no \
              older release again",
-        );
+        ));
     }
-    if seen.cluster.spec.backup.is_none() {
-        return Step::new(
-            format!("kubectl explain creto.spec.backup{}", seen.way),
-            "nothing is wrong, but there are no backups",
-        );
-    }
-    Step { command: None, why: "nothing to do".into() }
+    let command = format!("kubectl explain creto.spec.backup{}", seen.way);
+    let why = "nothing is wrong, but there are no backups";
+    seen.cluster.spec.backup.is_none().then(|| Step::new(command, why))
 }

@@ -366,3 +366,51 @@ fn an_owner_who_is_asked_to_sign_is_told_how_files_are_exchanged() {
     let mut commands = steps.iter().filter_map(|step| step.command.as_ref());
     assert!(commands.any(|command| command.contains("creto ceremony prod")));
 }
+
+fn add_condition(seen: &mut Seen, kind: &str, status: &str, reason: &str, message: &str) {
+    let conditions = &mut seen.cluster.status.as_mut().unwrap().conditions;
+    let template = Condition { type_: kind.into(), ..conditions[0].clone() };
+    conditions.retain(|condition| condition.type_ != kind);
+    conditions.push(template);
+    set_condition(seen, kind, status, reason, message);
+}
+
+#[test]
+fn no_unhealthy_condition_is_left_out_or_leaves_nothing_to_do() {
+    assert!(account(&whole()).has_nothing_to_do());
+    for rule in cretoai_crds::conditions::RULES {
+        for status in ["True", "False", "Unknown"].into_iter().filter(|one| *one != rule.healthy) {
+            let mut seen = whole();
+            add_condition(&mut seen, rule.kind, status, "Unforeseen", "the operator's sentence");
+            let account = account(&seen);
+            assert!(page(&account, seen.now, false).contains("Unforeseen for"), "{}", rule.kind);
+            let needs_no_action = rule.severity == Severity::Info;
+            assert_eq!(account.has_nothing_to_do(), needs_no_action, "{} {status}", rule.kind);
+        }
+    }
+}
+
+#[test]
+fn unprocessed_spec_is_something_to_wait_for() {
+    let mut seen = whole();
+    seen.cluster.metadata.generation = Some(4);
+    assert!(commands(&account(&seen))[0].contains("observedGeneration}'=4"));
+}
+
+#[test]
+fn lost_node_has_one_fix_and_then_its_local_volume_has_one() {
+    let mut seen = whole();
+    let taint = cretoai_crds::conditions::out_of_service_command("host-2");
+    seen.cluster.status.as_mut().unwrap().members[2].role = "Silent".into();
+    add_condition(&mut seen, "HostsAvailable", "False", "HostLost", &format!("run `{taint}`"));
+    add_condition(&mut seen, "CredentialsApplied", "Unknown", "Unconfirmed", "a gateway is silent");
+    set_condition(&mut seen, "Degraded", "True", "MembersAbsent", "prod-2 is absent");
+    assert_eq!(commands(&account(&seen)), [taint]);
+
+    let mut seen = whole();
+    let message =
+        "0/4 nodes are available: 3 node(s) didn't match PersistentVolume's node affinity";
+    let unscheduled = json!({ "type": "PodScheduled", "status": "False", "message": message });
+    edit(&mut seen, 2, "/status", json!({ "phase": "Pending", "conditions": [unscheduled] }));
+    assert_eq!(commands(&account(&seen)), ["kubectl creto replace prod-2 -n team"]);
+}

@@ -1,0 +1,218 @@
+//! Removes a chain that started empty under the name of a lost ledger.
+//!
+//! Invariant: nothing of it is deleted until its writes have stopped, the bucket is verified to have
+//! all its records, and its keys are in a recovery file. The genesis is deleted first, so a repeated
+//! run can tell that those steps are done.
+
+use super::{Trial, bucket::Reader};
+use crate::{
+    access::{Scope, limited},
+    error::Error,
+    recovery_file::{RecoveryFile, failed},
+    seen::CLUSTER,
+    status::condition,
+};
+use age::secrecy::SecretString;
+use cretoai_bucket::{history::LATEST, restore::restore};
+use cretoai_crds::{CretoCluster, conditions::kind};
+use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Secret};
+use kube::{
+    Resource, ResourceExt,
+    api::{ListParams, Patch},
+    core::NamespaceResourceScope,
+};
+use serde::de::DeserializeOwned;
+use serde_json::json;
+use std::{
+    fmt::Debug,
+    path::Path,
+    time::{Duration, Instant},
+};
+
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(600);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The ID of the chain that `cluster` runs, and the question to confirm its replacement with.
+///
+/// # Errors
+/// If it may be the ledger itself, whose chains are `lineage`, or cannot be backed up completely.
+pub(super) fn check(cluster: &CretoCluster, lineage: &[String]) -> Result<(String, String), Error> {
+    let (name, spec) = (cluster.name_any(), &cluster.spec);
+    let status = cluster.status.clone().unwrap_or_default();
+    let chain = status.chain_id.unwrap_or_default();
+    let obstacle = if lineage.contains(&chain) {
+        "runs this ledger"
+    } else if status.restored.is_some() {
+        "runs a restored chain"
+    } else if spec.members.is_some() {
+        "has validators elsewhere"
+    } else if spec.backup.is_none() {
+        "runs another chain, without backups"
+    } else if spec.paused {
+        "runs another chain, and is paused"
+    } else {
+        let question = format!(
+            "CretoCluster {name} runs chain {chain}, which started empty and has {} records. Its \
+             clients are refused from now on. Once its backup is verified and its keys are saved, \
+             its volumes are deleted, and the restored ledger takes its place without its events.",
+            status.sequence.unwrap_or_default()
+        );
+        return Ok((chain, question));
+    };
+    Err(failed(format!("CretoCluster {name} exists and {obstacle}; delete it, or pass another -n")))
+}
+
+/// Hibernates the cluster, which first refuses clients and archives all records.
+async fn drain(scope: &Scope, trial: Trial, cluster: &CretoCluster) -> Result<CretoCluster, Error> {
+    let (api, name) = (scope.api::<CretoCluster>(), cluster.name_any());
+    let spec = json!({ "hibernate": true, "backup": { "continuous": {} } });
+    let patch = Patch::Merge(json!({ "metadata": { "uid": cluster.uid() }, "spec": spec }));
+    limited("hibernating the cluster", api.patch(&name, &trial.restore_patch(), &patch)).await?;
+    let (started, mut shown) = (Instant::now(), String::new());
+    loop {
+        let current = scope.cluster(&name).await?;
+        if current.uid() != cluster.uid() || !current.spec.hibernate {
+            return Err(failed(
+                "spec.hibernate was set back; remove it from the manifest, and run this again",
+            ));
+        }
+        let found = current.status.as_ref().and_then(|status| condition(status, kind::HIBERNATED));
+        let found = found.filter(|found| found.observed_generation == current.metadata.generation);
+        if found.is_some_and(|found| found.status == "True") {
+            return Ok(current);
+        }
+        if let Some(found) = found.filter(|found| found.message != shown) {
+            shown.clone_from(&found.message);
+            eprintln!("{shown}");
+        }
+        if started.elapsed() > DRAIN_TIMEOUT {
+            return Err(failed(format!(
+                "CretoCluster {name} has not stopped, and nothing was deleted; see `kubectl creto \
+                 status {name}`, then run this again, or set spec.hibernate to false to resume"
+            )));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Replays the chain of `file` from the bucket, which must have the records 1 to `sequence`.
+async fn verify(file: &RecoveryFile, sequence: u64) -> Result<(), String> {
+    let backup = file.spec.backup.as_ref().ok_or("it has no backups")?;
+    let reader = Reader::with(&backup.destination, &file.secrets, &file.config_maps).patient();
+    let chain = file.chain_id.parse().map_err(|_| "its ID is malformed")?;
+    let repository = reader.repository(chain).map_err(|error| error.to_string())?;
+    let verified = restore(&repository, LATEST, None, None, Vec::new()).await;
+    let verified = verified.map_err(|error| error.to_string())?;
+    let (first, last) = (verified.first.unwrap_or(1), verified.sequence);
+    if first > 1 || last < sequence {
+        return Err(format!("the bucket has only records {first} to {last} of {sequence}"));
+    }
+    eprintln!(
+        "verified the backup of chain {chain}: {last} records, {} payloads",
+        verified.payloads
+    );
+    Ok(())
+}
+
+/// Deletes exactly this object. One that is gone already is no error.
+pub(super) async fn delete<K>(scope: &Scope, trial: Trial, object: &K) -> Result<(), Error>
+where
+    K: Resource<Scope = NamespaceResourceScope, DynamicType = ()>
+        + Clone
+        + Debug
+        + DeserializeOwned,
+{
+    let (api, name, parameters) = (scope.api::<K>(), object.name_any(), trial.delete(object.uid()));
+    let request = async {
+        match api.delete(&name, &parameters).await {
+            Err(kube::Error::Api(status)) if status.is_not_found() => Ok(()),
+            result => result.map(drop),
+        }
+    };
+    limited(&format!("deleting {} {name}", K::kind(&())), request).await
+}
+
+/// Secures `chain` in the bucket and in a recovery file beside `path`, and then deletes its genesis,
+/// volumes and admin key. The CretoCluster stays, and can start no chain.
+pub(super) async fn retire(
+    scope: &Scope,
+    trial: Trial,
+    (cluster, chain): (&CretoCluster, &str),
+    (path, passphrase): (&Path, &SecretString),
+) -> Result<(), Error> {
+    let (name, saved) = (cluster.name_any(), path.with_added_extension(format!("{chain:.8}")));
+    let (config_maps, genesis) = (scope.api::<ConfigMap>(), format!("{name}-genesis"));
+    if let Some(genesis) = limited("reading the genesis", config_maps.get_opt(&genesis)).await? {
+        let stopped = drain(scope, trial, cluster).await?;
+        let sequence = stopped.status.as_ref().and_then(|status| status.sequence);
+        let file = RecoveryFile::collect(scope, stopped).await?;
+        verify(&file, sequence.unwrap_or_default().unsigned_abs()).await.map_err(|why| {
+            failed(format!(
+                "chain {chain} is not deleted, because its backup does not verify: {why}; set \
+                 spec.hibernate to false to resume it"
+            ))
+        })?;
+        file.write(&saved, passphrase, true)?;
+        delete(scope, trial, &genesis).await?;
+    } else if !saved.exists() {
+        return Err(failed(format!(
+            "ConfigMap {genesis} is missing, so chain {chain} cannot be saved; see `kubectl creto \
+             status {name}`"
+        )));
+    }
+    let nodes = format!("{CLUSTER}={name},app.kubernetes.io/name=cretoai-node");
+    let (claims, nodes) =
+        (scope.api::<PersistentVolumeClaim>(), ListParams::default().labels(&nodes));
+    for claim in limited("listing volume claims", claims.list(&nodes)).await? {
+        delete(scope, trial, &claim).await?;
+    }
+    let (secrets, admin_key) = (scope.api::<Secret>(), format!("{name}-admin-key"));
+    let admin_key = limited("reading the admin key", secrets.get_opt(&admin_key)).await?;
+    if let Some(key) = admin_key.filter(super::existing::is_generated) {
+        delete(scope, trial, &key).await?;
+    }
+    let store = cluster.spec.backup.as_ref().map(|backup| backup.destination.store());
+    let store = store.unwrap_or_default();
+    let flags = [("prefix", store.prefix), ("endpoint", store.endpoint)];
+    let flags = flags.iter().filter_map(|(flag, value)| Some(format!(" --{flag} {}", (*value)?)));
+    eprintln!(
+        "Chain {chain} stays in the bucket. Its keys are in {0}, under the same passphrase.\n\
+         To read its events, export CRETO_BACKUP_KEY from `age --decrypt {0}`, and run:\n  \
+         cretoai-backup extract --chain-id {chain} --bucket {1}{2} --topic TOPIC --file FILE",
+        saved.display(),
+        store.bucket,
+        String::from_iter(flags)
+    );
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    #[test]
+    fn only_an_unrelated_chain_that_can_be_backed_up_is_replaced() {
+        let backup = json!({ "destination": { "s3": { "bucket": "chains" } } });
+        let empty = json!({
+            "metadata": { "name": "prod" },
+            "spec": { "replicas": 4, "backup": backup, "paused": false, "members": null },
+            "status": { "chainId": "new", "sequence": 3, "restored": null },
+        });
+        let checked = |cluster| check(&serde_json::from_value(cluster).unwrap(), &["old".into()]);
+        assert_eq!(checked(empty.clone()).unwrap().0, "new");
+        let restored = json!({ "chainId": "old", "sequence": 9, "time": "2026-01-01T00:00:00Z" });
+        for (pointer, value) in [
+            ("/status/chainId", json!("old")),
+            ("/status/restored", restored),
+            ("/spec/members", json!({ "chain": "trade" })),
+            ("/spec/backup", json!(null)),
+            ("/spec/paused", json!(true)),
+        ] {
+            let mut cluster = empty.clone();
+            *cluster.pointer_mut(pointer).unwrap() = value;
+            assert!(checked(cluster).is_err(), "{pointer}");
+        }
+    }
+}
