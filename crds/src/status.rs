@@ -110,7 +110,7 @@ pub struct CretoClusterStatus {
     /// Human-readable summary: the columns of `kubectl get`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub summary: Option<Summary>,
-    /// Ready, Degraded and ConfigWarning sum up the others; Reconciling and Stalled are for kstatus.
+    /// Ready, Degraded and ConfigWarning sum up the others; kstatus reads Reconciling and Stalled.
     /// `kubectl creto status` lists those that need attention, each with its next step.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32))]

@@ -83,8 +83,8 @@ impl<'a> Secrets<'a> {
         Ok(copy)
     }
 
-    /// Brings the copy of a valid Secret up to date. A failure must not delay a revocation, so it is
-    /// only logged.
+    /// Brings the copy of a valid Secret up to date. A failure must not delay a revocation, so it
+    /// is only logged.
     pub(crate) async fn keep_copy(&self, live: Option<&Secret>) {
         let Some(live) = live.filter(|_| !self.cluster.spec.paused) else { return };
         let (name, names) = (format!("{}-copy", live.name_any()), &self.cluster.names);

@@ -99,7 +99,8 @@ pub struct Problem<'a> {
     pub severity: Severity,
 }
 
-/// The problems among `conditions`: the most serious first, and otherwise in the order of [`RULES`].
+/// The problems among `conditions`: the most serious first, and otherwise in the order of
+/// [`RULES`].
 #[must_use]
 pub fn problems(conditions: &[Condition], now: Timestamp) -> Vec<Problem<'_>> {
     let problem = |rule: &'static Rule| {

@@ -112,7 +112,8 @@ pub const RULES: &[Rule] = &[
             ("NotRunning", None),
         ],
         command: Some(
-            "kubectl get pods -o wide -l app.kubernetes.io/name=cretoai-api,cretoai.io/cluster=NAME",
+            "kubectl get pods -o wide -l \
+             app.kubernetes.io/name=cretoai-api,cretoai.io/cluster=NAME",
         ),
         advice: "revoked tokens may still work: correct the tokens file, or remove the gateway \
             pod that the message names",

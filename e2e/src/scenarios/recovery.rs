@@ -247,7 +247,8 @@ async fn keep_applying(cluster: &Cluster, manifest: &Value) -> Result<()> {
     }
 }
 
-/// Lets the manifest recreate the lost namespace before anybody restores it, and then runs `restore`.
+/// Lets the manifest recreate the lost namespace before anybody restores it, and then runs
+/// `restore`.
 async fn restore_under_gitops(
     lab: &Lab,
     cluster: &Cluster,

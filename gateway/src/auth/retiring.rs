@@ -1,4 +1,5 @@
-//! Tracks the use of tokens that are being replaced, so that a caller can be warned before they end.
+//! Tracks the use of tokens that are being replaced, so that a caller can be warned before they
+//! end.
 
 use std::{
     collections::{BTreeMap, HashMap},

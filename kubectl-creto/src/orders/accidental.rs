@@ -1,8 +1,8 @@
 //! Removes a chain that started empty under the name of a lost ledger.
 //!
-//! Invariant: nothing of it is deleted until its writes have stopped, the bucket is verified to have
-//! all its records, and its keys are in a recovery file. The genesis is deleted first, so a repeated
-//! run can tell that those steps are done.
+//! Invariant: nothing of it is deleted until its writes have stopped, the bucket is verified to
+//! have all its records, and its keys are in a recovery file. The genesis is deleted first, so a
+//! repeated run can tell that those steps are done.
 
 use super::{Trial, bucket::Reader};
 use crate::{
@@ -132,8 +132,8 @@ where
     limited(&format!("deleting {} {name}", K::kind(&())), request).await
 }
 
-/// Secures `chain` in the bucket and in a recovery file beside `path`, and then deletes its genesis,
-/// volumes and admin key. The CretoCluster stays, and can start no chain.
+/// Secures `chain` in the bucket and in a recovery file beside `path`, and then deletes its
+/// genesis, volumes and admin key. The CretoCluster stays, and can start no chain.
 pub(super) async fn retire(
     scope: &Scope,
     trial: Trial,

@@ -35,7 +35,8 @@ pub(super) fn is_regenerated(secret: &Secret, cluster: &CretoCluster) -> bool {
     is_generated(secret) && secret.creation_timestamp() >= cluster.creation_timestamp()
 }
 
-/// Creates `object` unless it exists, and gives it the UID that it has now. Returns the existing one.
+/// Creates `object` unless it exists, and gives it the UID that it has now. Returns the existing
+/// one.
 pub(super) async fn create_missing<K>(
     scope: &Scope,
     trial: Trial,

@@ -109,8 +109,8 @@ fn admit(file: &mut RecoveryFile, list: &ClientList) {
     file.secrets.push(secret);
 }
 
-/// The client list to restore, which the file's spec and Secrets then admit. `chains` may have newer
-/// lists than the file, and `live` are the Secrets that are kept.
+/// The client list to restore, which the file's spec and Secrets then admit. `chains` may have
+/// newer lists than the file, and `live` are the Secrets that are kept.
 async fn clients(
     scope: &Scope,
     wanted: &Restore,

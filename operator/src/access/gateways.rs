@@ -25,8 +25,8 @@ pub(super) struct Gateways {
     reports: Vec<LoadedConfig>,
     /// Why the reports are incomplete.
     missing: Option<String>,
-    /// Silent pods that are terminating or on a lost Node. The Service sends them no new clients, so
-    /// they delay no new token. They may still admit a revoked one over an open connection.
+    /// Silent pods that are terminating or on a lost Node. The Service sends them no new clients,
+    /// so they delay no new token. They may still admit a revoked one over an open connection.
     unconfirmed: Vec<String>,
     /// Whether no gateway is meant to run: before the bootstrap, or during hibernation.
     is_stopped: bool,

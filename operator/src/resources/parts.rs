@@ -114,8 +114,8 @@ pub(crate) fn stateless_tolerations(cluster: &Cluster) -> Vec<Toleration> {
     own.iter().cloned().chain(added).collect()
 }
 
-/// A budget under which a drain takes one of the pods with `labels` at a time. A single pod does not
-/// hold a drain up.
+/// A budget under which a drain takes one of the pods with `labels` at a time. A single pod does
+/// not hold a drain up.
 pub(crate) fn one_at_a_time(
     metadata: ObjectMeta,
     labels: BTreeMap<String, String>,

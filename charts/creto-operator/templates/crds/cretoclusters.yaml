@@ -2644,7 +2644,7 @@ spec:
                 type: string
               conditions:
                 description: |-
-                  Ready, Degraded and ConfigWarning sum up the others; Reconciling and Stalled are for kstatus.
+                  Ready, Degraded and ConfigWarning sum up the others; kstatus reads Reconciling and Stalled.
                   `kubectl creto status` lists those that need attention, each with its next step.
                 items:
                   description: >-
