@@ -4,6 +4,7 @@
 mod anchors;
 mod chain;
 mod continuous;
+mod directory;
 mod expiry;
 mod extracts;
 mod forks;

@@ -1,5 +1,6 @@
 //! The bucket that holds the backups.
 
+mod directory;
 mod stores;
 
 use crate::{
@@ -23,7 +24,7 @@ pub const PATIENCE: Duration = Duration::from_secs(30);
 #[derive(Args, Clone)]
 pub struct Bucket {
     /// The bucket: NAME for S3, gs://NAME for Google Cloud Storage, az://CONTAINER for Azure Blob
-    /// Storage.
+    /// Storage, file:///PATH for an existing directory.
     #[arg(long, env = "CRETO_BACKUP_BUCKET", value_name = "NAME")]
     pub bucket: String,
     /// Prefix of all object names, so that several installations can share a bucket.
@@ -130,6 +131,12 @@ impl Bucket {
         let invalid = |fix: &str| {
             Err(BackupError::Settings(format!("the bucket {:?} is invalid: {fix}", self.bucket)))
         };
+        if scheme == "file" {
+            if self.endpoint.is_some() || self.kms_key.is_some() {
+                return invalid("a directory takes neither --endpoint nor --kms-key");
+            }
+            return Ok((Arc::new(directory::Directory::open(name)?), None));
+        }
         if let Some((name, prefix)) = name.trim_end_matches('/').split_once('/') {
             return invalid(&format!("use the name {name:?}, and set the prefix to {prefix:?}"));
         }
@@ -158,7 +165,7 @@ impl Bucket {
             )),
             "az" => stores::azure(self, name, environment, connector),
             "gs" => stores::gcs(self, name, environment, connector),
-            _ => invalid("use NAME, gs://NAME or az://CONTAINER, and --endpoint for the server"),
+            _ => invalid("use NAME, gs://NAME, az://CONTAINER or file:///PATH"),
         }
     }
 }
