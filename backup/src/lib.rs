@@ -5,11 +5,13 @@
 //! |---|---|
 //! | [`archiver`] | uploads certified records continuously, and merges them into backups |
 //! | [`anchors`] | keeps the log of anchors that witnesses cosign |
+//! | [`bootstrap`] | starts a restored chain on nodes that have no operator |
 //! | [`reader`] | serves archived records to a gateway |
 //! | [`request`] | asks the operator for a backup |
 
 pub mod anchors;
 pub mod archiver;
+pub mod bootstrap;
 pub mod reader;
 pub mod request;
 

@@ -38,8 +38,8 @@ use std::{
     process::ExitCode,
 };
 
-/// Creates, verifies, prunes and restores backups of Creto chains in S3, Azure Blob Storage and
-/// Google Cloud Storage.
+/// Creates, verifies, prunes and restores backups of Creto chains in S3, Azure Blob Storage,
+/// Google Cloud Storage and directories.
 ///
 /// Credentials come from the environment. S3: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, web
 /// identity or EKS Pod Identity. Azure: AZURE_STORAGE_ACCOUNT with AZURE_STORAGE_KEY,
@@ -69,6 +69,8 @@ enum Command {
     #[command(flatten)]
     Inventory(commands::inventory::Command),
     /// Restore a backup into nodes that have no chain yet.
+    #[command(after_help = "Examples:
+  cretoai-backup restore latest --bucket file:///mnt/backups --chain-id $ID --dir chain")]
     Restore(commands::restore::Arguments),
     /// Upload newly certified records continuously, until terminated.
     #[command(after_help = "Examples:

@@ -1,22 +1,27 @@
 //! `cretoai-backup restore`.
 
 use crate::{Place, key, repository};
-use anyhow::Result;
+use anyhow::{Context, Result, bail};
 use clap::Args;
 use cretoai_backup::{
     BackupError,
+    bootstrap::NewChain,
     environment::Environment,
     point::{Point, parse_timestamp},
     repository::Repository,
     restore::{open, restore_timeline},
-    rollback::{later_chains, newer_backup},
+    rollback::{later_chains, newer_backup, successors},
     timeline::Retained,
+    verify::Verified,
 };
 use cretoai_control::archive::ArchiveClient;
 use cretoai_types::Hash;
 use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
-use std::{net::SocketAddr, path::PathBuf};
+use std::{
+    net::SocketAddr,
+    path::{Path, PathBuf},
+};
 
 #[derive(Args)]
 pub struct Arguments {
@@ -36,7 +41,8 @@ pub struct Arguments {
     #[arg(long, value_name = "TIME", value_parser = parse_timestamp, allow_hyphen_values = true)]
     time: Option<Timestamp>,
     /// A node: its port 9000, and the fingerprint of its key.
-    #[arg(long = "node", value_name = "ADDRESS=FINGERPRINT", required = true, value_parser = node)]
+    #[arg(long = "node", value_name = "ADDRESS=FINGERPRINT", value_parser = node)]
+    #[arg(required_unless_present = "directory")]
     nodes: Vec<(SocketAddr, Hash)>,
     /// The cluster that is restored. If it has a newer backup in the bucket, the result names that
     /// in `newerBackup`. If that backup is of another chain, a restore of `latest` or one with
@@ -53,8 +59,15 @@ pub struct Arguments {
     #[arg(long, env = "CRETO_RESTORE_MAX_SIZE", value_name = "MIB")]
     max_size: Option<u64>,
     /// The file with the key that the nodes let write.
-    #[arg(long, value_name = "FILE")]
-    writer: PathBuf,
+    #[arg(long, value_name = "FILE", required_unless_present = "directory")]
+    writer: Option<PathBuf>,
+    /// Instead of --node and --writer: restore into the running nodes of this directory, which
+    /// `cretoai-node init --restore` made, and start their chain. It can be repeated.
+    #[arg(long = "dir", value_name = "DIR", conflicts_with_all = ["nodes", "writer"])]
+    directory: Option<PathBuf>,
+    /// With --dir: restore this chain although a newer one continues it.
+    #[arg(long, requires = "directory")]
+    roll_back: bool,
 }
 
 fn node(text: &str) -> Result<(SocketAddr, Hash), String> {
@@ -65,10 +78,74 @@ fn node(text: &str) -> Result<(SocketAddr, Hash), String> {
 }
 
 pub async fn run(arguments: Arguments) -> Result<Value> {
-    let Arguments { place, id, chain_hash, sequence, time, nodes, cluster, .. } = &arguments;
-    let key = key(&arguments.writer)?;
+    if let Some(directory) = &arguments.directory {
+        return bootstrap(&arguments, directory).await;
+    }
+    let key = key(arguments.writer.as_deref().context("--writer is required without --dir")?)?;
     let client = |&(address, node): &_| ArchiveClient::new(key.clone(), address, node);
-    let nodes = nodes.iter().map(client).collect();
+    let nodes = async || Ok(arguments.nodes.iter().map(client).collect());
+    let (restored, newer) = copy(&arguments, nodes).await?;
+    let mut result = json!(restored);
+    result["newerBackup"] = json!(newer);
+    Ok(result)
+}
+
+/// Restores into the nodes of `directory`, unless an earlier run has, and starts their chain.
+async fn bootstrap(arguments: &Arguments, directory: &Path) -> Result<Value> {
+    let (chain, place) = (NewChain::open(directory)?, &arguments.place);
+    let (old, mut newer) = (place.chain_id, None);
+    let saved = chain.saved_genesis(old)?;
+    let is_resumed = saved.is_some();
+    let signed = match saved {
+        Some(signed) => signed,
+        None => {
+            if !arguments.roll_back {
+                check_not_continued(place).await?;
+            }
+            let mut nodes = Vec::new();
+            let open = async || {
+                nodes = chain.open_restore(old).await?;
+                Ok(nodes.clone())
+            };
+            let restored;
+            (restored, newer) = copy(arguments, open).await?;
+            chain.sign(&nodes, (old, &restored)).await?
+        }
+    };
+    chain.start(&signed).await?;
+    Ok(json!({
+        "chainId": signed.genesis.chain_id().to_string(),
+        "continues": old.to_string(),
+        "sequence": signed.genesis.opening().0,
+        "genesis": directory.join(cretoai_control::bootstrap::GENESIS_FILE),
+        "genesisExisted": is_resumed,
+        "newerBackup": newer,
+    }))
+}
+
+/// Refuses a chain ID that an earlier restore has superseded.
+async fn check_not_continued(place: &Place) -> Result<()> {
+    let bucket = &place.bucket;
+    let store = bucket.open_with(&Environment::of_process())?;
+    let chains = Repository::chains(&*store, &bucket.bucket, &bucket.prefix).await?;
+    let chains = chains.into_iter().map(|chain| Ok((chain, repository(bucket, chain)?)));
+    let chains = chains.collect::<Result<Vec<_>>>()?;
+    if let Some(next) = successors(&chains, place.chain_id).await?.pop() {
+        bail!(
+            "chain {} continues this chain and has newer backups; if your records confirm that ID, \
+             pass it as --chain-id, or leave its records out with --roll-back",
+            next.chain_id
+        );
+    }
+    Ok(())
+}
+
+/// Checks the backup, and then copies it into `nodes`. Also returns a backup that is newer.
+async fn copy(
+    arguments: &Arguments,
+    nodes: impl AsyncFnOnce() -> Result<Vec<ArchiveClient>>,
+) -> Result<(Verified, Option<String>)> {
+    let Arguments { place, id, chain_hash, sequence, time, cluster, .. } = arguments;
     let repository = place.open()?;
     let timeline = open(&repository, id, *chain_hash).await?;
     let mut newer = None;
@@ -82,9 +159,7 @@ pub async fn run(arguments: Arguments) -> Result<Value> {
     let point = sequence.map(Point::Sequence).or(time.map(Point::Time));
     let max_size = arguments.max_size.map(|mib| mib.saturating_mul(1 << 20));
     let retained = Retained { max_age: arguments.max_age, max_size };
-    let mut result = json!(restore_timeline(&repository, timeline, point, retained, nodes).await?);
-    result["newerBackup"] = json!(newer);
-    Ok(result)
+    Ok((restore_timeline(&repository, timeline, point, retained, nodes().await?).await?, newer))
 }
 
 /// Refuses to discard a chain that `cluster` had after the restore was requested. Returns a backup

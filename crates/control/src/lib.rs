@@ -8,9 +8,11 @@
 
 #![forbid(unsafe_code)]
 
+pub mod account;
 pub mod api;
 pub mod archive;
 pub mod archiver;
+pub mod bootstrap;
 pub mod client;
 pub mod clock;
 pub mod files;

@@ -14,13 +14,13 @@ pub use next::Step;
 pub use table::{overview, page};
 
 use crate::seen::Seen;
-use cretoai_control::api::NodeStatus;
+use cretoai_control::{account::from_status, api::NodeStatus};
 use cretoai_crds::{
     CretoClusterStatus,
     conditions::{Problem, Severity, problems},
 };
 use cretoai_roster::{
-    account::{Account as Said, Role},
+    account::Account as Said,
     agree::{Head, Term, agree},
 };
 use cretoai_types::{FaultModel, NodeId, Quorum, believed};
@@ -221,36 +221,6 @@ fn votes(answer: &NodeStatus) -> bool {
     (answer.ready || answer.storage_low) && answer.role == cretoai_control::api::Role::Validator
 }
 
-fn said(status: &NodeStatus) -> Said {
-    Said {
-        role: match status.role {
-            cretoai_control::api::Role::Waiting => Role::Waiting,
-            cretoai_control::api::Role::Learner => Role::Learner,
-            cretoai_control::api::Role::Checking => Role::Checking,
-            cretoai_control::api::Role::Validator => Role::Validator,
-            cretoai_control::api::Role::Stale => Role::Stale,
-        },
-        chain: status.chain_id.clone(),
-        epoch: status.epoch,
-        view: status.view,
-        leader: status.leader.clone(),
-        sequence: status.sequence,
-        chain_hash: status.chain_hash.clone(),
-        recent: status
-            .recent
-            .iter()
-            .map(|record| (record.sequence, record.chain_hash.clone()))
-            .collect(),
-        suspected: status.suspected.clone(),
-        hears: Vec::new(),
-        storage_low: status.storage_low,
-        history: Default::default(),
-        ready: status.ready,
-        waits_for: status.waiting_for.clone(),
-        version: status.version.clone(),
-    }
-}
-
 /// The facts that the validators report alike. Kubernetes names their pods, and the operator their
 /// ids.
 fn heard(seen: &Seen, status: &CretoClusterStatus) -> Heard {
@@ -275,7 +245,7 @@ fn heard(seen: &Seen, status: &CretoClusterStatus) -> Heard {
         None => Quorum::new(size, FaultModel::Byzantine).w,
     };
     let accounts: BTreeMap<NodeId, Said> =
-        answers.iter().map(|(id, answer)| (*id, said(answer))).collect();
+        answers.iter().map(|(id, answer)| (*id, from_status(answer))).collect();
     let agreement = agree(&accounts.iter().map(|(id, said)| (*id, said)).collect(), w);
     // At least one of w nodes is honest, so that the chain is at least as new as all of them say.
     let decided = believed(answers.values().map(|answer| answer.time_ms), w)

@@ -1,9 +1,11 @@
 //! The command line.
 
+mod chain;
 pub mod db;
 pub mod dev;
 pub mod evidence_file;
 pub mod init;
+mod members;
 mod probe;
 pub mod protocol;
 
@@ -63,6 +65,11 @@ pub enum Command {
     Dev(DevArguments),
     /// Raise the protocol version of a running chain that has no operator. This is irreversible.
     Protocol(ProtocolArguments),
+    /// List, add, remove, replace or rotate the validators of a running chain that has no operator.
+    #[command(after_help = "Examples:
+  cretoai-node members add node-4 --host 10.0.0.5 --dir chain
+  cretoai-node members replace node-2 --key FINGERPRINT --dir chain")]
+    Members(members::MembersArguments),
     /// Exit 0 if the node on this machine is alive.
     Health(ProbeArguments),
     /// Exit 0 if the node on this machine is a caught-up validator with a quorum. Otherwise say
@@ -239,6 +246,7 @@ pub fn main() -> anyhow::Result<()> {
             dev::run(&arguments)
         }
         Command::Protocol(arguments) => protocol::run(&arguments),
+        Command::Members(arguments) => members::run(&arguments),
         Command::Health(arguments) => probe(arguments.address, "/health"),
         Command::Ready(arguments) => probe(arguments.address, "/ready"),
         Command::Keys { command: KeysCommand::Show { config } } => show_key(&config),

@@ -1,22 +1,14 @@
 //! `cretoai-node protocol`: raises the protocol version of a chain that runs without an operator.
 
-use super::{
-    init::{self, ADMIN_KEY, CONTROL_KEY, GENESIS_FILE, PENDING_FILE},
-    print,
-};
+use super::{chain::ChainArguments, init::PENDING_FILE, print};
 use anyhow::{Context, bail};
 use clap::Args;
-use cretoai_control::{
-    keys::SecretKey,
-    peer_address::Host,
-    upgrade::{Raised, raise},
-};
-use cretoai_types::{Genesis, PROTOCOL};
-use cretoai_verify::decode_genesis;
+use cretoai_control::upgrade::{Raised, raise};
+use cretoai_types::PROTOCOL;
 use std::{
     fs, io,
     net::SocketAddr,
-    path::{Path, PathBuf},
+    path::Path,
     time::{Duration, Instant},
 };
 
@@ -30,22 +22,9 @@ pub struct ProtocolArguments {
     /// leave any other chain as it is.
     #[arg(long, conflicts_with = "protocol")]
     pub if_new: bool,
-    /// The directory that `init` made.
-    #[arg(long = "dir", value_name = "DIR", default_value = ".")]
-    pub directory: PathBuf,
-    /// The control ports of all validators. {name} stands for each name in the genesis [default:
-    /// the hosts that `init` was given].
-    #[arg(long = "node", value_name = "HOST:PORT", value_delimiter = ',', value_parser = address)]
-    pub nodes: Vec<String>,
-    /// The chain's genesis [default: DIR/genesis].
-    #[arg(long, value_name = "FILE")]
-    pub genesis: Option<PathBuf>,
-    /// The admin key [default: DIR/admin/admin.key].
-    #[arg(long, value_name = "FILE")]
-    pub admin_key: Option<PathBuf>,
-    /// The control key [default: DIR/control/control.key].
-    #[arg(long, value_name = "FILE")]
-    pub control_key: Option<PathBuf>,
+    /// The chain.
+    #[command(flatten)]
+    pub chain: ChainArguments,
     /// How long to wait for the validators.
     #[arg(long, value_name = "SECONDS", default_value_t = 60)]
     pub timeout: u32,
@@ -57,25 +36,13 @@ pub(super) fn version(text: &str) -> Result<u32, String> {
     version.ok_or_else(|| format!("this release supports protocol versions 1 to {PROTOCOL}"))
 }
 
-fn address(text: &str) -> Result<String, String> {
-    match text.rsplit_once(':') {
-        Some((host, port)) if !host.contains('/') && port.parse::<u16>().is_ok() => Ok(text.into()),
-        _ => Err("write a host and its control port, such as 10.0.0.1:9000".into()),
-    }
-}
-
 /// Raises the version, and prints the result.
 ///
 /// # Errors
 /// When a file cannot be read, or not all validators consent in time.
 pub fn run(arguments: &ProtocolArguments) -> anyhow::Result<()> {
-    let directory = &arguments.directory;
-    let path = |given: &Option<PathBuf>, default: &str| {
-        given.clone().unwrap_or_else(|| directory.join(default))
-    };
-    let file = path(&arguments.genesis, GENESIS_FILE);
-    let bytes = super::read(&file).context("no genesis; pass --dir or --genesis")?;
-    let genesis = decode_genesis(&bytes).map_err(|error| error.of(&file))?.genesis;
+    let (chain, directory) = (&arguments.chain, &arguments.chain.directory);
+    let genesis = chain.genesis()?.genesis;
     let requested = match arguments.protocol {
         Some(protocol) => Some(protocol),
         None => pending(directory)?,
@@ -83,14 +50,8 @@ pub fn run(arguments: &ProtocolArguments) -> anyhow::Result<()> {
     let Some(protocol) = requested else {
         return print("the chain is not new; its protocol version is unchanged\n");
     };
-    let admin = SecretKey::load(path(&arguments.admin_key, ADMIN_KEY))
-        .context("no admin key; pass --admin-key")?;
-    let control = SecretKey::load(path(&arguments.control_key, CONTROL_KEY))
-        .context("no control key; pass --control-key")?;
-    let hosts = match arguments.nodes.as_slice() {
-        [] => configured(directory).context("no addresses of the validators; pass --node")?,
-        nodes => expand(nodes, &genesis),
-    };
+    let (admin, control) = (chain.admin_key()?, chain.control_key()?);
+    let hosts = chain.hosts(genesis.members.iter().map(|member| member.name.as_str()))?;
     let deadline = Instant::now() + Duration::from_secs(arguments.timeout.into());
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -128,27 +89,6 @@ pub(super) fn clear_pending(directory: &Path) {
     if let Err(error) = fs::remove_file(directory.join(PENDING_FILE)) {
         tracing::debug!(%error, "{PENDING_FILE} was not removed");
     }
-}
-
-/// The control ports that `init` laid out: each is one below a peer's QUIC port.
-fn configured(directory: &Path) -> anyhow::Result<Vec<String>> {
-    let peers = init::load_config(directory, 0)?.network.bootstrap_peers;
-    let ports = peers.into_iter().map(|peer| {
-        let port = peer.port.saturating_sub(1);
-        match peer.host {
-            Host::Ip(ip) => SocketAddr::new(ip, port).to_string(),
-            Host::Name { name, .. } => format!("{name}:{port}"),
-        }
-    });
-    Ok(ports.collect())
-}
-
-fn expand(nodes: &[String], genesis: &Genesis) -> Vec<String> {
-    let names = || genesis.members.iter().map(|member| member.name.as_str());
-    let expanded = nodes.iter().flat_map(|node| names().map(|name| node.replace("{name}", name)));
-    let mut hosts: Vec<String> = expanded.collect();
-    hosts.dedup();
-    hosts
 }
 
 /// Resolves the hosts. The name of a container resolves only once it runs.

@@ -20,6 +20,7 @@ mod http_outcomes;
 mod init;
 mod intake;
 mod largest;
+mod members;
 mod memory;
 mod migration;
 mod nat;

@@ -26,13 +26,13 @@ use crate::{
     resources::parts::owner,
 };
 use cretoai_control::{
-    api::decode_base64,
     archive::{ArchiveClient, Restored},
+    bootstrap::agreed_origin,
     client::ControlError,
     keys::SecretKey,
 };
 use cretoai_crds::{CretoBackup, Destination, Recovery};
-use cretoai_types::{Hash, NotAHash, Origin, REMEMBERED_MS, decode};
+use cretoai_types::{Hash, NotAHash, Origin};
 use futures::future::join_all;
 use k8s_openapi::{
     api::{batch::v1::Job, core::v1::Pod},
@@ -292,23 +292,7 @@ fn nodes(seen: &Observation) -> Vec<Source> {
 /// The end of the old chain, if the Job for it ended well, every node has it and all have the same.
 fn agreed(ran: Option<&Run>, answers: &[Option<Restored>], chain_id: Hash) -> Option<Origin> {
     matches!(ran, Some(Run::Succeeded(_))).then_some(())?;
-    let first = answers.first()?.as_ref()?;
-    let same = |answer: &Option<Restored>| {
-        answer.as_ref().is_some_and(|it| {
-            it.checkpoint.is_some()
-                && (it.sequence, &it.chain_hash, it.time_ms)
-                    == (first.sequence, &first.chain_hash, first.time_ms)
-        })
-    };
-    let checkpoint = decode_base64(first.checkpoint.as_ref()?)?;
-    let is_wanted = first.chain_id == chain_id.to_string();
-    (is_wanted && answers.iter().all(same)).then_some(())?;
-    Some(Origin {
-        chain_id,
-        checkpoint: decode(&checkpoint).ok()?,
-        // A node may answer any number.
-        time_ms: first.time_ms.saturating_add(REMEMBERED_MS),
-    })
+    agreed_origin(answers, chain_id)
 }
 
 /// Refuses volumes that are smaller than a whole backup. The Job checks the size of a partial one.
@@ -368,7 +352,9 @@ mod tests {
 
     use super::*;
     use cretoai_control::api::encode_base64;
-    use cretoai_types::{CheckpointCertificate, CheckpointState, Epoch, Sequence, encode};
+    use cretoai_types::{
+        CheckpointCertificate, CheckpointState, Epoch, REMEMBERED_MS, Sequence, encode,
+    };
 
     fn answer(sequence: u64, complete: bool) -> Option<Restored> {
         let state = CheckpointState {

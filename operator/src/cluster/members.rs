@@ -4,10 +4,10 @@ use crate::{
     clock::unix_ms,
     cluster::view::{GenesisFound, Newcomer, Pod, Report, StatefulSet, View},
 };
-use cretoai_control::api::{NodeStatus, Role};
+use cretoai_control::account::from_status;
 pub use cretoai_roster::roll::{Member, MemberState, RollCall};
 use cretoai_roster::{
-    account::{self, Account, Answer, Heard, History, PodFacts, Sighting},
+    account::{self, Account, Answer, History, PodFacts, Sighting},
     agree::Agreement,
     epoch::ProvenEpoch,
     roll,
@@ -145,7 +145,7 @@ fn newcomer_account(newcomer: &Newcomer) -> Account {
         storage_low: false,
         ready: false,
         waits_for: format!("its key is not a validator key yet; {does}"),
-        ..account(&newcomer.status)
+        ..from_status(&newcomer.status)
     }
 }
 
@@ -153,7 +153,7 @@ fn sighting(view: &View, ordinal: usize, name: &str) -> Sighting {
     let history = view.histories.get(&ordinal).copied().unwrap_or_default();
     let answer = match view.reports.get(&ordinal) {
         Some(Report::Status(status)) => {
-            Some(Answer::Account(Box::new(Account { history, ..account(status) })))
+            Some(Answer::Account(Box::new(Account { history, ..from_status(status) })))
         }
         Some(Report::Newcomer(newcomer)) => {
             let mut account = Account { history, ..newcomer_account(newcomer) };
@@ -197,39 +197,6 @@ fn facts(view: &View, pod: &Pod) -> PodFacts {
         template_ms: unproven.or_else(|| view.stateful_set().and_then(StatefulSet::changed_ms)),
         ready_since_ms: pod.ready_since_ms,
         restarts: pod.restarts,
-    }
-}
-
-fn account(status: &NodeStatus) -> Account {
-    let heard = status.peers.iter().map(|peer| Heard {
-        name: peer.name.clone(),
-        connected: peer.connected,
-        sequence: peer.sequence,
-        ago_ms: peer.last_seen_ms,
-    });
-    let recent = status.recent.iter().map(|record| (record.sequence, record.chain_hash.clone()));
-    Account {
-        role: match status.role {
-            Role::Waiting => account::Role::Waiting,
-            Role::Learner => account::Role::Learner,
-            Role::Checking => account::Role::Checking,
-            Role::Validator => account::Role::Validator,
-            Role::Stale => account::Role::Stale,
-        },
-        chain: status.chain_id.clone(),
-        epoch: status.epoch,
-        view: status.view,
-        leader: status.leader.clone(),
-        sequence: status.sequence,
-        chain_hash: status.chain_hash.clone(),
-        recent: recent.collect(),
-        suspected: status.suspected.clone(),
-        hears: heard.collect(),
-        storage_low: status.storage_low,
-        history: History::default(),
-        ready: status.ready,
-        waits_for: status.waiting_for.clone(),
-        version: status.version.clone(),
     }
 }
 

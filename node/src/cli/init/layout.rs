@@ -113,10 +113,13 @@ pub struct Layout {
     nodes: Vec<Place>,
     /// The fingerprint of the key that may use the control ports.
     control: Option<Hash>,
+    /// The addresses of the nodes of a running chain that these ones join.
+    peers: Vec<String>,
 }
 
 #[derive(Clone, Debug)]
 struct Place {
+    name: String,
     host: Host,
     /// The port for clients. The other ports keep their distance to it.
     api_port: u16,
@@ -175,9 +178,46 @@ impl Layout {
                 .with_context(|| format!("--host {host}: too many nodes share this host"))?;
             let data_dir =
                 data_dir.map_or_else(|| folder.join(node_name(index)), Path::to_path_buf);
-            places.push(Place { host: host.clone(), api_port, data_dir });
+            places.push(Place { name: node_name(index), host: host.clone(), api_port, data_dir });
         }
-        Ok(Self { nodes: places, control: None })
+        Ok(Self { nodes: places, control: None, peers: Vec::new() })
+    }
+
+    /// The place of one node that joins the nodes at `peers`. Its ports are the lowest that none of
+    /// them has on its host.
+    ///
+    /// # Errors
+    /// As [`Self::new`].
+    pub(in crate::cli) fn joining(
+        folder: &Path,
+        (name, host): (&str, &Host),
+        data_dir: Option<&Path>,
+        peers: Vec<String>,
+    ) -> anyhow::Result<Self> {
+        let home = std::path::absolute(folder.join(name))
+            .with_context(|| format!("finding the absolute path of {}", folder.display()))?;
+        let data_dir = Some(data_dir.unwrap_or(&home));
+        let mut layout = Self::new(folder, 1, std::slice::from_ref(host), data_dir)?;
+        let mut offsets = (0..=u16::MAX - METRICS_PORT).step_by(STRIDE.into());
+        let offset = offsets.find(|offset| !peers.contains(&host.peer(QUIC_PORT + offset)));
+        let offset = offset.with_context(|| format!("--host {host}: too many nodes share it"))?;
+        for place in &mut layout.nodes {
+            (place.name, place.api_port) = (name.to_owned(), API_PORT + offset);
+        }
+        Ok(Self { peers, ..layout })
+    }
+
+    /// The control port of each node, as `HOST:PORT`.
+    pub(super) fn control_addresses(&self) -> Vec<String> {
+        let address =
+            |place: &Place| format!("{}:{}", place.host.dialled(), place.port(CONTROL_PORT));
+        self.nodes.iter().map(address).collect()
+    }
+
+    /// The command that starts the node on its host.
+    pub(in crate::cli) fn start_command(&self, index: usize) -> String {
+        let config = self.data_dir(index).join(super::CONFIG_FILE);
+        format!("cretoai-node run --config {}{}", config.display(), self.api_argument(index))
     }
 
     /// Moves all ports by the same distance, so that the first node serves clients at `port`.
@@ -197,7 +237,7 @@ impl Layout {
     }
 
     /// Lets the holder of this key use the control ports.
-    pub(super) fn controlled_by(&self, control: Hash) -> Self {
+    pub(in crate::cli) fn controlled_by(&self, control: Hash) -> Self {
         Self { control: Some(control), ..self.clone() }
     }
 
@@ -208,7 +248,7 @@ impl Layout {
     }
 
     /// The node's folder, as the node sees it.
-    pub(super) fn data_dir(&self, index: usize) -> &Path {
+    fn data_dir(&self, index: usize) -> &Path {
         self.nodes.get(index).map_or(Path::new("/data"), |place| &place.data_dir)
     }
 
@@ -220,7 +260,7 @@ impl Layout {
     }
 
     /// The arguments that `run` needs beside the configuration.
-    pub(super) fn api_argument(&self, index: usize) -> String {
+    fn api_argument(&self, index: usize) -> String {
         match self.nodes.get(index) {
             Some(place) if place.api_port != API_PORT => {
                 let api = SocketAddr::new(place.host.listen(), place.api_port);
@@ -234,7 +274,7 @@ impl Layout {
     ///
     /// # Errors
     /// When the node's folder cannot be written in TOML.
-    pub(super) fn node_toml(&self, index: usize) -> anyhow::Result<String> {
+    pub(in crate::cli) fn node_toml(&self, index: usize) -> anyhow::Result<String> {
         let place = self.nodes.get(index).with_context(|| format!("there is no node {index}"))?;
         let data_dir = place.data_dir.to_str().with_context(|| {
             format!("{} is not UTF-8, which node.toml requires", place.data_dir.display())
@@ -243,7 +283,9 @@ impl Layout {
         let peers: Vec<String> = self
             .nodes
             .iter()
-            .map(|peer| format!("    \"{}\",\n", peer.host.peer(peer.port(QUIC_PORT))))
+            .map(|peer| peer.host.peer(peer.port(QUIC_PORT)))
+            .chain(self.peers.iter().cloned())
+            .map(|peer| format!("    \"{peer}\",\n"))
             .collect();
         let control = self.control.map(|key| format!("control_key = \"{key}\"\n"));
         Ok(format!(
@@ -265,7 +307,7 @@ impl Layout {
              \n\
              [metrics]\n\
              port = {metrics}\n",
-            name = node_name(index),
+            name = place.name,
             data_dir = toml::Value::from(data_dir),
             quic = place.port(QUIC_PORT),
             peers = peers.concat(),
@@ -278,7 +320,7 @@ impl Layout {
     ///
     /// # Errors
     /// As [`Config::parse`].
-    pub(super) fn config(&self, index: usize) -> anyhow::Result<Config> {
+    pub(in crate::cli) fn config(&self, index: usize) -> anyhow::Result<Config> {
         Ok(Config::parse(&self.node_toml(index)?, None)?)
     }
 }

@@ -2,17 +2,23 @@
 //! without an operator.
 //!
 //! The rule: nothing is overwritten, and a folder is complete once it holds `genesis`, which is
-//! written last. The user who runs `init` holds all private keys for that moment. In Kubernetes
-//! each node makes its own key instead.
+//! written last, or `restore.json`. The user who runs `init` holds all private keys for that
+//! moment. In Kubernetes each node makes its own key instead.
 
 mod layout;
 
 use crate::config::Config;
 use anyhow::{Context, bail};
 use clap::{Args, ValueEnum};
-use cretoai_control::keys::{MlDsa87, SecretKey};
+pub use cretoai_control::bootstrap::GENESIS_FILE;
+pub(super) use cretoai_control::bootstrap::{ADMIN_KEY, CONTROL_KEY, PENDING_FILE};
+use cretoai_control::{
+    api::encode_base64,
+    bootstrap::{PendingRestore, RESTORE_FILE},
+    keys::{MlDsa87, SecretKey},
+};
 use cretoai_types::{
-    AdminPolicy, FaultModel, Genesis, GenesisMember, MAX_MEMBERS, PROTOCOL, SignedGenesis,
+    AdminPolicy, FaultModel, Genesis, GenesisMember, MAX_MEMBERS, PROTOCOL, SignedGenesis, encode,
 };
 pub use layout::{Host, Layout, api_address, node_name};
 use std::{
@@ -25,14 +31,7 @@ use std::{
     time::{SystemTime, UNIX_EPOCH},
 };
 
-/// The signed genesis, in the folder of the chain and in the data folder of each node.
-pub const GENESIS_FILE: &str = "genesis";
-const CONFIG_FILE: &str = "node.toml";
-pub(super) const ADMIN_KEY: &str = "admin/admin.key";
-pub(super) const CONTROL_KEY: &str = "control/control.key";
-/// Marks the directory of a new chain until it is raised, and holds the version to raise it to.
-/// Earlier releases never wrote it, so their chains are raised only on request.
-pub(super) const PENDING_FILE: &str = "pending-protocol";
+pub(super) const CONFIG_FILE: &str = "node.toml";
 /// The largest genesis, in bytes. One of 31 members has 230 KiB.
 const MAX_GENESIS: u64 = 1 << 20;
 
@@ -65,6 +64,9 @@ pub struct InitArguments {
     /// does not [default: the user who runs this command]. Needs root.
     #[arg(long, value_name = "UID:GID")]
     pub owner: Option<Owner>,
+    /// Write no genesis, so that the nodes wait for `cretoai-backup restore --dir DIR`.
+    #[arg(long, conflicts_with = "if_missing")]
+    pub restore: bool,
 }
 
 /// A user and a group, by number.
@@ -131,6 +133,16 @@ pub fn run(arguments: &InitArguments) -> anyhow::Result<()> {
     }
     let layout =
         Layout::new(folder, arguments.nodes, &arguments.hosts, arguments.data_dir.as_deref())?;
+    if arguments.restore {
+        create(folder, &layout, arguments.fault_model.into(), arguments.owner, true)?;
+        return say(&format!(
+            "{0} holds {1} nodes that wait for a backup\n\n{2}\nThen restore it, which starts the \
+             chain:\n  cretoai-backup restore latest --bucket BUCKET --chain-id ID --dir {0}\n",
+            folder.display(),
+            layout.nodes(),
+            start_commands(&layout)
+        ));
+    }
     let genesis = make(folder, &layout, arguments.fault_model.into(), arguments.owner)?;
     say(&next_steps(folder, &layout, &genesis)?)
 }
@@ -145,6 +157,17 @@ pub fn make(
     model: FaultModel,
     owner: Option<Owner>,
 ) -> anyhow::Result<SignedGenesis> {
+    create(folder, layout, model, owner, false)
+}
+
+/// As [`make`]. For a restore, the genesis is only a draft, and no node gets it.
+fn create(
+    folder: &Path,
+    layout: &Layout,
+    model: FaultModel,
+    owner: Option<Owner>,
+    is_restore: bool,
+) -> anyhow::Result<SignedGenesis> {
     let nodes = layout.nodes();
     if nodes == 0 || nodes == 2 || nodes > MAX_MEMBERS {
         bail!("--nodes {nodes} is refused: a chain has 1 or 3 to {MAX_MEMBERS} nodes");
@@ -158,7 +181,7 @@ pub fn make(
     check_empty(folder)?;
     let unfinished =
         || format!("{} is incomplete; empty it and run the command again", folder.display());
-    write_all(folder, layout, model, owner).with_context(unfinished)
+    write_all(folder, layout, model, owner, is_restore).with_context(unfinished)
 }
 
 fn write_all(
@@ -166,6 +189,7 @@ fn write_all(
     layout: &Layout,
     model: FaultModel,
     owner: Option<Owner>,
+    is_restore: bool,
 ) -> anyhow::Result<SignedGenesis> {
     // The admin key comes first. Its file is never overwritten, so one of two concurrent `init`
     // stops here.
@@ -201,13 +225,21 @@ fn write_all(
         let config = layout.config(index)?;
         config.check_quorum(signed.genesis.quorum(), model)?;
         let home = folder.join(node_name(index));
-        write_new(&home.join(GENESIS_FILE), &signed.encode())?;
+        if !is_restore {
+            write_new(&home.join(GENESIS_FILE), &signed.encode())?;
+        }
         if let Some(owner) = owner {
             give(&home, owner)?;
         }
     }
     write_new(&folder.join(PENDING_FILE), format!("{PROTOCOL}\n").as_bytes())?;
-    write_new(&folder.join(GENESIS_FILE), &signed.encode())?;
+    if is_restore {
+        let draft = encode_base64(&encode(&signed.genesis));
+        let pending = PendingRestore { draft, addresses: layout.control_addresses() };
+        write_new(&folder.join(RESTORE_FILE), &serde_json::to_vec_pretty(&pending)?)?;
+    } else {
+        write_new(&folder.join(GENESIS_FILE), &signed.encode())?;
+    }
     Ok(signed)
 }
 
@@ -254,7 +286,7 @@ pub fn load_config(folder: &Path, index: usize) -> anyhow::Result<Config> {
 }
 
 /// Gives a folder, and all that is in it, to the user that the node runs as.
-fn give(path: &Path, owner: Owner) -> anyhow::Result<()> {
+pub(super) fn give(path: &Path, owner: Owner) -> anyhow::Result<()> {
     if path.is_dir() {
         for entry in fs::read_dir(path).with_context(|| format!("reading {}", path.display()))? {
             give(&entry.with_context(|| format!("reading {}", path.display()))?.path(), owner)?;
@@ -313,24 +345,23 @@ fn write_new(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
     write().with_context(|| format!("writing {}", path.display()))
 }
 
+fn start_commands(layout: &Layout) -> String {
+    let commands = (0..layout.nodes()).map(|index| format!("  {}\n", layout.start_command(index)));
+    format!("Start each node where its directory is:\n{}", String::from_iter(commands))
+}
+
 fn next_steps(folder: &Path, layout: &Layout, signed: &SignedGenesis) -> anyhow::Result<String> {
     let quorum = signed.genesis.quorum();
     let mut text = format!(
         "{} holds a chain of {} nodes; a decision needs {} of them, and {} may be faulty\n\
-         chain id  {}\n\n\
-         Start each node where its directory is:\n",
+         chain id  {}\n\n{}",
         folder.display(),
         quorum.n,
         quorum.q,
         quorum.f,
-        signed.genesis.chain_id()
+        signed.genesis.chain_id(),
+        start_commands(layout)
     );
-    for index in 0..layout.nodes() {
-        let config = layout.data_dir(index).join(CONFIG_FILE);
-        let api = layout.api_argument(index);
-        // Writing to a String does not fail.
-        writeln!(text, "  cretoai-node run --config {}{api}", config.display()).unwrap_or_default();
-    }
     write!(
         text,
         "\nOnce all of them run, raise the protocol version, which lets them store far less:\n  \

@@ -81,12 +81,7 @@ pub(super) async fn ask(
     });
     let histories = answers.iter().filter_map(|(ordinal, .., answer)| {
         let (_, report) = answer.as_ref().ok()?;
-        let history = History {
-            first: Some(report.status.first).filter(|first| *first > 0),
-            backfill_percent: report.backfill.map(|backfill| backfill.percent()),
-            is_truncated: report.missing_records.is_some(),
-        };
-        Some((*ordinal, history))
+        Some((*ordinal, cretoai_control::account::history(report)))
     });
     let (storage, histories) = (storage.collect(), histories.collect());
     let judge = &Judge { client, nodes, view, uid: made_for, epoch: &epoch };

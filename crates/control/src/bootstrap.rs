@@ -1,0 +1,49 @@
+//! The start of a chain that continues a backup, and the directory that `cretoai-node init` makes.
+
+use crate::{api::decode_base64, archive::Restored};
+use cretoai_types::{Hash, Origin, REMEMBERED_MS, decode};
+use serde::{Deserialize, Serialize};
+
+/// The signed genesis, in the directory of the chain and in the data directory of each node.
+pub const GENESIS_FILE: &str = "genesis";
+/// The admin key, in the directory of the chain.
+pub const ADMIN_KEY: &str = "admin/admin.key";
+/// The control key, in the directory of the chain.
+pub const CONTROL_KEY: &str = "control/control.key";
+/// Marks the directory of a new chain until it is raised, and holds the version to raise it to.
+/// Earlier releases never wrote it, so their chains are raised only on request.
+pub const PENDING_FILE: &str = "pending-protocol";
+/// The [`PendingRestore`] in a directory that `init --restore` made, as JSON.
+pub const RESTORE_FILE: &str = "restore.json";
+
+/// The nodes that wait for a backup.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct PendingRestore {
+    /// Base64 of the encoded genesis, which lacks its origin and its signature.
+    pub draft: String,
+    /// The control port of each member of that genesis, as `HOST:PORT`.
+    pub addresses: Vec<String>,
+}
+
+/// The end of the old chain, if every node has restored all of it, and all have the same. The new
+/// chain must not start before the origin's time, or an old payload could execute again.
+#[must_use]
+pub fn agreed_origin(nodes: &[Option<Restored>], chain_id: Hash) -> Option<Origin> {
+    let first = nodes.first()?.as_ref()?;
+    let is_same = |node: &Option<Restored>| {
+        node.as_ref().is_some_and(|node| {
+            node.checkpoint.is_some()
+                && (node.sequence, &node.chain_hash, node.time_ms)
+                    == (first.sequence, &first.chain_hash, first.time_ms)
+        })
+    };
+    let checkpoint = decode_base64(first.checkpoint.as_ref()?)?;
+    (first.chain_id == chain_id.to_string() && nodes.iter().all(is_same)).then_some(())?;
+    Some(Origin {
+        chain_id,
+        checkpoint: decode(&checkpoint).ok()?,
+        // A node may report any number.
+        time_ms: first.time_ms.saturating_add(REMEMBERED_MS),
+    })
+}
