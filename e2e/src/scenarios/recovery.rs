@@ -86,6 +86,7 @@ impl Client {
 fn plugin(lab: &Lab, namespace: &str, arguments: &[&str]) -> Command {
     let mut command = Command::new(&lab.settings.plugin);
     command.args(["-n", namespace]).args(arguments).env("CRETO_RECOVERY_PASSPHRASE", "for tests");
+    command.stdin(std::process::Stdio::null());
     command
 }
 
@@ -274,7 +275,9 @@ async fn restore_under_gitops(
         if has_chain {
             started(cluster).await?;
             accidental.insert(Client::of(cluster, "shipper").await?).ship_until(200).await?;
-            ensure!(program(&mut restore).await.is_err(), "a chain went without a confirmation");
+            let refusal = program(&mut restore).await.err();
+            let refusal = refusal.context("a chain went without a confirmation")?.to_string();
+            ensure!(refusal.contains("started empty"), "it failed for another reason: {refusal}");
             restore.arg("--yes");
         }
         program(&mut restore).await?;

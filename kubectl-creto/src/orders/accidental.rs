@@ -14,7 +14,7 @@ use crate::{
 };
 use age::secrecy::SecretString;
 use cretoai_bucket::{history::LATEST, restore::restore};
-use cretoai_crds::{CretoCluster, conditions::kind};
+use cretoai_crds::{Backup, CretoCluster, conditions::kind};
 use k8s_openapi::api::core::v1::{ConfigMap, PersistentVolumeClaim, Secret};
 use kube::{
     Resource, ResourceExt,
@@ -22,7 +22,7 @@ use kube::{
     core::NamespaceResourceScope,
 };
 use serde::de::DeserializeOwned;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::{
     fmt::Debug,
     path::Path,
@@ -34,22 +34,42 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The ID of the chain that `cluster` runs, and the question to confirm its replacement with.
 ///
+/// The ledger has the chains `lineage` and its backups at `place`. With `is_copy`, it ran in
+/// another namespace or is restored as a drill.
+///
 /// # Errors
-/// If it may be the ledger itself, whose chains are `lineage`, or cannot be backed up completely.
-pub(super) fn check(cluster: &CretoCluster, lineage: &[String]) -> Result<(String, String), Error> {
+/// If the chain may be a ledger in its own right, or cannot be backed up completely.
+pub(super) fn check(
+    cluster: &CretoCluster,
+    lineage: &[String],
+    (place, is_copy): (&str, bool),
+) -> Result<(String, String), Error> {
     let (name, spec) = (cluster.name_any(), &cluster.spec);
     let status = cluster.status.clone().unwrap_or_default();
     let chain = status.chain_id.unwrap_or_default();
+    let backup = spec.backup.as_ref();
+    let abandons = |backup: &Backup| lineage.iter().any(|id| backup.abandoned_chains.contains(id));
     let obstacle = if lineage.contains(&chain) {
         "runs this ledger"
     } else if status.restored.is_some() {
         "runs a restored chain"
     } else if spec.members.is_some() {
         "has validators elsewhere"
-    } else if spec.backup.is_none() {
+    } else if is_copy {
+        "runs another chain, which a copy never replaces"
+    } else if backup.is_none() {
         "runs another chain, without backups"
+    } else if backup.is_some_and(|backup| backup.destination.place() != place) {
+        "runs another chain, with another backup destination"
+    } else if backup.is_some_and(abandons) {
+        "lists this ledger in spec.backup.abandonedChains"
     } else if spec.paused {
         "runs another chain, and is paused"
+    } else if spec.hibernate && !is_archived(cluster) {
+        return Err(failed(format!(
+            "CretoCluster {name} runs another chain, and hibernated without an archive; resume it \
+             first"
+        )));
     } else {
         let question = format!(
             "CretoCluster {name} runs chain {chain}, which started empty and has {} records. Its \
@@ -60,6 +80,19 @@ pub(super) fn check(cluster: &CretoCluster, lineage: &[String]) -> Result<(Strin
         return Ok((chain, question));
     };
     Err(failed(format!("CretoCluster {name} exists and {obstacle}; delete it, or pass another -n")))
+}
+
+fn is_archived(cluster: &CretoCluster) -> bool {
+    cluster.spec.backup.as_ref().is_some_and(|backup| backup.continuous.is_some())
+}
+
+/// The merge patch that removes what [`drain`] adds to `cluster`.
+fn undo_drain(cluster: &CretoCluster) -> Value {
+    if is_archived(cluster) {
+        json!({ "spec": { "hibernate": null } })
+    } else {
+        json!({ "spec": { "hibernate": null, "backup": { "continuous": null } } })
+    }
 }
 
 /// Hibernates the cluster, which first refuses clients and archives all records.
@@ -88,7 +121,7 @@ async fn drain(scope: &Scope, trial: Trial, cluster: &CretoCluster) -> Result<Cr
         if started.elapsed() > DRAIN_TIMEOUT {
             return Err(failed(format!(
                 "CretoCluster {name} has not stopped, and nothing was deleted; see `kubectl creto \
-                 status {name}`, then run this again, or set spec.hibernate to false to resume"
+                 status {name}`, then run this again"
             )));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
@@ -143,16 +176,23 @@ pub(super) async fn retire(
     let (name, saved) = (cluster.name_any(), path.with_added_extension(format!("{chain:.8}")));
     let (config_maps, genesis) = (scope.api::<ConfigMap>(), format!("{name}-genesis"));
     if let Some(genesis) = limited("reading the genesis", config_maps.get_opt(&genesis)).await? {
-        let stopped = drain(scope, trial, cluster).await?;
-        let sequence = stopped.status.as_ref().and_then(|status| status.sequence);
-        let file = RecoveryFile::collect(scope, stopped).await?;
-        verify(&file, sequence.unwrap_or_default().unsigned_abs()).await.map_err(|why| {
-            failed(format!(
-                "chain {chain} is not deleted, because its backup does not verify: {why}; set \
-                 spec.hibernate to false to resume it"
-            ))
+        let secure = async {
+            let stopped = drain(scope, trial, cluster).await?;
+            let sequence = stopped.status.as_ref().and_then(|status| status.sequence);
+            let file = RecoveryFile::collect(scope, stopped).await?;
+            verify(&file, sequence.unwrap_or_default().unsigned_abs()).await.map_err(|why| {
+                failed(format!("chain {chain} is not deleted: its backup does not verify: {why}"))
+            })?;
+            file.write(&saved, passphrase, true)
+        };
+        secure.await.inspect_err(|_| {
+            eprintln!(
+                "To resume chain {chain} instead of replacing it:\n  \
+                 kubectl patch creto {name} -n {} --type merge -p '{}'",
+                scope.namespace,
+                undo_drain(cluster)
+            );
         })?;
-        file.write(&saved, passphrase, true)?;
         delete(scope, trial, &genesis).await?;
     } else if !saved.exists() {
         return Err(failed(format!(
@@ -194,25 +234,37 @@ mod tests {
 
     #[test]
     fn only_an_unrelated_chain_that_can_be_backed_up_is_replaced() {
-        let backup = json!({ "destination": { "s3": { "bucket": "chains" } } });
+        let backup =
+            json!({ "destination": { "s3": { "bucket": "chains" } }, "abandonedChains": [] });
         let empty = json!({
             "metadata": { "name": "prod" },
-            "spec": { "replicas": 4, "backup": backup, "paused": false, "members": null },
+            "spec": {
+                "replicas": 4, "backup": backup, "paused": false, "hibernate": false,
+                "members": null,
+            },
             "status": { "chainId": "new", "sequence": 3, "restored": null },
         });
-        let checked = |cluster| check(&serde_json::from_value(cluster).unwrap(), &["old".into()]);
-        assert_eq!(checked(empty.clone()).unwrap().0, "new");
+        let parsed = |cluster| serde_json::from_value::<CretoCluster>(cluster).unwrap();
+        let checked =
+            |cluster, is_copy| check(&parsed(cluster), &["old".into()], ("s3://chains", is_copy));
+        assert_eq!(checked(empty.clone(), false).unwrap().0, "new");
+        assert!(checked(empty.clone(), true).is_err());
+        let undone = json!({ "spec": { "hibernate": null, "backup": { "continuous": null } } });
+        assert_eq!(undo_drain(&parsed(empty.clone())), undone);
         let restored = json!({ "chainId": "old", "sequence": 9, "time": "2026-01-01T00:00:00Z" });
         for (pointer, value) in [
             ("/status/chainId", json!("old")),
             ("/status/restored", restored),
             ("/spec/members", json!({ "chain": "trade" })),
             ("/spec/backup", json!(null)),
+            ("/spec/backup/destination/s3/bucket", json!("production")),
+            ("/spec/backup/abandonedChains", json!(["old"])),
             ("/spec/paused", json!(true)),
+            ("/spec/hibernate", json!(true)),
         ] {
             let mut cluster = empty.clone();
             *cluster.pointer_mut(pointer).unwrap() = value;
-            assert!(checked(cluster).is_err(), "{pointer}");
+            assert!(checked(cluster, false).is_err(), "{pointer}");
         }
     }
 }

@@ -283,7 +283,9 @@ pub async fn recover(scope: &Scope, wanted: &Restore, path: &Path) -> Result<(),
 
     let running = existing.as_ref().filter(|cluster| is_running(cluster));
     let own: Vec<String> = chains.iter().map(Hash::to_string).collect();
-    let accident = running.map(|cluster| accidental::check(cluster, &own)).transpose()?;
+    let place = destination.place();
+    let accident =
+        running.map(|cluster| accidental::check(cluster, &own, (&place, is_copy))).transpose()?;
     let mut later =
         reader.later(if wanted.rolls_back() { newest } else { chain }).await.map_err(failed)?;
     if !wanted.rolls_back() {

@@ -51,7 +51,7 @@ pub struct Restore {
     /// Restores a copy without backups, which a later restore cannot mistake for the original.
     #[arg(long, requires = "recovery_file", help_heading = "From a recovery file")]
     pub drill: bool,
-    /// Skip the confirmations about other chains of the same name.
+    /// Skip all confirmations, even the one to delete the volumes of a chain that started empty.
     #[arg(long, short, requires = "recovery_file", help_heading = "From a recovery file")]
     pub yes: bool,
     /// Restore this chain although a newer one continues it, without the newer one's records.
