@@ -68,7 +68,7 @@ pub enum Command {
     /// List, add, remove, replace or rotate the validators of a running chain that has no operator.
     #[command(after_help = "Examples:
   cretoai-node members add node-4 --host 10.0.0.5 --dir chain
-  cretoai-node members replace node-2 --key FINGERPRINT --dir chain")]
+  cretoai-node members replace node-2 --key $ID --dir chain")]
     Members(members::MembersArguments),
     /// Exit 0 if the node on this machine is alive.
     Health(ProbeArguments),
