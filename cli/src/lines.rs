@@ -65,7 +65,8 @@ fn normalized(input: Box<dyn Read>) -> Result<BufReader<Box<dyn Read>>> {
         .any(|magic| start.starts_with(magic));
     ensure!(
         !is_archive && Encoding::detect(start).is_none(),
-        "the input is compressed or a spreadsheet; decompress it, or export it as text"
+        "the input is compressed or a spreadsheet; decompress it, export it as text, or \
+         use `cretoai import`"
     );
     if let Some(wide) = WideEncoding::detect(start) {
         let mut bytes = Vec::new();
@@ -104,7 +105,10 @@ fn batches(input: Box<dyn Read>, mut send: impl FnMut(Batch) -> bool) -> Result<
         if !matches!(line.as_slice(), b"\n" | b"\r\n") {
             let content_type = content_type(&line);
             if let Some(why) = doubt(&line).filter(|_| content_type != JSON_LINES && !has_warned) {
-                eprintln!("cretoai: line {number} {why}; such lines are stored as plain text");
+                eprintln!(
+                    "cretoai: line {number} {why}; such lines are stored as plain text, and \
+                     `cretoai import` reads other formats"
+                );
                 has_warned = true;
             }
             if count > 0 && content_type != batch.content_type {

@@ -7,7 +7,9 @@ mod connection;
 mod epochs;
 mod evidence;
 mod extract;
+mod fields;
 mod files;
+mod import;
 mod known_epochs;
 mod lines;
 mod monitor;
@@ -18,6 +20,7 @@ mod remembered;
 mod search;
 mod settings;
 mod signed_points;
+mod source;
 mod status;
 mod verify;
 
@@ -109,12 +112,23 @@ enum Verb {
         #[arg(long)]
         no_wait: bool,
         /// Stores each line as an entry of the topic, with its sender. Empty lines are skipped.
+        /// For log files, use `import`: it knows their formats, and resumes without copies.
         #[arg(long, requires = "topic", conflicts_with_all = ["key", "valid_until", "no_wait"])]
         lines: bool,
         /// The subject of the lines that name none.
         #[arg(long, requires = "lines")]
         subject: Option<String>,
     },
+    /// Stores the events of log files, each exactly once, after a preview.
+    #[command(after_help = "Examples:
+  cretoai import --topic cloudtrail --dry-run ./AWSLogs
+  cretoai import --topic ssh /var/log/auth.log*")]
+    Import(import::Options),
+    /// Shows the actor, action, result and time that the source profiles derive from a sample.
+    #[command(after_help = "Examples:
+  cretoai fields sample.json --profile billing.yaml
+  cretoai fields --show okta")]
+    Fields(fields::Options),
     /// Writes a payload's bytes to standard output. With -o json, its position comes with them.
     Get {
         /// The payload's id.
@@ -255,6 +269,7 @@ async fn run(arguments: &Arguments) -> Result<()> {
             return audit::run(command, &arguments.connection, arguments.home().as_deref(), json)
                 .await;
         }
+        Verb::Fields(options) => return fields::run(options, json),
         Verb::Completion { shell } => {
             let mut script: Vec<u8> = Vec::new();
             generate(*shell, &mut Arguments::command(), "cretoai", &mut script);
@@ -295,6 +310,9 @@ async fn run(arguments: &Arguments) -> Result<()> {
                 bail!("it is not final yet; {}", again(naming));
             }
             printed?;
+        }
+        Verb::Import(options) => {
+            import::run(&client, options, arguments.home().as_deref(), json).await?;
         }
         Verb::Get { id } => {
             let answer = fetch_payload(&client, id, json).await?.success()?;
@@ -352,7 +370,11 @@ async fn run(arguments: &Arguments) -> Result<()> {
         }
         Verb::Status => status::run(&client, json).await?,
         Verb::Bench(load) => bench::run(&client, load, VALID, json).await?,
-        Verb::Verify(_) | Verb::Monitor(_) | Verb::Audit(_) | Verb::Completion { .. } => {}
+        Verb::Verify(_)
+        | Verb::Monitor(_)
+        | Verb::Audit(_)
+        | Verb::Fields(_)
+        | Verb::Completion { .. } => {}
     }
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! `cretoai search` and `cretoai tail --entries`.
 
-mod output;
+pub(crate) mod output;
 pub(crate) mod sources;
 
 use crate::print;
@@ -32,15 +32,24 @@ pub(crate) struct Filter {
     /// Only entries from this sender: the shipper or application that logged them.
     #[arg(long)]
     sender: Option<String>,
-    /// Only events of this actor, such as a Kubernetes user.
+    /// Only events of this actor, by any of its identifiers, such as a name or an ARN.
     #[arg(long)]
     actor: Option<String>,
     /// Only events with this action, such as delete.
     #[arg(long)]
     action: Option<String>,
-    /// Only events with this outcome. Kubernetes and CloudTrail have success, denied and failure.
+    /// Only events with this outcome. The words are the source's own; see --result.
     #[arg(long)]
     outcome: Option<String>,
+    /// Only events that ended so, whatever their source calls it.
+    #[arg(long, value_parser = ["success", "failure", "denied"])]
+    result: Option<String>,
+    /// Only events that acted on this.
+    #[arg(long)]
+    target: Option<String>,
+    /// Only events from this IP address.
+    #[arg(long)]
+    address: Option<String>,
     /// Only events with this value, such as responseStatus.code=403. Repeat it for several.
     #[arg(long, value_name = "PATH=VALUE")]
     field: Vec<String>,
@@ -113,6 +122,9 @@ impl Filter {
             ("actor", self.actor.clone()),
             ("action", self.action.clone()),
             ("outcome", self.outcome.clone()),
+            ("result", self.result.clone()),
+            ("target", self.target.clone()),
+            ("address", self.address.clone()),
             ("contains", self.contains.clone()),
             ("sha256", self.sha256.clone()),
             ("since", self.since.map(time)),
@@ -147,14 +159,18 @@ impl Printer {
                 eprintln!("cretoai: the result may be incomplete: {}", printable(warning));
                 self.warned = Some(warning.to_owned());
             }
-            let Some(entry) = entry else { break };
+            let Some(mut entry) = entry else { break };
+            // People get the most readable identifier.
+            if !self.json {
+                entry.actor = entries.details().actor_ids.first().cloned().or(entry.actor);
+            }
             if self.table && self.last.is_none() {
                 let head =
                     columns(["TIME", "ACTOR", "ACTION", "SUBJECT", "OUTCOME", "EVENT TIME", "ID"]);
                 print(format!("{head}\n").as_bytes())?;
             }
             let line = match self {
-                Self { json: true, .. } => json_line(&entry)?,
+                Self { json: true, .. } => json_line(&entry, entries.details())?,
                 Self { table: true, .. } => table_row(&entry),
                 _ => human_line(&entry),
             };
@@ -182,6 +198,10 @@ fn no_match_with_hints(query: &Query) -> String {
     if query.parameters().any(|(name, _)| name == "until") {
         text +=
             "; --until is about when an entry was recorded, --event-until about the event's time";
+    }
+    let derived = ["actor", "action", "outcome", "result", "target", "address"];
+    if query.parameters().any(|(name, _)| derived.contains(&name) || name.starts_with("event")) {
+        text += "; an event without such a field never matches, see `cretoai fields`";
     }
     text
 }

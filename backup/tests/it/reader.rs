@@ -346,3 +346,19 @@ async fn summary_is_written_beside_one_of_another_format() {
     assert_eq!(summarize(&repository).await.unwrap(), 1);
     assert_eq!(summaries(&store, &chain).await, [own, other]);
 }
+
+#[tokio::test]
+async fn summary_of_the_previous_release_serves_until_it_is_replaced() {
+    let (store, chain) = (Arc::default(), chain_of(5));
+    let repository = encrypted(&store, &chain);
+    chain.verified_backup(&repository, "prod").await;
+    summarize(&repository).await.unwrap();
+    let format = str::from_utf8(cretoai_search::SUMMARY_FORMAT).unwrap();
+    for own in summaries(&store, &chain).await {
+        store.rename(&own, &Path::from(own.as_ref().replace(format, "CRETOSI2"))).await.unwrap();
+    }
+    let reader = Served::start(&repository).await;
+    assert_eq!((reader.sequences("subject=user/3").await, reader.downloads().await), (vec![3], 1));
+    assert_eq!(summarize(&repository).await.unwrap(), 5);
+    assert_eq!(summaries(&store, &chain).await.len(), 10);
+}

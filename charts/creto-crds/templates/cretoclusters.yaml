@@ -658,6 +658,14 @@ spec:
                     description: Rules of the topics that log shippers write to.
                     nullable: true
                     properties:
+                      profiles:
+                        description: |-
+                          Source profiles in YAML, which say where events have their fields. They are tried before the
+                          shipped ones, and also apply to stored entries. Check them with `cretoai fields`: a gateway
+                          does not start with an invalid one. Gateways before 0.4 ignore them.
+                        maxLength: 32768
+                        nullable: true
+                        type: string
                       saltSecretRef:
                         description: |-
                           Secret key with the salt of digestOnly topics: text of at least 16 bytes. Pods read it when

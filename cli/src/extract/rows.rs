@@ -6,14 +6,16 @@ use cretoai_control::api::encode_base64;
 use cretoai_entry::{
     Assembler, Content, Entry, EntryView, MAX_EVENT_BYTES, Metadata, Part, Stored, read, sha256,
 };
-use cretoai_intake::{FieldRule, otlp_to_json};
-use cretoai_search::Fields;
+use cretoai_intake::{FieldRule, otlp_to_json, profile::Profile};
+use cretoai_search::{Fields, Mapping};
 use cretoai_verify::extract::Extracted;
 use serde::Serialize;
 use serde_json::Value;
 use std::{
     collections::{BTreeMap, VecDeque},
     io::{self, Write},
+    ops::Range,
+    sync::Arc,
 };
 
 /// The most bytes of parts that wait for their entries. Beyond it the oldest become rows.
@@ -38,7 +40,8 @@ const COLUMNS: [&str; 14] = [
     "otlpJson",
 ];
 
-const FIELD_COLUMNS: [&str; 4] = ["actor", "action", "outcome", "eventTime"];
+const FIELD_COLUMNS: [&str; 7] =
+    ["actor", "action", "outcome", "eventTime", "result", "target", "address"];
 
 #[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Format {
@@ -79,6 +82,8 @@ struct Row {
     otlp_json: Option<String>,
     #[serde(flatten)]
     fields: BTreeMap<&'static str, String>,
+    #[serde(skip)]
+    event_time_ms: Option<u64>,
 }
 
 impl Row {
@@ -154,6 +159,11 @@ pub(super) struct Rows<W> {
     columns: Vec<&'static str>,
     /// The rules of the extract's topic, if the derived fields are wanted.
     rules: Option<Vec<FieldRule>>,
+    profiles: Vec<Arc<Profile>>,
+    /// The event times of the rows to write, and how many rows lay outside or had none.
+    period: Option<Range<u64>>,
+    outside: u64,
+    untimed: u64,
     /// Parts that no entry has claimed, oldest first, and the size of their data.
     parts: VecDeque<(Extracted, Part)>,
     bytes: usize,
@@ -181,6 +191,10 @@ impl<W: Write> Rows<W> {
             format,
             columns,
             rules,
+            profiles: Vec::new(),
+            period: None,
+            outside: 0,
+            untimed: 0,
             parts: VecDeque::new(),
             bytes: 0,
             fragments: 0,
@@ -189,12 +203,26 @@ impl<W: Write> Rows<W> {
         })
     }
 
+    /// Derives the fields with these profiles, and writes only the events of a period.
+    pub(super) fn selecting(self, profiles: Vec<Arc<Profile>>, period: Option<Range<u64>>) -> Self {
+        Self { profiles, period, ..self }
+    }
+
+    /// Says what the period has left out.
+    pub(super) fn omission(&self) -> Option<String> {
+        let Self { outside, untimed, .. } = self;
+        (outside + untimed > 0).then(|| {
+            format!("left out {outside} rows of other event times, and {untimed} without one")
+        })
+    }
+
     pub(super) fn add(&mut self, mut payload: Extracted) -> io::Result<()> {
         let data = std::mem::take(&mut payload.data);
         match read(&data) {
             None => {
-                let fields = self.fields(Some(&data), &Metadata::default());
-                self.write(&Row { fields, ..Row::new(&payload, "raw", Some(data)) })
+                let (fields, event_time_ms) =
+                    self.fields(&payload, Some(&data), &Metadata::default());
+                self.write(&Row { fields, event_time_ms, ..Row::new(&payload, "raw", Some(data)) })
             }
             Some(Stored::Entry(entry)) => self.add_entry(&payload, entry),
             Some(Stored::Part(part)) => {
@@ -257,9 +285,11 @@ impl<W: Write> Rows<W> {
         }
         let Entry { metadata, digest, .. } = entry;
         let otlp_json = event.as_ref().and_then(|it| otlp_to_json(&metadata.content_type, it));
+        let (fields, event_time_ms) = self.fields(payload, event.as_deref(), &metadata);
         self.write(&Row {
             otlp_json,
-            fields: self.fields(event.as_deref(), &metadata),
+            fields,
+            event_time_ms,
             envelope: Some(metadata.id),
             sender: Some(metadata.sender),
             subject: metadata.subject,
@@ -270,19 +300,27 @@ impl<W: Write> Rows<W> {
         })
     }
 
-    fn fields(&self, event: Option<&[u8]>, metadata: &Metadata) -> BTreeMap<&'static str, String> {
-        let Some(rules) = &self.rules else { return BTreeMap::new() };
+    /// The derived columns, and the event time.
+    fn fields(
+        &self,
+        payload: &Extracted,
+        event: Option<&[u8]>,
+        metadata: &Metadata,
+    ) -> (BTreeMap<&'static str, String>, Option<u64>) {
+        let Some(rules) = &self.rules else { return (BTreeMap::new(), None) };
         let view = EntryView {
             topic: rules.first().map(|rule| rule.topic.as_str().to_owned()).unwrap_or_default(),
+            time_ms: payload.time_ms,
             content_type: Some(metadata.content_type.clone()),
             attributes: Some(metadata.attributes.clone()),
-            data: event.map(encode_base64),
             ..EntryView::default()
         };
-        let Fields { actor, action, outcome, time_ms, .. } = Fields::of(&view, rules);
+        let Fields { actor, action, outcome, time_ms, result, target, address, .. } =
+            Fields::of_entry(&view, event, Mapping { rules, profiles: &self.profiles });
+        let (time, result) = (time_ms.map(super::date), result.map(String::from));
         let named =
-            FIELD_COLUMNS.into_iter().zip([actor, action, outcome, time_ms.map(super::date)]);
-        named.filter_map(|(name, value)| Some((name, value?))).collect()
+            FIELD_COLUMNS.into_iter().zip([actor, action, outcome, time, result, target, address]);
+        (named.filter_map(|(name, value)| Some((name, value?))).collect(), time_ms)
     }
 
     fn write_oldest_part(&mut self) -> io::Result<()> {
@@ -307,6 +345,12 @@ impl<W: Write> Rows<W> {
     }
 
     fn write(&mut self, row: &Row) -> io::Result<()> {
+        if let Some(period) = &self.period
+            && !row.event_time_ms.is_some_and(|time| period.contains(&time))
+        {
+            *if row.event_time_ms.is_some() { &mut self.outside } else { &mut self.untimed } += 1;
+            return Ok(());
+        }
         if self.format == Format::Jsonl {
             serde_json::to_writer(&mut self.out, row)?;
             return self.out.write_all(b"\n");
@@ -360,8 +404,29 @@ mod tests {
             Extracted { sequence: Sequence(1), index: 0, time_ms: 0, id: Hash::ZERO, data };
         Rows::new(&mut out, Format::Csv, Some(vec![rule])).unwrap().add(payload).unwrap();
         let text = String::from_utf8(out).unwrap();
-        assert!(text.contains(",otlpJson,actor,action,outcome,eventTime\r\n"));
-        assert!(text.ends_with(",\"'=1\",\"refund\",,\"2026-01-01T00:00:00.000Z\"\r\n"), "{text}");
+        assert!(
+            text.contains(",otlpJson,actor,action,outcome,eventTime,result,target,address\r\n")
+        );
+        assert!(
+            text.ends_with(",\"'=1\",\"refund\",,\"2026-01-01T00:00:00.000Z\",,,\r\n"),
+            "{text}"
+        );
+    }
+
+    #[test]
+    fn period_selects_rows_by_the_event_time_of_a_profile() {
+        let profile = Profile::from_yaml("{name: shop, time: booked}").unwrap().remove(0);
+        let mut rows = Rows::new(Vec::new(), Format::Jsonl, Some(Vec::new()))
+            .unwrap()
+            .selecting(vec![Arc::new(profile)], Some(1_700_000_000_000..1_700_000_001_000));
+        for (index, event) in
+            (0..).zip([r#"{"booked":1700000001}"#, r#"{"booked":1700000000}"#, "{}"])
+        {
+            let (sequence, data) = (Sequence(1), event.into());
+            rows.add(Extracted { sequence, index, time_ms: 0, id: Hash::ZERO, data }).unwrap();
+        }
+        assert_eq!(serde_json::from_slice::<Value>(&rows.out).unwrap()["index"], 1);
+        assert_eq!((rows.outside, rows.untimed), (1, 1));
     }
 
     #[test]

@@ -9,12 +9,12 @@ use crate::{
     evidence::{Flags, Incomplete},
     remembered,
 };
-use anyhow::{Result, ensure};
-use cretoai_intake::FieldRule;
+use anyhow::{Result, anyhow, ensure};
+use cretoai_intake::{FieldRule, profile::Profile};
 use cretoai_verify::{
     Restored,
     audit::Audit,
-    extract::{EXTRACT_MAGIC, Extracted, Summary},
+    extract::{EXTRACT_MAGIC, Extracted, Summary, parse_time},
     read_genesis,
 };
 use serde_json::json;
@@ -22,6 +22,7 @@ use std::{
     fs::{self, File},
     io::{self, BufRead, BufReader, Read},
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 /// Where the entries of an extract go.
@@ -33,12 +34,21 @@ pub(crate) struct Export {
     /// The format of --entries. The default is csv for a name that ends in .csv, otherwise jsonl.
     #[arg(long, value_enum, requires = "entries")]
     format: Option<Format>,
-    /// Adds the columns actor, action, outcome and eventTime to --entries.
+    /// Adds the columns actor, action, outcome, eventTime, result, target and address to --entries.
     #[arg(long, requires = "entries")]
     fields: bool,
     /// Takes one of them from this JSON Pointer or OTLP attribute, such as actor:/clerk/id.
     #[arg(long, requires = "fields", value_name = "FIELD:/PATH", value_parser = field_rule)]
     field_rule: Vec<FieldRule>,
+    /// A YAML file of source profiles for the extract's topic. Repeat it for several.
+    #[arg(long, requires = "entries", value_name = "FILE")]
+    profile: Vec<PathBuf>,
+    /// Writes only the events that name this time or a later one. It implies --fields.
+    #[arg(long, requires = "entries", value_name = "TIME", value_parser = parse_time)]
+    event_since: Option<u64>,
+    /// Writes only the events that name an earlier time. It implies --fields.
+    #[arg(long, requires = "entries", value_name = "TIME", value_parser = parse_time)]
+    event_until: Option<u64>,
 }
 
 /// Opens a regular file or standard input if it is an extract. Otherwise nothing is consumed, and
@@ -71,7 +81,7 @@ impl Export {
             let is_target = |input: &Path| fs::canonicalize(input).is_ok_and(|it| it == target);
             let beside = path.with_added_extension("anchors");
             let others = flags.with.iter().chain(&flags.anchors).chain(&flags.policy);
-            let others = others.chain(&checks.epochs).chain(&checks.restored);
+            let others = others.chain(&checks.epochs).chain(&checks.restored).chain(&self.profile);
             let mut inputs = others.map(PathBuf::as_path).chain([path, genesis, &beside]);
             ensure!(!inputs.any(is_target), "--entries would overwrite an input");
         }
@@ -86,16 +96,30 @@ impl Export {
         let format = self.format.unwrap_or(if is_csv { Format::Csv } else { Format::Jsonl });
         let genesis = read_genesis(genesis)?;
         let mut spool = entries.map(Spool::new).transpose()?;
-        let rules = self.fields.then(|| self.field_rule.clone());
-        let mut rows = spool.as_mut().map(|spool| Rows::new(spool, format, rules)).transpose()?;
+        let period = self.event_since.unwrap_or(0)..self.event_until.unwrap_or(u64::MAX);
+        ensure!(!period.is_empty(), "--event-until must be after --event-since");
+        let period = self.event_since.or(self.event_until).map(|_| period);
+        let mut profiles = Profile::from_files(&self.profile).map_err(|why| anyhow!(why))?;
+        // The extract's topic is known only once it has been read.
+        let owned = profiles.iter_mut().flat_map(Arc::get_mut);
+        let topics: Vec<_> = owned.map(|profile| std::mem::take(&mut profile.topics)).collect();
+        let has_fields = self.fields || period.is_some() || !profiles.is_empty();
+        let rules = has_fields.then(|| self.field_rule.clone());
+        let rows = spool.as_mut().map(|spool| Rows::new(spool, format, rules)).transpose()?;
+        let mut rows = rows.map(|rows| rows.selecting(profiles, period));
         let evidence = flags.load(path, home)?;
         let mut scan = evidence.scan(checks, (path, reader), &genesis, |payload| {
             rows.as_mut().map_or(Ok(()), |rows| rows.add(payload))
         })?;
         let scoped = scan.check_scope(flags.topic.as_ref(), flags.since, flags.until);
         scoped.map_err(|error| error.of(path))?;
+        let topic = scan.summary.scope.topic.to_string();
+        ensure!(
+            topics.iter().all(|names| names.is_empty() || names.contains(&topic)),
+            "a --profile is for other topics than {topic:?}; remove it from its file"
+        );
         let fragments = rows.as_mut().map_or(Ok(0), Rows::finish)?;
-        let warning = rows.as_ref().and_then(Rows::warning);
+        let warnings = [Rows::warning, Rows::omission].map(|of| rows.as_ref().and_then(of));
         let own = scan.summary.report.verified.clone();
         match remembered::check_epochs(home, &own, checks.pin, Some(scan.summary.last_time_ms)) {
             Ok(checked) => scan.summary.report.verified = checked,
@@ -113,7 +137,7 @@ impl Export {
             &audit.scan.points(),
         );
         let committed = spool.map(Spool::commit).transpose();
-        if let Some(warning) = warning {
+        for warning in warnings.into_iter().flatten() {
             eprintln!("cretoai: warning: {warning}");
         }
         if fragments > 0 {

@@ -1,14 +1,14 @@
 //! Entries as lines, for people and for programs.
 
 use anyhow::Result;
-use cretoai_entry::{EntryView, is_json};
+use cretoai_entry::{EntryDetails, EntryView, is_json};
 use cretoai_intake::{decoded, otlp::PROTOBUF, otlp_to_json};
 use cretoai_search::readable;
 use cretoai_types::quoted;
 use serde::Serialize;
 use serde_json::value::RawValue;
 
-pub(super) fn time(time_ms: u64) -> String {
+pub(crate) fn time(time_ms: u64) -> String {
     let time = i64::try_from(time_ms).ok().map(jiff::Timestamp::from_millisecond);
     time.and_then(Result::ok).map_or_else(|| time_ms.to_string(), |time| format!("{time:.3}"))
 }
@@ -25,12 +25,14 @@ fn text(entry: &EntryView) -> Option<(String, bool)> {
     }
 }
 
-pub(super) fn json_line(entry: &EntryView) -> Result<String> {
+pub(super) fn json_line(entry: &EntryView, details: &EntryDetails) -> Result<String> {
     #[derive(Serialize)]
     struct Line<'a> {
         time: String,
         #[serde(flatten)]
         entry: &'a EntryView,
+        #[serde(flatten)]
+        details: &'a EntryDetails,
         #[serde(skip_serializing_if = "Option::is_none")]
         event: Option<Box<RawValue>>,
     }
@@ -45,12 +47,13 @@ pub(super) fn json_line(entry: &EntryView) -> Result<String> {
     Ok(serde_json::to_string(&Line {
         time: time(entry.time_ms),
         entry,
+        details,
         event: event.transpose()?,
     })?)
 }
 
 /// Escapes what could forge a line or control the terminal.
-pub(super) fn printable(text: &str) -> String {
+pub(crate) fn printable(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
     for c in text.chars() {
         let is_layout = matches!(c, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
@@ -147,9 +150,10 @@ mod tests {
 
     #[test]
     fn json_line_embeds_json_on_one_line_and_quotes_text() {
-        let line = json_line(&entry("application/json", "{\n\"a\": 1.50}\n")).unwrap();
+        let details = EntryDetails::default();
+        let line = json_line(&entry("application/json", "{\n\"a\": 1.50}\n"), &details).unwrap();
         assert!(line.ends_with(r#""event":{ "a": 1.50}}"#), "{line}");
-        let line = json_line(&entry("text/plain", "17")).unwrap();
+        let line = json_line(&entry("text/plain", "17"), &details).unwrap();
         assert!(line.ends_with(r#""event":"17"}"#), "{line}");
     }
 }

@@ -6,6 +6,7 @@ mod audits;
 mod bundles;
 mod connection;
 mod extracts;
+mod import;
 mod output;
 mod proofs;
 mod receipts;

@@ -29,6 +29,8 @@ def test_events_are_logged_once_found_followed_and_extracted(tmp_path: Path) -> 
         assert [entry.event for entry in found] == events
         assert [next(live) for _ in events] == found
         assert list(ledger.search(topic=topic, actor="u1", fields={"paid": True})) == found[:1]
+        assert (found[0].actor_ids, found[0].profile) == (("u1",), "generic")
+        assert list(ledger.search(topic=topic, result="denied")) == []
         assert ledger.sources(topic=topic)["sources"][0]["entries"] == len(events)
         file = tmp_path / "events.extract"
         assert ledger.extract(topic, file, since="1h", until=found[2].time).payloads == 2

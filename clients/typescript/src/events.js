@@ -23,6 +23,9 @@ import { Refused, UnexpectedResponse, Unreachable, pause } from "./transport.js"
  * @property {string} [actor]
  * @property {string} [action]
  * @property {string} [outcome]
+ * @property {"success" | "failure" | "denied"} [result] The normalized outcome.
+ * @property {string} [target]
+ * @property {string} [address]
  * @property {Record<string, string | number | boolean>} [fields] By dotted path or JSON Pointer.
  * @property {string} [contains]
  * @property {string} [sha256]
@@ -61,6 +64,7 @@ const PATIENCE = 15_000;
 const FILTERS = [
   ...["topic", "subject", "related", "subjectPrefix", "sender", "actor", "action", "outcome"],
   ...["fields", "contains", "sha256", "since", "eventSince", "eventUntil", "cursor"],
+  ...["result", "target", "address"],
 ];
 /** The codes of a server that lags behind the others. */
 const EARLY = ["receipt_not_ready", "unknown_record", "unknown_payload"];

@@ -647,7 +647,11 @@ export interface components {
             action?: string | null;
             /** @description Who acted, according to the event. */
             actor?: string | null;
-            /** @description The attributes of a CloudEvent that was sent in binary mode. */
+            /** @description All identifiers of the actor, the most readable first. The filter `actor` matches each. */
+            actorIds?: string[];
+            /** @description The address from which the actor acted. */
+            address?: string | null;
+            /** @description The attributes of a CloudEvent that was sent in binary mode, or the parameters of HEC. */
             attributes?: {
                 [key: string]: string;
             } | null;
@@ -678,6 +682,10 @@ export interface components {
              * @description The number of parts of a large event. `GET /v1/entries/{id}` returns its bytes.
              */
             parts?: number | null;
+            /** @description The source profile that recognized the event. */
+            profile?: string | null;
+            /** @description How it ended: `success`, `failure` or `denied`. */
+            result?: string | null;
             /** @description The authenticated caller, according to the server that accepted the event. */
             sender?: string | null;
             /**
@@ -694,6 +702,8 @@ export interface components {
             size?: number | null;
             /** @description What the event is about; its HMAC if the topic stores digests only. */
             subject?: string | null;
+            /** @description What was acted on. */
+            target?: string | null;
             /**
              * Format: int64
              * @description The time of that record, Unix milliseconds.
@@ -1425,12 +1435,18 @@ export interface operations {
                 related?: boolean;
                 /** @description Only subjects that start with this. */
                 subjectPrefix?: string;
-                /** @description Only this actor. */
+                /** @description Only this actor, by any of its identifiers. */
                 actor?: string;
                 /** @description Only this action. */
                 action?: string;
                 /** @description Only this outcome. */
                 outcome?: string;
+                /** @description Only this normalized outcome. */
+                result?: string;
+                /** @description Only events that acted on this. */
+                target?: string;
+                /** @description Only events from this address. */
+                address?: string;
                 /** @description Only events that name this time or a later one. */
                 eventSince?: string;
                 /** @description Only events that name an earlier time. */
@@ -1444,6 +1460,10 @@ export interface operations {
                  *     by. It replaces the server's rule. May be repeated.
                  */
                 rule?: string;
+                /** @description A source profile in JSON for the filtered fields, before the server's own. May be repeated. */
+                profile?: string;
+                /** @description Refuses the search unless the server's shipped profiles have this version. */
+                fieldsVersion?: number;
                 /** @description Only this sender. */
                 sender?: string;
                 /** @description Only events with this SHA-256, or with this HMAC in a topic that stores digests only. */
@@ -1954,6 +1974,12 @@ export interface operations {
                 overrideSubject?: boolean;
                 /** @description Whether the response lists the ids of the entries. OTLP has no place for them. */
                 ids?: boolean;
+                /**
+                 * @description Whether a 410 names the events that were not stored, by their positions, in the header
+                 *     `X-Creto-Absent`. The request may then have 1,024 events. If it has none, the header
+                 *     `X-Creto-Chain` has the id of the chain, and that of the chain it was restored from.
+                 */
+                listAbsent?: boolean;
             };
             header?: {
                 /** @description With Valid-Until, a retry of the same request adds no entry */
@@ -2058,6 +2084,12 @@ export interface operations {
                 overrideSubject?: boolean;
                 /** @description Whether the response lists the ids of the entries. OTLP has no place for them. */
                 ids?: boolean;
+                /**
+                 * @description Whether a 410 names the events that were not stored, by their positions, in the header
+                 *     `X-Creto-Absent`. The request may then have 1,024 events. If it has none, the header
+                 *     `X-Creto-Chain` has the id of the chain, and that of the chain it was restored from.
+                 */
+                listAbsent?: boolean;
             };
             header?: never;
             path: {
@@ -2871,6 +2903,10 @@ export interface operations {
                 since?: string;
                 /** @description Its end, exclusive. */
                 until?: string;
+                /** @description Counts only events that name this time or a later one. The times of the sources and the histogram are then the events'. */
+                eventSince?: string;
+                /** @description Likewise, for an earlier time. */
+                eventUntil?: string;
                 /** @description The first sequence. */
                 from?: number;
                 /** @description The last sequence. */
@@ -3044,12 +3080,18 @@ export interface operations {
                 related?: boolean;
                 /** @description Only subjects that start with this. */
                 subjectPrefix?: string;
-                /** @description Only this actor. */
+                /** @description Only this actor, by any of its identifiers. */
                 actor?: string;
                 /** @description Only this action. */
                 action?: string;
                 /** @description Only this outcome. */
                 outcome?: string;
+                /** @description Only this normalized outcome. */
+                result?: string;
+                /** @description Only events that acted on this. */
+                target?: string;
+                /** @description Only events from this address. */
+                address?: string;
                 /** @description Only events that name this time or a later one. */
                 eventSince?: string;
                 /** @description Only events that name an earlier time. */
@@ -3063,6 +3105,10 @@ export interface operations {
                  *     by. It replaces the server's rule. May be repeated.
                  */
                 rule?: string;
+                /** @description A source profile in JSON for the filtered fields, before the server's own. May be repeated. */
+                profile?: string;
+                /** @description Refuses the search unless the server's shipped profiles have this version. */
+                fieldsVersion?: number;
                 /** @description Only this sender. */
                 sender?: string;
                 /** @description Only events with this SHA-256, or with this HMAC in a topic that stores digests only. */

@@ -62,6 +62,12 @@ export type Filters = {
     action?: string | undefined;
     outcome?: string | undefined;
     /**
+     * The normalized outcome.
+     */
+    result?: "success" | "failure" | "denied" | undefined;
+    target?: string | undefined;
+    address?: string | undefined;
+    /**
      * By dotted path or JSON Pointer.
      */
     fields?: Record<string, string | number | boolean> | undefined;

@@ -23,7 +23,7 @@ impl Query {
 
     /// Sets any parameter of `GET /v1/entries`. The server refuses one that it does not know.
     pub fn with(mut self, name: &str, value: impl fmt::Display) -> Self {
-        if !matches!(name, "topic" | "field" | "rule") {
+        if !matches!(name, "topic" | "field" | "rule" | "profile") {
             self.remove(name);
         }
         self.0.push((name.into(), value.to_string()));
@@ -63,7 +63,7 @@ impl Query {
         self.with("sender", value)
     }
 
-    /// Only this actor.
+    /// Only this actor, by any of its identifiers.
     pub fn actor(self, value: &str) -> Self {
         self.with("actor", value)
     }
@@ -76,6 +76,21 @@ impl Query {
     /// Only this outcome.
     pub fn outcome(self, value: &str) -> Self {
         self.with("outcome", value)
+    }
+
+    /// Only this normalized outcome: `success`, `failure` or `denied`.
+    pub fn result(self, value: &str) -> Self {
+        self.with("result", value)
+    }
+
+    /// Only events that acted on this.
+    pub fn target(self, value: &str) -> Self {
+        self.with("target", value)
+    }
+
+    /// Only events from this address.
+    pub fn address(self, value: &str) -> Self {
+        self.with("address", value)
     }
 
     /// Only events that contain this text, in any case.

@@ -15,7 +15,9 @@ mod view;
 pub use assemble::{Assembler, MissingPart};
 pub use envelope::{Content, Entry, Metadata, Part, Stored, is_reserved, read};
 pub use sources::{Bucket, ExpectedSender, Source, SourceList};
-pub use view::{Cursor, Delivery, EntryPage, EntryView, ExecutedPayload, IntakeResult};
+pub use view::{
+    Cursor, Delivery, EntryDetails, EntryPage, EntryView, ExecutedPayload, IntakeResult,
+};
 
 use aws_lc_rs::{digest, hmac};
 

@@ -100,7 +100,7 @@ pub struct EntryView {
     /// The media type of the event.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub content_type: Option<String>,
-    /// The attributes of a CloudEvent that was sent in binary mode.
+    /// The attributes of a CloudEvent that was sent in binary mode, or the parameters of HEC.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub attributes: Option<BTreeMap<String, String>>,
     /// SHA-256 of the event, hexadecimal.
@@ -118,6 +118,29 @@ pub struct EntryView {
     /// The event in Base64, unless it is stored in parts or as a digest.
     #[serde(skip_serializing_if = "Option::is_none", default)]
     pub data: Option<String>,
+}
+
+/// The derived fields that the JSON of an entry has beside those of [`EntryView`], from 0.4 on.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct EntryDetails {
+    /// All identifiers of the actor, the most readable first. The filter `actor` matches each.
+    #[serde(skip_serializing_if = "Vec::is_empty", default)]
+    pub actor_ids: Vec<String>,
+    /// How it ended: `success`, `failure` or `denied`.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub result: Option<String>,
+    /// What was acted on.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub target: Option<String>,
+    /// The address from which the actor acted.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub address: Option<String>,
+    /// The source profile that recognized the event.
+    #[serde(skip_serializing_if = "Option::is_none", default)]
+    pub profile: Option<String>,
 }
 
 /// A payload at the position where it executed.

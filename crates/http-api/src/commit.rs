@@ -14,7 +14,7 @@ use axum::http::StatusCode;
 use cretoai_client::Naming;
 use cretoai_entry::Metadata;
 use cretoai_intake::Event;
-use cretoai_search::Fields;
+use cretoai_search::{Fields, Mapping};
 use cretoai_types::{Hash, Outcome, Payload, Topic, encode};
 use futures::future::try_join_all;
 use std::time::Duration;
@@ -74,15 +74,18 @@ pub(crate) async fn resubmit_until_final<B: WriteBackend + ?Sized>(
     }
 }
 
+pub(crate) fn chain_id(ledger: &dyn ReadBackend) -> Result<Hash, ApiError> {
+    let chain_id: Option<Hash> = ledger.status().chain_id.and_then(|id| id.parse().ok());
+    chain_id.ok_or_else(|| ApiError::internal("the chain id is missing"))
+}
+
 /// The ids of payloads whose validity is over, if an earlier attempt stored all of them.
 async fn executed_earlier(
     ledger: &dyn ReadBackend,
     payloads: &[Payload],
     valid_until_ms: u64,
 ) -> Result<Vec<Hash>, ApiError> {
-    let chain_id: Option<Hash> = ledger.status().chain_id.and_then(|id| id.parse().ok());
-    let chain_id = chain_id.ok_or_else(|| ApiError::internal("the chain id is missing"))?;
-    let ids = Payload::ids(payloads, chain_id);
+    let ids = Payload::ids(payloads, chain_id(ledger)?);
     for group in ids.chunks(4) {
         let lookups = group.iter().map(|id| ledger.lookup(*id, Some(valid_until_ms)));
         for found in try_join_all(lookups).await? {
@@ -110,6 +113,8 @@ struct Window<'a> {
     key: Option<[u8; 16]>,
     /// The end of the validity, if the caller chose it.
     valid_until_ms: Option<u64>,
+    /// If present, it collects the payloads of an expired request, and none is submitted.
+    expired: Option<Vec<Payload>>,
     data: Vec<Vec<u8>>,
     bytes: usize,
 }
@@ -136,6 +141,11 @@ impl Window<'_> {
         let payload = |data| Payload { key: key(), valid_until_ms, topic: topic.clone(), data };
         let payloads: Vec<Payload> = self.data.drain(..).map(payload).collect();
         self.bytes = 0;
+        if let Some(expired) = &mut self.expired {
+            let ids = Payload::ids(&payloads, chain_id(self.ledger)?);
+            expired.extend(payloads);
+            return Ok(ids);
+        }
         if valid_until_ms <= now_ms {
             return executed_earlier(self.ledger, &payloads, valid_until_ms).await;
         }
@@ -144,7 +154,10 @@ impl Window<'_> {
 }
 
 /// Stores each event as an entry. `shared` has what they have in common, and the default subject.
-/// `has_key` is whether the caller chose the key of `naming`. Returns the ids of the entries.
+/// `has_key` is whether the caller chose the key of `naming`.
+///
+/// Returns the ids of the entries. With `lists_absent`, the entries of an expired request are not
+/// submitted but returned too, and the caller must check that they executed.
 pub(crate) async fn store(
     (ledger, live): (&dyn ReadBackend, &dyn WriteBackend),
     topic: &Topic,
@@ -152,21 +165,18 @@ pub(crate) async fn store(
     salt: Option<&[u8]>,
     events: Vec<Event>,
     (naming, has_key): (Option<Naming>, bool),
-) -> Result<Vec<Hash>, ApiError> {
+    lists_absent: bool,
+) -> Result<(Vec<Hash>, Vec<Payload>), ApiError> {
     let key = naming.map_or_else(rand::random, |naming| naming.key);
     let valid_until_ms = naming.map(|naming| naming.valid_until_ms);
     // Retries depend on this derivation, also across an upgrade.
     let request = Hash::of_bytes(&encode(&(&shared.sender, topic.as_str(), key, valid_until_ms)));
     let request = hex::encode(&request.0[..12]);
-    let mut window = Window {
-        ledger,
-        live,
-        topic,
-        key: has_key.then_some(key),
-        valid_until_ms,
-        data: Vec::new(),
-        bytes: 0,
-    };
+    let now_ms = live.time_ms()?;
+    let expired = valid_until_ms.filter(|end| lists_absent && *end <= now_ms).map(|_| Vec::new());
+    let key = has_key.then_some(key);
+    let mut window =
+        Window { ledger, live, topic, key, valid_until_ms, expired, data: Vec::new(), bytes: 0 };
     let (mut metadata, mut entries) = (shared.clone(), Vec::with_capacity(events.len()));
     for (position, event) in events.into_iter().enumerate() {
         let data = event.data();
@@ -185,11 +195,16 @@ pub(crate) async fn store(
                     ids.extend(window.push(part).await?);
                 }
                 ids.extend(window.flush().await?);
-                let rules = live.intake_rules().unwrap_or_default().fields;
+                // An entry is stored only after its parts, so it alone is checked.
+                window.expired.iter_mut().for_each(|all| all.truncate(position));
+                let rules = live.intake_rules().unwrap_or_default();
+                // A retry must derive the same year.
+                let recorded_ms = valid_until_ms.unwrap_or(now_ms);
                 let (topic, mut metadata) = (topic.clone(), metadata.clone());
                 let entry = spawn_blocking(move || {
-                    let fields =
-                        Fields::of_event(topic.as_str(), &metadata.content_type, &data, &rules);
+                    let mapping = Mapping { rules: &rules.fields, profiles: &rules.profiles };
+                    let (topic, content_type) = (topic.as_str(), &metadata.content_type);
+                    let fields = Fields::of_event(topic, content_type, &data, recorded_ms, mapping);
                     metadata.attributes.extend(fields.into_attributes());
                     metadata.in_parts(&data, &ids)
                 });
@@ -199,5 +214,5 @@ pub(crate) async fn store(
         entries.extend(window.push(entry).await?);
     }
     entries.extend(window.flush().await?);
-    Ok(entries)
+    Ok((entries, window.expired.unwrap_or_default()))
 }

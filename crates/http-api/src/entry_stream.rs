@@ -4,6 +4,7 @@ use crate::{
     ApiError, Rights, Search, Topics,
     filter::{Filter, cursor},
     history::ends_stream,
+    matches::OLDER_WARNING,
     openapi::Refusal,
     request::{Api, Shared, of},
     streams::Place,
@@ -165,10 +166,13 @@ impl Follower {
             return Err(self.api.ledger.unreadable_error(sequence));
         }
         let mut events = String::new();
-        for entry in &found.entries {
+        if found.is_other_version && !found.entries.is_empty() {
+            events += &format!(": {OLDER_WARNING}\n");
+        }
+        for described in &found.entries {
             let data =
-                serde_json::to_string(entry).map_err(|e| ApiError::internal(e.to_string()))?;
-            events += &format!("id: {}\nevent: entry\ndata: {data}\n\n", entry.cursor());
+                serde_json::to_string(described).map_err(|e| ApiError::internal(e.to_string()))?;
+            events += &format!("id: {}\nevent: entry\ndata: {data}\n\n", described.entry.cursor());
         }
         let mut charge = self.api.answering.charge(self.place.caller);
         if !charge.grow(events.len()) {

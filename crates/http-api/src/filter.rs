@@ -11,9 +11,9 @@ use axum::{
     http::{StatusCode, Uri},
 };
 use cretoai_entry::{Cursor, clip_subject};
-use cretoai_intake::{Field, FieldRule, Rules};
-use cretoai_search::EventFilter;
-use std::collections::BTreeSet;
+use cretoai_intake::{Field, FieldRule, Rules, profile::Profile};
+use cretoai_search::{EventFilter, FIELDS_VERSION};
+use std::{collections::BTreeSet, sync::Arc};
 use utoipa::IntoParams;
 
 const DEFAULT_LIMIT: usize = 100;
@@ -35,12 +35,19 @@ pub(crate) struct Filter {
     related: Option<String>,
     /// Only subjects that start with this.
     subject_prefix: Option<String>,
-    /// Only this actor.
+    /// Only this actor, by any of its identifiers.
     actor: Option<String>,
     /// Only this action.
     action: Option<String>,
     /// Only this outcome.
     outcome: Option<String>,
+    /// Only this normalized outcome.
+    #[param(pattern = "^(success|failure|denied)$")]
+    result: Option<String>,
+    /// Only events that acted on this.
+    target: Option<String>,
+    /// Only events from this address.
+    address: Option<String>,
     /// Only events that name this time or a later one.
     event_since: Option<String>,
     /// Only events that name an earlier time.
@@ -54,6 +61,12 @@ pub(crate) struct Filter {
     /// by. It replaces the server's rule. May be repeated.
     #[param(value_type = Option<String>)]
     rule: Vec<String>,
+    /// A source profile in JSON for the filtered fields, before the server's own. May be repeated.
+    #[param(value_type = Option<String>)]
+    profile: Vec<String>,
+    /// Refuses the search unless the server's shipped profiles have this version.
+    #[param(value_type = Option<u8>)]
+    fields_version: Option<String>,
     /// Only this sender.
     sender: Option<String>,
     /// Only events with this SHA-256, or with this HMAC in a topic that stores digests only.
@@ -100,6 +113,14 @@ impl Filter {
                     filter.rule.push(value);
                     continue;
                 }
+                "profile" => {
+                    filter.profile.push(value);
+                    continue;
+                }
+                "fieldsVersion" => Some(&mut filter.fields_version),
+                "result" => Some(&mut filter.result),
+                "target" => Some(&mut filter.target),
+                "address" => Some(&mut filter.address),
                 "related" => Some(&mut filter.related),
                 "subjectPrefix" => Some(&mut filter.subject_prefix),
                 "actor" => Some(&mut filter.actor),
@@ -122,15 +143,42 @@ impl Filter {
                     .field("query")
                     .fix(format!(
                         "use topic, subject, related, subjectPrefix, sender, sha256, actor, \
-                         action, outcome, eventSince, eventUntil, field, contains, rule, \
-                         from, cursor{others}"
+                         action, outcome, result, target, address, eventSince, eventUntil, \
+                         field, contains, rule, profile, fieldsVersion, from, cursor{others}"
                     )));
             }
+        }
+        // The code is that with which earlier releases refuse the parameter.
+        if filter.fields_version.as_ref().is_some_and(|text| *text != FIELDS_VERSION.to_string()) {
+            let detail =
+                format!("the source profiles of this server have version {FIELDS_VERSION}");
+            return Err(ApiError::new(StatusCode::BAD_REQUEST, "bad_query", detail)
+                .field("fieldsVersion")
+                .fix("run one release on all servers, or leave out fieldsVersion"));
         }
         Ok(filter)
     }
 
+    /// The profiles of the query, and then the server's.
+    fn profiles(&self, rules: &Rules) -> Result<Vec<Arc<Profile>>, ApiError> {
+        let refusal = |why: String| {
+            ApiError::new(StatusCode::BAD_REQUEST, "bad_parameter", abridged(&why))
+                .field("profile")
+                .fix("try the profile with `cretoai fields`")
+        };
+        let parsed = self.profile.iter().map(|text| Profile::from_json(text).map(Arc::new));
+        let mut profiles = parsed.collect::<Result<Vec<_>, _>>().map_err(refusal)?;
+        profiles.extend(rules.profiles.iter().cloned());
+        Profile::check_all(&profiles).map_err(refusal)?;
+        Ok(profiles)
+    }
+
     fn event(&self, rules: &Rules) -> Result<EventFilter, ApiError> {
+        let is_result = |text: &&str| ["success", "failure", "denied"].contains(text);
+        if let Some(text) = self.result.as_deref().filter(|text| !is_result(text)) {
+            return Err(bad("result", text, "is not a result", "send success, failure or denied"));
+        }
+        let profiles = self.profiles(rules)?;
         let times = [
             ("eventSince", self.event_since.as_deref()),
             ("eventUntil", self.event_until.as_deref()),
@@ -162,22 +210,30 @@ impl Filter {
         rules.retain(|rule| match rule.field {
             Field::Actor => self.actor.is_some(),
             Field::Action => self.action.is_some(),
-            Field::Outcome => self.outcome.is_some(),
+            Field::Outcome => self.outcome.is_some() || self.result.is_some(),
             Field::Time => since_ms.or(until_ms).is_some(),
         });
         let clipped = |text: &Option<String>| text.as_deref().map(|text| clip_subject(text).into());
-        Ok(EventFilter {
+        let mut event = EventFilter {
             related: related && (self.subject.is_some() || self.subject_prefix.is_some()),
             actor: clipped(&self.actor),
             action: clipped(&self.action),
             outcome: clipped(&self.outcome),
+            result: self.result.clone(),
+            target: clipped(&self.target),
+            address: clipped(&self.address),
             since_ms,
             until_ms,
             subject_prefix: clipped(&self.subject_prefix),
             values: self.field.iter().map(value).collect::<Result<_, _>>()?,
             contains: self.contains.clone(),
             rules,
-        })
+            ..EventFilter::default()
+        };
+        if event.reads_fields() {
+            event.profiles = profiles;
+        }
+        Ok(event)
     }
 
     /// The search within a caller's topics. Its `from` is 0 if the query names none.
@@ -194,6 +250,9 @@ impl Filter {
         event
             .rules
             .retain(|rule| topics.as_ref().is_none_or(|all| all.contains(rule.topic.as_str())));
+        event.profiles.retain(|profile| {
+            topics.as_ref().is_none_or(|all| all.iter().any(|topic| profile.applies_to(topic)))
+        });
         if let Some(text) = self.sha256.as_deref().filter(|text| !is_digest(text)) {
             return Err(bad("sha256", text, "is not a digest", "send 64 hexadecimal digits"));
         }

@@ -8,7 +8,7 @@ mod headers;
 use crate::{
     ApiError, IntakeMetrics, Tally, Topics,
     capacity::Capacity,
-    commit::{WINDOW_BYTES, store},
+    commit::{WINDOW_BYTES, WINDOW_PAYLOADS, store},
     json::abridged,
     naming::intake_naming,
     openapi::{Binary, OtlpFailure, Refusal},
@@ -22,13 +22,14 @@ use axum::{
     Extension, Json,
     body::Bytes,
     extract::{Query, Request},
-    http::{StatusCode, header},
+    http::{HeaderValue, StatusCode, header},
     response::{IntoResponse, Response},
     routing::{get, head, post},
 };
 use cretoai_entry::{Delivery, IntakeResult, Metadata, clip_subject};
 use cretoai_intake::{Events, Rejection, charset, split};
 use cretoai_serve::{Caller, Charge};
+use cretoai_types::SignedGenesis;
 use serde::Deserialize;
 use std::{sync::Arc, time::Duration};
 use tokio::time::timeout;
@@ -89,6 +90,19 @@ struct IntakeQuery {
     override_subject: Option<bool>,
     /// Whether the response lists the ids of the entries. OTLP has no place for them.
     ids: Option<bool>,
+    /// Whether a 410 names the events that were not stored, by their positions, in the header
+    /// `X-Creto-Absent`. The request may then have 1,024 events. If it has none, the header
+    /// `X-Creto-Chain` has the id of the chain, and that of the chain it was restored from.
+    list_absent: Option<bool>,
+}
+
+/// The chain's id and its origin's. A token that may only submit cannot read them elsewhere.
+fn chain_ids(api: &WriteApi) -> Result<HeaderValue, ApiError> {
+    let signed = SignedGenesis::decode(&api.ledger.genesis()?);
+    let origin = signed.map_err(|error| ApiError::internal(error.to_string()))?.genesis.origin;
+    let own = api.ledger.status().chain_id.ok_or_else(|| ApiError::not_ready("it has no chain"))?;
+    let ids = origin.map(|origin| format!("{own} {}", origin.chain_id)).unwrap_or(own);
+    ids.try_into().map_err(|_| ApiError::internal("a chain id is no header value"))
 }
 
 fn rejected(rejection: Rejection) -> ApiError {
@@ -137,7 +151,8 @@ async fn ingest(api: &WriteApi, shipper: &Shipper, request: Request) -> Result<R
             .fix("leave out ids, or send the events to POST /v1/intake/{topic}"));
     }
     let encoding = headers::encoding(&parts.headers)?;
-    let (format, attributes) = headers::format(&parts.headers, shipper.protocol)?;
+    let (format, mut attributes) = headers::format(&parts.headers, shipper.protocol)?;
+    attributes.extend(shipper.protocol.attributes(&parts.uri));
     let subject = attributes.get("subject").or(query.subject.as_ref()).filter(|it| !it.is_empty());
     let overrides = query.override_subject == Some(true);
     if overrides && (subject.is_none() || subject != query.subject.as_ref()) {
@@ -149,8 +164,7 @@ async fn ingest(api: &WriteApi, shipper: &Shipper, request: Request) -> Result<R
     let charset = charset(&headers::text(&parts.headers, header::CONTENT_TYPE));
     // A server that is not ready says so before it reads the body.
     let (naming, delivery) = intake_naming(&parts.headers, api.live.time_ms()?)?;
-    let rule = api.live.intake_rules().and_then(|rules| rules.get(&topic).cloned());
-    let rule = rule.unwrap_or_default();
+    let rule = api.live.intake_rules().unwrap_or_default().splitting(&topic);
 
     let caller = of(parts.extensions.get::<Caller>().copied().map(Extension));
     let mut received = api.intake.budget.charge(caller);
@@ -166,6 +180,13 @@ async fn ingest(api: &WriteApi, shipper: &Shipper, request: Request) -> Result<R
     let decode = move || split(&format, encoding.decode(body)?, charset.as_deref(), &rule);
     let (Events { content_type, mut events, opaque, .. }, charge) =
         api.intake.decode(caller, received, decode).await?;
+    let lists_absent = query.list_absent == Some(true);
+    if lists_absent && events.len() > WINDOW_PAYLOADS {
+        let detail = format!("with listAbsent, a request has at most {WINDOW_PAYLOADS} events");
+        return Err(ApiError::new(StatusCode::PAYLOAD_TOO_LARGE, "too_many_events", detail)
+            .field("listAbsent")
+            .fix("send smaller batches"));
+    }
     if let Some(Tally(count)) = parts.extensions.get::<Tally>() {
         count(events.len().saturating_sub(1));
     }
@@ -177,8 +198,12 @@ async fn ingest(api: &WriteApi, shipper: &Shipper, request: Request) -> Result<R
     let sender = shipper.sender.to_string();
     let shared = Metadata { id: String::new(), sender, content_type, subject, attributes };
     let naming = (naming, delivery == Some(Delivery::ExactlyOnce));
-    let ids =
-        store((&*api.ledger, &*api.live), &topic, shared, salt.as_deref(), events, naming).await?;
+    let backends = (&*api.ledger, &*api.live);
+    let (ids, expired) =
+        store(backends, &topic, shared, salt.as_deref(), events, naming, lists_absent).await?;
+    if !expired.is_empty() {
+        api.check_expired(expired).await?;
+    }
     drop(charge);
     let (entries, opaque) = (ids.len() as u64, opaque as u64);
     if let Some(metrics) = api.live.intake_metrics() {
@@ -190,7 +215,11 @@ async fn ingest(api: &WriteApi, shipper: &Shipper, request: Request) -> Result<R
         result.ids = Some(ids.iter().map(ToString::to_string).collect());
         return api.json(Some(Extension(caller)), &result);
     }
-    Ok(shipper.protocol.success(&result))
+    let mut response = shipper.protocol.success(&result);
+    if lists_absent && entries == 0 {
+        response.headers_mut().insert("x-creto-chain", chain_ids(api)?);
+    }
+    Ok(response)
 }
 
 /// Tells a shipper's health check whether a request would be admitted.

@@ -6,6 +6,7 @@
 //! will. Every other answer is a problem document. The answer to an executed payload never changes.
 //! Everything that a caller can make a server hold is bounded, by caller and in all.
 
+mod absent;
 mod anchor_log;
 mod anchors;
 mod batch;
@@ -27,6 +28,7 @@ mod json;
 mod layer;
 mod ledger;
 mod lookup;
+mod matches;
 mod metrics;
 mod naming;
 mod openapi;

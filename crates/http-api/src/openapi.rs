@@ -13,6 +13,7 @@ use axum::{
 };
 use cretoai_client::api::Problem;
 use cretoai_control::report::{BackfillStatus, Conversion, NodeReport, StorageStatus};
+use cretoai_entry::EntryDetails;
 use std::{borrow::Cow, collections::BTreeMap, sync::Arc};
 use utoipa::{
     IntoResponses, OpenApi, PartialSchema, ToSchema,
@@ -147,6 +148,16 @@ fn describe_node(document: &mut Written) {
     }
 }
 
+/// Adds the fields for which the Rust type `EntryView` has no place to its schema.
+fn describe_entry(document: &mut Written) {
+    let schemas = &mut document.components.get_or_insert_default().schemas;
+    if let Some(RefOr::T(Schema::Object(entry))) = schemas.get_mut("EntryView")
+        && let RefOr::T(Schema::Object(details)) = EntryDetails::schema()
+    {
+        entry.properties.extend(details.properties);
+    }
+}
+
 /// Adds what a gateway's middleware returns, which no handler declares.
 fn describe_gateway(document: &mut Written) {
     let components = document.components.get_or_insert_default();
@@ -168,6 +179,7 @@ fn describe_gateway(document: &mut Written) {
 fn text(mut document: Written, description: Description) -> String {
     description.title.clone_into(&mut document.info.title);
     describe_node(&mut document);
+    describe_entry(&mut document);
     describe_gateway(&mut document);
     if description.tokens {
         let bearer = Http::new(HttpAuthScheme::Bearer);

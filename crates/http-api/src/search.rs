@@ -6,6 +6,7 @@
 use crate::{
     ApiError, Topics,
     filter::{Filter, bad, hidden_topic},
+    matches::{Described, OLDER_WARNING},
     openapi::Refusal,
     parameters::{LARGEST, number, period, sequence},
     request::{Api, Shared, unix_ms},
@@ -13,11 +14,12 @@ use crate::{
 use axum::{Extension, http::Uri, response::Response};
 use cretoai_entry::EntryPage;
 use cretoai_intake::Rules;
-use cretoai_search::{Found, Search, annotate};
+use cretoai_search::Search;
 use cretoai_serve::Caller;
 use cretoai_types::Sequence;
 use cretoai_verify::time::parse_at;
-use std::{collections::BTreeSet, sync::Arc};
+use serde::Serialize;
+use std::sync::Arc;
 use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
@@ -52,6 +54,19 @@ struct Paging {
     skip_parts: Option<String>,
 }
 
+/// An [`EntryPage`] whose entries have all their derived fields.
+#[derive(Serialize)]
+struct Page {
+    entries: Vec<Described>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next: Option<String>,
+    from: u64,
+    to: u64,
+    complete: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    warning: Option<String>,
+}
+
 /// Clients show a warning instead of their own about pruned records, so it names the `first` too.
 fn digest_warning(topic: &str, first: Option<u64>) -> String {
     let pruned = first.map(|first| format!("the server holds no records before {first}, and "));
@@ -62,16 +77,6 @@ fn digest_warning(topic: &str, first: Option<u64>) -> String {
 impl Api {
     pub(crate) fn rules(&self) -> Rules {
         self.writes.as_ref().and_then(|writes| writes.intake_rules()).unwrap_or_default()
-    }
-
-    pub(crate) async fn find(&self, search: &Search) -> Result<Found, ApiError> {
-        if search.from > search.to || search.topics.as_ref().is_some_and(BTreeSet::is_empty) {
-            return Ok(Found::default());
-        }
-        let mut found = self.ledger.search(search.clone()).await?;
-        let rules = [&self.rules().fields[..], &search.event.rules].concat();
-        found.entries.iter_mut().for_each(|entry| annotate(entry, &rules));
-        Ok(found)
     }
 
     /// The first sequence that is held here and not before a time.
@@ -118,11 +123,7 @@ impl Api {
         Ok(complete)
     }
 
-    async fn page(
-        &self,
-        mut search: Search,
-        period: [Option<u64>; 2],
-    ) -> Result<EntryPage, ApiError> {
+    async fn page(&self, mut search: Search, period: [Option<u64>; 2]) -> Result<Page, ApiError> {
         // Readers that name their first record rely on getting every later one.
         let may_skip = search.from == 0;
         let is_held = self.resolve(&mut search, period).await?;
@@ -130,6 +131,7 @@ impl Api {
         let warning = match found.unreadable {
             Some(sequence) if !may_skip => return Err(self.ledger.unreadable_error(sequence)),
             Some(sequence) => Some(format!("damaged records were skipped, first {sequence}")),
+            None if found.is_other_version => Some(OLDER_WARNING.into()),
             None if search.cursor.is_some() => None,
             None if found.entries.is_empty()
                 && period[0].max(search.event.since_ms) > Some(unix_ms()) =>
@@ -139,7 +141,7 @@ impl Api {
             None => hidden_topic(&search, &self.rules())
                 .map(|topic| digest_warning(topic, (!is_held).then_some(search.from))),
         };
-        Ok(EntryPage {
+        Ok(Page {
             entries: found.entries,
             next: found.next.map(|cursor| cursor.to_string()),
             from: search.from,

@@ -4,7 +4,7 @@ use crate::{ApiError, Topics};
 use axum::{
     Json,
     extract::Request,
-    http::{Method, StatusCode, header},
+    http::{Method, StatusCode, Uri, header},
     response::{IntoResponse, Response},
 };
 use cretoai_client::api::Problem;
@@ -12,10 +12,15 @@ use cretoai_entry::{ANONYMOUS, IntakeResult};
 use cretoai_intake::{Format, otlp};
 use percent_encoding::percent_decode_str;
 use serde_json::json;
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 /// The prefix of Splunk's HTTP Event Collector.
 pub(crate) const HEC: &str = "/services/collector";
+
+/// The parameters in which HEC clients say where their events come from.
+const HEC_ATTRIBUTES: [&str; 4] = ["host", "source", "sourcetype", "time"];
+/// Keeps the envelope of the largest event within one payload.
+const MAX_HEC_ATTRIBUTE_BYTES: usize = 2 << 10;
 
 /// The name of the authenticated caller. A layer before the router adds it to a request.
 #[derive(Clone, Debug)]
@@ -92,6 +97,22 @@ fn protobuf(message: Vec<u8>) -> Response {
 }
 
 impl Protocol {
+    /// The attributes that a query gives to each entry. No value is refused: one that is not UTF-8
+    /// stays percent-encoded, and repeated ones are joined by commas.
+    pub(crate) fn attributes(self, uri: &Uri) -> BTreeMap<String, String> {
+        let mut attributes = BTreeMap::<String, String>::new();
+        let query = uri.query().filter(|_| matches!(self, Self::HecRaw | Self::HecEvents));
+        let pairs = query.unwrap_or_default().split('&').filter_map(|pair| pair.split_once('='));
+        for (name, sent) in pairs.filter(|(name, _)| HEC_ATTRIBUTES.contains(name)) {
+            let spaced = sent.replace('+', " ");
+            let value = percent_decode_str(&spaced).decode_utf8().unwrap_or(sent.into());
+            let all = attributes.entry(name.into()).or_default();
+            all.extend([if all.is_empty() { "" } else { "," }, &value]);
+            all.truncate(all.floor_char_boundary(MAX_HEC_ATTRIBUTE_BYTES));
+        }
+        attributes
+    }
+
     pub(crate) fn success(self, result: &IntakeResult) -> Response {
         match self {
             Self::Plain => Json(result).into_response(),

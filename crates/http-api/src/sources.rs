@@ -75,6 +75,9 @@ async fn count(
         ("sender" = Option<String>, Query, description = "Only this sender."),
         ("since" = Option<String>, Query, description = "The start of the period, as in a search."),
         ("until" = Option<String>, Query, description = "Its end, exclusive."),
+        ("eventSince" = Option<String>, Query, description = "Counts only events that name this \
+            time or a later one. The times of the sources and the histogram are then the events'."),
+        ("eventUntil" = Option<String>, Query, description = "Likewise, for an earlier time."),
         ("from" = Option<u64>, Query, minimum = 1, description = "The first sequence."),
         ("to" = Option<u64>, Query, minimum = 1, description = "The last sequence."),
         ("interval" = Option<u64>, Query, minimum = 1000,
@@ -100,8 +103,13 @@ async fn list_sources(
     ];
     let rules = api.rules();
     let mut search = Filter::parse(&uri, &mut others)?.search(rights.as_deref(), &rules)?;
-    let is_other = |(name, _): &(&str, _)| !["topic", "sender", "from", "to"].contains(name);
+    let known = ["topic", "sender", "from", "to", "eventSince", "eventUntil", "fieldsVersion"];
+    let is_other = |(name, _): &(&str, _)| !known.contains(name);
     if let Some((name, value)) = search.parameters().into_iter().find(is_other) {
+        if matches!(name, "rule" | "profile") {
+            let why = "decides the event times of a topic, which therefore cannot be counted";
+            return Err(bad(name, &value, why, "name other topics, or use GET /v1/entries"));
+        }
         return Err(bad(name, &value, "does not apply to sources", "use GET /v1/entries"));
     }
     search.to = sequence("to", to.as_deref())?.map_or(LARGEST, |to| to.0);

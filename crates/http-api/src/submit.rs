@@ -192,7 +192,7 @@ impl WriteApi {
     /// The state of a payload whose time is over. A client whose connection broke does not know
     /// whether its first submission was in time. Without an answer it would submit the bytes under
     /// a new name, and they would execute twice.
-    async fn earlier(&self, payload: Payload, naming: Naming, now_ms: u64) -> Settled {
+    pub(crate) async fn earlier(&self, payload: Payload, naming: Naming, now_ms: u64) -> Settled {
         let status = self.ledger.status();
         let chain_id: Option<Hash> = status.chain_id.and_then(|id| id.parse().ok());
         let chain_id = chain_id.ok_or_else(|| ApiError::internal("the chain id is missing"))?;

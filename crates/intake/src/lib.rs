@@ -1,4 +1,4 @@
-//! Splits the request of a log shipper into events. No I/O.
+//! Splits the request of a log shipper into events, and reads the rules and profiles of topics.
 //!
 //! An event is a slice of the request, never a re-serialization. Its content never fails the
 //! request: what cannot be parsed is kept as opaque bytes. No parser builds a tree of its input, so
@@ -8,6 +8,7 @@ mod encoding;
 mod events;
 mod field_rule;
 pub mod otlp;
+pub mod profile;
 mod rules;
 mod split;
 mod subject;

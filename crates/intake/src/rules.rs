@@ -1,10 +1,10 @@
 //! The rules of intake topics, and the flags that set them.
 
-use crate::FieldRule;
+use crate::{FieldRule, profile::Profile};
 use clap::Args;
 use cretoai_types::Topic;
 use jiff::{Span, SpanRelativeTo};
-use std::{collections::BTreeMap, fmt, sync::Arc};
+use std::{collections::BTreeMap, fmt, path::PathBuf, sync::Arc};
 
 /// The size of the shortest salt, in bytes.
 const MIN_SALT_BYTES: usize = 16;
@@ -29,6 +29,14 @@ pub struct IntakeArguments {
     #[arg(long, env = "CRETO_INTAKE_FIELDS", value_delimiter = '\n')]
     #[arg(value_name = "TOPIC=FIELD:/PATH")]
     pub intake_field: Vec<FieldRule>,
+    /// A YAML file of source profiles, which are tried before the shipped ones. They also apply to
+    /// stored entries. Repeat for more files.
+    #[arg(long, env = "CRETO_INTAKE_PROFILE_FILES", value_name = "FILE", value_delimiter = '\n')]
+    pub intake_profile_file: Vec<PathBuf>,
+    /// Further source profiles, as YAML text.
+    #[arg(long, env = "CRETO_INTAKE_PROFILES", value_name = "YAML", hide_env_values = true)]
+    #[arg(allow_hyphen_values = true)]
+    pub intake_profiles: Option<String>,
     /// Report a sender as silent after this long without an entry, such as billing=15m.
     #[arg(long, env = "CRETO_INTAKE_EXPECTED_INTERVALS", value_delimiter = '\n')]
     #[arg(value_name = "SENDER=DURATION", value_parser = expected_interval)]
@@ -65,6 +73,8 @@ pub struct Rules {
     topics: Arc<BTreeMap<Topic, TopicRule>>,
     /// The rules for derived fields.
     pub fields: Arc<[FieldRule]>,
+    /// The server's own source profiles.
+    pub profiles: Arc<[Arc<Profile>]>,
     /// The longest normal pause of some senders, in milliseconds.
     pub expected_intervals: Arc<BTreeMap<String, u64>>,
 }
@@ -79,6 +89,17 @@ impl Rules {
     #[must_use]
     pub fn get(&self, topic: &Topic) -> Option<&TopicRule> {
         self.topics.get(topic)
+    }
+
+    /// The rule by which the requests of any topic are split. Unless it names the array of events,
+    /// a profile of that topic may.
+    #[must_use]
+    pub fn splitting(&self, topic: &Topic) -> TopicRule {
+        let rule = self.get(topic).cloned().unwrap_or_default();
+        let names_topic =
+            |profile: &&Arc<Profile>| profile.topics.iter().any(|name| name == topic.as_str());
+        let mut arrays = self.profiles.iter().filter(names_topic).flat_map(|own| &own.events);
+        TopicRule { events: rule.events.clone().or_else(|| arrays.next().cloned()), ..rule }
     }
 }
 
@@ -128,7 +149,15 @@ impl IntakeArguments {
             })?;
             rules.entry(topic.clone()).or_default().salt = Some(salt.as_bytes().into());
         }
+        let mut profiles = Profile::from_files(&self.intake_profile_file)
+            .map_err(|why| format!("--intake-profile-file: {why}"))?;
+        if let Some(text) = self.intake_profiles.as_deref().filter(|text| !text.trim().is_empty()) {
+            let failed = |why| format!("--intake-profiles (spec.api.intake.profiles): {why}");
+            profiles.extend(Profile::from_yaml(text).map_err(failed)?.into_iter().map(Arc::new));
+            Profile::check_all(&profiles).map_err(failed)?;
+        }
         Ok(Rules {
+            profiles: profiles.into(),
             topics: Arc::new(rules),
             fields: self.intake_field.as_slice().into(),
             expected_intervals: Arc::new(self.intake_expected_interval.iter().cloned().collect()),

@@ -174,7 +174,7 @@ pub fn count_sources<I: EntryIndex>(
         false,
         |summary, records| {
             let mut census = Census::new(search, interval_ms);
-            summary.count(records, &mut census)?;
+            census.add_part(summary, records)?;
             Ok(census.finish())
         },
         |Coverage { holes, .. }, counted| {

@@ -4,14 +4,14 @@ use crate::{
     Census, Extent, Fields, Part,
     sources::{Count, Origin},
     summary,
-    terms::terms,
+    terms::{Term, terms},
 };
 use cretoai_entry::{Cursor, EntryView};
 use cretoai_types::Hash;
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
-    ops::RangeInclusive,
+    ops::{Range, RangeInclusive},
 };
 
 /// The terms of one record. It is filled without access to the builder, which stays searchable.
@@ -20,9 +20,12 @@ pub struct IndexedRecord {
     /// Term hashes and indexes.
     postings: Vec<(u32, u32)>,
     /// Sorted by origin.
-    counts: Vec<(Origin, Count)>,
+    counts: Vec<(Origin, Count, EventTimes)>,
     weight: u64,
 }
+
+/// The indexes of some entries of a record, and the times that their events name.
+type EventTimes = Vec<(u32, u64)>;
 
 impl IndexedRecord {
     /// Adds a key by which [`crate::records_with_key`] finds the record.
@@ -36,20 +39,30 @@ impl IndexedRecord {
         self.add_event(entry, event.as_deref());
     }
 
-    /// Adds an entry whose `data` is decoded already.
+    /// Adds an entry whose `data` is decoded already, or whose parts are reassembled.
     pub fn add_event(&mut self, entry: EntryView, event: Option<&[u8]>) {
         let fields = Fields::indexed(&entry, event);
-        let terms = terms(&entry, event, &fields);
-        self.postings.extend(terms.map(|term| (term.hash(&self.seed), entry.index)));
-        self.weight += 4 + entry.size.unwrap_or(0) / 1_024;
-        let (origin, count) = ((entry.topic, entry.sender), Count::at(entry.time_ms, 1));
-        match self.counts.binary_search_by(|(other, _)| other.cmp(&origin)) {
-            Ok(at) => self.counts[at].1.add(count),
-            Err(at) => {
-                self.counts.insert(at, (origin, count));
-                self.weight += 8;
+        let posting = |term: Term<'_>| (term.hash(&self.seed), entry.index);
+        self.postings.extend(terms(&entry, event, &fields).map(posting));
+        if entry.parts.is_some() {
+            // Once its parts are pruned, the entry matches by the fields that it carries.
+            let carried = Fields::indexed(&entry, None);
+            self.postings.extend(terms(&entry, None, &carried).map(posting));
+            if event.is_none() || carried.time_ms.is_some_and(|time| fields.time_ms != Some(time)) {
+                self.postings.push(posting(Term::UNINDEXED));
             }
         }
+        self.weight += 4 + entry.size.unwrap_or(0) / 1_024;
+        let origin = (entry.topic, entry.sender);
+        let at =
+            self.counts.binary_search_by(|(other, ..)| other.cmp(&origin)).unwrap_or_else(|at| {
+                self.counts.insert(at, (origin, Count::NONE, Vec::new()));
+                self.weight += 8;
+                at
+            });
+        let (_, count, times) = &mut self.counts[at];
+        count.add(Count::at(entry.time_ms, 1));
+        times.extend(fields.time_ms.map(|time_ms| (entry.index, time_ms)));
     }
 }
 
@@ -93,6 +106,7 @@ impl Builder {
             record
                 .postings
                 .sort_unstable_by_key(|&(hash, at)| u64::from(hash) << 32 | u64::from(at));
+            record.postings.dedup();
             record.postings.shrink_to_fit();
             record.counts.shrink_to_fit();
             self.records.insert(sequence, record);
@@ -109,13 +123,15 @@ impl Builder {
     /// The bytes of its [`crate::Summary`].
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let mut sources = BTreeMap::<_, Vec<_>>::new();
+        let (mut sources, mut times) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::<_, Vec<_>>::new());
         for (&sequence, record) in &self.records {
-            for (origin, count) in &record.counts {
+            for (origin, count, own) in &record.counts {
                 sources.entry(origin).or_default().push((sequence, *count));
+                let timed = |&(index, time_ms)| (Cursor { sequence, index }, time_ms);
+                times.entry(origin).or_default().extend(own.iter().map(timed));
             }
         }
-        summary::write(&self.extent, &self.sorted_postings(), sources)
+        summary::write(&self.extent, &self.sorted_postings(), sources, &times)
     }
 
     /// All postings, by hash and position.
@@ -150,7 +166,27 @@ impl Part for Builder {
 
     fn count(&self, records: &RangeInclusive<u64>, census: &mut Census<'_>) -> io::Result<()> {
         let counts = self.records.range(records.clone()).flat_map(|(_, record)| &record.counts);
-        counts.for_each(|(origin, count)| census.add(origin, *count));
+        counts.for_each(|(origin, count, _)| census.add(origin, *count));
+        Ok(())
+    }
+
+    fn is_current(&self) -> bool {
+        true
+    }
+
+    fn event_times(
+        &self,
+        records: &RangeInclusive<u64>,
+        period: &Range<u64>,
+        visit: &mut dyn FnMut(&Origin, Cursor, u64),
+    ) -> io::Result<()> {
+        for (&sequence, record) in self.records.range(records.clone()) {
+            for (origin, _, times) in &record.counts {
+                for &(index, time_ms) in times.iter().filter(|(_, time)| period.contains(time)) {
+                    visit(origin, Cursor { sequence, index }, time_ms);
+                }
+            }
+        }
         Ok(())
     }
 }

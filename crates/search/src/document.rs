@@ -18,6 +18,19 @@ pub fn readable(content_type: &str, event: &[u8]) -> String {
     text
 }
 
+/// The text without ANSI colour codes, or `None` if it has no control sequence. `grep --color`
+/// follows each code with "erase in line", so that is removed too.
+pub(crate) fn strip_colours(text: &str) -> Option<String> {
+    const CSI: &str = "\x1b[";
+    let (start, rest) = text.split_once(CSI)?;
+    let mut plain = start.to_owned();
+    for piece in rest.split(CSI) {
+        let command = piece.trim_start_matches(|it| matches!(it, '0'..='9' | ':' | ';'));
+        plain.extend(command.strip_prefix(['m', 'K']).map_or([CSI, piece], |text| ["", text]));
+    }
+    Some(plain)
+}
+
 /// The members of a JSON event or the attributes of an OTLP record. The first of a name counts.
 #[derive(Default)]
 pub(crate) struct Document<'a> {
@@ -36,41 +49,62 @@ const MAX_KEY_BYTES: usize = 512;
 const MAX_VALUES: usize = 4_096;
 const USUAL_MEMBERS: usize = 24;
 
-/// The values at a path. An array stands for each of its elements, unless the path has an index.
-fn descend(value: &[u8], path: &[&str], depth: usize, found: &mut Vec<String>) {
-    match (value.first(), path.split_first()) {
-        _ if depth > MAX_DEPTH => {}
-        (Some(b'['), step) => {
-            let index = step.and_then(|(first, _)| first.parse::<usize>().ok());
-            for (_, element) in json::elements(value)
-                .enumerate()
-                .filter(|(at, _)| index.is_none_or(|index| index == *at))
-            {
-                descend(element, &path[usize::from(index.is_some())..], depth + 1, found);
-            }
+/// A value in an event.
+#[derive(Clone, Copy)]
+pub(crate) enum Leaf<'a> {
+    Json(&'a [u8]),
+    Text(&'a str),
+}
+
+impl<'a> Leaf<'a> {
+    /// The text of a string, a number or a boolean.
+    pub(crate) fn text(self) -> Option<Cow<'a, str>> {
+        match self {
+            Self::Text(text) => Some(text.into()),
+            Self::Json(value @ [b't' | b'f', ..]) => Some(String::from_utf8_lossy(value)),
+            Self::Json(value) => json::scalar(value),
         }
-        (_, Some(_)) => {
-            for (name, value) in json::members(value) {
-                if let Some(rest) = after(path, &name) {
-                    descend(value, rest, depth + 1, found);
-                }
-            }
+    }
+
+    pub(crate) const fn object(self) -> Option<&'a [u8]> {
+        match self {
+            Self::Json(value @ [b'{', ..]) => Some(value),
+            _ => None,
         }
-        (Some(b't' | b'f'), None) => found.push(String::from_utf8_lossy(value).into()),
-        (_, None) => found.extend(json::scalar(value).map(String::from)),
     }
 }
 
-/// A filter of paths. It rules out most of the built-in ones, which every event is asked for.
+/// Takes a value, and returns whether that ends the search.
+type Visit<'v> = &'v mut dyn FnMut(Leaf<'_>) -> bool;
+
+/// Visits the values at a path. An array stands for each of its elements, unless the path has an
+/// index.
+fn descend(value: &[u8], path: &[String], depth: usize, visit: Visit<'_>) -> bool {
+    match (value.first(), path.split_first()) {
+        _ if depth > MAX_DEPTH => false,
+        (Some(b'['), step) => match step.and_then(|(first, _)| first.parse::<usize>().ok()) {
+            Some(index) => json::elements(value)
+                .nth(index)
+                .is_some_and(|element| descend(element, &path[1..], depth + 1, visit)),
+            None => json::elements(value).any(|element| descend(element, path, depth + 1, visit)),
+        },
+        (_, Some(_)) => json::members(value).any(|(name, value)| {
+            after(path, &name).is_some_and(|rest| descend(value, rest, depth + 1, visit))
+        }),
+        (_, None) => visit(Leaf::Json(value)),
+    }
+}
+
+/// A filter of paths. It rules out most of those in profiles, which every event is asked for.
 struct Slots([bool; 256]);
 
 impl Default for Slots {
     fn default() -> Self {
-        Self([true; 256])
+        Self([false; 256])
     }
 }
 
-/// The slot of JSON Pointers and short steps. It is always set.
+/// The slot of short steps. It is always set.
 const UNFILTERED: usize = 0;
 
 /// A slot that a dotted path shares with each name that it can begin with.
@@ -85,10 +119,10 @@ const fn slot(name: &str) -> usize {
 }
 
 /// The rest of a path after a name, which spans several steps if it contains dots.
-fn after<'p>(mut path: &'p [&'p str], mut name: &str) -> Option<&'p [&'p str]> {
+fn after<'p>(mut path: &'p [String], mut name: &str) -> Option<&'p [String]> {
     loop {
         let (step, rest) = path.split_first()?;
-        match name.strip_prefix(*step)? {
+        match name.strip_prefix(step.as_str())? {
             "" => return Some(rest),
             more => (path, name) = (rest, more.strip_prefix('.')?),
         }
@@ -101,7 +135,7 @@ impl<'a> Document<'a> {
         let mut document = Self::default();
         if content_type == PROTOBUF {
             document.add_record(Encoded::Protobuf(event));
-            return document;
+            return document.with_slots();
         }
         document.members.reserve(USUAL_MEMBERS);
         document.members.extend(json::members(event).take(MAX_VALUES));
@@ -119,13 +153,25 @@ impl<'a> Document<'a> {
         document
             .members
             .splice(..0, inner.into_iter().flatten().flat_map(json::members).take(MAX_VALUES));
-        if document.attributes.is_empty() && document.json_body().is_none() {
-            document.slots.0.fill(false);
-            for slot in document.members.iter().map(|(name, _)| slot(name)).chain([UNFILTERED]) {
-                document.slots.0[slot] = true;
-            }
+        document.with_slots()
+    }
+
+    fn with_slots(mut self) -> Self {
+        let mut slots = Slots::default();
+        let body = self.json_body().into_iter().flat_map(|body| json::members(body.as_bytes()));
+        let own = self.members.iter().map(|(name, _)| slot(name));
+        let attributes = self.attributes.iter().map(|(key, _)| slot(key));
+        for slot in own.chain(attributes).chain(body.map(|(name, _)| slot(&name))) {
+            slots.0[slot] = true;
         }
-        document
+        slots.0[UNFILTERED] = true;
+        self.slots = slots;
+        self
+    }
+
+    /// Whether the event is neither a JSON object nor an OTLP record.
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.members.is_empty() && self.attributes.is_empty()
     }
 
     pub(crate) fn member(&self, name: &str) -> Option<&'a [u8]> {
@@ -180,41 +226,37 @@ impl<'a> Document<'a> {
 
     /// The strings, numbers and booleans at a JSON Pointer or a dotted path.
     pub(crate) fn values(&self, path: &str) -> Vec<String> {
-        if path.starts_with('/') {
-            let tokens: Vec<String> = json::tokens(path).collect();
-            self.values_at(&tokens.iter().map(String::as_str).collect::<Vec<_>>())
-        } else if path.contains('.') {
-            self.values_at(&path.split('.').collect::<Vec<_>>())
+        let steps: Vec<String> = if path.starts_with('/') {
+            json::tokens(path).collect()
         } else {
-            self.values_at(&[path])
-        }
+            path.split('.').map(String::from).collect()
+        };
+        let mut found = Vec::new();
+        self.search(&steps, &mut |leaf| {
+            found.extend(leaf.text().map(String::from));
+            false
+        });
+        found
     }
 
-    fn values_at(&self, steps: &[&str]) -> Vec<String> {
-        let own = self.attributes.iter().filter(|(key, _)| after(steps, key) == Some(&[]));
-        let mut found: Vec<String> = own.map(|(_, value)| value.clone()).collect();
-        if let Some(body) = self.json_body() {
-            descend(body.as_bytes(), steps, 0, &mut found);
-        }
+    /// Passes the values at a path to `visit`, until that returns true.
+    #[inline]
+    pub(crate) fn any(&self, steps: &[String], visit: Visit<'_>) -> bool {
+        steps.first().is_some_and(|step| self.slots.0[slot(step)]) && self.search(steps, visit)
+    }
+
+    fn search(&self, steps: &[String], visit: Visit<'_>) -> bool {
         let initial = steps.first().and_then(|step| step.bytes().next());
-        for (name, value) in &self.members {
-            if (initial.is_none() || name.bytes().next() == initial)
-                && let Some(rest) = after(steps, name)
-            {
-                descend(value, rest, 0, &mut found);
-            }
-        }
-        found
+        let mut own = self.attributes.iter().filter(|(key, _)| after(steps, key) == Some(&[]));
+        own.any(|(_, value)| visit(Leaf::Text(value)))
+            || self.json_body().is_some_and(|body| descend(body.as_bytes(), steps, 0, visit))
+            || self.members.iter().any(|(name, value)| {
+                (initial.is_none() || name.bytes().next() == initial)
+                    && after(steps, name).is_some_and(|rest| descend(value, rest, 0, visit))
+            })
     }
 
     fn json_body(&self) -> Option<&str> {
         self.body.as_deref().filter(|body| body.starts_with('{'))
-    }
-
-    /// The first value at one of the paths that is not empty.
-    #[inline]
-    pub(crate) fn first(&self, paths: &[&str]) -> Option<String> {
-        let mut paths = paths.iter().filter(|path| self.slots.0[slot(path)]);
-        paths.find_map(|path| self.values(path).into_iter().find(|value| !value.is_empty()))
     }
 }

@@ -1,184 +1,133 @@
 //! Who did what, with which outcome, and when.
-//!
-//! Summaries store the results of the built-in rules, and a gateway compares the pages of its
-//! nodes. A change of these rules therefore needs a new summary format and a new query parameter.
 
-use crate::document::Document;
-use cretoai_entry::{EntryView, clip_subject};
-use cretoai_intake::{Field, FieldRule, canonical_object, decoded};
-use jiff::{Timestamp, civil::DateTime, tz::Offset};
+use crate::{
+    derive::{Derivation, result_of},
+    scope::Layer,
+    time::utc_ms,
+};
+use cretoai_entry::{EntryDetails, EntryView, clip_subject};
+use cretoai_intake::{Field, FieldRule, decoded, profile::Profile};
+use std::sync::Arc;
 
-const ACTORS: &[&str] = &[
-    "actor",
-    "actor.name",
-    "actor.email",
-    "actor.id",
-    "user",
-    "user.name",
-    "user.username",
-    "user.email",
-    "user.id",
-    "username",
-    "userName",
-    "user_id",
-    "userId",
-    "enduser.id",
-    "principal",
-    "accessKey",
-];
-const ACTIONS: &[&str] =
-    &["action", "event.action", "eventName", "event.name", "verb", "operation", "api.name", "type"];
-const OUTCOMES: &[&str] = &["outcome", "event.outcome", "result", "status", "api.status"];
-const TIMES: &[&str] = &[
-    "requestReceivedTimestamp",
-    "eventTime",
-    "@timestamp",
-    "timestamp",
-    "time",
-    "ts",
-    "timeUnixNano",
-    "observedTimeUnixNano",
-];
-/// The attributes in which an entry whose event is in parts carries its fields.
+/// The version of the shipped profiles and of their evaluation.
+///
+/// Summaries store derived fields, and a gateway compares the pages of its nodes, so summaries and
+/// queries carry this number. Raise it with any change that gives an event other fields.
+pub const FIELDS_VERSION: u8 = 3;
+
+/// The attributes in which an entry whose event is in parts carries the fields that the intake
+/// derived. They stand in where the parts cannot be read.
 const CARRIED: [&str; 5] =
     ["creto.actor", "creto.action", "creto.outcome", "creto.time", "creto.object"];
+
+/// What a server adds to the shipped profiles.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Mapping<'a> {
+    /// The rules of topics. They take precedence where their path has a value.
+    pub rules: &'a [FieldRule],
+    /// Its own profiles.
+    pub profiles: &'a [Arc<Profile>],
+}
 
 /// What an event says about itself.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Fields {
-    /// Who acted.
+    /// Who acted: one of `actor_ids`.
     pub actor: Option<String>,
+    /// All identifiers of the actor, the most readable first.
+    pub actor_ids: Vec<String>,
     /// What they did.
     pub action: Option<String>,
-    /// How it ended.
+    /// How it ended, in the source's words where it has any.
     pub outcome: Option<String>,
+    /// How it ended: `success`, `failure` or `denied`.
+    pub result: Option<&'static str>,
+    /// What they acted on.
+    pub target: Option<String>,
+    /// From where.
+    pub address: Option<String>,
     /// When it happened, in Unix milliseconds.
     pub time_ms: Option<u64>,
-    /// The Kubernetes object or collection.
+    /// The text in place of the time, if it is ambiguous or of an unknown form.
+    pub unread_time: Option<String>,
+    /// The name of the profile that recognized the event.
+    pub profile: Option<String>,
+    /// The Kubernetes object or collection. It does not depend on [`FIELDS_VERSION`].
     pub(crate) object: Option<String>,
-    message: Option<String>,
-}
-
-/// RFC 3339, in UTC unless it has an offset, or Unix time in any unit from seconds to nanoseconds.
-fn time_ms(text: &str) -> Option<u64> {
-    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
-    if let Ok(number) = whole.parse::<u64>() {
-        return match whole.len() {
-            9 | 10 => Some(number * 1_000 + format!("{fraction:0<3.3}").parse::<u64>().ok()?),
-            12 | 13 => Some(number),
-            15 | 16 => Some(number / 1_000),
-            18 | 19 => Some(number / 1_000_000),
-            _ => None,
-        };
-    }
-    let time =
-        text.parse::<Timestamp>().or_else(|_| Offset::UTC.to_timestamp(text.parse::<DateTime>()?));
-    time.ok()?.as_millisecond().try_into().ok()
-}
-
-fn kubernetes(event: &Document<'_>) -> Fields {
-    let action = event.first(&["verb"]);
-    let outcome = event.first(&["responseStatus.code"]).map(|code| match code.parse() {
-        Ok(401_u16 | 403) => "denied",
-        Ok(..=399) => "success",
-        _ => "failure",
-    });
-    let parts = [
-        event.first(&["objectRef.namespace"]),
-        event.first(&["objectRef.resource"]),
-        // A generated name is only in the response.
-        event.first(&["objectRef.name", "responseObject.metadata.name"]),
-    ];
-    let object = parts.into_iter().flatten().collect::<Vec<_>>().join("/");
-    Fields {
-        actor: event.first(&["user.username"]),
-        action,
-        outcome: outcome.map(Into::into),
-        object: (!object.is_empty()).then(|| canonical_object(&object).into()),
-        message: event.first(&["requestURI"]),
-        time_ms: None,
-    }
-}
-
-fn cloudtrail(event: &Document<'_>) -> Fields {
-    let outcome = match event.first(&["errorCode", "errorMessage"]) {
-        Some(error) if error.contains("AccessDenied") || error.contains("Unauthorized") => "denied",
-        Some(_) => "failure",
-        None => "success",
-    };
-    Fields {
-        actor: event.first(&[
-            "userIdentity.arn",
-            "userIdentity.userName",
-            "userIdentity.invokedBy",
-            "userIdentity.principalId",
-        ]),
-        action: event.first(&["eventName"]),
-        outcome: Some(outcome.into()),
-        message: event.first(&["errorMessage", "eventSource"]),
-        ..Fields::default()
-    }
-}
-
-/// All fields but the time.
-fn built_in(event: &Document<'_>) -> Fields {
-    if event.first(&["auditID", "objectRef.resource"]).is_some()
-        && event.first(&["verb", "objectRef.resource"]).is_some()
-    {
-        kubernetes(event)
-    } else if event.first(&["eventSource", "eventVersion"]).is_some()
-        && event.first(&["eventName"]).is_some()
-        && event.first(&["actor", "outcome", "result", "status", "user"]).is_none()
-    {
-        cloudtrail(event)
-    } else {
-        let [actor, action, outcome] = [ACTORS, ACTIONS, OUTCOMES].map(|it| event.first(it));
-        let message = event.first(&["message", "msg"]).or_else(|| event.body.clone());
-        Fields { actor, action, outcome, message, ..Fields::default() }
-    }
+    pub(crate) message: Option<String>,
 }
 
 impl Fields {
-    /// The fields of an event. A rule of its topic takes precedence where its path has a value.
+    /// The fields of an event that is stored at `recorded_ms`.
     #[must_use]
-    pub fn of_event(topic: &str, content_type: &str, event: &[u8], rules: &[FieldRule]) -> Self {
+    pub fn of_event(
+        topic: &str,
+        content_type: &str,
+        event: &[u8],
+        recorded_ms: u64,
+        mapping: Mapping<'_>,
+    ) -> Self {
+        let own = mapping.profiles;
+        let derivation = Derivation { topic, own, recorded_ms, ..Derivation::default() };
+        Self::derived(derivation, content_type, event, mapping.rules)
+    }
+
+    fn derived(
+        derivation: Derivation<'_>,
+        content_type: &str,
+        event: &[u8],
+        rules: &[FieldRule],
+    ) -> Self {
         let text = decoded(content_type, event);
-        let event = Document::parse(content_type, &text);
-        let mut fields = built_in(&event);
-        fields.time_ms = TIMES.iter().find_map(|path| time_ms(&event.first(&[path])?));
-        for rule in rules.iter().filter(|rule| rule.topic.as_str() == topic) {
-            let Some(value) = event.first(&[&rule.pointer]) else { continue };
+        let layer = Layer::new(content_type, &text, None);
+        let mut fields = derivation.fields(&layer);
+        for rule in rules.iter().filter(|rule| rule.topic.as_str() == derivation.topic) {
+            let Some(value) = layer.first(&rule.pointer) else { continue };
             match rule.field {
-                Field::Actor => fields.actor = Some(value),
+                Field::Actor => {
+                    (fields.actor_ids, fields.actor) = (vec![value.clone()], Some(value))
+                }
                 Field::Action => fields.action = Some(value),
-                Field::Outcome => fields.outcome = Some(value),
-                Field::Time => fields.time_ms = time_ms(&value),
+                Field::Outcome => {
+                    (fields.result, fields.outcome) = (result_of(&value), Some(value))
+                }
+                Field::Time => (fields.time_ms, fields.unread_time) = (utc_ms(&value), Some(value)),
             }
         }
+        fields.unread_time.take_if(|_| fields.time_ms.is_some());
         fields.clipped()
     }
 
     fn clipped(mut self) -> Self {
-        let Self { actor, action, outcome, object, message, .. } = &mut self;
-        for text in [actor, action, outcome, object, message].into_iter().flatten() {
+        let Self { actor, actor_ids, action, outcome, target, address, object, message, .. } =
+            &mut self;
+        let texts = [actor, action, outcome, target, address, object, message];
+        for text in texts.into_iter().flatten().chain(actor_ids) {
             text.truncate(clip_subject(text).len());
         }
         self
     }
 
-    /// As [`Self::of`] without rules, but it may leave out the time, which is not indexed.
+    /// As [`Self::of_entry`] by the shipped profiles, but with only the fields that are indexed.
     pub(crate) fn indexed(entry: &EntryView, event: Option<&[u8]>) -> Self {
         let content_type = entry.content_type.as_deref().unwrap_or("");
-        let own = |event| built_in(&Document::parse(content_type, &decoded(content_type, event)));
-        Self::with_attributes(event.map(own).map(Self::clipped), entry)
+        let derivation = Derivation { is_for_index: true, ..Derivation::default() };
+        let own = |event| Self::derived(derivation, content_type, event, &[]);
+        Self::with_attributes(event.map(own), entry)
     }
 
     /// The fields of an entry. One that holds only a digest has none.
     #[must_use]
-    pub fn of(entry: &EntryView, rules: &[FieldRule]) -> Self {
+    pub fn of(entry: &EntryView, mapping: Mapping<'_>) -> Self {
+        Self::of_entry(entry, entry.event().as_deref(), mapping)
+    }
+
+    /// As [`Self::of`], for a caller that has decoded or reassembled the event.
+    #[must_use]
+    pub fn of_entry(entry: &EntryView, event: Option<&[u8]>, mapping: Mapping<'_>) -> Self {
         let content_type = entry.content_type.as_deref().unwrap_or("");
-        let own = |event: Vec<u8>| Self::of_event(&entry.topic, content_type, &event, rules);
-        Self::with_attributes(entry.event().map(own), entry)
+        let own = |event| Self::of_event(&entry.topic, content_type, event, entry.time_ms, mapping);
+        Self::with_attributes(event.map(own), entry)
     }
 
     fn with_attributes(of_event: Option<Self>, entry: &EntryView) -> Self {
@@ -186,21 +135,24 @@ impl Fields {
         let mut fields = of_event.unwrap_or_else(|| {
             let [actor, action, outcome, time, object] = CARRIED.map(attribute);
             Self {
+                actor_ids: actor.iter().cloned().collect(),
                 actor,
                 action,
+                result: outcome.as_deref().and_then(result_of),
                 outcome,
+                target: object.clone(),
                 object,
-                time_ms: time.and_then(|time| time_ms(&time)),
+                time_ms: time.and_then(|time| utc_ms(&time)),
                 ..Self::default()
             }
         });
-        // A CloudEvent in binary mode.
+        // A CloudEvent in binary mode, or the parameters of HEC.
         fields.action = fields.action.or_else(|| attribute("type"));
-        fields.time_ms = fields.time_ms.or_else(|| time_ms(&attribute("time")?));
+        fields.time_ms = fields.time_ms.or_else(|| utc_ms(&attribute("time")?));
         fields
     }
 
-    /// The attributes for the entry of a large event, so that no search has to read its parts.
+    /// The attributes for the entry of a large event.
     pub fn into_attributes(self) -> impl Iterator<Item = (String, String)> {
         let values = [
             self.actor,
@@ -212,16 +164,16 @@ impl Fields {
         CARRIED.into_iter().zip(values).filter_map(|(name, value)| Some((name.into(), value?)))
     }
 
-    /// Replaces the derived members of a view.
-    pub fn assign_to(self, entry: &mut EntryView) {
+    /// Replaces the derived members of a view, and returns those for which it has no place.
+    pub fn assign_to(self, entry: &mut EntryView) -> EntryDetails {
         (entry.actor, entry.action, entry.outcome) = (self.actor, self.action, self.outcome);
         (entry.event_time_ms, entry.message) = (self.time_ms, self.message);
+        let mut details = EntryDetails::default();
+        (details.actor_ids, details.result) = (self.actor_ids, self.result.map(String::from));
+        (details.target, details.address) = (self.target, self.address);
+        details.profile = self.profile;
+        details
     }
-}
-
-/// Fills in the derived members of a view.
-pub fn annotate(entry: &mut EntryView, rules: &[FieldRule]) {
-    Fields::of(entry, rules).assign_to(entry);
 }
 
 #[cfg(test)]
@@ -234,7 +186,8 @@ mod tests {
     fn plain_event_is_not_mistaken_for_cloudtrail_or_kubernetes() {
         for members in [r#""eventName":"refund","eventVersion":1"#, r#""auditID":"7""#] {
             let event = format!(r#"{{{members},"actor":"u","outcome":"failure"}}"#);
-            let fields = Fields::of_event("t", "application/json", event.as_bytes(), &[]);
+            let fields =
+                Fields::of_event("t", "application/json", event.as_bytes(), 0, Mapping::default());
             assert_eq!([fields.actor, fields.outcome].map(Option::unwrap), ["u", "failure"]);
         }
     }
@@ -243,10 +196,15 @@ mod tests {
     fn event_in_parts_keeps_its_object() {
         let event =
             br#"{"objectRef":{"resource":"pods"},"responseObject":{"metadata":{"name":"a"}}}"#;
-        let attributes =
-            Some(Fields::of_event("t", "application/json", event, &[]).into_attributes().collect());
+        let attributes = Some(
+            Fields::of_event("t", "application/json", event, 0, Mapping::default())
+                .into_attributes()
+                .collect(),
+        );
         assert_eq!(
-            Fields::of(&EntryView { attributes, ..EntryView::default() }, &[]).object.unwrap(),
+            Fields::of(&EntryView { attributes, ..EntryView::default() }, Mapping::default())
+                .object
+                .unwrap(),
             "pods/a"
         );
     }
@@ -272,7 +230,13 @@ mod tests {
                 "attributes":[{"key":"enduser.id","value":{"stringValue":"u"}}]}]}]}]}"#,
         ];
         for event in events {
-            let fields = Fields::of_event("t", "application/json", event, &rules);
+            let fields = Fields::of_event(
+                "t",
+                "application/json",
+                event,
+                0,
+                Mapping { rules: &rules, profiles: &[] },
+            );
             let values: Vec<String> = fields.into_attributes().map(|(_, value)| value).collect();
             assert_eq!(
                 values,
@@ -291,7 +255,7 @@ mod tests {
         let pair = [field(1, b"user.name"), field(2, &field(1, b"u"))].concat();
         let record = [field(5, &field(1, b"caf\xe9")), field(6, &pair)].concat();
         let event = field(1, &field(2, &field(2, &record)));
-        let fields = Fields::of_event("t", "application/x-protobuf", &event, &[]);
+        let fields = Fields::of_event("t", "application/x-protobuf", &event, 0, Mapping::default());
         assert_eq!([fields.actor.unwrap(), fields.message.unwrap()], ["u", "caf\u{fffd}"]);
     }
 }

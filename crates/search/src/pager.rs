@@ -2,10 +2,11 @@
 //! its nodes, so none of the limits here may change.
 
 use crate::{
-    EventFilter, Fields, Part, Search,
-    terms::{Term, clauses, terms},
+    EventFilter, Fields, Mapping, Part, Search,
+    terms::{Clause, Term, clauses, remapped, terms},
 };
 use cretoai_entry::{Assembler, Content, Cursor, EntryView, Stored, read};
+use cretoai_intake::Field;
 use cretoai_types::{Hash, Payload};
 use std::{convert::Infallible, io, ops::RangeInclusive};
 
@@ -32,7 +33,9 @@ pub struct Found {
 /// A page that is being filled.
 pub struct Pager<'a> {
     search: &'a Search,
-    clauses: Vec<Vec<Term<'a>>>,
+    clauses: Vec<Clause<'a>>,
+    /// The terms of the entries whose time the index may not have.
+    untimed: Vec<Term<'a>>,
     reads_events: bool,
     bytes: usize,
     rejected: usize,
@@ -49,6 +52,7 @@ impl<'a> Pager<'a> {
         Self {
             search,
             clauses,
+            untimed: remapped(&search.event, Field::Time),
             reads_events,
             bytes: 0,
             rejected: 0,
@@ -74,7 +78,8 @@ impl<'a> Pager<'a> {
             .is_none_or(|cursor| if self.search.descending { at < cursor } else { at > cursor })
     }
 
-    /// The positions in some records of a part that may match, in ascending order.
+    /// The positions in some records of a part that may match, in ascending order. A part of
+    /// another version of the profiles rules out nothing by derived fields.
     ///
     /// # Errors
     /// The part cannot be read.
@@ -83,21 +88,38 @@ impl<'a> Pager<'a> {
         part: &dyn Part,
         records: &RangeInclusive<u64>,
     ) -> io::Result<Vec<Cursor>> {
-        let mut common: Option<Vec<Cursor>> = None;
-        for clause in &self.clauses {
+        let postings = |terms: &mut dyn Iterator<Item = &Term<'_>>| {
             let mut union = Vec::new();
-            for term in clause {
+            for term in terms {
                 union.extend(part.postings(term.hash(&part.extent().seed), records)?);
             }
+            Ok::<_, io::Error>(union)
+        };
+        let mut common: Option<Vec<Cursor>> = None;
+        // Returns whether any position is left.
+        let mut narrow = |mut union: Vec<Cursor>| {
             union.sort();
             union.dedup();
             match &mut common {
                 Some(common) => common.retain(|at| union.binary_search(at).is_ok()),
                 None => common.insert(union).retain(|at| self.is_ahead(*at)),
             }
-            if common.as_ref().is_some_and(Vec::is_empty) {
-                break;
+            common.as_ref().is_some_and(|common| !common.is_empty())
+        };
+        let (unindexed, mut is_narrowed) = (Term::UNINDEXED, false);
+        for clause in self.clauses.iter().filter(|clause| part.is_current() || !clause.is_derived) {
+            let unknown = clause.is_derived.then_some(&unindexed);
+            if !narrow(postings(&mut clause.terms.iter().chain(unknown))?) {
+                return Ok(Vec::new());
             }
+            is_narrowed = true;
+        }
+        if let Some(period) = self.search.event.period().filter(|_| part.is_current()) {
+            let mut union = postings(&mut self.untimed.iter().chain([&unindexed]))?;
+            part.event_times(records, &period, &mut |_, at, _| union.push(at))?;
+            narrow(union);
+        } else if !is_narrowed {
+            narrow(postings(&mut [Term::ANY].iter())?);
         }
         Ok(common.unwrap_or_default())
     }
@@ -113,32 +135,45 @@ impl<'a> Pager<'a> {
     pub fn offer_with<E>(
         &mut self,
         entry: EntryView,
-        lookup: impl FnMut(Hash) -> Result<Option<Payload>, E>,
+        mut lookup: impl FnMut(Hash) -> Result<Option<Payload>, E>,
     ) {
         if self.found.next.is_some() || !self.is_ahead(entry.cursor()) {
             return;
         }
-        let fields = if self.reads_events { Fields::of(&entry, &[]) } else { Fields::default() };
-        let mut event = entry.event();
-        let own: Vec<Term<'_>> = terms(&entry, event.as_deref(), &fields).collect();
-        if !self.clauses.iter().all(|clause| clause.iter().any(|term| own.contains(term))) {
-            return;
-        }
-        let size = entry.data.as_ref().map_or(0, String::len);
         let (filter, at) = (&self.search.event, entry.cursor());
-        let mut is_match = filter.matches_fields(&entry, fields);
+        let mut unreadable = None;
+        let mut read_parts = || {
+            assemble(&entry, &mut lookup).unwrap_or_else(|_| {
+                unreadable = Some(at.sequence);
+                None
+            })
+        };
+        let is_assembled = entry.parts.is_some() && filter.reads_fields();
+        let mut event = if is_assembled { read_parts() } else { entry.event() };
+        let fields = if self.reads_events {
+            Fields::of_entry(&entry, event.as_deref(), Mapping::default())
+        } else {
+            Fields::default()
+        };
+        let is_indexed = self.is_named(&entry, event.as_deref(), &fields);
+        let mut is_match = is_indexed && filter.matches_fields(&entry, event.as_deref(), fields);
         let is_skipped = self.search.skip_parts && entry.parts.is_some();
-        if is_match && filter.reads_content() && !is_skipped {
-            if entry.parts.is_some() {
-                // As `size`, in Base64.
-                self.scanned_bytes += entry.size.unwrap_or(0) as usize / 3 * 4;
-                event = assemble(&entry, lookup).unwrap_or_else(|_| {
-                    self.found.unreadable.get_or_insert(at.sequence);
-                    None
-                });
+        let reads_content = is_match && filter.reads_content() && !is_skipped;
+        if reads_content {
+            if entry.parts.is_some() && !is_assembled {
+                event = read_parts();
             }
             is_match = event.is_some_and(|event| filter.matches_content(&entry, &event));
         }
+        self.found.unreadable = self.found.unreadable.or(unreadable);
+        if !is_indexed {
+            return;
+        }
+        if entry.parts.is_some() && (is_assembled || reads_content) {
+            // As `size`, in Base64.
+            self.scanned_bytes += entry.size.unwrap_or(0) as usize / 3 * 4;
+        }
+        let size = entry.data.as_ref().map_or(0, String::len);
         if is_match {
             self.push(entry, size);
         } else {
@@ -148,6 +183,16 @@ impl<'a> Pager<'a> {
         if self.rejected >= SCAN_ENTRIES || self.scanned_bytes >= SCAN_BYTES {
             self.found.next.get_or_insert(at);
         }
+    }
+
+    /// Whether every index names the entry as a candidate. No other entry may affect the page.
+    fn is_named(&self, entry: &EntryView, event: Option<&[u8]>, fields: &Fields) -> bool {
+        let own: Vec<Term<'_>> = terms(entry, event, fields).collect();
+        let has_any = |terms: &[Term<'_>]| terms.iter().any(|term| own.contains(term));
+        self.clauses.iter().all(|clause| has_any(&clause.terms))
+            && self.search.event.period().is_none_or(|period| {
+                fields.time_ms.is_some_and(|time| period.contains(&time)) || has_any(&self.untimed)
+            })
     }
 
     /// As [`Self::offer_with`], for callers that must not skip an event.
@@ -179,8 +224,12 @@ impl<'a> Pager<'a> {
     }
 }
 
-/// The event of an entry that is stored in parts, unless one of them is pruned.
-fn assemble<E>(
+/// The event of an entry that is stored in parts, unless one of them is pruned. `lookup` is as
+/// for [`Pager::offer_with`].
+///
+/// # Errors
+/// That of `lookup`.
+pub fn assemble<E>(
     view: &EntryView,
     mut lookup: impl FnMut(Hash) -> Result<Option<Payload>, E>,
 ) -> Result<Option<Vec<u8>>, E> {

@@ -1,12 +1,15 @@
 //! What a search asks for.
 
 use crate::{
-    Fields,
-    document::{Document, readable},
+    FIELDS_VERSION, Fields, Mapping,
+    document::{Document, readable, strip_colours},
 };
 use cretoai_entry::{Cursor, EntryView, json};
-use cretoai_intake::{FieldRule, decoded};
-use std::collections::BTreeSet;
+use cretoai_intake::{FieldRule, decoded, profile::Profile};
+use std::{collections::BTreeSet, ops::Range, sync::Arc};
+
+/// The start of a path that names an attribute of the entry, as well as a member of its event.
+const ATTRIBUTES: &str = "attributes.";
 
 /// A search in a fixed range of records. An entry must match all filters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -41,12 +44,18 @@ pub struct EventFilter {
     /// Whether a subject or its prefix also matches its Kubernetes object and the deletion of its
     /// collection.
     pub related: bool,
-    /// The actor.
+    /// An identifier of the actor.
     pub actor: Option<String>,
     /// The action.
     pub action: Option<String>,
     /// The outcome.
     pub outcome: Option<String>,
+    /// The normalized outcome.
+    pub result: Option<String>,
+    /// What was acted on.
+    pub target: Option<String>,
+    /// The actor's address.
+    pub address: Option<String>,
     /// The earliest event time, in Unix milliseconds.
     pub since_ms: Option<u64>,
     /// The end of the event times, exclusive.
@@ -59,6 +68,10 @@ pub struct EventFilter {
     pub contains: Option<String>,
     /// The topics' rules for these fields. Nodes know only the rules that a search carries.
     pub rules: Vec<FieldRule>,
+    /// The server's own profiles, which a search carries likewise.
+    pub profiles: Vec<Arc<Profile>>,
+    /// Whether nodes may match by the shipped profiles of any release.
+    pub accepts_any_version: bool,
 }
 
 impl EventFilter {
@@ -67,22 +80,61 @@ impl EventFilter {
         (self.related && self.action.as_deref() == Some("delete")).then_some("deletecollection")
     }
 
-    /// `fields` are the entry's by the built-in rules.
-    pub(crate) fn matches_fields(&self, entry: &EntryView, mut fields: Fields) -> bool {
-        if !self.rules.is_empty() {
-            fields = Fields::of(entry, &self.rules);
+    /// The event times that match, if there is such a filter.
+    #[must_use]
+    pub fn period(&self) -> Option<Range<u64>> {
+        let period = self.since_ms.unwrap_or(0)..self.until_ms.unwrap_or(u64::MAX);
+        self.since_ms.or(self.until_ms).map(|_| period)
+    }
+
+    /// Whether it has a filter or a profile that 0.3 does not know.
+    #[must_use]
+    pub fn needs_profiles(&self) -> bool {
+        [&self.result, &self.target, &self.address].iter().any(|value| value.is_some())
+            || !self.profiles.is_empty()
+    }
+
+    /// Whether the matches depend on derived fields.
+    #[must_use]
+    pub fn reads_fields(&self) -> bool {
+        [&self.actor, &self.action, &self.outcome].iter().any(|value| value.is_some())
+            || self.period().is_some()
+            || self.needs_profiles()
+    }
+
+    /// Whether its query names [`FIELDS_VERSION`], so that other releases refuse it.
+    #[must_use]
+    pub fn is_versioned(&self) -> bool {
+        let names_attribute = self.values.iter().any(|(path, _)| path.starts_with(ATTRIBUTES));
+        (self.reads_fields() || names_attribute) && !self.accepts_any_version
+    }
+
+    /// `fields` are the entry's by the shipped profiles.
+    pub(crate) fn matches_fields(
+        &self,
+        entry: &EntryView,
+        event: Option<&[u8]>,
+        mut fields: Fields,
+    ) -> bool {
+        if !self.rules.is_empty() || !self.profiles.is_empty() {
+            let mapping = Mapping { rules: &self.rules, profiles: &self.profiles };
+            fields = Fields::of_entry(entry, event, mapping);
         }
         let is =
             |wanted: &Option<String>, value: &Option<String>| wanted.is_none() || wanted == value;
         let deletes_collection =
             self.related && fields.action.as_deref() == Some("deletecollection");
         let mut subjects = entry.subject.iter().chain(&fields.object);
-        is(&self.actor, &fields.actor)
+        self.actor.as_ref().is_none_or(|actor| fields.actor_ids.contains(actor))
             && (is(&self.action, &fields.action)
                 || self.related_action().is_some_and(|it| fields.action.as_deref() == Some(it)))
             && is(&self.outcome, &fields.outcome)
-            && self.since_ms.is_none_or(|since| fields.time_ms.is_some_and(|time| since <= time))
-            && self.until_ms.is_none_or(|until| fields.time_ms.is_some_and(|time| time < until))
+            && self.result.as_deref().is_none_or(|result| fields.result == Some(result))
+            && is(&self.target, &fields.target)
+            && is(&self.address, &fields.address)
+            && self
+                .period()
+                .is_none_or(|all| fields.time_ms.is_some_and(|time| all.contains(&time)))
             && self.subject_prefix.as_deref().is_none_or(|prefix| {
                 let collection =
                     prefix.rsplit_once('/').filter(|_| deletes_collection).map(|it| it.0);
@@ -106,22 +158,13 @@ impl EventFilter {
             has(&readable("", &text))
                 || (text.contains(&b'\\') && json::strings(&text).any(|it| has(&it)))
         };
-        self.values.iter().all(|(path, value)| document.values(path).contains(value))
+        let attribute = |path: &str| entry.attributes.as_ref()?.get(path.strip_prefix(ATTRIBUTES)?);
+        let has_value = |(path, value): &(String, String)| {
+            attribute(path) == Some(value) || document.values(path).contains(value)
+        };
+        self.values.iter().all(has_value)
             && self.contains.as_deref().map(str::to_lowercase).is_none_or(contains)
     }
-}
-
-/// The text without ANSI colour codes, or `None` if it has no control sequence. `grep --color`
-/// follows each code with "erase in line", so that is removed too.
-fn strip_colours(text: &str) -> Option<String> {
-    const CSI: &str = "\x1b[";
-    let (start, rest) = text.split_once(CSI)?;
-    let mut plain = start.to_owned();
-    for piece in rest.split(CSI) {
-        let command = piece.trim_start_matches(|it| matches!(it, '0'..='9' | ':' | ';'));
-        plain.extend(command.strip_prefix(['m', 'K']).map_or([CSI, piece], |text| ["", text]));
-    }
-    Some(plain)
 }
 
 impl Search {
@@ -140,11 +183,15 @@ impl Search {
             ("actor", event.actor),
             ("action", event.action),
             ("outcome", event.outcome),
+            ("result", event.result),
+            ("target", event.target),
+            ("address", event.address),
             ("eventSince", event.since_ms.map(|ms| ms.to_string())),
             ("eventUntil", event.until_ms.map(|ms| ms.to_string())),
             ("subjectPrefix", event.subject_prefix),
             ("contains", event.contains),
             ("skipParts", self.skip_parts.then(|| "true".into())),
+            ("fieldsVersion", self.event.is_versioned().then(|| FIELDS_VERSION.to_string())),
         ];
         single
             .into_iter()
@@ -152,6 +199,7 @@ impl Search {
             .chain(self.topics.iter().flatten().map(|topic| ("topic", topic.clone())))
             .chain(event.values.iter().map(|(path, value)| ("field", format!("{path}={value}"))))
             .chain(event.rules.iter().map(|rule| ("rule", rule.to_string())))
+            .chain(event.profiles.iter().map(|profile| ("profile", profile.to_string())))
             .collect()
     }
 }
@@ -173,9 +221,12 @@ mod tests {
             let filter =
                 EventFilter { related, subject_prefix: Some(prefix.into()), ..Default::default() };
             let entry = EntryView { subject: Some("prod/secrets".into()), ..Default::default() };
-            let mut fields = Fields::default();
-            fields.action = Some(action.into());
-            assert_eq!(filter.matches_fields(&entry, fields), expected, "{filter:?} {action}");
+            let fields = Fields { action: Some(action.into()), ..Fields::default() };
+            assert_eq!(
+                filter.matches_fields(&entry, None, fields),
+                expected,
+                "{filter:?} {action}"
+            );
         }
     }
 

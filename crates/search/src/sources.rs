@@ -1,9 +1,9 @@
 //! Counts of entries by topic, sender and time.
 
-use crate::Search;
+use crate::{Fields, Mapping, Part, Search};
 use borsh::{BorshDeserialize, BorshSerialize};
 use cretoai_entry::{Bucket, EntryView, Source, SourceList};
-use std::{collections::BTreeMap, num::NonZeroU64};
+use std::{collections::BTreeMap, io, num::NonZeroU64, ops::RangeInclusive};
 
 /// The most sources, and the most buckets, in a result.
 const MAX_ROWS: usize = 1_000;
@@ -34,6 +34,8 @@ impl Count {
 }
 
 /// Adds up the entries of a search's topics and sender. The order of additions has no effect.
+///
+/// If the search has a period of event times, all times in the result are those of events.
 pub struct Census<'a> {
     search: &'a Search,
     interval_ms: Option<NonZeroU64>,
@@ -86,7 +88,25 @@ impl<'a> Census<'a> {
 
     /// Adds an entry that is not indexed.
     pub fn add_entry(&mut self, entry: EntryView) {
-        self.add(&(entry.topic, entry.sender), Count::at(entry.time_ms, 1));
+        let time_ms = self.search.event.period().map_or(Some(entry.time_ms), |period| {
+            Fields::of(&entry, Mapping::default()).time_ms.filter(|time| period.contains(time))
+        });
+        if let Some(time_ms) = time_ms {
+            self.add(&(entry.topic, entry.sender), Count::at(time_ms, 1));
+        }
+    }
+
+    /// Adds the entries in some records of a part.
+    ///
+    /// # Errors
+    /// The part cannot be read, or lacks the event times.
+    pub fn add_part(&mut self, part: &dyn Part, records: &RangeInclusive<u64>) -> io::Result<()> {
+        match self.search.event.period() {
+            Some(period) => part.event_times(records, &period, &mut |origin, _, time_ms| {
+                self.add(origin, Count::at(time_ms, 1));
+            }),
+            None => part.count(records, self),
+        }
     }
 
     /// Adds the result of the same search in other records.

@@ -2,16 +2,17 @@
 //!
 //! | block | content |
 //! |---|---|
-//! | header | the magic, and the spans of the extent, the sources and each shard |
+//! | header | the magic, the version of the fields, and the spans of the other blocks |
 //! | shard | for each term hash with this top byte: its other three bytes, and its postings |
 //! | postings | delta-coded positions; a long list has a block of its own |
 //! | sources | for each topic and sender: its totals, and the span of its counts by record |
+//! | times | the earliest and the latest event time, and the span of each entry's; from version 3 |
 //!
 //! Blocks are compressed with LZ4. A span has its block's offset, size and CRC-32. Finding a rare
 //! term takes two reads, whatever the number of entries.
 
 use crate::{
-    Census,
+    Census, FIELDS_VERSION,
     sources::{Count, Origin},
 };
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -21,20 +22,26 @@ use prost::encoding::{decode_varint, encode_varint};
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
-    ops::RangeInclusive,
+    ops::{Range, RangeInclusive},
 };
 
-const MAGIC: &[u8; 8] = b"CRETOSI2";
+/// Seven letters name the encoding, and a digit the version of the fields.
+const MAGIC: &[u8; 8] = &[b'C', b'R', b'E', b'T', b'O', b'S', b'I', b'0' + FIELDS_VERSION];
+/// The first version in this encoding, that of 0.3.
+const FIRST_VERSION: u8 = 2;
 const SPAN_BYTES: usize = 12;
 /// The slots of the header. The shards come first.
 const SOURCES: usize = 256;
 const EXTENT: usize = 257;
+const TIMES: usize = 258;
 const MAX_BLOCK_BYTES: u32 = 256 << 20;
 /// The longest list inside a shard. The length 0 stands for a span.
 const INLINE_BYTES: usize = 64;
 
 /// Names the encoding and the terms of a summary, in ASCII letters and digits.
 pub const SUMMARY_FORMAT: &[u8] = MAGIC;
+/// The formats of earlier releases that can be opened, the newest first.
+pub const EARLIER_SUMMARY_FORMATS: &[&[u8]] = &[b"CRETOSI2"];
 
 /// The records that a part of an index covers.
 #[derive(Clone, Debug, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
@@ -66,6 +73,20 @@ pub trait Part {
     /// # Errors
     /// As [`Self::postings`].
     fn count(&self, records: &RangeInclusive<u64>, census: &mut Census<'_>) -> io::Result<()>;
+
+    /// Whether its derived fields are those of [`FIELDS_VERSION`]. Its other terms hold either way.
+    fn is_current(&self) -> bool;
+
+    /// Visits the topic and sender, the position and the event time of the entries in a period.
+    ///
+    /// # Errors
+    /// As [`Self::postings`]. A part that is not current returns [`io::ErrorKind::Unsupported`].
+    fn event_times(
+        &self,
+        records: &RangeInclusive<u64>,
+        period: &Range<u64>,
+        visit: &mut dyn FnMut(&Origin, Cursor, u64),
+    ) -> io::Result<()>;
 }
 
 /// Where the bytes of a summary are.
@@ -141,13 +162,39 @@ fn decode_positions(
     Ok(found)
 }
 
+/// Sequence, index and time, each as its zigzag-coded difference to the previous entry's.
+fn encode_times(times: &[(Cursor, u64)]) -> Vec<u8> {
+    let (mut list, mut last) = (Vec::new(), [0_u64; 3]);
+    for &(at, time_ms) in times {
+        for (number, last) in [at.sequence, at.index.into(), time_ms].into_iter().zip(&mut last) {
+            let step = number.wrapping_sub(std::mem::replace(last, number)).cast_signed();
+            encode_varint(((step << 1) ^ (step >> 63)).cast_unsigned(), &mut list);
+        }
+    }
+    list
+}
+
+fn decode_times(mut list: &[u8], mut visit: impl FnMut(Cursor, u64)) -> io::Result<()> {
+    let mut numbers = [0_u64; 3];
+    while !list.is_empty() {
+        for number in &mut numbers {
+            let step = varint(&mut list)?;
+            *number = number.wrapping_add((step >> 1) ^ (step & 1).wrapping_neg());
+        }
+        let [sequence, index, time_ms] = numbers;
+        visit(Cursor { sequence, index: index as u32 }, time_ms);
+    }
+    Ok(())
+}
+
 /// The bytes of a summary. `postings` are sorted, and so are each origin's counts by sequence.
 pub(crate) fn write(
     extent: &Extent,
     postings: &[(u32, Cursor)],
     sources: BTreeMap<&Origin, Vec<(u64, Count)>>,
+    times: &BTreeMap<&Origin, Vec<(Cursor, u64)>>,
 ) -> Vec<u8> {
-    let mut file = [&MAGIC[..], &[0; (EXTENT + 1) * SPAN_BYTES]].concat();
+    let mut file = [&MAGIC[..], &[0; (TIMES + 1) * SPAN_BYTES]].concat();
     let mut shards = vec![Vec::new(); SOURCES];
     for term in postings.chunk_by(|a, b| a.0 == b.0) {
         let [shard, fingerprint @ ..] = term[0].0.to_be_bytes();
@@ -172,6 +219,11 @@ pub(crate) fn write(
         totals.push((origin, total, append(&mut file, &list)));
     }
     fill_slot(&mut file, SOURCES, &encode(&totals));
+    let lists: Vec<_> = times.iter().map(|(origin, own)| (*origin, encode_times(own))).collect();
+    let all = || times.values().flatten().map(|(_, time_ms)| *time_ms);
+    let (earliest, latest) = (all().min().unwrap_or(u64::MAX), all().max().unwrap_or(0));
+    let span = append(&mut file, &encode(&lists));
+    fill_slot(&mut file, TIMES, &encode(&(earliest, latest, span)));
     fill_slot(&mut file, EXTENT, &encode(extent));
     file
 }
@@ -201,20 +253,23 @@ pub struct Summary<S> {
     /// Its bytes.
     pub storage: S,
     extent: Extent,
+    version: u8,
 }
 
 impl<S: ReadAt> Summary<S> {
     /// Reads the extent.
     ///
     /// # Errors
-    /// The bytes are no intact summary of this version.
+    /// The bytes are no intact summary in this encoding.
     pub fn open(storage: S) -> io::Result<Self> {
         let mut magic = [0; MAGIC.len()];
         storage.read_at(0, &mut magic)?;
-        if magic != *MAGIC {
+        let [encoding @ .., digit] = magic;
+        let version = digit.wrapping_sub(b'0');
+        if !MAGIC.starts_with(&encoding) || !(FIRST_VERSION..=9).contains(&version) {
             return Err(damaged());
         }
-        Ok(Self { extent: borsh::from_slice(&slot(&storage, EXTENT)?)?, storage })
+        Ok(Self { extent: borsh::from_slice(&slot(&storage, EXTENT)?)?, storage, version })
     }
 }
 
@@ -241,6 +296,35 @@ impl<S: ReadAt> Part for Summary<S> {
             rest = after;
         }
         Ok(Vec::new())
+    }
+
+    fn is_current(&self) -> bool {
+        self.version == FIELDS_VERSION
+    }
+
+    fn event_times(
+        &self,
+        records: &RangeInclusive<u64>,
+        period: &Range<u64>,
+        visit: &mut dyn FnMut(&Origin, Cursor, u64),
+    ) -> io::Result<()> {
+        if !self.is_current() {
+            let why = "the summary has the fields of another release";
+            return Err(io::Error::new(io::ErrorKind::Unsupported, why));
+        }
+        let (earliest, latest, span): (u64, u64, Span) =
+            borsh::from_slice(&slot(&self.storage, TIMES)?)?;
+        if latest < period.start || period.end <= earliest {
+            return Ok(());
+        }
+        let lists: Vec<(Origin, Vec<u8>)> = borsh::from_slice(&block(&self.storage, span)?)?;
+        lists.iter().try_for_each(|(origin, list)| {
+            decode_times(list, |at, time_ms| {
+                if records.contains(&at.sequence) && period.contains(&time_ms) {
+                    visit(origin, at, time_ms);
+                }
+            })
+        })
     }
 
     fn count(&self, records: &RangeInclusive<u64>, census: &mut Census<'_>) -> io::Result<()> {

@@ -1,6 +1,6 @@
 //! The values by which entries are indexed.
 
-use crate::{Fields, Search};
+use crate::{EventFilter, Fields, Search};
 use cretoai_entry::EntryView;
 use cretoai_intake::{Field, canonical_object};
 use siphasher::sip::SipHasher13;
@@ -20,12 +20,22 @@ enum Kind {
     Object,
     /// The target of a `deletecollection`.
     Collection,
+    Result,
+    /// An event in parts whose fields the index may not have.
+    Unindexed,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Term<'a>(Kind, &'a str);
 
-impl Term<'_> {
+impl<'a> Term<'a> {
+    pub(crate) const ANY: Self = Self(Kind::Any, "");
+    pub(crate) const UNINDEXED: Self = Self(Kind::Unindexed, "");
+
+    pub(crate) const fn topic(name: &'a str) -> Self {
+        Self(Kind::Topic, name)
+    }
+
     /// The seed is secret and random, so that nobody can choose values that collide.
     pub(crate) fn hash(&self, seed: &[u8; 32]) -> u32 {
         let [low, high] = [0, 1].map(|word| u64::from_le_bytes(seed.as_chunks().0[word]));
@@ -55,46 +65,62 @@ pub(crate) fn terms<'a>(
         (Kind::Digest, event.and_then(|event| entry.notarized_in(event))),
         (Kind::Subject, subject),
         (Kind::Sender, entry.sender.as_deref()),
-        (Kind::Actor, fields.actor.as_deref()),
         (Kind::Action, fields.action.as_deref()),
         (Kind::Outcome, fields.outcome.as_deref()),
+        (Kind::Result, fields.result),
         (Kind::Object, object.filter(|_| object != subject)),
         (Kind::Collection, object.filter(|_| fields.action.as_deref() == Some("deletecollection"))),
     ])
+    .chain(fields.actor_ids.iter().map(|id| Term(Kind::Actor, id)))
+}
+
+/// A match has one of its terms.
+pub(crate) struct Clause<'a> {
+    pub(crate) terms: Vec<Term<'a>>,
+    /// Whether they depend on the version of the profiles.
+    pub(crate) is_derived: bool,
+}
+
+/// The terms of the entries whose field a server's own rule or profile may decide. Only the results
+/// of the shipped profiles are indexed, so these are scanned.
+pub(crate) fn remapped(filter: &EventFilter, field: Field) -> Vec<Term<'_>> {
+    let ruled = filter.rules.iter().filter(|rule| rule.field == field);
+    let mut terms: Vec<_> = ruled.map(|rule| Term::topic(rule.topic.as_str())).collect();
+    for profile in &filter.profiles {
+        terms.extend(profile.topics.iter().map(|name| Term::topic(name)));
+        terms.extend(profile.topics.is_empty().then_some(Term::ANY));
+    }
+    terms
 }
 
 /// A match has a term of each clause. Clauses that are likely to be rare come first.
-pub(crate) fn clauses<'a>(search: &'a Search) -> Vec<Vec<Term<'a>>> {
+pub(crate) fn clauses<'a>(search: &'a Search) -> Vec<Clause<'a>> {
     let (event, subject) = (&search.event, search.subject.as_deref());
     let object = subject.filter(|_| event.related).map(canonical_object);
-    let topic = |name: &'a str| Term(Kind::Topic, name);
-    // Only the built-in rules are indexed, so a topic with its own is scanned.
-    let derived = |kind, field, value: &'a Option<String>| {
-        let ruled = event.rules.iter().filter(|rule| value.is_some() && rule.field == field);
-        ruled
-            .map(|rule| topic(rule.topic.as_str()))
-            .chain(present([(kind, value.as_deref())]))
-            .collect()
+    let stored = |terms| Clause { terms, is_derived: false };
+    let derived = |kind, field, values: [Option<&'a str>; 2]| {
+        let mut terms = any_of(values.map(|value| (kind, value)));
+        if !terms.is_empty() {
+            terms.extend(remapped(event, field));
+        }
+        Clause { terms, is_derived: true }
     };
-    let mut actions: Vec<_> = derived(Kind::Action, Field::Action, &event.action);
-    actions.extend(present([(Kind::Action, event.related_action())]));
     let mut clauses = vec![
-        any_of([(Kind::Digest, search.sha256.as_deref())]),
-        any_of([
+        stored(any_of([(Kind::Digest, search.sha256.as_deref())])),
+        stored(any_of([
             (Kind::Subject, subject),
             (Kind::Subject, object.filter(|_| object != subject)),
             (Kind::Object, object),
             (Kind::Collection, object.and_then(|object| Some(object.rsplit_once('/')?.0))),
-        ]),
-        derived(Kind::Actor, Field::Actor, &event.actor),
-        actions,
-        derived(Kind::Outcome, Field::Outcome, &event.outcome),
-        any_of([(Kind::Sender, search.sender.as_deref())]),
+        ])),
+        derived(Kind::Actor, Field::Actor, [event.actor.as_deref(), None]),
+        derived(Kind::Action, Field::Action, [event.action.as_deref(), event.related_action()]),
+        derived(Kind::Outcome, Field::Outcome, [event.outcome.as_deref(), None]),
+        derived(Kind::Result, Field::Outcome, [event.result.as_deref(), None]),
+        stored(any_of([(Kind::Sender, search.sender.as_deref())])),
     ];
-    clauses.retain(|clause| !clause.is_empty());
-    clauses.extend(search.topics.as_ref().map(|all| all.iter().map(|name| topic(name)).collect()));
-    if clauses.is_empty() {
-        clauses.push(any_of([(Kind::Any, Some(""))]));
-    }
+    clauses.retain(|clause| !clause.terms.is_empty());
+    let topics = search.topics.as_ref();
+    clauses.extend(topics.map(|all| stored(all.iter().map(|name| Term::topic(name)).collect())));
     clauses
 }

@@ -21,6 +21,12 @@ pub struct Intake {
     #[schemars(length(max = 128))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["name".into()]))]
     pub senders: Vec<IntakeSender>,
+    /// Source profiles in YAML, which say where events have their fields. They are tried before the
+    /// shipped ones, and also apply to stored entries. Check them with `cretoai fields`: a gateway
+    /// does not start with an invalid one. Gateways before 0.4 ignore them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 32768))]
+    pub profiles: Option<String>,
     /// Secret key with the salt of digestOnly topics: text of at least 16 bytes. Pods read it when
     /// they start.
     #[serde(default, skip_serializing_if = "Option::is_none")]

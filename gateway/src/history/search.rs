@@ -1,11 +1,12 @@
 //! Searches and counts whose range crosses the nodes' first record.
 
 use super::{TieredBackend, client::unavailable};
-use crate::quorum::search::{entries_path, sources_path};
+use crate::quorum::search::{entries_path, other_release, sources_path};
 use cretoai_entry::{EntryPage, EntryView, SourceList};
 use cretoai_http_api::{ApiError, Lookup, ReadBackend, history::LostRanges};
 use cretoai_search::{Census, Fields, Found, Pager, Search};
 use cretoai_types::{Hash, Outcome, Payload};
+use serde::de::DeserializeOwned;
 use std::{num::NonZeroU64, time::Duration};
 use tokio::{runtime::Handle, task::spawn_blocking, time::timeout};
 
@@ -112,13 +113,21 @@ impl TieredBackend {
         })
     }
 
+    async fn ask_reader<T: DeserializeOwned>(&self, path: &str) -> Result<T, ApiError> {
+        let response = self.history.get(path).await?;
+        if response.problem().is_some_and(|problem| problem.code == "bad_query") {
+            return Err(other_release("the release of the history reader lacks this query"));
+        }
+        response.json().map_err(unavailable)
+    }
+
     async fn find_archived(&self, search: &Search) -> Result<Found, ApiError> {
         let EntryPage { mut entries, next, complete, to, .. } =
-            self.history.json(&entries_path(search)).await?;
+            self.ask_reader(&entries_path(search)).await?;
         if !complete || to != search.to {
             return Err(unavailable("it searched only a part of the range"));
         }
-        entries.iter_mut().for_each(|entry| Fields::default().assign_to(entry));
+        entries.iter_mut().for_each(|entry| drop(Fields::default().assign_to(entry)));
         let next = next.as_deref().map(str::parse).transpose().map_err(unavailable)?;
         Ok(Found { entries, next, unreadable: None })
     }
@@ -133,7 +142,7 @@ impl TieredBackend {
         for part in split(search, boundary, &self.history.lost()) {
             match part {
                 Part::Archived(part) => {
-                    census.merge(self.history.json(&sources_path(&part, interval_ms)).await?);
+                    census.merge(self.ask_reader(&sources_path(&part, interval_ms)).await?);
                 }
                 Part::Lost(_) => complete = false,
                 Part::Live(part) => census.merge(self.live.sources(part, interval_ms).await?),

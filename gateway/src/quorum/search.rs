@@ -31,7 +31,7 @@ impl QuorumBackend {
     pub(super) async fn find_entries(&self, search: Search) -> Result<Found, ApiError> {
         let covering = |mut page: EntryPage, _| {
             // Nodes of 0.2 derive no fields, and no node has this gateway's rules.
-            page.entries.iter_mut().for_each(|entry| Fields::default().assign_to(entry));
+            page.entries.iter_mut().for_each(|entry| drop(Fields::default().assign_to(entry)));
             page.warning = None;
             (page.complete && (page.from, page.to) == (search.from, search.to)).then_some(page)
         };
@@ -75,10 +75,14 @@ impl QuorumBackend {
             {
                 return error;
             }
-            let detail = "too few nodes run a release that supports this query";
-            ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "older_nodes", detail)
-                .fix("upgrade the nodes, or search by topic, subject, sender, sha256 and time")
-                .retry_after_ms(60_000)
+            other_release("too few nodes run a release that supports this query")
         })
     }
+}
+
+/// The refusal of a query that needs the gateway's release.
+pub(crate) fn other_release(detail: &str) -> ApiError {
+    ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "older_nodes", detail)
+        .fix("finish the upgrade, or search by topic, subject, sender, sha256 and time")
+        .retry_after_ms(60_000)
 }

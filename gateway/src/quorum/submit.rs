@@ -45,7 +45,12 @@ enum Try {
 
 /// A node's answer to a submission whose time is over.
 pub(super) async fn repeat(node: &Node, submission: &Submission) -> Option<Reply> {
-    node.server.exchange(submission.request(Duration::ZERO).ok()?, SHORT, READ).await.ok()
+    let mut request = submission.request(Duration::ZERO).ok()?;
+    // Only the intake gets this far with an envelope.
+    if cretoai_entry::is_reserved(&submission.data) {
+        request.headers_mut().insert(cretoai_http_api::RELAYED, 1.into());
+    }
+    node.server.exchange(request, SHORT, READ).await.ok()
 }
 
 impl QuorumBackend {

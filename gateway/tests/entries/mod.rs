@@ -51,6 +51,19 @@ async fn search_that_one_node_covers_is_not_reported_as_complete() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn search_by_a_field_says_so_if_the_nodes_have_other_profiles() {
+    let (world, gateway) = setup([Honest; 4], &[]).await;
+    let get = async |filter: &str| {
+        server(gateway.clients).get(&format!("/v1/entries?to=8&{filter}"), LIMIT).await.unwrap()
+    };
+    let warns = async |filter| get(filter).await.json::<EntryPage>().unwrap().warning.is_some();
+    assert!(!warns("actor=ada").await);
+    world.downgrade();
+    assert!(warns("actor=ada").await && !warns("subject=a/b&related=true").await);
+    assert_eq!(get("result=denied").await.problem().unwrap().code, "older_nodes");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn intake_succeeds_only_for_entries_in_agreed_records() {
     let (world, gateway) = setup([Lies, Full, Full, Honest], &[]).await;
     for _ in 0..4 {

@@ -127,7 +127,7 @@ struct Shared {
     ahead_ms: AtomicI64,
     /// How long the nodes take to say that there is no record, in milliseconds.
     hesitation: AtomicU64,
-    /// Whether the nodes are of a release that ignores `vertex` in the query of a list.
+    /// Whether the nodes are of a release that ignores `vertex` and refuses `fieldsVersion`.
     older: AtomicBool,
     /// Whether a proposal waits for a quorum.
     lacks_quorum: AtomicBool,
@@ -533,7 +533,15 @@ impl Ledger for Node {
 }
 
 /// Notes the client and the connection of a request. Answers have the time of the nodes' clocks.
-async fn dated(State(shared): State<Arc<Shared>>, request: Request<Body>, next: Next) -> Response {
+async fn dated(
+    State(shared): State<Arc<Shared>>,
+    mut request: Request<Body>,
+    next: Next,
+) -> Response {
+    if shared.older.load(Ordering::SeqCst) {
+        let uri = request.uri().to_string().replace("fieldsVersion=", "unknown=");
+        *request.uri_mut() = uri.parse().unwrap();
+    }
     if let Some(client) = request.headers().get("x-forwarded-for") {
         let made = format!("{} {}", request.method(), client.to_str().unwrap());
         shared.clients.lock().unwrap().insert(made);
@@ -825,7 +833,7 @@ impl World {
         self.shared.hesitation.store(milliseconds, Ordering::SeqCst);
     }
 
-    /// Makes the nodes behave like a release that ignores `vertex` in the query of a list.
+    /// Makes the nodes behave like a release that ignores `vertex` and refuses `fieldsVersion`.
     pub fn downgrade(&self) {
         self.shared.older.store(true, Ordering::SeqCst);
     }

@@ -47,10 +47,17 @@ pub(super) fn store(
 pub(super) const TAIL: usize = 0;
 pub(super) const BACKFILL: usize = 1;
 
+/// The replacement of the summary that starts at `start`.
+pub(super) struct Refresh {
+    pub(super) start: u64,
+    pub(super) builder: Builder,
+}
+
 pub(super) struct Index {
     /// By their first sequence.
     pub(super) summaries: BTreeMap<u64, Summary<SummaryFile>>,
     pub(super) builders: [Builder; 2],
+    pub(super) refresh: Option<Refresh>,
 }
 
 impl Index {
@@ -86,7 +93,8 @@ impl Index {
             }
         }
         // Recent records first: they are what most searches and all streams want.
-        Ok(Self { summaries, builders: [next; 2].map(|start| Builder::new(start, rand::random())) })
+        let builders = [next; 2].map(|start| Builder::new(start, rand::random()));
+        Ok(Self { summaries, builders, refresh: None })
     }
 
     /// The part that covers a record.

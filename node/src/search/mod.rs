@@ -8,6 +8,7 @@
 mod index;
 mod query;
 mod read_ahead;
+mod refresh;
 mod source;
 #[cfg(test)]
 mod tests;
@@ -156,7 +157,8 @@ impl SearchIndex {
     fn advance_in_background(&self, source: &dyn NodeHandle) -> io::Result<bool> {
         let covered = self.coverage.borrow().clone();
         let is_backfill = source.held().is_some_and(|(first, newest)| {
-            first < covered.start && newest < covered.end + MAX_TAIL_LAG
+            (first < covered.start || self.outdated().is_some())
+                && newest < covered.end + MAX_TAIL_LAG
         });
         let advance = || self.advance(&source);
         if is_backfill { run_nicer("creto-index", BACKFILL_NICE, advance)? } else { advance() }
@@ -214,7 +216,7 @@ impl SearchIndex {
         })?
     }
 
-    /// Indexes new records, then older ones.
+    /// Indexes new records, then older ones, and then those that another release has indexed.
     fn step(&self, source: &impl Source, (first, newest): (u64, u64)) -> io::Result<bool> {
         let (mut bytes, mut has_warned) = (0, false);
         for _ in 0..STEP_RECORDS {
@@ -229,7 +231,7 @@ impl SearchIndex {
             } else if start > first && (start - first <= STEP_RECORDS || source.has_space()) {
                 (BACKFILL, start, start - 1)
             } else {
-                return Ok(false);
+                return self.refresh(source, first);
             };
             self.prepare(side, edge)?;
             let mut record = self.read(|index| index.builders[side].record())?;

@@ -11,12 +11,19 @@ use std::{
     io,
     num::NonZeroU64,
     ops::{ControlFlow, Range, RangeInclusive},
+    time::{Duration, Instant},
 };
+
+/// How long a search may scan for want of current summaries. Nodes must end their pages alike, so
+/// it then fails.
+const MAX_SCAN: Duration = Duration::from_secs(5);
 
 /// The index together with the records that it was derived from.
 struct Indexed<'a, S> {
     index: &'a SearchIndex,
     source: &'a S,
+    /// When a search that has to scan gives up.
+    deadline: Option<Instant>,
 }
 
 impl<S: Source> EntryIndex for Indexed<'_, S> {
@@ -33,6 +40,9 @@ impl<S: Source> EntryIndex for Indexed<'_, S> {
         mut visit: impl FnMut(Coverage, T) -> Result<ControlFlow<()>, ApiError>,
     ) -> Result<(), ApiError> {
         while !left.is_empty() {
+            if self.deadline.is_some_and(|deadline| Instant::now() >= deadline) {
+                return Err(refreshing());
+            }
             let (coverage, result) = self.index.visit(&mut left, descending, &query)?;
             if visit(coverage, result)?.is_break() {
                 break;
@@ -65,6 +75,16 @@ impl<S: Source> EntryIndex for Indexed<'_, S> {
     }
 }
 
+fn indexing(detail: impl Into<String>) -> ApiError {
+    ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "indexing", detail)
+        .fix("retry after Retry-After, or narrow the search with since or from")
+        .retry_after_ms(1_000)
+}
+
+fn refreshing() -> ApiError {
+    indexing("the search index is being rebuilt for the source profiles of this release")
+}
+
 /// Retention may have deleted records or summaries during a search.
 fn check_held(source: &impl Source, search: &Search) -> Result<(), ApiError> {
     match source.held() {
@@ -79,7 +99,10 @@ impl SearchIndex {
     pub(crate) fn search(&self, source: &impl Source, search: &Search) -> Result<Found, ApiError> {
         let is_covered = search.to < self.coverage.borrow().end;
         let found = if is_covered {
-            cretoai_ledger::search(&Indexed { index: self, source }, search)
+            let scans = search.event.reads_fields()
+                && self.outdated().is_some_and(|(_, end)| search.from < end);
+            let deadline = scans.then(|| Instant::now() + MAX_SCAN);
+            cretoai_ledger::search(&Indexed { index: self, source, deadline }, search)
         } else {
             Err(self.behind())
         };
@@ -93,7 +116,8 @@ impl SearchIndex {
         search: &Search,
         interval_ms: Option<NonZeroU64>,
     ) -> Result<SourceList, ApiError> {
-        let counted = count_sources(&Indexed { index: self, source }, search, interval_ms);
+        let counted =
+            count_sources(&Indexed { index: self, source, deadline: None }, search, interval_ms);
         check_held(source, search).and(counted)
     }
 
@@ -118,8 +142,9 @@ impl SearchIndex {
             Some(result.map(|result| (Coverage { records, holes }, result)))
         });
         let visited = visited.ok().flatten().ok_or_else(|| self.behind())?;
-        visited.map_err(|error| {
-            ApiError::not_ready(&format!("the search index cannot be read: {error}"))
+        visited.map_err(|error| match error.kind() {
+            io::ErrorKind::Unsupported => refreshing(),
+            _ => ApiError::not_ready(&format!("the search index cannot be read: {error}")),
         })
     }
 
@@ -130,8 +155,6 @@ impl SearchIndex {
             }
             _ => "the search index covers no records yet".to_owned(),
         };
-        ApiError::new(StatusCode::SERVICE_UNAVAILABLE, "indexing", detail)
-            .fix("retry after Retry-After, or narrow the search with since or from")
-            .retry_after_ms(1_000)
+        indexing(detail)
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::runtime::handle::{Lookup, NodeHandle, Unreadable};
 use cretoai_entry::EntryView;
+use cretoai_search::assemble;
 use cretoai_types::{Hash, Outcome, Payload, Sequence};
 
 /// The records from which the index is derived.
@@ -19,7 +20,8 @@ pub(crate) trait Source: Sync {
         wanted: Option<&[u32]>,
         each: &mut dyn FnMut(EntryView),
     ) -> Result<Option<Hash>, Unreadable>;
-    /// All entries of a record, each with its event. The views may lack `id` and `data`.
+    /// All entries of a record, in any order, each with its event unless a part of it cannot be
+    /// read. The views may lack `id` and `data`.
     fn events(
         &self,
         sequence: u64,
@@ -57,11 +59,19 @@ impl Source for &dyn NodeHandle {
         sequence: u64,
         each: &mut dyn FnMut(EntryView, Option<Vec<u8>>),
     ) -> Result<Option<Hash>, Unreadable> {
-        self.executed(Sequence(sequence), None, &mut |payload| {
-            if let Some((entry, event)) = payload.parse() {
-                each(entry, event);
-            }
-        })
+        let mut large = Vec::new();
+        let chain_hash =
+            self.executed(Sequence(sequence), None, &mut |payload| match payload.parse() {
+                Some((entry, _)) if entry.parts.is_some() => large.extend(payload.view()),
+                Some((entry, event)) => each(entry, event),
+                None => {}
+            })?;
+        for entry in large {
+            // Without its event, the entry is a candidate of every search by fields.
+            let event = assemble(&entry, |id| self.payload(id)).ok().flatten();
+            each(entry, event);
+        }
+        Ok(chain_hash)
     }
 
     fn payload(&self, id: Hash) -> Result<Option<Payload>, Unreadable> {

@@ -187,6 +187,7 @@ fn random_search(rng: &mut StdRng, records: &Records) -> Search {
         values: Vec::from_iter(maybe().map(|value| ("/clerk".to_owned(), value))),
         contains: maybe().map(|digit| format!("a \"{digit}")),
         rules: Vec::from_iter(has_rule.then(|| "1=actor:/clerk".parse().unwrap())),
+        ..EventFilter::default()
     };
     let (subject, sender, sha256) = (maybe(), maybe(), maybe());
     Search {
@@ -425,4 +426,39 @@ fn unreadable_record_is_reported_hides_no_other_and_is_indexed_once_healed() {
         assert_complete(&index, &records);
         assert!(index.read(|it| it.part(damaged).unwrap().extent().holes.is_empty()).unwrap());
     }
+}
+
+#[test]
+fn summaries_of_other_profiles_are_scanned_until_they_are_rebuilt() {
+    let (directory, records) = (tempfile::tempdir().unwrap(), Records::new(1, 1, 90));
+    let index = open(directory.path());
+    // The same history, in which the earlier profiles found no fields.
+    for start in [1, 31, 61] {
+        let mut builder = Builder::new(start, [7; 32]);
+        for sequence in start..start + 30 {
+            let mut record = builder.record();
+            let read = records.events(sequence, &mut |entry, _| record.add_event(entry, None));
+            builder.push(sequence, read.unwrap(), record);
+        }
+        let mut bytes = builder.encode();
+        bytes[..8].copy_from_slice(b"CRETOSI2");
+        std::fs::create_dir_all(&index.directory).unwrap();
+        std::fs::write(index.directory.join(format!("{start:020}.summary")), bytes).unwrap();
+    }
+    let event = EventFilter { since_ms: Some(EPOCH_MS + 2), ..EventFilter::default() };
+    let timed = Search { event, ..records.everything() };
+    let mut rng = StdRng::seed_from_u64(3);
+    for outdated in [Some((31, 61)), Some((1, 31)), None] {
+        assert!(index.advance(&records).unwrap());
+        assert_eq!(index.outdated(), outdated);
+        for _ in 0..30 {
+            let search = random_search(&mut rng, &records);
+            assert_eq!(all_pages(&index, &records, search.clone()), records.scan(&search));
+        }
+        let counted = index.sources(&records, &timed, None).map_err(|error| error.code());
+        let total = counted.map(|list| list.sources.iter().map(|one| one.entries).sum::<u64>());
+        let expected = Ok(records.scan(&timed).len() as u64);
+        assert_eq!(total, if outdated.is_some() { Err("indexing") } else { expected });
+    }
+    assert_eq!(files(&index).len(), 3);
 }

@@ -115,6 +115,8 @@ async fn cluster() -> Cluster {
         "--metrics-listen=127.0.0.1:0".into(),
         "--intake-subject=orders=/order".into(),
         "--intake-field=orders=actor:/clerk".into(),
+        "--intake-profiles={name: till, topics: till, patterns: '^(?P<who>.+) paid$', actor: who}"
+            .into(),
         "--intake-expected-interval=shop=1d".into(),
         "--intake-expected-interval=gone=1m".into(),
         "--intake-digest-topic=people".into(),
@@ -435,6 +437,74 @@ async fn retry_with_key_and_time_adds_nothing() {
     assert_eq!(post(&shop, &[key]).await["delivery"], "at-least-once");
     let late = shop.try_post(path, &[key, ("valid-until", "1700000000000")], b"late").await;
     assert_eq!(code(&late), (410, "expired".into()));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn expired_request_lists_the_events_that_it_did_not_store() {
+    let cluster = cluster().await;
+    let shop = Caller::new(cluster.gateway, "shop");
+    let path = "/v1/intake/orders?listAbsent=true";
+    let empty = shop.try_post(path, &[JSON], b"[]").await;
+    assert_eq!(empty.header("x-creto-chain").unwrap().len(), 64);
+    let large = "x".repeat(150_000);
+    // An attempt that a busy machine has delayed too long is made anew.
+    let (time, stored) = until("a request in time", async || {
+        let time = (unix_ms() + 3_000).to_string();
+        let named = [TEXT, ("idempotency-key", "k"), ("valid-until", &time)];
+        let stored = format!("a\n{large}\nb\nc");
+        let response = shop.try_post(path, &named, stored.as_bytes()).await;
+        (response.status == 200).then_some((time, stored))
+    })
+    .await;
+    let named = [TEXT, ("idempotency-key", "k"), ("valid-until", &time)];
+    // To the intake, other bytes at a position are an event that never arrived.
+    let more = format!("a\n{large}\nB\nc\n{large}\nd");
+    until("the end of the validity", async || (unix_ms() > time.parse().unwrap()).then_some(()))
+        .await;
+    let refusal = until("a verdict", async || {
+        Some(shop.try_post(path, &named, more.as_bytes()).await).filter(|one| one.status != 503)
+    })
+    .await;
+    assert_eq!((code(&refusal).0, refusal.header("x-creto-absent")), (410, Some("2,4-5")));
+    assert_eq!(shop.try_post(path, &named, stored.as_bytes()).await.status, 200);
+    assert_eq!(shop.search(&format!("sha256={}", sha256(b"B"))).await, []);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn profiles_and_hec_parameters_describe_stored_entries() {
+    let cluster = cluster().await;
+    let root = Caller::new(cluster.gateway, "root");
+    root.ingest("till", &[TEXT], b"ada paid\nbob paid").await;
+    assert_eq!(root.texts("actor=ada").await, ["ada paid"]);
+    let event = json!({
+        "published": "2024-03-01T12:00:00Z", "eventType": "user.session.start",
+        "actor": { "id": "00u1", "alternateId": "eve@example.com" },
+        "outcome": { "result": "DENY" }, "padding": "x".repeat(150_000),
+    });
+    root.ingest("okta", &[JSON], event.to_string().as_bytes()).await;
+    let id = root.only("actor=eve@example.com&result=denied&eventUntil=2025-01-01").await.id;
+    let page: Value = root.get("/v1/entries?actor=00u1").await.json().unwrap();
+    let shown = ["id", "actorIds", "result", "profile"].map(|name| &page["entries"][0][name]);
+    assert_eq!(json!(shown), json!([id, ["eve@example.com", "00u1"], "denied", "okta"]));
+    let path = "/v1/sources?topic=okta&eventSince=0&interval=1000";
+    let counted: Value = root.get(path).await.json().unwrap();
+    assert_eq!(counted["histogram"], json!([{ "timeMs": 1_709_294_400_000_u64, "entries": 1 }]));
+    for query in ["entries?actor=a&fieldsVersion=2", "entries?result=ok", "sources?eventSince=0"] {
+        assert_eq!(root.get(&format!("/v1/{query}")).await.status, 400, "{query}");
+    }
+
+    for query in ["host=web+1&source=/a%2Fb&sourcetype=secure&time=1709294400.5", "host=%ff&time=x"]
+    {
+        let path = format!("/services/collector/raw?{query}");
+        root.try_post(&path, &[], b"line").await.success().unwrap();
+    }
+    let entry = root.only("topic=splunk&field=attributes.host%3Dweb+1").await;
+    let expected = json!({
+        "host": "web 1", "source": "/a/b", "sourcetype": "secure", "time": "1709294400.5",
+    });
+    assert_eq!((json!(entry.attributes), entry.event_time_ms), (expected, Some(1_709_294_400_500)));
+    let malformed = root.only("topic=splunk&field=attributes.time%3Dx").await;
+    assert_eq!(json!(malformed.attributes), json!({ "host": "%ff", "time": "x" }));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -18,6 +18,7 @@ pub(super) fn variables(gateway: &Gateway) -> Vec<EnvVar> {
         AccessRecord::Required => "required",
         AccessRecord::BestEffort => "bestEffort",
     });
+    let profiles = gateway.intake.as_ref().and_then(|intake| intake.profiles.as_deref());
     let values = [
         ("CRETO_ACCESS_LOG", if gateway.access_log == Some(true) { "true" } else { "" }.to_owned()),
         ("CRETO_ACCESS_RECORD", record.to_owned()),
@@ -27,6 +28,8 @@ pub(super) fn variables(gateway: &Gateway) -> Vec<EnvVar> {
         ("CRETO_INTAKE_EVENTS", list(|it| Some(format!("{}={}", it.name, it.events.as_ref()?)))),
         ("CRETO_INTAKE_FIELDS", fields.collect::<Vec<_>>().join("\n")),
         ("CRETO_INTAKE_EXPECTED_INTERVALS", intervals.collect::<Vec<_>>().join("\n")),
+        // The kubelet expands `$(NAME)` and `$$`, which patterns may contain.
+        ("CRETO_INTAKE_PROFILES", profiles.unwrap_or_default().replace('$', "$$")),
     ];
     let literal = |(name, value): (&str, String)| {
         (!value.is_empty()).then(|| EnvVar {
@@ -79,6 +82,13 @@ mod tests {
             { "name": "CRETO_INTAKE_EXPECTED_INTERVALS", "value": "shop=1h" },
         ]);
         assert_eq!(of(json!({ "intake": { "topics": [topic], "senders": [sender] } })), expected);
+    }
+
+    #[test]
+    fn profiles_are_escaped_for_the_kubelet() {
+        let api = json!({ "intake": { "profiles": "patterns: 'a$(b)$$'" } });
+        let value = "patterns: 'a$$(b)$$$$'";
+        assert_eq!(of(api), json!([{ "name": "CRETO_INTAKE_PROFILES", "value": value }]));
     }
 
     #[test]

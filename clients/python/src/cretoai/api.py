@@ -112,9 +112,17 @@ class EntryView(TypedDict):
     """
     Who acted, according to the event.
     """
+    actorIds: NotRequired[list[str]]
+    """
+    All identifiers of the actor, the most readable first. The filter `actor` matches each.
+    """
+    address: NotRequired[str | None]
+    """
+    The address from which the actor acted.
+    """
     attributes: NotRequired[dict[str, str]]
     """
-    The attributes of a CloudEvent that was sent in binary mode.
+    The attributes of a CloudEvent that was sent in binary mode, or the parameters of HEC.
     """
     contentType: NotRequired[str | None]
     """
@@ -152,6 +160,14 @@ class EntryView(TypedDict):
     """
     The number of parts of a large event. `GET /v1/entries/{id}` returns its bytes.
     """
+    profile: NotRequired[str | None]
+    """
+    The source profile that recognized the event.
+    """
+    result: NotRequired[str | None]
+    """
+    How it ended: `success`, `failure` or `denied`.
+    """
     sender: NotRequired[str | None]
     """
     The authenticated caller, according to the server that accepted the event.
@@ -171,6 +187,10 @@ class EntryView(TypedDict):
     subject: NotRequired[str | None]
     """
     What the event is about; its HMAC if the topic stores digests only.
+    """
+    target: NotRequired[str | None]
+    """
+    What was acted on.
     """
     timeMs: int
     """

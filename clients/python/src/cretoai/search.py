@@ -25,6 +25,10 @@ class Filters(TypedDict, total=False):
     actor: str | None
     action: str | None
     outcome: str | None
+    result: str | None
+    """The normalized outcome: "success", "failure" or "denied"."""
+    target: str | None
+    address: str | None
     fields: dict[str, str | int | float | bool] | None
     """Values by dotted path or JSON Pointer."""
     contains: str | None
@@ -59,6 +63,14 @@ class LogEntry:
     content_type: str | None
     data: bytes | None
     """The event as it was sent, unless the topic stores digests only."""
+    result: str | None = None
+    """The normalized outcome: "success", "failure" or "denied". It needs a server of 0.4."""
+    target: str | None = None
+    address: str | None = None
+    actor_ids: tuple[str, ...] = ()
+    """All identifiers of the actor, the most readable first."""
+    profile: str | None = None
+    """The source profile that recognized the event."""
 
     @property
     def event(self) -> Any:
@@ -92,6 +104,11 @@ def log_entry(view: EntryView, data: bytes | None) -> LogEntry:
         message=view.get("message"),
         content_type=view.get("contentType"),
         data=data,
+        result=view.get("result"),
+        target=view.get("target"),
+        address=view.get("address"),
+        actor_ids=tuple(view.get("actorIds", ())),
+        profile=view.get("profile"),
     )
 
 

@@ -8,7 +8,7 @@ use super::{
     summary::{self, Storage},
 };
 use crate::BackupError;
-use cretoai_search::Summary;
+use cretoai_search::{EARLIER_SUMMARY_FORMATS, SUMMARY_FORMAT, Summary};
 use cretoai_types::MAX_FOLLOWING;
 use std::{
     cell::{Cell, RefCell},
@@ -176,6 +176,15 @@ impl<'a> Scan<'a> {
         let (archive, runtime, mut spans, mut width) =
             (self.archive, self.runtime, spans.into_iter(), 1);
         let run = |storage: Storage<'a>| query(&Summary::open(storage)?);
+        // An earlier release's summary serves until the archiver has written this release's.
+        let run_stored = |span: &'a Span| {
+            let open = |format| run(Storage::Bucket(archive, runtime, span, format));
+            EARLIER_SUMMARY_FORMATS.iter().fold(open(SUMMARY_FORMAT), |result, format| match result
+            {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => open(format),
+                result => result,
+            })
+        };
         loop {
             self.check_deadline()?;
             let batch: Vec<&Span> = spans.by_ref().take(width).collect();
@@ -183,8 +192,7 @@ impl<'a> Scan<'a> {
                 return Ok(None);
             }
             let results: Vec<thread::Result<io::Result<T>>> = thread::scope(|scope| {
-                let spawn =
-                    |span| scope.spawn(move || run(Storage::Bucket(archive, runtime, span)));
+                let spawn = |span| scope.spawn(move || run_stored(span));
                 let threads: Vec<_> = batch.iter().copied().map(spawn).collect();
                 threads.into_iter().map(thread::ScopedJoinHandle::join).collect()
             });
@@ -212,7 +220,7 @@ impl<'a> Scan<'a> {
         }
         match (cause.kind(), cause.downcast::<BackupError>()) {
             (io::ErrorKind::Other, Ok(error)) => return Err(ReadError::of(span, error)),
-            (io::ErrorKind::NotFound, _) => {}
+            (io::ErrorKind::NotFound | io::ErrorKind::Unsupported, _) => {}
             _ => tracing::warn!(
                 name = summary::name(span),
                 "unreadable summary; delete it to have it rewritten"

@@ -15,7 +15,7 @@ use crate::{
 };
 use bytes::Bytes;
 use cretoai_ledger::{decided, executed};
-use cretoai_search::{Builder, ReadAt, SUMMARY_FORMAT};
+use cretoai_search::{Builder, ReadAt, Reassembly, SUMMARY_FORMAT};
 use cretoai_types::{Hash, Height, NodeId, Topic, encode};
 use std::{collections::BTreeSet, io};
 use tokio::runtime::Handle;
@@ -32,10 +32,14 @@ const HEADER_READ: usize = 128;
 
 /// Each format has its own name, so that readers of two releases can share a bucket.
 pub(super) fn name(span: &Span) -> String {
+    name_in(SUMMARY_FORMAT, span)
+}
+
+fn name_in(format: &[u8], span: &Span) -> String {
     let key = span.key().ok().flatten().map(|key| key.id().to_string());
     format!(
         "{}.{LAYOUT}.{:.16}-{}",
-        SUMMARY_FORMAT.escape_ascii(),
+        format.escape_ascii(),
         Hash::of_bytes(&encode(&(span.id(), key))).to_string(),
         span.segment.object.name()
     )
@@ -57,11 +61,12 @@ pub(super) fn vertex_key(lane: NodeId, height: Height) -> Vec<u8> {
 /// collisions, and all archivers write the same content.
 pub(super) fn build(catalog: &Catalog, object: &Replayed) -> Result<Vec<u8>, ReadError> {
     let mut builder = Builder::new(object.span.first, object.span.id().0);
+    let mut reassembly = Reassembly::default();
     for start in object.chunk_starts() {
         for record in object.chunk(catalog, start)? {
             let (mut indexed, mut keys) = (builder.record(), BTreeSet::new());
             executed(&record, None, &mut |payload| {
-                if let Some((entry, event)) = payload.parse() {
+                if let Some((entry, event)) = reassembly.parse(payload) {
                     indexed.add_event(entry, event.as_deref());
                 }
             })?;
@@ -111,7 +116,8 @@ fn open(id: Hash, key: Option<&BackupKey>, sealed: &[u8]) -> Option<Bytes> {
 
 /// The bytes of a summary. Reading blocks.
 pub(super) enum Storage<'a> {
-    Bucket(&'a Archive, &'a Handle, &'a Span),
+    /// The stored summary of a span, in a format.
+    Bucket(&'a Archive, &'a Handle, &'a Span, &'static [u8]),
     Built(Bytes),
 }
 
@@ -125,9 +131,10 @@ impl Storage<'_> {
     fn read(&self, offset: usize, buffer: &mut [u8]) -> io::Result<()> {
         let (bytes, start) = match self {
             Self::Built(bytes) => (bytes.clone(), offset),
-            Self::Bucket(archive, runtime, span) => {
-                (runtime.block_on(pages(archive, span, offset, buffer.len()))?, offset % PAGE)
-            }
+            Self::Bucket(archive, runtime, span, format) => (
+                runtime.block_on(pages(archive, span, format, offset, buffer.len()))?,
+                offset % PAGE,
+            ),
         };
         buffer.copy_from_slice(
             bytes.get(start..start + buffer.len()).ok_or(io::ErrorKind::InvalidData)?,
@@ -137,30 +144,39 @@ impl Storage<'_> {
 }
 
 /// The pages that hold `length` bytes from `offset` on. An outage is [`io::ErrorKind::Other`].
-async fn pages(archive: &Archive, span: &Span, offset: usize, length: usize) -> io::Result<Bytes> {
+async fn pages(
+    archive: &Archive,
+    span: &Span,
+    format: &[u8],
+    offset: usize,
+    length: usize,
+) -> io::Result<Bytes> {
     let (id, repository) = (span.id(), &archive.repository);
+    let cache_key = Hash::of_bytes(&[&id.0[..], format].concat());
     let numbers = (offset / PAGE) as u64..(offset + length).div_ceil(PAGE) as u64;
     let cached: Option<Vec<Bytes>> =
-        numbers.clone().map(|it| archive.pages.get(&(id, it))).collect();
+        numbers.clone().map(|it| archive.pages.get(&(cache_key, it))).collect();
     if let Some(pages) = cached {
         return Ok(pages.concat().into());
     }
     let key = span.key().map_err(io::Error::other)?;
     let range = numbers.start * SEALED_PAGE as u64..numbers.end * SEALED_PAGE as u64;
-    let sealed =
-        match repository.read_range(&repository.path_in(DIRECTORY, &name(span)), range).await {
-            Err(BackupError::Missing(_)) => return Err(io::ErrorKind::NotFound.into()),
-            Err(error) if error.is_lost() => {
-                return Err(io::Error::new(io::ErrorKind::InvalidData, error));
-            }
-            sealed => sealed.map_err(io::Error::other)?,
-        };
+    let sealed = match repository
+        .read_range(&repository.path_in(DIRECTORY, &name_in(format, span)), range)
+        .await
+    {
+        Err(BackupError::Missing(_)) => return Err(io::ErrorKind::NotFound.into()),
+        Err(error) if error.is_lost() => {
+            return Err(io::Error::new(io::ErrorKind::InvalidData, error));
+        }
+        sealed => sealed.map_err(io::Error::other)?,
+    };
     let mut plain = Vec::new();
     for (sealed, number) in sealed.chunks(SEALED_PAGE).zip(numbers) {
         let page = open(page_id(id, number), key, sealed).ok_or(io::ErrorKind::InvalidData)?;
         plain.extend_from_slice(&page);
         if length <= HEADER_READ {
-            archive.pages.insert((id, number), page, PAGE);
+            archive.pages.insert((cache_key, number), page, PAGE);
         }
     }
     Ok(plain.into())

@@ -5,7 +5,8 @@ use crate::{
     Answer, Query, api::NodeStatus, backoff::retry_after, server::Error, submission::encoded,
 };
 use cretoai_control::api::encode_base64;
-use cretoai_entry::{EntryPage, EntryView, SourceList};
+use cretoai_entry::{EntryDetails, EntryPage, EntryView, SourceList};
+use serde::Deserialize;
 use std::{collections::VecDeque, time::Duration};
 use tokio::time::{Instant, sleep};
 
@@ -16,6 +17,12 @@ pub(super) fn with_resolved_times(query: Query, response: &Answer) -> Query {
     let pairs = response.header("x-creto-times").unwrap_or_default().split('&');
     let times = pairs.filter_map(|pair| pair.split_once('='));
     times.fold(query, |query, (name, time)| query.with(name, time))
+}
+
+/// The members of a page for which [`EntryPage`] has no place.
+#[derive(Deserialize)]
+struct PageDetails {
+    entries: Vec<EntryDetails>,
 }
 
 /// The results of a search, fetched page by page. After an error, the next call tries again.
@@ -30,7 +37,8 @@ pub struct Entries {
     /// The `Retry-After` of the last response.
     backoff: Duration,
     is_idle: bool,
-    page: VecDeque<EntryView>,
+    page: VecDeque<(EntryView, EntryDetails)>,
+    details: EntryDetails,
     warning: Option<String>,
 }
 
@@ -65,12 +73,21 @@ impl Entries {
             }
             self.fetch(query).await?;
         }
-        if let Some(entry) = self.page.front_mut().filter(|entry| entry.parts.is_some()) {
+        if let Some((entry, _)) = self.page.front_mut().filter(|(entry, _)| entry.parts.is_some()) {
             let path = format!("/v1/entries/{}", encoded(&entry.id));
             entry.data =
                 Some(encode_base64(&self.client.get_when_known(&path, false).await?.octets()?));
         }
-        Ok(self.page.pop_front())
+        let (entry, details) = self.page.pop_front().unzip();
+        self.details = details.unwrap_or_default();
+        Ok(entry)
+    }
+
+    /// The further fields of the entry that [`Self::next`] returned last. Servers before 0.4 derive
+    /// none.
+    #[must_use]
+    pub const fn details(&self) -> &EntryDetails {
+        &self.details
     }
 
     /// Why the results so far may be incomplete, such as pruned records.
@@ -90,7 +107,7 @@ impl Entries {
         self.backoff = retry_after(&response.headers).unwrap_or_default();
         // A relative time must not move from page to page.
         query = with_resolved_times(query, &response);
-        let page: EntryPage = match response.json() {
+        let page: EntryPage = match response.clone().json() {
             Err(Error::Refused { code, .. })
                 if query.get("related").is_some()
                     && matches!(&*code, "bad_query" | "older_nodes") =>
@@ -102,6 +119,7 @@ impl Entries {
             }
             page => page?,
         };
+        let details: PageDetails = response.json()?;
         let pruned = || format!("the server holds no records before {}", page.from);
         self.warning = page.warning.or((!page.complete).then(pruned)).or(self.warning.take());
         self.has_connected = true;
@@ -113,7 +131,7 @@ impl Entries {
                 self.follows.then(|| query.with("from", page.from.max(page.to.saturating_add(1))))
             }
         };
-        self.page = page.entries.into();
+        self.page = page.entries.into_iter().zip(details.entries).collect();
         Ok(())
     }
 }
@@ -130,6 +148,7 @@ impl Client {
             backoff: Duration::ZERO,
             is_idle: false,
             page: VecDeque::new(),
+            details: EntryDetails::default(),
             warning: None,
         }
     }

@@ -9,7 +9,7 @@ use crate::{
     OCTETS,
     api::PayloadStatus,
     server::{Answer, Error, request},
-    submission::{Naming, Submission, VALID_UNTIL, unix_ms},
+    submission::{IDEMPOTENCY_KEY, Naming, Submission, VALID_UNTIL, unix_ms},
 };
 use bytes::Bytes;
 use hyper::{Method, Request, header::CONTENT_TYPE};
@@ -100,6 +100,38 @@ impl Client {
                 return response.json();
             }
         }
+    }
+
+    /// A new random naming, for a validity by the server's clock as far as a refusal has named it.
+    #[must_use]
+    pub fn new_naming(&self, validity: Duration) -> Naming {
+        shifted(Naming::valid_for(validity), self.clock_offset_ms.load(Ordering::Relaxed))
+    }
+
+    /// As [`Self::post`], with `Idempotency-Key` and `Valid-Until`, so that the same call stores
+    /// nothing twice. A refusal that names the server's time corrects [`Self::new_naming`].
+    ///
+    /// # Errors
+    /// No server responds.
+    pub async fn post_named(
+        &self,
+        path: &str,
+        content_type: &str,
+        body: Bytes,
+        naming: Naming,
+    ) -> Result<Answer, Error> {
+        let (key, until) = (hex::encode(naming.key), naming.valid_until_ms.to_string());
+        let headers =
+            [(CONTENT_TYPE, content_type), (IDEMPOTENCY_KEY, &key), (VALID_UNTIL, &until)];
+        let request = request(Method::POST, path, &headers, body)?;
+        // The check of an expired request looks up each of its events.
+        let limit = 4 * self.patience + super::sending(&request);
+        let response = Self { again: limit, ..self.clone() }.call(&request, limit, None).await?;
+        if let Some(now_ms) = named_time(&response).filter(|_| refuses_validity(&response)) {
+            let offset_ms = now_ms.wrapping_sub(unix_ms()).cast_signed();
+            self.clock_offset_ms.store(offset_ms, Ordering::Relaxed);
+        }
+        Ok(response)
     }
 
     /// From now until a payload can no longer execute, by the server's clock.

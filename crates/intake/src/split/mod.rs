@@ -96,6 +96,10 @@ pub fn split(
             out.add(&body, None, None, false)?
         }
         Format::Whole(_) => add(format, &body, &mut out)?,
+        // curl labels a JSON file as a form unless told otherwise.
+        Format::Lines if is_wrapped(&body, rule) => {
+            return split(&Format::Json, body, charset, rule);
+        }
         Format::Lines => lines(&body).try_for_each(|line| add(format, line, &mut out))?,
         Format::JsonLines => {
             for line in lines(&body).filter(|line| !line.trim_ascii().is_empty()) {
@@ -163,6 +167,13 @@ fn named_array<'a>(value: &'a [u8], rule: &TopicRule) -> Option<&'a [u8]> {
     json::tokens(rule.events.as_deref()?)
         .try_fold(value.trim_ascii(), |object, name| only_member(object, &name))
         .filter(is_array)
+}
+
+/// Whether a body consists of documents that have the array of the topic's rule.
+fn is_wrapped(body: &[u8], rule: &TopicRule) -> bool {
+    rule.events.is_some()
+        && body.trim_ascii_start().starts_with(b"{")
+        && values(body).all(|value| named_array(value, rule).is_some())
 }
 
 fn audit_items(list: &[u8]) -> Option<&[u8]> {

@@ -291,3 +291,10 @@ fn otlp_request_without_records_is_accepted() {
         assert!(events(&Format::OtlpJson, body, None).is_empty());
     }
 }
+
+#[test]
+fn wrapper_of_the_rule_is_split_without_a_content_type() {
+    let files = r#"{"Records":[{"a":1},{"a":2}]}{"Records":[{"a":3}]}"#;
+    assert_eq!(events(&Format::Lines, files, None), [r#"{"a":1}"#, r#"{"a":2}"#, r#"{"a":3}"#]);
+    assert_eq!(events(&Format::Lines, "{\"a\":[1]}\n[2]", None), [r#"{"a":[1]}"#, "[2]"]);
+}

@@ -1,0 +1,100 @@
+//! `cretoai fields`: shows what the source profiles derive from a sample. It needs no server.
+
+use crate::{
+    print,
+    search::output::{printable, time},
+    source::{Doubt, Flags, Reader, Settings, list},
+};
+use anyhow::{Context, Result, anyhow};
+use clap::{Args, ValueEnum};
+use cretoai_intake::profile::SHIPPED_PROFILES;
+use cretoai_search::Fields;
+use serde_json::json;
+use std::path::PathBuf;
+
+#[derive(Args)]
+pub(crate) struct Options {
+    /// Files or directories of events; - is the standard input.
+    #[arg(value_name = "PATH", required_unless_present = "show")]
+    paths: Vec<PathBuf>,
+    /// Uses only those of your profiles that apply to this topic.
+    #[arg(long)]
+    topic: Option<String>,
+    /// Prints a shipped profile, such as okta, as a starting point for your own.
+    #[arg(long, value_name = "NAME", conflicts_with = "paths")]
+    show: Option<String>,
+    #[command(flatten, next_help_heading = "Reading")]
+    flags: Flags,
+}
+
+/// The widths are fixed, because rows are printed as they are read.
+fn columns(cells: [&str; 7]) -> String {
+    let [profile, time, actor, action, result, address, target] = cells.map(printable);
+    format!(
+        "{profile:16}  {time:24}  {actor:28}  {action:24}  {result:7}  {address:15}  {target}\n"
+    )
+}
+
+pub(crate) fn table_head() -> String {
+    columns(["PROFILE", "EVENT TIME", "ACTOR", "ACTION", "RESULT", "ADDRESS", "TARGET"])
+}
+
+pub(crate) fn table_row(fields: &Fields) -> String {
+    let (time, actors) = (fields.time_ms.map(time), fields.actor_ids.join(", "));
+    let cells = [
+        fields.profile.as_deref(),
+        time.as_deref(),
+        fields.actor.as_ref().map(|_| actors.as_str()),
+        fields.action.as_deref(),
+        fields.result,
+        fields.address.as_deref(),
+        fields.target.as_deref(),
+    ];
+    columns(cells.map(|cell| cell.unwrap_or("-")))
+}
+
+/// Why an event that names a time has none.
+pub(crate) fn time_note(text: &str) -> String {
+    format!(
+        "the time {text:?} lacks a zone or a year, or is of an unknown form; a profile can supply \
+         zone, year and timeFormat, also for stored entries"
+    )
+}
+
+fn json_line(fields: &Fields) -> String {
+    let Fields { profile, actor, actor_ids, action, outcome, result, target, address, .. } = fields;
+    let line = json!({
+        "profile": profile, "actor": actor, "actorIds": actor_ids, "action": action,
+        "outcome": outcome, "result": result, "target": target, "address": address,
+        "eventTime": fields.time_ms.map(time),
+    });
+    format!("{line}\n")
+}
+
+pub(crate) fn run(options: &Options, json: bool) -> Result<()> {
+    if let Some(wanted) = &options.show {
+        let names =
+            || SHIPPED_PROFILES.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", ");
+        let found = SHIPPED_PROFILES.iter().find(|(name, _)| name == wanted);
+        let (_, text) = found.ok_or_else(|| anyhow!("the shipped profiles are {}", names()))?;
+        return print(text.as_bytes());
+    }
+    let settings =
+        Settings::new(&options.flags, options.topic.as_deref(), Doubt::value_variants())?;
+    let inputs = list(&options.paths, &options.flags.exclude)?;
+    let (mut head, mut unread) = ((!json).then(table_head), None);
+    for input in inputs {
+        let mut show = |event: &[u8]| {
+            let fields = settings.fields(event);
+            let line = if json { json_line(&fields) } else { table_row(&fields) };
+            unread = unread.take().or(fields.unread_time);
+            print((head.take().unwrap_or_default() + &line).as_bytes())
+        };
+        let read = Reader::open(&input, &settings).and_then(|reader| reader.read(&mut show));
+        read.context(input.name)?;
+    }
+    if let Some(text) = unread {
+        eprintln!("cretoai: {}", time_note(&text));
+    }
+    Ok(())
+}

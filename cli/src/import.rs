@@ -1,0 +1,174 @@
+//! `cretoai import`: stores the events of log files, each exactly once.
+//!
+//! Nothing can be erased, so every file is read to its end before the first event is sent. A
+//! journal names each batch before it leaves, and a later run continues from there.
+
+mod journal;
+mod plan;
+mod preview;
+mod progress;
+mod scan;
+mod send;
+
+use crate::{
+    print,
+    source::{Doubt, Flags, Settings, list},
+};
+use anyhow::{Context, Result, bail, ensure};
+use bytes::Bytes;
+use clap::Args;
+use cretoai_client::{Client, encoded};
+use cretoai_types::{Hash, Topic};
+use journal::{Journal, State};
+use serde_json::json;
+use std::{
+    io::{self, IsTerminal},
+    path::{Path, PathBuf},
+    time::Duration,
+};
+
+/// A dry run also serves without a server.
+const DRY_RUN_TIMEOUT: Duration = Duration::from_secs(2);
+
+#[derive(Args)]
+pub(crate) struct Options {
+    /// Files or directories, plain or compressed with gzip or zstd; - is the standard input.
+    #[arg(value_name = "PATH", required = true)]
+    paths: Vec<PathBuf>,
+    /// The topic of the entries.
+    #[arg(long, required_unless_present = "dry_run")]
+    topic: Option<Topic>,
+    /// Shows what would be imported, and writes nothing.
+    #[arg(long)]
+    dry_run: bool,
+    /// Does not ask before it writes. It asks only in a terminal.
+    #[arg(long, short)]
+    yes: bool,
+    /// Imports despite this doubt. Repeat it for several.
+    #[arg(long, value_enum, value_name = "DOUBT", value_delimiter = ',')]
+    accept: Vec<Doubt>,
+    /// Leaves out files that have exactly the events of another.
+    #[arg(long)]
+    skip_copies: bool,
+    /// The file that remembers what is imported. The default is one for each chain and topic, under
+    /// --home.
+    #[arg(long, value_name = "FILE")]
+    journal: Option<PathBuf>,
+    /// How many batches are in flight. With 1, the ledger has all events in the order of the files.
+    #[arg(long, default_value_t = 4, value_name = "COUNT")]
+    #[arg(value_parser = clap::value_parser!(u8).range(1..=32))]
+    concurrency: u8,
+    #[command(flatten, next_help_heading = "Reading")]
+    flags: Flags,
+}
+
+/// The topic of a chain to which an import goes.
+struct Destination {
+    topic: String,
+    /// The path and query of its intake.
+    route: String,
+    chain: Hash,
+    /// The chain that it was restored from.
+    origin: Option<Hash>,
+}
+
+impl Destination {
+    /// Asks with a request that has no events, which also checks the token.
+    async fn find(client: &Client, topic: &str) -> Result<Self> {
+        let route = format!("/v1/intake/{}?listAbsent=true", encoded(topic));
+        let response =
+            client.post(&route, "application/json", Bytes::from("[]")).await?.success()?;
+        let ids = response.header("x-creto-chain").unwrap_or_default();
+        let mut ids = ids.split(' ').map(|id| id.parse().ok());
+        let chain = ids.next().flatten().context("an import needs a server of 0.4 or later")?;
+        Ok(Self { topic: topic.into(), route, chain, origin: ids.next().flatten() })
+    }
+
+    fn journal(&self, options: &Options, home: Option<&Path>) -> Result<PathBuf> {
+        if let Some(path) = &options.journal {
+            return Ok(path.clone());
+        }
+        let home = home.context("there is no home directory; pass --journal or --home")?;
+        let name = format!("{}.journal", encoded(&self.topic));
+        let of = |chain: Hash| home.join("imports").join(chain.to_string()).join(&name);
+        let own = of(self.chain);
+        if let Some(earlier) = self.origin.map(of).filter(|path| path.exists() && !own.exists()) {
+            bail!(
+                "this chain was restored, and may lack the end of earlier imports; if it has them \
+                 all, pass --journal {}, and otherwise a new file, which imports everything again",
+                earlier.display()
+            );
+        }
+        Ok(own)
+    }
+}
+
+fn confirm() -> Result<()> {
+    eprint!("Entries cannot be erased. Import these events? [y/N] ");
+    let mut answer = String::new();
+    io::stdin().read_line(&mut answer)?;
+    ensure!(matches!(&*answer.trim().to_lowercase(), "y" | "yes"), "nothing was written");
+    Ok(())
+}
+
+/// What earlier runs have imported, as far as that can be known without waiting for a server.
+async fn earlier(client: &Client, options: &Options, home: Option<&Path>) -> Result<State> {
+    if let Some(path) = &options.journal {
+        return State::read(path);
+    }
+    let Some(topic) = &options.topic else { return Ok(State::default()) };
+    let found = tokio::time::timeout(DRY_RUN_TIMEOUT, Destination::find(client, topic.as_str()));
+    match found.await.context("no server responds").flatten() {
+        Ok(destination) => State::read(&destination.journal(options, home)?),
+        Err(error) => {
+            eprintln!("cretoai: the counts ignore earlier imports: {error:#}");
+            Ok(State::default())
+        }
+    }
+}
+
+pub(crate) async fn run(
+    client: &Client,
+    options: &Options,
+    home: Option<&Path>,
+    json: bool,
+) -> Result<()> {
+    let topic = options.topic.as_ref().map(Topic::as_str);
+    let settings = Settings::new(&options.flags, topic, &options.accept)?;
+    let mut inputs = list(&options.paths, &options.flags.exclude)?;
+    let mut target = None;
+    if let Some(topic) = topic.filter(|_| !options.dry_run) {
+        let destination = Destination::find(client, topic).await?;
+        let journal = Journal::open(&destination.journal(options, home)?, &destination)?;
+        inputs.retain(|input| !journal.owns(&input.path));
+        target = Some((destination, journal));
+    }
+    let state = match &target {
+        Some((_, journal)) => journal.state.clone(),
+        None => earlier(client, options, home).await?,
+    };
+    let files = plan::files(inputs, &state, &settings, options.skip_copies)?;
+    drop(state);
+    let (events, new) = preview::totals(&files);
+    let mut summary = json!({ "files": files.len(), "events": events, "newEvents": new });
+    if json {
+        eprint!("{}", preview::text(&files));
+    } else {
+        // A reader that has left must not make an import that never ran look successful.
+        print(preview::text(&files).as_bytes()).map_err(|error| anyhow::anyhow!("{error}"))?;
+    }
+    let mut text = "Nothing was written.".to_owned();
+    if let Some((destination, journal)) = target {
+        if new > 0 && !options.yes && io::stdin().is_terminal() && io::stderr().is_terminal() {
+            confirm()?;
+        }
+        let sending =
+            send::run(client, &destination, journal, files, settings, options.concurrency);
+        let recorded =
+            sending.await.context("the import stopped; the same command continues it")?;
+        summary["fileEntries"] = recorded.into();
+        text = format!("{new} events and {recorded} entries that describe files are final.");
+    }
+    summary["dryRun"] = options.dry_run.into();
+    print(format!("{}\n", if json { summary.to_string() } else { text }).as_bytes())
+}

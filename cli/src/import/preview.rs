@@ -1,0 +1,61 @@
+//! What an import shows before it writes.
+
+use super::plan::File;
+use crate::{
+    fields::{table_head, table_row, time_note},
+    search::output::printable,
+};
+
+/// Files of one format and source share a paragraph, and at most so many are shown.
+const PARAGRAPHS: usize = 10;
+
+/// The numbers of all events, and of those that are not known to be final.
+pub(super) fn totals<'a>(files: impl IntoIterator<Item = &'a File>) -> (u64, u64) {
+    let add = |(all, new), file: &File| (all + file.fingerprint.count, new + file.new);
+    files.into_iter().fold((0, 0), add)
+}
+
+fn paragraph(files: &[&File]) -> String {
+    let ((events, new), first) = (totals(files.iter().copied()), files[0]);
+    let others = match files.len() - 1 {
+        0 => String::new(),
+        count => format!(" and {count} more"),
+    };
+    let name = printable(&first.input.name);
+    let mut text = format!("{name}{others}: {}; {events} events, {new} new\n", first.description);
+    if !first.sample.is_empty() {
+        let rows = std::iter::once(table_head()).chain(first.sample.iter().map(table_row));
+        text.extend(rows.map(|row| format!("  {row}")));
+        if let Some(time) = first.sample.iter().find_map(|fields| fields.unread_time.as_ref()) {
+            text += &format!("  Note: {}.\n", time_note(time));
+        } else if first.sample.iter().all(|fields| fields.time_ms.is_none()) {
+            text += "  Note: no event time was found; a profile can say where it is.\n";
+        }
+    }
+    text
+}
+
+pub(super) fn text(files: &[File]) -> String {
+    let profile = |file: &File| file.sample.first().map(|fields| fields.profile.clone());
+    let mut groups: Vec<Vec<&File>> = Vec::new();
+    for file in files.iter().filter(|file| file.copy_of.is_none()) {
+        let is_like = |other: &File| {
+            other.description == file.description
+                && (file.sample.is_empty() || profile(other) == profile(file))
+        };
+        match groups.iter_mut().find(|group| is_like(group[0])) {
+            Some(group) => group.push(file),
+            None => groups.push(vec![file]),
+        }
+    }
+    let mut text: String = groups.iter().take(PARAGRAPHS).map(|group| paragraph(group)).collect();
+    if groups.len() > PARAGRAPHS {
+        text += &format!("{} more kinds of files are not shown.\n", groups.len() - PARAGRAPHS);
+    }
+    let copies = files.iter().filter(|file| file.copy_of.is_some()).count();
+    if copies > 0 {
+        text += &format!("{copies} files are copies, and are left out.\n");
+    }
+    let (events, new) = totals(files);
+    text + &format!("In all: {} files, {events} events, {new} new.\n", files.len())
+}

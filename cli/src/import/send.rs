@@ -1,0 +1,315 @@
+//! Reads the files again, and delivers their new events.
+//!
+//! A batch keeps its key and validity until the server confirms it, or lists the events that it
+//! did not store and never will. Only those are sent under a new key.
+
+use super::{
+    Destination,
+    journal::{Batch, Content, Journal, Record, Source},
+    plan::File,
+    preview::totals,
+    progress::Progress,
+    scan::{Chunk, chunks},
+};
+use crate::source::{Format, Reader, Settings};
+use anyhow::{Context, Result, anyhow, ensure};
+use bytes::Bytes;
+use cretoai_client::{Answer, Client};
+use cretoai_entry::IntakeResult;
+use futures::{StreamExt, stream::FuturesUnordered};
+use serde_json::json;
+use std::{cell::RefCell, collections::HashMap, ops::Range, rc::Rc, sync::Arc, time::Duration};
+use tokio::{sync::mpsc, time::sleep};
+
+const VALIDITY: Duration = Duration::from_secs(30);
+/// No server has accepted a validity that is still so far ahead of its clock: they allow 45 s.
+const NEVER_ACCEPTED: Duration = Duration::from_secs(75);
+const BACKOFF: Duration = Duration::from_secs(1);
+/// A request that expires while it is handled gets a 410 without the list, and its retry one with.
+const MAX_UNLISTED: usize = 10;
+
+enum Message {
+    /// The following chunks are of the file with this number.
+    Start(usize),
+    Chunk(Chunk),
+    End,
+}
+
+/// Sends the chunks of all files, each only once it has proved to be what the first reading saw.
+fn read(files: &[File], settings: &Settings, out: &mpsc::Sender<Result<Message>>) -> Result<()> {
+    let send = |message| out.blocking_send(Ok(message)).map_err(|_| anyhow!("the import ended"));
+    for (number, file) in files.iter().enumerate().filter(|(_, file)| file.copy_of.is_none()) {
+        send(Message::Start(number))?;
+        if file.new > 0 {
+            let (mut expected, changed) = (file.chunks.iter(), "it changed during the import");
+            let take = |chunk: Chunk| {
+                ensure!(expected.next() == Some(&chunk.digest), changed);
+                send(Message::Chunk(chunk))
+            };
+            let read = Reader::open(&file.input, settings)
+                .and_then(|reader| chunks(reader, |_, _| {}, take));
+            let (fingerprint, _) = read.with_context(|| file.input.name.clone())?;
+            ensure!(fingerprint == file.fingerprint, "{}: {changed}", file.input.name);
+        }
+        send(Message::End)?;
+    }
+    Ok(())
+}
+
+/// Each event becomes one entry: the intake splits only the outer array, and only at line ends.
+fn body(batch: &Batch, chunk: &Chunk, format: Format) -> Result<Bytes> {
+    if let Content::FileEntry(_, entry) = &batch.content {
+        return Ok(format!("[{entry}]").into());
+    }
+    // After a line end, no line is taken for a byte order mark or a file's signature.
+    let [open, separator, close] =
+        if format == Format::Lines { ["\r\n"; 3] } else { ["[", ",", "]"] };
+    let mut body = Vec::new();
+    for number in batch.numbers() {
+        body.extend(if body.is_empty() { open } else { separator }.as_bytes());
+        body.extend_from_slice(chunk.event(number).context("the journal does not fit the file")?);
+    }
+    body.extend(close.as_bytes());
+    Ok(body.into())
+}
+
+/// The content at the positions that `X-Creto-Absent` lists.
+fn absent(batch: &Batch, list: &str) -> Option<Content> {
+    if matches!(batch.content, Content::FileEntry(..)) {
+        return (list == "0").then(|| batch.content.clone());
+    }
+    let (numbers, mut ranges) = (batch.numbers().collect::<Vec<_>>(), Vec::<Range<u64>>::new());
+    for item in list.split(',') {
+        let (first, last) = item.split_once('-').unwrap_or((item, item));
+        for &number in numbers.get(first.parse::<usize>().ok()?..=last.parse().ok()?)? {
+            match ranges.last_mut() {
+                Some(range) if number < range.end => return None,
+                Some(range) if number == range.end => range.end += 1,
+                _ => ranges.push(number..number + 1),
+            }
+        }
+    }
+    (!ranges.is_empty()).then_some(Content::Events(ranges))
+}
+
+struct Sender<'a> {
+    client: &'a Client,
+    route: &'a str,
+    journal: RefCell<Journal>,
+}
+
+impl Sender<'_> {
+    fn begin(&self, source: usize, content: Content, replaced: Option<u128>) -> Result<Batch> {
+        let batch = Batch::new(source, self.client.new_naming(VALIDITY), content);
+        self.journal.borrow_mut().append(Record::Sending(batch.clone(), replaced))?;
+        Ok(batch)
+    }
+
+    /// The first response that is not temporary. It outlasts any outage.
+    async fn post(&self, batch: &Batch, format: Format, body: Bytes) -> Result<Answer> {
+        loop {
+            let (content_type, naming) = (format.content_type(), batch.naming());
+            let why = match self
+                .client
+                .post_named(self.route, content_type, body.clone(), naming)
+                .await
+            {
+                Ok(response) if response.is_passing() => response.message(),
+                Err(error) if self.client.may_pass(&error) => error.to_string(),
+                result => return Ok(result?),
+            };
+            eprintln!("cretoai: retrying: {why}");
+            sleep(BACKOFF).await;
+        }
+    }
+
+    /// Returns the batch as it was given, once all of it is final.
+    async fn deliver(&self, given: Batch, chunk: Rc<Chunk>, format: Format) -> Result<Batch> {
+        let (mut batch, mut unlisted) = (given.clone(), 0);
+        loop {
+            let response = self.post(&batch, format, body(&batch, &chunk, format)?).await?;
+            let is_early = response.problem().is_some_and(|problem| {
+                problem.code == "bad_header" && problem.field.as_deref() == Some("Valid-Until")
+            });
+            let is_expired = response.status == 410;
+            let again = match response.header("x-creto-absent").filter(|_| is_expired) {
+                Some(list) => {
+                    absent(&batch, list).context("the list of absent events is invalid")?
+                }
+                None if is_early
+                    && batch.valid_until_ms
+                        > self.client.new_naming(NEVER_ACCEPTED).valid_until_ms =>
+                {
+                    batch.content.clone()
+                }
+                None if is_early || (is_expired && unlisted < MAX_UNLISTED) => {
+                    unlisted += usize::from(is_expired);
+                    sleep(BACKOFF).await;
+                    continue;
+                }
+                None => {
+                    let IntakeResult { entries, .. } = response.json()?;
+                    let sent = batch.numbers().count().max(1) as u64;
+                    ensure!(entries == sent, "the server made {entries} entries of {sent} events");
+                    self.journal.borrow_mut().append(Record::Stored(batch.key))?;
+                    return Ok(given);
+                }
+            };
+            (batch, unlisted) = (self.begin(batch.source, again, Some(batch.key))?, 0);
+        }
+    }
+
+    /// Notes the current name and fingerprint of a file, and returns the number of its source.
+    fn register(&self, file: &File) -> Result<usize> {
+        let journal = &mut *self.journal.borrow_mut();
+        let id = file.source.unwrap_or(journal.state.sources.len());
+        let earlier = journal.state.sources.get(id).cloned().unwrap_or_default();
+        if (&earlier.path, &earlier.sha256) != (&file.path(), &file.sha256)
+            || earlier.fingerprint != file.fingerprint
+        {
+            let (sha256, fingerprint) = (file.sha256.clone(), file.fingerprint.clone());
+            let (path, size) = (file.path(), file.input.size);
+            journal.append(Record::Source(
+                id,
+                Source { path, size, sha256, fingerprint, ..earlier },
+            ))?;
+        }
+        Ok(id)
+    }
+
+    /// The batches within a chunk: those that an earlier run left pending, and one of new events.
+    fn batches(&self, source: usize, chunk: &Chunk) -> Result<Vec<Batch>> {
+        let (numbers, journal) = (chunk.numbers(), self.journal.borrow());
+        let is_within = |batch: &&Batch| {
+            batch.source == source
+                && batch.numbers().next().is_some_and(|first| numbers.contains(&first))
+        };
+        let mut batches: Vec<_> =
+            journal.state.pending.values().filter(is_within).cloned().collect();
+        let new = numbers.start.max(journal.state.sources[source].next)..numbers.end;
+        drop(journal);
+        if !new.is_empty() {
+            batches.push(self.begin(source, Content::Events(vec![new]), None)?);
+        }
+        Ok(batches)
+    }
+
+    /// The entry of a file whose events are all final, unless it has one with this count.
+    fn file_entry(&self, source: usize, file: &File) -> Result<Option<Batch>> {
+        let (recorded, count) =
+            (self.journal.borrow().state.sources[source].recorded, file.fingerprint.count);
+        if recorded == Some(count) {
+            return Ok(None);
+        }
+        let entry = json!({
+            "action": "creto.import", "subject": file.input.name, "file": file.input.name,
+            "sha256": file.sha256, "bytes": file.input.size, "format": file.description,
+            "events": count, "newEvents": count - recorded.unwrap_or(0),
+        });
+        self.begin(source, Content::FileEntry(count, entry.to_string()), None).map(Some)
+    }
+
+    fn warn_of_unfinished(&self) {
+        let state = &self.journal.borrow().state;
+        for (id, source) in state.sources.iter().enumerate() {
+            let left = source.fingerprint.count - source.next + state.unconfirmed(id);
+            if left > 0 {
+                let path = &source.path;
+                eprintln!("cretoai: warning: {left} events of {path} are still to be imported");
+            }
+        }
+    }
+}
+
+/// Returns the number of file entries that it has stored.
+pub(super) async fn run(
+    client: &Client,
+    destination: &Destination,
+    journal: Journal,
+    files: Vec<File>,
+    settings: Settings,
+    concurrency: u8,
+) -> Result<u64> {
+    let is_file_entry = |batch: &Batch| matches!(batch.content, Content::FileEntry(..));
+    let left: Vec<_> =
+        journal.state.pending.values().filter(|one| is_file_entry(one)).cloned().collect();
+    let sender = Sender { client, route: &destination.route, journal: RefCell::new(journal) };
+    let deliver_entry = |batch| sender.deliver(batch, Rc::default(), Format::Json);
+    let mut flights: FuturesUnordered<_> = left.into_iter().map(deliver_entry).collect();
+    let (files, (out, mut messages)) = (Arc::new(files), mpsc::channel(1));
+    let shared = Arc::clone(&files);
+    std::thread::spawn(move || {
+        if let Err(error) = read(&shared, &settings, &out) {
+            drop(out.blocking_send(Err(error)));
+        }
+    });
+    let mut progress = Progress::new("are final", Some(totals(&*files).1));
+    // For each open source, its file and how many batches it waits for. Its reading counts as one.
+    let mut open = HashMap::<usize, (&File, usize)>::new();
+    let (mut current, mut recorded) = (0, 0);
+    let mut is_reading = true;
+    while is_reading || !flights.is_empty() {
+        let finished = tokio::select! {
+            Some(batch) = flights.next() => {
+                let batch = batch?;
+                progress.add(batch.numbers().count() as u64);
+                recorded += u64::from(is_file_entry(&batch));
+                (!is_file_entry(&batch)).then_some(batch.source)
+            }
+            message = messages.recv(), if is_reading && flights.len() < concurrency.into() => {
+                match message.transpose()? {
+                    Some(Message::Start(number)) => {
+                        current = sender.register(&files[number])?;
+                        open.insert(current, (&files[number], 1));
+                        None
+                    }
+                    Some(Message::Chunk(chunk)) => {
+                        let (file, waits) = open.get_mut(&current).context("no file is open")?;
+                        let chunk = Rc::new(chunk);
+                        for batch in sender.batches(current, &chunk)? {
+                            flights.push(sender.deliver(batch, Rc::clone(&chunk), file.format));
+                            *waits += 1;
+                        }
+                        None
+                    }
+                    Some(Message::End) => Some(current),
+                    None => {
+                        is_reading = false;
+                        None
+                    }
+                }
+            }
+        };
+        if let Some(source) = finished
+            && let Some((file, waits)) = open.remove(&source)
+        {
+            if waits > 1 {
+                open.insert(source, (file, waits - 1));
+            } else {
+                flights.extend(sender.file_entry(source, file)?.map(deliver_entry));
+            }
+        }
+    }
+    ensure!(open.is_empty(), "the reading of the files ended early");
+    sender.warn_of_unfinished();
+    Ok(recorded)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn absent_positions_become_the_numbers_of_events() {
+        let content = Content::Events(vec![10..13, 20..22]);
+        let batch = Batch { source: 0, key: 0, valid_until_ms: 0, content };
+        let numbers = |list| {
+            let content = absent(&batch, list)?;
+            Some(Batch { content, ..batch.clone() }.numbers().collect::<Vec<_>>())
+        };
+        assert_eq!(numbers("0,2-4"), Some(vec![10, 12, 20, 21]));
+        for invalid in ["", "5", "3-2", "1,1", "a"] {
+            assert_eq!(numbers(invalid), None, "{invalid}");
+        }
+    }
+}

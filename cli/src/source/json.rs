@@ -1,0 +1,274 @@
+//! JSON Lines, arrays, concatenated documents, and documents that wrap an array of events.
+//!
+//! An event keeps its bytes. Arrays are streamed, so only one event has to fit into memory.
+
+use super::{Doubt, MAX_EVENT_BYTES, Settings, Sink, not_utf8};
+use anyhow::{Result, anyhow, bail, ensure};
+use cretoai_entry::json;
+use cretoai_intake::profile::Profile;
+use serde::de::IgnoredAny;
+use std::io::{BufRead, Read};
+
+const READ_BYTES: usize = 64 << 10;
+/// A wrapper's array must start within so many bytes.
+const WRAPPER_BYTES: usize = 1 << 20;
+/// So many documents of each file are checked for an array that no profile knows.
+const CHECKED_DOCUMENTS: usize = 100;
+const BOM: &[u8] = b"\xef\xbb\xbf";
+
+/// The unread start of a text.
+struct Window<'a> {
+    text: &'a mut dyn BufRead,
+    buffer: Vec<u8>,
+    at: usize,
+    /// The number of the line on which `buffer` starts.
+    first_line: u64,
+}
+
+fn line_feeds(bytes: &[u8]) -> u64 {
+    memchr::memchr_iter(b'\n', bytes).count() as u64
+}
+
+impl Window<'_> {
+    fn rest(&self) -> &[u8] {
+        &self.buffer[self.at..]
+    }
+
+    fn line(&self) -> u64 {
+        self.first_line + line_feeds(&self.buffer[..self.at])
+    }
+
+    /// Doubles the window. Returns false at the end of the text.
+    fn grow(&mut self) -> Result<bool> {
+        self.first_line = self.line();
+        self.buffer.drain(..std::mem::take(&mut self.at));
+        let more = self.buffer.len().max(READ_BYTES) as u64;
+        Ok((&mut *self.text).take(more).read_to_end(&mut self.buffer)? > 0)
+    }
+
+    /// The next byte after whitespace, and after the BOM of a concatenated file.
+    fn peek(&mut self) -> Result<Option<u8>> {
+        loop {
+            self.at = self.buffer.len() - self.rest().trim_ascii_start().len();
+            if self.rest().starts_with(BOM) {
+                self.at += BOM.len();
+            } else if self.rest().len() >= BOM.len() || !self.grow()? {
+                return Ok(self.rest().first().copied());
+            }
+        }
+    }
+
+    fn invalid(&self, lines_on: u64, why: &str) -> anyhow::Error {
+        anyhow!(
+            "line {} is not valid JSON: {why}; repair the file, or pass --format lines to store \
+             each line as text",
+            self.line() + lines_on
+        )
+    }
+
+    /// Consumes one of some punctuation marks.
+    fn expect(&mut self, marks: &str) -> Result<u8> {
+        match self.peek()? {
+            Some(mark) if marks.as_bytes().contains(&mark) => {
+                self.at += 1;
+                Ok(mark)
+            }
+            Some(_) => Err(self.invalid(0, &format!("expected one of {marks}"))),
+            None => Err(self.invalid(0, "the file ends within a value")),
+        }
+    }
+
+    /// The size of the next value, unless it exceeds `limit`.
+    fn measure(&mut self, limit: usize) -> Result<Option<usize>> {
+        self.peek()?;
+        loop {
+            let mut values = serde_json::Deserializer::from_slice(self.rest()).into_iter();
+            let (value, size): (Option<Result<IgnoredAny, _>>, _) =
+                (values.next(), values.byte_offset());
+            match value {
+                // A number may continue beyond the window.
+                Some(Ok(_)) if size < self.rest().len() || !self.grow()? => return Ok(Some(size)),
+                Some(Ok(_)) => {}
+                Some(Err(error)) if !error.is_eof() && !self.ends_at(&error) => {
+                    let text = error.to_string();
+                    let why = text.split(" at line ").next().unwrap_or_default();
+                    return Err(self.invalid(error.line().saturating_sub(1) as u64, why));
+                }
+                _ if self.rest().len() > limit => return Ok(None),
+                _ if !self.grow()? => return Err(self.invalid(0, "the file ends within a value")),
+                _ => {}
+            }
+        }
+    }
+
+    /// Whether an error lies at the end of the window, where a number such as `1.` is only cut.
+    fn ends_at(&self, error: &serde_json::Error) -> bool {
+        let mut lines = self.rest().split(|byte| *byte == b'\n').skip(error.line().max(1) - 1);
+        lines.next().is_some_and(|line| error.column() >= line.len()) && lines.next().is_none()
+    }
+
+    fn size(&mut self) -> Result<usize> {
+        let size = self.measure(MAX_EVENT_BYTES)?.filter(|size| *size <= MAX_EVENT_BYTES);
+        size.ok_or_else(|| {
+            let fix = "if it holds the events, name their array with --events /PATH";
+            anyhow!("the value at line {} exceeds 16 MiB; {fix}", self.line())
+        })
+    }
+
+    fn emit(&mut self, size: usize, sink: Sink<'_>) -> Result<()> {
+        let event = &self.rest()[..size];
+        ensure!(
+            event.starts_with(b"{"),
+            "the value at line {} is not a JSON object; pass --format lines to store each line",
+            self.line()
+        );
+        str::from_utf8(event).map_err(|_| not_utf8(self.line()))?;
+        sink(event)?;
+        self.at += size;
+        Ok(())
+    }
+
+    fn array(&mut self, sink: Sink<'_>) -> Result<()> {
+        self.expect("[")?;
+        if self.peek()? == Some(b']') {
+            return self.expect("]").map(drop);
+        }
+        loop {
+            let size = self.size()?;
+            self.emit(size, sink)?;
+            if self.expect(",]")? == b']' {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Skips the members of a wrapper that follow its events.
+    fn leave_object(&mut self, may_drop: bool) -> Result<()> {
+        while self.expect(",}")? == b',' {
+            self.at += self.size()?;
+            self.expect(":")?;
+            let size = self.size()?;
+            ensure!(may_drop || !is_object_array(&self.rest()[..size]), second_array(self.line()));
+            self.at += size;
+        }
+        Ok(())
+    }
+}
+
+fn is_object_array(value: &[u8]) -> bool {
+    value.strip_prefix(b"[").is_some_and(|rest| rest.trim_ascii_start().starts_with(b"{"))
+}
+
+fn second_array(line: u64) -> String {
+    format!(
+        "the document at line {line} has a second array, which would be left out; name the one of \
+         events with --events /PATH"
+    )
+}
+
+/// Where a document may have its events.
+struct Wrapper<'a> {
+    pointer: &'a str,
+    steps: Vec<String>,
+    /// The profile that must recognize the first event, unless the user has named the array.
+    profile: Option<&'a Profile>,
+}
+
+impl Wrapper<'_> {
+    /// The array among the members of a document, which may be cut short.
+    fn array<'d>(&self, members: &[Member<'d>], settings: &Settings) -> Option<&'d [u8]> {
+        let (first, rest) = self.steps.split_first()?;
+        let mut value = members.iter().find(|(name, _)| name == first)?.1;
+        for step in rest {
+            value = json::members(value).find(|(name, _)| name == step)?.1;
+        }
+        let fits = |profile| match json::elements(value).next() {
+            Some(event) => settings.is_recognized_by(profile, event),
+            // An event may have an empty list of that name.
+            None => {
+                let mut names = members.iter().map(|(name, _)| name);
+                names.all(|name| name == first || name.starts_with("@odata."))
+            }
+        };
+        (value.starts_with(b"[") && self.profile.is_none_or(fits)).then_some(value)
+    }
+}
+
+type Member<'d> = (std::borrow::Cow<'d, str>, &'d [u8]);
+
+/// The path of an array of several objects that makes up most of a document.
+fn dominant_array(object: &[u8], depth: usize) -> Option<String> {
+    let (name, value) = json::members(object).find(|(_, value)| 2 * value.len() > object.len())?;
+    let is_list = is_object_array(value) && json::elements(value).nth(1).is_some();
+    let rest = if is_list { String::new() } else { dominant_array(value, depth.checked_sub(1)?)? };
+    Some(format!("/{name}{rest}"))
+}
+
+fn check_single(document: &[u8], line: u64, settings: &Settings) -> Result<()> {
+    let Some(path) = dominant_array(document, 2) else { return Ok(()) };
+    let fields = settings.fields(document);
+    if fields.actor.is_none() && fields.profile.is_none_or(|name| name == "generic") {
+        bail!(
+            "the document at line {line} seems to wrap several events; pass --events {path:?} to \
+             store each, or --accept whole-documents"
+        );
+    }
+    Ok(())
+}
+
+pub(super) fn read(text: &mut dyn BufRead, settings: &Settings, sink: Sink<'_>) -> Result<String> {
+    let named = settings.flags.events.as_deref();
+    let known = settings.all_profiles().filter(|_| named.is_none()).flat_map(|profile| {
+        profile.events.iter().map(move |pointer| (pointer.as_str(), Some(profile)))
+    });
+    let wrappers = named.map(|pointer| (pointer, None)).into_iter().chain(known);
+    let wrappers: Vec<_> = wrappers
+        .map(|(pointer, profile)| Wrapper {
+            pointer,
+            steps: json::tokens(pointer).collect(),
+            profile,
+        })
+        .collect();
+    let names = wrappers.iter().flat_map(|wrapper| wrapper.steps.first());
+    let names: Vec<_> = names.map(|name| regex::escape(&format!("\"{name}\""))).collect();
+    // Most events lack all of these names, and need not be taken apart.
+    let names = regex::bytes::Regex::new(&names.join("|"))?;
+    let mut window = Window { text, buffer: Vec::new(), at: 0, first_line: 1 };
+    let (mut layout, mut documents) = ("JSON objects".to_owned(), 0);
+    while let Some(first) = window.peek()? {
+        if first == b'[' {
+            "a JSON array".clone_into(&mut layout);
+            window.array(sink)?;
+            continue;
+        }
+        let size = window.measure(WRAPPER_BYTES)?;
+        let document = &window.rest()[..size.unwrap_or(window.rest().len())];
+        let members: Vec<_> =
+            if names.is_match(document) { json::members(document).collect() } else { Vec::new() };
+        let found = wrappers.iter().find_map(|own| Some((own, own.array(&members, settings)?)));
+        if let Some((wrapper, array)) = found {
+            let earlier = members.iter().take_while(|(name, _)| *name != wrapper.steps[0]);
+            let drops = named.is_none() && earlier.clone().any(|(_, value)| is_object_array(value));
+            ensure!(!drops, second_array(window.line()));
+            window.at += array.as_ptr().addr() - document.as_ptr().addr();
+            window.array(sink)?;
+            wrapper.steps.iter().try_for_each(|_| window.leave_object(named.is_some()))?;
+            layout = format!("JSON with events at {}", wrapper.pointer);
+            continue;
+        }
+        let size = size.map_or_else(|| window.size(), Ok)?;
+        documents += 1;
+        if documents <= CHECKED_DOCUMENTS && !settings.accepts(Doubt::WholeDocuments) {
+            if let Some(pointer) = named {
+                bail!(
+                    "the document at line {} has no array at {pointer}; correct --events, or pass \
+                     --accept whole-documents",
+                    window.line()
+                );
+            }
+            check_single(&window.rest()[..size], window.line(), settings)?;
+        }
+        window.emit(size, sink)?;
+    }
+    Ok(layout)
+}

@@ -1,0 +1,164 @@
+#![allow(clippy::unwrap_used)]
+
+use super::*;
+use clap::Parser;
+use flate2::{Compression, write::GzEncoder};
+use std::io::Write;
+
+#[derive(Parser)]
+struct Command {
+    #[command(flatten)]
+    flags: Flags,
+    #[arg(long, value_enum)]
+    accept: Vec<Doubt>,
+}
+
+/// The events of a file. `arguments` are its name and the flags.
+fn events(arguments: &str, content: impl AsRef<[u8]>) -> Result<Vec<String>> {
+    let Command { flags, accept } = Command::parse_from(arguments.split(' '));
+    let directory = tempfile::tempdir()?;
+    std::fs::write(directory.path().join(arguments.split(' ').next().unwrap()), &content)?;
+    let (settings, mut found) = (Settings::new(&flags, None, &accept)?, Vec::new());
+    let input = list(&[directory.path().into()], &[])?.remove(0);
+    let ending = Reader::open(&input, &settings)?.read(&mut |event| {
+        found.push(String::from_utf8_lossy(event).into_owned());
+        Ok(())
+    })?;
+    assert_eq!(ending.sha256, cretoai_entry::sha256(content.as_ref()));
+    Ok(found)
+}
+
+fn gzip(text: &str) -> Vec<u8> {
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    encoder.write_all(text.as_bytes()).unwrap();
+    encoder.finish().unwrap()
+}
+
+fn zstd(text: &str) -> Vec<u8> {
+    let mut frame = vec![0; zstd_safe::compress_bound(text.len())];
+    let size = zstd_safe::compress(frame.as_mut_slice(), text.as_bytes(), 1).unwrap();
+    frame[..size].to_vec()
+}
+
+fn utf16(text: &str) -> Vec<u8> {
+    format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect()
+}
+
+#[test]
+fn json_events_keep_their_bytes_in_any_container() {
+    let event = "{\"eventSource\":\"s3\",\n \"eventName\":\"Köln ]},\",\"size\":1.50}";
+    let file = format!(r#"{{"Records":[{event}]}}"#);
+    for content in [
+        format!("{event}\r\n{event}").into_bytes(),
+        format!("[\n  {event},\n  {event}\n]\n").into(),
+        format!("\u{feff}[{event}]\u{feff}[]{event}").into(),
+        format!(r#"{file}{{"Records":[]}}{{"n":1,"Records":[{event}],"next":{{}}}}"#).into(),
+        [gzip(&file), gzip(&file)].concat(),
+        [zstd(&file), zstd(&file)].concat(),
+        utf16(&file.repeat(2)),
+    ] {
+        assert_eq!(events("log", &content).unwrap(), [event; 2], "{}", content.escape_ascii());
+    }
+}
+
+#[test]
+fn wrapper_is_streamed_across_windows() {
+    let event = |number| format!(r#"{{"eventSource":"s3","eventName":"a","n":-{number}.5e+1}}"#);
+    let all: Vec<String> = (0..30_000).map(event).collect();
+    assert!(events("log", format!(r#"{{"Records":[{}]}}"#, all.join(","))).unwrap() == all);
+}
+
+#[test]
+fn event_with_a_list_is_no_wrapper() {
+    for event in [r#"{"actor":"a","items":[{"sku":1},{"sku":2}]}"#, r#"{"id":1,"items":[]}"#] {
+        assert_eq!(events("log", event).unwrap(), [event]);
+    }
+}
+
+#[test]
+fn csv_as_spreadsheets_save_it_gives_the_events_of_a_clean_file() {
+    let expected = [
+        r#"{"time":"2024-03-01T12:00:00Z","user":"Jörg","note":"a, \"b\";\nc"}"#,
+        r#"{"time":"2024-03-01T12:00:01Z","user":"ada","note":""}"#,
+    ];
+    let with = |separator: &str, end: &str| {
+        "time|user|note$2024-03-01T12:00:00Z|Jörg|\"a, \"\"b\"\";\nc\"$2024-03-01T12:00:01Z|ada|$"
+            .replace('|', separator)
+            .replace('$', end)
+    };
+    for content in [
+        with(",", "\n").into_bytes(),
+        format!("\u{feff}{}", with(";", "\r\n")).into(),
+        with(", ", "\r").into(),
+        with(",", ",,\n,,,,\n\n").into(),
+        utf16(&with("\t", "\r\n")),
+        format!("sep=;\n{}", with(";", "\n")).into(),
+        format!("Audit, March;;\nExported:;ada;\n;;\n{}", with(";", "\n")).into(),
+        format!("Audit\n\n{}time,user,note\n", with(",", "\n")).into(),
+    ] {
+        assert_eq!(events("a.csv", &content).unwrap(), expected, "{}", content.escape_ascii());
+    }
+}
+
+#[test]
+fn csvlog_gets_the_columns_of_its_profile() {
+    let row = "2024-03-01 12:00:00.000 UTC,ada,pay,7,,s,1,,,,0,LOG,00000,\
+        \"AUDIT: SESSION,1,1,WRITE,DELETE,,,\"\"delete\nfrom t\"\",<none>\",,,,,,,,,psql\n";
+    let found = events("postgresql.csv", row.repeat(2)).unwrap();
+    let settings = Settings::new(&Flags::default(), None, &[]).unwrap();
+    let fields = settings.fields(found[1].as_bytes());
+    assert_eq!([fields.actor.unwrap(), fields.action.unwrap()], ["ada", "DELETE"]);
+    assert_eq!(found.len(), 2);
+}
+
+#[test]
+fn text_has_an_event_in_each_line() {
+    for content in
+        ["[info] a, b\n\n[info] a, b\n", "[info] a, b\r\n[info] a, b", "[info] a, b\r[info] a, b"]
+    {
+        assert_eq!(events("log", content).unwrap(), ["[info] a, b"; 2], "{content:?}");
+    }
+    let joined = events("log --format multiline", "a\n\tb\nc").unwrap();
+    assert_eq!(joined, [r#"{"message":"a\n\tb"}"#, r#"{"message":"c"}"#]);
+}
+
+#[test]
+fn doubt_names_the_flag_that_resolves_it() {
+    let cases: [(&str, &[u8], &str, usize); 12] = [
+        ("log", br#"{"hits":{"hits":[{"a":1},{"a":2}]}}"#, "--events /hits/hits", 2),
+        ("log", br#"{"lines":[{"a":1},{"a":2}]}"#, "--accept whole-documents", 1),
+        ("log", b"{\"a\":1}\n{\"a\":\nend\n", "--format lines", 3),
+        ("log", b"[[1],[2]]", "--format lines", 1),
+        ("log", b"ERROR x\n\tat y\n", "--format multiline", 1),
+        ("log", b"K\xf6ln\n", "--encoding windows-1252", 1),
+        ("log", b"user,action\nada,login\n", "--format csv", 1),
+        ("a.csv", b"user,action\nada,login,x\nada,login\n", "--accept ragged-rows", 2),
+        ("a.csv", b"user,action,n\nada,login,1\nTotal,,1\n", "--accept ragged-rows", 2),
+        ("a.csv", b"time,user\n1/3/2024 12:00,ada\n", "--accept unread-times", 1),
+        ("a.csv", b"1,ada\n2,bob\n", "--columns n,user", 2),
+        ("a.csv", b"By,ada\nn,user\n1,bob\n", "--skip-lines 1", 1),
+    ];
+    for (name, content, flag, count) in cases {
+        let error = format!("{:#}", events(name, content).unwrap_err());
+        assert!(error.contains(flag.split(' ').next().unwrap()), "{flag}: {error}");
+        assert_eq!(events(&format!("{name} {flag}"), content).unwrap().len(), count, "{flag}");
+    }
+}
+
+#[test]
+fn damaged_file_is_refused() {
+    let text = "line\n".repeat(100);
+    let [gzip, zstd] = [gzip(&text), zstd(&text)];
+    for (name, content) in [
+        ("log", &gzip[..gzip.len() - 3]),
+        ("log", &zstd[..zstd.len() - 3]),
+        ("log", b"PK\x03\x04"),
+        ("log", b"a\0b"),
+        ("log", br#"[{"a":1},"#),
+        ("log", br#"{"Records":[{"eventSource":"s","eventName":"a"}],"more":[{}]}"#),
+        ("a.csv", b"user,note\nada,x\nbob,\"open\nada,y\n"),
+        ("a.csv", b"user,user\na,b\n"),
+    ] {
+        assert!(events(name, content).is_err(), "{}", content.escape_ascii());
+    }
+}

@@ -1,0 +1,197 @@
+//! `cretoai import` against an intake that can lose part of a request.
+
+use serde_json::{Value, json};
+use std::{
+    collections::{BTreeSet, HashMap},
+    fs,
+    io::{self, BufRead, BufReader, Read, Write},
+    net::{TcpListener, TcpStream},
+    process::{Command, Stdio},
+    sync::{Arc, Mutex, mpsc},
+    thread,
+};
+use tempfile::TempDir;
+
+#[derive(Default)]
+struct Intake {
+    events: Vec<String>,
+    /// The positions that each key has stored. A second request with it counts as expired.
+    keys: HashMap<String, BTreeSet<usize>>,
+    /// While it is set, a request stores two of three events, reports here, and gets no response.
+    failing: Option<mpsc::Sender<TcpStream>>,
+}
+
+fn respond(mut stream: TcpStream, intake: &Mutex<Intake>) -> io::Result<()> {
+    let mut reader = BufReader::new(&stream);
+    let lines = reader.by_ref().lines().map_while(Result::ok).take_while(|line| !line.is_empty());
+    let pair = |line: String| line.split_once(": ").map(|(a, b)| (a.to_owned(), b.to_owned()));
+    let headers: HashMap<_, _> = lines.filter_map(pair).collect();
+    let mut body = vec![0; headers.get("content-length").map_or(0, |size| size.parse().unwrap())];
+    reader.read_exact(&mut body)?;
+    let events: Vec<&[u8]> = match headers.get("content-type").map(String::as_str) {
+        Some("text/plain") => body.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).collect(),
+        _ => cretoai_entry::json::elements(&body).collect(),
+    };
+    let events: Vec<_> = events.into_iter().filter(|event| !event.is_empty()).collect();
+    let mut head = format!("200 OK\r\nx-creto-chain: {}", "ab".repeat(32));
+    let intake = &mut *intake.lock().unwrap();
+    if let Some(key) = headers.get("idempotency-key") {
+        let all = 0..events.len();
+        if let Some(stored) = intake.keys.get(key) {
+            let absent: Vec<_> =
+                all.filter(|at| !stored.contains(at)).map(|at| at.to_string()).collect();
+            if !absent.is_empty() {
+                head = format!("410 Gone\r\nx-creto-absent: {}", absent.join(","));
+            }
+        } else {
+            let stored: BTreeSet<_> =
+                all.filter(|at| intake.failing.is_none() || at % 3 > 0).collect();
+            intake
+                .events
+                .extend(stored.iter().map(|at| String::from_utf8_lossy(events[*at]).into()));
+            intake.keys.insert(key.clone(), stored);
+            if let Some(failing) = &intake.failing {
+                return failing.send(stream).map_err(io::Error::other);
+            }
+        }
+    }
+    let result = json!({ "entries": events.len() });
+    write!(stream, "HTTP/1.1 {head}\r\nconnection: close\r\n\r\n{result}")
+}
+
+struct Lab {
+    directory: TempDir,
+    url: String,
+    intake: Arc<Mutex<Intake>>,
+}
+
+impl Lab {
+    fn new() -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let lab = Self { directory: tempfile::tempdir().unwrap(), url, intake: Arc::default() };
+        let intake = Arc::clone(&lab.intake);
+        thread::spawn(move || {
+            listener.incoming().flatten().for_each(|one| drop(respond(one, &intake)))
+        });
+        fs::create_dir(lab.directory.path().join("logs")).unwrap();
+        lab
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        fs::write(self.directory.path().join(name), text).unwrap();
+    }
+
+    fn command(&self, arguments: &str) -> Command {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_cretoai"));
+        command.env_clear().env("CRETO_HOME", "home").env("CRETO_SERVER", &self.url);
+        command.current_dir(&self.directory).args(arguments.split(' ')).stdin(Stdio::null());
+        command
+    }
+
+    /// Standard output, or the message of a failure.
+    fn run(&self, arguments: &str) -> Result<String, String> {
+        let output = self.command(arguments).output().unwrap();
+        let [out, error] =
+            [output.stdout, output.stderr].map(|text| String::from_utf8(text).unwrap());
+        if output.status.success() { Ok(out) } else { Err(error) }
+    }
+
+    /// Removes the stored events, which it sorts, and the entries of files.
+    fn take(&self) -> (Vec<String>, Vec<Value>) {
+        let all = std::mem::take(&mut self.intake.lock().unwrap().events).into_iter();
+        let (files, mut events): (Vec<_>, Vec<_>) =
+            all.partition(|one| one.contains("creto.import"));
+        events.sort();
+        (events, files.iter().map(|entry| serde_json::from_str(entry).unwrap()).collect())
+    }
+}
+
+const IMPORT: &str = "import logs --topic audit";
+
+#[test]
+fn killed_import_continues_without_a_gap_or_a_copy() {
+    let lab = Lab::new();
+    let mut lines: Vec<String> = (0..5_500).map(|number| format!("line {}", number / 2)).collect();
+    let text = lines.join("\n");
+    lab.write("logs/a.log", &text);
+    for requests in [1, 3, 4] {
+        let (failing, arrivals) = mpsc::channel();
+        lab.intake.lock().unwrap().failing = Some(failing);
+        let mut import = lab.command(IMPORT).stdout(Stdio::null()).spawn().unwrap();
+        let held: Vec<_> = arrivals.iter().take(requests).collect();
+        assert!(lab.run(IMPORT).unwrap_err().contains("another import"));
+        import.kill().unwrap();
+        import.wait().unwrap();
+        drop(held);
+    }
+    lab.intake.lock().unwrap().failing = None;
+    lab.run(IMPORT).unwrap();
+    let (events, files) = lab.take();
+    lines.sort();
+    assert!(events == lines, "{} events", events.len());
+    let [entry] = &files[..] else { panic!("{files:?}") };
+    let digest = cretoai_entry::sha256(text.as_bytes());
+    assert_eq!(
+        [&entry["file"], &entry["sha256"], &entry["events"]],
+        [&json!("logs/a.log"), &json!(digest), &json!(5_500)]
+    );
+}
+
+#[test]
+fn second_run_takes_only_new_files_and_lines_also_after_a_rotation() {
+    let lab = Lab::new();
+    let import = || {
+        lab.run(IMPORT).unwrap();
+        let (events, files) = lab.take();
+        (events.join(" "), files.len())
+    };
+    lab.write("logs/a.log", "a\nb\n");
+    lab.write("logs/empty.log", "");
+    assert_eq!(import(), ("a b".into(), 2));
+    assert_eq!(import(), (String::new(), 0));
+    lab.write("logs/a.log", "a\nb\nb\n");
+    assert_eq!(import(), ("b".into(), 1));
+    lab.write("logs/a.log.1", "a\nb\nb\nc\n");
+    lab.write("logs/a.log", "d\n");
+    assert_eq!(import(), ("c d".into(), 2));
+    assert_eq!(import(), (String::new(), 0));
+}
+
+#[test]
+fn preview_or_doubt_writes_nothing() {
+    let lab = Lab::new();
+    lab.write("logs/a.json", "[\n {\"actor\": \"ada\"},\n {\"actor\": \"bob\"}\n]");
+    let preview = lab.run(&format!("{IMPORT} --dry-run")).unwrap();
+    assert!(preview.contains("a JSON array; 2 events") && preview.contains(" ada "), "{preview}");
+    lab.write("logs/z.json", "{\"actor\":");
+    assert!(lab.run(IMPORT).unwrap_err().contains("logs/z.json: line 1"));
+    lab.write("logs/z.json", "{\"actor\": \"ada\"}{\"actor\": \"bob\"}");
+    assert!(lab.run(IMPORT).unwrap_err().contains("--skip-copies"));
+    assert_eq!(lab.take().0.len(), 0);
+
+    lab.run(&format!("{IMPORT} --skip-copies")).unwrap();
+    assert_eq!(lab.take().0.len(), 2);
+    lab.run(&format!("{IMPORT} --accept repeats")).unwrap();
+    assert_eq!(lab.take().0.len(), 2);
+    lab.write("logs/a.json", "{\"actor\": \"ada\"}{\"actor\": \"eve\"}");
+    assert!(lab.run(IMPORT).unwrap_err().contains("has changed"));
+    assert!(
+        lab.run("import logs --topic audit --journal logs/z.json")
+            .unwrap_err()
+            .contains("no journal")
+    );
+    assert_eq!(lab.take().0.len(), 0);
+}
+
+#[test]
+fn fields_shows_what_an_own_profile_derives() {
+    let lab = Lab::new();
+    lab.write("shop.yaml", "name: shop\npatterns: '^(?P<who>\\w+) paid'\nactor: who\n");
+    lab.write("sample.log", "ada paid\n");
+    let shown = lab.run("-o json fields sample.log --profile shop.yaml").unwrap();
+    let shown: Value = serde_json::from_str(&shown).unwrap();
+    assert_eq!([&shown["profile"], &shown["actor"]], ["shop", "ada"]);
+    lab.write("shop.yaml", "name: shop\nacter: who\n");
+    assert!(lab.run("fields sample.log --profile shop.yaml").unwrap_err().contains("acter"));
+}

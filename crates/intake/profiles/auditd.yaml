@@ -1,0 +1,36 @@
+# Records of the Linux audit system: raw or enriched, from ausearch -i, the kernel or the journal.
+name: auditd
+patterns:
+  - ['^(?:\[[ \d.]+\] )?(?:audit: )?(?:node=\S+ )?type=(?P<type>[\w\[\]]+) (?:msg=)?audit\((?:',
+    '(?P<time>\d+\.\d+)|[^)]*):\d+\) ?:?(?P<rest>.*)']
+  - '^(?P<type>[A-Z][A-Z_]+) (?P<rest>(?:pid|arch)=.* auid=.*)'
+# The single quotes of msg='...' enclose further pairs.
+pairs: '([\w-]+)=(?:"([^"]*)"|([^\s''\x1d]*))'
+empty: ['?', '4294967295', '-1', unset, (unknown), (unknown user), (invalid user), (none), (null)]
+actor:
+  # At a sign-in, the account signs in, and `uid` is the daemon's. Without quotes, the raw log has
+  # a name in hexadecimal.
+  - when: &signs_in {type: [USER_AUTH, USER_ACCT, USER_LOGIN, USER_ERR, CRED_ACQ, '1100', '1101',
+      '1103', '1109', '1112'], auid: false}
+    path: acct
+    pattern: '^.*[^0-9A-F].*$'
+  - {when: *signs_in, value: ''}
+  # The login uid stays the same across su and sudo.
+  - [AUID, auid]
+  - {when: {type: {pattern: '^(CRYPTO_|LOGIN$|CRED_|USER_(START|END))'}}, value: ''}
+  - [UID, uid]
+action: type
+result:
+  - {when: {success: 'no', exit: ['-13', '-1']}, value: denied}
+  - {path: success, map: {'yes': success, 'no': failure}}
+  - {path: res, map: {success: success, '1': success, 'yes': success, failed: failure,
+    '0': failure, 'no': failure}}
+  - {when: {permissive: '1'}, value: ''}
+  - {path: rest, pattern: '^ *(?:avc: +denied|apparmor="DENIED")', value: denied}
+target:
+  - {when: {type: {pattern: '^(ADD|DEL)_|^USER_(CHAUTHTOK|MGMT)'}}, path: [acct, ID, id]}
+  - {when: {type: PATH}, path: rest, pattern: '\bname="([^"]+)"'}
+  - unit
+  - {path: rest, pattern: '\bexe="([^"]+)"'}
+address: addr
+time: time

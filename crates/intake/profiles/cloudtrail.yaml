@@ -1,0 +1,73 @@
+# AWS CloudTrail records, IAM Identity Center's among them.
+name: cloudtrail
+events: Records
+when:
+  - {eventName: true, userIdentity: true}
+  - {eventName: true, eventSource: true, actor: false, user: false, outcome: false, result: false,
+    status: false}
+empty: [HIDDEN_DUE_TO_SECURITY_REASONS]
+actor:
+  - when: {userIdentity.type: AssumedRole}
+    path: [userIdentity.arn, userIdentity.principalId, userIdentity.sessionContext.sourceIdentity,
+      userIdentity.onBehalfOf.userId]
+  - when: [{userIdentity.arn: true}, {userIdentity.userName: true}]
+    path: [userIdentity.arn, userIdentity.userName, userIdentity.principalId,
+      userIdentity.onBehalfOf.userId]
+  - userIdentity.invokedBy
+  - [userIdentity.principalId, userIdentity.onBehalfOf.userId, additionalEventData.UserName]
+  # A failed sign-in lacks the ARN. A name is unique in its account, so this can mean no other user.
+  - also: true
+    when: {userIdentity.type: IAMUser, userIdentity.arn: false, userIdentity.accountId: true,
+      userIdentity.userName: true}
+    path: [userIdentity.accountId, userIdentity.userName]
+    join: ':user/'
+    value: 'arn:aws:iam::{}'
+action: eventName
+result:
+  - {path: [errorCode, errorMessage], pattern: 'AccessDenied|Unauthorized',
+    value: denied}
+  - {path: [errorCode, errorMessage], value: failure}
+  # Sign-in events have no error code. They report under their own name.
+  - path: &verdicts
+      - responseElements.ConsoleLogin
+      - responseElements.SwitchRole
+      - responseElements.ExitRole
+      - responseElements.RenewRole
+      - responseElements.CheckMfa
+      - responseElements.GetSigninToken
+      - responseElements.PasswordUpdated
+      - responseElements.PasswordRecoveryRequested
+      - responseElements.PasswordRecoveryCompleted
+      - responseElements.EmailUpdated
+      - serviceEventDetails.CredentialChallenge
+      - serviceEventDetails.CredentialVerification
+      - serviceEventDetails.UserAuthentication
+      - serviceEventDetails.ExternalIdPDirectoryLogin
+    map: {Success: success, Failure: failure}
+  - {path: *verdicts, map: {'*': ''}}
+  - {path: [serviceEventDetails.status, serviceEventDetails.state,
+      serviceEventDetails.createAccountStatus.state],
+    map: {FAILED: failure, FAILURE: failure}}
+  - {when: {insightDetails: true}, value: ''}
+  - {value: success}
+target:
+  - {path: [requestParameters.bucketName, requestParameters.key], join: /,
+    when: {eventSource: s3.amazonaws.com}}
+  - [resources.ARN, requestParameters.roleArn, requestParameters.secretId]
+  - {when: {eventSource: iam.amazonaws.com},
+    path: [requestParameters.userName, requestParameters.roleName, requestParameters.groupName]}
+address: sourceIPAddress
+time: eventTime
+message: [errorMessage, eventSource]
+---
+# The digest files that lie beside the logs.
+name: cloudtrail
+when: {digestEndTime: true, digestS3Object: true}
+target: digestS3Object
+time: digestEndTime
+---
+# Insights events, which nobody has caused.
+name: cloudtrail
+events: Records
+when: {insightDetails: true, eventTime: true}
+time: eventTime

@@ -1,0 +1,31 @@
+# The Elastic Common Schema, as Beats, Elastic Agent and the ECS loggers write it.
+name: ecs
+when:
+  - {ecs.version: true}
+  - {'@timestamp': true, event.kind: true}
+  - {'@timestamp': true, event.dataset: true}
+  - {'@timestamp': true, event.module: true}
+  - {'@timestamp': true, event.category: true}
+empty: ['-', unset, '4294967295', '?']
+# A shipper that has not parsed the line leaves it in `message`.
+unwrap:
+  - when: {event.action: false, action: false, user.name: false, actor: false}
+    path: [event.original, message]
+program: [process.name, log.syslog.appname]
+actor:
+  - actor
+  - [actor.name, actor.email, actor.id]
+  - [user.name, user.username, user.email, user.id]
+  - [user, username, userName]
+  - [user.audit.name, user.audit.id]
+  - [client.user.name, client.user.email, client.user.id]
+  - [source.user.name, source.user.email, source.user.id]
+  - [user_id, userId, enduser.id, principal]
+action: [action, event.action, eventName, event.name, verb, operation]
+outcome: [outcome, event.outcome, result, status]
+result:
+  - {when: {event.type: denied}, value: denied}
+  - [outcome, event.outcome, result]
+target: [user.target.name, file.path, url.path, auditd.summary.object.primary]
+address: [source.ip, client.ip, source.address]
+time: '@timestamp'

@@ -1,0 +1,52 @@
+# Microsoft Entra ID, from Microsoft Graph, a diagnostic setting or Log Analytics. Sign-ins:
+name: entra
+events: [records, value]
+roots: [properties]
+when:
+  - {createdDateTime: true, status.errorCode: true}
+  - category: [SignIn, SignInLogs, NonInteractiveUserSignInLogs, ServicePrincipalSignInLogs,
+      ManagedIdentitySignInLogs, MicrosoftServicePrincipalSignInLogs, ADFSSignInLogs]
+    operationName: true
+  - {OperationName: Sign-in activity}
+empty: [00000000-0000-0000-0000-000000000000, <null>]
+zone: UTC
+actor:
+  - [userPrincipalName, userId, UserPrincipalName, UserId]
+  - [servicePrincipalName, servicePrincipalId, ServicePrincipalName, ServicePrincipalId]
+action: [operationName, OperationName, {value: Sign-in activity}]
+result:
+  path: [status.errorCode, resultType, ResultType]
+  # 50105 lacks an assignment, and 5300x fail Conditional Access. 50140 asks "Stay signed in?".
+  map: {'0': success, '50105': denied, '53000': denied, '53001': denied, '53002': denied,
+    '53003': denied, '50140': '', Success: success, '*': failure}
+target: [appDisplayName, AppDisplayName, resourceDisplayName, ResourceDisplayName]
+address: [ipAddress, callerIpAddress, IPAddress]
+time: [time, createdDateTime, CreatedDateTime, TimeGenerated]
+---
+# Directory audits and provisioning.
+name: entra
+events: [records, value]
+roots: [properties]
+when:
+  - {activityDateTime: true}
+  - {ActivityDateTime: true, ActivityDisplayName: true}
+  - {category: [AuditLogs, ProvisioningLogs], operationName: true, tenantId: true}
+empty: [00000000-0000-0000-0000-000000000000, <null>]
+zone: UTC
+actor:
+  - [initiatedBy.user.userPrincipalName, initiatedBy.user.id]
+  - [initiatedBy.app.displayName, initiatedBy.app.servicePrincipalId, initiatedBy.app.appId]
+  - [InitiatedBy.user.userPrincipalName, InitiatedBy.user.id]
+  - [InitiatedBy.app.displayName, InitiatedBy.app.servicePrincipalId, InitiatedBy.app.appId]
+  # Log Analytics exports this member as a string.
+  - {path: InitiatedBy, pattern: '"userPrincipalName": ?"([^"]+)"'}
+  - {path: InitiatedBy, pattern: '^\{"app":.*"displayName": ?"([^"]+)"'}
+  - [initiatedBy.displayName, initiatedBy.Name, initiatedBy.name]
+action: [activityDisplayName, ActivityDisplayName, operationName, provisioningAction]
+outcome: [result, Result]
+result:
+  - {path: [result, Result], map: {'0': success, '1': failure, timeout: failure}}
+  - [result, Result, provisioningStatusInfo.status, resultType]
+target: [targetResources.0.userPrincipalName, targetResources.0.displayName, targetResources.0.id]
+address: [initiatedBy.user.ipAddress, InitiatedBy.user.ipAddress, callerIpAddress]
+time: [time, activityDateTime, ActivityDateTime]

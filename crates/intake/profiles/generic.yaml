@@ -1,0 +1,37 @@
+# Any other event: the usual names of JSON members, OTLP attributes and CSV columns, and the places
+# where shippers put the event proper.
+name: generic
+zone: UTC
+unwrap:
+  - [$body, line, log, message, msg, MESSAGE, Message, textPayload, _raw]
+  - [jsonPayload, _source, detail, AuditData, auditData, CloudTrailEvent, event, data, record]
+program: [SYSLOG_IDENTIFIER, ident, appname, app_name, program, PROGRAM, syslog.appname]
+actor:
+  - [actor, actor.name, actor.email, actor.username, actor.login, actor_name, actorName,
+    actor_email, actorEmail, actor.id, actor.uid, actor_id, actorId]
+  - [actor.user.name, actor.user.email, actor.user.uid, actor.user.id]
+  - [Actor, ACTOR]
+  # Beside an actor, a user is the one who was acted on.
+  - {when: {actor: true}, value: ''}
+  - user
+  - [user.name, user.username, user.email, user.id]
+  - username
+  - userName
+  - user_id
+  - userId
+  - enduser.id
+  - principal
+  - accessKey
+  - [User, USER, Username, UserName, USERNAME]
+action: [action, event.action, eventName, event.name, verb, operation, api.name, type, Action,
+  ACTION]
+outcome: [outcome, event.outcome, result, status, api.status, Outcome, OUTCOME, Result, RESULT,
+  Status, STATUS]
+target: [target, target.name, target.id, target_id, resource, Target, TARGET]
+address: [client_ip, clientIp, source_ip, sourceIp, remote_addr, remote_ip, ip_address, ipAddress,
+  client.address, client.ip, source.ip, ip, IP]
+time: [requestReceivedTimestamp, eventTime, '@timestamp', timestamp, time, ts, timeUnixNano,
+  observedTimeUnixNano, Timestamp, TIMESTAMP, Time, TIME, event_time,
+  # Fluent Bit adds this number.
+  {path: date, pattern: '^[\d.]+$|^\d{4}-.*T.*'}]
+message: [message, msg, $body]

@@ -1,0 +1,40 @@
+# Events of the admin API and of event listeners.
+name: keycloak
+when:
+  - {realmId: true, type: true, time: true}
+  - {realmId: true, type: true, ipAddress: true}
+  - {realmId: true, operationType: true}
+actor:
+  - {when: {type: IMPERSONATE}, path: details.impersonator}
+  - {when: {type: IMPERSONATE}, value: ''}
+  - [authDetails.username, authDetails.userId]
+  - [details.username, userId]
+action: [operationType, type]
+result:
+  - {path: error, map: {access_denied: denied, not_allowed: denied, '*': failure}}
+  - {path: type, pattern: '_ERROR$', value: failure}
+  - {value: success}
+target: [resourcePath, {when: {type: IMPERSONATE}, path: userId}, clientId]
+address: [authDetails.ipAddress, ipAddress]
+time: time
+---
+# The lines of the listener jboss-logging. Newer releases quote the values.
+name: keycloak
+patterns:
+  - ['^(?:(?P<logged>\d{4}-\d\d-\d\d[ T][\d:.,]+(?:Z|[+-][\d:]+)?) )?',
+    '(?:[^=]*org\.keycloak\.events[^=]*? )?(?P<rest>(?:type|',
+    'operationType)="?[A-Z0-9_]+"?, realmId=.*)']
+pairs: '(\w+)=(?:"((?:[^"\\]|\\.)*)"|''([^'']*)''|([^,\s]*))'
+empty: ['null']
+actor:
+  - {when: {type: IMPERSONATE}, path: impersonator}
+  - {when: {type: IMPERSONATE}, value: ''}
+  - [username, userId]
+action: [operationType, type]
+result:
+  - {path: error, map: {access_denied: denied, not_allowed: denied, '*': failure}}
+  - {path: type, pattern: '_ERROR$', value: failure}
+  - {value: success}
+target: [resourcePath, {when: {type: IMPERSONATE}, path: userId}, clientId]
+address: ipAddress
+time: logged

@@ -1,0 +1,21 @@
+# Events of audit.k8s.io/v1.
+name: kubernetes
+events: items
+when:
+  - {auditID: true, verb: true}
+  - {objectRef.resource: true}
+actor: [[user.username, user.uid]]
+action: verb
+result:
+  path: responseStatus.code
+  map: {'0': success, '1*': success, '2*': success, '3*': success, '401': denied, '403': denied,
+    '*': failure}
+target:
+  - when: {objectRef.name: true}
+    path: [objectRef.namespace, objectRef.resource, objectRef.name]
+    join: /
+  # A generated name is only in the response.
+  - {path: [objectRef.namespace, objectRef.resource, responseObject.metadata.name], join: /}
+address: sourceIPs
+time: requestReceivedTimestamp
+message: requestURI

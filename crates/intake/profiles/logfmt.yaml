@@ -1,0 +1,18 @@
+# Lines that consist of NAME=VALUE pairs, as Go's slog and logrus write them.
+name: logfmt
+patterns:
+  - ['^[\w.@/-]+=(?:"(?:[^"\\]|\\.)*"|[^\s"]*)(?: +[\w.@/-]+=(?:"(?:[^"\\]|\\.)*"|[^\s"]*))+\s*$']
+pairs: true
+empty: ['-', 'null', <nil>]
+actor:
+  - [actor, actor.name, actor_name, actor.email, actor_email, actor.id, actor_id]
+  - user
+  - [user.name, user.email, user.id]
+  - [username, user_name, uname]
+  - [user_id, userId, userID]
+  - principal
+action: [action, event.action, event, operation, verb]
+outcome: [outcome, event.outcome, result, status]
+target: [target, resource, object]
+address: [client_ip, remote_addr, remote_ip, source_ip, src_ip, ip]
+time: [time, ts, timestamp, t, '@timestamp']

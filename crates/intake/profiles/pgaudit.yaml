@@ -1,0 +1,55 @@
+# PostgreSQL with pgAudit, as jsonlog, as csvlog, and from CloudNativePG. pgAudit logs a statement
+# before it runs, so its lines have no result.
+name: pgaudit
+roots: [record]
+columns: [log_time, user_name, database_name, process_id, connection_from, session_id,
+  session_line_num, command_tag, session_start_time, virtual_transaction_id, transaction_id,
+  error_severity, sql_state_code, message, detail, hint, internal_query, internal_query_pos,
+  context, query, query_pos, location, application_name, backend_type, leader_pid, query_id]
+when:
+  error_severity: [DEBUG, DEBUG1, DEBUG2, DEBUG3, DEBUG4, DEBUG5, INFO, NOTICE, WARNING, ERROR, LOG,
+    FATAL, PANIC]
+empty: ['[unknown]', '[local]']
+actor: [user, user_name]
+action:
+  - audit.command
+  - {path: message, pattern: '^AUDIT: (?:SESSION|OBJECT),\d+,\d+,\w+,([^,]+),'}
+  - {path: message, pattern: '^connection authorized|authentication failed for user', value: login}
+result:
+  - path: [state_code, sql_state_code]
+    map: {'42501': denied, '28*': failure}
+  - {path: error_severity, map: {ERROR: failure, FATAL: failure}}
+  - {path: message, pattern: '^connection authorized', value: success}
+target:
+  - audit.object_name
+  - {path: message, pattern: '^AUDIT: (?:[^,]*,){6}([^,"]+),'}
+address: [remote_host, connection_from]
+time: [timestamp, log_time]
+---
+# A line of csvlog that was shipped as text.
+name: pgaudit
+patterns:
+  - ['^(?P<time>\d{4}-\d\d-\d\d [\d:.]+ [\w+:-]+),"?(?P<user>[^",]*)"?,[^,]*,\d+,"?',
+    '(?P<from>[^",]*)"?,.*?,"AUDIT: (?:SESSION|OBJECT),\d+,\d+,\w+,(?P<command>[^,]+),[^,]*,',
+    '(?P<object>[^,"]*)']
+empty: ['[unknown]', '[local]']
+actor: user
+action: command
+target: object
+address: from
+time: time
+---
+# A line of stderr or syslog. The user is known if log_line_prefix has %u@%d or user=%u.
+name: pgaudit
+patterns:
+  - ['^(?:(?P<prefix>[^"''\n]*?)LOG: +(?:00000: )?)?AUDIT: (?:SESSION|OBJECT),\d+,\d+,\w+,',
+    '(?P<command>[^,]+),[^,]*,(?P<object>[^,"]*)']
+actor:
+  - {path: prefix, pattern: '\buser=([^\s,\[]+)'}
+  - {path: prefix, pattern: '(?:^|[ :])([\w.@-]+)@[\w-]+[ :]'}
+action: command
+target: object
+address:
+  - {path: prefix, pattern: '\b(?:client|host)=([\w.:-]+)'}
+  - {path: prefix, pattern: ':([\d.]+)\(\d+\):'}
+time: {path: prefix, pattern: '^\d{4}-\d\d-\d\d \d\d:\d\d:\d\d(?:\.\d+)? (?:[A-Z]+|[+-]\d+)'}

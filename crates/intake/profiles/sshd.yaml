@@ -1,0 +1,41 @@
+# The messages of OpenSSH's server. A client chooses the name that it tries, so each pattern takes
+# the address from the end of the line.
+name: sshd
+when:
+  - {$program: [sshd, sshd-session, sshd-auth]}
+  - {$program: false, $text: {pattern: '^(Accepted|Failed) \S+ for .* ssh2|^pam_\w+\(sshd:'}}
+patterns:
+  - {action: login, result: success,
+    pattern: '^Accepted \S+ for (?P<user>\S+) from (?P<from>\S+) port \d+'}
+  - {action: login, result: failure,
+    pattern: ['^Failed \S+ for (?:(?:invalid|illegal) user )?(?P<user>.*) from ',
+      '(?P<from>\S+) port \d+']}
+  - {action: login, result: failure,
+    pattern: '^(?:Invalid|Illegal) user (?P<user>.*) from (?P<from>\S+)(?: port \d+)?\s*$'}
+  - {action: login, result: failure,
+    pattern: ['^(?:error: )?(?:maximum authentication attempts exceeded|PAM: ',
+      '(?:Authentication failure|User not known.*?)) for (?:(?:invalid|illegal) user )?',
+      '(?P<user>.*) from (?P<from>\S+)']}
+  - {action: login, result: failure,
+    pattern: ['^(?:pam_\w+\(sshd:auth\):|PAM \d+ more) authentication failures?;.*? rhost=',
+      '(?P<from>\S*)(?: +user=(?P<user>\S+))?']}
+  - {action: login, result: failure,
+    pattern: ['^(?:input_userauth_request: invalid user|',
+      'Disconnecting: Too many authentication failures for) (?P<user>\S+)']}
+  - {action: login, result: denied,
+    pattern: '^User (?P<user>\S+) (?:from (?P<from>\S+) )?not allowed because'}
+  - {action: login, result: denied, user: root,
+    pattern: '^ROOT LOGIN REFUSED FROM (?P<from>\S+)'}
+  - {action: session-open, result: success,
+    pattern: '^pam_\w+\(sshd:session\): session opened for user (?P<user>[^\s(]+)'}
+  - {action: session-close, result: success,
+    pattern: '^pam_\w+\(sshd:session\): session closed for user (?P<user>[^\s(]+)'}
+  - {action: disconnect,
+    pattern: ['^(?:Disconnected from|Disconnecting|Connection (?:closed|reset) by|',
+      'Received disconnect from) (?:(?:authenticating |invalid )?user (?P<user>.*) )?',
+      '(?P<from>[\da-fA-F]*[.:][\da-fA-F.:]*[\da-fA-F])(?: port \d+|: | \[|$)']}
+  - {action: connect, pattern: '^Connection from (?P<from>\S+) port \d+'}
+actor: user
+action: action
+result: result
+address: from

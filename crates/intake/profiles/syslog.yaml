@@ -1,0 +1,14 @@
+# The headers of RFC 5424, of RFC 3164 and the files of rsyslog, and of container runtimes.
+# RFC 3164 names neither year nor zone: its lines have a time only if a profile supplies both.
+name: syslog
+patterns:
+  - ['^(?:\d+ )?<\d{1,3}>1 (?P<time>\S+) \S+ (?P<program>\S+) \S+ \S+ (?:-|',
+    '(?:\[(?:[^\]\\]|\\.)*\])+) *(?:\xEF\xBB\xBF)?(?P<message>.*)']
+  - '^(?P<time>\d{4}-\d\d-\d\dT\S+) std(?:out|err) F (?P<message>.*)'
+  - ['^(?:<\d{1,3}>)?(?P<time>[A-Z][a-z]{2} [ \d]?\d (?:\d{4} )?\d\d:\d\d:\d\d',
+    '(?:\.\d+)?|\d{4}-\d\d-\d\dT\S+) (?:[^\s=]+ )??(?:[^\s:\[]*/)?(?P<program>[^\s:\[=]+)',
+    '(?:\[\d+\])?: +(?:message repeated \d+ times: \[ (?P<repeated>.*)\]$|(?P<message>.*))']
+empty: ['-']
+unwrap: [repeated, message]
+program: program
+time: time

@@ -1,0 +1,15 @@
+# The audit devices of Vault and OpenBao. Each call has a request and a response.
+name: vault
+when:
+  - {request.operation: true, type: [request, response]}
+  - {request.operation: true, request.path: true, auth: true}
+actor: [[auth.display_name, auth.metadata.username, auth.entity_id]]
+action: request.operation
+result:
+  - {path: error, pattern: permission denied, value: denied}
+  - {path: [error, response.data.error], value: failure}
+  - {when: {auth.policy_results.allowed: 'false'}, value: denied}
+  - {when: {type: response}, value: success}
+target: request.path
+address: request.remote_address
+time: time

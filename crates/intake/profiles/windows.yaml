@@ -1,0 +1,73 @@
+# Windows events as JSON: from NXLog, Winlogbeat, Fluent Bit, the OpenTelemetry Collector and
+# converters of EVTX. The action is the event's number, unless the shipper has named it.
+name: windows
+roots: [winlog, winlog.event_data, winlog.user_data, Event.System, Event.EventData,
+  Event.UserData.LogFileCleared, System, EventData, event_data]
+when:
+  - {EventID: true, Channel: true}
+  - {EventID: true, SourceName: true}
+  - {EventID: true, ProviderName: true}
+  - {EventID: true, Computer: true}
+  - {event_id: true, channel: true, computer_name: true}
+  - {event_id.id: true, channel: true}
+  - {winlog.event_id: true}
+empty: ['-', S-1-0-0, NULL SID]
+actor:
+  # Winlogbeat has chosen the user already.
+  - when: {winlog: true}
+    path: [/user/name, /user/id]
+  # In these events the target account signs in or out, and the subject is the system.
+  - when: &signs_in
+      - EventID: &sign_ins [4624, 4625, 4634, 4647, 4768, 4769, 4770, 4771, 4776, 4800, 4801, 4802,
+          4803]
+      - event_id: *sign_ins
+      - event_id.id: *sign_ins
+    path: [TargetUserName, TargetUserSid, TargetSid]
+  - {when: *signs_in, value: ''}
+  - [SubjectUserName, SubjectUserSid]
+  - {when: {EventID: [4778, 4779]}, path: AccountName}
+  - {when: [{Channel: &sysmon Microsoft-Windows-Sysmon/Operational}, {channel: *sysmon}],
+    path: User}
+  - {when: [{Channel: [*sysmon, Security]}, {channel: [*sysmon, Security]}], value: ''}
+  # Elsewhere, the account under which the event was written.
+  - {when: {AccountType: true}, path: [AccountName, UserID]}
+action: [event.action, EventID, event_id, event_id.id, 'EventID.#text']
+outcome: event.outcome
+result:
+  - event.outcome
+  - path: [EventType, keywords, Keywords]
+    map: {AUDIT_SUCCESS: success, AUDIT_FAILURE: failure, Audit Success: success,
+      Audit Failure: failure, '0x8020000000000000': success, '0x8010000000000000': failure}
+  - {when: [{EventID: 4625}, {event_id: 4625}], value: failure}
+target:
+  - {when: *signs_in, path: [Hostname, Computer, computer_name, computer]}
+  - [TargetUserName, ObjectName, ServiceName, NewProcessName, TaskName, ShareName]
+address: [source.ip, IpAddress, ClientAddress]
+# NXLog writes EventTime in the host's zone, which the event does not name.
+time:
+  - ['@timestamp', 'TimeCreated.#attributes.SystemTime', TimeCreated.SystemTime,
+    TimeCreated.@SystemTime, TimeCreated, system_time, TimeGenerated, EventTime]
+  - {path: UtcTime, zone: UTC}
+---
+# The same events as XML.
+name: windows
+patterns:
+  - ['^\s*(?:<\?xml[^>]*>\s*)?<Event[ >].*?<EventID[^>]*>(?P<id>\d+)<.*?<Keywords>',
+    '(?P<keywords>\w+)<.*?SystemTime=["''](?P<time>[^"'']+)']
+pairs: '<(?:Data Name=["''])?(\w+)["'']?>([^<]+)</'
+empty: ['-', S-1-0-0, NULL SID]
+actor:
+  - when: &signs_in {id: [4624, 4625, 4634, 4647, 4768, 4769, 4770, 4771, 4776, 4800, 4801, 4802,
+      4803]}
+    path: [TargetUserName, TargetUserSid, TargetSid]
+  - {when: *signs_in, value: ''}
+  - [SubjectUserName, SubjectUserSid]
+  - {when: {id: [4778, 4779]}, path: AccountName}
+  - {when: {Channel: Microsoft-Windows-Sysmon/Operational}, path: User}
+action: id
+result: {path: keywords, map: {'0x8020000000000000': success, '0x8010000000000000': failure}}
+target:
+  - {when: *signs_in, path: Computer}
+  - [TargetUserName, ObjectName, ServiceName, NewProcessName, TaskName, ShareName]
+address: [IpAddress, ClientAddress]
+time: time

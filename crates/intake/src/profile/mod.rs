@@ -1,0 +1,310 @@
+//! Source profiles: data files that say how to recognize a log source, and where its events have
+//! their fields. `docs/reference/profiles.md` has the format, and `cretoai-search` evaluates it.
+
+mod parse;
+
+use jiff::tz::TimeZone;
+use regex::bytes::{Regex, RegexBuilder};
+use serde_json::Value;
+use std::{
+    fmt,
+    sync::{Arc, LazyLock, OnceLock},
+};
+
+/// A search carries a server's own profiles in its query, and a request's head has 32 KiB.
+const MAX_OWN_BYTES: usize = 8 << 10;
+/// Any reader may send profiles, so the work of compiling them is bounded.
+const MAX_OWN_PATTERNS: usize = 64;
+const MAX_COMPILED_BYTES: usize = 256 << 10;
+
+macro_rules! files {
+    ($($name:literal)*) => {
+        &[$(($name, include_str!(concat!("../../profiles/", $name, ".yaml")))),*]
+    };
+}
+
+/// The names and texts of the shipped files, in the order in which they are tried.
+pub const SHIPPED_PROFILES: &[(&str, &str)] = files!(
+    "kubernetes" "cloudtrail" "gcp" "entra" "azure-activity" "microsoft-365" "azure-devops"
+    "google-workspace" "okta" "gitlab" "github" "vault" "keycloak" "minio" "ocsf" "windows"
+    "pgaudit" "journald" "ecs" "syslog" "auditd" "sshd" "sudo" "logfmt" "generic"
+);
+
+/// The shipped profiles, in the order in which they are tried. The last recognizes every event.
+#[must_use]
+pub fn shipped_profiles() -> &'static [Profile] {
+    // A test checks that every file is valid.
+    static ALL: LazyLock<Vec<Profile>> = LazyLock::new(|| {
+        let files = SHIPPED_PROFILES.iter().flat_map(|(_, text)| Profile::from_yaml(text));
+        files.flatten().collect()
+    });
+    &ALL
+}
+
+/// A regular expression that runs in linear time. It is compiled at its first use.
+#[derive(Debug)]
+pub struct Pattern {
+    text: String,
+    compiled: OnceLock<Result<Regex, regex::Error>>,
+}
+
+impl Pattern {
+    /// The compiled expression. Its classes are ASCII, so no version of Unicode changes a result.
+    ///
+    /// # Errors
+    /// It is invalid or too large. [`Profile::check_all`] rules that out.
+    pub fn regex(&self) -> Result<&Regex, &regex::Error> {
+        let compile = || {
+            let mut builder = RegexBuilder::new(&self.text);
+            builder.unicode(false).dot_matches_new_line(true).size_limit(MAX_COMPILED_BYTES).build()
+        };
+        self.compiled.get_or_init(compile).as_ref()
+    }
+}
+
+/// A place in an event.
+#[derive(Debug)]
+pub struct Path {
+    /// The path as it is written, which is also the name of a captured value.
+    pub name: String,
+    /// Its steps from the top of the event, and from each of the profile's roots.
+    pub steps: Vec<Vec<String>>,
+}
+
+/// What a condition demands of the values at a path.
+#[derive(Debug)]
+pub enum Test {
+    /// That there is one, or that there is none.
+    Exists(bool),
+    /// That one is among these.
+    OneOf(Vec<String>),
+    /// That one contains a match.
+    Matches(Arc<Pattern>),
+}
+
+/// Holds if it is empty, or if all tests of one alternative pass.
+pub type Condition = Vec<Vec<(Path, Test)>>;
+
+/// One way to obtain a field. The first alternative that yields a value counts.
+#[derive(Debug, Default)]
+pub struct Alternative {
+    /// When it applies.
+    pub when: Condition,
+    /// The first that has a value counts. For an actor, each is an identifier.
+    pub paths: Vec<Path>,
+    /// Joins the values of all paths.
+    pub join: Option<String>,
+    /// Keeps the first group of its match, or all of the match.
+    pub pattern: Option<Arc<Pattern>>,
+    /// Replaces values, in any case. A key that ends in `*` is a prefix. Longer keys come first.
+    pub map: Vec<(String, String)>,
+    /// A constant, in which `{}` stands for the value at `paths`. An empty one ends the search.
+    pub value: Option<String>,
+    /// Whether it adds an identifier to those of the actor that another alternative has found.
+    pub also: bool,
+    /// The zone of a time without an offset.
+    pub zone: Option<TimeZone>,
+}
+
+/// The year of a time that names none.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Year {
+    /// This one.
+    Fixed(i16),
+    /// The latest in which the event precedes its record.
+    Recorded,
+}
+
+/// What a source leaves out of its times.
+#[derive(Clone, Debug, Default)]
+pub struct Clock {
+    /// The zone of times without an offset.
+    pub zone: Option<TimeZone>,
+    /// The year of times without one.
+    pub year: Option<Year>,
+    /// Further formats, as for `strptime`.
+    pub formats: Vec<String>,
+}
+
+/// A pattern for text, and the values that its match adds to those of its named groups.
+pub type TextRule = (Arc<Pattern>, Vec<(String, String)>);
+
+/// The description of one form of a source's events.
+#[derive(Debug, Default)]
+pub struct Profile {
+    /// The name of the source.
+    pub name: String,
+    /// The topics to which it applies. None means all.
+    pub topics: Vec<String>,
+    /// JSON Pointers to the array of events in a document that wraps several.
+    pub events: Vec<String>,
+    /// The columns of CSV without a header.
+    pub columns: Vec<String>,
+    /// Recognizes an event.
+    pub when: Condition,
+    /// Placeholders that stand for no value.
+    pub empty: Vec<String>,
+    /// Where the text for `patterns` and `pairs` is.
+    pub from: Vec<Path>,
+    /// If there are any, one of them must match.
+    pub patterns: Vec<TextRule>,
+    /// Finds names and values in the group `rest`, or else in the text.
+    pub pairs: Option<Arc<Pattern>>,
+    /// Where a shipper has put the event proper.
+    pub unwrap: Vec<Alternative>,
+    /// The program that logged the unwrapped text.
+    pub program: Vec<Alternative>,
+    /// How to read its times.
+    pub clock: Clock,
+    /// Who acted.
+    pub actor: Vec<Alternative>,
+    /// What they did.
+    pub action: Vec<Alternative>,
+    /// How it ended, in the source's words.
+    pub outcome: Vec<Alternative>,
+    /// How it ended: `success`, `failure` or `denied`.
+    pub result: Vec<Alternative>,
+    /// What they acted on.
+    pub target: Vec<Alternative>,
+    /// From where.
+    pub address: Vec<Alternative>,
+    /// When.
+    pub time: Vec<Alternative>,
+    /// The text to show in a list.
+    pub message: Vec<Alternative>,
+    all_patterns: Vec<Arc<Pattern>>,
+    json: String,
+}
+
+impl PartialEq for Profile {
+    fn eq(&self, other: &Self) -> bool {
+        self.json == other.json
+    }
+}
+
+impl Eq for Profile {}
+
+/// The profile as JSON on one line, which [`Profile::from_json`] reads.
+impl fmt::Display for Profile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.json)
+    }
+}
+
+impl Profile {
+    /// Reads the profiles of a YAML text: each document is one, or a list of them.
+    ///
+    /// # Errors
+    /// A message that names the profile, the key and the fix.
+    pub fn from_yaml(text: &str) -> Result<Vec<Self>, String> {
+        let options = serde_saphyr::options! { strict_booleans: true };
+        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
+        let documents: Vec<Value> = serde_saphyr::from_multiple_with_options(text, options)
+            .map_err(|error| format!("it is not valid YAML: {error}"))?;
+        let values = documents.iter().filter(|document| !document.is_null()).flat_map(parse::list);
+        let profiles = values.map(parse::profile).collect::<Result<Vec<_>, _>>()?;
+        if profiles.is_empty() { Err("it holds no profile".into()) } else { Ok(profiles) }
+    }
+
+    /// Reads one profile as a query carries it.
+    ///
+    /// # Errors
+    /// As [`Self::from_yaml`].
+    pub fn from_json(text: &str) -> Result<Self, String> {
+        parse::profile(&serde_json::from_str(text).map_err(|error| format!("not JSON: {error}"))?)
+    }
+
+    /// Reads the profiles of some files, and checks them together.
+    ///
+    /// # Errors
+    /// A message that names the file.
+    pub fn from_files(files: &[std::path::PathBuf]) -> Result<Vec<Arc<Self>>, String> {
+        let mut profiles = Vec::new();
+        for file in files {
+            let read = || {
+                let bytes = std::fs::read(file).map_err(|error| error.to_string())?;
+                let wide = crate::WideEncoding::detect(&bytes).map(|wide| wide.to_utf8(&bytes));
+                let text = String::from_utf8(wide.unwrap_or(bytes));
+                Self::from_yaml(&text.map_err(|_| "it is not UTF-8; save it as UTF-8")?)
+            };
+            let read = read().map_err(|why| format!("{}: {why}", file.display()))?;
+            profiles.extend(read.into_iter().map(Arc::new));
+        }
+        Self::check_all(&profiles).map(|()| profiles)
+    }
+
+    /// Checks the limits of a server's own profiles, and compiles their patterns.
+    ///
+    /// # Errors
+    /// A message that names the limit or the pattern.
+    pub fn check_all(profiles: &[Arc<Self>]) -> Result<(), String> {
+        let bytes: usize = profiles.iter().map(|profile| profile.json.len()).sum();
+        let patterns: usize = profiles.iter().map(|profile| profile.all_patterns.len()).sum();
+        if bytes > MAX_OWN_BYTES || patterns > MAX_OWN_PATTERNS {
+            return Err(format!(
+                "the profiles have {bytes} bytes as JSON and {patterns} patterns; together they \
+                 may have {MAX_OWN_BYTES} and {MAX_OWN_PATTERNS}"
+            ));
+        }
+        profiles.iter().try_for_each(|profile| profile.compile())
+    }
+
+    fn compile(&self) -> Result<(), String> {
+        match self.all_patterns.iter().find_map(|pattern| pattern.regex().err()) {
+            Some(error) => Err(format!("profile {}: {error}", self.name)),
+            None => Ok(()),
+        }
+    }
+
+    /// Whether it is tried on the events of a topic.
+    #[must_use]
+    pub fn applies_to(&self, topic: &str) -> bool {
+        self.topics.is_empty() || self.topics.iter().any(|own| own == topic)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    #[test]
+    fn shipped_files_are_valid_and_survive_a_query() {
+        for (name, text) in SHIPPED_PROFILES {
+            for profile in Profile::from_yaml(text).map_err(|why| format!("{name}: {why}")).unwrap()
+            {
+                profile.compile().unwrap();
+                assert_eq!(profile.name, *name);
+                assert_eq!(Profile::from_json(&profile.to_string()).unwrap(), profile);
+            }
+        }
+    }
+
+    #[test]
+    fn mistake_is_refused_with_its_key() {
+        let check = |text: &str| {
+            let profiles = Profile::from_yaml(text)?.into_iter().map(Arc::new);
+            Profile::check_all(&profiles.collect::<Vec<_>>())
+        };
+        let long = format!("name: a\nactor: {}", "x".repeat(MAX_OWN_BYTES));
+        for (text, expected) in [
+            ("", "no profile"),
+            ("actor: user", "name"),
+            ("name: a\nacter: user", "acter"),
+            ("name: a\nactor: {pth: user}", "pth"),
+            ("name: a\nactor:", "actor"),
+            ("name: a\nactor: user, login", "list"),
+            ("name: a\nzone: Berlin", "zone"),
+            ("name: a\nyear: 24", "year"),
+            ("name: a\nresult: {path: code, map: {'0': fine}}", "fine"),
+            ("name: a\nwhen: {kind: {regex: x}}", "kind"),
+            ("name: a\npatterns: ['(']", "unclosed group"),
+            ("name: a\nactor: x\nactor: y", "YAML"),
+            (&long, "together"),
+        ] {
+            let error = check(text).unwrap_err();
+            assert!(error.contains(expected), "{text}: {error}");
+        }
+    }
+}

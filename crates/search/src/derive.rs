@@ -1,0 +1,259 @@
+//! Chooses the profile of an event, and combines its fields with those of a shipper's wrapper.
+
+use crate::{
+    Fields,
+    scope::{Layer, Scope},
+    time::Reader,
+};
+use cretoai_intake::{
+    canonical_object,
+    profile::{Clock, Profile, shipped_profiles},
+};
+use std::{
+    net::{IpAddr, SocketAddr},
+    sync::Arc,
+};
+
+/// How many wrappers may be around an event.
+const MAX_WRAPPERS: usize = 4;
+/// The shipped profiles that go by common names, and know no source.
+const GENERIC: [&str; 2] = ["generic", "logfmt"];
+
+/// The normalized form of an outcome, if its meaning is certain. A number's is not.
+pub(crate) fn result_of(outcome: &str) -> Option<&'static str> {
+    const WORDS: [&[&str]; 3] = [
+        &["success", "succeeded", "successful", "ok", "allow", "allowed"],
+        &["failure", "failed", "fail", "error"],
+        &["denied", "deny", "forbidden", "unauthorized"],
+    ];
+    let has_it = |words: &&[&str]| words.iter().any(|word| word.eq_ignore_ascii_case(outcome));
+    WORDS.into_iter().find(has_it).map(|words| words[0])
+}
+
+/// An IP address without its port and brackets. A name stays as it is.
+fn plain_address(text: String) -> String {
+    let ip = text.parse::<SocketAddr>().map(|socket| socket.ip());
+    let ip = ip.or_else(|_| text.trim_matches(['[', ']']).parse::<IpAddr>());
+    ip.map_or(text, |ip| ip.to_canonical().to_string())
+}
+
+#[derive(Default)]
+struct Derived {
+    fields: Fields,
+    /// Whether the profile knows no source.
+    is_generic: bool,
+    /// Whether it is one of the server's own.
+    is_own: bool,
+}
+
+impl Derived {
+    const fn names_deed(&self) -> bool {
+        self.fields.actor.is_some() || self.fields.action.is_some()
+    }
+
+    /// Combines the fields of a wrapper with those of its content.
+    fn around(self, inner: Self) -> Self {
+        let are_both_generic = self.is_generic && inner.is_generic;
+        // An event that names its action is no wrapper: its data may describe the target.
+        if are_both_generic && self.fields.action.is_some() {
+            return self;
+        }
+        let is_inner_event = inner.is_own || (inner.names_deed() && !are_both_generic);
+        let (outer, content) = (self.fields, inner.fields);
+        if is_inner_event {
+            let fields = Fields {
+                time_ms: content.time_ms.or(outer.time_ms),
+                unread_time: content.unread_time.or(outer.unread_time),
+                message: outer.message,
+                object: None,
+                ..content
+            };
+            return Self { fields, ..inner };
+        }
+        let (actor, actor_ids) = match outer.actor {
+            Some(actor) => (Some(actor), outer.actor_ids),
+            None => (content.actor, content.actor_ids),
+        };
+        let (outcome, result) = match outer.outcome {
+            Some(outcome) => (Some(outcome), outer.result),
+            None => (content.outcome, content.result),
+        };
+        let fields = Fields {
+            actor,
+            actor_ids,
+            outcome,
+            result,
+            action: outer.action.or(content.action),
+            target: outer.target.or(content.target),
+            address: outer.address.or(content.address),
+            time_ms: outer.time_ms.or(content.time_ms),
+            unread_time: outer.unread_time.or(content.unread_time),
+            ..outer
+        };
+        Self { fields, ..self }
+    }
+}
+
+/// The derivation of one event.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Derivation<'a> {
+    pub(crate) topic: &'a str,
+    /// The server's own profiles.
+    pub(crate) own: &'a [Arc<Profile>],
+    pub(crate) recorded_ms: u64,
+    /// Whether only the indexed fields are needed. `actor` may then be any of the identifiers.
+    pub(crate) is_for_index: bool,
+    /// The clock of the own profile that has recognized the event or its wrapper.
+    pub(crate) clock: Option<&'a Clock>,
+    /// The number of wrappers that have been opened.
+    pub(crate) depth: usize,
+}
+
+impl Derivation<'_> {
+    pub(crate) fn fields(self, layer: &Layer<'_>) -> Fields {
+        self.derive(layer).fields
+    }
+
+    /// An own profile decides the fields that it defines. The shipped ones supply the others.
+    fn derive(self, layer: &Layer<'_>) -> Derived {
+        let mut own = self.own.iter().filter(|profile| profile.applies_to(self.topic));
+        let Some(scope) = own.find_map(|profile| Scope::recognize(profile, layer)) else {
+            return self.shipped(layer);
+        };
+        let profile = scope.profile;
+        let this = Derivation { clock: Some(&profile.clock), ..self };
+        let mut derived = this.unwrapped(&scope).unwrap_or_else(|| this.shipped(layer));
+        let (own, fields) = (this.read(&scope, false), &mut derived.fields);
+        let mut is_defined = false;
+        // The same profile may have found its values inside a wrapper.
+        let mut decides = |is_absent: bool, has_value: bool| {
+            is_defined |= !is_absent;
+            !is_absent && (has_value || !derived.is_own)
+        };
+        if decides(profile.actor.is_empty(), own.actor.is_some()) {
+            (fields.actor, fields.actor_ids) = (own.actor, own.actor_ids);
+        }
+        if decides(profile.outcome.is_empty() && profile.result.is_empty(), own.outcome.is_some()) {
+            (fields.outcome, fields.result) = (own.outcome, own.result);
+        }
+        if decides(profile.time.is_empty(), own.time_ms.is_some()) {
+            (fields.time_ms, fields.unread_time) = (own.time_ms, own.unread_time);
+        }
+        for (definition, value, field) in [
+            (&profile.action, own.action, &mut fields.action),
+            (&profile.target, own.target, &mut fields.target),
+            (&profile.address, own.address, &mut fields.address),
+            (&profile.message, own.message, &mut fields.message),
+        ] {
+            if decides(definition.is_empty(), value.is_some()) {
+                *field = value;
+            }
+        }
+        if is_defined {
+            fields.profile = own.profile;
+            (derived.is_generic, derived.is_own) = (false, derived.names_deed());
+        }
+        derived
+    }
+
+    fn shipped(self, layer: &Layer<'_>) -> Derived {
+        let all = shipped_profiles();
+        let recognized = all.iter().find_map(|profile| Scope::recognize(profile, layer));
+        let Some((scope, generic)) = recognized.zip(all.last()) else { return Derived::default() };
+        let is_generic = GENERIC.contains(&scope.profile.name.as_str());
+        let mut fields = self.read(&scope, is_generic);
+        if !is_generic {
+            self.complete(&mut fields, &Scope::assume(generic, layer));
+        }
+        let may_wrap = fields.actor.is_none() || (fields.action.is_none() && !is_generic);
+        let outer = Derived { fields, is_generic, is_own: false };
+        match may_wrap.then(|| self.unwrapped(&scope)).flatten() {
+            Some(inner) => outer.around(inner),
+            None => outer,
+        }
+    }
+
+    /// Adds what the common names say, such as the time of an OTLP record.
+    fn complete(self, fields: &mut Fields, generic: &Scope<'_>) {
+        if fields.time_ms.is_none() {
+            fields.time_ms = self.time(generic, true).0;
+        }
+        if self.is_for_index {
+            return;
+        }
+        fields.message = fields.message.take().or_else(|| generic.value(&generic.profile.message));
+        // Programs may rely on the identifier that releases without this profile returned.
+        if fields.actor_ids.len() > 1 {
+            let common = generic.value(&generic.profile.actor);
+            let common = common.filter(|actor| fields.actor_ids.contains(actor));
+            fields.actor = common.or(fields.actor.take());
+        }
+    }
+
+    /// The first content of a wrapper that names an actor or an action, or else one with a time.
+    fn unwrapped(self, scope: &Scope<'_>) -> Option<Derived> {
+        if scope.profile.unwrap.is_empty() || self.depth >= MAX_WRAPPERS {
+            return None;
+        }
+        let program = scope.value(&scope.profile.program);
+        let (inside, mut found) = (Self { depth: self.depth + 1, ..self }, None);
+        scope.unwrap(&mut |content| {
+            let inner = inside.derive(&Layer::new("", content, program.as_deref()));
+            let ends = inner.names_deed();
+            if ends || (found.is_none() && inner.fields.time_ms.is_some()) {
+                found = Some(inner);
+            }
+            ends
+        });
+        found
+    }
+
+    /// The time, and else the first value that could not be read as one.
+    fn time(self, scope: &Scope<'_>, is_generic: bool) -> (Option<u64>, Option<String>) {
+        let (clock, mut unread) = (&scope.profile.clock, None);
+        let own = self.clock.unwrap_or(clock);
+        let [known, stated] = [clock, own].map(|clock| clock.zone.as_ref());
+        let zone = if is_generic { stated.or(known) } else { known.or(stated) };
+        let formats = if own.formats.is_empty() { &clock.formats } else { &own.formats };
+        let time_ms = scope.find(&scope.profile.time, |alternative, text| {
+            let zone = alternative.zone.as_ref().or(zone);
+            let reader = Reader { zone, year: own.year, formats, recorded_ms: self.recorded_ms };
+            let time_ms = reader.parse_ms(&text);
+            unread.get_or_insert(text);
+            time_ms
+        });
+        (time_ms, unread.filter(|_| time_ms.is_none()))
+    }
+
+    fn read(self, scope: &Scope<'_>, is_generic: bool) -> Fields {
+        let profile = scope.profile;
+        let (actor_ids, outcome) =
+            (scope.identifiers(&profile.actor), scope.value(&profile.outcome));
+        let result = if profile.result.is_empty() {
+            outcome.as_deref().and_then(result_of)
+        } else {
+            scope.find(&profile.result, |_, value| result_of(&value))
+        };
+        let (time_ms, unread_time) = self.time(scope, is_generic);
+        let mut fields = Fields {
+            actor: actor_ids.first().cloned(),
+            actor_ids,
+            action: scope.value(&profile.action),
+            outcome: outcome.or_else(|| result.map(String::from)),
+            result,
+            time_ms,
+            unread_time,
+            ..Fields::default()
+        };
+        if profile.name == "kubernetes" {
+            fields.object = scope.value(&profile.target).map(|path| canonical_object(&path).into());
+        }
+        if !self.is_for_index {
+            fields.profile = Some(profile.name.clone());
+            fields.target = fields.object.clone().or_else(|| scope.value(&profile.target));
+            fields.address = scope.value(&profile.address).map(plain_address);
+            fields.message = scope.value(&profile.message);
+        }
+        fields
+    }
+}

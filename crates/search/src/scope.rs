@@ -1,0 +1,270 @@
+//! An event as one profile sees it: its values, and those that the profile's patterns capture.
+
+use crate::document::{Document, Leaf, strip_colours};
+use cretoai_intake::profile::{Alternative, Condition, Path, Pattern, Profile, Test};
+use std::borrow::Cow;
+
+/// Patterns see only the start of a text, which bounds their cost.
+const MAX_TEXT_BYTES: usize = 16 << 10;
+const MAX_PAIRS: usize = 256;
+
+/// An event, or what a wrapper holds.
+pub(crate) struct Layer<'a> {
+    document: Document<'a>,
+    /// The event, if it is text and not JSON.
+    text: Option<Cow<'a, str>>,
+    /// The program that logged it, according to its wrapper.
+    program: Option<&'a str>,
+}
+
+impl<'a> Layer<'a> {
+    /// `event` is in UTF-8, unless it is protobuf.
+    pub(crate) fn new(content_type: &str, event: &'a [u8], program: Option<&'a str>) -> Self {
+        let document = Document::parse(content_type, event);
+        let start = &event[..event.len().min(MAX_TEXT_BYTES)];
+        let is_text = document.is_empty() && !start.contains(&0);
+        let text = is_text.then(|| String::from_utf8_lossy(start.trim_ascii_end()));
+        let text = text.map(|text| strip_colours(&text).map_or(text, Cow::Owned));
+        Self { document, text, program }
+    }
+
+    /// The first value at a path that is not empty.
+    pub(crate) fn first(&self, path: &str) -> Option<String> {
+        self.document.values(path).into_iter().find(|value| !value.is_empty())
+    }
+}
+
+pub(crate) struct Scope<'a> {
+    pub(crate) profile: &'a Profile,
+    layer: &'a Layer<'a>,
+    /// The first of a name counts.
+    captured: Vec<(String, String)>,
+}
+
+fn lossy(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).into_owned()
+}
+
+/// The first group that takes part in a match, or else all of the match.
+fn extract(pattern: &Pattern, text: &str) -> Option<String> {
+    let groups = pattern.regex().ok()?.captures(text.as_bytes())?;
+    let found = groups.iter().skip(1).flatten().next().or_else(|| groups.get(0))?;
+    Some(lossy(found.as_bytes()))
+}
+
+fn pairs(pattern: &Pattern, text: &str) -> Vec<(String, String)> {
+    let matches =
+        pattern.regex().into_iter().flat_map(|regex| regex.captures_iter(text.as_bytes()));
+    let pairs = matches.take(MAX_PAIRS).filter_map(|groups| {
+        let mut parts = groups.iter().skip(1).flatten();
+        let (name, mut value) = (lossy(parts.next()?.as_bytes()), lossy(parts.next()?.as_bytes()));
+        if value.contains('\\') && groups.get(0)?.as_bytes().ends_with(b"\"") {
+            value = value.replace("\\\"", "\"").replace("\\\\", "\\");
+        }
+        Some((name, value))
+    });
+    pairs.collect()
+}
+
+fn mapped<'m>(map: &'m [(String, String)], value: &str) -> Option<&'m str> {
+    let fits = |key: &str| match key.strip_suffix('*') {
+        Some(prefix) => {
+            value.get(..prefix.len()).is_some_and(|own| own.eq_ignore_ascii_case(prefix))
+        }
+        None => key.eq_ignore_ascii_case(value),
+    };
+    map.iter().find(|(key, _)| fits(key)).map(|(_, replacement)| replacement.as_str())
+}
+
+impl<'a> Scope<'a> {
+    /// The event without a test of whether the profile fits it.
+    pub(crate) const fn assume(profile: &'a Profile, layer: &'a Layer<'a>) -> Self {
+        Self { profile, layer, captured: Vec::new() }
+    }
+
+    /// The event, if the profile recognizes it.
+    pub(crate) fn recognize(profile: &'a Profile, layer: &'a Layer<'a>) -> Option<Self> {
+        let reads_text = !profile.patterns.is_empty() || profile.pairs.is_some();
+        if reads_text && profile.from.is_empty() && layer.text.is_none() {
+            return None;
+        }
+        let scope = Self::assume(profile, layer);
+        if !scope.holds(&profile.when) {
+            return None;
+        }
+        let captured = if reads_text { scope.capture()? } else { Vec::new() };
+        Some(Self { captured, ..scope })
+    }
+
+    fn capture(&self) -> Option<Vec<(String, String)>> {
+        let Profile { from, patterns, .. } = self.profile;
+        let member = from.iter().find_map(|path| self.first(path));
+        let text = if from.is_empty() { self.layer.text.as_deref() } else { member.as_deref() }?;
+        let text = &text[..text.floor_char_boundary(MAX_TEXT_BYTES)];
+        let mut captured = Vec::new();
+        if !patterns.is_empty() {
+            let (regex, constants) = patterns.iter().find_map(|(pattern, constants)| {
+                let regex = pattern.regex().ok()?;
+                regex.is_match(text.as_bytes()).then_some((regex, constants))
+            })?;
+            captured.clone_from(constants);
+            if regex.captures_len() > 1 {
+                let groups = regex.captures(text.as_bytes())?;
+                let named = |name: &str| Some((name.into(), lossy(groups.name(name)?.as_bytes())));
+                captured.extend(regex.capture_names().flatten().filter_map(named));
+            }
+        }
+        if let Some(pattern) = &self.profile.pairs {
+            let rest = captured.iter().find(|(name, _)| name == "rest");
+            let found = pairs(pattern, rest.map_or(text, |(_, rest)| rest));
+            captured.extend(found);
+        }
+        Some(captured)
+    }
+
+    /// Passes the values at a path to `visit`, until that returns true.
+    fn any(&self, path: &Path, visit: &mut dyn FnMut(Leaf<'_>) -> bool) -> bool {
+        let Layer { document, text, program } = self.layer;
+        if path.name.starts_with('$') {
+            let special = match path.name.as_str() {
+                "$text" => Some(text.as_deref()),
+                "$program" => Some(*program),
+                "$body" => Some(document.body.as_deref()),
+                _ => None,
+            };
+            if let Some(value) = special {
+                return value.is_some_and(|value| visit(Leaf::Text(value)));
+            }
+        }
+        match self.captured.iter().find(|(name, _)| *name == path.name) {
+            Some((_, value)) => visit(Leaf::Text(value)),
+            None => path.steps.iter().any(|steps| document.any(steps, visit)),
+        }
+    }
+
+    /// The text of a value, unless it is empty, a placeholder or an object.
+    fn text<'l>(&self, leaf: Leaf<'l>) -> Option<Cow<'l, str>> {
+        let is_placeholder = |text: &str| self.profile.empty.iter().any(|empty| empty == text);
+        leaf.text().filter(|text| !text.is_empty() && !is_placeholder(text))
+    }
+
+    fn first(&self, path: &Path) -> Option<String> {
+        let mut found = None;
+        self.any(path, &mut |leaf| {
+            found = self.text(leaf).map(Cow::into_owned);
+            found.is_some()
+        });
+        found
+    }
+
+    fn passes(&self, path: &Path, test: &Test) -> bool {
+        let fits = |leaf: Leaf<'_>| match test {
+            Test::Exists(_) => leaf.object().is_some() || self.text(leaf).is_some(),
+            Test::OneOf(values) => {
+                self.text(leaf).is_some_and(|text| values.iter().any(|value| *value == text))
+            }
+            Test::Matches(pattern) => self.text(leaf).is_some_and(|text| {
+                pattern.regex().is_ok_and(|regex| regex.is_match(text.as_bytes()))
+            }),
+        };
+        self.any(path, &mut { fits }) != matches!(test, Test::Exists(false))
+    }
+
+    fn holds(&self, condition: &Condition) -> bool {
+        let passes_all =
+            |tests: &Vec<(Path, Test)>| tests.iter().all(|(path, test)| self.passes(path, test));
+        condition.is_empty() || condition.iter().any(passes_all)
+    }
+
+    /// Passes the values of an alternative to `visit`, until that returns true.
+    fn values(&self, alternative: &Alternative, visit: &mut dyn FnMut(String) -> bool) -> bool {
+        let Alternative { when, paths, join, pattern, map, value: constant, .. } = alternative;
+        if !self.holds(when) {
+            return false;
+        }
+        let convert = |mut value: String| {
+            if let Some(pattern) = pattern {
+                value = extract(pattern, &value).filter(|value| !value.is_empty())?;
+            }
+            if !map.is_empty() {
+                value = mapped(map, &value)?.to_owned();
+            }
+            Some(constant.as_ref().map(|text| text.replace("{}", &value)).unwrap_or(value))
+        };
+        let found = paths.iter().filter_map(|path| self.first(path));
+        match join {
+            _ if paths.is_empty() => constant.clone().is_some_and(visit),
+            Some(separator) => {
+                let parts: Vec<String> = found.collect();
+                !parts.is_empty() && convert(parts.join(separator)).is_some_and(visit)
+            }
+            None => found.filter_map(convert).any(visit),
+        }
+    }
+
+    /// The first value of a field that `read` accepts. An empty value ends the search.
+    pub(crate) fn find<T>(
+        &self,
+        field: &[Alternative],
+        mut read: impl FnMut(&Alternative, String) -> Option<T>,
+    ) -> Option<T> {
+        let mut found = None;
+        for alternative in field {
+            let mut ends = |value: String| {
+                value.is_empty() || {
+                    found = read(alternative, value);
+                    found.is_some()
+                }
+            };
+            if self.values(alternative, &mut ends) {
+                break;
+            }
+        }
+        found
+    }
+
+    pub(crate) fn value(&self, field: &[Alternative]) -> Option<String> {
+        self.find(field, |_, value| Some(value))
+    }
+
+    /// The distinct values of the first alternative that has any, and of later ones that add to it.
+    pub(crate) fn identifiers(&self, field: &[Alternative]) -> Vec<String> {
+        let mut all: Vec<String> = Vec::new();
+        for alternative in field {
+            if alternative.also == all.is_empty() {
+                continue;
+            }
+            let ends = self.values(alternative, &mut |value| {
+                let ends = value.is_empty();
+                if !ends && !all.contains(&value) {
+                    all.push(value);
+                }
+                ends
+            });
+            if ends {
+                break;
+            }
+        }
+        all
+    }
+
+    /// Passes each text or object that the profile unwraps to `visit`, until that returns true.
+    pub(crate) fn unwrap(&self, visit: &mut dyn FnMut(&[u8]) -> bool) {
+        let mut open = |leaf: Leaf<'_>| match leaf.object() {
+            Some(object) => visit(object),
+            None => self.text(leaf).is_some_and(|text| visit(text.as_bytes())),
+        };
+        let applying = self.profile.unwrap.iter().filter(|one| self.holds(&one.when));
+        for path in applying.flat_map(|alternative| &alternative.paths) {
+            let mut is_done = false;
+            // Of an array, only the first element is tried.
+            self.any(path, &mut |leaf| {
+                is_done = open(leaf);
+                true
+            });
+            if is_done {
+                return;
+            }
+        }
+    }
+}

@@ -1,0 +1,184 @@
+//! The times that events name. One that is ambiguous is not read.
+
+use cretoai_intake::profile::Year;
+use jiff::{
+    Timestamp,
+    civil::DateTime,
+    fmt::{strtime, temporal::DateTimeParser},
+    tz::{Offset, TimeZone},
+};
+
+const DAY_MS: u64 = 86_400_000;
+/// RFC 3164, and the same with a year.
+const SYSLOG: [&str; 2] = ["%b %e %H:%M:%S%.f", "%b %e %Y %H:%M:%S%.f"];
+
+/// What completes a time.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Reader<'a> {
+    pub(crate) zone: Option<&'a TimeZone>,
+    pub(crate) year: Option<Year>,
+    pub(crate) formats: &'a [String],
+    /// The time of the event's record.
+    pub(crate) recorded_ms: u64,
+}
+
+/// Reads a time that is in UTC unless it names a zone.
+pub(crate) fn utc_ms(text: &str) -> Option<u64> {
+    Reader { zone: Some(&TimeZone::UTC), ..Reader::default() }.parse_ms(text)
+}
+
+/// Unix time in any unit from seconds to nanoseconds.
+fn unix_ms(text: &str) -> Option<u64> {
+    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
+    let number = whole.parse::<u64>().ok()?;
+    match whole.len() {
+        9 | 10 => Some(number * 1_000 + format!("{fraction:0<3.3}").parse::<u64>().ok()?),
+        12 | 13 => Some(number),
+        15 | 16 => Some(number / 1_000),
+        18 | 19 => Some(number / 1_000_000),
+        _ => None,
+    }
+}
+
+/// The offset of an abbreviation that only one region uses, or of a number such as `+0200`.
+fn offset(name: &str) -> Option<Offset> {
+    let hours = match name {
+        "UTC" | "GMT" | "Z" | "WET" => 0,
+        "CET" | "WEST" => 1,
+        "CEST" | "EET" => 2,
+        "EEST" => 3,
+        "JST" | "KST" => 9,
+        "AEST" => 10,
+        "AEDT" => 11,
+        "EDT" => -4,
+        "EST" => -5,
+        "MDT" => -6,
+        "MST" | "PDT" => -7,
+        _ if name.starts_with(['+', '-']) => {
+            return DateTimeParser::new().parse_time_zone(name).ok()?.to_fixed_offset().ok();
+        }
+        _ => return None,
+    };
+    Offset::from_hours(hours).ok()
+}
+
+fn milliseconds(time: Timestamp) -> Option<u64> {
+    time.as_millisecond().try_into().ok()
+}
+
+impl Reader<'_> {
+    pub(crate) fn parse_ms(self, text: &str) -> Option<u64> {
+        let text = text.trim();
+        // The form of .NET and PowerShell.
+        let number = text.strip_prefix("/Date(").and_then(|rest| rest.strip_suffix(")/"));
+        if let Some(time) = self.formats.iter().find_map(|format| self.formatted(format, text)) {
+            return milliseconds(time);
+        }
+        let number = number.unwrap_or(text);
+        if number.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.') {
+            return unix_ms(number);
+        }
+        let time = if text.starts_with(|first: char| first.is_ascii_alphabetic()) {
+            SYSLOG.iter().find_map(|format| self.formatted(format, text))
+        } else {
+            text.parse()
+                .ok()
+                .or_else(|| self.named(text))
+                .or_else(|| self.local(text.parse().ok()?))
+        };
+        milliseconds(time?)
+    }
+
+    /// A time with a space before its offset or abbreviation.
+    fn named(self, text: &str) -> Option<Timestamp> {
+        let (rest, name) = text.rsplit_once(' ')?;
+        // Go prints the offset and then the abbreviation.
+        let Ok(civil) = rest.parse::<DateTime>() else {
+            let (civil, number) = rest.rsplit_once(' ')?;
+            return offset(number)?.to_timestamp(civil.parse().ok()?).ok();
+        };
+        match offset(name) {
+            Some(offset) => offset.to_timestamp(civil).ok(),
+            None => self.local(civil).filter(|time| {
+                self.zone.is_some_and(|zone| zone.to_offset_info(*time).abbreviation() == name)
+            }),
+        }
+    }
+
+    fn local(self, civil: DateTime) -> Option<Timestamp> {
+        self.zone?.to_ambiguous_timestamp(civil).unambiguous().ok()
+    }
+
+    fn formatted(self, format: &str, text: &str) -> Option<Timestamp> {
+        let mut parts = strtime::parse(format, text).ok()?;
+        let resolve = |parts: &strtime::BrokenDownTime| {
+            parts.to_timestamp().ok().or_else(|| self.local(parts.to_datetime().ok()?))
+        };
+        if parts.year().is_some() {
+            return resolve(&parts);
+        }
+        let mut in_year = |year: i16| {
+            parts.set_year(Some(year)).ok()?;
+            resolve(&parts)
+        };
+        match self.year? {
+            Year::Fixed(year) => in_year(year),
+            Year::Recorded => {
+                // The source's clock may be a little ahead.
+                let latest = (self.recorded_ms.saturating_add(DAY_MS)).try_into().ok()?;
+                let latest = Timestamp::from_millisecond(latest).ok()?;
+                let year = Offset::UTC.to_datetime(latest).year();
+                [year, year - 1].into_iter().filter_map(in_year).find(|time| *time <= latest)
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    const NOON_MS: u64 = 1_709_294_400_000;
+
+    #[test]
+    fn time_with_a_zone_needs_no_profile() {
+        for text in [
+            "2024-03-01T12:00:00Z",
+            "2024-03-01 12:00:00.000 GMT",
+            "2024-03-01 12:00:00 UTC",
+            "2024-03-01 13:00:00,000 CET",
+            "2024-03-01 14:00:00 +0200",
+            "2024-03-01 14:00:00 +02",
+            "2024-03-01 04:00:00 -0800 PST",
+            "1709294400",
+            "/Date(1709294400000)/",
+        ] {
+            assert_eq!(Reader::default().parse_ms(text), Some(NOON_MS), "{text}");
+        }
+    }
+
+    #[test]
+    fn ambiguous_time_is_not_read() {
+        assert_eq!(Reader::default().parse_ms("2024-03-01 12:00:00"), None);
+        for text in ["2024-03-01 12:00:00 CST", "2024-03-01 01:00:00 PM", "1/3/2024", "20240301"] {
+            assert_eq!(utc_ms(text), None, "{text}");
+        }
+        assert_eq!(utc_ms("Mar  1 12:00:00"), None);
+    }
+
+    #[test]
+    fn profile_supplies_zone_year_and_format() {
+        let zone = jiff::tz::TimeZoneDatabase::bundled().get("America/Chicago").unwrap();
+        let (year, formats) = (Some(Year::Recorded), ["%d.%m.%Y %H:%M".to_owned()]);
+        let recorded_ms = NOON_MS + 330 * DAY_MS;
+        let reader = Reader { zone: Some(&zone), year, formats: &formats, recorded_ms };
+        for text in
+            ["2024-03-01 06:00:00", "2024-03-01 06:00:00 CST", "Mar  1 06:00:00", "1.3.2024 06:00"]
+        {
+            assert_eq!(reader.parse_ms(text), Some(NOON_MS), "{text}");
+        }
+        assert_eq!(reader.parse_ms("2024-11-03 01:30:00"), None, "this hour occurs twice");
+    }
+}

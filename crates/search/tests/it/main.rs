@@ -1,0 +1,6 @@
+//! The integration tests, in one binary so that the crate is linked once.
+
+#![allow(clippy::unwrap_used)]
+
+mod index;
+mod profiles;

@@ -1,0 +1,134 @@
+//! The shipped profiles on samples, and a server's own.
+//!
+//! The samples are made up, in the shape of each source, and model-labelled. Each event is followed
+//! by `PROFILE | ACTORS | ACTION | RESULT | TARGET | ADDRESS | TIME`. A star marks the `actor` if
+//! it is not the first identifier, and `as` names an `outcome` that differs from the result.
+
+use cretoai_intake::profile::{Profile, SHIPPED_PROFILES};
+use cretoai_search::{FIELDS_VERSION, Fields, Mapping};
+use serde_json::json;
+use std::sync::Arc;
+
+const NOON_MS: u64 = 1_709_294_400_000;
+
+fn samples() -> Vec<(&'static str, &'static str)> {
+    let files = [
+        include_str!("samples/cloud.txt"),
+        include_str!("samples/services.txt"),
+        include_str!("samples/hosts.txt"),
+    ];
+    let lines = files.into_iter().flat_map(str::lines);
+    let lines: Vec<_> = lines.filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
+    lines.chunks(2).map(|pair| (pair[0], pair[1])).collect()
+}
+
+fn derive(event: &str, own: &str) -> Fields {
+    let profiles = if own.is_empty() { Vec::new() } else { Profile::from_yaml(own).unwrap() };
+    let profiles: Vec<_> = profiles.into_iter().map(Arc::new).collect();
+    let mapping = Mapping { rules: &[], profiles: &profiles };
+    Fields::of_event("audit", "", event.as_bytes(), NOON_MS, mapping)
+}
+
+fn row(fields: Fields) -> String {
+    let mark = |(at, id): (usize, &String)| {
+        if at > 0 && fields.actor.as_ref() == Some(id) { format!("*{id}") } else { id.clone() }
+    };
+    let actors: Vec<_> = fields.actor_ids.iter().enumerate().map(mark).collect();
+    let result = match fields.outcome.as_deref() {
+        outcome if outcome == fields.result => fields.result.map(String::from),
+        outcome => Some(format!("{} as {}", fields.result.unwrap_or("-"), outcome.unwrap())),
+    };
+    let time = fields.time_ms.map(|ms| if ms == NOON_MS { "noon".into() } else { ms.to_string() });
+    let actors = fields.actor.map(|_| actors.join(","));
+    let cells =
+        [fields.profile, actors, fields.action, result, fields.target, fields.address, time];
+    cells.map(|cell| cell.unwrap_or_else(|| "-".into())).join(" | ")
+}
+
+#[test]
+fn each_sample_has_its_fields_and_each_profile_a_sample() {
+    let derived = samples().into_iter().map(|(event, expected)| (row(derive(event, "")), expected));
+    let wrong: Vec<_> = derived.filter(|(found, expected)| found != expected).collect();
+    assert!(wrong.is_empty(), "{wrong:#?}");
+    for (name, _) in SHIPPED_PROFILES {
+        assert!(samples().iter().any(|(_, expected)| expected.starts_with(name)), "{name}");
+    }
+}
+
+#[test]
+fn sample_keeps_its_fields_inside_each_shipper() {
+    let deed = |fields: Fields| (fields.actor_ids, fields.action, fields.result, fields.time_ms);
+    for (event, _) in samples() {
+        let record = json!({ "body": { "stringValue": event } });
+        for wrapped in [
+            json!({ "log": format!("{event}\n"), "stream": "stdout" }),
+            json!({ "host": "web", "event": event }),
+            json!({ "event": { "line": event, "source": "stdout" } }),
+            json!({ "message": event, "source_type": "file" }),
+            json!({ "resourceLogs": [{ "scopeLogs": [{ "logRecords": [record] }] }] }),
+        ] {
+            let wrapped = wrapped.to_string();
+            assert_eq!(deed(derive(&wrapped, "")), deed(derive(event, "")), "{wrapped}");
+        }
+    }
+}
+
+#[test]
+fn truncated_sample_does_not_panic_and_invents_no_identifier() {
+    for (event, _) in samples() {
+        for end in (0..event.len()).step_by(23) {
+            let cut = &event[..end];
+            // An ARN may be composed of its account and name.
+            let is_stated = |id: &String| cut.contains(id.rsplit(['/', '\\']).next().unwrap());
+            assert!(derive(cut, "").actor_ids.iter().all(is_stated), "{cut}");
+        }
+    }
+}
+
+#[test]
+fn own_profile_decides_the_fields_that_it_defines() {
+    let billing = "
+        name: billing
+        topics: audit
+        when: {kind: invoice}
+        zone: Europe/Berlin
+        timeFormat: '%d.%m.%Y %H:%M'
+        actor: [[clerk.login, clerk.id], robot]
+        result: {path: code, map: {'0': success, '4*': denied}}
+        time: booked";
+    let invoice = r#"{"kind":"invoice","clerk":{"login":"ada","id":7},"user":"bob","code":41,
+        "action":"void","booked":"01.03.2024 13:00"}"#;
+    let expected = "billing | ada,7 | void | denied | - | - | noon";
+    assert_eq!(row(derive(invoice, billing)), expected);
+    assert_eq!(row(derive(&json!({ "log": invoice }).to_string(), billing)), expected);
+    assert_eq!(derive(r#"{"kind":"invoice","user":"bob"}"#, billing).actor, None);
+    let elsewhere = billing.replace("topics: audit", "topics: other");
+    assert_eq!(derive(invoice, &elsewhere).actor.unwrap(), "bob");
+    let wrapped = json!({ "log": r#"{"clerk":"ada"}"# }).to_string();
+    assert_eq!(derive(&wrapped, "{name: any, actor: clerk}").actor.unwrap(), "ada");
+}
+
+#[test]
+fn own_profile_supplies_the_zone_and_year_of_a_shipped_one() {
+    let own = "{name: office, zone: Europe/Berlin, year: recorded}";
+    let line = "Mar  1 13:00:00 web sshd[7]: Invalid user eve from 192.0.2.1";
+    assert_eq!(row(derive(line, own)), "sshd | eve | login | failure | - | 192.0.2.1 | noon");
+    for event in [
+        r#"{"EventTime":"2024-03-01 13:00:00","EventID":4608,"Channel":"Security"}"#,
+        r#"{"CreationTime":"2024-03-01T12:00:00","Operation":"FileAccessed"}"#,
+        r#"{"time":"2024-03-01 13:00:00"}"#,
+    ] {
+        assert_eq!(derive(event, own).time_ms, Some(NOON_MS), "{event}");
+    }
+}
+
+#[test]
+fn change_of_the_shipped_profiles_needs_a_new_version() {
+    let profiles = SHIPPED_PROFILES.iter().flat_map(|(_, text)| text.lines());
+    let text: String = profiles.filter(|line| !line.trim_start().starts_with('#')).collect();
+    assert_eq!(
+        (FIELDS_VERSION, &cretoai_entry::sha256(text.as_bytes())[..16]),
+        (3, "02730b31a86f3862"),
+        "if this version is released, raise it, and add its format to EARLIER_SUMMARY_FORMATS"
+    );
+}
