@@ -141,6 +141,16 @@ async function investigate(page) {
   }
   await search(page, { text: 'eventSince:1h "30s"' });
   assert.equal(await field("query").inputValue(), 'eventSince:1h "30s"');
+  for (const text of ["NOT outcome:success", "actor:a OR actor:b", "-actor:a", '"a" "b"']) {
+    await field("query").fill(text);
+    await field("query").press("Enter");
+    await page.locator("#entries-error").getByText(/not supported|one phrase/).waitFor();
+    assert.equal(await page.locator("#entries tr").count(), 0);
+  }
+  await search(page, { text: '"NOT found"' });
+  await page.reload();
+  await page.getByText('contains "NOT found"').waitFor();
+  assert.equal(await field("query").inputValue(), '"NOT found"');
   await search(page, { text: "since:1h us/orders" });
   assert.equal(await field("query").inputValue(), "us/orders");
   const invalid = ["2026-01-01 09:00 CET", "2026-01-01 9:00 pm", "yesterday 08:00"];

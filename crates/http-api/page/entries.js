@@ -7,7 +7,7 @@
 import { plain, withoutColours } from "./content.js";
 import { showHistogram } from "./histogram.js";
 import { ledger, searchEntries } from "./ledger.js";
-import { formatQuery, fragment, hint, parseQuery } from "./query.js";
+import { formatQuery, fragment, hint, parseQuery, refusal } from "./query.js";
 import {
   at,
   count,
@@ -50,9 +50,10 @@ function item(entry) {
   const link = (text, changes) => element("a", escaped(text), { href: fragment(filters, changes) });
   const time = (ms) => (ms == null ? "" : utc(ms).replace(" UTC", ""));
   const opener = link(time(entry.timeMs), { entry: entry.id });
-  const values = COLUMNS.map((name) => entry[name] && link(entry[name], { [name]: entry[name] }));
+  const texts = { ...entry, actor: entry.actorIds?.[0] ?? entry.actor };
+  const values = COLUMNS.map((name) => texts[name] && link(texts[name], { [name]: texts[name] }));
   const row = tableRow([opener, ...values, time(entry.eventTimeMs), preview(entry)]);
-  row.cells[4].classList.toggle("bad", /^(denied|fail|error)/i.test(entry.outcome));
+  row.cells[4].classList.toggle("bad", /^(denied|fail|error)/i.test(entry.result ?? entry.outcome));
   row.addEventListener("click", ({ target }) => {
     if (!target.closest("a") && getSelection().isCollapsed) opener.click();
   });
@@ -139,7 +140,21 @@ function typed() {
   return query;
 }
 
+/** Whether the search bar has a text that would be misread. No rows are shown for it. */
+function refuses() {
+  const why = refusal(form.elements.query.value);
+  if (!why) return false;
+  // Until the next search, no page is due and a response is out of date.
+  [newestRequest, isLoading, rendered] = [newestRequest + 1, true, ""];
+  showItems(at("entries"), []);
+  showHistogram(filters, [], { isLive: false });
+  showMessage("entries-note", "");
+  showMessage("entries-error", why);
+  return true;
+}
+
 async function makeExtract(isBundle) {
+  if (refuses()) return undefined;
   const query = typed();
   const show = (...result) => showResult(at("extracted"), ...result);
   const listed = shown.entries.map(({ topic }) => topic);
@@ -173,11 +188,13 @@ export function refreshEntries({ sequence }) {
 
 form.addEventListener("submit", (event) => {
   event.preventDefault();
+  if (refuses()) return;
   search(typed());
   if (location.hash !== currentSearch()) history.pushState(null, "", currentSearch());
   at("details").hidden = true;
 });
 form.elements.period.addEventListener("change", ({ target: { value } }) => {
+  if (refuses()) return undefined;
   const { query: bar, since, until } = form.elements;
   const query = typed();
   // A period that is still in the bar would override this choice.

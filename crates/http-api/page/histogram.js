@@ -1,6 +1,7 @@
 /**
  * Entries over time. The server counts them by topic, sender and period. With other filters, the
- * histogram is that of the rows on the page, and says so.
+ * histogram is that of the rows on the page, and says so. With a filter on the event time, it is by
+ * that time.
  *
  * @module
  */
@@ -13,7 +14,7 @@ const BARS = 120;
 const LEAST_BARS = 40;
 const DAY = 86_400;
 const STEPS = [1, 5, 15, 60, 300, 900, 3_600, 10_800, 43_200, DAY];
-const COUNTED = ["topic", "sender", "since", "until"];
+const COUNTED = ["topic", "sender", "since", "until", "eventSince", "eventUntil"];
 /** Counting reads the whole period, so a page that follows the chain does it less often. */
 const LIVE_MS = 10_000;
 
@@ -45,9 +46,11 @@ async function draw(filters, rows) {
   const [mine, figure] = [++newest, at("histogram")];
   figure.hidden = !rows.length;
   if (!rows.length) return;
+  const byEvent = filters.has("eventSince") || filters.has("eventUntil");
+  const times = rows.map((row) => (byEvent ? row.eventTimeMs : row.timeMs) ?? row.timeMs);
   const { histogram, interval, scope } = (await counted(filters).catch(() => undefined)) ?? {
-    histogram: rows.map(({ timeMs }) => ({ timeMs, entries: 1 })).reverse(),
-    interval: intervalOf(rows.map(({ timeMs }) => timeMs)),
+    histogram: times.sort((one, other) => one - other).map((timeMs) => ({ timeMs, entries: 1 })),
+    interval: intervalOf(times),
     scope: " on this page",
   };
   if (mine !== newest) return;
@@ -57,14 +60,19 @@ async function draw(filters, rows) {
   const counts = Array(end - first).fill(0);
   for (const bucket of histogram) counts[slot(bucket) - first] += bucket.entries;
   const start = (nth) => utc((first + nth) * interval).slice(0, 19);
+  const [since, until] = byEvent ? ["eventSince", "eventUntil"] : ["since", "until"];
   const bars = counts.map((number, nth) => {
-    const href = fragment(filters, { since: start(nth), until: start(nth + 1) });
+    const href = fragment(filters, { [since]: start(nth), [until]: start(nth + 1) });
     const bar = element("a", "", { href, tabIndex: -1, title: `${start(nth)}: ${number}` });
     bar.style.setProperty("--height", `${number && 4 + (96 * number) / Math.max(...counts)}%`);
     return bar;
   });
   const total = count(counts.reduce((sum, number) => sum + number), "event") + scope;
   const labels = [start(0), total, start(counts.length)].map((text) => element("span", text));
+  const isImported = rows.some((row) => row.timeMs - row.eventTimeMs > DAY * 1_000);
+  const href = fragment(filters, { eventSince: 0 });
+  if (byEvent) labels[1].append(" by event time");
+  else if (isImported) labels[1].append(" · ", element("a", "chart by event time", { href }));
   figure.firstElementChild.replaceChildren(...bars);
   figure.lastElementChild.replaceChildren(...labels);
 }

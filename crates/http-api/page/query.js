@@ -8,6 +8,7 @@
 const NAMES = [
   ...["topic", "sender", "subject", "subjectPrefix", "actor", "action", "outcome", "sha256"],
   ...["eventSince", "eventUntil", "since", "until", "field", "related", "contains"],
+  ...["result", "target", "address"],
 ];
 // The areas of the tz database tell a zone from a word such as default/secrets.
 const AREAS = [
@@ -27,6 +28,7 @@ const AGE = String.raw`(?:now-|-)?${AMOUNT}(?:,?\s*${AMOUNT})*(?:\s+ago)?`;
 const TIME = String.raw`(?<=(?:since|until):\s*)(?:${INSTANT}|${AGE})(?!\S)`;
 const VALUE = String.raw`"(?:[^"\\]|\\.)*"|${TIME}|\d{4}-\d\d-\d\d \d\d:\S+|\S+`;
 const TERM = new RegExp(String.raw`(?:(${NAMES.join("|")}):\s*|([^\s"=]+)=)?(${VALUE})`, "gi");
+const OPERATOR = /^\(*(?:AND|OR|NOT|&&|\|\|)(?:\(|$)/;
 
 function unquoted(word) {
   try {
@@ -50,13 +52,27 @@ export function parseQuery(text) {
   return query;
 }
 
+/** Why a text would be misread, if it uses an operator that the search does not have. */
+export function refusal(text) {
+  const terms = [...text.matchAll(TERM)].filter(([, name, path]) => !name && !path);
+  const words = terms.map(([word]) => word);
+  const negated = new RegExp(`^[-!(]+(?:${NAMES.join("|")}):`, "i");
+  const operator = words.find((word) => OPERATOR.test(word) || negated.test(word));
+  if (operator) {
+    return `${operator} is not supported: all terms must match. To find that text, use quotes.`;
+  }
+  const phrases = words.filter((word) => /^".*"$/s.test(word));
+  return phrases.length > 1 && "Only one phrase can be searched for at a time.";
+}
+
 /** The text of some parameters, without the period. */
 export function formatQuery(query) {
   const term = ([name, value]) => {
     const short = { contains: value, field: value, subjectPrefix: `subject:${value}*` }[name];
     const text = short ?? `${name}:${value}`;
     const isExact = `${parseQuery(text)}` === `${new URLSearchParams({ [name]: value })}`;
-    return isExact ? text : (name === "contains" ? "" : `${name}:`) + JSON.stringify(value);
+    if (isExact && !refusal(text)) return text;
+    return (name === "contains" ? "" : `${name}:`) + JSON.stringify(value);
   };
   const terms = [...query].filter(([name]) => name !== "since" && name !== "until");
   // After a time, a phrase such as "ago" would become a part of it.
