@@ -1,6 +1,6 @@
 //! The access log: who requested what, and with which result.
 
-use super::redaction::Redaction;
+use super::{redaction::Redaction, selection::is_stream};
 use axum::{
     extract::Request,
     http::{Method, StatusCode, Uri},
@@ -15,6 +15,8 @@ pub(crate) struct Access {
     pub(crate) client: IpAddr,
     pub(crate) method: Method,
     pub(crate) uri: Uri,
+    /// The header after whose position a stream resumes.
+    pub(crate) last_event_id: Option<String>,
 }
 
 impl Access {
@@ -22,11 +24,13 @@ impl Access {
         let (method, uri) = (request.method().clone(), request.uri().clone());
         let caller = request.extensions().get::<Sender>().map(|sender| Arc::clone(&sender.0));
         let is_api = uri.path().starts_with("/v1/") || is_intake_path(uri.path());
-        is_api.then_some(Self { caller, client, method, uri })
+        let resumed = request.headers().get("last-event-id").filter(|_| is_stream(uri.path()));
+        let last_event_id = resumed.map(|id| String::from_utf8_lossy(id.as_bytes()).into_owned());
+        is_api.then_some(Self { caller, client, method, uri, last_event_id })
     }
 
     pub(crate) fn log(self, status: StatusCode, redaction: Redaction) {
-        let Self { caller, client, method, uri } = self;
+        let Self { caller, client, method, uri, .. } = self;
         let (caller, status) = (caller.as_deref().unwrap_or("-"), status.as_u16());
         let uri = redaction.uri(&uri);
         tracing::info!(caller, %client, %method, %uri, status, "access");

@@ -1,12 +1,14 @@
 //! The access record: reads, refusals and changes of principals become entries of the ledger.
 //!
 //! The rule of `required`: a request that can return content is served only after an entry for it
-//! is final. One entry covers a caller's equal requests for five minutes.
+//! is final. One entry covers a caller's equal requests for five minutes, and those that differ
+//! only in a later `from`.
 
 use super::{
     access_log::Access,
     entry_queue::{ACCESS_TOPIC, ADMIN_TOPIC, EntryQueue},
-    redaction::{Redaction, bounded, parameters},
+    redaction::{Redaction, bounded},
+    selection::Selection,
     tokens::Tokens,
 };
 use crate::kept::Kept;
@@ -60,8 +62,8 @@ pub(crate) struct AccessRecord {
     mode: AccessRecordMode,
     redaction: Redaction,
     queue: EntryQueue,
-    /// By the hash of a request, when its entry stops covering it.
-    covered: Mutex<HashMap<Hash, Instant>>,
+    /// By the hash of a request, when its entry stops covering it, and the entry's `from`.
+    covered: Mutex<HashMap<Hash, (Instant, Option<u64>)>>,
     refusals: Mutex<Refusals>,
 }
 
@@ -76,25 +78,29 @@ impl AccessRecord {
 
     /// Records an admitted request if it is a read. After an error it must not be served.
     pub(crate) async fn admit(&self, access: &Access) -> Result<(), ApiError> {
-        let Access { caller, client, method, uri } = access;
+        let Access { caller, client, method, uri, last_event_id } = access;
         if !is_read(method, uri.path()) {
             return Ok(());
         }
-        // A cursor only moves within the result of the other parameters.
-        let mut parameters = parameters(uri);
-        parameters.retain(|(name, _)| name != "cursor");
-        let request = (caller.as_deref(), client.to_string(), uri.path(), &parameters);
+        let selection = Selection::of(uri);
+        let (from, fixed) = (selection.from, selection.fixed());
+        let target = (uri.path(), fixed, from.is_some(), last_event_id.as_deref());
+        let request = (caller.as_deref(), client.to_string(), target);
         let (key, now) = (Hash::of_bytes(&encode(&request)), Instant::now());
-        if lock(&self.covered).get(&key).is_some_and(|until| now < *until) {
+        let covers = |&(until, lowest): &(Instant, Option<u64>)| now < until && lowest <= from;
+        if lock(&self.covered).get(&key).is_some_and(covers) {
             return Ok(());
         }
-        let event = json!({
+        let mut event = json!({
             "action": if uri.path().starts_with("/v1/extracts/") { "export" } else { "read" },
             "actor": caller.as_deref().map(bounded),
             "address": client,
             "path": bounded(uri.path()),
-            "query": self.redaction.filters(&parameters),
+            "query": self.redaction.filters(&selection.parameters),
         });
+        if let Some(id) = last_event_id {
+            event["lastEventId"] = bounded(id).into();
+        }
         if self.mode == AccessRecordMode::Required {
             self.queue.commit(ACCESS_TOPIC, event).await.map_err(|error| {
                 let code = error.code();
@@ -107,7 +113,7 @@ impl AccessRecord {
         if covered.len() >= MAX_COVERED {
             covered.clear();
         }
-        covered.insert(key, now + COVERED_FOR);
+        covered.insert(key, (now + COVERED_FOR, from));
         Ok(())
     }
 

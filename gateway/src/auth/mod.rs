@@ -14,4 +14,5 @@ pub(crate) mod rate_limit;
 pub(crate) mod redaction;
 pub(crate) mod rejection;
 mod retiring;
+mod selection;
 pub(crate) mod tokens;
