@@ -270,7 +270,7 @@ async fn fetch_anchors(
             eprintln!("cretoai: warning: no witnessed anchors were saved: {error:#}");
             None
         }
-        result => result?,
+        result => result.map_err(|error| options.witnessed.advise(error))?,
     };
     if let (Some(text), Some(until)) = (&text, scope.until_ms) {
         let closing = anchors::closing_time(text, until).map_or(0, |time| time - until + 1);

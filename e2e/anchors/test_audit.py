@@ -41,6 +41,21 @@ def test_bundle_is_witnessed_until_a_test_event_is_missing(lab):
     assert (result.returncode, result.stdout.split("\n")[0]) == (3, "verdict of the audit: missing")
 
 
+def test_bundle_without_anchors_needs_no_archiver(lab):
+    lab.init()
+    lab.start()
+    lab.log("before the period")
+    since = f"--since={now()}"
+    lab.log("login")
+    flags = f"--server={GATEWAY}", "--token=extract", "--topic=audit", since, f"--until={now()}"
+    bundle = "cretoai", "audit", "bundle", *flags
+    result = lab.attempt(*bundle)
+    assert result.returncode != 0 and "--no-anchors" in result.stderr
+    assert not Path("audit.zip").exists()
+    lab.run(*bundle, "--no-anchors")
+    assert ZipFile("audit.zip").namelist() == ["1.extract"]
+
+
 def test_monitor_whose_clock_went_back_says_so_at_that_poll(lab):
     lab.init()
     lab.start()

@@ -89,6 +89,14 @@ impl Source {
         self.anchor_log.is_some() || self.thinning.is_some()
     }
 
+    /// Adds the way around a failed download, if the command has one.
+    pub(super) fn advise(&self, error: anyhow::Error) -> anyhow::Error {
+        if self.thinning.is_none() {
+            return error;
+        }
+        error.context("fetching the witnessed anchors (--no-anchors leaves them out)")
+    }
+
     /// The file of anchors, unless the chain has no witnesses.
     pub(super) async fn fetch(
         &self,

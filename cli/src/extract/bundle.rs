@@ -41,6 +41,10 @@ pub(crate) struct Options {
     /// The file to write; - is standard output.
     #[arg(long, default_value = "audit.zip")]
     file: PathBuf,
+    /// Leaves the witnessed anchors out, so that no archiver is needed. An auditor with a policy
+    /// gets a warning, and only that auditor's monitors can vouch for the period.
+    #[arg(long, conflicts_with = "anchor_log")]
+    no_anchors: bool,
     #[command(flatten, next_help_heading = "Witnessed anchors")]
     witnessed: Source,
 }
@@ -94,7 +98,7 @@ impl Options {
                 form: Form { short: false, epochs: None },
                 witnessed: self.witnessed.thinned(thinning.clone()),
             };
-            let saved = save(client, &options, (&file, nth == 1), home).await;
+            let saved = save(client, &options, (&file, nth == 1 && !self.no_anchors), home).await;
             let conflict = file.with_added_extension("conflict");
             if conflict.exists() {
                 let kept = self.file.with_added_extension("conflict");
