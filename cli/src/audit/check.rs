@@ -40,6 +40,9 @@ pub(crate) struct Options {
     /// spreadsheets.
     #[arg(long, value_name = "DIR")]
     entries: Option<PathBuf>,
+    /// Also exits with 3 on a warning that weakens the verdict, such as absent witnessed anchors.
+    #[arg(long)]
+    strict: bool,
 }
 
 /// The members of a ZIP file, by their extension. None of them is trusted.
@@ -147,6 +150,7 @@ impl Options {
         let (mut bundle, mut evidence) = (Bundle::open(&self.bundle)?, Evidence::new(unix_ms()));
         (evidence.anchors, evidence.are_anchors_kept) = (anchors, true);
         evidence.anchors.extend(bundle.anchors(policy.as_ref(), notes)?);
+        evidence.expects_witnesses = policy.is_some();
         evidence.max_delay_ms = settings.max_delay_ms;
         let (mut since, mut until) = (settings.since_ms, settings.until_ms);
         if since.and(until).is_none() {
@@ -206,6 +210,8 @@ impl Options {
         // A gap counts even if nobody reads the output.
         if printed.as_ref().err().is_none_or(is_broken_pipe) {
             ensure!(failure.is_none(), Incomplete("the bundle is not witnessed throughout"));
+            let is_complete = audits.iter().all(|audit| audit.is_complete);
+            ensure!(is_complete || !self.strict, Incomplete("--strict allows no warning"));
         }
         printed
     }

@@ -31,6 +31,15 @@ fn shared_bundles_have_the_expected_results() {
 }
 
 #[test]
+fn strict_check_needs_witnessed_anchors_that_span_the_period() {
+    for (name, code) in
+        [("witnesses", 0), ("monitors-in-turn", 0), ("policy-without-anchors", 3), ("log-cut", 3)]
+    {
+        assert_eq!(audit(&format!("check {name} {name}.zip --strict")).0, code, "{name}");
+    }
+}
+
+#[test]
 fn new_directory_judges_a_bundle_and_is_never_overwritten() {
     let work = tempfile::tempdir().unwrap();
     let own = work.path().join("march").display().to_string();

@@ -202,6 +202,14 @@ class History:
                 omitted.add(record)
         return omitted
 
+    def is_log_unclosed(self) -> bool:
+        """Whether the chain has witnesses, and fewer than two cosigned at the period's end."""
+        closing = [
+            any(minute + witness.offset >= END - SKEW for minute, _ in witness.seen)
+            for witness in self.witnesses
+        ]
+        return bool(closing) and sum(closing) < 2
+
     def is_unwatched(self, from_ms: int, to_ms: int) -> bool:
         """Whether the monitors and two witnesses all paused near an interval."""
 

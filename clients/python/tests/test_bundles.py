@@ -27,6 +27,14 @@ def test_shared_bundle_has_the_expected_result(name: str, monkeypatch: pytest.Mo
         assert json.loads(run(name, "-ojson")[1]) == case["json"]
 
 
+def test_strict_check_needs_witnessed_anchors_that_span_the_period(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.chdir(BUNDLES)
+    codes = {"witnesses": 0, "monitors-in-turn": 0, "policy-without-anchors": 3, "log-cut": 3}
+    assert {name: run(name, "--strict")[0] for name in codes} == codes
+
+
 def test_honest_year_with_monitors_that_fail_in_turn_is_witnessed(tmp_path: Path) -> None:
     day, year = 1440, 365 * 1440
     fork = Fork(Chain(name="payments", created_ms=at(-year - day))).add(-year - 600)

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 from cretoai import Conflict, audit_bundle
+from cretoai.bundle import UNSPANNED
 from owners import History
 
 HISTORIES = int(os.environ.get("CRETO_HISTORIES", "100"))
@@ -41,7 +42,10 @@ def test_extract_without_a_record_that_was_seen_to_appear_is_not_witnessed(outco
 def test_honest_owner_has_gaps_only_for_restores_and_where_nobody_watched(outcomes) -> None:
     witnessed = 0
     for history, directory, report, audits in outcomes[::2]:
-        assert audits and not audits[0].warnings[audits[0].entries == 0 :], f"{directory}: {report}"
+        assert audits, f"{directory}: {report}"
+        expected = [UNSPANNED] * history.is_log_unclosed()
+        warnings = [text for text in audits[0].warnings if audits[0].entries or "empty" not in text]
+        assert warnings == expected, f"{directory}: {report}"
         witnessed += not audits[0].gaps
         for kind, *interval in audits[0].gaps:
             is_unwatched = kind == "unwitnessed" and history.is_unwatched(*interval)

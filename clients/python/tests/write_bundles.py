@@ -80,7 +80,34 @@ def main() -> None:
     case("no-quorum", 3, "audit: unwitnessed", policy | early, logged(witnessed(steady, ONE)))
     case("unsigned-anchors", 1, "are unsigned", policy, logged(monitored(steady)))
     case("anchors-without-policy", 3, "are ignored", {}, logged(monitored(steady)))
-    case("policy-without-anchors", 0, "has no witnessed anchors", policy | whole)
+    unspanned = "warning: the witnessed anchors are absent or do not span the period"
+    case("policy-without-anchors", 0, unspanned, policy | whole)
+    forked = [*steady[:6], *base.add(31, event("hidden")).seen(32), *steady[7:]]
+    case("log-in-conflict", 1, "conflict with", policy | whole, logged(witnessed(forked, ONE, TWO)))
+    case("log-cut", 0, unspanned, policy | whole, logged(witnessed(forked[:6], ONE, TWO)))
+    tail = witnessed(forked, ONE, TWO, start=7)
+    case("log-starts-late", 0, unspanned, policy | whole, logged(tail))
+
+    def spliced(before: str, after: str, lines: int) -> dict[str, bytes]:
+        """The `lines` that `before` has for six leaves, and `after` from the seventh on."""
+        head, rest = before.splitlines(True), after.splitlines(True)
+        leaves = [nth for nth, line in enumerate(rest) if nth > 1 and not line.startswith("—")]
+        return logged("".join(head[: 2 + lines] + rest[leaves[6] :]))
+
+    minority = spliced(log, witnessed(steady, ONE), 18)
+    case("log-closed-by-a-minority", 0, unspanned, policy | whole, minority)
+
+    # The backdated head is the first thing that the second observer sees.
+    handover = [*steady[:6], (28, backdated.newest()), *steady[6:]]
+    case("backdated-at-handover", 3, "audit: late", early | {"b.anchors": monitored(handover[6:])})
+    case("backdated-in-one-file", 3, "audit: late", {"a.anchors": monitored(handover)})
+    either = {"policy": POLICY.replace("g all", "g any")}
+    rotation = spliced(witnessed(handover, ONE), witnessed(handover, TWO), 12)
+    case("backdated-at-key-rotation", 3, "audit: late", either, rotation)
+    # The witnesses first cosign in the period, and their log has an older head than the extract.
+    older = [*Fork(chain).add(0.5).seen(0.7), *steady]
+    joined = spliced(witnessed(older), witnessed(older, ONE, TWO), 6)
+    case("witnesses-join-late", 0, good, policy | early, joined)
     second = witnessed(steady, ONE, TWO, log=Signer("ledger.example/second", 1, ORIGIN))
     case("new-origin", 1, "its origin is", policy, logged(second))
 

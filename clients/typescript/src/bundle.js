@@ -8,6 +8,7 @@ import { bytesToHex, concatBytes } from "@noble/hashes/utils.js";
 import { readAnchors } from "./anchors.js";
 import { only } from "./arguments.js";
 import { checkScope, judge } from "./audit.js";
+import { spansPeriod } from "./coverage.js";
 import { quoted, refuse, rethrowAs } from "./encoding.js";
 import { headOfExtract } from "./extract.js";
 import { decodeReceipt } from "./files.js";
@@ -30,6 +31,9 @@ import { membersOf, readMember } from "./zip.js";
  */
 
 const MAX_GENESIS = 1 << 20;
+const UNSPANNED =
+  "the witnessed anchors are absent or do not span the period, so a conflict that only " +
+  "witnesses saw may be hidden";
 /** @type {Audit["verdict"][]} */
 const VERDICTS = ["missing", "lost", "late", "unwitnessed", "unanchored"];
 
@@ -214,7 +218,9 @@ export async function auditBundle(directory, file, options = {}) {
     period = { sinceMs: scan.extract.sinceMs, untilMs: scan.extract.untilMs };
     const restored = `chain ${chainId} was restored from the directory's, by the bundle's word`;
     if (chains.get(chainId) !== genesis && !notes.includes(restored)) notes.push(restored);
-    audits.push(judge(scan, files, { maxDelayMs, nowMs, notes: [], warnings: [], isKept: true }));
+    const isSpanned = files.some((anchors) => spansPeriod(scan, anchors));
+    const warnings = policy && !isSpanned ? [UNSPANNED] : [];
+    audits.push(judge(scan, files, { maxDelayMs, nowMs, notes: [], warnings, isKept: true }));
   }
   const isFound = (/** @type {string} */ kind) => audits.some((audit) => audit.verdict === kind);
   const verdict = VERDICTS.find(isFound) ?? "witnessed";

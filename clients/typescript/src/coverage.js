@@ -6,10 +6,11 @@
  */
 
 import { partitionPoint } from "./history.js";
-import { gap } from "./sightings.js";
+import { CLOCK_SKEW_MS, backdated, gap } from "./sightings.js";
 
+/** @import { Anchors } from "./anchors.js" */
 /** @import { Scan } from "./scan.js" */
-/** @import { Comparison, Track } from "./sightings.js" */
+/** @import { Comparison, Source } from "./sightings.js" */
 /** @typedef {import("./sightings.js").Gap} Gap */
 
 /** @type {Gap["kind"][]} */
@@ -49,12 +50,14 @@ function has(gaps, part) {
  * The gaps of tracks that add up to one observer.
  *
  * @param {Scan} scan
- * @param {Track[]} tracks
+ * @param {Source[]} sources
  * @param {number} delay
  */
-function observe(scan, tracks, delay) {
+function observe(scan, sources, delay) {
+  const tracks = sources.flatMap((source) => source.tracks);
   const { start, end, floor } = scan;
   const [gaps, runs] = [tracks.flatMap((track) => track.objections), scan.runs.toReversed()];
+  gaps.push(backdated(scan, sources, delay));
   gaps.push(gap("unwitnessed", 0, Math.min(end, ...tracks.map((track) => track.opensMs))));
   const sightings = tracks.flatMap((track) => track.sightings);
   sightings.sort((a, b) => a.seenMs - b.seenMs || Number(a.sequence - b.sequence));
@@ -88,14 +91,19 @@ function observe(scan, tracks, delay) {
  */
 export function findGaps(scan, files, delay, onlyPostQuantum = false) {
   const logs = files.filter((file) => file.anchors.policy);
-  const monitors = files.flatMap((file) => (file.anchors.policy ? [] : file.tracks));
+  const monitors = files.flatMap((file) =>
+    file.anchors.policy ? [] : [{ file, tracks: file.tracks }],
+  );
   const policy = logs[0]?.anchors.policy;
   const counts = policy?.witnesses.map((key) => !onlyPostQuantum || key.isPostQuantum);
   const observers = counts?.map((_, nth) => {
     const peers = policy?.peers(nth).filter((peer) => counts[peer]) ?? [];
-    return [...monitors, ...logs.flatMap((log) => peers.flatMap((peer) => log.tracks[peer] ?? []))];
+    const cosigned = logs.map((file) => {
+      return { file, tracks: peers.flatMap((peer) => file.tracks[peer] ?? []) };
+    });
+    return [...monitors, ...cosigned];
   });
-  const each = (observers ?? [monitors]).map((tracks) => observe(scan, tracks, delay));
+  const each = (observers ?? [monitors]).map((sources) => observe(scan, sources, delay));
   const isFreeOf = (/** @type {Gap[]} */ ...parts) => {
     const vouches = each.map((gaps) => !parts.some((part) => has(gaps, part)));
     return policy ? policy.isQuorum((nth) => Boolean(vouches[nth])) : vouches[0];
@@ -115,6 +123,21 @@ export function findGaps(scan, files, delay, onlyPostQuantum = false) {
     from = to;
   }
   return normalize(found, scan);
+}
+
+/**
+ * Whether a quorum's cosignatures show that a range has all the leaves of the period. The leaves
+ * themselves cannot, because the owner has the log's key.
+ *
+ * @param {Scan} scan
+ * @param {Anchors} anchors
+ */
+export function spansPeriod({ start, end }, { policy, sightings, isFromStart }) {
+  if (!policy) return false;
+  const hasQuorum = (/** @type {(clock: number) => boolean} */ matches) =>
+    policy.isQuorum((nth) => Boolean(sightings[nth]?.some(({ seenMs }) => matches(seenMs))));
+  const isOpened = isFromStart || hasQuorum((clock) => clock <= start);
+  return isOpened && hasQuorum((clock) => clock >= end - CLOCK_SKEW_MS);
 }
 
 /**

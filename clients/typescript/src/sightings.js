@@ -23,6 +23,13 @@ import { date } from "./receipt.js";
  *   the extract that the observer had seen by then.
  * @property {Gap[]} objections Gaps that no other observer fills, because this one saw records
  *   that the extract omits.
+ * @property {Sightings} polls The sightings in order, also where the head vouches for nothing.
+ */
+
+/**
+ * A file, and those of its tracks that are part of one observer.
+ *
+ * @typedef {{ file: Comparison, tracks: Track[] }} Source
  */
 
 /** How far a record may be ahead of an outsider's clock. */
@@ -115,32 +122,39 @@ export class Comparison {
     this.tracks = anchors.sightings.map((sightings) => this.#track(sightings));
   }
 
+  /**
+   * The keys of the leaves of a range that are dated before the period and are not in the extract.
+   *
+   * @param {number} first
+   * @param {number} count
+   */
+  uncompared(first, count) {
+    const isCompared = (/** @type {number} */ nth) =>
+      ["same", "lost"].includes(this.#relations[first + nth] ?? "");
+    const leaves = this.anchors.leaves.slice(first, count);
+    return leaves.filter((leaf, nth) => leaf.timeMs && !isCompared(nth)).map(keyOf);
+  }
+
   /** @param {Sightings} sightings */
   #track(sightings) {
     const { scan, anchors, delay } = this;
-    const [{ start, end }, relations, uncompared] = [scan, this.#relations, new Set()];
+    const [{ start, end }, relations] = [scan, this.#relations];
     /** @type {Track} */
-    const track = { opensMs: end, closesMs: 0, sightings: [], objections: [] };
-    let [previous, read, covered, isClosed] = [0, 0, { sequence: 0n, timeMs: 0 }, false];
-    for (const { count, seenMs: clock } of inOrder(sightings)) {
+    const track = { opensMs: end, closesMs: 0, sightings: [], objections: [], polls: [] };
+    let [read, covered, isClosed] = [0, { sequence: 0n, timeMs: 0 }, false];
+    for (const poll of inOrder(sightings)) {
+      const { count, seenMs: clock } = poll;
       const isInPeriod = clock + CLOCK_SKEW_MS < end;
       if (count > relations.length) {
         if (isInPeriod) track.objections.push(gap("unwitnessed", clock, end));
         break;
       }
-      const known = uncompared.size;
       for (const anchor of anchors.leaves.slice(read, count)) {
         const order = anchor.sequence - covered.sequence || anchor.timeMs - covered.timeMs;
         if (relations[read] === "same") covered = order > 0 ? anchor : covered;
-        else if (relations[read] !== "lost" && anchor.timeMs) uncompared.add(keyOf(anchor));
         read += 1;
       }
-      // A head that is dated before the period appeared in it.
-      const wasWatching = previous > 0 && start <= previous && previous < end;
-      if (uncompared.size > known && wasWatching && clock > start + delay) {
-        track.objections.push(gap("late", start, clock));
-      }
-      previous = clock;
+      track.polls.push(poll);
       if (covered.timeMs > clock + Math.max(delay, CLOCK_SKEW_MS)) {
         track.objections.push(gap("unwitnessed", clock, covered.timeMs));
         continue;
@@ -164,4 +178,37 @@ export class Comparison {
     }
     return track;
   }
+}
+
+/**
+ * The gap up to the last head that appeared in the period, but is dated before it and is not in
+ * the extract. The sightings of all sources count as those of one observer.
+ *
+ * @param {Scan} scan
+ * @param {Source[]} sources
+ * @param {number} delay
+ */
+export function backdated({ start, end }, sources, delay) {
+  const polls = sources.flatMap(({ file, tracks }, nth) => {
+    // The clock of the file's last sighting, and the number of leaves that were seen.
+    const own = { file, nth, previous: 0, read: 0 };
+    const seen = tracks.flatMap((track) => track.polls);
+    return seen.map(({ seenMs, count }) => ({ seenMs, count, own }));
+  });
+  polls.sort((a, b) => a.seenMs - b.seenMs || a.own.nth - b.own.nth || a.count - b.count);
+  const isInPeriod = (/** @type {number} */ clock) => Math.max(start, 1) <= clock && clock < end;
+  const known = new Set();
+  let [previous, lateMs] = [0, start];
+  for (const { seenMs, count, own } of polls) {
+    const leaves = own.file.uncompared(own.read, count);
+    let appeared = leaves;
+    // Only a sighting of the same log shows that a leaf below the head came in the period.
+    if (!isInPeriod(own.previous)) {
+      appeared = isInPeriod(previous) ? own.file.uncompared(count - 1, count) : [];
+    }
+    if (seenMs > start + delay && appeared.some((key) => !known.has(key))) lateMs = seenMs;
+    for (const key of leaves) known.add(key);
+    [previous, own.previous, own.read] = [seenMs, seenMs, Math.max(own.read, count)];
+  }
+  return gap("late", start, lateMs);
 }

@@ -14,6 +14,14 @@ export function normalize(gaps: Gap[], { start, end }: Scan): import("./sighting
  */
 export function findGaps(scan: Scan, files: Comparison[], delay: number, onlyPostQuantum?: boolean): import("./sightings.js").Gap[];
 /**
+ * Whether a quorum's cosignatures show that a range has all the leaves of the period. The leaves
+ * themselves cannot, because the owner has the log's key.
+ *
+ * @param {Scan} scan
+ * @param {Anchors} anchors
+ */
+export function spansPeriod({ start, end }: Scan, { policy, sightings, isFromStart }: Anchors): boolean;
+/**
  * The milliseconds outside all gaps, and the entries of the runs that touch no gap.
  *
  * @param {Scan} scan
@@ -23,11 +31,13 @@ export function share(scan: Scan, gaps: Gap[]): {
     witnessedMs: number;
     witnessedEntries: number;
 };
+/** @import { Anchors } from "./anchors.js" */
 /** @import { Scan } from "./scan.js" */
-/** @import { Comparison, Track } from "./sightings.js" */
+/** @import { Comparison, Source } from "./sightings.js" */
 /** @typedef {import("./sightings.js").Gap} Gap */
 /** @type {Gap["kind"][]} */
 export const KINDS: Gap["kind"][];
 export type Gap = import("./sightings.js").Gap;
 import type { Scan } from "./scan.js";
 import type { Comparison } from "./sightings.js";
+import type { Anchors } from "./anchors.js";

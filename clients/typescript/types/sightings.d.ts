@@ -1,3 +1,12 @@
+/**
+ * The gap up to the last head that appeared in the period, but is dated before it and is not in
+ * the extract. The sightings of all sources count as those of one observer.
+ *
+ * @param {Scan} scan
+ * @param {Source[]} sources
+ * @param {number} delay
+ */
+export function backdated({ start, end }: Scan, sources: Source[], delay: number): Gap;
 /** @import { Anchors } from "./anchors.js" */
 /** @import { Anchor } from "./record.js" */
 /** @import { Scan } from "./scan.js" */
@@ -13,6 +22,12 @@
  *   the extract that the observer had seen by then.
  * @property {Gap[]} objections Gaps that no other observer fills, because this one saw records
  *   that the extract omits.
+ * @property {Sightings} polls The sightings in order, also where the head vouches for nothing.
+ */
+/**
+ * A file, and those of its tracks that are part of one observer.
+ *
+ * @typedef {{ file: Comparison, tracks: Track[] }} Source
  */
 /** How far a record may be ahead of an outsider's clock. */
 export const CLOCK_SKEW_MS: 60000;
@@ -64,6 +79,13 @@ export class Comparison {
     delay: number;
     isPastEnd: boolean;
     tracks: Track[];
+    /**
+     * The keys of the leaves of a range that are dated before the period and are not in the extract.
+     *
+     * @param {number} first
+     * @param {number} count
+     */
+    uncompared(first: number, count: number): string[];
     #private;
 }
 export type Gap = {
@@ -97,7 +119,18 @@ export type Track = {
      * that the extract omits.
      */
     objections: Gap[];
+    /**
+     * The sightings in order, also where the head vouches for nothing.
+     */
+    polls: Sightings;
 };
+/**
+ * A file, and those of its tracks that are part of one observer.
+ */
+export type Source = {
+    file: Comparison;
+    tracks: Track[];
+};
+import type { Scan } from "./scan.js";
 import type { Anchor } from "./record.js";
 import type { Anchors } from "./anchors.js";
-import type { Scan } from "./scan.js";

@@ -54,6 +54,7 @@ def audit_parser() -> ArgumentParser:
     parser.add_argument("directory", type=Path, help="the directory from `cretoai audit init`")
     parser.add_argument("file", type=Path, metavar="bundle", help="the owner's ZIP file")
     parser.add_argument("-o", "--output", choices=["human", "json"], default="human")
+    parser.add_argument("--strict", action="store_true", help="also exit with 3 on a warning")
     parser.set_defaults(entries=None)
     return parser
 
@@ -181,7 +182,9 @@ def check_bundle(flags: Namespace) -> Result:
     result = audit_bundle(flags.directory, flags.file)
     topics = [statement_of(audit) | {"keptBy": None} for audit in result.audits]
     statement: dict[str, object] = {"verdict": result.verdict, "notes": result.notes}
-    return result.report, statement | {"topics": topics}, result.verdict != "witnessed"
+    is_complete = all(audit.is_complete for audit in result.audits)
+    fails = result.verdict != "witnessed" or (flags.strict and not is_complete)
+    return result.report, statement | {"topics": topics}, fails
 
 
 def check_extract(flags: Namespace, source: Path | bytes, shared: dict[str, Any]) -> Result:

@@ -13,6 +13,7 @@ from zipfile import BadZipFile, ZipFile
 
 from .anchors import Anchors
 from .audit import Audit, Expected, judge
+from .coverage import spans_period
 from .encoding import InvalidReceipt, quoted, refuse
 from .entries import Entry
 from .extract import MAX_RECEIPT, Frames
@@ -25,6 +26,10 @@ from .scan import Scan
 MAX_MEMBERS = 1000
 MAX_GENESIS = 1 << 20
 VERDICTS = ("missing", "lost", "late", "unwitnessed", "unanchored", "witnessed")
+UNSPANNED = (
+    "the witnessed anchors are absent or do not span the period, so a conflict that only "
+    "witnesses saw may be hidden"
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -211,5 +216,7 @@ def check(
         restored = f"chain {chain_id.hex()} was restored from the directory's, by the bundle's word"
         if chain is not own.genesis and restored not in notes:
             notes.append(restored)
-        audits.append(judge(scan, files, own.max_delay_ms, now_ms, ([], []), is_kept=True))
+        is_spanned = any(spans_period(scan, anchors) for anchors in files.values())
+        warnings = [UNSPANNED] if own.policy and not is_spanned else []
+        audits.append(judge(scan, files, own.max_delay_ms, now_ms, ([], warnings), is_kept=True))
     return BundleAudit(audits, notes)

@@ -8,9 +8,10 @@ from bisect import bisect_right
 from collections import deque
 from itertools import pairwise
 
+from .anchors import Anchors
 from .policy import ML_DSA_44
 from .scan import Scan
-from .sightings import Comparison, Gap, Track
+from .sightings import CLOCK_SKEW_MS, Comparison, Gap, Source, backdated
 
 KINDS = ("lost", "late", "unwitnessed")
 
@@ -38,9 +39,11 @@ def has(gaps: list[Gap], kind: str, time: int) -> bool:
     return at >= 0 and gaps[at].kind == kind and time < gaps[at].to_ms
 
 
-def observe(scan: Scan, tracks: list[Track], delay: int) -> list[Gap]:
+def observe(scan: Scan, sources: list[Source], delay: int) -> list[Gap]:
     """The gaps of tracks that add up to one observer."""
+    tracks = [track for _, own in sources for track in own]
     gaps = [gap for track in tracks for gap in track.objections]
+    gaps.append(backdated(scan, sources, delay))
     gaps.append(Gap("unwitnessed", 0, min((track.opens_ms for track in tracks), default=scan.end)))
     runs, previous, covered = deque(scan.runs.values()), 0, 0
     for seen, sequence in sorted(sighting for track in tracks for sighting in track.sightings):
@@ -63,14 +66,16 @@ def find_gaps(files: list[Comparison], only_post_quantum: bool = False) -> list[
     """The intervals in which no quorum vouches, if the files add up."""
     scan, delay = files[0].scan, files[0].delay
     logs = [file for file in files if file.anchors.policy]
-    monitors = [file.tracks[0] for file in files if not file.anchors.policy]
+    monitors = [(file, file.tracks[:1]) for file in files if not file.anchors.policy]
     policy = logs[0].anchors.policy if logs else None
     observers = [monitors]
     if policy:
         counts = [not only_post_quantum or key.kind == ML_DSA_44 for key in policy.witnesses]
         peers = ([peer for peer in policy.peers(nth) if counts[peer]] for nth in range(len(counts)))
-        observers = [monitors + [log.tracks[nth] for log in logs for nth in own] for own in peers]
-    each = [observe(scan, tracks, delay) for tracks in observers]
+        observers = [
+            monitors + [(log, [log.tracks[nth] for nth in own]) for log in logs] for own in peers
+        ]
+    each = [observe(scan, sources, delay) for sources in observers]
 
     def is_free_of(time: int, *kinds: str) -> bool:
         vouches = [not any(has(gaps, kind, time) for kind in kinds) for gaps in each]
@@ -88,6 +93,20 @@ def find_gaps(files: list[Comparison], only_post_quantum: bool = False) -> list[
         elif not is_free_of(start, "unwitnessed", "late"):
             found.append(Gap("late", start, end))
     return normalize(found, scan)
+
+
+def spans_period(scan: Scan, anchors: Anchors) -> bool:
+    """Whether a quorum's cosignatures show that a range has all the leaves of the period.
+
+    The leaves themselves cannot, because the owner has the log's key.
+    """
+    if not anchors.policy:
+        return False
+    opens = [any(clock <= scan.start for _, clock in seen) for seen in anchors.sightings]
+    end = scan.end - CLOCK_SKEW_MS
+    closes = [any(clock >= end for _, clock in seen) for seen in anchors.sightings]
+    is_opened = anchors.is_from_start or anchors.policy.is_quorum(opens.__getitem__)
+    return is_opened and anchors.policy.is_quorum(closes.__getitem__)
 
 
 def share(scan: Scan, gaps: list[Gap]) -> tuple[int, int]:

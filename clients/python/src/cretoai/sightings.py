@@ -34,6 +34,8 @@ class Track:
     """A time, and the newest sequence of the extract that the observer had seen by then."""
     objections: list[Gap] = field(default_factory=list)
     """Gaps that no other observer fills, because this one saw records that the extract omits."""
+    polls: list[tuple[int, int]] = field(default_factory=list)
+    """The observer's clock and the number of leaves, also where the head vouches for nothing."""
 
 
 def in_order(sightings: list[tuple[int, int]]) -> list[tuple[int, int]]:
@@ -91,27 +93,25 @@ class Comparison:
             raise parting(name, missing, agreed_ms)
         self.tracks = [self._track(sightings) for sightings in anchors.sightings]
 
+    def uncompared(self, first: int, count: int) -> set[Anchor]:
+        """The leaves of a range that are dated before the period and are not in the extract."""
+        pairs = zip(self.anchors.leaves[first:count], self.relations[first:count], strict=True)
+        return {leaf for leaf, how in pairs if how not in ("same", "lost") and leaf.time_ms}
+
     def _track(self, sightings: list[tuple[int, int]]) -> Track:
         scan, start, end, delay = self.scan, self.scan.start, self.scan.end, self.delay
-        track, uncompared = Track(opens_ms=end), set[Anchor]()
-        previous, read, covered, is_closed = 0, 0, (0, 0), False
+        track, read, covered, is_closed = Track(opens_ms=end), 0, (0, 0), False
         for count, clock in in_order(sightings):
             is_in_period = clock + CLOCK_SKEW_MS < end
             if count > len(self.relations):
                 if is_in_period:
                     track.objections.append(Gap("unwitnessed", clock, end))
                 break
-            known = len(uncompared)
             for nth, anchor in enumerate(self.anchors.leaves[read:count], read):
                 if self.relations[nth] == "same":
                     covered = max(covered, (anchor.sequence, anchor.time_ms))
-                elif self.relations[nth] != "lost" and anchor.time_ms:
-                    uncompared.add(anchor)
-            # A head that is dated before the period appeared in it.
-            if len(uncompared) > known and 0 < previous and start <= previous < end:
-                if clock > start + delay:
-                    track.objections.append(Gap("late", start, clock))
-            previous, read = clock, count
+            track.polls.append((clock, count))
+            read = count
             if covered[1] > clock + max(delay, CLOCK_SKEW_MS):
                 track.objections.append(Gap("unwitnessed", clock, covered[1]))
                 continue
@@ -131,3 +131,34 @@ class Comparison:
             has_next = self.anchors.policy or self.is_past_end
             track.closes_ms = last - (delay if has_next and not is_closed else 0)
         return track
+
+
+# A file, and those of its tracks that are part of one observer.
+Source = tuple[Comparison, list[Track]]
+
+
+def backdated(scan: Scan, sources: list[Source], delay: int) -> Gap:
+    """The gap up to the last omitted head that appeared in the period, but is dated before it.
+
+    The sightings of all sources count as those of one observer.
+    """
+    polls = sorted(
+        (clock, nth, count)
+        for nth, (_, tracks) in enumerate(sources)
+        for track in tracks
+        for clock, count in track.polls
+    )
+    start, known, previous, late_ms = max(scan.start, 1), set[Anchor](), 0, scan.start
+    # For each file, the clock of its last sighting and the number of leaves that were seen.
+    progress = [(0, 0)] * len(sources)
+    for clock, nth, count in polls:
+        file, (own_previous, read) = sources[nth][0], progress[nth]
+        appeared = leaves = file.uncompared(read, count)
+        # Only a sighting of the same log shows that a leaf below the head came in the period.
+        if not start <= own_previous < scan.end:
+            appeared = file.uncompared(count - 1, count) if start <= previous < scan.end else set()
+        if appeared - known and clock > scan.start + delay:
+            late_ms = clock
+        known |= leaves
+        previous, progress[nth] = clock, (clock, max(read, count))
+    return Gap("late", scan.start, late_ms)

@@ -6,15 +6,18 @@
 use super::{
     evidence::Scan,
     gap::{Gap, GapKind, gap, normalize},
-    sightings::{Observed, Track},
+    sightings::{CLOCK_SKEW_MS, Observed, Source, backdated},
     tally::Run,
 };
+use crate::anchor::Anchors;
 use cretoai_types::Sequence;
 
 /// The gaps of tracks that add up to one observer.
-fn observe(scan: &Scan, tracks: &[&Track], delay: u64) -> Vec<Gap> {
+fn observe(scan: &Scan, sources: &[Source<'_>], delay: u64) -> Vec<Gap> {
     let (start, end) = scan.period();
+    let tracks: Vec<_> = sources.iter().flat_map(|(_, tracks)| tracks).collect();
     let mut gaps: Vec<_> = tracks.iter().flat_map(|track| &track.objections).copied().collect();
+    gaps.push(backdated(scan, sources, delay));
     let opens_ms = tracks.iter().map(|track| track.opens_ms).min();
     gaps.push(gap(GapKind::Unwitnessed, 0, opens_ms.unwrap_or(end)));
     let mut sightings: Vec<_> = tracks.iter().flat_map(|track| &track.sightings).copied().collect();
@@ -55,13 +58,15 @@ pub(super) fn find_gaps(
     delay: u64,
     only_post_quantum: bool,
 ) -> Vec<Gap> {
-    let (logs, monitors): (Vec<_>, Vec<_>) =
+    let (logs, monitors): (Vec<&Observed<'_>>, Vec<&Observed<'_>>) =
         files.iter().partition(|file| file.anchors.is_witnessed());
     let with_monitors = |witnesses: &[usize]| {
-        let cosigned =
-            logs.iter().flat_map(|log| witnesses.iter().flat_map(|nth| log.tracks.get(*nth)));
-        let tracks = monitors.iter().flat_map(|file| &file.tracks).chain(cosigned);
-        observe(scan, &tracks.collect::<Vec<_>>(), delay)
+        let polled = monitors.iter().map(|&file| (file, file.tracks.iter().collect()));
+        let cosigned = logs
+            .iter()
+            .map(|&log| (log, witnesses.iter().filter_map(|nth| log.tracks.get(*nth)).collect()));
+        let sources: Vec<Source<'_>> = polled.chain(cosigned).collect();
+        observe(scan, &sources, delay)
     };
     let policy = logs.first().and_then(|log| log.anchors.policy.as_ref());
     let each: Vec<_> = match policy {
@@ -101,6 +106,17 @@ pub(super) fn find_gaps(
         }
     }
     normalize(gaps, (start, end))
+}
+
+/// Whether a quorum's cosignatures show that a range has all the leaves of the period. The leaves
+/// themselves cannot, because the owner has the log's key.
+pub(super) fn spans_period(scan: &Scan, anchors: &Anchors) -> bool {
+    let (start, end) = scan.period();
+    let Some(policy) = &anchors.policy else { return false };
+    let clocks = |nth: usize| anchors.sightings[nth].iter().map(|(_, clock)| *clock);
+    let opens = |nth: usize| clocks(nth).any(|clock| clock <= start);
+    let closes = |nth: usize| clocks(nth).any(|clock| clock >= end.saturating_sub(CLOCK_SKEW_MS));
+    (anchors.is_from_start || policy.is_quorum(opens)) && policy.is_quorum(closes)
 }
 
 /// The milliseconds outside all gaps, and the entries of the runs that touch no gap.

@@ -41,6 +41,8 @@ pub struct Evidence {
     /// Whether the reader kept the unsigned files of anchors. All files then add up, so the
     /// witnessed ones must have one policy.
     pub are_anchors_kept: bool,
+    /// Whether the reader has a policy. It is then a warning if no witnessed file spans the period.
+    pub expects_witnesses: bool,
     /// The events that the reader caused in the extract's topic.
     pub test_events: Vec<TestEvent>,
     /// The longest time that a record may go unanchored.
@@ -274,6 +276,7 @@ impl Evidence {
             spans,
             anchors,
             are_anchors_kept: false,
+            expects_witnesses: false,
             test_events,
             max_delay_ms: 15 * 60_000,
             now_ms,

@@ -1,7 +1,7 @@
 //! The verdict on an extract, as text and as JSON.
 
 use super::{
-    coverage::{find_gaps, share},
+    coverage::{find_gaps, share, spans_period},
     evidence::{Comparison, Evidence, Scan, TestEvent},
     gap::{Gap, GapKind, normalize},
     sightings::{CLOCK_SKEW_MS, Observed},
@@ -14,6 +14,8 @@ use std::{cmp::Reverse, fmt, path::Path, slice};
 
 /// The report lists this many gaps of each kind.
 const LISTED_GAPS: usize = 5;
+const UNSPANNED: &str = "the witnessed anchors are absent or do not span the period, so a \
+                         conflict that only witnesses saw may be hidden";
 
 /// All that is known about an extract. It displays as the lines that `verify` prints.
 #[derive(Clone, Debug)]
@@ -60,6 +62,10 @@ impl Evidence {
     pub fn audit(&self, options: &Options, path: &Path, scan: Scan) -> Result<Audit, FileError> {
         let mut remarks = self.compare(options, path, &scan.history)?;
         let Comparison { notes, warnings } = &mut remarks;
+        if self.expects_witnesses && !self.anchors.iter().any(|(_, file)| spans_period(&scan, file))
+        {
+            warnings.push(UNSPANNED.into());
+        }
         let delay = self.max_delay_ms;
         let observed = self.anchors.iter().map(|file| Observed::new(&scan, file, delay));
         let observed = observed.collect::<Result<Vec<_>, _>>().map_err(|error| error.of(path))?;

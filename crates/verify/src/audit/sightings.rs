@@ -27,6 +27,8 @@ pub(super) struct Track {
     pub(super) sightings: Vec<(u64, Sequence)>,
     /// Gaps that no other observer fills, because this one saw records that the extract omits.
     pub(super) objections: Vec<Gap>,
+    /// The observer's clock and the number of leaves, also where the head vouches for nothing.
+    polls: Vec<(u64, usize)>,
 }
 
 /// The longest subsequence whose clock never goes back, which leaves out its outliers.
@@ -118,11 +120,17 @@ impl<'a> Observed<'a> {
         self.relations.len() < self.anchors.leaves.len()
     }
 
+    /// The leaf at an index, if it is dated before the period and is not in the extract.
+    fn uncompared(&self, index: usize) -> Option<&Anchor> {
+        let (anchor, relation) = self.anchors.leaves.get(index).zip(self.relations.get(index))?;
+        let is_compared = matches!(relation, Relation::Same | Relation::Lost);
+        (!is_compared && anchor.time_ms > 0).then_some(anchor)
+    }
+
     fn track(&self, scan: &Scan, sightings: &[(usize, u64)], delay: u64) -> Track {
         let (start, end) = scan.period();
         let overdue = start.saturating_add(delay);
-        let (mut track, mut uncompared) = (Track::default(), BTreeSet::new());
-        let (mut previous, mut read) = (None, 0);
+        let (mut track, mut read) = (Track::default(), 0);
         let (mut covered, mut covered_ms, mut is_closed) = (Sequence(0), 0, false);
         for (count, clock) in in_order(sightings) {
             let is_in_period = clock + CLOCK_SKEW_MS < end;
@@ -132,21 +140,14 @@ impl<'a> Observed<'a> {
                     .extend(is_in_period.then(|| gap(GapKind::Unwitnessed, clock, end)));
                 break;
             };
-            let known = uncompared.len();
             for (anchor, relation) in self.anchors.leaves[read..].iter().zip(relations) {
                 if *relation == Relation::Same {
                     (covered, covered_ms) =
                         (covered, covered_ms).max((anchor.sequence, anchor.time_ms));
-                } else if *relation != Relation::Lost && anchor.time_ms > 0 {
-                    uncompared.insert(key(anchor));
                 }
             }
-            // A head that is dated before the period appeared in it.
-            let was_watching = previous.is_some_and(|time| (start.max(1)..end).contains(&time));
-            if uncompared.len() > known && was_watching && clock > overdue {
-                track.objections.push(gap(GapKind::Late, start, clock));
-            }
-            (previous, read) = (Some(clock), count);
+            track.polls.push((clock, count));
+            read = count;
             if covered_ms > clock.saturating_add(delay.max(CLOCK_SKEW_MS)) {
                 track.objections.push(gap(GapKind::Unwitnessed, clock, covered_ms));
                 continue;
@@ -173,4 +174,40 @@ impl<'a> Observed<'a> {
         track.closes_ms = track.sightings.last().map_or(0, |last| last.0.saturating_sub(margin));
         track
     }
+}
+
+/// A file, and those of its tracks that are part of one observer.
+pub(super) type Source<'a> = (&'a Observed<'a>, Vec<&'a Track>);
+
+/// The gap up to the last head that appeared in the period, but is dated before it and is not in
+/// the extract. The sightings of all sources count as those of one observer.
+pub(super) fn backdated(scan: &Scan, sources: &[Source<'_>], delay: u64) -> Gap {
+    let (start, end) = scan.period();
+    let mut polls = Vec::new();
+    for (nth, (_, tracks)) in sources.iter().enumerate() {
+        let own = tracks.iter().flat_map(|track| &track.polls);
+        polls.extend(own.map(|&(clock, count)| (clock, nth, count)));
+    }
+    polls.sort_unstable();
+    let is_in_period = |clock: u64| (start.max(1)..end).contains(&clock);
+    let (mut known, mut previous, mut late_ms) = (BTreeSet::new(), 0, start);
+    // For each file, the clock of its last sighting and the number of leaves that were seen.
+    let mut progress = vec![(0, 0); sources.len()];
+    for (clock, nth, count) in polls {
+        let (file, (own_previous, read)) = (sources[nth].0, progress[nth]);
+        let is_new =
+            |index: usize| file.uncompared(index).is_some_and(|leaf| !known.contains(&key(leaf)));
+        // Only a sighting of the same log shows that a leaf below the head came in the period.
+        let has_appeared = if is_in_period(own_previous) {
+            (read..count).any(is_new)
+        } else {
+            is_in_period(previous) && count.checked_sub(1).is_some_and(is_new)
+        };
+        if has_appeared && clock > start.saturating_add(delay) {
+            late_ms = clock;
+        }
+        known.extend((read..count).filter_map(|index| file.uncompared(index)).map(key));
+        (previous, progress[nth]) = (clock, (clock, read.max(count)));
+    }
+    gap(GapKind::Late, start, late_ms)
 }
