@@ -47,6 +47,8 @@ use tracing::{debug, info, warn};
 const REFUSED_PACE: Duration = Duration::from_secs(60);
 /// A pass repeats at once while steps open the way to further steps, at most this often.
 const MAX_ROUNDS: usize = 6;
+/// How often a status write is repeated because the resource has changed meanwhile.
+const MAX_CONFLICTS: usize = 5;
 /// The most characters that the API server takes as the note of an Event.
 const MAX_NOTE: usize = 1000;
 
@@ -118,6 +120,7 @@ struct Place {
     namespace: String,
     name: String,
     uid: String,
+    resource_version: Option<String>,
 }
 
 impl Place {
@@ -126,6 +129,7 @@ impl Place {
             namespace: metadata.namespace.clone().unwrap_or_default(),
             name: metadata.name.clone().unwrap_or_default(),
             uid: metadata.uid.clone().unwrap_or_default(),
+            resource_version: metadata.resource_version.clone(),
         }
     }
 
@@ -514,6 +518,35 @@ async fn publish(context: &Context, place: &Place, notice: Notice) {
     }
 }
 
+/// Writes `status`, unless the resource was deleted and created again since it was read.
+///
+/// The status subresource ignores the UID in a patch, so the resource version guards the write.
+async fn apply_status(
+    client: &Client,
+    place: &Place,
+    status: &CretoClusterStatus,
+) -> Result<(), kube::Error> {
+    let (api, parameters) = (place.api(client), PatchParams::apply(MANAGER).force());
+    let (mut version, mut conflicts) = (place.resource_version.clone(), 0);
+    loop {
+        let body = json!({
+            "apiVersion": CretoCluster::api_version(&()),
+            "kind": CretoCluster::kind(&()),
+            "metadata": { "name": place.name, "uid": place.uid, "resourceVersion": version },
+            "status": status,
+        });
+        match api.patch_status(&place.name, &parameters, &Patch::Apply(&body)).await {
+            Err(kube::Error::Api(error)) if error.code == 409 && conflicts < MAX_CONFLICTS => {}
+            result => return result.map(drop),
+        }
+        let current = Place::of(&api.get(&place.name).await?.metadata);
+        if current.uid != place.uid {
+            return Ok(());
+        }
+        (version, conflicts) = (current.resource_version, conflicts + 1);
+    }
+}
+
 /// Writes the status if there is news, or if the sequences that it shows have aged. Times alone are
 /// no news: they are remembered, and written with what is. Says whether there was nothing to write.
 async fn write_status(
@@ -533,18 +566,9 @@ async fn write_status(
     if !aged && status::without_noise(before) == status::without_noise(after) {
         return Ok(false);
     }
-    // With the UID the write fails if the resource was deleted and made again meanwhile.
-    let body = json!({
-        "apiVersion": CretoCluster::api_version(&()),
-        "kind": CretoCluster::kind(&()),
-        "metadata": { "name": place.name, "uid": place.uid },
-        "status": after,
-    });
-    let parameters = PatchParams::apply(MANAGER).force();
     let is_news = context.memories.of(&place.uid, Memory::writes);
-    let api = place.api(&context.client);
-    match api.patch_status(&place.name, &parameters, &Patch::Apply(&body)).await {
-        Ok(_) => {
+    match apply_status(&context.client, place, after).await {
+        Ok(()) => {
             context.memories.of(&place.uid, Memory::wrote);
             Ok(false)
         }

@@ -172,8 +172,12 @@ mod tests {
     #[test]
     fn news_of_a_cluster_is_counted_and_hardly_any_of_others() {
         let news = News::default();
-        let place =
-            |name: &str| Place { namespace: "apps".into(), name: name.into(), uid: String::new() };
+        let place = |name: &str| Place {
+            namespace: "apps".into(),
+            name: name.into(),
+            uid: String::new(),
+            resource_version: None,
+        };
         news.tell("apps", "prod");
         assert_eq!(news.count(&place("prod")), 1);
         let shared = (0..100).filter(|one| news.count(&place(&format!("other-{one}"))) > 0).count();

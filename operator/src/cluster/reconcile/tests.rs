@@ -224,10 +224,18 @@ impl Server {
                 answer(StatusCode::OK, &object)
             }
             Method::PATCH => {
+                let is_status = path.ends_with("/status");
                 let path = path.trim_end_matches("/status").to_string();
                 let Some(mut object) = self.objects.get(&path).cloned() else {
                     return failure(StatusCode::NOT_FOUND, "NotFound", "not found");
                 };
+                let version = &body["metadata"]["resourceVersion"];
+                if is_status
+                    && version.is_string()
+                    && *version != object["metadata"]["resourceVersion"]
+                {
+                    return failure(StatusCode::CONFLICT, "Conflict", "it has been modified");
+                }
                 merge(&mut object, body);
                 let object = self.store(&path, object);
                 answer(StatusCode::OK, &object)

@@ -23,6 +23,23 @@ async fn what_changed_is_told_once_although_the_status_cannot_be_written() {
 }
 
 #[tokio::test]
+async fn status_reaches_an_edited_resource_but_not_a_recreated_one() {
+    for (uid, is_written) in [("uid-1", true), ("uid-2", false)] {
+        let (server, mut resource) = begin();
+        resource.metadata.resource_version = Some("read".into());
+        let mut current = serde_json::to_value(&resource).unwrap();
+        current["metadata"]["uid"] = json!(uid);
+        server.lock().unwrap().store(CLUSTER, current);
+        let (context, place) = (context(&server, &Nodes::new()), Place::of(&resource.metadata));
+        let before = CretoClusterStatus::default();
+        let after = CretoClusterStatus { bootstrapped: true, ..before.clone() };
+        write_status(&context, &place, &before, &after).await.unwrap();
+        let status = server.lock().unwrap().objects[CLUSTER]["status"].clone();
+        assert_eq!(status["bootstrapped"] == true, is_written, "{uid}");
+    }
+}
+
+#[tokio::test]
 async fn a_step_is_told_although_the_api_server_answers_no_more_after_it() {
     let (server, resource) = begin();
     server.lock().unwrap().silent_after = Some(SECRET);
