@@ -23,6 +23,8 @@ pub(super) struct Source {
     pub(super) size: u64,
     pub(super) sha256: String,
     pub(super) fingerprint: Fingerprint,
+    /// The content type under which its pending batches were sent.
+    pub(super) content_type: String,
     /// The number of the first event that is in no batch.
     pub(super) next: u64,
     /// The count in its latest file entry.

@@ -9,17 +9,23 @@ use super::{
     scan::{Fingerprint, chunks},
 };
 use crate::source::{Doubt, Format, Input, Reader, Settings};
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use cretoai_search::Fields;
 use std::{
     collections::{HashMap, HashSet},
     fs,
+    io::{Read, Seek, SeekFrom},
+    path::Path,
+    thread,
+    time::Duration,
 };
 
 /// The first events of the first files are kept for the preview.
 const SAMPLED_FILES: usize = 1_000;
 const SAMPLED_EVENTS: u64 = 3;
 const REPORTED_DOUBTS: usize = 10;
+/// The time without a write after which a last line that has no line end counts as complete.
+const SETTLE_TIME: Duration = Duration::from_secs(1);
 
 pub(super) struct File {
     pub(super) input: Input,
@@ -53,6 +59,23 @@ fn starting_like<'a>(index: &'a ByFirstEvent, marks: &[u64]) -> &'a [usize] {
     marks.first().and_then(|mark| index.get(mark)).map_or(&[], Vec::as_slice)
 }
 
+/// Whether a file that still grows was read up to the middle of a line. Storing that fragment could
+/// not be undone.
+fn is_mid_line(input: &Input) -> Result<bool> {
+    if input.size == 0 || input.path == Path::new("-") {
+        return Ok(false);
+    }
+    let (mut file, mut last) = (fs::File::open(&input.path)?, [0]);
+    file.seek(SeekFrom::Start(input.size - 1))?;
+    file.read_exact(&mut last)?;
+    if last == *b"\n" {
+        return Ok(false);
+    }
+    let age = file.metadata()?.modified()?.elapsed().unwrap_or(Duration::MAX);
+    thread::sleep(SETTLE_TIME.saturating_sub(age));
+    Ok(file.metadata()?.len() > input.size)
+}
+
 fn read(
     input: Input,
     (sources, index): (&[Source], &ByFirstEvent),
@@ -84,6 +107,10 @@ fn read(
             Ok(())
         },
     )?;
+    ensure!(
+        format == Format::Json || !is_mid_line(&input)?,
+        "it is being written, and its last line was incomplete; repeat the import"
+    );
     Ok(File {
         input,
         format,
@@ -113,8 +140,7 @@ fn assign(files: &mut [File], sources: &[Source]) {
     for file in files.iter_mut().filter(|file| file.source.is_none()) {
         // If the original is still in its place, this file may be a copy or have equal events.
         let is_moved = |source: &Source| {
-            source.fingerprint != file.fingerprint
-                || listed.contains(&source.path)
+            listed.contains(&source.path)
                 || !fs::metadata(&source.path).is_ok_and(|old| old.len() == source.size)
         };
         let mut free = file.prefixes.iter().rev().filter(|id| is_moved(&sources[**id]));
@@ -155,6 +181,12 @@ pub(super) fn files(
     for file in &mut files {
         let own = &file.fingerprint;
         if let Some(id) = file.source {
+            // The content type is part of an entry's id, so a retry under another one is a copy.
+            let content_type = &sources[id].content_type;
+            if state.unconfirmed(id) > 0 && content_type != file.format.content_type() {
+                let name = &file.input.name;
+                doubts.push(format!("{name}: finish its import with the earlier --format"));
+            }
             file.new = own.count - sources[id].next + state.unconfirmed(id);
             (known[id].path, known[id].fingerprint) = (file.path(), own.clone());
         }

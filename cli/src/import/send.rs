@@ -166,12 +166,14 @@ impl Sender<'_> {
         let earlier = journal.state.sources.get(id).cloned().unwrap_or_default();
         if (&earlier.path, &earlier.sha256) != (&file.path(), &file.sha256)
             || earlier.fingerprint != file.fingerprint
+            || earlier.content_type != file.format.content_type()
         {
             let (sha256, fingerprint) = (file.sha256.clone(), file.fingerprint.clone());
             let (path, size) = (file.path(), file.input.size);
+            let content_type = file.format.content_type().to_owned();
             journal.append(Record::Source(
                 id,
-                Source { path, size, sha256, fingerprint, ..earlier },
+                Source { path, size, sha256, fingerprint, content_type, ..earlier },
             ))?;
         }
         Ok(id)

@@ -238,7 +238,18 @@ pub(super) fn read(text: &mut dyn BufRead, settings: &Settings, sink: Sink<'_>) 
     while let Some(first) = window.peek()? {
         if first == b'[' {
             "a JSON array".clone_into(&mut layout);
-            window.array(sink)?;
+            let line = window.line();
+            window.array(&mut |element: &[u8]| {
+                documents += 1;
+                let is_checked =
+                    documents <= CHECKED_DOCUMENTS && !settings.accepts(Doubt::WholeDocuments);
+                ensure!(
+                    !is_checked || check_single(element, line, settings).is_ok(),
+                    "an element of the array at line {line} seems to wrap several events; import \
+                     the elements as documents (jq -c '.[]'), or pass --accept whole-documents"
+                );
+                sink(element)
+            })?;
             continue;
         }
         let size = window.measure(WRAPPER_BYTES)?;

@@ -159,6 +159,22 @@ fn second_run_takes_only_new_files_and_lines_also_after_a_rotation() {
 }
 
 #[test]
+fn array_of_wrappers_or_a_file_that_begins_like_another_loses_no_event() {
+    let lab = Lab::new();
+    let wrapper = r#"{"Records": [{"eventName": "a"}, {"eventName": "b"}]}"#;
+    lab.write("logs/all.json", &format!("[{wrapper}, {wrapper}]"));
+    let error = lab.run("import logs/all.json --topic audit").unwrap_err();
+    assert!(error.contains("wrap several events"), "{error}");
+
+    lab.write("logs/monday.log", "backup ok\n");
+    lab.run("import logs/monday.log --topic audit").unwrap();
+    lab.take();
+    lab.write("logs/tuesday.log", "backup ok\nrestore ok\n");
+    let result = lab.run("import logs/tuesday.log --topic audit");
+    assert_eq!(lab.take().0.len(), if result.is_ok() { 2 } else { 0 }, "{result:?}");
+}
+
+#[test]
 fn preview_or_doubt_writes_nothing() {
     let lab = Lab::new();
     lab.write("logs/a.json", "[\n {\"actor\": \"ada\"},\n {\"actor\": \"bob\"}\n]");

@@ -171,7 +171,9 @@ fn named_array<'a>(value: &'a [u8], rule: &TopicRule) -> Option<&'a [u8]> {
 
 /// Whether a body consists of documents that have the array of the topic's rule.
 fn is_wrapped(body: &[u8], rule: &TopicRule) -> bool {
+    // An import starts a batch of lines with a line end, and each line must stay one entry.
     rule.events.is_some()
+        && !body.starts_with(b"\r\n")
         && body.trim_ascii_start().starts_with(b"{")
         && values(body).all(|value| named_array(value, rule).is_some())
 }
