@@ -85,8 +85,16 @@ async fn follow_entries(
         .ok_or_else(|| ApiError::overloaded("this server has reached its limit of streams"))?;
     let rights = rights.map(|Extension(rights)| rights);
     let deadline = Instant::now() + MAX_AGE;
-    let follower =
-        Follower { api: api.detached(), search, position, newest, rights, place, deadline };
+    let follower = Follower {
+        api: api.detached(),
+        search,
+        position,
+        newest,
+        rights,
+        place,
+        deadline,
+        has_warned: false,
+    };
     let events = stream::unfold(Some(follower), |follower| async move {
         let mut follower = follower?;
         Some(match follower.next().await {
@@ -120,6 +128,8 @@ struct Follower {
     rights: Option<Rights>,
     place: Place,
     deadline: Instant,
+    /// Whether the stream has said that older nodes may match other entries.
+    has_warned: bool,
 }
 
 impl Follower {
@@ -166,7 +176,7 @@ impl Follower {
             return Err(self.api.ledger.unreadable_error(sequence));
         }
         let mut events = String::new();
-        if found.is_other_version && !found.entries.is_empty() {
+        if found.is_other_version && !std::mem::replace(&mut self.has_warned, true) {
             events += &format!(": {OLDER_WARNING}\n");
         }
         for described in &found.entries {

@@ -2,7 +2,8 @@
 name: cloudtrail
 events: Records
 when:
-  - {eventName: true, userIdentity: true}
+  - {eventName: true, userIdentity: true, eventSource: true}
+  - {eventName: true, userIdentity: true, outcome: false, result: false, status: false}
   - {eventName: true, eventSource: true, actor: false, user: false, outcome: false, result: false,
     status: false}
 empty: [HIDDEN_DUE_TO_SECURITY_REASONS]

@@ -4,7 +4,9 @@ name: generic
 zone: UTC
 unwrap:
   - [$body, line, log, message, msg, MESSAGE, Message, textPayload, _raw]
-  - [jsonPayload, _source, detail, AuditData, auditData, CloudTrailEvent, event, data, record]
+  - [jsonPayload, _source, detail, AuditData, auditData, CloudTrailEvent, event]
+  # Beside the name of an event, the data describes its target.
+  - {when: {event: false}, path: [data, record]}
 program: [SYSLOG_IDENTIFIER, ident, appname, app_name, program, PROGRAM, syslog.appname]
 actor:
   - [actor, actor.name, actor.email, actor.username, actor.login, actor_name, actorName,

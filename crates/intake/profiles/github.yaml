@@ -5,8 +5,10 @@ when:
   - {actor_location: true, action: true}
   - {created_at: {pattern: '^\d{13}$'}, action: {pattern: '^[a-z_]+\.[a-z_.]+$'}, actor: true,
     actor.id: false, actor.name: false, actor.email: false}
-  - {'@timestamp': true, business: true, action: true}
-  - {'@timestamp': true, org: true, action: true, actor: true}
+  - {'@timestamp': true, business: true, action: {pattern: '^[a-z_]+\.[a-z0-9_.]+$'},
+    actor.id: false, actor.name: false, actor.email: false}
+  - {'@timestamp': true, org: true, action: {pattern: '^[a-z_]+\.[a-z0-9_.]+$'}, actor: true,
+    actor.id: false, actor.name: false, actor.email: false}
 # `user` is the account that was acted on.
 actor: [[actor, actor_id]]
 action: action

@@ -1,8 +1,8 @@
 # Events of the admin API and of event listeners.
 name: keycloak
 when:
-  - {realmId: true, type: true, time: true}
-  - {realmId: true, type: true, ipAddress: true}
+  - {realmId: true, type: true, time: true, outcome: false, result: false, status: false}
+  - {realmId: true, type: true, ipAddress: true, outcome: false, result: false, status: false}
   - {realmId: true, operationType: true}
 actor:
   - {when: {type: IMPERSONATE}, path: details.impersonator}

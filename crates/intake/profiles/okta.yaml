@@ -1,7 +1,7 @@
 # The System Log, from the API or an event hook.
 name: okta
 events: data.events
-when: {eventType: true, published: true}
+when: {eventType: true, published: {pattern: '^\d{4}-'}}
 empty: [unknown, 'null']
 actor: [[actor.alternateId, actor.id], actor.displayName]
 action: eventType

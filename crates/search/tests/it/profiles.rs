@@ -46,6 +46,32 @@ fn row(fields: Fields) -> String {
 }
 
 #[test]
+fn event_that_only_resembles_a_source_keeps_its_own_fields() {
+    for (event, actor, outcome) in [
+        (
+            r#"{"eventName":"login","userIdentity":{"id":"a"},"outcome":"failure"}"#,
+            None,
+            Some("failure"),
+        ),
+        (r#"{"realmId":"1","type":"pay","time":1,"status":"failure"}"#, None, Some("failure")),
+        (
+            r#"{"@timestamp":1,"org":"acme","action":"refund","actor":{"name":"ada"}}"#,
+            Some("ada"),
+            None,
+        ),
+        (r#"{"eventType":"post","published":true,"actor":"ada"}"#, Some("ada"), None),
+        (r#"{"event":"user.deleted","data":{"username":"bob"}}"#, None, None),
+    ] {
+        let fields = derive(event, "");
+        assert_eq!(
+            (fields.actor.as_deref(), fields.outcome.as_deref()),
+            (actor, outcome),
+            "{event}"
+        );
+    }
+}
+
+#[test]
 fn each_sample_has_its_fields_and_each_profile_a_sample() {
     let derived = samples().into_iter().map(|(event, expected)| (row(derive(event, "")), expected));
     let wrong: Vec<_> = derived.filter(|(found, expected)| found != expected).collect();
