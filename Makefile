@@ -108,6 +108,9 @@ power-loss: ## nodes start from STATES=1000 torn-write states of real stores (10
 applications: ## gunicorn with the spool, and slog with the Collector, while the gateway is down (3 min)
 	@$(TEST_BINARIES) && scripts/long/applications
 
+import: ## an import of a million events, killed 20 times; its rate and memory
+	@scripts/build/binaries && scripts/long/import
+
 shippers: applications ## kube-apiserver, OTel, MinIO and syslog-ng write to the intake while the quorum is lost
 	@$(TEST_BINARIES) && scripts/long/shippers
 
