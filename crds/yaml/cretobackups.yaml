@@ -382,7 +382,9 @@ spec:
                 nullable: true
                 type: string
               missingRecords:
-                description: Earlier records that the destination must hold, but could not supply at the verification.
+                description: >-
+                  Earlier records that the destination must hold, but could not supply at the
+                  verification.
                 nullable: true
                 type: string
               newBytes:
