@@ -93,6 +93,19 @@ fn unite(into: &mut Value, fields: &Value) {
     }
 }
 
+/// Removes the defaults inside the objects that a manifest leaves empty, such as `history: {}`.
+/// Server-side apply deletes an object together with the last field that its manager gives up.
+fn drop_defaults(inherited: &mut Value, manifest: &Value) {
+    let Some(fields) = inherited.as_object_mut() else { return };
+    for (key, field) in fields.iter_mut().filter(|(key, _)| key.starts_with("f:")) {
+        match manifest.get(key) {
+            Some(own) if *own == json!({}) => *field = json!({}),
+            Some(own) => drop_defaults(field, own),
+            None => {}
+        }
+    }
+}
+
 /// `entries` after those that `is_released` selects have given their part of the spec to `heir`, or
 /// to nobody. They keep the requests that no manifest has, which an heir's next apply would remove.
 #[must_use]
@@ -125,6 +138,9 @@ pub fn release(
         }
     }
     if let Some(heir) = heir.filter(|_| inherited != json!({})) {
+        if let Some(FieldsV1(manifest)) = &heir.fields_v1 {
+            drop_defaults(&mut inherited, manifest);
+        }
         let is_heir = |entry: &&mut ManagedFieldsEntry| {
             (&entry.manager, &entry.operation) == (&heir.manager, &heir.operation)
                 && entry.subresource.is_none()
@@ -190,6 +206,17 @@ mod tests {
         let released = release(&entries[..1], is_restorer, Some(&entries[1]));
         assert_eq!(released[1].manager.as_deref(), Some("argocd-controller"));
         assert!(is_apply(&released[1]) && owns(&released[1], FORMER));
+    }
+
+    #[test]
+    fn manifest_inherits_no_default_of_an_object_that_it_leaves_empty() {
+        let history = json!({ ".": {}, "f:replicas": {} });
+        let created = json!({ ".": {}, "f:backup": { "f:history": history, "f:schedule": {} } });
+        let saved = entry("flux", "Apply", &json!({ "f:backup": { "f:history": {} } }));
+        let released = release(&[entry("unknown", "Update", &created)], is_restorer, Some(&saved));
+        assert!(owns(&released[0], "/f:spec/f:backup/f:schedule"));
+        assert!(owns(&released[0], "/f:spec/f:backup/f:history"));
+        assert!(!owns(&released[0], "/f:spec/f:backup/f:history/f:replicas"));
     }
 
     #[test]

@@ -87,7 +87,7 @@ pub struct Manifest {
     /// Helm and Argo CD recognize their resources by labels and annotations.
     pub labels: BTreeMap<String, String>,
     pub annotations: BTreeMap<String, String>,
-    /// The tool's field manager, without its fields.
+    /// The tool's field manager, and the fields that its manifest sets.
     pub manager: Option<ManagedFieldsEntry>,
 }
 
@@ -96,8 +96,7 @@ impl Manifest {
         let mut annotations = cluster.annotations().clone();
         // These are requests and notes about the old chain.
         annotations.retain(|key, _| !key.starts_with("cretoai.io/"));
-        let manager = manifest_manager(cluster.managed_fields())
-            .map(|entry| ManagedFieldsEntry { fields_v1: None, ..entry.clone() });
+        let manager = manifest_manager(cluster.managed_fields()).cloned();
         Self { labels: cluster.labels().clone(), annotations, manager }
     }
 }
