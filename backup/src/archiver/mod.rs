@@ -137,7 +137,7 @@ impl Archiver {
         max_lag: Duration,
     ) -> Self {
         Self {
-            repository: repository.without_superseded(),
+            repository: repository.without_superseded().with_manifest_cache(),
             nodes: Box::new(nodes),
             chain_id,
             cluster: format!("{cluster}{MERGED}"),

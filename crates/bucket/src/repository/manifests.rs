@@ -75,7 +75,7 @@ impl Repository {
             return unchanged.ok_or_else(|| self.unexpected_not_modified(&path));
         };
         let manifest = self.decoded(&path, id, &bytes)?;
-        if let Some(e_tag) = e_tag {
+        if let Some(e_tag) = e_tag.filter(|_| self.keeps_manifests) {
             let size = size_of::<Manifest>() + size_of_val(&*manifest.segments);
             self.caches.manifests.insert(path, (e_tag, Arc::new(manifest.clone())), size);
         }

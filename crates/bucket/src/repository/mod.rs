@@ -92,6 +92,7 @@ pub struct Repository {
     s3: Option<Arc<S3Api>>,
     bytes_read: Arc<AtomicU64>,
     pub(crate) caches: Arc<Caches>,
+    keeps_manifests: bool,
     /// Set in the archiver's view: the sequence from which it lists increments.
     first_increment: Option<Arc<AtomicU64>>,
 }
@@ -122,8 +123,15 @@ impl Repository {
                 manifests: Cache::new(MANIFEST_CACHE_BYTES),
                 increments: Cache::new(INCREMENT_CACHE_BYTES),
             }),
+            keeps_manifests: false,
             first_increment: None,
         }
+    }
+
+    /// Caches manifests, for a long-running process that lists the backups repeatedly.
+    #[must_use]
+    pub fn with_manifest_cache(self) -> Self {
+        Self { keeps_manifests: true, ..self }
     }
 
     /// The bytes of objects and manifests that this value and its clones have downloaded.

@@ -47,7 +47,7 @@ impl Archive {
     #[must_use]
     pub fn new(repository: Repository, cache_bytes: usize) -> Self {
         Self {
-            repository: repository.without_superseded(),
+            repository: repository.without_superseded().with_manifest_cache(),
             objects: Cache::new(cache_bytes / 2),
             pages: Cache::new(cache_bytes / 2),
             searched: Cache::new(SEARCHED_BYTES),
