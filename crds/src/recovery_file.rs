@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Annotation on a CretoCluster: the [`Digests`] of its last recovery file, as JSON.
 pub const ANNOTATION: &str = "cretoai.io/recovery-file";
 
-/// A digest for [`SPEC`], one for [`SETTINGS`], and one for each `Secret NAME` and `ConfigMap
+/// A digest for `SPEC`, one for `SETTINGS`, and one for each `Secret NAME` and `ConfigMap
 /// NAME`.
 pub type Digests = BTreeMap<String, String>;
 
