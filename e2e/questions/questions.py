@@ -1,0 +1,159 @@
+"""Asks Creto and other stores the same questions about the same log lines, in turn.
+
+Each figure is a median of three. A missed bar is a result, not an error.
+"""
+
+import argparse
+import json
+import os
+import random
+import statistics
+import subprocess
+import tempfile
+import threading
+import time
+import uuid
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from pathlib import Path
+
+from stores import Command, Creto, Postgres, Store, VictoriaLogs
+
+BATCH, CONNECTIONS, RUNS = 500, 8, 3
+# By question, the store that is the baseline, and the highest ratio to it.
+BARS = {
+    "substring": ("PostgreSQL", 1.0),
+    "word": ("PostgreSQL", 0.15),
+    "field": ("PostgreSQL", 0.15),
+    "count": ("PostgreSQL", 1.0),
+    "count by members": ("PostgreSQL", 1.0),
+    "all": ("old", 0.33),
+    "extract": ("old", 0.7),
+}
+
+
+def batch(number: int) -> bytes:
+    """JSON lines of 266 bytes. A quarter of the requests are denied."""
+    draw, lines = random.Random(number), []
+    for serial in range(number * BATCH, (number + 1) * BATCH):
+        minute, millisecond = divmod(serial % 3_600_000, 60_000)
+        event = {
+            "time": f"2026-01-05T10:{minute:02}:{millisecond / 1000:06.3f}Z",
+            "level": "info",
+            "service": draw.choice(["billing", "orders", "identity"]),
+            "request": str(uuid.UUID(bytes=draw.randbytes(16))),
+            "user": f"user{draw.randrange(300)}@example.com",
+            "address": "10.0.{}.{}".format(*draw.randbytes(2)),
+            "action": draw.choice(["invoice.read", "order.create", "session.login"]),
+            "subject": f"/tenants/{draw.randrange(50)}/objects/{draw.randrange(10_000_000)}",
+            "status": 403 if draw.random() < 0.25 else 200,
+            "durationMs": draw.randrange(400),
+        }
+        lines.append(json.dumps(event, separators=(",", ":")) + "\n")
+    return "".join(lines).encode()
+
+
+def load(store: Store, batches: list[bytes]) -> float:
+    """Returns the servers' CPU time per event until they are idle, in microseconds."""
+    before = store.cpu()
+    with ThreadPoolExecutor(CONNECTIONS) as pool:
+        list(pool.map(store.send, [batches[n::CONNECTIONS] for n in range(CONNECTIONS)]))
+    store.await_idle()
+    return (store.cpu() - before) * 1e6 / (len(batches) * BATCH)
+
+
+def ask(store: Store, command: Command) -> tuple[float, float, int]:
+    """Returns the elapsed time, the servers' CPU time and the number of lines."""
+    cpu, began = store.cpu(), time.monotonic()
+    with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as process:
+        lines = subprocess.check_output(["wc", "-l"], stdin=process.stdout)
+        errors = process.communicate()[1]
+    if process.returncode:
+        raise RuntimeError(f"{store.name}: {errors.decode()}")
+    return time.monotonic() - began, store.cpu() - cpu, int(lines)
+
+
+def verdict(value: float, bar: float) -> str:
+    return f"{value:.2f}, bar {bar}: {'met' if value <= bar else 'MISSED'}"
+
+
+def compare(stores: list[Store], event: dict[str, str]) -> None:
+    commands = {store: store.commands(event) for store in stores}
+    for question, (baseline, bar) in BARS.items():
+        asked = [store for store in stores if question in commands[store]]
+        runs = [[ask(store, commands[store][question]) for store in asked] for _ in range(RUNS)]
+        print(question)
+        seconds = {}
+        for store, own in zip(asked, zip(*runs, strict=True), strict=True):
+            seconds[store.name], cpu, lines = map(statistics.median, zip(*own, strict=True))
+            figures = f"{seconds[store.name]:7.3f} s, servers' CPU {cpu:6.2f} s, {lines} lines"
+            print(f"  {store.name:13}{figures}", flush=True)
+        if baseline in seconds:
+            print(f"  against {baseline}: {verdict(seconds['Creto'] / seconds[baseline], bar)}")
+
+
+def writers_p99_ms(store: Creto, scan: Command, scans: int) -> float:
+    """Writes 1,000 events a second for 10 s, on schedule, while scans repeat."""
+    done, lines = threading.Event(), b"".join(batch(0).splitlines(keepends=True)[:10])
+
+    def repeat() -> None:
+        while not done.is_set():
+            ask(store, scan)
+
+    def write(due: float) -> float:
+        store.send([lines])
+        return time.monotonic() - due
+
+    with ThreadPoolExecutor(200) as pool:
+        readers, writes, began = [pool.submit(repeat) for _ in range(scans)], [], time.monotonic()
+        for due in (began + tick / 100 for tick in range(1_000)):
+            time.sleep(max(0.0, due - time.monotonic()))
+            writes.append(pool.submit(write, due))
+        done.set()
+        for reader in readers:
+            reader.result()
+        return statistics.quantiles([one.result() for one in writes], n=100)[-1] * 1_000
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("binaries", type=Path, help="the directory of cretoai and its servers")
+    parser.add_argument("--events", type=int, default=1_000_000)
+    parser.add_argument("--old", type=Path, help="the binaries of an earlier release")
+    parser.add_argument("--postgres", type=Path, help="the directory of PostgreSQL's binaries")
+    parser.add_argument("--victoria-logs", type=Path, help="the binary of VictoriaLogs")
+    options = parser.parse_args()
+    batches = [batch(number) for number in range(options.events // BATCH)]
+    event = json.loads(batches[len(batches) // 2].splitlines()[0])
+    with ExitStack() as stack:
+        # /tmp may be in memory.
+        directory = Path(stack.enter_context(tempfile.TemporaryDirectory(dir="/var/tmp")))
+        directory.chmod(0o755)
+        hosts = (f"127.13.{os.getpid() % 256}.{number}" for number in range(1, 5))
+        creto = Creto("Creto", directory, next(hosts), options.binaries)
+        stores: list[Store] = [creto]
+        for kind, name, path in [
+            (Creto, "old", options.old),
+            (Postgres, "PostgreSQL", options.postgres),
+            (VictoriaLogs, "VictoriaLogs", options.victoria_logs),
+        ]:
+            stores += [kind(name, directory, next(hosts), path)] if path else []
+        written = {}
+        for store in stores:
+            stack.callback(store.stop)
+            store.start()
+            written[store.name] = load(store, batches)
+            print(f"{store.name}: {written[store.name]:.1f} µs of CPU per written event", flush=True)
+        if "old" in written:
+            print(f"  against old: {verdict(written['Creto'] / written['old'], 1.15)}")
+        compare(stores, event)
+        print(f"Creto's servers take {creto.anonymous_mib():.0f} MiB")
+        scan = creto.commands(event)["substring"]
+        alone, beside = (writers_p99_ms(creto, scan, scans) for scans in (0, 4))
+        print(f"writers' p99 in ms: {alone:.0f} alone; during four scans {verdict(beside, 500)}")
+        creto.stop()
+        print(f"index bytes per event: {verdict(creto.index_bytes() / (options.events + 2e4), 40)}")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,237 @@
+"""The stores that the benchmark of queries compares. All listen on loopback."""
+
+import hashlib
+import json
+import os
+import re
+import secrets
+import shutil
+import subprocess
+import time
+from collections.abc import Callable, Iterable
+from contextlib import closing
+from http.client import HTTPConnection
+from pathlib import Path
+
+TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
+Command = list[str | Path]
+
+
+def eventually(what: str, check: Callable[[], object]) -> None:
+    deadline = time.monotonic() + 300
+    while time.monotonic() < deadline:
+        try:
+            if check():
+                return
+        except (OSError, subprocess.CalledProcessError):
+            pass
+        time.sleep(0.1)
+    raise TimeoutError(what)
+
+
+def cpu_seconds(pid: int) -> float:
+    """The CPU time of a process and its children."""
+    try:
+        fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+        children = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
+    except FileNotFoundError:
+        return 0.0
+    own = sum(int(ticks) for ticks in fields[11:15]) / TICKS_PER_SECOND
+    return own + sum(cpu_seconds(int(child)) for child in children)
+
+
+class Store:
+    """Server processes, and the commands that ask them each question."""
+
+    port = 18080
+
+    def __init__(self, name: str, directory: Path, host: str) -> None:
+        self.name, self.directory, self.host = name, directory / name, host
+        self.directory.mkdir()
+        self.processes: list[subprocess.Popen[bytes]] = []
+        self.token = secrets.token_hex(16)
+
+    def spawn(self, command: Command, user: str | None = None) -> Path:
+        log = self.directory / f"{len(self.processes)}.log"
+        with log.open("wb") as out:
+            process = subprocess.Popen(command, stdout=out, stderr=out, user=user, cwd=log.parent)
+        self.processes.append(process)
+        return log
+
+    def stop(self) -> None:
+        for process in self.processes:
+            process.terminate()
+        for process in self.processes:
+            process.wait()
+
+    def cpu(self) -> float:
+        return sum(cpu_seconds(process.pid) for process in self.processes)
+
+    def anonymous_mib(self) -> float:
+        """The resident memory of the servers, without the page cache."""
+        texts = [Path(f"/proc/{process.pid}/status").read_text() for process in self.processes]
+        return sum(int(size) for size in re.findall(r"RssAnon:\s*(\d+)", "".join(texts))) / 1024
+
+    def await_idle(self) -> None:
+        def is_idle() -> bool:
+            before = self.cpu()
+            time.sleep(2)
+            return self.cpu() - before < 0.15
+
+        eventually(f"{self.name} stays busy", is_idle)
+
+    def request(self, path: str, body: bytes | None = None) -> bool:
+        headers = {"Authorization": f"Bearer {self.token}", "Content-Type": "application/x-ndjson"}
+        with closing(HTTPConnection(self.host, self.port, timeout=60)) as connection:
+            connection.request("GET" if body is None else "POST", path, body, headers)
+            response = connection.getresponse()
+            response.read()
+            return response.status == 200
+
+    def start(self) -> None:
+        raise NotImplementedError
+
+    def send(self, batches: Iterable[bytes]) -> None:
+        raise NotImplementedError
+
+    def commands(self, event: dict[str, str]) -> dict[str, Command]:
+        """By question, a command that prints a line for each result. `event` is the rare one."""
+        raise NotImplementedError
+
+
+class Creto(Store):
+    """A gateway and four nodes."""
+
+    def __init__(self, name: str, directory: Path, host: str, binaries: Path) -> None:
+        super().__init__(name, directory, host)
+        self.binaries, self.chain = binaries.resolve(), self.directory / "chain"
+
+    def start(self) -> None:
+        node, host = self.binaries / "cretoai-node", self.host
+        init: Command = [node, "init", "--nodes=4", f"--host={host}", self.chain]
+        subprocess.run(init, check=True, capture_output=True)
+        digest = hashlib.sha256(self.token.encode()).hexdigest()
+        roles = json.dumps(["submit", "read", "extract"])
+        tokens = f'[[token]]\nname = "bench"\nroles = {roles}\nsha256 = "{digest}"\n'
+        (self.directory / "tokens").write_text(tokens)
+        (self.directory / "key").write_bytes(secrets.token_bytes(32))
+        log = self.spawn(
+            [
+                self.binaries / "cretoai-api",
+                *(f"--genesis={self.chain}/genesis", "--tokens=tokens", "--key=key"),
+                *(f"--listen={host}:{self.port}", f"--metrics-listen={host}:19090"),
+                *(f"--node=node-{n}=https://{host}:8{n}80" for n in range(4)),
+            ]
+        )
+        pattern = re.compile("loaded the key.*?([0-9a-f]{64})")
+        eventually("the gateway's key", lambda: pattern.search(log.read_text()))
+        for n in range(4):
+            home = self.chain / f"node-{n}"
+            (home / "gateway").write_text(pattern.findall(log.read_text())[0])
+            self.spawn([node, "run", f"--config={home}/node.toml", f"--api-listen={host}:8{n}80"])
+        eventually("a first event", lambda: self.request("/v1/intake/audit", b"{}\n"))
+
+    def send(self, batches: Iterable[bytes]) -> None:
+        for batch in batches:
+            while not self.request("/v1/intake/audit", batch):
+                time.sleep(0.1)
+
+    def index_bytes(self) -> int:
+        """The size of one node's index. It is complete once the node has stopped."""
+        return sum(file.stat().st_size for file in self.chain.glob("node-0/**/*.summary"))
+
+    def commands(self, event: dict[str, str]) -> dict[str, Command]:
+        server = f"--server=http://{self.host}:{self.port}"
+        cli: Command = [self.binaries / "cretoai", server, f"--token={self.token}"]
+        cli += [f"--home={self.directory}/home"]
+        search: Command = [*cli, "-o", "json", "search", "--topic=audit"]
+        released: dict[str, Command] = {
+            "substring": [*search, f"--contains={event['request'][-11:]}"],
+            "all": search,
+            "extract": [*cli, "extract", "--topic=audit", f"--file={self.directory}/extract"],
+        }
+        if not self.request("/v1/counts?to=1"):
+            return released
+        count: Command = [*cli, "count", "--topic=audit", "--top=1000"]
+        return released | {
+            "word": [*search, event["request"]],
+            "field": [*search, f"--field=address={event['address']}"],
+            "count": [*count, "outcome:403", "--by=actor"],
+            "count by members": [*count, "status:403", "--by=user"],
+        }
+
+
+class Postgres(Store):
+    """One server with indexes by id, time, subject and SHA-256, so that each question scans."""
+
+    def __init__(self, name: str, directory: Path, host: str, binaries: Path) -> None:
+        super().__init__(name, directory, host)
+        self.binaries = binaries
+        self.psql: Command = [binaries / "psql", "-AtqX", "-Upostgres", f"-h{host}"]
+        self.psql += [f"-p{self.port}", "--set=ON_ERROR_STOP=1"]
+
+    def run(self, script: bytes) -> bool:
+        return subprocess.run(self.psql, input=script, check=True, capture_output=True) is not None
+
+    def start(self) -> None:
+        # PostgreSQL refuses to run as root.
+        user = "nobody" if os.getuid() == 0 else None
+        if user:
+            shutil.chown(self.directory, user)
+        init: Command = [self.binaries / "initdb", "-NU", "postgres", "-E", "UTF8", "data"]
+        subprocess.run(init, check=True, capture_output=True, user=user, cwd=self.directory)
+        listen = ["-h", self.host, "-p", str(self.port), "-k", str(self.directory)]
+        self.spawn([self.binaries / "postgres", "-D", "data", *listen], user)
+        eventually("PostgreSQL", lambda: self.run(b"select 1"))
+        self.run(
+            b"create table t (id bigserial primary key, at timestamptz default now(), e text);"
+            b"create index on t (at); create index on t ((e::json->>'subject'));"
+            b"create index on t (sha256(e::bytea));"
+        )
+
+    def send(self, batches: Iterable[bytes]) -> None:
+        self.run(b"".join(b"copy t (e) from stdin;\n%b\\.\n" % batch for batch in batches))
+
+    def commands(self, event: dict[str, str]) -> dict[str, Command]:
+        count = "select e::json->>'user', count(*) from t where e::json->>'status'='403' group by 1"
+        statements = {
+            "substring": f"select e from t where e ilike '%{event['request'][-11:]}%'",
+            "word": f"select e from t where e ilike '%{event['request']}%'",
+            "field": f"select e from t where e::json->>'address' = '{event['address']}'",
+            "count": count,
+            "count by members": count,
+            "all": "copy (select e from t) to stdout",
+        }
+        return {name: [*self.psql, "-c", statement] for name, statement in statements.items()}
+
+
+class VictoriaLogs(Store):
+    """One server with its defaults. It is told the field of a word or a substring."""
+
+    def __init__(self, name: str, directory: Path, host: str, binary: Path) -> None:
+        super().__init__(name, directory, host)
+        self.binary = binary.resolve()
+
+    def start(self) -> None:
+        listen = f"-httpListenAddr={self.host}:{self.port}"
+        self.spawn([self.binary, "-storageDataPath=data", listen])
+        eventually("VictoriaLogs", lambda: self.request("/health"))
+
+    def send(self, batches: Iterable[bytes]) -> None:
+        for batch in batches:
+            if not self.request("/insert/jsonline?_msg_field=subject", batch):
+                raise RuntimeError("VictoriaLogs refused a batch")
+
+    def commands(self, event: dict[str, str]) -> dict[str, Command]:
+        count = "status:=403 | stats by (user) count()"
+        queries = {
+            "substring": f'request:~"{event["request"][-11:]}"',
+            "word": f'request:"{event["request"]}"',
+            "field": f'address:="{event["address"]}"',
+            "count": count,
+            "count by members": count,
+            "all": "*",
+        }
+        url = f"http://{self.host}:{self.port}/select/logsql/query"
+        curl: Command = ["curl", "--silent", "--fail", "--noproxy", "*", url, "--data-urlencode"]
+        return {name: [*curl, f"query={query}"] for name, query in queries.items()}
