@@ -4,6 +4,7 @@
 
 mod anchors;
 pub(crate) mod bundle;
+mod pipe;
 mod rows;
 mod spool;
 mod thinning;
@@ -149,9 +150,15 @@ async fn save(
         download.leave_open();
     }
     spool.write_all(&page)?;
-    copy_records(&mut download, &mut spool).await?;
+    let ((pages, pipe), path) = (pipe::Pipe::starting_with(page.into()), file.to_owned());
     let evidence = evidence::of_home(home);
-    let mut scan = evidence.scan(&checks, (file, spool.read()?), &genesis, |_| Ok(()))?;
+    let verifier = tokio::task::spawn_blocking(move || {
+        let scan = evidence.scan(&checks, (&path, pipe), &genesis, |_| Ok(()));
+        (evidence, checks, scan)
+    });
+    copy_records(&mut download, &mut spool, pages).await?;
+    let (evidence, checks, scan) = verifier.await?;
+    let mut scan = scan?;
     let (verified, time_ms) = (scan.summary.report.verified, scan.summary.last_time_ms);
     scan.summary.report.verified = remembered::check_dates(home, verified, Some(time_ms))?;
     let audit = match evidence.audit(&checks, file, scan) {
@@ -196,12 +203,21 @@ async fn save(
     Ok((audit, anchors))
 }
 
-/// Copies the pages after the header, and shows the progress of a long download.
-async fn copy_records(download: &mut ExtractDownload, spool: &mut Spool) -> Result<()> {
+/// Copies the pages after the header to the file and to the verifier, until that refuses one. It
+/// shows the progress of a long download.
+async fn copy_records(
+    download: &mut ExtractDownload,
+    spool: &mut Spool,
+    verifier: tokio::sync::mpsc::Sender<bytes::Bytes>,
+) -> Result<()> {
     let (total, mut bytes, mut shown) = (download.remaining_records(), 0, Instant::now());
     while let Some(page) = download.next_page().await? {
-        spool.write_all(&page)?;
         bytes += page.len() as u128;
+        // The file gets only what the verifier has taken.
+        if verifier.send(page.clone()).await.is_err() {
+            break;
+        }
+        spool.write_all(&page)?;
         if let Some((total, left)) = total.zip(download.remaining_records())
             && left < total
             && shown.elapsed() >= PROGRESS_INTERVAL
