@@ -160,6 +160,11 @@ enum Verb {
   cretoai search --topic audit --subject order-17
   cretoai search --actor ada --since 24h --table")]
     Search(search::Options),
+    /// Counts the entries that match: in all, by the values of fields, and by time.
+    #[command(after_help = "Examples:
+  cretoai count 'result:denied' --by actor --since 24h
+  cretoai count 'action:delete AND NOT actor:system*' --interval 1h --event-time")]
+    Count(search::count::Options),
     /// Lists topics and senders with their counts, and shows which senders are silent.
     Sources(search::sources::Options),
     /// Saves the receipt of a payload and a proof file, which `verify` reads.
@@ -219,7 +224,8 @@ impl std::str::FromStr for Key {
     }
 }
 
-#[tokio::main(flavor = "current_thread")]
+// Connections run on the worker, so a page can arrive while the previous one is printed.
+#[tokio::main(worker_threads = 1)]
 async fn main() -> ExitCode {
     let arguments = Arguments::parse();
     match run(&arguments).await {
@@ -331,6 +337,7 @@ async fn run(arguments: &Arguments) -> Result<()> {
             printed?;
         }
         Verb::Sources(options) => search::sources::run(&client, options, json).await?,
+        Verb::Count(options) => search::count::run(&client, options, json).await?,
         Verb::Search(options) => search::run(&client, options, json).await?,
         Verb::Tail { from, topic, count, entries, filter } if *entries || !filter.is_empty() => {
             let count = count.unwrap_or(u64::MAX);

@@ -1,24 +1,34 @@
 //! `cretoai search` and `cretoai tail --entries`.
 
+pub(crate) mod count;
 pub(crate) mod output;
+mod progress;
 pub(crate) mod sources;
 
 use crate::print;
-use anyhow::{Result, ensure};
-use clap::{ArgGroup, Args};
-use cretoai_client::{Client, Entries, Query};
+use anyhow::{Result, anyhow, ensure};
+use clap::{ArgGroup, Args, builder::NonEmptyStringValueParser};
+use cretoai_client::{Client, Entries, Error, Lacking, Query};
+use cretoai_control::clock::unix_ms;
 use cretoai_entry::Cursor;
-use cretoai_verify::extract::parse_time;
-use output::{columns, human_line, json_line, printable, table_row, time};
-use std::time::Duration;
+use cretoai_search::{Table, TableFormat};
+use cretoai_verify::{extract::parse_time, time::parse_at};
+use output::{columns, human_line, printable, table_row, time};
+use progress::Progress;
+use std::{io::Write, time::Duration};
 
 const PAGE: u64 = 1_000;
+/// Output is written when the next entry has to be waited for, or at this size.
+const BUFFER_BYTES: usize = 64 << 10;
 const BACKOFF: Duration = Duration::from_millis(200);
 
 /// The flags that `search` and `tail` share, beside the topic.
 #[derive(Args)]
 #[command(group(ArgGroup::new("subjects").args(["subject", "subject_prefix"]).multiple(true)))]
 pub(crate) struct Filter {
+    /// Only entries that match this query, such as 'actor:alice AND NOT result:success'.
+    #[arg(long, short, value_name = "QUERY", allow_hyphen_values = true)]
+    query: Option<String>,
     /// Only entries with this subject. For a Kubernetes object, NAMESPACE/RESOURCE/NAME, that
     /// includes each deletecollection of its collection.
     #[arg(long)]
@@ -74,8 +84,13 @@ pub(crate) struct Filter {
     table: bool,
 }
 
+/// The entries that `search` prints and `count` counts.
 #[derive(Args)]
-pub(crate) struct Options {
+struct Selection {
+    /// A query in Lucene's syntax: words, "phrases", field:value, prefix*, field:>=5, AND, OR, NOT
+    /// and parentheses.
+    #[arg(value_name = "QUERY", conflicts_with = "query")]
+    text: Option<String>,
     /// Only this topic. Repeat it for several.
     #[arg(long, help_heading = "Filters")]
     topic: Vec<String>,
@@ -85,6 +100,26 @@ pub(crate) struct Options {
     #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
     #[arg(help_heading = "Filters")]
     until: Option<u64>,
+}
+
+impl Selection {
+    fn query(&self) -> Query {
+        let own = [("q", self.text.clone()), ("until", self.until.map(time))];
+        with(self.filter.narrow(of_topics(&self.topic)), own)
+    }
+}
+
+#[derive(Args)]
+pub(crate) struct Options {
+    #[command(flatten)]
+    selection: Selection,
+    /// Prints jsonl, csv (formulas are escaped), csv-excel (long cells are also cut) or csv-exact.
+    #[arg(long, conflicts_with = "table", help_heading = "Output")]
+    format: Option<TableFormat>,
+    /// With --format or -o json, prints only this field, id, cursor or event. Repeat it for several.
+    #[arg(long, value_name = "FIELD", value_parser = NonEmptyStringValueParser::new())]
+    #[arg(help_heading = "Output")]
+    column: Vec<String>,
     /// Prints the newest entry first.
     #[arg(long, help_heading = "Output")]
     newest_first: bool,
@@ -115,6 +150,7 @@ impl Filter {
         let mut subjects = self.subject.iter().chain(&self.subject_prefix);
         let is_related = !self.exact && subjects.any(|it| it.contains('/'));
         let pairs = [
+            ("q", self.query.clone()),
             ("subject", self.subject.clone()),
             ("related", is_related.then(|| "true".into())),
             ("subjectPrefix", self.subject_prefix.clone()),
@@ -135,47 +171,119 @@ impl Filter {
     }
 }
 
+/// Shows where the mistake in a query is, or that the server is too old for it.
+fn explain(error: Error, query: &Query) -> anyhow::Error {
+    let text = query.parameters().find(|(name, _)| *name == "q").map(|(_, text)| text);
+    let Error::Refused { code, .. } = &error else { return error.into() };
+    if code == "no_such_path" || (code == "bad_query" && text.is_some()) {
+        return anyhow!("queries and counts need servers of release 0.4 or later ({code})");
+    }
+    let parse = |text| cretoai_search::Query::parse(text, unix_ms(), parse_at).err();
+    match text.zip(text.and_then(parse)).filter(|_| code == "bad_parameter") {
+        Some((text, mistake)) => {
+            let before: String = text.chars().take(mistake.position).collect();
+            let indent = printable(&before).chars().count();
+            anyhow!("{error}\n  {}\n  {:indent$}^", printable(text), "")
+        }
+        None => error.into(),
+    }
+}
+
+fn warn_of_lacking(all: &[Lacking]) {
+    for Lacking { field, topics, sampled, .. } in all {
+        let entries = if *sampled { "no recent entry" } else { "no entry" };
+        let (field, topics) = (printable(field), printable(&topics.join(", ")));
+        eprintln!("cretoai: {entries} has the field {field} in these topics: {topics}");
+    }
+}
+
 struct Printer {
-    json: bool,
+    /// The form for programs, if one is wanted.
+    lines: Option<Table>,
     table: bool,
     left: u64,
+    printed: u64,
     last: Option<Cursor>,
     warned: Option<String>,
+    has_named_lacking: bool,
+    /// Absent while it follows new entries.
+    progress: Option<Progress>,
+    buffer: Vec<u8>,
 }
 
 impl Printer {
-    fn new(filter: &Filter, left: u64, json: bool) -> Result<Self> {
-        ensure!(!(json && filter.table), "use either --table or -o json");
-        Ok(Self { json, table: filter.table, left, last: None, warned: None })
+    fn new(filter: &Filter, left: u64, lines: Option<Table>) -> Result<Self> {
+        ensure!(!(lines.is_some() && filter.table), "use either --table or -o json");
+        Ok(Self {
+            buffer: lines.as_ref().map(Table::header).unwrap_or_default(),
+            lines,
+            table: filter.table,
+            left,
+            printed: 0,
+            last: None,
+            warned: None,
+            has_named_lacking: false,
+            progress: None,
+        })
+    }
+
+    fn flush(&mut self) -> Result<()> {
+        if !self.buffer.is_empty() {
+            self.progress.iter_mut().for_each(Progress::clear);
+            print(&self.buffer)?;
+            self.buffer.clear();
+        }
+        Ok(())
+    }
+
+    fn warn(&mut self, entries: &Entries) {
+        if !entries.lacking().is_empty() && !std::mem::replace(&mut self.has_named_lacking, true) {
+            warn_of_lacking(entries.lacking());
+        }
+        if let Some(warning) = entries.warning().filter(|it| self.warned.as_deref() != Some(*it)) {
+            eprintln!("cretoai: the result may be incomplete: {}", printable(warning));
+            self.warned = Some(warning.to_owned());
+        }
     }
 
     /// Prints entries until they end, or enough are printed.
     async fn print(&mut self, entries: &mut Entries) -> Result<()> {
+        let result = self.fill(entries).await;
+        self.progress.iter_mut().for_each(Progress::clear);
+        // A refused search prints no header.
+        if result.is_ok() || self.printed > 0 {
+            self.flush()?;
+        }
+        result
+    }
+
+    async fn fill(&mut self, entries: &mut Entries) -> Result<()> {
         while self.left > 0 {
+            if self.printed > 0 && (!entries.is_ready() || self.buffer.len() >= BUFFER_BYTES) {
+                self.flush()?;
+            }
+            while let Some(progress) = self.progress.as_mut().filter(|_| !entries.is_ready()) {
+                progress.show(entries.progress(), self.printed);
+                entries.advance().await?;
+            }
             let entry = entries.next().await?;
-            if let Some(warning) =
-                entries.warning().filter(|it| self.warned.as_deref() != Some(*it))
-            {
-                eprintln!("cretoai: the result may be incomplete: {}", printable(warning));
-                self.warned = Some(warning.to_owned());
-            }
+            self.warn(entries);
             let Some(mut entry) = entry else { break };
-            // People get the most readable identifier.
-            if !self.json {
+            if let Some(lines) = &self.lines {
+                lines.write(&mut self.buffer, &entry, entries.details());
+            } else {
+                // People get the most readable identifier.
                 entry.actor = entries.details().actor_ids.first().cloned().or(entry.actor);
+                if self.table && self.last.is_none() {
+                    let head =
+                        ["TIME", "ACTOR", "ACTION", "SUBJECT", "OUTCOME", "EVENT TIME", "ID"];
+                    writeln!(self.buffer, "{}", columns(head))?;
+                }
+                let line = if self.table { table_row(&entry) } else { human_line(&entry) };
+                writeln!(self.buffer, "{line}")?;
             }
-            if self.table && self.last.is_none() {
-                let head =
-                    columns(["TIME", "ACTOR", "ACTION", "SUBJECT", "OUTCOME", "EVENT TIME", "ID"]);
-                print(format!("{head}\n").as_bytes())?;
-            }
-            let line = match self {
-                Self { json: true, .. } => json_line(&entry, entries.details())?,
-                Self { table: true, .. } => table_row(&entry),
-                _ => human_line(&entry),
-            };
-            print(format!("{line}\n").as_bytes())?;
-            (self.left, self.last) = (self.left - 1, Some(entry.cursor()));
+            (self.left, self.printed) = (self.left - 1, self.printed + 1);
+            self.last = Some(entry.cursor());
         }
         Ok(())
     }
@@ -192,7 +300,7 @@ fn no_match(query: &Query) -> String {
 /// [`no_match`], with the flags of `search` that the user may have meant.
 fn no_match_with_hints(query: &Query) -> String {
     let mut text = no_match(query);
-    if text.contains('*') {
+    if query.parameters().any(|(name, value)| name != "q" && value.contains('*')) {
         text += "; * is no wildcard, use --subject-prefix or --contains";
     }
     if query.parameters().any(|(name, _)| name == "until") {
@@ -208,14 +316,22 @@ fn no_match_with_hints(query: &Query) -> String {
 
 pub(crate) async fn run(client: &Client, options: &Options, json: bool) -> Result<()> {
     let own = [
-        ("until", options.until.map(time)),
         ("order", options.newest_first.then(|| "desc".into())),
         ("cursor", options.cursor.clone()),
     ];
-    let query = with(options.filter.narrow(of_topics(&options.topic)), own);
-    let mut printer = Printer::new(&options.filter, options.limit.unwrap_or(u64::MAX), json)?;
+    let query = with(options.selection.query(), own);
+    let format = options.format.or(json.then_some(TableFormat::JsonLines));
+    ensure!(!json || format == Some(TableFormat::JsonLines), "use either --format or -o json");
+    ensure!(format.is_some() || options.column.is_empty(), "--column needs --format or -o json");
+    let lines = format.map(|format| Table::new(format, &options.column));
+    let limit = options.limit.unwrap_or(u64::MAX);
+    let mut printer = Printer::new(&options.selection.filter, limit, lines)?;
+    printer.progress = Some(Progress::new());
     let mut entries = client.search(query.clone().with("limit", printer.left.min(PAGE)));
-    printer.print(&mut entries).await?;
+    printer.print(&mut entries).await.map_err(|error| match error.downcast() {
+        Ok(error) => explain(error, &query),
+        Err(error) => error,
+    })?;
     match (printer.last, entries.is_done()) {
         (None, true) => eprintln!("cretoai: {}", no_match_with_hints(&query)),
         (Some(last), false) => {
@@ -235,7 +351,8 @@ pub(crate) async fn follow(
     count: u64,
     json: bool,
 ) -> Result<()> {
-    let mut printer = Printer::new(filter, count, json)?;
+    let mut printer =
+        Printer::new(filter, count, json.then(|| Table::new(TableFormat::JsonLines, &[])))?;
     let query = with(filter.narrow(of_topics(topic)), [("from", from.map(|it| it.to_string()))]);
     let mut entries = client.follow_entries(query.with("limit", count.min(PAGE))).await?;
     loop {

@@ -253,8 +253,11 @@ def test_mixed_nodes_gateways_and_archivers_lose_nothing(programs, released, sav
             assert len(rows) == count
 
             def is_searchable():
-                page = request("GET", f"{server}/v1/entries?topic=audit", {}).json()
-                return {it["id"] for it in page.get("entries", [])} == {it["id"] for it in rows}
+                # Only nodes of 0.4 know the scans by which a gateway prefers to serve the second.
+                paths = (f"{server}/v1/entries?topic=audit{more}" for more in ("", "&contains="))
+                pages = [request("GET", path, {}).json().get("entries", []) for path in paths]
+                ids = {row["id"] for row in rows}
+                return all({entry["id"] for entry in page} == ids for page in pages)
 
             wait_for("the search", is_searchable)
             wait_for("the archive", lambda: audit_trail.archived(released, place, genesis) == rows)

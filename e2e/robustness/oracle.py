@@ -64,9 +64,10 @@ class Oracle:
 
     def search(self, topic: str) -> None:
         owed, order = self.owed(topic), self.random.choice(["asc", "desc"])
+        selection = self.random.choice([f"topic={topic}", f"q=topic:{topic}+-absentword"])
         entries, cursor = [], ""
         while True:
-            page = self.get(f"/v1/entries?topic={topic}&order={order}&limit=200{cursor}")
+            page = self.get(f"/v1/entries?{selection}&order={order}&limit=200{cursor}")
             require(page["complete"] or self.may_expire, f"a search starts at {page['from']}")
             entries += page["entries"]
             if not page.get("next"):
@@ -93,6 +94,11 @@ class Oracle:
         owed, counted = len(self.owed(topic)), self.get(f"/v1/sources?topic={topic}")
         total = sum(source["entries"] for source in counted["sources"])
         require(total >= owed, f"a count has {total} of {owed} events")
+        counted, total = {"next": "0-0"}, 0
+        while counted.get("next"):
+            counted = self.get(f"/v1/counts?q=topic:{topic}&by=sha256&cursor={counted['next']}")
+            total += counted["total"]
+        require(total >= owed, f"a count of a query has {total} of {owed} events")
 
     def stream(self, topic: str) -> None:
         owed, entries = self.owed(topic), []

@@ -9,6 +9,8 @@ use cretoai_http_api::{
     unknown_payload,
 };
 use cretoai_ledger::{Receipted, RecordData};
+use cretoai_search::Scanned;
+use cretoai_serve::CancelOnDrop;
 use cretoai_types::{
     Epoch, EpochStep, Hash, Height, NodeId, Proposal, Receipt, Sequence, SignedGenesis, Topic,
 };
@@ -16,25 +18,12 @@ use cretoai_verify::extract::{Cursor, Page, Scope};
 use futures::{FutureExt, future::ready};
 use std::{
     num::NonZeroU64,
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 use tokio::{runtime::Handle, sync::watch, task::spawn_blocking, time::timeout};
 
 const PERMIT_TIMEOUT: Duration = Duration::from_secs(8);
-
-/// Cancels a scan when the future of its request is dropped.
-#[derive(Default)]
-struct CancelOnDrop(Arc<AtomicBool>);
-
-impl Drop for CancelOnDrop {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
-}
 
 /// The backend of one request.
 #[derive(Clone)]
@@ -64,7 +53,7 @@ impl BucketBackend {
             let permit = timeout(PERMIT_TIMEOUT, Arc::clone(&reader.permits).acquire_owned()).await;
             let permit = permit.map_err(|_| ApiError::overloaded("too many reads are queued"))?;
             let cancel = CancelOnDrop::default();
-            let is_cancelled = Arc::clone(&cancel.0);
+            let is_cancelled = cancel.flag();
             let result = spawn_blocking(move || {
                 let (_permit, runtime) = (permit, Handle::current());
                 let scan = Scan::new(&reader.archive, &catalog, &runtime);
@@ -82,6 +71,10 @@ impl BucketBackend {
 impl ReadBackend for BucketBackend {
     fn search(&self, search: Search) -> Answer<'_, Found> {
         self.read(move |scan| cretoai_ledger::search(&scan, &search))
+    }
+
+    fn scan(&self, request: cretoai_search::Scan) -> Answer<'_, Scanned> {
+        self.read(move |scan| cretoai_ledger::scan(&scan, &request))
     }
 
     fn sources(&self, search: Search, interval_ms: Option<NonZeroU64>) -> Answer<'_, SourceList> {

@@ -7,7 +7,7 @@ use cretoai_entry::{
     Assembler, Content, Entry, EntryView, MAX_EVENT_BYTES, Metadata, Part, Stored, read, sha256,
 };
 use cretoai_intake::{FieldRule, otlp_to_json, profile::Profile};
-use cretoai_search::{Fields, Mapping};
+use cretoai_search::{Fields, Mapping, spreadsheet};
 use cretoai_verify::extract::Extracted;
 use serde::Serialize;
 use serde_json::Value;
@@ -106,44 +106,6 @@ impl Row {
             ..Self::default()
         }
     }
-}
-
-/// The characters with which a spreadsheet formula can start.
-const FORMULA: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
-
-/// Excel spills what exceeds 32,767 UTF-16 code units into new rows. The rest is room for the mark.
-const MAX_CELL: usize = 32_000;
-const CUT_MARK: &str = " [cut]";
-
-/// The offset at which a cell becomes too long for Excel.
-fn excess(text: &str) -> Option<usize> {
-    let mut units = 0;
-    text.char_indices().find_map(|(at, c)| {
-        units += c.len_utf16();
-        (units > MAX_CELL).then_some(at)
-    })
-}
-
-/// Escapes a CSV cell. An apostrophe precedes text that a spreadsheet would evaluate or convert,
-/// and text that starts with one, so that removing it restores every value.
-fn escape(text: &str) -> String {
-    let start = text.trim_start();
-    let is_formula = start.starts_with(FORMULA) || text.starts_with(['\t', '\r', '\n', '\'']);
-    let is_value = (start.contains(|c: char| c.is_ascii_digit())
-        && start.chars().all(|c| c.is_ascii_digit() || " .,:/+-eE%$()".contains(c)))
-        || ["true", "false"].iter().any(|word| start.eq_ignore_ascii_case(word));
-    let guard = if is_formula || is_value { "'" } else { "" };
-    // Where the locale's separator is not a comma, a spreadsheet ignores the quotes, and starts a
-    // cell after each of these.
-    let mut body = String::new();
-    for piece in text.split_inclusive([';', '\t', '\r', '\n']) {
-        let start = piece.trim_start_matches(|c: char| c == '"' || c.is_whitespace());
-        if !body.is_empty() && (piece.starts_with('\'') || start.starts_with(FORMULA)) {
-            body.push('\'');
-        }
-        body.push_str(piece);
-    }
-    format!("{guard}{body}")
 }
 
 /// Parses `FIELD:/PATH`. An extract has one topic, so its name does not matter.
@@ -333,15 +295,15 @@ impl<W: Write> Rows<W> {
 
     fn cell(&mut self, value: &str) -> String {
         let is_exact = self.format == Format::CsvExact;
-        let mut text = if is_exact { value.to_owned() } else { escape(value) };
+        let mut text = if is_exact { value.to_owned() } else { spreadsheet::escape(value) };
         self.escaped += u64::from(text.len() != value.len());
-        if !is_exact && let Some(at) = excess(&text) {
+        if !is_exact && spreadsheet::excess(&text).is_some() {
             self.long += 1;
             if self.format == Format::CsvExcel {
-                text.replace_range(at.., CUT_MARK);
+                spreadsheet::cut(&mut text);
             }
         }
-        format!("\"{}\"", text.replace('"', "\"\""))
+        spreadsheet::quote(&text)
     }
 
     fn write(&mut self, row: &Row) -> io::Result<()> {

@@ -1,55 +1,15 @@
-//! Entries as lines, for people and for programs.
+//! Entries as lines, for people.
 
-use anyhow::Result;
-use cretoai_entry::{EntryDetails, EntryView, is_json};
-use cretoai_intake::{decoded, otlp::PROTOBUF, otlp_to_json};
-use cretoai_search::readable;
+use cretoai_entry::{EntryView, is_json};
+use cretoai_intake::otlp::PROTOBUF;
+pub(crate) use cretoai_search::rfc3339 as time;
+use cretoai_search::{event_text, readable};
 use cretoai_types::quoted;
-use serde::Serialize;
-use serde_json::value::RawValue;
 
-pub(crate) fn time(time_ms: u64) -> String {
-    let time = i64::try_from(time_ms).ok().map(jiff::Timestamp::from_millisecond);
-    time.and_then(Result::ok).map_or_else(|| time_ms.to_string(), |time| format!("{time:.3}"))
-}
-
-/// The event as text, if it has such a form, and whether that text is meant to be JSON.
-fn text(entry: &EntryView) -> Option<(String, bool)> {
-    let (event, content_type) = (entry.event()?, entry.content_type.as_deref().unwrap_or_default());
-    match otlp_to_json(content_type, &event) {
-        Some(json) => Some((json, true)),
-        None => Some((
-            String::from_utf8(decoded(content_type, &event).into()).ok()?,
-            is_json(content_type),
-        )),
-    }
-}
-
-pub(super) fn json_line(entry: &EntryView, details: &EntryDetails) -> Result<String> {
-    #[derive(Serialize)]
-    struct Line<'a> {
-        time: String,
-        #[serde(flatten)]
-        entry: &'a EntryView,
-        #[serde(flatten)]
-        details: &'a EntryDetails,
-        #[serde(skip_serializing_if = "Option::is_none")]
-        event: Option<Box<RawValue>>,
-    }
-    let event = text(entry).map(|(text, is_json)| {
-        let is_json = is_json && cretoai_entry::json::is_valid(text.as_bytes());
-        // In valid JSON, line breaks occur only between tokens.
-        if is_json {
-            return RawValue::from_string(text.replace(['\r', '\n'], " "));
-        }
-        serde_json::value::to_raw_value(&text)
-    });
-    Ok(serde_json::to_string(&Line {
-        time: time(entry.time_ms),
-        entry,
-        details,
-        event: event.transpose()?,
-    })?)
+/// The event as text, if it has such a form.
+fn text(entry: &EntryView) -> Option<String> {
+    let content_type = entry.content_type.as_deref().unwrap_or_default();
+    Some(event_text(content_type, &entry.event()?)?.0.into_owned())
 }
 
 /// Escapes what could forge a line or control the terminal.
@@ -67,10 +27,7 @@ pub(crate) fn printable(text: &str) -> String {
 }
 
 pub(super) fn human_line(entry: &EntryView) -> String {
-    let event = match (
-        text(entry).map(|(text, _)| text).or_else(|| lenient_text(entry)),
-        &entry.hmac_sha256,
-    ) {
+    let event = match (text(entry).or_else(|| lenient_text(entry)), &entry.hmac_sha256) {
         (Some(text), _) => printable(text.trim_end()),
         (None, Some(digest)) => format!("(digest only: {})", printable(digest)),
         (None, None) => format!("({} bytes of binary data)", entry.size.unwrap_or_default()),
@@ -119,6 +76,7 @@ mod tests {
 
     use super::*;
     use cretoai_control::api::encode_base64;
+    use cretoai_search::{Table, TableFormat};
 
     fn entry(content_type: &str, event: &str) -> EntryView {
         EntryView {
@@ -150,10 +108,14 @@ mod tests {
 
     #[test]
     fn json_line_embeds_json_on_one_line_and_quotes_text() {
-        let details = EntryDetails::default();
-        let line = json_line(&entry("application/json", "{\n\"a\": 1.50}\n"), &details).unwrap();
+        let json_line = |entry| {
+            let (table, mut line) = (Table::new(TableFormat::JsonLines, &[]), Vec::new());
+            table.write(&mut line, &entry, &Default::default());
+            String::from_utf8(line).unwrap().strip_suffix('\n').unwrap().to_owned()
+        };
+        let line = json_line(entry("application/json", "{\n\"a\": 1.50}\n"));
         assert!(line.ends_with(r#""event":{ "a": 1.50}}"#), "{line}");
-        let line = json_line(&entry("text/plain", "17"), &details).unwrap();
+        let line = json_line(entry("text/plain", "17"));
         assert!(line.ends_with(r#""event":"17"}"#), "{line}");
     }
 }

@@ -45,6 +45,27 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/counts": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Counts the entries that match: in all, by the values of fields, and by time.
+         * @description A response with `next` is partial. Repeat the request with that `cursor` and with the response's
+         *     `to`, and add the results.
+         */
+        get: operations["count_entries"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/entries": {
         parameters: {
             query?: never;
@@ -131,6 +152,26 @@ export interface paths {
         };
         /** Returns one piece of evidence, as a file for `cretoai-node verify evidence`. */
         get: operations["one_evidence"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/export": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Streams all entries that match, as JSON Lines or CSV.
+         * @description A failure after the first page aborts the response. Continue with the `cursor` of the last line.
+         */
+        get: operations["export_entries"];
         put?: never;
         post?: never;
         delete?: never;
@@ -393,6 +434,26 @@ export interface paths {
         patch?: never;
         trace?: never;
     };
+    "/v1/scan": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Returns one page of a scan, which all nodes end at the same record.
+         * @description Gateways compare these pages. Other clients use `/v1/entries` and `/v1/counts`.
+         */
+        get: operations["scan_page"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
     "/v1/sources": {
         parameters: {
             query?: never;
@@ -615,6 +676,41 @@ export interface components {
              */
             sealedRecords: number;
         };
+        /** @description The numbers of the entries that match a query. */
+        Counts: {
+            /** @description False if the period includes records that this server does not hold or cannot read. */
+            complete: boolean;
+            /** @description The values of each field that `by` names. */
+            fields: components["schemas"]["FieldCounts"][];
+            /**
+             * Format: int64
+             * @description The first sequence of the period.
+             */
+            from: number;
+            /** @description The intervals that have matches, oldest first, if the request names an `interval`. */
+            histogram: components["schemas"]["Interval"][];
+            /** @description The filtered fields that some topics lack. */
+            lacking?: components["schemas"]["Lacking"][];
+            /** @description Set if the count is partial. Repeat it with this `cursor` and with `to`, and add the results. */
+            next?: string | null;
+            /**
+             * Format: int64
+             * @description The last sequence of the period.
+             */
+            to: number;
+            /**
+             * Format: int64
+             * @description The number of matches.
+             */
+            total: number;
+            /**
+             * Format: int64
+             * @description The matches that a histogram by event time leaves out, because they name none.
+             */
+            untimed: number;
+            /** @description Why the numbers may be lower than the caller expects. */
+            warning?: string | null;
+        };
         /**
          * @description What a retry of an intake request does.
          * @enum {string}
@@ -787,6 +883,28 @@ export interface components {
             /** @description Whether it has no entry within that interval before now. */
             silent: boolean;
         };
+        /** @description The most frequent values of a field. */
+        FieldCounts: {
+            /**
+             * @description True if the field has too many values. The counts are then lower bounds, and a frequent
+             *     value may be absent.
+             */
+            approximate: boolean;
+            /** @description The name of the field. */
+            field: string;
+            /**
+             * Format: int64
+             * @description The number of matches without the field.
+             */
+            missing: number;
+            /**
+             * Format: int64
+             * @description The occurrences that `values` does not include.
+             */
+            other: number;
+            /** @description The values, the most frequent first. An entry counts once for each value in an array. */
+            values: components["schemas"]["ValueCount"][];
+        };
         /**
          * @description Whether a payload executed.
          * @enum {string}
@@ -807,6 +925,28 @@ export interface components {
              * @description How many events were not valid in their format, if any. They are stored as they came.
              */
             opaque?: number | null;
+        };
+        /** @description The matches in one interval of a histogram. */
+        Interval: {
+            /**
+             * Format: int64
+             * @description The number of matches.
+             */
+            count: number;
+            /**
+             * Format: int64
+             * @description The start of the interval, Unix milliseconds.
+             */
+            startMs: number;
+        };
+        /** @description The topics on which a filter has no effect but to exclude them. */
+        Lacking: {
+            /** @description The field that a filter names. */
+            field: string;
+            /** @description True if only the newest entries of the period were examined. */
+            sampled: boolean;
+            /** @description The searched topics in which no entry has it. */
+            topics: string[];
         };
         /** @description A member as the chain knows it. It is equal on all honest nodes at the same sequence. */
         MemberStatus: {
@@ -1150,6 +1290,17 @@ export interface components {
          * @enum {string}
          */
         Role: "Waiting" | "Learner" | "Checking" | "Validator" | "Stale";
+        /** @description One page of a scan. */
+        ScanPage: {
+            /** @description The numbers of a count, and the page's `from`, `to`, `complete` and `next`. */
+            counts: components["schemas"]["Counts"];
+            /** @description The matches without derived fields, and the events in parts that `skipParts` left unchecked. */
+            entries: components["schemas"]["EntryView"][];
+            /** @description For each topic, the filtered fields that one of its entries has. */
+            fields: {
+                [key: string]: string[];
+            };
+        };
         /** @description The entries of one sender in one topic. */
         Source: {
             /**
@@ -1243,6 +1394,16 @@ export interface components {
             keyFingerprint: string;
             /** @description Its name. */
             name: string;
+        };
+        /** @description How many matches have a value. */
+        ValueCount: {
+            /**
+             * Format: int64
+             * @description The number of matches.
+             */
+            count: number;
+            /** @description The value, cut to 512 bytes. */
+            value: string;
         };
         /** @description A vertex that a decision ordered. */
         VertexView: {
@@ -1421,11 +1582,173 @@ export interface operations {
             };
         };
     };
+    count_entries: {
+        parameters: {
+            query?: {
+                /** @description Only this topic. Repeat it for several. The default is every topic that the caller may read. */
+                topic?: string;
+                /** @description Also every topic whose name starts with this. May be repeated. */
+                topicPrefix?: string;
+                /** @description Leaves this topic out. May be repeated. */
+                excludeTopic?: string;
+                /**
+                 * @description A query in Lucene's syntax, such as `actor:alice AND NOT result:success`. A refusal has the
+                 *     `position` of the mistake.
+                 * @example actor:alice AND NOT result:success
+                 */
+                q?: string;
+                /** @description The clock for relative times, Unix milliseconds. The default is the server's. */
+                now?: number;
+                /** @description Only this subject. */
+                subject?: string;
+                /**
+                 * @description With `subject` or `subjectPrefix`: also other events of that Kubernetes object, and each
+                 *     `deletecollection` of its collection.
+                 */
+                related?: boolean;
+                /** @description Only subjects that start with this. */
+                subjectPrefix?: string;
+                /** @description Only this actor, by any of its identifiers. */
+                actor?: string;
+                /** @description Only this action. */
+                action?: string;
+                /** @description Only this outcome. */
+                outcome?: string;
+                /** @description Only this normalized outcome. */
+                result?: string;
+                /** @description Only events that acted on this. */
+                target?: string;
+                /** @description Only events from this address. */
+                address?: string;
+                /** @description Only events that name this time or a later one. */
+                eventSince?: string;
+                /** @description Only events that name an earlier time. */
+                eventUntil?: string;
+                /** @description `PATH=VALUE`: only events with this value at a dotted path or JSON Pointer. May be repeated. */
+                field?: string;
+                /** @description Only events that contain this text, in any case. */
+                contains?: string;
+                /**
+                 * @description `TOPIC=FIELD:/PATH`: where a topic has the actor, action, outcome or time that is filtered
+                 *     by. It replaces the server's rule. May be repeated.
+                 */
+                rule?: string;
+                /** @description A source profile in JSON for the filtered fields, before the server's own. May be repeated. */
+                profile?: string;
+                /** @description Refuses the search unless the server's shipped profiles have this version. */
+                fieldsVersion?: number;
+                /** @description Only this sender. */
+                sender?: string;
+                /** @description Only events with this SHA-256, or with this HMAC in a topic that stores digests only. */
+                sha256?: string;
+                /** @description The first sequence. */
+                from?: number;
+                /** @description Continues after this position: the `next` of a page, or `SEQUENCE-INDEX` of an entry. */
+                cursor?: string;
+                /**
+                 * @description Only entries from this time on: a date, a time (UTC unless it names a zone), an age such as
+                 *     `1h`, `yesterday`, or Unix milliseconds.
+                 * @example 2026-01-01T00:00:00Z
+                 */
+                since?: string;
+                /**
+                 * @description Only entries before this time.
+                 * @example 2126-01-01T00:00:00Z
+                 */
+                until?: string;
+                /** @description The last sequence. */
+                to?: number;
+                /** @description Counts the values of this field. Repeat it for up to 8 fields. */
+                by?: string;
+                /** @description Adds a histogram with intervals of this many milliseconds. */
+                interval?: number;
+                /** @description The histogram's clock: `record`, the default, or `event`. */
+                time?: string;
+                /** @description The most values of each field. The default is 10. */
+                top?: number;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The counts */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Counts"];
+                };
+            };
+            /** @description A header, a parameter or the body is wrong */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The server does not have it, or not yet */
+            404: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The payload was ordered too late and will never execute, or the records have expired */
+            410: {
+                headers: {
+                    "X-Creto-Outcome"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The server failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The server is not ready, overloaded, or about to stop */
+            503: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
     search_entries: {
         parameters: {
             query?: {
                 /** @description Only this topic. Repeat it for several. The default is every topic that the caller may read. */
                 topic?: string;
+                /** @description Also every topic whose name starts with this. May be repeated. */
+                topicPrefix?: string;
+                /** @description Leaves this topic out. May be repeated. */
+                excludeTopic?: string;
+                /**
+                 * @description A query in Lucene's syntax, such as `actor:alice AND NOT result:success`. A refusal has the
+                 *     `position` of the mistake.
+                 * @example actor:alice AND NOT result:success
+                 */
+                q?: string;
+                /** @description The clock for relative times, Unix milliseconds. The default is the server's. */
+                now?: number;
                 /** @description Only this subject. */
                 subject?: string;
                 /**
@@ -1780,6 +2103,160 @@ export interface operations {
             404: {
                 headers: {
                     "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The server failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The server is not ready, overloaded, or about to stop */
+            503: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
+    export_entries: {
+        parameters: {
+            query?: {
+                /** @description Only this topic. Repeat it for several. The default is every topic that the caller may read. */
+                topic?: string;
+                /** @description Also every topic whose name starts with this. May be repeated. */
+                topicPrefix?: string;
+                /** @description Leaves this topic out. May be repeated. */
+                excludeTopic?: string;
+                /**
+                 * @description A query in Lucene's syntax, such as `actor:alice AND NOT result:success`. A refusal has the
+                 *     `position` of the mistake.
+                 * @example actor:alice AND NOT result:success
+                 */
+                q?: string;
+                /** @description The clock for relative times, Unix milliseconds. The default is the server's. */
+                now?: number;
+                /** @description Only this subject. */
+                subject?: string;
+                /**
+                 * @description With `subject` or `subjectPrefix`: also other events of that Kubernetes object, and each
+                 *     `deletecollection` of its collection.
+                 */
+                related?: boolean;
+                /** @description Only subjects that start with this. */
+                subjectPrefix?: string;
+                /** @description Only this actor, by any of its identifiers. */
+                actor?: string;
+                /** @description Only this action. */
+                action?: string;
+                /** @description Only this outcome. */
+                outcome?: string;
+                /** @description Only this normalized outcome. */
+                result?: string;
+                /** @description Only events that acted on this. */
+                target?: string;
+                /** @description Only events from this address. */
+                address?: string;
+                /** @description Only events that name this time or a later one. */
+                eventSince?: string;
+                /** @description Only events that name an earlier time. */
+                eventUntil?: string;
+                /** @description `PATH=VALUE`: only events with this value at a dotted path or JSON Pointer. May be repeated. */
+                field?: string;
+                /** @description Only events that contain this text, in any case. */
+                contains?: string;
+                /**
+                 * @description `TOPIC=FIELD:/PATH`: where a topic has the actor, action, outcome or time that is filtered
+                 *     by. It replaces the server's rule. May be repeated.
+                 */
+                rule?: string;
+                /** @description A source profile in JSON for the filtered fields, before the server's own. May be repeated. */
+                profile?: string;
+                /** @description Refuses the search unless the server's shipped profiles have this version. */
+                fieldsVersion?: number;
+                /** @description Only this sender. */
+                sender?: string;
+                /** @description Only events with this SHA-256, or with this HMAC in a topic that stores digests only. */
+                sha256?: string;
+                /** @description The first sequence. */
+                from?: number;
+                /** @description Continues after this position: the `next` of a page, or `SEQUENCE-INDEX` of an entry. */
+                cursor?: string;
+                /**
+                 * @description Only entries from this time on: a date, a time (UTC unless it names a zone), an age such as
+                 *     `1h`, `yesterday`, or Unix milliseconds.
+                 * @example 2026-01-01T00:00:00Z
+                 */
+                since?: string;
+                /**
+                 * @description Only entries before this time.
+                 * @example 2126-01-01T00:00:00Z
+                 */
+                until?: string;
+                /** @description The last sequence. */
+                to?: number;
+                /** @description `asc` for the oldest first, the default; `desc` for the newest first. */
+                order?: string;
+                /**
+                 * @description `jsonl`, the default; `csv`, which escapes formulas; `csv-excel`, which also cuts long cells;
+                 *     or `csv-exact`.
+                 */
+                format?: string;
+                /** @description A field, `id`, `cursor` or `event`. Repeat it for up to 64 columns. */
+                column?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The lines */
+            200: {
+                headers: {
+                    /** @description False if records of the period are pruned */
+                    "X-Creto-Complete"?: boolean;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/x-ndjson": string;
+                    "text/csv": string;
+                };
+            };
+            /** @description A header, a parameter or the body is wrong */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The server does not have it, or not yet */
+            404: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The payload was ordered too late and will never execute, or the records have expired */
+            410: {
+                headers: {
+                    "X-Creto-Outcome"?: string;
                     [name: string]: unknown;
                 };
                 content: {
@@ -2892,6 +3369,156 @@ export interface operations {
             };
         };
     };
+    scan_page: {
+        parameters: {
+            query?: {
+                /** @description Only this topic. Repeat it for several. The default is every topic that the caller may read. */
+                topic?: string;
+                /** @description Also every topic whose name starts with this. May be repeated. */
+                topicPrefix?: string;
+                /** @description Leaves this topic out. May be repeated. */
+                excludeTopic?: string;
+                /**
+                 * @description A query in Lucene's syntax, such as `actor:alice AND NOT result:success`. A refusal has the
+                 *     `position` of the mistake.
+                 * @example actor:alice AND NOT result:success
+                 */
+                q?: string;
+                /** @description The clock for relative times, Unix milliseconds. The default is the server's. */
+                now?: number;
+                /** @description Only this subject. */
+                subject?: string;
+                /**
+                 * @description With `subject` or `subjectPrefix`: also other events of that Kubernetes object, and each
+                 *     `deletecollection` of its collection.
+                 */
+                related?: boolean;
+                /** @description Only subjects that start with this. */
+                subjectPrefix?: string;
+                /** @description Only this actor, by any of its identifiers. */
+                actor?: string;
+                /** @description Only this action. */
+                action?: string;
+                /** @description Only this outcome. */
+                outcome?: string;
+                /** @description Only this normalized outcome. */
+                result?: string;
+                /** @description Only events that acted on this. */
+                target?: string;
+                /** @description Only events from this address. */
+                address?: string;
+                /** @description Only events that name this time or a later one. */
+                eventSince?: string;
+                /** @description Only events that name an earlier time. */
+                eventUntil?: string;
+                /** @description `PATH=VALUE`: only events with this value at a dotted path or JSON Pointer. May be repeated. */
+                field?: string;
+                /** @description Only events that contain this text, in any case. */
+                contains?: string;
+                /**
+                 * @description `TOPIC=FIELD:/PATH`: where a topic has the actor, action, outcome or time that is filtered
+                 *     by. It replaces the server's rule. May be repeated.
+                 */
+                rule?: string;
+                /** @description A source profile in JSON for the filtered fields, before the server's own. May be repeated. */
+                profile?: string;
+                /** @description Refuses the search unless the server's shipped profiles have this version. */
+                fieldsVersion?: number;
+                /** @description Only this sender. */
+                sender?: string;
+                /** @description Only events with this SHA-256, or with this HMAC in a topic that stores digests only. */
+                sha256?: string;
+                /** @description The first sequence. */
+                from?: number;
+                /** @description Continues after this position: the `next` of a page, or `SEQUENCE-INDEX` of an entry. */
+                cursor?: string;
+                /** @description The last sequence. The server must have it. */
+                to?: number;
+                /** @description `asc` or `desc`. */
+                order?: string;
+                /** @description The most entries in the page. */
+                limit?: number;
+                /** @description Returns events in parts without a test of their content. */
+                skipParts?: boolean;
+                /** @description What the page holds. The default is `entries`. */
+                goal?: string;
+                /**
+                 * @description A node's page ends with the record that brings it to so many entries, matching or not. An
+                 *     entry counts once more for each KiB of its event.
+                 */
+                budget?: number;
+                /** @description Counts the values of this field. Repeat it for up to 8 fields. */
+                by?: string;
+                /** @description Adds a histogram with intervals of this many milliseconds. */
+                interval?: number;
+                /** @description The histogram's clock: `record`, the default, or `event`. */
+                time?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The page */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ScanPage"];
+                };
+            };
+            /** @description A header, a parameter or the body is wrong */
+            400: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The server does not have it, or not yet */
+            404: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The payload was ordered too late and will never execute, or the records have expired */
+            410: {
+                headers: {
+                    "X-Creto-Outcome"?: string;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The server failed */
+            500: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+            /** @description The server is not ready, overloaded, or about to stop */
+            503: {
+                headers: {
+                    "Retry-After"?: number;
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/problem+json": components["schemas"]["Problem"];
+                };
+            };
+        };
+    };
     list_sources: {
         parameters: {
             query?: {
@@ -3071,6 +3698,18 @@ export interface operations {
             query?: {
                 /** @description Only this topic. Repeat it for several. The default is every topic that the caller may read. */
                 topic?: string;
+                /** @description Also every topic whose name starts with this. May be repeated. */
+                topicPrefix?: string;
+                /** @description Leaves this topic out. May be repeated. */
+                excludeTopic?: string;
+                /**
+                 * @description A query in Lucene's syntax, such as `actor:alice AND NOT result:success`. A refusal has the
+                 *     `position` of the mistake.
+                 * @example actor:alice AND NOT result:success
+                 */
+                q?: string;
+                /** @description The clock for relative times, Unix milliseconds. The default is the server's. */
+                now?: number;
                 /** @description Only this subject. */
                 subject?: string;
                 /**

@@ -1,5 +1,6 @@
 //! Several servers of one chain, and the one rule of retrying.
 
+mod counts;
 pub(crate) mod entries;
 pub(crate) mod extract;
 mod follow;

@@ -45,7 +45,10 @@ pub use address::redacted;
 pub use agree::agree;
 pub use client::{Client, entries::Entries, extract::ExtractDownload, log::LogEvent};
 pub use connector::{Connector, Transport};
-pub use cretoai_entry::{EntryDetails, EntryPage, EntryView, SourceList};
+pub use cretoai_entry::{
+    Counts, EntryDetails, EntryPage, EntryView, FieldCounts, Interval, Lacking, SourceList,
+    ValueCount,
+};
 pub use cretoai_types::decode_text;
 pub use events::{Event, Events};
 pub use key::idempotency_key;

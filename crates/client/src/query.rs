@@ -23,7 +23,10 @@ impl Query {
 
     /// Sets any parameter of `GET /v1/entries`. The server refuses one that it does not know.
     pub fn with(mut self, name: &str, value: impl fmt::Display) -> Self {
-        if !matches!(name, "topic" | "field" | "rule" | "profile") {
+        if !matches!(
+            name,
+            "topic" | "field" | "rule" | "profile" | "topicPrefix" | "excludeTopic" | "by"
+        ) {
             self.remove(name);
         }
         self.0.push((name.into(), value.to_string()));
@@ -41,6 +44,11 @@ impl Query {
     /// Its parameters, in the order in which they were set.
     pub fn parameters(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.iter().map(|(name, value)| (name.as_str(), value.as_str()))
+    }
+
+    /// Only entries that match a query in Lucene's syntax, such as `actor:alice AND NOT result:success`.
+    pub fn matching(self, text: &str) -> Self {
+        self.with("q", text)
     }
 
     /// Only this subject. For a Kubernetes object that includes the deletion of its collection.

@@ -167,6 +167,20 @@ pub fn strings(mut json: &[u8]) -> impl Iterator<Item = Cow<'_, str>> {
     })
 }
 
+/// The text with each string's escapes replaced by the characters that they stand for.
+#[must_use]
+pub fn unescaped(mut json: &str) -> String {
+    let mut text = String::with_capacity(json.len());
+    while let Some(start) = json.find('"')
+        && let Some(end) = string_end(json.as_bytes(), start)
+    {
+        let string = scalar(&json.as_bytes()[start..end]).unwrap_or_default();
+        text.extend([&json[..=start], &string, "\""]);
+        json = &json[end..];
+    }
+    text + json
+}
+
 /// The reference tokens of a JSON Pointer (RFC 6901).
 pub fn tokens(pointer: &str) -> impl Iterator<Item = String> {
     pointer.split('/').skip(1).map(|token| token.replace("~1", "/").replace("~0", "~"))

@@ -7,12 +7,14 @@
 //! [`read`] tells entries, parts and raw payloads apart. `docs/reference/intake.md` has the format.
 
 mod assemble;
+mod counts;
 mod envelope;
 pub mod json;
 mod sources;
 mod view;
 
 pub use assemble::{Assembler, MissingPart};
+pub use counts::{Counts, FieldCounts, Interval, Lacking, ValueCount};
 pub use envelope::{Content, Entry, Metadata, Part, Stored, is_reserved, read};
 pub use sources::{Bucket, ExpectedSender, Source, SourceList};
 pub use view::{

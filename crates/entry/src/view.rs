@@ -171,6 +171,13 @@ impl ExecutedPayload<'_> {
         let topic = self.payload.topic.as_ref()?.as_str();
         EntryView::parse(self.at, self.time_ms, topic, &self.payload.data)
     }
+
+    /// Turns the result of [`Self::parse`] into that of [`Self::view`].
+    #[must_use]
+    pub fn complete(self, entry: EntryView, event: Option<Vec<u8>>) -> EntryView {
+        let id = self.payload.id(self.chain_id).to_string();
+        EntryView { id, data: event.map(|event| STANDARD.encode(event)), ..entry }
+    }
 }
 
 impl EntryView {

@@ -4,7 +4,7 @@ use crate::{
     ApiError, Rights, Search, Topics,
     filter::{Filter, cursor},
     history::ends_stream,
-    matches::OLDER_WARNING,
+    matches::{Matches, OLDER_WARNING},
     openapi::Refusal,
     request::{Api, Shared, of},
     streams::Place,
@@ -171,15 +171,15 @@ impl Follower {
         let Cursor { sequence, index } = self.position;
         self.search.from = sequence + u64::from(index == u32::MAX);
         (self.search.to, self.search.cursor) = (newest.0, Some(self.position));
-        let found = self.api.find(&self.search).await?;
+        let Matches { found, is_other_version } = self.api.locate(&self.search).await?;
         if let Some(sequence) = found.unreadable {
             return Err(self.api.ledger.unreadable_error(sequence));
         }
         let mut events = String::new();
-        if found.is_other_version && !std::mem::replace(&mut self.has_warned, true) {
+        if is_other_version && !std::mem::replace(&mut self.has_warned, true) {
             events += &format!(": {OLDER_WARNING}\n");
         }
-        for described in &found.entries {
+        for described in &self.api.describe(&self.search, found.entries).await {
             let data =
                 serde_json::to_string(described).map_err(|e| ApiError::internal(e.to_string()))?;
             events += &format!("id: {}\nevent: entry\ndata: {data}\n\n", described.entry.cursor());

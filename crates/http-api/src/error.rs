@@ -11,6 +11,7 @@ use axum::{
 };
 use cretoai_client::api::Problem;
 use cretoai_types::{Hash, Sequence};
+use serde::Serialize;
 
 const ASK_ELSEWHERE: &str =
     "check the id; for an older payload, ask a server that holds older records";
@@ -23,6 +24,7 @@ pub struct ApiError {
     field: Option<&'static str>,
     detail: String,
     fix: Option<String>,
+    position: Option<u16>,
     headers: Vec<(HeaderName, HeaderValue)>,
 }
 
@@ -30,7 +32,7 @@ impl ApiError {
     /// An error with a fixed word and a sentence.
     pub fn new(status: StatusCode, code: &'static str, detail: impl Into<String>) -> Self {
         let (detail, fix, headers) = (detail.into(), None, Vec::new());
-        Self { status, code, field: None, detail, fix, headers }
+        Self { status, code, field: None, detail, fix, position: None, headers }
     }
 
     /// The status of the response.
@@ -72,6 +74,12 @@ impl ApiError {
     #[must_use]
     pub const fn field(mut self, field: &'static str) -> Self {
         self.field = Some(field);
+        self
+    }
+
+    /// Names the number of characters before the mistake in a query.
+    pub(crate) fn at_position(mut self, position: usize) -> Self {
+        self.position = position.try_into().ok();
         self
     }
 
@@ -203,7 +211,15 @@ impl From<&ApiError> for Problem {
 
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
-        let body = serde_json::to_vec(&Problem::from(&self)).unwrap_or_default();
+        #[derive(Serialize)]
+        struct Document {
+            #[serde(flatten)]
+            problem: Problem,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            position: Option<u16>,
+        }
+        let document = Document { problem: Problem::from(&self), position: self.position };
+        let body = serde_json::to_vec(&document).unwrap_or_default();
         let mut response = Response::new(Body::from(body));
         *response.status_mut() = self.status;
         let headers = response.headers_mut();

@@ -3,7 +3,7 @@
 use crate::{
     ApiError, Search, Topics,
     json::abridged,
-    parameters::{LARGEST, bad_query, period, readable_topic, sequence},
+    parameters::{LARGEST, bad_query, number, period, readable_topic, sequence},
     request::unix_ms,
 };
 use axum::{
@@ -13,6 +13,8 @@ use axum::{
 use cretoai_entry::{Cursor, clip_subject};
 use cretoai_intake::{Field, FieldRule, Rules, profile::Profile};
 use cretoai_search::{EventFilter, FIELDS_VERSION};
+use cretoai_types::Topic;
+use cretoai_verify::time::parse_at;
 use std::{collections::BTreeSet, sync::Arc};
 use utoipa::IntoParams;
 
@@ -27,6 +29,19 @@ pub(crate) struct Filter {
     /// Only this topic. Repeat it for several. The default is every topic that the caller may read.
     #[param(value_type = Option<String>, min_length = 1, max_length = 64)]
     topic: Vec<String>,
+    /// Also every topic whose name starts with this. May be repeated.
+    #[param(value_type = Option<String>, min_length = 1, max_length = 64)]
+    topic_prefix: Vec<String>,
+    /// Leaves this topic out. May be repeated.
+    #[param(value_type = Option<String>, min_length = 1, max_length = 64)]
+    exclude_topic: Vec<String>,
+    /// A query in Lucene's syntax, such as `actor:alice AND NOT result:success`. A refusal has the
+    /// `position` of the mistake.
+    #[param(example = "actor:alice AND NOT result:success", max_length = 2048)]
+    q: Option<String>,
+    /// The clock for relative times, Unix milliseconds. The default is the server's.
+    #[param(value_type = Option<u64>)]
+    now: Option<String>,
     /// Only this subject.
     subject: Option<String>,
     /// With `subject` or `subjectPrefix`: also other events of that Kubernetes object, and each
@@ -78,6 +93,9 @@ pub(crate) struct Filter {
     /// Continues after this position: the `next` of a page, or `SEQUENCE-INDEX` of an entry.
     #[param(pattern = "^[0-9]{1,18}-[0-9]{1,10}$")]
     cursor: Option<String>,
+    /// Whether a count or a query may need any rule and any profile.
+    #[param(ignore)]
+    is_for_scan: bool,
 }
 
 pub(crate) fn bad(field: &'static str, value: &str, why: &str, fix: &str) -> ApiError {
@@ -97,26 +115,34 @@ impl Filter {
         uri: &Uri,
         others: &mut [(&str, &mut Option<String>)],
     ) -> Result<Self, ApiError> {
+        Self::parse_with(uri, others, None)
+    }
+
+    /// As [`Self::parse`], with a further parameter that may be repeated.
+    pub(crate) fn parse_with(
+        uri: &Uri,
+        others: &mut [(&str, &mut Option<String>)],
+        mut repeated: Option<(&str, &mut Vec<String>)>,
+    ) -> Result<Self, ApiError> {
         let Query(pairs) = Query::<Vec<(String, String)>>::try_from_uri(uri).map_err(bad_query)?;
         let mut filter = Self::default();
         for (name, value) in pairs {
+            let list = match name.as_str() {
+                "topic" => Some(&mut filter.topic),
+                "topicPrefix" => Some(&mut filter.topic_prefix),
+                "excludeTopic" => Some(&mut filter.exclude_topic),
+                "field" => Some(&mut filter.field),
+                "rule" => Some(&mut filter.rule),
+                "profile" => Some(&mut filter.profile),
+                _ => repeated.as_mut().filter(|(own, _)| *own == name).map(|(_, list)| &mut **list),
+            };
+            if let Some(list) = list {
+                list.push(value);
+                continue;
+            }
             let slot = match name.as_str() {
-                "topic" => {
-                    filter.topic.push(value);
-                    continue;
-                }
-                "field" => {
-                    filter.field.push(value);
-                    continue;
-                }
-                "rule" => {
-                    filter.rule.push(value);
-                    continue;
-                }
-                "profile" => {
-                    filter.profile.push(value);
-                    continue;
-                }
+                "q" => Some(&mut filter.q),
+                "now" => Some(&mut filter.now),
                 "fieldsVersion" => Some(&mut filter.fields_version),
                 "result" => Some(&mut filter.result),
                 "target" => Some(&mut filter.target),
@@ -137,12 +163,14 @@ impl Filter {
                 _ => others.iter_mut().find(|(other, _)| *other == name).map(|(_, it)| &mut **it),
             };
             if slot.is_none_or(|slot| slot.replace(value).is_some()) {
-                let others: String = others.iter().map(|(name, _)| format!(", {name}")).collect();
+                let names = others.iter().map(|(name, _)| *name).chain(repeated.map(|own| own.0));
+                let others: String = names.map(|name| format!(", {name}")).collect();
                 let detail = format!("parameter {:?} is unknown or repeated", abridged(&name));
                 return Err(ApiError::new(StatusCode::BAD_REQUEST, "bad_query", detail)
                     .field("query")
                     .fix(format!(
-                        "use topic, subject, related, subjectPrefix, sender, sha256, actor, \
+                        "use q, now, topic, topicPrefix, excludeTopic, \
+                         subject, related, subjectPrefix, sender, sha256, actor, \
                          action, outcome, result, target, address, eventSince, eventUntil, \
                          field, contains, rule, profile, fieldsVersion, from, cursor{others}"
                     )));
@@ -157,6 +185,28 @@ impl Filter {
                 .fix("run one release on all servers, or leave out fieldsVersion"));
         }
         Ok(filter)
+    }
+
+    pub(crate) fn for_scan(self) -> Self {
+        Self { is_for_scan: true, ..self }
+    }
+
+    pub(crate) fn now_ms(&self) -> Result<u64, ApiError> {
+        /// The year 9999.
+        const LATEST: u64 = 253_370_764_800_000;
+        self.now.as_deref().map_or_else(|| Ok(unix_ms()), |text| number("now", text, 0..=LATEST))
+    }
+
+    fn query(&self) -> Result<Option<Arc<cretoai_search::Query>>, ApiError> {
+        let Some(text) = self.q.as_deref().filter(|text| !text.trim().is_empty()) else {
+            return Ok(None);
+        };
+        let query = cretoai_search::Query::parse(text, self.now_ms()?, parse_at).map_err(|error| {
+            ApiError::new(StatusCode::BAD_REQUEST, "bad_parameter", format!("the query {error}"))
+                .field("q")
+                .at_position(error.position)
+        });
+        Ok(Some(Arc::new(query?)))
     }
 
     /// The profiles of the query, and then the server's.
@@ -183,7 +233,12 @@ impl Filter {
             ("eventSince", self.event_since.as_deref()),
             ("eventUntil", self.event_until.as_deref()),
         ];
-        let [since_ms, until_ms] = period(times, unix_ms())?;
+        let [since_ms, until_ms] = period(times, self.now_ms()?)?;
+        let query = self.query()?;
+        let is_for_scan = self.is_for_scan || query.is_some();
+        let has_subject = self.subject.is_some()
+            || self.subject_prefix.is_some()
+            || query.as_ref().is_some_and(|query| query.names_subject());
         let related = self.related.as_deref().unwrap_or("false");
         let related: bool = related
             .parse()
@@ -208,6 +263,7 @@ impl Filter {
         }
         // A search that needs no rule stays one that nodes of 0.2 understand.
         rules.retain(|rule| match rule.field {
+            _ if is_for_scan => true,
             Field::Actor => self.actor.is_some(),
             Field::Action => self.action.is_some(),
             Field::Outcome => self.outcome.is_some() || self.result.is_some(),
@@ -215,7 +271,7 @@ impl Filter {
         });
         let clipped = |text: &Option<String>| text.as_deref().map(|text| clip_subject(text).into());
         let mut event = EventFilter {
-            related: related && (self.subject.is_some() || self.subject_prefix.is_some()),
+            related: related && has_subject,
             actor: clipped(&self.actor),
             action: clipped(&self.action),
             outcome: clipped(&self.outcome),
@@ -227,10 +283,11 @@ impl Filter {
             subject_prefix: clipped(&self.subject_prefix),
             values: self.field.iter().map(value).collect::<Result<_, _>>()?,
             contains: self.contains.clone(),
+            query,
             rules,
             ..EventFilter::default()
         };
-        if event.reads_fields() {
+        if is_for_scan || event.reads_fields() {
             event.profiles = profiles;
         }
         Ok(event)
@@ -238,27 +295,35 @@ impl Filter {
 
     /// The search within a caller's topics. Its `from` is 0 if the query names none.
     pub(crate) fn search(self, rights: Option<&Topics>, rules: &Rules) -> Result<Search, ApiError> {
-        let mut event = self.event(rules)?;
+        let event = self.event(rules)?;
         for topic in &self.topic {
             readable_topic(Some(topic), rights)?;
         }
-        let topics = if self.topic.is_empty() {
-            rights.map(|Topics(topics)| BTreeSet::clone(topics))
-        } else {
-            Some(self.topic.into_iter().collect())
-        };
-        event
-            .rules
-            .retain(|rule| topics.as_ref().is_none_or(|all| all.contains(rule.topic.as_str())));
-        event.profiles.retain(|profile| {
-            topics.as_ref().is_none_or(|all| all.iter().any(|topic| profile.applies_to(topic)))
-        });
+        for (name, topics) in
+            [("topicPrefix", &self.topic_prefix), ("excludeTopic", &self.exclude_topic)]
+        {
+            if let Some(text) = topics.iter().find(|text| Topic::new(text.as_str()).is_err()) {
+                return Err(bad(name, text, "is no name of a topic", "send 1 to 64 characters"));
+            }
+        }
+        let is_selective = !self.topic.is_empty() || !self.topic_prefix.is_empty();
+        let mut topic_prefixes: BTreeSet<String> = self.topic_prefix.into_iter().collect();
+        let mut topics = is_selective.then(|| BTreeSet::from_iter(self.topic));
+        if let Some(Topics(granted)) = rights {
+            let prefixes = std::mem::take(&mut topic_prefixes);
+            let is_selected = |topic: &&String| {
+                !is_selective || prefixes.iter().any(|prefix| topic.starts_with(prefix))
+            };
+            topics.get_or_insert_default().extend(granted.iter().filter(is_selected).cloned());
+        }
         if let Some(text) = self.sha256.as_deref().filter(|text| !is_digest(text)) {
             return Err(bad("sha256", text, "is not a digest", "send 64 hexadecimal digits"));
         }
-        Ok(Search {
+        let mut search = Search {
             skip_parts: false,
             topics,
+            topic_prefixes,
+            excluded_topics: self.exclude_topic.into_iter().collect(),
             event,
             subject: self.subject.as_deref().map(|subject| clip_subject(subject).to_owned()),
             sender: self.sender,
@@ -268,7 +333,14 @@ impl Filter {
             cursor: self.cursor.map(|text| cursor("cursor", &text)).transpose()?,
             descending: false,
             limit: DEFAULT_LIMIT,
-        })
+        };
+        let EventFilter { mut rules, mut profiles, .. } = search.event.clone();
+        rules.retain(|rule| search.has_topic(rule.topic.as_str()));
+        profiles.retain(|profile| {
+            profile.topics.is_empty() || profile.topics.iter().any(|topic| search.has_topic(topic))
+        });
+        (search.event.rules, search.event.profiles) = (rules, profiles);
+        Ok(search)
     }
 }
 
@@ -279,8 +351,10 @@ fn is_digest(text: &str) -> bool {
 /// A topic of the search that stores only digests, if its filters need more. The server does not
 /// hash a subject for the caller, who could then test guesses without the salt.
 pub(crate) fn hidden_topic<'a>(search: &Search, rules: &'a Rules) -> Option<&'a str> {
+    let EventFilter { related, rules: own_rules, profiles, .. } = search.event.clone();
     let needs_content = search.subject.as_deref().is_some_and(|subject| !is_digest(subject))
-        || search.event != EventFilter { related: search.event.related, ..EventFilter::default() };
-    let is_searched = |topic: &&str| search.topics.as_ref().is_none_or(|all| all.contains(*topic));
+        || search.event
+            != EventFilter { related, rules: own_rules, profiles, ..EventFilter::default() };
+    let is_searched = |topic: &&str| search.has_topic(topic);
     rules.digest_topics().find(is_searched).filter(|_| needs_content)
 }

@@ -6,6 +6,7 @@ use cretoai_client::api::{EvidenceList, NodeStatus, Place, RecordPage, VertexVie
 use cretoai_control::report::NodeReport;
 use cretoai_entry::SourceList;
 use cretoai_intake::Rules;
+use cretoai_search::{Scan, Scanned};
 use cretoai_types::{
     Epoch, EpochStep, Hash, Height, NodeId, Payload, Proposal, Receipt, Sequence, SignedGenesis,
     Topic, encode,
@@ -34,6 +35,17 @@ pub trait ReadBackend: Send + Sync {
 
     /// Searches the whole range of a search, or fails.
     fn search(&self, search: Search) -> Answer<'_, Found>;
+
+    /// Returns one page of a scan.
+    fn scan(&self, _scan: Scan) -> Answer<'_, Scanned> {
+        ready(Err(ApiError::no_such_path("searches without q"))).boxed()
+    }
+
+    /// Whether a search may be served by scans where that is faster. A node must not do that,
+    /// because gateways of 0.3 compare the pages of its searches.
+    fn prefers_scans(&self) -> bool {
+        false
+    }
 
     /// Counts the entries in the range, the topics and the sender of a search.
     fn sources(&self, search: Search, interval_ms: Option<NonZeroU64>) -> Answer<'_, SourceList>;

@@ -1,17 +1,24 @@
 //! Runs a search on the backend, and derives the fields of its results.
 
-use crate::{ApiError, Lookup, request::Api};
-use cretoai_entry::{Assembler, Content, Cursor, EntryDetails, EntryView, Stored, read};
+use crate::{
+    ApiError, Lookup,
+    request::{Api, unix_ms},
+};
+use cretoai_entry::{Assembler, Content, EntryDetails, EntryView, Stored, read};
 use cretoai_search::{Fields, Found, Mapping, Search};
 use cretoai_types::{Hash, Outcome};
 use futures::{StreamExt, stream};
 use serde::Serialize;
-use std::collections::BTreeSet;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// The most bytes of large events that one page reads for their fields. Further events show the
 /// fields that they were stored with.
 const ASSEMBLED_BYTES: u64 = 32 << 20;
 const PART_READS: usize = 8;
+/// From this limit on, a page is cheaper by a scan, whose nodes derive no fields.
+const LISTING_LIMIT: usize = 500;
+/// How long searches do without scans after the backend has refused one.
+const SCAN_BACKOFF_MS: u64 = 10_000;
 
 pub(crate) const OLDER_WARNING: &str = "some nodes or the history reader run another release, so \
     the filters matched by its source profiles; finish the upgrade";
@@ -22,22 +29,58 @@ pub(crate) struct Described {
     #[serde(flatten)]
     pub(crate) entry: EntryView,
     #[serde(flatten)]
-    details: EntryDetails,
+    pub(crate) details: EntryDetails,
 }
 
 #[derive(Default)]
 pub(crate) struct Matches {
-    pub(crate) entries: Vec<Described>,
-    pub(crate) next: Option<Cursor>,
-    pub(crate) unreadable: Option<u64>,
+    /// The entries have no derived fields yet.
+    pub(crate) found: Found,
     /// Whether the filters may have matched by the profiles of another release.
     pub(crate) is_other_version: bool,
 }
 
 impl Api {
-    pub(crate) async fn find(&self, search: &Search) -> Result<Matches, ApiError> {
-        if search.from > search.to || search.topics.as_ref().is_some_and(BTreeSet::is_empty) {
+    /// Whether the backend has not refused a scan lately, as one does during an upgrade.
+    pub(crate) fn has_scans(&self) -> bool {
+        self.without_scans_ms.load(Relaxed) <= unix_ms()
+    }
+
+    /// Returns whether the error says that the backend knows no scans.
+    pub(crate) fn note_scan_failure(&self, error: &ApiError) -> bool {
+        let is_unknown = matches!(error.code(), "older_nodes" | "no_such_path");
+        if is_unknown {
+            self.without_scans_ms.store(unix_ms() + SCAN_BACKOFF_MS, Relaxed);
+        }
+        is_unknown
+    }
+
+    /// Serves a search by a scan if it needs one, or if that is faster.
+    async fn scanned(&self, search: &Search) -> Result<Option<Found>, ApiError> {
+        if search.event.query.is_some() {
+            return self.scan_entries(search).await.map(Some);
+        }
+        let rare = [&search.subject, &search.sha256, &search.event.actor];
+        let is_listing = search.limit >= LISTING_LIMIT && rare.iter().all(|key| key.is_none());
+        let found = if !self.ledger.prefers_scans() || !self.has_scans() {
+            Ok(None)
+        } else if search.needs_scan() {
+            self.scan_entries(search).await.map(Some)
+        } else if is_listing {
+            self.scan_dense(search).await
+        } else {
+            Ok(None)
+        };
+        found.or_else(|error| if self.note_scan_failure(&error) { Ok(None) } else { Err(error) })
+    }
+
+    /// Finds one page of matches.
+    pub(crate) async fn locate(&self, search: &Search) -> Result<Matches, ApiError> {
+        if search.is_empty() {
             return Ok(Matches::default());
+        }
+        if let Some(found) = self.scanned(search).await? {
+            return Ok(Matches { found, is_other_version: false });
         }
         let mut found = self.ledger.search(search.clone()).await;
         // A search that worked before an upgrade keeps working during it, with a warning.
@@ -49,7 +92,11 @@ impl Api {
             search.event.accepts_any_version = true;
             found = self.ledger.search(search).await;
         }
-        let Found { entries: views, next, unreadable } = found?;
+        Ok(Matches { found: found?, is_other_version })
+    }
+
+    /// Derives the fields of the matches of a search.
+    pub(crate) async fn describe(&self, search: &Search, views: Vec<EntryView>) -> Vec<Described> {
         let own = self.rules();
         let rules = [&own.fields[..], &search.event.rules].concat();
         let profiles = [&search.event.profiles[..], &own.profiles].concat();
@@ -66,11 +113,11 @@ impl Api {
             let details = Fields::of_entry(&entry, event.as_deref(), mapping).assign_to(&mut entry);
             entries.push(Described { entry, details });
         }
-        Ok(Matches { entries, next, unreadable, is_other_version })
+        entries
     }
 
     /// The event of an entry in parts, if all of them can be read now.
-    async fn assemble(&self, view: &EntryView) -> Option<Vec<u8>> {
+    pub(crate) async fn assemble(&self, view: &EntryView) -> Option<Vec<u8>> {
         let Stored::Entry(entry) = self.stored_in(&view.topic, view.id.parse().ok()?).await? else {
             return None;
         };

@@ -122,6 +122,8 @@ pub(crate) struct Shared {
     pub(crate) oversized_epoch: AtomicU64,
     /// When the next marker may close a period.
     pub(crate) next_marker: tokio::sync::Mutex<tokio::time::Instant>,
+    /// Until this time the backend is taken to know no scans, Unix milliseconds.
+    pub(crate) without_scans_ms: AtomicU64,
     /// Whether a monitor has requested an anchor.
     pub(crate) is_monitored: std::sync::atomic::AtomicBool,
 }
@@ -138,6 +140,7 @@ impl Shared {
             intake: Capacity::default(),
             oversized_epoch: AtomicU64::new(u64::MAX),
             next_marker: tokio::time::Instant::now().into(),
+            without_scans_ms: AtomicU64::new(0),
             is_monitored: false.into(),
         }
     }

@@ -6,24 +6,25 @@
 use crate::{
     ApiError, Topics,
     filter::{Filter, bad, hidden_topic},
-    matches::{Described, OLDER_WARNING},
+    matches::{Described, Matches, OLDER_WARNING},
     openapi::Refusal,
     parameters::{LARGEST, number, period, sequence},
     request::{Api, Shared, unix_ms},
 };
 use axum::{Extension, http::Uri, response::Response};
-use cretoai_entry::EntryPage;
+use cretoai_entry::{EntryPage, Lacking};
 use cretoai_intake::Rules;
 use cretoai_search::Search;
 use cretoai_serve::Caller;
 use cretoai_types::Sequence;
 use cretoai_verify::time::parse_at;
+use futures::future::join;
 use serde::Serialize;
 use std::sync::Arc;
 use utoipa::IntoParams;
 use utoipa_axum::{router::OpenApiRouter, routes};
 
-const MAX_LIMIT: u64 = 1_000;
+pub(crate) const MAX_LIMIT: u64 = 1_000;
 pub(crate) const FUTURE_WARNING: &str = "the period starts in the future";
 
 pub(crate) fn documented() -> OpenApiRouter<Arc<Shared>> {
@@ -32,17 +33,22 @@ pub(crate) fn documented() -> OpenApiRouter<Arc<Shared>> {
 
 #[derive(Debug, Default, IntoParams)]
 #[into_params(parameter_in = Query)]
-struct Paging {
+pub(crate) struct Period {
     /// Only entries from this time on: a date, a time (UTC unless it names a zone), an age such as
     /// `1h`, `yesterday`, or Unix milliseconds.
     #[param(example = "2026-01-01T00:00:00Z")]
-    since: Option<String>,
+    pub(crate) since: Option<String>,
     /// Only entries before this time.
     #[param(example = "2126-01-01T00:00:00Z")]
-    until: Option<String>,
+    pub(crate) until: Option<String>,
     /// The last sequence.
     #[param(value_type = Option<u64>, minimum = 1)]
-    to: Option<String>,
+    pub(crate) to: Option<String>,
+}
+
+#[derive(Debug, Default, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct Paging {
     /// `asc` for the oldest first, the default; `desc` for the newest first.
     #[param(pattern = "^(asc|desc)$")]
     order: Option<String>,
@@ -65,6 +71,21 @@ struct Page {
     complete: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     warning: Option<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    lacking: Vec<Lacking>,
+}
+
+pub(crate) fn is_descending(order: Option<&str>) -> Result<bool, ApiError> {
+    match order {
+        None | Some("asc") => Ok(false),
+        Some("desc") => Ok(true),
+        Some(other) => Err(bad("order", other, "is not an order", "send asc or desc")),
+    }
+}
+
+pub(crate) fn boolean(name: &'static str, text: Option<&str>) -> Result<bool, ApiError> {
+    let text = text.unwrap_or("false");
+    text.parse().map_err(|_| bad(name, text, "is not a boolean", "send true or false"))
 }
 
 /// Clients show a warning instead of their own about pruned records, so it names the `first` too.
@@ -123,31 +144,46 @@ impl Api {
         Ok(complete)
     }
 
+    /// Why the first response to a search may have fewer matches than its caller expects.
+    pub(crate) fn advice(
+        &self,
+        search: &Search,
+        period: [Option<u64>; 2],
+        is_held: bool,
+        is_empty: bool,
+    ) -> Option<String> {
+        if search.cursor.is_some() {
+            return None;
+        }
+        if is_empty && period[0].max(search.event.since_ms) > Some(unix_ms()) {
+            return Some(FUTURE_WARNING.into());
+        }
+        hidden_topic(search, &self.rules())
+            .map(|topic| digest_warning(topic, (!is_held).then_some(search.from)))
+    }
+
     async fn page(&self, mut search: Search, period: [Option<u64>; 2]) -> Result<Page, ApiError> {
         // Readers that name their first record rely on getting every later one.
         let may_skip = search.from == 0;
         let is_held = self.resolve(&mut search, period).await?;
-        let found = self.find(&search).await?;
+        let is_first = may_skip && search.cursor.is_none();
+        let lacking = async { if is_first { self.lacking(&search).await } else { Vec::new() } };
+        let (matches, lacking) = join(self.locate(&search), lacking).await;
+        let Matches { found, is_other_version } = matches?;
         let warning = match found.unreadable {
             Some(sequence) if !may_skip => return Err(self.ledger.unreadable_error(sequence)),
             Some(sequence) => Some(format!("damaged records were skipped, first {sequence}")),
-            None if found.is_other_version => Some(OLDER_WARNING.into()),
-            None if search.cursor.is_some() => None,
-            None if found.entries.is_empty()
-                && period[0].max(search.event.since_ms) > Some(unix_ms()) =>
-            {
-                Some(FUTURE_WARNING.into())
-            }
-            None => hidden_topic(&search, &self.rules())
-                .map(|topic| digest_warning(topic, (!is_held).then_some(search.from))),
+            None if is_other_version => Some(OLDER_WARNING.into()),
+            None => self.advice(&search, period, is_held, found.entries.is_empty()),
         };
         Ok(Page {
-            entries: found.entries,
+            entries: self.describe(&search, found.entries).await,
             next: found.next.map(|cursor| cursor.to_string()),
             from: search.from,
             to: search.to,
             complete: is_held && found.unreadable.is_none(),
             warning,
+            lacking,
         })
     }
 }
@@ -160,7 +196,7 @@ impl Api {
     get,
     path = "/v1/entries",
     tag = "entries",
-    params(Filter, Paging),
+    params(Filter, Period, Paging),
     responses(
         (status = 200, description = "A page of entries", body = EntryPage),
         Refusal<400>, Refusal<404>, Refusal<410>, Refusal<500>, Refusal<503>,
@@ -172,8 +208,8 @@ async fn search_entries(
     caller: Option<Extension<Caller>>,
     rights: Option<Extension<Topics>>,
 ) -> Result<Response, ApiError> {
-    let Paging { mut since, mut until, mut to, mut order, mut limit, mut skip_parts } =
-        Paging::default();
+    let Period { mut since, mut until, mut to } = Period::default();
+    let Paging { mut order, mut limit, mut skip_parts } = Paging::default();
     let mut paging = [
         ("since", &mut since),
         ("until", &mut until),
@@ -182,38 +218,41 @@ async fn search_entries(
         ("limit", &mut limit),
         ("skipParts", &mut skip_parts),
     ];
-    let mut search = Filter::parse(&uri, &mut paging)?.search(rights.as_deref(), &api.rules())?;
+    let filter = Filter::parse(&uri, &mut paging)?;
+    let now_ms = filter.now_ms()?;
+    let mut search = filter.search(rights.as_deref(), &api.rules())?;
     search.to = sequence("to", to.as_deref())?.map_or(LARGEST, |to| to.0);
-    search.descending = match order.as_deref() {
-        None | Some("asc") => false,
-        Some("desc") => true,
-        Some(other) => return Err(bad("order", other, "is not an order", "send asc or desc")),
-    };
-    if let Some(text) = skip_parts {
-        let refusal = |_| bad("skipParts", &text, "is not a boolean", "send true or false");
-        search.skip_parts = text.parse().map_err(refusal)?;
-    }
+    search.descending = is_descending(order.as_deref())?;
+    search.skip_parts = boolean("skipParts", skip_parts.as_deref())?;
     if let Some(limit) = limit {
         search.limit = number("limit", &limit, 1..=MAX_LIMIT)? as usize;
     }
-    let period = period([("since", since.as_deref()), ("until", until.as_deref())], unix_ms())?;
-    let resolved =
-        resolved_times([period[0], period[1], search.event.since_ms, search.event.until_ms]);
+    let period = period([("since", since.as_deref()), ("until", until.as_deref())], now_ms)?;
     let page = match api.page(search.clone(), period).await {
         // Retention advanced during the search.
-        Err(error) if error.is_before_first() => api.page(search, period).await,
+        Err(error) if error.is_before_first() => api.page(search.clone(), period).await,
         page => page,
     };
-    let mut response = api.json(caller, &page?)?;
+    Ok(with_resolved_times(api.json(caller, &page?)?, &search, period))
+}
+
+/// Adds the header `X-Creto-Times`.
+pub(crate) fn with_resolved_times(
+    mut response: Response,
+    Search { event, .. }: &Search,
+    [since, until]: [Option<u64>; 2],
+) -> Response {
+    let now = event.query.as_ref().and_then(|query| query.clock_ms());
+    let resolved = resolved_times([since, until, event.since_ms, event.until_ms, now]);
     if let Some(value) = resolved.parse().ok().filter(|_| !resolved.is_empty()) {
         response.headers_mut().insert("x-creto-times", value);
     }
-    Ok(response)
+    response
 }
 
 /// The times of a search as query parameters, so that a relative one stays fixed across pages.
-fn resolved_times(times: [Option<u64>; 4]) -> String {
-    let named = ["since", "until", "eventSince", "eventUntil"].into_iter().zip(times);
+fn resolved_times(times: [Option<u64>; 5]) -> String {
+    let named = ["since", "until", "eventSince", "eventUntil", "now"].into_iter().zip(times);
     let pairs = named.filter_map(|(name, ms)| {
         // The client sends the number back, so it has to parse.
         Some(format!("{name}={}", parse_at(&ms?.to_string(), 0).ok()?))
@@ -227,7 +266,7 @@ mod tests {
 
     #[test]
     fn resolved_times_are_those_that_parse() {
-        let times = [Some(800_000_000_000), Some(5_000_000_000_000), Some(86_400_000), None];
+        let times = [Some(800_000_000_000), Some(5_000_000_000_000), Some(86_400_000), None, None];
         assert_eq!(resolved_times(times), "since=800000000000&until=5000000000000");
     }
 }

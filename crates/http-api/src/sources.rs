@@ -54,8 +54,7 @@ async fn count(
     interval_ms: Option<NonZeroU64>,
 ) -> Result<SourceList, ApiError> {
     let is_held = api.resolve(&mut search, period).await?;
-    let list = if search.from > search.to || search.topics.as_ref().is_some_and(BTreeSet::is_empty)
-    {
+    let list = if search.is_empty() {
         Census::new(&search, None).finish()
     } else {
         api.ledger.sources(search, interval_ms).await?
@@ -103,7 +102,17 @@ async fn list_sources(
     ];
     let rules = api.rules();
     let mut search = Filter::parse(&uri, &mut others)?.search(rights.as_deref(), &rules)?;
-    let known = ["topic", "sender", "from", "to", "eventSince", "eventUntil", "fieldsVersion"];
+    let known = [
+        "topic",
+        "topicPrefix",
+        "excludeTopic",
+        "sender",
+        "from",
+        "to",
+        "eventSince",
+        "eventUntil",
+        "fieldsVersion",
+    ];
     let is_other = |(name, _): &(&str, _)| !known.contains(name);
     if let Some((name, value)) = search.parameters().into_iter().find(is_other) {
         if matches!(name, "rule" | "profile") {

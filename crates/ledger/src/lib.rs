@@ -10,6 +10,7 @@ mod extract;
 mod listing;
 mod lookup;
 mod record;
+mod scan;
 mod search;
 mod source;
 
@@ -19,5 +20,6 @@ pub use listing::{
 };
 pub use lookup::{Receipted, lookup, receipt};
 pub use record::{Head, PayloadRef, Payloads, RecordData, Selection, VertexRef, executed};
+pub use scan::{EntryScan, scan};
 pub use search::{Candidates, Coverage, EntryIndex, count_sources, search};
 pub use source::{PageProgress, RecordSource};

@@ -1,17 +1,21 @@
 //! The index of records that have no summary yet, in memory.
 
 use crate::{
-    Census, Extent, Fields, Part,
+    Census, EncodedGroup, Extent, Fields, FilterSize, GroupHead, Part, WordMatches,
+    bloom::Filters,
+    rows::{RecordRows, encode_groups},
     sources::{Count, Origin},
     summary,
     terms::{Term, terms},
+    words::{event_hashes, text_hashes},
 };
 use cretoai_entry::{Cursor, EntryView};
+use cretoai_intake::decoded;
 use cretoai_types::Hash;
 use std::{
     collections::{BTreeMap, BTreeSet},
     io,
-    ops::{Range, RangeInclusive},
+    ops::RangeInclusive,
 };
 
 /// The terms of one record. It is filled without access to the builder, which stays searchable.
@@ -20,12 +24,14 @@ pub struct IndexedRecord {
     /// Term hashes and indexes.
     postings: Vec<(u32, u32)>,
     /// Sorted by origin.
-    counts: Vec<(Origin, Count, EventTimes)>,
+    counts: Vec<(Origin, Count)>,
+    rows: RecordRows,
+    /// The hashes of all words, until the builder has added them to its filters.
+    words: Vec<u64>,
+    /// For each entry: its index, the end of its words, and whether some of them are unknown.
+    word_ends: Vec<(u32, usize, bool)>,
     weight: u64,
 }
-
-/// The indexes of some entries of a record, and the times that their events name.
-type EventTimes = Vec<(u32, u64)>;
 
 impl IndexedRecord {
     /// Adds a key by which [`crate::records_with_key`] finds the record.
@@ -44,25 +50,34 @@ impl IndexedRecord {
         let fields = Fields::indexed(&entry, event);
         let posting = |term: Term<'_>| (term.hash(&self.seed), entry.index);
         self.postings.extend(terms(&entry, event, &fields).map(posting));
+        let content_type = entry.content_type.as_deref().unwrap_or_default();
+        let text = decoded(content_type, event.unwrap_or_default());
+        event_hashes(content_type, &text, &mut self.words);
+        let attributes = entry.attributes.iter().flatten().flat_map(|(name, value)| [name, value]);
+        for text in attributes.chain(&fields.target).chain(&fields.address) {
+            text_hashes(text, &mut self.words);
+        }
         if entry.parts.is_some() {
             // Once its parts are pruned, the entry matches by the fields that it carries.
             let carried = Fields::indexed(&entry, None);
             self.postings.extend(terms(&entry, None, &carried).map(posting));
+            carried.target.iter().for_each(|text| text_hashes(text, &mut self.words));
             if event.is_none() || carried.time_ms.is_some_and(|time| fields.time_ms != Some(time)) {
                 self.postings.push(posting(Term::UNINDEXED));
             }
         }
+        let is_partial = entry.parts.is_some() && event.is_none();
+        self.word_ends.push((entry.index, self.words.len(), is_partial));
+        self.rows.add(&entry, &fields);
         self.weight += 4 + entry.size.unwrap_or(0) / 1_024;
         let origin = (entry.topic, entry.sender);
         let at =
             self.counts.binary_search_by(|(other, ..)| other.cmp(&origin)).unwrap_or_else(|at| {
-                self.counts.insert(at, (origin, Count::NONE, Vec::new()));
+                self.counts.insert(at, (origin, Count::NONE));
                 self.weight += 8;
                 at
             });
-        let (_, count, times) = &mut self.counts[at];
-        count.add(Count::at(entry.time_ms, 1));
-        times.extend(fields.time_ms.map(|time_ms| (entry.index, time_ms)));
+        self.counts[at].1.add(Count::at(entry.time_ms, 1));
     }
 }
 
@@ -70,6 +85,7 @@ impl IndexedRecord {
 pub struct Builder {
     extent: Extent,
     records: BTreeMap<u64, IndexedRecord>,
+    filters: Filters,
     weight: u64,
 }
 
@@ -78,16 +94,30 @@ impl Builder {
     #[must_use]
     pub const fn new(start: u64, seed: [u8; 32]) -> Self {
         let extent = Extent { start, end: start, tip: None, holes: BTreeSet::new(), seed };
-        Self { extent, records: BTreeMap::new(), weight: 0 }
+        Self {
+            extent,
+            records: BTreeMap::new(),
+            filters: Filters::new(FilterSize::BLOCK),
+            weight: 0,
+        }
+    }
+
+    /// Sets the size of its word filters. It must be empty.
+    #[must_use]
+    pub fn with_filters(self, size: FilterSize) -> Self {
+        Self { filters: Filters::new(size), ..self }
     }
 
     /// An empty record for [`Self::push`].
     #[must_use]
-    pub const fn record(&self) -> IndexedRecord {
+    pub fn record(&self) -> IndexedRecord {
         IndexedRecord {
             seed: self.extent.seed,
             postings: Vec::new(),
             counts: Vec::new(),
+            rows: RecordRows::default(),
+            words: Vec::new(),
+            word_ends: Vec::new(),
             weight: 0,
         }
     }
@@ -102,6 +132,13 @@ impl Builder {
             return;
         };
         extent.tip = extent.tip.max(Some((sequence, chain_hash)));
+        let (words, mut start, mut added) = (std::mem::take(&mut record.words), 0, 0);
+        for (index, end, is_partial) in std::mem::take(&mut record.word_ends) {
+            added += self.filters.add(Cursor { sequence, index }, &words[start..end], is_partial);
+            start = end;
+        }
+        // Only unusually many words, or long names, matter for its memory.
+        self.weight += (added + record.rows.finish()) as u64 / 1_024;
         if !record.postings.is_empty() {
             record
                 .postings
@@ -123,15 +160,28 @@ impl Builder {
     /// The bytes of its [`crate::Summary`].
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
-        let (mut sources, mut times) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::<_, Vec<_>>::new());
+        let mut sources = BTreeMap::<_, Vec<_>>::new();
         for (&sequence, record) in &self.records {
-            for (origin, count, own) in &record.counts {
+            for (origin, count) in &record.counts {
                 sources.entry(origin).or_default().push((sequence, *count));
-                let timed = |&(index, time_ms)| (Cursor { sequence, index }, time_ms);
-                times.entry(origin).or_default().extend(own.iter().map(timed));
             }
         }
-        summary::write(&self.extent, &self.sorted_postings(), sources, &times)
+        let rows = || self.rows(&(0..=u64::MAX));
+        summary::write(&summary::Contents {
+            extent: &self.extent,
+            postings: &self.sorted_postings(),
+            sources,
+            groups: &encode_groups(rows(), &|_| true),
+            weights: &weights(rows()),
+            filters: &self.filters,
+        })
+    }
+
+    fn rows(
+        &self,
+        records: &RangeInclusive<u64>,
+    ) -> impl Iterator<Item = (u64, &RecordRows)> + use<'_> {
+        self.records.range(records.clone()).map(|(sequence, record)| (*sequence, &record.rows))
     }
 
     /// All postings, by hash and position.
@@ -146,6 +196,10 @@ impl Builder {
         sorted.sort_by_key(|(hash, _)| *hash);
         sorted
     }
+}
+
+fn weights<'a>(records: impl Iterator<Item = (u64, &'a RecordRows)>) -> Vec<(u64, u64)> {
+    records.map(|(sequence, rows)| (sequence, rows.weight)).filter(|(_, own)| *own > 0).collect()
 }
 
 impl Part for Builder {
@@ -166,7 +220,7 @@ impl Part for Builder {
 
     fn count(&self, records: &RangeInclusive<u64>, census: &mut Census<'_>) -> io::Result<()> {
         let counts = self.records.range(records.clone()).flat_map(|(_, record)| &record.counts);
-        counts.for_each(|(origin, count, _)| census.add(origin, *count));
+        counts.for_each(|(origin, count)| census.add(origin, *count));
         Ok(())
     }
 
@@ -174,19 +228,25 @@ impl Part for Builder {
         true
     }
 
-    fn event_times(
+    fn topics(&self) -> io::Result<BTreeSet<String>> {
+        let counts = self.records.values().flat_map(|record| &record.counts);
+        let topics: BTreeSet<&String> = counts.map(|((topic, _), _)| topic).collect();
+        Ok(topics.into_iter().cloned().collect())
+    }
+
+    fn weights(&self, records: &RangeInclusive<u64>) -> io::Result<Vec<(u64, u64)>> {
+        Ok(weights(self.rows(records)))
+    }
+
+    fn row_groups(
         &self,
         records: &RangeInclusive<u64>,
-        period: &Range<u64>,
-        visit: &mut dyn FnMut(&Origin, Cursor, u64),
-    ) -> io::Result<()> {
-        for (&sequence, record) in self.records.range(records.clone()) {
-            for (origin, _, times) in &record.counts {
-                for &(index, time_ms) in times.iter().filter(|(_, time)| period.contains(time)) {
-                    visit(origin, Cursor { sequence, index }, time_ms);
-                }
-            }
-        }
-        Ok(())
+        is_wanted: &dyn Fn(&GroupHead) -> bool,
+    ) -> io::Result<Vec<EncodedGroup>> {
+        Ok(encode_groups(self.rows(records), is_wanted))
+    }
+
+    fn word_matches(&self, texts: &[&[u64]]) -> io::Result<WordMatches> {
+        Ok(self.filters.matches(texts))
     }
 }

@@ -248,10 +248,10 @@ impl Derivation<'_> {
         if profile.name == "kubernetes" {
             fields.object = scope.value(&profile.target).map(|path| canonical_object(&path).into());
         }
+        fields.target = fields.object.clone().or_else(|| scope.value(&profile.target));
+        fields.address = scope.value(&profile.address).map(plain_address);
         if !self.is_for_index {
             fields.profile = Some(profile.name.clone());
-            fields.target = fields.object.clone().or_else(|| scope.value(&profile.target));
-            fields.address = scope.value(&profile.address).map(plain_address);
             fields.message = scope.value(&profile.message);
         }
         fields

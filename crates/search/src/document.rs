@@ -74,6 +74,18 @@ impl<'a> Leaf<'a> {
     }
 }
 
+/// The start of a path that names an attribute of the entry, as well as a member of its event.
+pub(crate) const ATTRIBUTES: &str = "attributes.";
+
+/// The steps of a JSON Pointer or a dotted path.
+pub(crate) fn steps(path: &str) -> Vec<String> {
+    if path.starts_with('/') {
+        json::tokens(path).collect()
+    } else {
+        path.split('.').map(String::from).collect()
+    }
+}
+
 /// Takes a value, and returns whether that ends the search.
 type Visit<'v> = &'v mut dyn FnMut(Leaf<'_>) -> bool;
 
@@ -226,13 +238,8 @@ impl<'a> Document<'a> {
 
     /// The strings, numbers and booleans at a JSON Pointer or a dotted path.
     pub(crate) fn values(&self, path: &str) -> Vec<String> {
-        let steps: Vec<String> = if path.starts_with('/') {
-            json::tokens(path).collect()
-        } else {
-            path.split('.').map(String::from).collect()
-        };
         let mut found = Vec::new();
-        self.search(&steps, &mut |leaf| {
+        self.search(&steps(path), &mut |leaf| {
             found.extend(leaf.text().map(String::from));
             false
         });
@@ -245,7 +252,13 @@ impl<'a> Document<'a> {
         steps.first().is_some_and(|step| self.slots.0[slot(step)]) && self.search(steps, visit)
     }
 
-    fn search(&self, steps: &[String], visit: Visit<'_>) -> bool {
+    /// The keys and values of an OTLP record.
+    pub(crate) fn attribute_texts(&self) -> impl Iterator<Item = &str> {
+        self.attributes.iter().flat_map(|(key, value)| [key.as_str(), value])
+    }
+
+    /// As [`Self::any`], without its shortcut for absent paths.
+    pub(crate) fn search(&self, steps: &[String], visit: Visit<'_>) -> bool {
         let initial = steps.first().and_then(|step| step.bytes().next());
         let mut own = self.attributes.iter().filter(|(key, _)| after(steps, key) == Some(&[]));
         own.any(|(_, value)| visit(Leaf::Text(value)))

@@ -54,6 +54,7 @@ pub struct Fields {
     pub profile: Option<String>,
     /// The Kubernetes object or collection. It does not depend on [`FIELDS_VERSION`].
     pub(crate) object: Option<String>,
+    /// Unlike the others, it is not cut.
     pub(crate) message: Option<String>,
 }
 
@@ -99,9 +100,8 @@ impl Fields {
     }
 
     fn clipped(mut self) -> Self {
-        let Self { actor, actor_ids, action, outcome, target, address, object, message, .. } =
-            &mut self;
-        let texts = [actor, action, outcome, target, address, object, message];
+        let Self { actor, actor_ids, action, outcome, target, address, object, .. } = &mut self;
+        let texts = [actor, action, outcome, target, address, object];
         for text in texts.into_iter().flatten().chain(actor_ids) {
             text.truncate(clip_subject(text).len());
         }
@@ -167,7 +167,8 @@ impl Fields {
     /// Replaces the derived members of a view, and returns those for which it has no place.
     pub fn assign_to(self, entry: &mut EntryView) -> EntryDetails {
         (entry.actor, entry.action, entry.outcome) = (self.actor, self.action, self.outcome);
-        (entry.event_time_ms, entry.message) = (self.time_ms, self.message);
+        entry.event_time_ms = self.time_ms;
+        entry.message = self.message.map(|message| clip_subject(&message).into());
         let mut details = EntryDetails::default();
         (details.actor_ids, details.result) = (self.actor_ids, self.result.map(String::from));
         (details.target, details.address) = (self.target, self.address);

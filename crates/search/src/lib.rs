@@ -3,27 +3,45 @@
 //! A [`Builder`] indexes a range of records, and becomes an immutable [`Summary`]. Both only name
 //! candidates. A [`Pager`] checks each against the entry itself, so a page depends on the chain and
 //! the [`Search`] alone, and not on how a server has divided its index.
+//!
+//! A [`Query`] and a count need a [`Scan`], whose pages are larger and equally deterministic.
 
+mod bloom;
 mod builder;
 mod derive;
 mod document;
+mod event;
 mod fields;
 mod keys;
+mod language;
 mod large;
 mod pager;
 mod query;
+mod rows;
+mod scan;
 mod scope;
 mod sources;
+pub mod spreadsheet;
 mod summary;
+mod table;
 mod terms;
 mod time;
+mod words;
 
+pub use bloom::{FilterSize, WordMatches};
 pub use builder::{Builder, IndexedRecord};
 pub use document::readable;
 pub use fields::{FIELDS_VERSION, Fields, Mapping};
 pub use keys::records_with_key;
+pub use language::{Field, Query, SyntaxError};
 pub use large::Reassembly;
 pub use pager::{Found, Pager, assemble};
 pub use query::{EventFilter, Search};
+pub use rows::{EncodedGroup, GroupHead};
+pub use scan::{
+    Goal, Grouping, Plan, ReadRecord, RecordMatches, Scan, ScanPager, Scanned, Scanner, Task,
+};
 pub use sources::Census;
 pub use summary::{EARLIER_SUMMARY_FORMATS, Extent, Part, ReadAt, SUMMARY_FORMAT, Summary};
+pub use table::{Table, TableFormat, event_text};
+pub use time::rfc3339;

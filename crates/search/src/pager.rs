@@ -12,7 +12,7 @@ use std::{convert::Infallible, io, ops::RangeInclusive};
 
 /// A page ends once its events have so many bytes. That is checked before each record, and after
 /// each group of matches in a record.
-const PAGE_BYTES: usize = 2 << 20;
+pub(crate) const PAGE_BYTES: usize = 2 << 20;
 const GROUP: usize = 32;
 /// A page also ends once the filters without an index have rejected so many entries or bytes.
 /// An event in parts counts towards the bytes even if it matches.
@@ -72,12 +72,6 @@ impl<'a> Pager<'a> {
         }
     }
 
-    fn is_ahead(&self, at: Cursor) -> bool {
-        self.search
-            .cursor
-            .is_none_or(|cursor| if self.search.descending { at < cursor } else { at > cursor })
-    }
-
     /// The positions in some records of a part that may match, in ascending order. A part of
     /// another version of the profiles rules out nothing by derived fields.
     ///
@@ -102,7 +96,7 @@ impl<'a> Pager<'a> {
             union.dedup();
             match &mut common {
                 Some(common) => common.retain(|at| union.binary_search(at).is_ok()),
-                None => common.insert(union).retain(|at| self.is_ahead(*at)),
+                None => common.insert(union).retain(|at| self.search.is_ahead(*at)),
             }
             common.as_ref().is_some_and(|common| !common.is_empty())
         };
@@ -112,6 +106,13 @@ impl<'a> Pager<'a> {
             if !narrow(postings(&mut clause.terms.iter().chain(unknown))?) {
                 return Ok(Vec::new());
             }
+            is_narrowed = true;
+        }
+        if self.search.topics.is_some() && !self.search.topic_prefixes.is_empty() {
+            let mut topics = part.topics()?;
+            topics.retain(|topic| self.search.has_topic(topic));
+            let terms: Vec<Term<'_>> = topics.iter().map(|topic| Term::topic(topic)).collect();
+            narrow(postings(&mut terms.iter())?);
             is_narrowed = true;
         }
         if let Some(period) = self.search.event.period().filter(|_| part.is_current()) {
@@ -137,7 +138,7 @@ impl<'a> Pager<'a> {
         entry: EntryView,
         mut lookup: impl FnMut(Hash) -> Result<Option<Payload>, E>,
     ) {
-        if self.found.next.is_some() || !self.is_ahead(entry.cursor()) {
+        if self.found.next.is_some() || !self.search.is_ahead(entry.cursor()) {
             return;
         }
         let (filter, at) = (&self.search.event, entry.cursor());
@@ -185,11 +186,19 @@ impl<'a> Pager<'a> {
         }
     }
 
+    /// Whether an entry passes all filters but the query and those on its content.
+    pub(crate) fn accepts(&self, entry: &EntryView, event: Option<&[u8]>) -> bool {
+        let fields = Fields::of_entry(entry, event, Mapping::default());
+        self.is_named(entry, event, &fields)
+            && self.search.event.matches_fields(entry, event, fields)
+    }
+
     /// Whether every index names the entry as a candidate. No other entry may affect the page.
     fn is_named(&self, entry: &EntryView, event: Option<&[u8]>, fields: &Fields) -> bool {
         let own: Vec<Term<'_>> = terms(entry, event, fields).collect();
         let has_any = |terms: &[Term<'_>]| terms.iter().any(|term| own.contains(term));
-        self.clauses.iter().all(|clause| has_any(&clause.terms))
+        self.search.has_topic(&entry.topic)
+            && self.clauses.iter().all(|clause| has_any(&clause.terms))
             && self.search.event.period().is_none_or(|period| {
                 fields.time_ms.is_some_and(|time| period.contains(&time)) || has_any(&self.untimed)
             })

@@ -1,21 +1,23 @@
 //! What a search asks for.
 
 use crate::{
-    FIELDS_VERSION, Fields, Mapping,
-    document::{Document, readable, strip_colours},
+    FIELDS_VERSION, Fields, Mapping, Query,
+    document::{ATTRIBUTES, Document},
+    words,
 };
-use cretoai_entry::{Cursor, EntryView, json};
+use cretoai_entry::{Cursor, EntryView};
 use cretoai_intake::{FieldRule, decoded, profile::Profile};
 use std::{collections::BTreeSet, ops::Range, sync::Arc};
-
-/// The start of a path that names an attribute of the entry, as well as a member of its event.
-const ATTRIBUTES: &str = "attributes.";
 
 /// A search in a fixed range of records. An entry must match all filters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Search {
     /// Any of these topics; `None` is every topic.
     pub topics: Option<BTreeSet<String>>,
+    /// With `topics`, also every topic whose name starts with one of these.
+    pub topic_prefixes: BTreeSet<String>,
+    /// Topics that are left out in any case.
+    pub excluded_topics: BTreeSet<String>,
     /// The subject.
     pub subject: Option<String>,
     /// The sender.
@@ -66,6 +68,8 @@ pub struct EventFilter {
     pub values: Vec<(String, String)>,
     /// Text in the event, in any case.
     pub contains: Option<String>,
+    /// A query. Only a [`crate::Scan`] evaluates it.
+    pub query: Option<Arc<Query>>,
     /// The topics' rules for these fields. Nodes know only the rules that a search carries.
     pub rules: Vec<FieldRule>,
     /// The server's own profiles, which a search carries likewise.
@@ -152,12 +156,7 @@ impl EventFilter {
         let content_type = entry.content_type.as_deref().unwrap_or_default();
         let text = decoded(content_type, event);
         let document = Document::parse(content_type, &text);
-        let contains = |wanted: String| {
-            let is_in = |text: &str| text.to_lowercase().contains(&wanted);
-            let has = |text: &str| is_in(text) || strip_colours(text).is_some_and(|it| is_in(&it));
-            has(&readable("", &text))
-                || (text.contains(&b'\\') && json::strings(&text).any(|it| has(&it)))
-        };
+        let contains = |wanted: String| words::contains(&text, &wanted);
         let attribute = |path: &str| entry.attributes.as_ref()?.get(path.strip_prefix(ATTRIBUTES)?);
         let has_value = |(path, value): &(String, String)| {
             attribute(path) == Some(value) || document.values(path).contains(value)
@@ -168,6 +167,41 @@ impl EventFilter {
 }
 
 impl Search {
+    /// Whether it includes a topic.
+    #[must_use]
+    pub fn has_topic(&self, topic: &str) -> bool {
+        let is_included = self.topics.as_ref().is_none_or(|topics| topics.contains(topic))
+            || self.topic_prefixes.iter().any(|prefix| topic.starts_with(prefix));
+        is_included && !self.excluded_topics.contains(topic)
+    }
+
+    /// Whether it has no record or no topic.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        let has_no_topic = self.topics.as_ref().is_some_and(BTreeSet::is_empty);
+        self.from > self.to || (has_no_topic && self.topic_prefixes.is_empty())
+    }
+
+    /// Whether a filter has no postings, so that a [`crate::Scan`] is faster than a [`crate::Pager`].
+    #[must_use]
+    pub const fn needs_scan(&self) -> bool {
+        let EventFilter { query, target, address, subject_prefix, .. } = &self.event;
+        let is_keyed = self.subject.is_some() || self.sha256.is_some();
+        let is_unindexed = target.is_some() || address.is_some() || subject_prefix.is_some();
+        query.is_some() || (!is_keyed && (is_unindexed || self.event.reads_content()))
+    }
+
+    /// The cursor after all entries of a record, in the order of the search.
+    #[must_use]
+    pub const fn end_of(&self, sequence: u64) -> Cursor {
+        Cursor { sequence, index: if self.descending { 0 } else { u32::MAX } }
+    }
+
+    /// Whether a position is after its cursor.
+    pub(crate) fn is_ahead(&self, at: Cursor) -> bool {
+        self.cursor.is_none_or(|cursor| if self.descending { at < cursor } else { at > cursor })
+    }
+
     /// The query parameters of its range and its filters.
     #[must_use]
     pub fn parameters(&self) -> Vec<(&'static str, String)> {
@@ -190,6 +224,8 @@ impl Search {
             ("eventUntil", event.until_ms.map(|ms| ms.to_string())),
             ("subjectPrefix", event.subject_prefix),
             ("contains", event.contains),
+            ("q", event.query.as_ref().map(|query| query.text.clone())),
+            ("now", event.query.and_then(|query| query.clock_ms()).map(|ms| ms.to_string())),
             ("skipParts", self.skip_parts.then(|| "true".into())),
             ("fieldsVersion", self.event.is_versioned().then(|| FIELDS_VERSION.to_string())),
         ];
@@ -197,6 +233,8 @@ impl Search {
             .into_iter()
             .filter_map(|(name, value)| Some((name, value?)))
             .chain(self.topics.iter().flatten().map(|topic| ("topic", topic.clone())))
+            .chain(self.topic_prefixes.iter().map(|prefix| ("topicPrefix", prefix.clone())))
+            .chain(self.excluded_topics.iter().map(|topic| ("excludeTopic", topic.clone())))
             .chain(event.values.iter().map(|(path, value)| ("field", format!("{path}={value}"))))
             .chain(event.rules.iter().map(|rule| ("rule", rule.to_string())))
             .chain(event.profiles.iter().map(|profile| ("profile", profile.to_string())))

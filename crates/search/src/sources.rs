@@ -58,7 +58,7 @@ impl<'a> Census<'a> {
     }
 
     pub(crate) fn wants(&self, (topic, sender): &Origin) -> bool {
-        self.search.topics.as_ref().is_none_or(|topics| topics.contains(topic))
+        self.search.has_topic(topic)
             && (self.search.sender.is_none() || self.search.sender == *sender)
     }
 

@@ -6,13 +6,16 @@
 //! | shard | for each term hash with this top byte: its other three bytes, and its postings |
 //! | postings | delta-coded positions; a long list has a block of its own |
 //! | sources | for each topic and sender: its totals, and the span of its counts by record |
-//! | times | the earliest and the latest event time, and the span of each entry's; from version 3 |
+//! | rows | for each group of rows: its head and its span; from version 3 |
+//! | weights | the weight of each record; from version 3 |
+//! | words | the reach of each filter of words, and where their stripes are; from version 3 |
 //!
 //! Blocks are compressed with LZ4. A span has its block's offset, size and CRC-32. Finding a rare
 //! term takes two reads, whatever the number of entries.
 
 use crate::{
-    Census, FIELDS_VERSION,
+    Census, EncodedGroup, FIELDS_VERSION, GroupHead, WordMatches,
+    bloom::{BUCKET_BYTES, Filters, Reach, bucket_of, stored_has},
     sources::{Count, Origin},
 };
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -33,7 +36,9 @@ const SPAN_BYTES: usize = 12;
 /// The slots of the header. The shards come first.
 const SOURCES: usize = 256;
 const EXTENT: usize = 257;
-const TIMES: usize = 258;
+const ROWS: usize = 258;
+const WEIGHTS: usize = 259;
+const WORDS: usize = 260;
 const MAX_BLOCK_BYTES: u32 = 256 << 20;
 /// The longest list inside a shard. The length 0 stands for a span.
 const INLINE_BYTES: usize = 64;
@@ -77,16 +82,56 @@ pub trait Part {
     /// Whether its derived fields are those of [`FIELDS_VERSION`]. Its other terms hold either way.
     fn is_current(&self) -> bool;
 
-    /// Visits the topic and sender, the position and the event time of the entries in a period.
+    /// The topics of its entries.
+    ///
+    /// # Errors
+    /// As [`Self::postings`].
+    fn topics(&self) -> io::Result<BTreeSet<String>>;
+
+    /// The sequence and the weight of each of some records that has entries, in ascending order.
     ///
     /// # Errors
     /// As [`Self::postings`]. A part that is not current returns [`io::ErrorKind::Unsupported`].
+    fn weights(&self, records: &RangeInclusive<u64>) -> io::Result<Vec<(u64, u64)>>;
+
+    /// The wanted groups with the rows of some records, in ascending order. They may have others.
+    ///
+    /// # Errors
+    /// As [`Self::weights`].
+    fn row_groups(
+        &self,
+        records: &RangeInclusive<u64>,
+        is_wanted: &dyn Fn(&GroupHead) -> bool,
+    ) -> io::Result<Vec<EncodedGroup>>;
+
+    /// Tests some texts, each given by the hashes of its words, against its filters.
+    ///
+    /// # Errors
+    /// As [`Self::weights`].
+    fn word_matches(&self, texts: &[&[u64]]) -> io::Result<WordMatches>;
+
+    /// Visits the topic and sender, the position and the event time of the entries in a period.
+    ///
+    /// # Errors
+    /// As [`Self::weights`].
     fn event_times(
         &self,
         records: &RangeInclusive<u64>,
         period: &Range<u64>,
         visit: &mut dyn FnMut(&Origin, Cursor, u64),
-    ) -> io::Result<()>;
+    ) -> io::Result<()> {
+        for group in self.row_groups(records, &|head| head.may_have_event_in(period))? {
+            let group = group.decode()?;
+            let origins: Vec<Origin> =
+                group.kinds.into_iter().map(|kind| (kind.topic, kind.sender)).collect();
+            for row in group.rows.iter().filter(|row| records.contains(&row.at.sequence)) {
+                if let Some(time_ms) = row.event_ms.filter(|time_ms| period.contains(time_ms)) {
+                    visit(&origins[row.kind], row.at, time_ms);
+                }
+            }
+        }
+        Ok(())
+    }
 }
 
 /// Where the bytes of a summary are.
@@ -109,14 +154,18 @@ fn damaged() -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, "the summary is damaged, or of another version")
 }
 
-fn varint(bytes: &mut &[u8]) -> io::Result<u64> {
+pub(crate) fn varint(bytes: &mut &[u8]) -> io::Result<u64> {
     decode_varint(bytes).map_err(|_| damaged())
 }
 
 fn append(file: &mut Vec<u8>, content: &[u8]) -> Span {
-    let (offset, block) = (file.len() as u32, lz4_flex::compress_prepend_size(content));
-    file.extend_from_slice(&block);
-    Span { offset, size: block.len() as u32, checksum: crc32fast::hash(&block) }
+    append_compressed(file, &lz4_flex::compress_prepend_size(content))
+}
+
+fn append_compressed(file: &mut Vec<u8>, block: &[u8]) -> Span {
+    let offset = file.len() as u32;
+    file.extend_from_slice(block);
+    Span { offset, size: block.len() as u32, checksum: crc32fast::hash(block) }
 }
 
 fn fill_slot(file: &mut Vec<u8>, slot: usize, content: &[u8]) {
@@ -162,39 +211,20 @@ fn decode_positions(
     Ok(found)
 }
 
-/// Sequence, index and time, each as its zigzag-coded difference to the previous entry's.
-fn encode_times(times: &[(Cursor, u64)]) -> Vec<u8> {
-    let (mut list, mut last) = (Vec::new(), [0_u64; 3]);
-    for &(at, time_ms) in times {
-        for (number, last) in [at.sequence, at.index.into(), time_ms].into_iter().zip(&mut last) {
-            let step = number.wrapping_sub(std::mem::replace(last, number)).cast_signed();
-            encode_varint(((step << 1) ^ (step >> 63)).cast_unsigned(), &mut list);
-        }
-    }
-    list
+/// What a summary holds. `postings` are sorted, and so are each origin's counts by sequence.
+pub(crate) struct Contents<'a> {
+    pub(crate) extent: &'a Extent,
+    pub(crate) postings: &'a [(u32, Cursor)],
+    pub(crate) sources: BTreeMap<&'a Origin, Vec<(u64, Count)>>,
+    pub(crate) groups: &'a [EncodedGroup],
+    pub(crate) weights: &'a [(u64, u64)],
+    pub(crate) filters: &'a Filters,
 }
 
-fn decode_times(mut list: &[u8], mut visit: impl FnMut(Cursor, u64)) -> io::Result<()> {
-    let mut numbers = [0_u64; 3];
-    while !list.is_empty() {
-        for number in &mut numbers {
-            let step = varint(&mut list)?;
-            *number = number.wrapping_add((step >> 1) ^ (step & 1).wrapping_neg());
-        }
-        let [sequence, index, time_ms] = numbers;
-        visit(Cursor { sequence, index: index as u32 }, time_ms);
-    }
-    Ok(())
-}
-
-/// The bytes of a summary. `postings` are sorted, and so are each origin's counts by sequence.
-pub(crate) fn write(
-    extent: &Extent,
-    postings: &[(u32, Cursor)],
-    sources: BTreeMap<&Origin, Vec<(u64, Count)>>,
-    times: &BTreeMap<&Origin, Vec<(Cursor, u64)>>,
-) -> Vec<u8> {
-    let mut file = [&MAGIC[..], &[0; (TIMES + 1) * SPAN_BYTES]].concat();
+/// The bytes of a summary.
+pub(crate) fn write(contents: &Contents<'_>) -> Vec<u8> {
+    let Contents { extent, postings, sources, groups, weights, filters } = contents;
+    let mut file = [&MAGIC[..], &[0; (WORDS + 1) * SPAN_BYTES]].concat();
     let mut shards = vec![Vec::new(); SOURCES];
     for term in postings.chunk_by(|a, b| a.0 == b.0) {
         let [shard, fingerprint @ ..] = term[0].0.to_be_bytes();
@@ -209,7 +239,7 @@ pub(crate) fn write(
     let mut totals = Vec::new();
     for (origin, counts) in sources {
         let (mut total, mut list, mut last) = (Count::NONE, Vec::new(), (0, 0));
-        for (sequence, count) in counts {
+        for &(sequence, count) in counts {
             for number in [sequence - last.0, count.first_ms.wrapping_sub(last.1), count.entries] {
                 encode_varint(number, &mut list);
             }
@@ -219,27 +249,41 @@ pub(crate) fn write(
         totals.push((origin, total, append(&mut file, &list)));
     }
     fill_slot(&mut file, SOURCES, &encode(&totals));
-    let lists: Vec<_> = times.iter().map(|(origin, own)| (*origin, encode_times(own))).collect();
-    let all = || times.values().flatten().map(|(_, time_ms)| *time_ms);
-    let (earliest, latest) = (all().min().unwrap_or(u64::MAX), all().max().unwrap_or(0));
-    let span = append(&mut file, &encode(&lists));
-    fill_slot(&mut file, TIMES, &encode(&(earliest, latest, span)));
+    let (mut list, mut last) = (Vec::new(), 0);
+    for &(sequence, weight) in *weights {
+        encode_varint(sequence - std::mem::replace(&mut last, sequence), &mut list);
+        encode_varint(weight, &mut list);
+    }
+    fill_slot(&mut file, WEIGHTS, &list);
+    let heads: Vec<_> =
+        groups.iter().map(|one| (&one.head, append_compressed(&mut file, &one.block))).collect();
+    fill_slot(&mut file, ROWS, &encode(&heads));
+    let (offset, stripes) = (file.len() as u64, filters.append_to(&mut file) as u32);
+    fill_slot(&mut file, WORDS, &encode(&(filters.reaches(), offset, stripes)));
     fill_slot(&mut file, EXTENT, &encode(extent));
     file
 }
 
-fn block(storage: &impl ReadAt, span: Span) -> io::Result<Vec<u8>> {
-    if span.size > MAX_BLOCK_BYTES {
+fn read(storage: &impl ReadAt, offset: u64, size: u64) -> io::Result<Vec<u8>> {
+    if size > MAX_BLOCK_BYTES.into() {
         return Err(damaged());
     }
-    let mut bytes = vec![0; span.size as usize];
-    storage.read_at(span.offset.into(), &mut bytes)?;
-    let is_intact = crc32fast::hash(&bytes) == span.checksum
-        && bytes.first_chunk().is_some_and(|size| u32::from_le_bytes(*size) <= MAX_BLOCK_BYTES);
-    is_intact
-        .then(|| lz4_flex::decompress_size_prepended(&bytes).ok())
-        .flatten()
-        .ok_or_else(damaged)
+    let mut bytes = vec![0; size as usize];
+    storage.read_at(offset, &mut bytes)?;
+    Ok(bytes)
+}
+
+fn checked(bytes: &[u8], checksum: u32) -> io::Result<&[u8]> {
+    if crc32fast::hash(bytes) == checksum { Ok(bytes) } else { Err(damaged()) }
+}
+
+pub(crate) fn decompress(block: &[u8]) -> io::Result<Vec<u8>> {
+    let fits = block.first_chunk().is_some_and(|size| u32::from_le_bytes(*size) <= MAX_BLOCK_BYTES);
+    fits.then(|| lz4_flex::decompress_size_prepended(block).ok()).flatten().ok_or_else(damaged)
+}
+
+fn block(storage: &impl ReadAt, span: Span) -> io::Result<Vec<u8>> {
+    decompress(checked(&read(storage, span.offset.into(), span.size.into())?, span.checksum)?)
 }
 
 fn slot(storage: &impl ReadAt, slot: usize) -> io::Result<Vec<u8>> {
@@ -270,6 +314,15 @@ impl<S: ReadAt> Summary<S> {
             return Err(damaged());
         }
         Ok(Self { extent: borsh::from_slice(&slot(&storage, EXTENT)?)?, storage, version })
+    }
+
+    /// Reads a slot whose content depends on the version.
+    fn current_slot(&self, number: usize) -> io::Result<Vec<u8>> {
+        if !self.is_current() {
+            let why = "the summary has the fields of another release";
+            return Err(io::Error::new(io::ErrorKind::Unsupported, why));
+        }
+        slot(&self.storage, number)
     }
 }
 
@@ -302,29 +355,65 @@ impl<S: ReadAt> Part for Summary<S> {
         self.version == FIELDS_VERSION
     }
 
-    fn event_times(
+    fn topics(&self) -> io::Result<BTreeSet<String>> {
+        let totals: Vec<(Origin, Count, Span)> = borsh::from_slice(&slot(&self.storage, SOURCES)?)?;
+        Ok(totals.into_iter().map(|((topic, _), ..)| topic).collect())
+    }
+
+    fn weights(&self, records: &RangeInclusive<u64>) -> io::Result<Vec<(u64, u64)>> {
+        let list = self.current_slot(WEIGHTS)?;
+        let (mut list, mut sequence, mut weights) = (&list[..], 0_u64, Vec::new());
+        while !list.is_empty() {
+            sequence = sequence.saturating_add(varint(&mut list)?);
+            let weight = varint(&mut list)?;
+            weights.extend(records.contains(&sequence).then_some((sequence, weight)));
+        }
+        Ok(weights)
+    }
+
+    fn row_groups(
         &self,
         records: &RangeInclusive<u64>,
-        period: &Range<u64>,
-        visit: &mut dyn FnMut(&Origin, Cursor, u64),
-    ) -> io::Result<()> {
-        if !self.is_current() {
-            let why = "the summary has the fields of another release";
-            return Err(io::Error::new(io::ErrorKind::Unsupported, why));
-        }
-        let (earliest, latest, span): (u64, u64, Span) =
-            borsh::from_slice(&slot(&self.storage, TIMES)?)?;
-        if latest < period.start || period.end <= earliest {
-            return Ok(());
-        }
-        let lists: Vec<(Origin, Vec<u8>)> = borsh::from_slice(&block(&self.storage, span)?)?;
-        lists.iter().try_for_each(|(origin, list)| {
-            decode_times(list, |at, time_ms| {
-                if records.contains(&at.sequence) && period.contains(&time_ms) {
-                    visit(origin, at, time_ms);
+        is_wanted: &dyn Fn(&GroupHead) -> bool,
+    ) -> io::Result<Vec<EncodedGroup>> {
+        let mut heads: Vec<(GroupHead, Span)> = borsh::from_slice(&self.current_slot(ROWS)?)?;
+        heads.retain(|(head, _)| head.overlaps(records) && is_wanted(head));
+        let Some(((_, first), (_, last))) = heads.first().zip(heads.last()) else {
+            return Ok(Vec::new());
+        };
+        // One read of them all is cheaper than a request to a bucket for each.
+        let (start, end) = (u64::from(first.offset), u64::from(last.offset) + u64::from(last.size));
+        let bytes = read(&self.storage, start, end.checked_sub(start).ok_or_else(damaged)?)?;
+        let cut = |(head, span): (GroupHead, Span)| {
+            let at = u64::from(span.offset).checked_sub(start).ok_or_else(damaged)? as usize;
+            let block = bytes.get(at..at + span.size as usize).ok_or_else(damaged)?;
+            Ok(EncodedGroup { head, block: checked(block, span.checksum)?.to_vec() })
+        };
+        heads.into_iter().map(cut).collect()
+    }
+
+    fn word_matches(&self, texts: &[&[u64]]) -> io::Result<WordMatches> {
+        let (filters, offset, stripes): (Vec<Reach>, u64, u32) =
+            borsh::from_slice(&self.current_slot(WORDS)?)?;
+        let size = (filters.len() * BUCKET_BYTES + size_of::<u32>()) as u64;
+        let test = |hashes: &&[u64]| {
+            let mut passing = vec![true; filters.len()];
+            for &hash in *hashes {
+                if !passing.contains(&true) {
+                    break;
                 }
-            })
-        })
+                let number = bucket_of(hash, stripes as usize) as u64;
+                let stripe = read(&self.storage, offset.saturating_add(number * size), size)?;
+                let (buckets, checksum) = stripe.split_last_chunk().ok_or_else(damaged)?;
+                let buckets = checked(buckets, u32::from_le_bytes(*checksum))?.as_chunks().0;
+                passing
+                    .iter_mut()
+                    .zip(buckets)
+                    .for_each(|(own, one)| *own &= stored_has(one, hash));
+            }
+            Ok(passing)
+        };
+        Ok(WordMatches { texts: texts.iter().map(test).collect::<io::Result<_>>()?, filters })
     }
 
     fn count(&self, records: &RangeInclusive<u64>, census: &mut Census<'_>) -> io::Result<()> {

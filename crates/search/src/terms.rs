@@ -120,7 +120,7 @@ pub(crate) fn clauses<'a>(search: &'a Search) -> Vec<Clause<'a>> {
         stored(any_of([(Kind::Sender, search.sender.as_deref())])),
     ];
     clauses.retain(|clause| !clause.terms.is_empty());
-    let topics = search.topics.as_ref();
+    let topics = search.topics.as_ref().filter(|_| search.topic_prefixes.is_empty());
     clauses.extend(topics.map(|all| stored(all.iter().map(|name| Term::topic(name)).collect())));
     clauses
 }

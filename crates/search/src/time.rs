@@ -27,6 +27,13 @@ pub(crate) fn utc_ms(text: &str) -> Option<u64> {
     Reader { zone: Some(&TimeZone::UTC), ..Reader::default() }.parse_ms(text)
 }
 
+/// Unix milliseconds as an RFC 3339 time in UTC, or as the number if that is beyond the year 9999.
+#[must_use]
+pub fn rfc3339(time_ms: u64) -> String {
+    let time = i64::try_from(time_ms).ok().map(Timestamp::from_millisecond);
+    time.and_then(Result::ok).map_or_else(|| time_ms.to_string(), |time| format!("{time:.3}"))
+}
+
 /// Unix time in any unit from seconds to nanoseconds.
 fn unix_ms(text: &str) -> Option<u64> {
     let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));

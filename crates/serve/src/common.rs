@@ -44,8 +44,10 @@ pub(crate) fn report(watch: &dyn Watch, ended: hyper::Result<()>) {
     tracing::debug!(%error, "a client's connection broke");
 }
 
+/// An export counts too. It is marked as proxies expect a stream to be.
 pub(crate) fn is_event_stream(headers: &HeaderMap) -> bool {
     headers.get(CONTENT_TYPE).is_some_and(|kind| kind == EVENTS)
+        || headers.get("x-accel-buffering").is_some_and(|value| value == "no")
 }
 
 /// Resolves when the port closes, even if its owner is gone.

@@ -9,6 +9,7 @@
 
 mod body;
 mod budget;
+mod cancel;
 mod common;
 mod deadline;
 mod exchange;
@@ -25,6 +26,7 @@ pub mod threads;
 
 pub use body::{Arriving, Leaving};
 pub use budget::{Budget, Charge};
+pub use cancel::CancelOnDrop;
 pub use common::{PeerCertificate, Watch};
 pub use deadline::timeout_at;
 pub use files::{FilesError, raise_file_limit};

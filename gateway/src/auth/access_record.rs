@@ -91,8 +91,9 @@ impl AccessRecord {
         if lock(&self.covered).get(&key).is_some_and(covers) {
             return Ok(());
         }
+        let is_export = uri.path().starts_with("/v1/extracts/") || uri.path() == "/v1/export";
         let mut event = json!({
-            "action": if uri.path().starts_with("/v1/extracts/") { "export" } else { "read" },
+            "action": if is_export { "export" } else { "read" },
             "actor": caller.as_deref().map(bounded),
             "address": client,
             "path": bounded(uri.path()),

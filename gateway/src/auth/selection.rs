@@ -25,13 +25,13 @@ impl Selection {
             // A cursor makes a stream replay history. Elsewhere it moves within the result.
             "cursor" => is_stream(path),
             // The explorer's histogram counts up to the head, which each new entry would move.
-            "to" => path != "/v1/sources",
+            "to" => !matches!(path, "/v1/sources" | "/v1/counts"),
             _ => true,
         });
         let given: Vec<_> = parameters.iter().filter(|(name, _)| name == "from").collect();
         let from = match given.as_slice() {
             // Only these routes are known to start at the oldest record by default.
-            [] => matches!(path, "/v1/entries" | "/v1/sources").then_some(0),
+            [] => matches!(path, "/v1/entries" | "/v1/sources" | "/v1/counts").then_some(0),
             [(_, value)] => value.parse().ok(),
             _ => None,
         };

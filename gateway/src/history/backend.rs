@@ -16,7 +16,7 @@ use cretoai_entry::SourceList;
 use cretoai_http_api::{
     Answer, ApiError, Found, Located, ReadBackend, Search, history::records_lost, unknown_payload,
 };
-use cretoai_search::Pager;
+use cretoai_search::{Pager, Scan, Scanned};
 use cretoai_types::{
     Epoch, EpochStep, Hash, Height, NodeId, Proposal, Receipt, Sequence, SignedGenesis, Topic,
     decode,
@@ -91,6 +91,15 @@ impl ReadBackend for TieredBackend {
         let from = *Pager::new(&search).records().start();
         async move { self.route(from, |boundary| self.find_entries(&search, boundary.0)).await }
             .boxed()
+    }
+
+    fn scan(&self, scan: Scan) -> Answer<'_, Scanned> {
+        let from = *Pager::new(&scan.search).records().start();
+        async move { self.route(from, |boundary| self.scan_page(&scan, boundary.0)).await }.boxed()
+    }
+
+    fn prefers_scans(&self) -> bool {
+        true
     }
 
     fn sources(&self, search: Search, interval_ms: Option<NonZeroU64>) -> Answer<'_, SourceList> {

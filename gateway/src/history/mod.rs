@@ -6,6 +6,7 @@
 mod backend;
 mod client;
 mod lookup;
+mod scan;
 mod search;
 
 pub(crate) use backend::TieredBackend;

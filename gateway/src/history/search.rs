@@ -14,15 +14,15 @@ use tokio::{runtime::Handle, task::spawn_blocking, time::timeout};
 const ARCHIVE_WAIT: Duration = Duration::from_secs(2);
 
 /// A part of a search's range.
-enum Part {
+pub(super) enum Part {
     Archived(Search),
-    /// Archived records from this one on whose loss was accepted.
-    Lost(u64),
+    /// Archived records whose loss was accepted.
+    Lost(Search),
     Live(Search),
 }
 
 /// What is left of a search on each side of `boundary` and of the lost ranges, in its order.
-fn split(search: &Search, boundary: u64, lost: &LostRanges) -> Vec<Part> {
+pub(super) fn split(search: &Search, boundary: u64, lost: &LostRanges) -> Vec<Part> {
     let within = |from: u64, to: u64| {
         let part = Search { from: search.from.max(from), to: search.to.min(to), ..search.clone() };
         Some(part).filter(|part| !Pager::new(part).records().is_empty())
@@ -30,9 +30,7 @@ fn split(search: &Search, boundary: u64, lost: &LostRanges) -> Vec<Part> {
     let (mut parts, mut next, end) = (Vec::new(), 0, boundary - 1);
     for range in lost.ranges() {
         parts.extend(within(next, end.min(range.start().saturating_sub(1))).map(Part::Archived));
-        parts.extend(
-            within(*range.start(), end.min(*range.end())).map(|part| Part::Lost(part.from)),
-        );
+        parts.extend(within(*range.start(), end.min(*range.end())).map(Part::Lost));
         next = range.end().saturating_add(1);
     }
     parts.extend(within(next, end).map(Part::Archived));
@@ -57,8 +55,8 @@ impl TieredBackend {
             let found = match part {
                 // The entries before the loss come first, for readers that must not skip it.
                 Part::Lost(_) if next.is_some() => page_end(),
-                Part::Lost(first) => {
-                    lost.get_or_insert(first);
+                Part::Lost(part) => {
+                    lost.get_or_insert(part.from);
                     continue;
                 }
                 _ if limit == 0 => page_end(),
@@ -104,7 +102,7 @@ impl TieredBackend {
         matched.await.map_err(|error| ApiError::internal(error.to_string()))?
     }
 
-    async fn executed(&self, id: Hash) -> Result<Option<Payload>, ApiError> {
+    pub(super) async fn executed(&self, id: Hash) -> Result<Option<Payload>, ApiError> {
         Ok(match self.find_payload(id, None).await? {
             Some(Lookup::Final { place, payload }) if place.outcome == Outcome::Executed => {
                 Some(payload)
@@ -113,9 +111,12 @@ impl TieredBackend {
         })
     }
 
-    async fn ask_reader<T: DeserializeOwned>(&self, path: &str) -> Result<T, ApiError> {
+    pub(super) async fn ask_reader<T: DeserializeOwned>(&self, path: &str) -> Result<T, ApiError> {
         let response = self.history.get(path).await?;
-        if response.problem().is_some_and(|problem| problem.code == "bad_query") {
+        if response
+            .problem()
+            .is_some_and(|problem| matches!(&*problem.code, "bad_query" | "no_such_path"))
+        {
             return Err(other_release("the release of the history reader lacks this query"));
         }
         response.json().map_err(unavailable)

@@ -25,6 +25,7 @@ use cretoai_http_api::{
     ReadBackend, Search, Submitted, WriteBackend,
 };
 use cretoai_intake::Rules;
+use cretoai_search::{Scan, Scanned};
 use cretoai_serve::Caller;
 use cretoai_types::{
     Epoch, EpochStep, Hash, Height, NodeId, Origin, Payload, Proposal, Receipt, Sequence,
@@ -213,6 +214,14 @@ impl WriteBackend for QuorumBackend {
 impl ReadBackend for QuorumBackend {
     fn search(&self, search: Search) -> Answer<'_, Found> {
         self.find_entries(search).boxed()
+    }
+
+    fn scan(&self, scan: Scan) -> Answer<'_, Scanned> {
+        self.scan_page(scan).boxed()
+    }
+
+    fn prefers_scans(&self) -> bool {
+        true
     }
 
     fn sources(&self, search: Search, interval_ms: Option<NonZeroU64>) -> Answer<'_, SourceList> {

@@ -28,6 +28,21 @@ pub(super) const ROUND: Duration = Duration::from_millis(50);
 /// The number of records in a page.
 const PAGE: u64 = 256;
 
+/// How long a quorum read waits for a node.
+#[derive(Clone, Copy)]
+pub(super) struct Timeouts {
+    /// After this time it also asks the next node.
+    hedge: Duration,
+    response: Duration,
+}
+
+impl Timeouts {
+    pub(super) const LOOKUP: Self = Self { hedge: NEXT, response: READ };
+    /// A page of a scan takes about 300 ms, and a needless hedge would slow the other nodes down.
+    pub(super) const SCAN: Self =
+        Self { hedge: Duration::from_secs(1), response: Duration::from_secs(10) };
+}
+
 impl QuorumBackend {
     /// JSON that `w` nodes return identically. If `w` nodes have pruned it, that is the result.
     ///
@@ -48,6 +63,17 @@ impl QuorumBackend {
         parse: impl Fn(Answer) -> Option<T> + Send + Sync,
         part: impl Fn(T, u64) -> Option<T> + Send + Sync,
     ) -> Result<T, ApiError> {
+        self.read_within(path, Timeouts::LOOKUP, parse, part).await
+    }
+
+    /// As [`Self::read_with`], for a request that takes a node longer.
+    pub(super) async fn read_within<T: PartialEq + Send>(
+        &self,
+        path: &str,
+        timeouts: Timeouts,
+        parse: impl Fn(Answer) -> Option<T> + Send + Sync,
+        part: impl Fn(T, u64) -> Option<T> + Send + Sync,
+    ) -> Result<T, ApiError> {
         self.ready()?;
         let abstained = AtomicBool::new(false);
         for round in 0..ROUNDS {
@@ -60,7 +86,7 @@ impl QuorumBackend {
                 let (node, part, refusals) = (nodes.get(nth), &part, &refusals);
                 let (abstained, parse) = (&abstained, &parse);
                 async move {
-                    let answer = node?.server.get(path, READ).await.ok()?;
+                    let answer = node?.server.get(path, timeouts.response).await.ok()?;
                     if let Some(problem) = answer.problem().filter(|told| told.code == "pruned") {
                         refusals.lock().unwrap_or_else(PoisonError::into_inner).push(problem);
                     }
@@ -69,7 +95,7 @@ impl QuorumBackend {
                     vote
                 }
             };
-            if let Ok(told) = agree(w, nodes.len(), NEXT, ask).await {
+            if let Ok(told) = agree(w, nodes.len(), timeouts.hedge, ask).await {
                 return Ok(told);
             }
             let mut refusals = refusals.into_inner().unwrap_or_else(PoisonError::into_inner);

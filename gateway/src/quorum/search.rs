@@ -1,30 +1,54 @@
 //! Quorum reads of searches. Each node searches the whole range, and `w` results must be equal.
 
-use super::backend::QuorumBackend;
+use super::{backend::QuorumBackend, read::Timeouts};
 use axum::http::StatusCode;
+use bytes::Bytes;
 use cretoai_client::{Answer, encoded};
 use cretoai_entry::{EntryPage, SourceList};
-use cretoai_http_api::ApiError;
-use cretoai_search::{Fields, Found, Search};
+use cretoai_http_api::{ApiError, ScanPage};
+use cretoai_search::{Fields, Found, Scan, Scanned, Search};
 use serde::de::DeserializeOwned;
 use std::{
     num::NonZeroU64,
     sync::atomic::{AtomicBool, Ordering::Relaxed},
 };
 
-fn query(search: &Search) -> String {
+fn query(parameters: Vec<(&str, String)>) -> String {
     let pair = |(name, value): (&str, String)| format!("{name}={}", encoded(&value));
-    search.parameters().into_iter().map(pair).collect::<Vec<_>>().join("&")
+    parameters.into_iter().map(pair).collect::<Vec<_>>().join("&")
+}
+
+pub(crate) fn scan_path(scan: &Scan) -> String {
+    format!("/v1/scan?{}", query(scan.parameters()))
+}
+
+/// The body of a page of a scan. Nodes of one release send equal bytes, which are parsed only once.
+struct ScanBody(Bytes);
+
+impl ScanBody {
+    fn parse(&self) -> Option<ScanPage> {
+        serde_json::from_str(str::from_utf8(&self.0).ok()?).ok()
+    }
+}
+
+impl PartialEq for ScanBody {
+    fn eq(&self, other: &Self) -> bool {
+        self.0 == other.0 || self.parse().is_some_and(|page| Some(page) == other.parse())
+    }
 }
 
 pub(crate) fn entries_path(search: &Search) -> String {
     let order = if search.descending { "desc" } else { "asc" };
-    format!("/v1/entries?{}&limit={}&order={order}", query(search), search.limit)
+    format!("/v1/entries?{}&limit={}&order={order}", query(search.parameters()), search.limit)
 }
 
 pub(crate) fn sources_path(search: &Search, interval_ms: Option<NonZeroU64>) -> String {
     let interval = interval_ms.map(|ms| format!("&interval={ms}")).unwrap_or_default();
-    format!("/v1/sources?{}{interval}", query(search))
+    format!("/v1/sources?{}{interval}", query(search.parameters()))
+}
+
+fn json<T: DeserializeOwned>(response: Answer) -> Option<T> {
+    response.json().ok()
 }
 
 impl QuorumBackend {
@@ -36,7 +60,8 @@ impl QuorumBackend {
             (page.complete && (page.from, page.to) == (search.from, search.to)).then_some(page)
         };
         let path = entries_path(&search);
-        let EntryPage { entries, next, .. } = self.read_if_supported(&path, covering).await?;
+        let EntryPage { entries, next, .. } =
+            self.read_if_supported(&path, Timeouts::LOOKUP, json, covering).await?;
         let next = next.as_deref().map(str::parse).transpose().map_err(ApiError::internal)?;
         Ok(Found { entries, next, unreadable: None })
     }
@@ -50,13 +75,30 @@ impl QuorumBackend {
             list.expected.clear();
             (list.complete && (list.from, list.to) == (search.from, search.to)).then_some(list)
         };
-        self.read_if_supported(&sources_path(&search, interval_ms), covering).await
+        self.read_if_supported(
+            &sources_path(&search, interval_ms),
+            Timeouts::LOOKUP,
+            json,
+            covering,
+        )
+        .await
+    }
+
+    /// A node refuses a scan unless it covers the whole range.
+    pub(super) async fn scan_page(&self, scan: Scan) -> Result<Scanned, ApiError> {
+        let body = |response: Answer| Some(ScanBody(response.success().ok()?.body));
+        let path = scan_path(&scan);
+        let agreed = self.read_if_supported(&path, Timeouts::SCAN, body, |body, _| Some(body));
+        let page = agreed.await?.parse().ok_or("the nodes sent no page of a scan");
+        page.and_then(ScanPage::into_scanned).map_err(ApiError::internal)
     }
 
     /// As [`Self::read`], but names the cause if nodes do not know the request.
-    async fn read_if_supported<T: DeserializeOwned + PartialEq + Send>(
+    async fn read_if_supported<T: PartialEq + Send>(
         &self,
         path: &str,
+        timeouts: Timeouts,
+        decode: fn(Answer) -> Option<T>,
         part: impl Fn(T, u64) -> Option<T> + Send + Sync,
     ) -> Result<T, ApiError> {
         let (is_unknown, is_indexing) = (AtomicBool::new(false), AtomicBool::new(false));
@@ -66,9 +108,9 @@ impl QuorumBackend {
                 Some("indexing") => is_indexing.store(true, Relaxed),
                 _ => {}
             }
-            response.json().ok()
+            decode(response)
         };
-        self.read_with(path, parse, part).await.map_err(|error| {
+        self.read_within(path, timeouts, parse, part).await.map_err(|error| {
             if error.code() != "no_agreement"
                 || !is_unknown.load(Relaxed)
                 || is_indexing.load(Relaxed)

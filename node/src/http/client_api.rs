@@ -16,7 +16,8 @@ use cretoai_http_api::{
 };
 use cretoai_intake::Rules;
 use cretoai_ledger::{Receipted, RecordPager};
-use cretoai_serve::{Caller, timeout_at};
+use cretoai_search::{Scan, Scanned};
+use cretoai_serve::{Caller, CancelOnDrop, timeout_at};
 use cretoai_types::{
     Epoch, EpochStep, Hash, Height, NodeId, Payload, Proposal, Receipt, Sequence, SignedGenesis,
     Topic,
@@ -35,6 +36,8 @@ use tokio::{
 /// The number of lookups at a time. Each reads the disk and decodes a vertex, and the engine needs
 /// a processor.
 const LOOKUPS: usize = 4;
+/// The number of scans at a time. They have permits of their own, so that lookups never wait for one.
+const SCANS: usize = 4;
 /// How long a request waits for a permit to read the ledger.
 const PERMIT_WAIT: Duration = Duration::from_secs(2);
 /// How long a late retry waits for a decision that tells whether its payload may still execute.
@@ -61,6 +64,7 @@ pub fn router_with(
     let own = LocalBackend {
         server: Arc::clone(&server),
         permits,
+        scan_permits: Permits::new(SCANS),
         rules: rules.map(Arc::new),
         index,
         caller: None,
@@ -79,8 +83,14 @@ pub(super) async fn log(
     topic: &str,
     data: Vec<u8>,
 ) -> Result<(), ApiError> {
-    let own =
-        LocalBackend { server, permits: Permits::new(1), rules: None, index: None, caller: None };
+    let own = LocalBackend {
+        server,
+        permits: Permits::new(1),
+        scan_permits: Permits::new(1),
+        rules: None,
+        index: None,
+        caller: None,
+    };
     let topic = Some(Topic::new(topic).map_err(|error| ApiError::internal(error.to_string()))?);
     let payload =
         Payload { key: rand::random(), valid_until_ms: own.time_ms()? + 10_000, topic, data };
@@ -92,6 +102,7 @@ pub(super) async fn log(
 struct LocalBackend {
     server: Arc<ServerState>,
     permits: Arc<Permits>,
+    scan_permits: Arc<Permits>,
     rules: Option<Arc<Rules>>,
     index: Option<Arc<SearchIndex>>,
     /// The address that reads and payloads are charged to. Streams have none.
@@ -257,6 +268,16 @@ impl ReadBackend for LocalBackend {
         async move {
             let index = self.index_for(&search).await?;
             self.read(move |ledger| Ok(index.search(&ledger, &search))).await?
+        }
+        .boxed()
+    }
+
+    fn scan(&self, scan: Scan) -> Answer<'_, Scanned> {
+        async move {
+            let (index, cancel) = (self.index_for(&scan.search).await?, CancelOnDrop::default());
+            let is_cancelled = cancel.flag();
+            let own = Self { permits: Arc::clone(&self.scan_permits), ..self.clone() };
+            own.read(move |ledger| Ok(index.scan(ledger, &scan, &is_cancelled))).await?
         }
         .boxed()
     }

@@ -9,6 +9,7 @@ mod index;
 mod query;
 mod read_ahead;
 mod refresh;
+mod scan;
 mod source;
 #[cfg(test)]
 mod tests;

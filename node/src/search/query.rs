@@ -11,6 +11,7 @@ use std::{
     io,
     num::NonZeroU64,
     ops::{ControlFlow, Range, RangeInclusive},
+    sync::atomic::AtomicBool,
     time::{Duration, Instant},
 };
 
@@ -19,11 +20,13 @@ use std::{
 const MAX_SCAN: Duration = Duration::from_secs(5);
 
 /// The index together with the records that it was derived from.
-struct Indexed<'a, S> {
-    index: &'a SearchIndex,
-    source: &'a S,
+pub(super) struct Indexed<'a, S> {
+    pub(super) index: &'a SearchIndex,
+    pub(super) source: &'a S,
     /// When a search that has to scan gives up.
-    deadline: Option<Instant>,
+    pub(super) deadline: Option<Instant>,
+    /// Set once the client of a scan has gone.
+    pub(super) is_cancelled: Option<&'a AtomicBool>,
 }
 
 impl<S: Source> EntryIndex for Indexed<'_, S> {
@@ -67,7 +70,7 @@ impl<S: Source> EntryIndex for Indexed<'_, S> {
         groups: &[Candidates],
         consume: impl FnMut(&Candidates, Result<Vec<EntryView>, ApiError>) -> ControlFlow<()>,
     ) -> ControlFlow<()> {
-        read_ahead(groups, |group| self.entries(group), consume)
+        read_ahead(groups, 2, |group| self.entries(group), consume)
     }
 
     fn payload(&self, id: Hash) -> Result<Option<Payload>, ApiError> {
@@ -86,7 +89,7 @@ fn refreshing() -> ApiError {
 }
 
 /// Retention may have deleted records or summaries during a search.
-fn check_held(source: &impl Source, search: &Search) -> Result<(), ApiError> {
+pub(super) fn check_held(source: &impl Source, search: &Search) -> Result<(), ApiError> {
     match source.held() {
         Some((first, _)) if search.from < first => Err(ApiError::pruned("from", Sequence(first))),
         Some(_) => Ok(()),
@@ -102,7 +105,10 @@ impl SearchIndex {
             let scans = search.event.reads_fields()
                 && self.outdated().is_some_and(|(_, end)| search.from < end);
             let deadline = scans.then(|| Instant::now() + MAX_SCAN);
-            cretoai_ledger::search(&Indexed { index: self, source, deadline }, search)
+            cretoai_ledger::search(
+                &Indexed { index: self, source, deadline, is_cancelled: None },
+                search,
+            )
         } else {
             Err(self.behind())
         };
@@ -116,8 +122,11 @@ impl SearchIndex {
         search: &Search,
         interval_ms: Option<NonZeroU64>,
     ) -> Result<SourceList, ApiError> {
-        let counted =
-            count_sources(&Indexed { index: self, source, deadline: None }, search, interval_ms);
+        let counted = count_sources(
+            &Indexed { index: self, source, deadline: None, is_cancelled: None },
+            search,
+            interval_ms,
+        );
         check_held(source, search).and(counted)
     }
 
@@ -148,7 +157,7 @@ impl SearchIndex {
         })
     }
 
-    fn behind(&self) -> ApiError {
+    pub(super) fn behind(&self) -> ApiError {
         let detail = match *self.coverage.borrow() {
             Range { start, end } if start < end => {
                 format!("the search index covers only records {start} to {} so far", end - 1)

@@ -321,6 +321,40 @@ class IntakeResult(TypedDict):
     """
 
 
+class Interval(TypedDict):
+    """
+    The matches in one interval of a histogram.
+    """
+
+    count: int
+    """
+    The number of matches.
+    """
+    startMs: int
+    """
+    The start of the interval, Unix milliseconds.
+    """
+
+
+class Lacking(TypedDict):
+    """
+    The topics on which a filter has no effect but to exclude them.
+    """
+
+    field: str
+    """
+    The field that a filter names.
+    """
+    sampled: bool
+    """
+    True if only the newest entries of the period were examined.
+    """
+    topics: list[str]
+    """
+    The searched topics in which no entry has it.
+    """
+
+
 class MemberStatus(TypedDict):
     """
     A member as the chain knows it. It is equal on all honest nodes at the same sequence.
@@ -627,6 +661,21 @@ class ValidatorView(TypedDict):
     """
 
 
+class ValueCount(TypedDict):
+    """
+    How many matches have a value.
+    """
+
+    count: int
+    """
+    The number of matches.
+    """
+    value: str
+    """
+    The value, cut to 512 bytes.
+    """
+
+
 class Batch(TypedDict):
     """
     Several payloads.
@@ -673,6 +722,34 @@ EntryPage = TypedDict(
         "warning": NotRequired[str | None],
     },
 )
+
+
+class FieldCounts(TypedDict):
+    """
+    The most frequent values of a field.
+    """
+
+    approximate: bool
+    """
+    True if the field has too many values. The counts are then lower bounds, and a frequent
+    value may be absent.
+    """
+    field: str
+    """
+    The name of the field.
+    """
+    missing: int
+    """
+    The number of matches without the field.
+    """
+    other: int
+    """
+    The occurrences that `values` does not include.
+    """
+    values: list[ValueCount]
+    """
+    The values, the most frequent first. An entry counts once for each value in an array.
+    """
 
 
 class NodeStatus(TypedDict):
@@ -922,6 +999,23 @@ class VertexView(TypedDict):
     """
 
 
+Counts = TypedDict(
+    "Counts",
+    {
+        "complete": bool,
+        "fields": list[FieldCounts],
+        "from": int,
+        "histogram": list[Interval],
+        "lacking": NotRequired[list[Lacking]],
+        "next": NotRequired[str | None],
+        "to": int,
+        "total": int,
+        "untimed": int,
+        "warning": NotRequired[str | None],
+    },
+)
+
+
 class RecordPage(TypedDict):
     """
     A page of records.
@@ -938,4 +1032,23 @@ class RecordPage(TypedDict):
     records: list[RecordView]
     """
     The records in order. Only a topic leaves gaps.
+    """
+
+
+class ScanPage(TypedDict):
+    """
+    One page of a scan.
+    """
+
+    counts: Counts
+    """
+    The numbers of a count, and the page's `from`, `to`, `complete` and `next`.
+    """
+    entries: list[EntryView]
+    """
+    The matches without derived fields, and the events in parts that `skipParts` left unchecked.
+    """
+    fields: dict[str, list[str]]
+    """
+    For each topic, the filtered fields that one of its entries has.
     """

@@ -4,9 +4,9 @@ use super::{ArchivedRecord, ReadError, Scan, catalog::Span};
 use cretoai_archive::ChainProof;
 use cretoai_entry::{Cursor, EntryView};
 use cretoai_ledger::{
-    Candidates, Coverage, EntryIndex, PageProgress, RecordSource, executed, lookup,
+    Candidates, Coverage, EntryIndex, EntryScan, PageProgress, RecordSource, executed, lookup,
 };
-use cretoai_search::Part;
+use cretoai_search::{Part, ReadRecord, Task};
 use cretoai_types::{Epoch, Hash, MAX_FOLLOWING, Outcome, Payload, Proof, Sequence};
 use std::{
     io,
@@ -94,5 +94,30 @@ impl EntryIndex for Scan<'_> {
 
     fn is_exhausted(&self) -> bool {
         self.is_over_budget()
+    }
+}
+
+impl EntryScan for Scan<'_> {
+    const IS_WEIGHED: bool = false;
+
+    fn run_tasks<T: Send>(
+        &self,
+        tasks: &[Task],
+        work: impl Fn(&Task, ReadRecord<'_, ReadError>) -> T + Sync,
+        mut consume: impl FnMut(&Task, T) -> Result<ControlFlow<()>, ReadError>,
+    ) -> Result<(), ReadError> {
+        for task in tasks {
+            self.check_deadline()?;
+            let result =
+                work(task, &|sequence, wanted, each| executed(&self.read(sequence)?, wanted, each));
+            if consume(task, result)?.is_break() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn is_late(&self) -> bool {
+        self.is_out_of_time()
     }
 }

@@ -93,11 +93,15 @@ impl<'a> Scan<'a> {
     pub(super) fn is_over_budget(&self) -> bool {
         self.downloads.get().max(self.unsummarized.get()) >= PAGE_OBJECTS
             || self.summaries.get() >= PAGE_SUMMARIES
-            || self.started.elapsed() >= PAGE_TIME
+            || self.is_out_of_time()
             || self.is_before_hole.get()
     }
 
-    fn check_deadline(&self) -> Result<(), ReadError> {
+    pub(super) fn is_out_of_time(&self) -> bool {
+        self.started.elapsed() >= PAGE_TIME
+    }
+
+    pub(super) fn check_deadline(&self) -> Result<(), ReadError> {
         if self.started.elapsed() < TIMEOUT && !self.is_cancelled.load(Ordering::Relaxed) {
             return Ok(());
         }

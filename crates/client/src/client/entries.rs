@@ -5,12 +5,17 @@ use crate::{
     Answer, Query, api::NodeStatus, backoff::retry_after, server::Error, submission::encoded,
 };
 use cretoai_control::api::encode_base64;
-use cretoai_entry::{EntryDetails, EntryPage, EntryView, SourceList};
+use cretoai_entry::{Cursor, EntryDetails, EntryPage, EntryView, Lacking, SourceList};
 use serde::Deserialize;
 use std::{collections::VecDeque, time::Duration};
-use tokio::time::{Instant, sleep};
+use tokio::{
+    task::JoinHandle,
+    time::{Instant, sleep},
+};
 
 const POLL: Duration = Duration::from_millis(200);
+/// When the next server is asked too, for a request that scans.
+const SCAN_HEDGE: Duration = Duration::from_secs(4);
 
 /// Replaces the times of a query with those that the server resolved them to.
 pub(super) fn with_resolved_times(query: Query, response: &Answer) -> Query {
@@ -19,10 +24,28 @@ pub(super) fn with_resolved_times(query: Query, response: &Answer) -> Query {
     times.fold(query, |query, (name, time)| query.with(name, time))
 }
 
+/// The share of the records from `from` to `to` that lie before a cursor.
+pub(super) fn share_before(cursor: &str, from: u64, to: u64) -> f64 {
+    let sequence = cursor.parse().map_or(from, |cursor: Cursor| cursor.sequence);
+    (sequence.saturating_sub(from) as f64 / (to.saturating_sub(from) as f64 + 1.0)).min(1.0)
+}
+
 /// The members of a page for which [`EntryPage`] has no place.
 #[derive(Deserialize)]
 struct PageDetails {
     entries: Vec<EntryDetails>,
+    #[serde(default)]
+    lacking: Vec<Lacking>,
+}
+
+/// The request for the next page, which runs while the caller consumes the current one.
+#[derive(Debug)]
+struct Prefetch(JoinHandle<Result<Answer, Error>>);
+
+impl Drop for Prefetch {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
 }
 
 /// The results of a search, fetched page by page. After an error, the next call tries again.
@@ -40,6 +63,10 @@ pub struct Entries {
     page: VecDeque<(EntryView, EntryDetails)>,
     details: EntryDetails,
     warning: Option<String>,
+    lacking: Vec<Lacking>,
+    /// The first and the last sequence, once a page has named them.
+    range: Option<(u64, u64)>,
+    prefetch: Option<Prefetch>,
 }
 
 impl Entries {
@@ -65,13 +92,8 @@ impl Entries {
     }
 
     async fn try_next(&mut self) -> Result<Option<EntryView>, Error> {
-        while self.page.is_empty()
-            && let Some(query) = self.query.clone()
-        {
-            if self.is_idle {
-                sleep(POLL).await;
-            }
-            self.fetch(query).await?;
+        while !self.is_ready() {
+            self.advance().await?;
         }
         if let Some((entry, _)) = self.page.front_mut().filter(|(entry, _)| entry.parts.is_some()) {
             let path = format!("/v1/entries/{}", encoded(&entry.id));
@@ -96,6 +118,42 @@ impl Entries {
         self.warning.as_deref()
     }
 
+    /// The filtered fields that some of the searched topics lack, once the first page has arrived.
+    #[must_use]
+    pub fn lacking(&self) -> &[Lacking] {
+        &self.lacking
+    }
+
+    /// The share of the records that the pages so far cover, from 0 to 1.
+    #[must_use]
+    pub fn progress(&self) -> f64 {
+        let Some(query) = &self.query else { return 1.0 };
+        let Some((cursor, (from, to))) = query.get("cursor").zip(self.range) else { return 0.0 };
+        let share = share_before(cursor, from, to);
+        if query.get("order") == Some("desc") { 1.0 - share } else { share }
+    }
+
+    /// Whether [`Self::next`] needs no further page.
+    #[must_use]
+    pub fn is_ready(&self) -> bool {
+        !self.page.is_empty() || self.query.is_none()
+    }
+
+    /// Fetches one page unless the results [are ready](Self::is_ready). The page may be empty, so a
+    /// caller can show [`Self::progress`] between calls.
+    ///
+    /// # Errors
+    /// The query is refused, or no server responds.
+    pub async fn advance(&mut self) -> Result<(), Error> {
+        let Some(query) = self.query.clone().filter(|_| self.page.is_empty()) else {
+            return Ok(());
+        };
+        if self.is_idle {
+            sleep(POLL).await;
+        }
+        self.fetch(query).await
+    }
+
     /// Whether no entry is left.
     #[must_use]
     pub fn is_done(&self) -> bool {
@@ -103,7 +161,14 @@ impl Entries {
     }
 
     async fn fetch(&mut self, mut query: Query) -> Result<(), Error> {
-        let response = self.client.get(&format!("/v1/entries?{query}")).await?;
+        let prefetched = match self.prefetch.take() {
+            Some(mut prefetch) => (&mut prefetch.0).await.ok(),
+            None => None,
+        };
+        let response = match prefetched {
+            Some(response) => response?,
+            None => self.client.page(&query).await?,
+        };
         self.backoff = retry_after(&response.headers).unwrap_or_default();
         // A relative time must not move from page to page.
         query = with_resolved_times(query, &response);
@@ -124,6 +189,10 @@ impl Entries {
         self.warning = page.warning.or((!page.complete).then(pruned)).or(self.warning.take());
         self.has_connected = true;
         self.is_idle = page.next.is_none();
+        self.lacking.extend(details.lacking);
+        // A caller that has gone past the first page is likely to want all of them.
+        let (is_bulk, has_next) = (self.range.is_some() && !self.follows, page.next.is_some());
+        self.range.get_or_insert((page.from, page.to));
         self.query = match page.next {
             Some(next) => Some(query.with("cursor", next)),
             // A server that is behind covers less than the one before it.
@@ -131,12 +200,28 @@ impl Entries {
                 self.follows.then(|| query.with("from", page.from.max(page.to.saturating_add(1))))
             }
         };
+        if let Some(query) = self.query.clone().filter(|_| is_bulk && has_next) {
+            let client = self.client.clone();
+            self.prefetch = Some(Prefetch(tokio::spawn(async move { client.page(&query).await })));
+            tokio::task::yield_now().await;
+        }
         self.page = page.entries.into_iter().zip(details.entries).collect();
         Ok(())
     }
 }
 
 impl Client {
+    /// As [`Self::get`], for a request that takes a server seconds. A hedge would double its work.
+    pub(super) async fn get_slow(&self, path: &str) -> Result<Answer, Error> {
+        Self { again: SCAN_HEDGE, ..self.clone() }.get(path).await
+    }
+
+    async fn page(&self, query: &Query) -> Result<Answer, Error> {
+        let path = format!("/v1/entries?{query}");
+        let scans = ["q", "contains", "field"].iter().any(|name| query.get(name).is_some());
+        if scans { self.get_slow(&path).await } else { self.get(&path).await }
+    }
+
     /// The entries that match a query.
     #[must_use]
     pub fn search(&self, query: Query) -> Entries {
@@ -150,6 +235,9 @@ impl Client {
             page: VecDeque::new(),
             details: EntryDetails::default(),
             warning: None,
+            lacking: Vec::new(),
+            range: None,
+            prefetch: None,
         }
     }
 

@@ -3,4 +3,5 @@
 #![allow(clippy::unwrap_used)]
 
 mod index;
+mod language;
 mod profiles;

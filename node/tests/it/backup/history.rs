@@ -153,6 +153,17 @@ impl Client {
         }
     }
 
+    async fn count(&self, query: &str) -> usize {
+        let (mut total, mut cursor) = (0, String::new());
+        loop {
+            let counts = self.json(&format!("/v1/counts?{query}{cursor}")).await;
+            assert_eq!(counts["complete"], true, "{query}");
+            total += counts["total"].as_u64().unwrap() as usize;
+            let Some(next) = counts["next"].as_str() else { return total };
+            cursor = format!("&cursor={next}");
+        }
+    }
+
     /// The frames of an extract that verifies. Its header may have any certificate.
     async fn extract(&self, query: &str, genesis: &Genesis) -> Vec<u8> {
         let (mut pages, mut cursor) = (Vec::new(), Some(String::new()));
@@ -193,7 +204,21 @@ impl Client {
             assert_eq!(found.len(), count, "{text}");
             seen.push((text.into(), found.into()));
         }
+        // The parts of this event are pruned before its entry.
+        for (query, count) in [("needle+hay", 1), ("needle+-hay", 0), ("topic:(rare+OR+files)", 45)]
+        {
+            let found = self.search(&format!("q={query}&order=desc&limit=20")).await;
+            assert_eq!(
+                (found.len(), self.count(&format!("q={query}")).await),
+                (count, count),
+                "{query}"
+            );
+            seen.push((query.into(), found.into()));
+        }
+        let export = self.get("/v1/export?topic=files&format=csv&column=topic&column=event").await;
+        assert!(export.body.ends_with(b"hay needle\"\r\n") && export.body.len() > 120_000);
         let mut paths = vec![
+            "/v1/export?q=topic:rare&column=id&column=recordTime".into(),
             format!("/v1/sources?interval=1000&to={last}"),
             "/v1/records?topic=rare&limit=44".into(),
             "/v1/vertices/1/2".into(),
@@ -283,6 +308,9 @@ async fn gateway_serves_pruned_records_across_a_restore_and_a_new_backup_key() {
     }
     let rare = shop.search("").await;
     assert_eq!(rare.len(), 44);
+    assert_eq!((shop.count("").await, shop.count("q=topic:orders").await), (44, 0));
+    let lacking = &shop.json("/v1/counts?q=actor:ada").await["lacking"];
+    assert_eq!((&lacking[0]["field"], &lacking[0]["topics"]), (&"actor".into(), &["rare"].into()));
     let pruned = shop.get(&format!("/v1/payloads/{}", rare[10]["id"].as_str().unwrap())).await;
     let pruned = pruned.json::<PayloadStatus>().unwrap().payload().unwrap();
     let retried: Value = shop.submit(pruned.clone()).await.json().unwrap();
@@ -296,7 +324,9 @@ async fn gateway_serves_pruned_records_across_a_restore_and_a_new_backup_key() {
     }
     let (gateway, reader) = start_gateway(directory.path(), &signed, &all, &repository).await;
     let root = Client::new(gateway, "root");
-    for path in ["/v1/records/1", "/v1/entries", &by_id[0], &by_id[1]] {
+    for path in
+        ["/v1/records/1", "/v1/entries", "/v1/entries?q=*", "/v1/export", &by_id[0], &by_id[1]]
+    {
         assert_eq!(root.code(path).await, "history_missing", "{path}");
     }
     reader.send_replace(true);

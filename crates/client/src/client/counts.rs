@@ -1,0 +1,52 @@
+//! Counts entries.
+
+use super::{
+    Client,
+    entries::{share_before, with_resolved_times},
+};
+use crate::{Query, server::Error};
+use cretoai_entry::Counts;
+
+const DEFAULT_TOP: usize = 10;
+
+impl Client {
+    /// Counts the entries that match a query. Its parameters `by`, `top`, `interval` and `time` are
+    /// those of `GET /v1/counts`. It repeats the request until the whole period is counted.
+    ///
+    /// # Errors
+    /// The query is refused, or no server responds. Servers before 0.4 cannot count.
+    pub async fn count(&self, query: &Query) -> Result<Counts, Error> {
+        self.count_with_progress(query, |_, _| {}).await
+    }
+
+    /// As [`Self::count`]. After each partial response, `progress` gets the share of the records
+    /// that are counted, and the total so far.
+    ///
+    /// # Errors
+    /// As [`Self::count`].
+    pub async fn count_with_progress(
+        &self,
+        query: &Query,
+        mut progress: impl FnMut(f64, u64),
+    ) -> Result<Counts, Error> {
+        let top = query.get("top").map_or(Ok(DEFAULT_TOP), str::parse);
+        let top = top.ok().filter(|top| (1..=Counts::MAX_TOP).contains(top));
+        let top = top.ok_or_else(|| Error::Request("top must be from 1 to 10000".into()))?;
+        // Sums of several responses are exact only if each has all values.
+        let query = query.clone().with("top", Counts::MAX_TOP);
+        let response = self.get_slow(&format!("/v1/counts?{query}")).await?;
+        let query = with_resolved_times(query, &response);
+        let mut sum: Counts = response.json()?;
+        while let Some(cursor) = sum.next.take() {
+            progress(share_before(&cursor, sum.from, sum.to), sum.total);
+            let query = query.clone().with("cursor", cursor).with("to", sum.to);
+            let mut page: Counts = self.get_slow(&format!("/v1/counts?{query}")).await?.json()?;
+            (sum.next, sum.complete) = (page.next.take(), sum.complete && page.complete);
+            sum.warning = sum.warning.or(page.warning.take());
+            sum.add(page);
+            sum.keep_top(10 * Counts::MAX_TOP);
+        }
+        sum.keep_top(top);
+        Ok(sum)
+    }
+}

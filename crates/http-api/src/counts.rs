@@ -1,0 +1,145 @@
+//! Counts of the entries that match a query: the total, the top values of fields, and a histogram.
+
+use crate::{
+    ApiError, Topics,
+    filter::{Filter, bad},
+    openapi::Refusal,
+    parameters::{LARGEST, number, period, sequence},
+    request::{Api, Shared},
+    search::{Period, with_resolved_times},
+};
+use axum::{Extension, http::Uri, response::Response};
+use cretoai_entry::Counts;
+use cretoai_search::{Field, Grouping, Search};
+use cretoai_serve::Caller;
+use futures::future::join;
+use std::{num::NonZeroU64, sync::Arc};
+use utoipa::IntoParams;
+use utoipa_axum::{router::OpenApiRouter, routes};
+
+const MAX_FIELDS: usize = 8;
+const MAX_NAME_BYTES: usize = 512;
+const DEFAULT_TOP: u64 = 10;
+
+pub(crate) fn documented() -> OpenApiRouter<Arc<Shared>> {
+    OpenApiRouter::new().routes(routes!(count_entries))
+}
+
+#[derive(Debug, Default, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct GroupingParameters {
+    /// Counts the values of this field. Repeat it for up to 8 fields.
+    #[param(value_type = Option<String>, min_length = 1, max_length = 512)]
+    pub(crate) by: Vec<String>,
+    /// Adds a histogram with intervals of this many milliseconds.
+    #[param(value_type = Option<u64>, minimum = 1000)]
+    pub(crate) interval: Option<String>,
+    /// The histogram's clock: `record`, the default, or `event`.
+    #[param(pattern = "^(record|event)$")]
+    pub(crate) time: Option<String>,
+}
+
+/// Checks the names of the fields in a repeated parameter.
+pub(crate) fn check_names(
+    parameter: &'static str,
+    names: &[String],
+    most: usize,
+) -> Result<(), ApiError> {
+    if let Some(name) = names.get(most) {
+        return Err(bad(parameter, name, "is one too many", &format!("send at most {most}")));
+    }
+    match names.iter().find(|name| name.is_empty() || name.len() > MAX_NAME_BYTES) {
+        Some(name) => {
+            Err(bad(parameter, name, "is no field", "send one such as actor or user.name"))
+        }
+        None => Ok(()),
+    }
+}
+
+pub(crate) fn grouping(parameters: GroupingParameters) -> Result<Grouping, ApiError> {
+    let GroupingParameters { by, interval, time } = parameters;
+    check_names("by", &by, MAX_FIELDS)?;
+    let interval = interval.map(|text| number("interval", &text, 1_000..=LARGEST)).transpose()?;
+    let is_by_event_time = match time.as_deref() {
+        None | Some("record") => false,
+        Some("event") => interval.is_some(),
+        Some(other) => return Err(bad("time", other, "is no clock", "send record or event")),
+    };
+    let by = by.iter().map(|name| Field::named(name)).collect();
+    Ok(Grouping { by, interval_ms: interval.and_then(NonZeroU64::new), is_by_event_time })
+}
+
+async fn count(
+    api: &Api,
+    mut search: Search,
+    period: [Option<u64>; 2],
+    grouping: &Grouping,
+) -> Result<Counts, ApiError> {
+    let (may_skip, is_first) = (search.from == 0, search.from == 0 && search.cursor.is_none());
+    let is_held = api.resolve(&mut search, period).await?;
+    let lacking = async { if is_first { api.lacking(&search).await } else { Vec::new() } };
+    let (scanned, lacking) = join(api.scan_counts(&search, grouping), lacking).await;
+    let scanned = scanned?;
+    let mut counts = scanned.counts;
+    counts.warning = match scanned.unreadable {
+        Some(sequence) if !may_skip => return Err(api.ledger.unreadable_error(sequence)),
+        Some(sequence) => Some(format!("damaged records were skipped, first {sequence}")),
+        None => api.advice(&search, period, is_held, counts.total == 0),
+    };
+    (counts.from, counts.to, counts.lacking) = (search.from, search.to, lacking);
+    counts.complete = is_held && scanned.unreadable.is_none();
+    counts.next = scanned.next.map(|cursor| cursor.to_string());
+    Ok(counts)
+}
+
+/// Counts the entries that match: in all, by the values of fields, and by time.
+///
+/// A response with `next` is partial. Repeat the request with that `cursor` and with the response's
+/// `to`, and add the results.
+#[utoipa::path(
+    get,
+    path = "/v1/counts",
+    tag = "entries",
+    params(
+        Filter, Period, GroupingParameters,
+        ("top" = Option<u64>, Query, minimum = 1, maximum = 10_000,
+            description = "The most values of each field. The default is 10."),
+    ),
+    responses(
+        (status = 200, description = "The counts", body = Counts),
+        Refusal<400>, Refusal<404>, Refusal<410>, Refusal<500>, Refusal<503>,
+    )
+)]
+async fn count_entries(
+    api: Api,
+    uri: Uri,
+    caller: Option<Extension<Caller>>,
+    rights: Option<Extension<Topics>>,
+) -> Result<Response, ApiError> {
+    let (mut range, mut counted, mut top) =
+        (Period::default(), GroupingParameters::default(), None);
+    let mut single = [
+        ("since", &mut range.since),
+        ("until", &mut range.until),
+        ("to", &mut range.to),
+        ("top", &mut top),
+        ("interval", &mut counted.interval),
+        ("time", &mut counted.time),
+    ];
+    let filter = Filter::parse_with(&uri, &mut single, Some(("by", &mut counted.by)))?;
+    let now_ms = filter.now_ms()?;
+    let mut search = filter.for_scan().search(rights.as_deref(), &api.rules())?;
+    search.to = sequence("to", range.to.as_deref())?.map_or(LARGEST, |to| to.0);
+    let top = top.map(|text| number("top", &text, 1..=Counts::MAX_TOP as u64)).transpose()?;
+    let ends = [("since", range.since.as_deref()), ("until", range.until.as_deref())];
+    let (period, grouping) = (period(ends, now_ms)?, grouping(counted)?);
+    let mut counts = match count(&api, search.clone(), period, &grouping).await {
+        // Retention advanced during the count.
+        Err(error) if error.is_before_first() => {
+            count(&api, search.clone(), period, &grouping).await
+        }
+        counts => counts,
+    }?;
+    counts.keep_top(top.unwrap_or(DEFAULT_TOP) as usize);
+    Ok(with_resolved_times(api.json(caller, &counts)?, &search, period))
+}

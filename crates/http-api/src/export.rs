@@ -1,0 +1,213 @@
+//! Exports: all matches of a search as one stream of JSON Lines or CSV.
+//!
+//! Invariant: an export that lacks a match does not end like a complete one. Its response is aborted.
+
+use crate::{
+    ApiError, Rights, Topics,
+    counts::check_names,
+    filter::{Filter, bad},
+    matches::{Described, Matches},
+    openapi::Refusal,
+    parameters::{LARGEST, period, sequence},
+    request::{Api, Shared, of},
+    search::{MAX_LIMIT, Period, is_descending},
+    streams::Place,
+};
+use axum::{
+    Extension,
+    body::{Body, Bytes},
+    http::{HeaderName, StatusCode, Uri, header},
+    response::{IntoResponse, Response},
+};
+use cretoai_client::api::Problem;
+use cretoai_control::api::encode_base64;
+use cretoai_entry::Cursor;
+use cretoai_search::{Search, Table, TableFormat};
+use cretoai_serve::Caller;
+use futures::{StreamExt, TryStreamExt, stream};
+use std::{collections::VecDeque, io, sync::Arc, time::Duration};
+use tokio::{task::JoinHandle, time::sleep};
+use utoipa::IntoParams;
+use utoipa_axum::{router::OpenApiRouter, routes};
+
+const MAX_COLUMNS: usize = 64;
+/// A chunk of the body ends with the line that brings it to this size.
+const CHUNK_BYTES: usize = 1 << 20;
+/// How often a page is requested again while the ledger is unavailable.
+const RETRIES: usize = 5;
+const BACKOFF: Duration = Duration::from_secs(1);
+
+pub(crate) fn documented() -> OpenApiRouter<Arc<Shared>> {
+    OpenApiRouter::new().routes(routes!(export_entries))
+}
+
+#[derive(Debug, Default, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct Layout {
+    /// `asc` for the oldest first, the default; `desc` for the newest first.
+    #[param(pattern = "^(asc|desc)$")]
+    order: Option<String>,
+    /// `jsonl`, the default; `csv`, which escapes formulas; `csv-excel`, which also cuts long cells;
+    /// or `csv-exact`.
+    #[param(pattern = "^(jsonl|csv|csv-excel|csv-exact)$")]
+    format: Option<String>,
+    /// A field, `id`, `cursor` or `event`. Repeat it for up to 64 columns.
+    #[param(value_type = Option<String>, min_length = 1, max_length = 512)]
+    column: Vec<String>,
+}
+
+/// Streams all entries that match, as JSON Lines or CSV.
+///
+/// A failure after the first page aborts the response. Continue with the `cursor` of the last line.
+#[utoipa::path(
+    get,
+    path = "/v1/export",
+    tag = "entries",
+    params(Filter, Period, Layout),
+    responses(
+        (status = 200, description = "The lines",
+            content((String = "application/x-ndjson"), (String = "text/csv")),
+            headers(("X-Creto-Complete" = bool,
+                description = "False if records of the period are pruned"))),
+        Refusal<400>, Refusal<404>, Refusal<410>, Refusal<500>, Refusal<503>,
+    )
+)]
+async fn export_entries(
+    api: Api,
+    uri: Uri,
+    caller: Option<Extension<Caller>>,
+    topics: Option<Extension<Topics>>,
+    rights: Option<Extension<Rights>>,
+) -> Result<Response, ApiError> {
+    let (mut range, mut layout) = (Period::default(), Layout::default());
+    let mut single = [
+        ("since", &mut range.since),
+        ("until", &mut range.until),
+        ("to", &mut range.to),
+        ("order", &mut layout.order),
+        ("format", &mut layout.format),
+    ];
+    let filter = Filter::parse_with(&uri, &mut single, Some(("column", &mut layout.column)))?;
+    let now_ms = filter.now_ms()?;
+    let mut search = filter.search(topics.as_deref(), &api.rules())?;
+    search.to = sequence("to", range.to.as_deref())?.map_or(LARGEST, |to| to.0);
+    (search.descending, search.limit) =
+        (is_descending(layout.order.as_deref())?, MAX_LIMIT as usize);
+    check_names("column", &layout.column, MAX_COLUMNS)?;
+    let name = layout.format.as_deref().unwrap_or("jsonl");
+    let format = name.parse().map_err(|fix| bad("format", name, "is unknown", fix))?;
+    let ends = [("since", range.since.as_deref()), ("until", range.until.as_deref())];
+    let complete = api.resolve(&mut search, period(ends, now_ms)?).await?;
+    let place = api.streams.take(of(caller));
+    let place = place
+        .ok_or_else(|| ApiError::overloaded("this server has reached its limit of streams"))?;
+    let first = api.locate(&search).await?;
+    let table = Table::new(format, &layout.column);
+    let (start, rights) = (Bytes::from(table.header()), rights.map(|Extension(rights)| rights));
+    let (api, pending) = (api.detached(), VecDeque::new());
+    let mut export = Export { api, search, table, rights, place, pending, next: None };
+    export.take(first).await?;
+    let chunks = stream::try_unfold(export, |mut export| async move {
+        Ok(export.chunk().await?.map(|chunk| (chunk, export)))
+    });
+    let chunks = chunks.map_err(|error: ApiError| {
+        tracing::warn!(?error, "an export was aborted");
+        io::Error::other(Problem::from(&error).detail)
+    });
+    let (content_type, disposition) = match format {
+        TableFormat::JsonLines => ("application/x-ndjson", "attachment; filename=entries.jsonl"),
+        _ => ("text/csv; charset=utf-8", "attachment; filename=entries.csv"),
+    };
+    let head = [
+        (header::CONTENT_TYPE, content_type),
+        (header::CONTENT_DISPOSITION, disposition),
+        (HeaderName::from_static("x-accel-buffering"), "no"),
+        (HeaderName::from_static("x-creto-complete"), if complete { "true" } else { "false" }),
+    ];
+    Ok((head, Body::from_stream(stream::iter([Ok(start)]).chain(chunks))).into_response())
+}
+
+/// The request for the next page, which ends when the client leaves.
+struct Prefetch(JoinHandle<Result<Matches, ApiError>>);
+
+impl Prefetch {
+    fn start(api: &Api, search: &Search, cursor: Cursor) -> Self {
+        let (api, search) = (api.clone(), Search { cursor: Some(cursor), ..search.clone() });
+        Self(tokio::spawn(async move {
+            for _ in 0..RETRIES {
+                match api.locate(&search).await {
+                    Err(error) if error.status() == StatusCode::SERVICE_UNAVAILABLE => {
+                        sleep(BACKOFF).await;
+                    }
+                    page => return page,
+                }
+            }
+            api.locate(&search).await
+        }))
+    }
+}
+
+impl Drop for Prefetch {
+    fn drop(&mut self) {
+        self.0.abort();
+    }
+}
+
+struct Export {
+    api: Api,
+    search: Search,
+    table: Table,
+    rights: Option<Rights>,
+    place: Place,
+    /// The entries of the current page that have no line yet.
+    pending: VecDeque<Described>,
+    next: Option<Prefetch>,
+}
+
+impl Export {
+    /// Makes a page the current one, and requests the next while this one is written.
+    async fn take(&mut self, page: Matches) -> Result<(), ApiError> {
+        if let Some(sequence) = page.found.unreadable {
+            return Err(self.api.ledger.unreadable_error(sequence));
+        }
+        self.next = page.found.next.map(|cursor| Prefetch::start(&self.api, &self.search, cursor));
+        // The runtime would otherwise start that task only after this thread's work.
+        tokio::task::yield_now().await;
+        self.pending = self.api.describe(&self.search, page.found.entries).await.into();
+        Ok(())
+    }
+
+    /// The next lines, or `None` after the last.
+    async fn chunk(&mut self) -> Result<Option<Bytes>, ApiError> {
+        loop {
+            if self.place.is_lost() || self.rights.as_ref().is_some_and(|Rights(hold)| !hold()) {
+                return Err(ApiError::not_ready("the export has lost its place or its rights"));
+            }
+            if !self.pending.is_empty() {
+                break;
+            }
+            let Some(mut next) = self.next.take() else { return Ok(None) };
+            let page =
+                (&mut next.0).await.map_err(|error| ApiError::internal(error.to_string()))?;
+            self.take(page?).await?;
+        }
+        let mut lines = Vec::new();
+        while lines.len() < CHUNK_BYTES
+            && let Some(Described { mut entry, details }) = self.pending.pop_front()
+        {
+            if entry.parts.is_some() {
+                let event = self.api.assemble(&entry).await.ok_or_else(|| {
+                    ApiError::not_ready(&format!("a part of entry {} cannot be read", entry.id))
+                })?;
+                entry.data = Some(encode_base64(&event));
+            }
+            self.table.write(&mut lines, &entry, &details);
+        }
+        let mut charge = self.api.answering.charge(self.place.caller);
+        // The line of the largest event exceeds one caller's share.
+        if !charge.grow(lines.len().min(4 * CHUNK_BYTES)) {
+            return Err(ApiError::overloaded("this server holds too many unread responses"));
+        }
+        Ok(Some(charge.hold(lines)))
+    }
+}

@@ -1,0 +1,7 @@
+//! Scans of seeded histories, compared with a model that shares no code with them.
+
+#![allow(clippy::unwrap_used)]
+
+mod history;
+mod model;
+mod scans;

@@ -1,0 +1,153 @@
+//! Filters of words. Each is a split-block Bloom filter, as in Parquet, over a run of entries.
+//!
+//! All filters of a summary have one size, and are stored transposed. So a word is tested against
+//! all of them with one read.
+
+use borsh::{BorshDeserialize, BorshSerialize};
+use cretoai_entry::Cursor;
+use std::ops::RangeInclusive;
+
+/// A word sets one bit in each lane of one bucket.
+type Bucket = [u32; 8];
+pub(crate) const BUCKET_BYTES: usize = size_of::<Bucket>();
+
+/// How large filters are, and when they are full.
+#[derive(Clone, Copy, Debug)]
+pub struct FilterSize {
+    /// A power of two.
+    buckets: usize,
+    words_per_bucket: usize,
+}
+
+impl FilterSize {
+    /// For records that are read block by block: 6,000 words each, and 1 % of false positives.
+    pub const BLOCK: Self = Self { buckets: 1 << 8, words_per_bucket: 23 };
+    /// For records that are downloaded together: 4 million words, and 0.1 % of false positives.
+    pub const OBJECT: Self = Self { buckets: 1 << 18, words_per_bucket: 15 };
+}
+
+fn bits(hash: u64) -> Bucket {
+    const SALTS: Bucket = [
+        0x47b6_137b,
+        0x4497_4d91,
+        0x8824_ad5b,
+        0xa2b7_289d,
+        0x7054_95c7,
+        0x2df1_424b,
+        0x9efc_4947,
+        0x5c6b_fb31,
+    ];
+    SALTS.map(|salt| 1 << ((hash as u32).wrapping_mul(salt) >> 27))
+}
+
+/// The bucket of a word among `buckets`.
+pub(crate) const fn bucket_of(hash: u64, buckets: usize) -> usize {
+    (hash >> 32) as usize & buckets.wrapping_sub(1)
+}
+
+fn has(bucket: Bucket, bits: Bucket) -> bool {
+    bucket.iter().zip(bits).fold(0, |missing, (lane, bit)| missing | (bit & !lane)) == 0
+}
+
+/// Whether a stored bucket may have a word.
+pub(crate) fn stored_has(bucket: &[u8; BUCKET_BYTES], hash: u64) -> bool {
+    let lanes = bucket.as_chunks().0;
+    has(std::array::from_fn(|lane| u32::from_le_bytes(lanes[lane])), bits(hash))
+}
+
+/// The positions between which all entries of a filter lie. Those of two filters may overlap.
+#[derive(Clone, Copy, Debug, BorshSerialize, BorshDeserialize)]
+pub(crate) struct Reach {
+    first: (u64, u32),
+    last: (u64, u32),
+    /// Whether the words of one of its events are unknown.
+    pub(crate) is_partial: bool,
+}
+
+impl Reach {
+    pub(crate) fn positions(self) -> RangeInclusive<Cursor> {
+        let cursor = |(sequence, index)| Cursor { sequence, index };
+        cursor(self.first)..=cursor(self.last)
+    }
+}
+
+/// What the filters of a part know about some texts.
+pub struct WordMatches {
+    pub(crate) filters: Vec<Reach>,
+    /// For each text, and for each filter, whether that may have all words of the text.
+    pub(crate) texts: Vec<Vec<bool>>,
+}
+
+struct Filter {
+    reach: Reach,
+    buckets: Vec<Bucket>,
+    /// The number of distinct words, less the false positives.
+    words: usize,
+}
+
+/// The filters of a part that is being built.
+pub(crate) struct Filters {
+    size: FilterSize,
+    all: Vec<Filter>,
+}
+
+impl Filters {
+    pub(crate) const fn new(size: FilterSize) -> Self {
+        Self { size, all: Vec::new() }
+    }
+
+    /// Adds the words of an entry to one filter. Returns how many of them are new there.
+    pub(crate) fn add(&mut self, at: Cursor, hashes: &[u64], is_partial: bool) -> usize {
+        let (FilterSize { buckets, words_per_bucket }, at) = (self.size, (at.sequence, at.index));
+        if self.all.last().is_none_or(|filter| filter.words >= buckets * words_per_bucket) {
+            let reach = Reach { first: at, last: at, is_partial };
+            self.all.push(Filter { reach, buckets: vec![Bucket::default(); buckets], words: 0 });
+        }
+        let Some(Filter { reach, buckets, words }) = self.all.last_mut() else { return 0 };
+        (reach.first, reach.last) = (reach.first.min(at), reach.last.max(at));
+        reach.is_partial |= is_partial;
+        let mut added = 0;
+        for &hash in hashes {
+            let (bucket, bits) = (bucket_of(hash, buckets.len()), bits(hash));
+            let bucket = &mut buckets[bucket];
+            added += usize::from(!has(*bucket, bits));
+            bucket.iter_mut().zip(bits).for_each(|(lane, bit)| *lane |= bit);
+        }
+        *words += added;
+        added
+    }
+
+    pub(crate) fn reaches(&self) -> Vec<Reach> {
+        self.all.iter().map(|filter| filter.reach).collect()
+    }
+
+    pub(crate) fn matches(&self, texts: &[&[u64]]) -> WordMatches {
+        let has_all = |filter: &Filter, hashes: &[u64]| {
+            let bucket = |hash| filter.buckets[bucket_of(hash, self.size.buckets)];
+            hashes.iter().all(|&hash| has(bucket(hash), bits(hash)))
+        };
+        let each = |hashes: &&[u64]| self.all.iter().map(|one| has_all(one, hashes)).collect();
+        WordMatches { filters: self.reaches(), texts: texts.iter().map(each).collect() }
+    }
+
+    /// Appends a stripe for each bucket: that bucket of all filters, and a CRC-32. Filters with few
+    /// words are folded to a smaller size first. Returns the number of stripes.
+    pub(crate) fn append_to(&self, file: &mut Vec<u8>) -> usize {
+        let words = self.all.iter().map(|filter| filter.words).max().unwrap_or(0);
+        let needed = words.div_ceil(self.size.words_per_bucket).next_power_of_two();
+        let stripes = needed.min(self.size.buckets);
+        for stripe in 0..stripes {
+            let start = file.len();
+            for filter in &self.all {
+                let mut folded = Bucket::default();
+                for bucket in filter.buckets[stripe..].iter().step_by(stripes) {
+                    folded.iter_mut().zip(bucket).for_each(|(lane, bits)| *lane |= bits);
+                }
+                file.extend(folded.into_iter().flat_map(u32::to_le_bytes));
+            }
+            let checksum = crc32fast::hash(&file[start..]);
+            file.extend(checksum.to_le_bytes());
+        }
+        stripes
+    }
+}

@@ -1,0 +1,143 @@
+//! The values of an entry's fields. Each form of the event is computed when it is first needed.
+
+use crate::{
+    Field, Fields, Mapping, Pager, Search,
+    document::{ATTRIBUTES, Document, Leaf, steps},
+    language::{Number, Predicate, Test},
+    time::{rfc3339, utc_ms},
+    words,
+};
+use cretoai_entry::EntryView;
+use cretoai_intake::decoded;
+use std::cell::OnceCell;
+
+pub(crate) struct Event<'a> {
+    pub(crate) entry: &'a EntryView,
+    /// The event, unless it is withheld or one of its parts is pruned.
+    pub(crate) bytes: Option<&'a [u8]>,
+    /// The same in UTF-8, or else empty.
+    text: &'a [u8],
+    mapping: Mapping<'a>,
+    document: OnceCell<Document<'a>>,
+    pub(crate) fields: OnceCell<Fields>,
+    phrase_text: OnceCell<String>,
+}
+
+impl Predicate {
+    pub(crate) fn fits(&self, value: &str) -> bool {
+        match self {
+            Self::Exists => true,
+            Self::Equals(wanted) => value == wanted,
+            Self::Prefix(start) => value.starts_with(start),
+            Self::Phrase(phrase) => phrase.is_in(&words::plain(value)),
+            Self::Numbers(low, high) => {
+                Number::parse(value).is_some_and(|number| number.is_within(*low, *high))
+            }
+            Self::Times(_) => self.fits_time(utc_ms(value)),
+        }
+    }
+
+    pub(crate) fn fits_time(&self, time_ms: Option<u64>) -> bool {
+        match self {
+            Self::Times(period) => time_ms.is_some_and(|time_ms| period.contains(&time_ms)),
+            _ => time_ms.is_some(),
+        }
+    }
+}
+
+impl Event<'_> {
+    /// Lends the event of an entry to `inspect`.
+    pub(crate) fn with<T>(
+        entry: &EntryView,
+        bytes: Option<&[u8]>,
+        mapping: Mapping<'_>,
+        inspect: impl FnOnce(&Event<'_>) -> T,
+    ) -> T {
+        let content_type = entry.content_type.as_deref().unwrap_or_default();
+        let text = &decoded(content_type, bytes.unwrap_or_default());
+        let (document, fields, phrase_text) = Default::default();
+        inspect(&Event { entry, bytes, text, mapping, document, fields, phrase_text })
+    }
+
+    fn content_type(&self) -> &str {
+        self.entry.content_type.as_deref().unwrap_or_default()
+    }
+
+    pub(crate) fn fields(&self) -> &Fields {
+        self.fields.get_or_init(|| Fields::of_entry(self.entry, self.bytes, self.mapping))
+    }
+
+    pub(crate) fn passes(&self, test: &Test) -> bool {
+        match test {
+            Test::Phrase(phrase) => phrase.is_in(
+                self.phrase_text.get_or_init(|| words::phrase_text(self.content_type(), self.text)),
+            ),
+            Test::Contains(wanted) => self.bytes.is_some() && words::contains(self.text, wanted),
+            Test::Related { subject, is_prefix } => {
+                let mut search = Search::default();
+                search.event.related = true;
+                let slot =
+                    if *is_prefix { &mut search.event.subject_prefix } else { &mut search.subject };
+                *slot = Some(subject.clone());
+                Pager::new(&search).accepts(self.entry, self.bytes)
+            }
+            Test::Field(Field::RecordTime, predicate) => {
+                predicate.fits_time(Some(self.entry.time_ms))
+            }
+            Test::Field(Field::EventTime, predicate) => predicate.fits_time(self.fields().time_ms),
+            Test::Field(Field::Actor, predicate) => {
+                self.fields().actor_ids.iter().any(|id| predicate.fits(id))
+            }
+            Test::Field(field, predicate) => self.any(field, &mut |value| match value.text() {
+                Some(text) => predicate.fits(&text),
+                None => *predicate == Predicate::Exists && value.object().is_some(),
+            }),
+        }
+    }
+
+    /// Passes the values of a field to `visit`, until that returns true. An actor has one value, the
+    /// most readable identifier.
+    pub(crate) fn any(&self, field: &Field, visit: &mut dyn FnMut(Leaf<'_>) -> bool) -> bool {
+        let entry = self.entry;
+        let time = |time_ms: Option<u64>| time_ms.map(rfc3339);
+        let formatted;
+        let value = match field {
+            Field::Topic => Some(entry.topic.as_str()),
+            Field::Sender => entry.sender.as_deref(),
+            Field::Subject => entry.subject.as_deref(),
+            Field::Sha256 => {
+                let own = entry.sha256.as_deref().or(entry.hmac_sha256.as_deref());
+                let notarized = self.bytes.and_then(|bytes| entry.notarized_in(bytes));
+                return own.into_iter().chain(notarized).any(|digest| visit(Leaf::Text(digest)));
+            }
+            Field::RecordTime | Field::EventTime => {
+                let is_own = *field == Field::EventTime;
+                formatted = time(if is_own { self.fields().time_ms } else { Some(entry.time_ms) });
+                formatted.as_deref()
+            }
+            Field::Actor => self.fields().actor_ids.first().map(String::as_str),
+            Field::Action => self.fields().action.as_deref(),
+            Field::Outcome => self.fields().outcome.as_deref(),
+            Field::Result => self.fields().result,
+            Field::Target => self.fields().target.as_deref(),
+            Field::Address => self.fields().address.as_deref(),
+            Field::Message => self.fields().message.as_deref(),
+            Field::Profile => self.fields().profile.as_deref(),
+            Field::Path(path) => {
+                let attribute = || entry.attributes.as_ref()?.get(path.strip_prefix(ATTRIBUTES)?);
+                if self.bytes.and(attribute()).is_some_and(|value| visit(Leaf::Text(value))) {
+                    return true;
+                }
+                None
+            }
+        };
+        match value {
+            Some(value) => visit(Leaf::Text(value)),
+            None if field.reads_members() => {
+                let parse = || Document::parse(self.content_type(), self.text);
+                self.document.get_or_init(parse).search(&steps(field.name()), visit)
+            }
+            None => false,
+        }
+    }
+}

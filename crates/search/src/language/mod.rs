@@ -1,0 +1,240 @@
+//! The query language: the subset of Lucene's syntax that `docs/reference/queries.md` describes.
+
+mod parse;
+
+pub use parse::SyntaxError;
+use std::{
+    cmp::Ordering,
+    fmt,
+    ops::{Bound, Range},
+};
+
+/// A parsed query. Its text and its clock reproduce it on another server.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Query {
+    pub(crate) text: String,
+    pub(crate) now_ms: u64,
+    pub(crate) expr: Expr<Test>,
+}
+
+impl Query {
+    /// Parses a query. `parse_time` reads a time, which may be relative to its second argument.
+    ///
+    /// # Errors
+    /// The text is not in the language, or exceeds one of its limits.
+    pub fn parse(
+        text: &str,
+        now_ms: u64,
+        parse_time: fn(&str, u64) -> Result<u64, String>,
+    ) -> Result<Self, SyntaxError> {
+        let expr = parse::query(text, &|time| parse_time(time, now_ms))?;
+        Ok(Self { text: text.into(), now_ms, expr })
+    }
+
+    /// Whether it tests the subject.
+    #[must_use]
+    pub fn names_subject(&self) -> bool {
+        self.expr.leaves().iter().any(|test| matches!(test, Test::Field(Field::Subject, _)))
+    }
+
+    /// The clock against which its times were resolved, if it compares any.
+    #[must_use]
+    pub fn clock_ms(&self) -> Option<u64> {
+        let is_time = |test: &&Test| matches!(test, Test::Field(_, Predicate::Times(_)));
+        self.expr.leaves().iter().any(is_time).then_some(self.now_ms)
+    }
+}
+
+/// A Boolean combination of tests.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Expr<L> {
+    All(Vec<Self>),
+    Any(Vec<Self>),
+    Not(Box<Self>),
+    Leaf(L),
+}
+
+impl<L> Expr<L> {
+    /// Evaluates in three-valued logic, where `None` is unknown. An index or the bytes of a payload
+    /// decide only some tests, and a known result holds whatever the others turn out to be.
+    pub(crate) fn eval(&self, test: &impl Fn(&L) -> Option<bool>) -> Option<bool> {
+        let (operands, decisive) = match self {
+            Self::Leaf(leaf) => return test(leaf),
+            Self::Not(operand) => return operand.eval(test).map(|holds| !holds),
+            Self::All(operands) => (operands, false),
+            Self::Any(operands) => (operands, true),
+        };
+        let mut result = Some(!decisive);
+        for operand in operands {
+            match operand.eval(test) {
+                Some(holds) if holds == decisive => return Some(decisive),
+                Some(_) => {}
+                None => result = None,
+            }
+        }
+        result
+    }
+
+    /// Replaces each test with an expression.
+    pub(crate) fn map<M>(self, convert: &mut impl FnMut(L) -> Expr<M>) -> Expr<M> {
+        let mut each = |all: Vec<Self>| all.into_iter().map(|one| one.map(convert)).collect();
+        match self {
+            Self::All(operands) => Expr::All(each(operands)),
+            Self::Any(operands) => Expr::Any(each(operands)),
+            Self::Not(operand) => Expr::Not(Box::new(operand.map(convert))),
+            Self::Leaf(leaf) => convert(leaf),
+        }
+    }
+
+    /// The tests, from left to right.
+    pub(crate) fn leaves(&self) -> Vec<&L> {
+        match self {
+            Self::All(all) | Self::Any(all) => all.iter().flat_map(Self::leaves).collect(),
+            Self::Not(operand) => operand.leaves(),
+            Self::Leaf(leaf) => vec![leaf],
+        }
+    }
+
+    /// The tests that every match passes.
+    pub(crate) fn required(&self) -> Vec<&L> {
+        match self {
+            Self::All(operands) => operands.iter().flat_map(Self::required).collect(),
+            Self::Leaf(leaf) => vec![leaf],
+            Self::Any(_) | Self::Not(_) => Vec::new(),
+        }
+    }
+}
+
+/// A test of one entry.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Test {
+    Phrase(Phrase),
+    /// A substring, in lower case.
+    Contains(String),
+    /// The subject, or its start, with the related events of Kubernetes.
+    Related {
+        subject: String,
+        is_prefix: bool,
+    },
+    /// Holds if any value of the field fits.
+    Field(Field, Predicate),
+}
+
+/// Text that starts and ends at word boundaries.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Phrase {
+    /// In lower case.
+    pub(crate) text: String,
+    /// Whether the last word may go on.
+    pub(crate) is_prefix: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Predicate {
+    Exists,
+    Equals(String),
+    Prefix(String),
+    Phrase(Phrase),
+    Numbers(Bound<Number>, Bound<Number>),
+    /// Unix milliseconds.
+    Times(Range<u64>),
+}
+
+/// A finite number. Integers compare exactly, also beyond the precision of a float.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Number {
+    integer: Option<i128>,
+    float_bits: u64,
+}
+
+impl Number {
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let float = text.parse::<f64>().ok().filter(|float| float.is_finite())?;
+        Some(Self { integer: text.parse().ok(), float_bits: float.to_bits() })
+    }
+
+    fn compare(self, other: Self) -> Ordering {
+        let [left, right] = [self, other].map(|number| f64::from_bits(number.float_bits));
+        match self.integer.zip(other.integer) {
+            Some((left, right)) => left.cmp(&right),
+            None => left.partial_cmp(&right).unwrap_or(Ordering::Equal),
+        }
+    }
+
+    pub(crate) fn is_within(self, low: Bound<Self>, high: Bound<Self>) -> bool {
+        let holds = |bound, outside: Ordering| match bound {
+            Bound::Included(limit) => self.compare(limit) != outside,
+            Bound::Excluded(limit) => self.compare(limit) == outside.reverse(),
+            Bound::Unbounded => true,
+        };
+        holds(low, Ordering::Less) && holds(high, Ordering::Greater)
+    }
+}
+
+/// What a query, a count or an export can name.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[allow(missing_docs)]
+pub enum Field {
+    Topic,
+    Sender,
+    Subject,
+    Sha256,
+    RecordTime,
+    Actor,
+    Action,
+    Outcome,
+    Result,
+    EventTime,
+    Target,
+    Address,
+    Message,
+    Profile,
+    /// A dotted path or a JSON Pointer in the event.
+    Path(String),
+}
+
+static BUILT_IN: [(&str, Field); 14] = [
+    ("topic", Field::Topic),
+    ("sender", Field::Sender),
+    ("subject", Field::Subject),
+    ("sha256", Field::Sha256),
+    ("recordTime", Field::RecordTime),
+    ("actor", Field::Actor),
+    ("action", Field::Action),
+    ("outcome", Field::Outcome),
+    ("result", Field::Result),
+    ("eventTime", Field::EventTime),
+    ("target", Field::Target),
+    ("address", Field::Address),
+    ("message", Field::Message),
+    ("profile", Field::Profile),
+];
+
+impl Field {
+    /// The built-in field of this name, or else the path.
+    #[must_use]
+    pub fn named(name: &str) -> Self {
+        let built_in = BUILT_IN.iter().find(|(own, _)| *own == name);
+        built_in.map_or_else(|| Self::Path(name.into()), |(_, field)| field.clone())
+    }
+
+    /// Its name, or its path.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        match self {
+            Self::Path(path) => path,
+            _ => BUILT_IN.iter().find(|(_, own)| own == self).map_or("", |(name, _)| name),
+        }
+    }
+
+    /// Whether its value may come from a member that no profile knows.
+    pub(crate) const fn reads_members(&self) -> bool {
+        matches!(self, Self::Target | Self::Address | Self::Message | Self::Profile | Self::Path(_))
+    }
+}
+
+impl fmt::Display for Field {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}

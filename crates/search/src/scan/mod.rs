@@ -1,0 +1,188 @@
+//! Scans: searches and counts that may have to read every entry.
+//!
+//! A scan tests its query four times, each time with more knowledge: against the word filters, a
+//! row, the bytes of a payload, and the parsed event. Each test passes what it cannot judge.
+//!
+//! Invariant: the page of a scan depends only on the chain and the [`Scan`]. Its budget counts all
+//! entries that it passes, whether or not an index has let it skip them.
+
+mod page;
+mod plan;
+mod prefilter;
+mod scanner;
+mod tally;
+
+pub use page::ScanPager;
+pub use plan::{Plan, Task};
+pub use scanner::{ReadRecord, RecordMatches, Scanner};
+
+use crate::{
+    FIELDS_VERSION, Field, Search,
+    language::{Expr, Predicate, Test},
+};
+use cretoai_entry::{Counts, Cursor, EntryView};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    num::NonZeroU64,
+};
+
+/// One page of a scan.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Scan {
+    /// The range, the filters and the cursor.
+    pub search: Search,
+    /// What the page holds.
+    pub goal: Goal,
+    /// A node's page ends with the record that brings it to so many entries. An entry counts once
+    /// more for each KiB of its event.
+    pub budget: u64,
+}
+
+/// What a scan returns.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Goal {
+    /// The matches, up to the search's limit.
+    Entries,
+    /// Their numbers.
+    Counts(Grouping),
+    /// Which of the [`Search::filtered_fields`] each topic has, in any of its entries.
+    Fields,
+}
+
+/// What a count distinguishes.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Grouping {
+    /// The fields whose values are counted, each on its own.
+    pub by: Vec<Field>,
+    /// The interval of the histogram.
+    pub interval_ms: Option<NonZeroU64>,
+    /// Whether the histogram goes by the events' times, and not by those of their records.
+    pub is_by_event_time: bool,
+}
+
+/// The result of a [`Scan`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Scanned {
+    /// The matches. With [`Search::skip_parts`] also the unchecked events in parts, which a count
+    /// then leaves out.
+    pub entries: Vec<EntryView>,
+    /// For [`Goal::Counts`], the total, the values and the histogram.
+    pub counts: Counts,
+    /// For [`Goal::Fields`], the names of the fields by topic.
+    pub fields: BTreeMap<String, BTreeSet<String>>,
+    /// The cursor from which the scan continues, unless it has reached the end of its range.
+    pub next: Option<Cursor>,
+    /// The first record that was skipped because it is damaged.
+    pub unreadable: Option<u64>,
+}
+
+impl Scan {
+    /// The query parameters of `GET /v1/scan`.
+    #[must_use]
+    pub fn parameters(&self) -> Vec<(&'static str, String)> {
+        let mut parameters = self.search.parameters();
+        parameters.retain(|(name, _)| *name != "fieldsVersion");
+        parameters.extend([
+            ("fieldsVersion", FIELDS_VERSION.to_string()),
+            ("budget", self.budget.to_string()),
+            ("order", if self.search.descending { "desc" } else { "asc" }.into()),
+        ]);
+        match &self.goal {
+            Goal::Entries => parameters.push(("limit", self.search.limit.to_string())),
+            Goal::Fields => parameters.push(("goal", "fields".into())),
+            Goal::Counts(Grouping { by, interval_ms, is_by_event_time }) => {
+                parameters.push(("goal", "counts".into()));
+                parameters.extend(by.iter().map(|field| ("by", field.to_string())));
+                parameters.extend(interval_ms.map(|ms| ("interval", ms.to_string())));
+                parameters.extend(is_by_event_time.then(|| ("time", "event".into())));
+            }
+        }
+        parameters
+    }
+
+    /// Whether the result depends on more of an event in parts than its entry carries.
+    #[must_use]
+    pub fn reads_content(&self) -> bool {
+        match &self.goal {
+            Goal::Fields => false,
+            Goal::Counts(grouping) if grouping.by.iter().any(Field::reads_members) => true,
+            _ => self.search.expr().leaves().into_iter().any(Test::reads_content),
+        }
+    }
+}
+
+impl Test {
+    /// Widens a test for a search with `related`.
+    fn with_related(self) -> Expr<Self> {
+        let action = |name: &str| Self::Field(Field::Action, Predicate::Equals(name.into()));
+        Expr::Leaf(match self {
+            Self::Field(Field::Subject, Predicate::Equals(subject)) => {
+                Self::Related { subject, is_prefix: false }
+            }
+            Self::Field(Field::Subject, Predicate::Prefix(subject)) => {
+                Self::Related { subject, is_prefix: true }
+            }
+            test if test == action("delete") => {
+                return Expr::Any([test, action("deletecollection")].map(Expr::Leaf).into());
+            }
+            test => test,
+        })
+    }
+
+    fn reads_content(&self) -> bool {
+        match self {
+            Self::Phrase(_) | Self::Contains(_) => true,
+            Self::Related { .. } => false,
+            Self::Field(field, _) => field.reads_members(),
+        }
+    }
+}
+
+impl Search {
+    /// Its query and its filters as one expression, except for the topics. It is wider than the
+    /// filters `target` and `address`, which never mean a member of the event.
+    fn expr(&self) -> Expr<Test> {
+        let event = &self.event;
+        let equal = [
+            (Field::Sender, self.sender.as_ref()),
+            (Field::Subject, self.subject.as_ref()),
+            (Field::Sha256, self.sha256.as_ref()),
+            (Field::Actor, event.actor.as_ref()),
+            (Field::Action, event.action.as_ref()),
+            (Field::Outcome, event.outcome.as_ref()),
+            (Field::Result, event.result.as_ref()),
+            (Field::Target, event.target.as_ref()),
+            (Field::Address, event.address.as_ref()),
+        ];
+        let values = event.values.iter().map(|(path, value)| (Field::Path(path.clone()), value));
+        let tests = (equal.into_iter().filter_map(|(field, value)| Some((field, value?))))
+            .chain(values)
+            .map(|(field, value)| Test::Field(field, Predicate::Equals(value.clone())))
+            .chain(
+                event
+                    .subject_prefix
+                    .clone()
+                    .map(|start| Test::Field(Field::Subject, Predicate::Prefix(start))),
+            )
+            .chain(event.period().map(|all| Test::Field(Field::EventTime, Predicate::Times(all))))
+            .chain(event.contains.as_ref().map(|text| Test::Contains(text.to_lowercase())));
+        let query = event.query.as_ref().map(|query| query.expr.clone());
+        let expr = Expr::All(tests.map(Expr::Leaf).chain(query).collect());
+        if event.related { expr.map(&mut Test::with_related) } else { expr }
+    }
+
+    /// The fields of events that its filters and its query name.
+    #[must_use]
+    pub fn filtered_fields(&self) -> Vec<Field> {
+        let mut fields = Vec::new();
+        for test in self.expr().leaves() {
+            match test {
+                Test::Field(Field::Topic | Field::Sender | Field::Subject, _)
+                | Test::Field(Field::Sha256 | Field::RecordTime, _) => {}
+                Test::Field(field, _) if !fields.contains(field) => fields.push(field.clone()),
+                _ => {}
+            }
+        }
+        fields
+    }
+}

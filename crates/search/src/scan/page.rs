@@ -1,0 +1,152 @@
+//! Fills one page of a scan. Where it ends is part of the protocol between a gateway and its nodes.
+
+use super::{Goal, Plan, RecordMatches, Scanned, Scanner, tally::Tally};
+use crate::{assemble, event::Event, pager::PAGE_BYTES};
+use cretoai_entry::EntryView;
+use cretoai_types::{Hash, Payload};
+use std::ops::RangeInclusive;
+
+/// The page of a count ends with the record that brings it to so many values and intervals.
+const PAGE_VALUES: usize = 20_000;
+
+/// A page that is being filled, record by record.
+pub struct ScanPager<'a> {
+    scanner: &'a Scanner<'a>,
+    spent: u64,
+    bytes: usize,
+    tally: Tally,
+    is_ended: bool,
+    scanned: Scanned,
+}
+
+impl<'a> ScanPager<'a> {
+    /// An empty page.
+    #[must_use]
+    pub fn new(scanner: &'a Scanner<'a>) -> Self {
+        let (tally, scanned) = Default::default();
+        Self { scanner, spent: 0, bytes: 0, tally, is_ended: false, scanned }
+    }
+
+    /// Whether the page takes no further record.
+    #[must_use]
+    pub const fn is_ended(&self) -> bool {
+        self.is_ended
+    }
+
+    /// Charges a record to the budget. Returns whether that is used up.
+    fn spend(&mut self, sequence: u64, weight: u64) -> bool {
+        let scan = self.scanner.scan;
+        // The cursor's record is free, so that every page advances.
+        if weight > 0 && scan.search.cursor.is_none_or(|cursor| cursor.sequence != sequence) {
+            self.spent += weight;
+            return self.spent >= scan.budget;
+        }
+        false
+    }
+
+    /// Charges the records of a plan to the budget. If that runs out, it returns those that the
+    /// budget covers; the page must then end after them.
+    pub fn afford(
+        &mut self,
+        plan: &Plan,
+        records: &RangeInclusive<u64>,
+    ) -> Option<RangeInclusive<u64>> {
+        let (last, _) = *plan.weights.iter().find(|&&(at, weight)| self.spend(at, weight))?;
+        let is_descending = self.scanner.scan.search.descending;
+        Some(if is_descending { last..=*records.end() } else { *records.start()..=last })
+    }
+
+    /// Ends the page after a record, unless it has ended.
+    pub fn end_after(&mut self, sequence: u64) {
+        let search = &self.scanner.scan.search;
+        if !std::mem::replace(&mut self.is_ended, true) {
+            let last = if search.descending { search.from } else { search.to };
+            self.scanned.next = (sequence != last).then(|| search.end_of(sequence));
+        }
+    }
+
+    /// Adds the next record. `lookup` returns an executed payload, or `None` if it is pruned. What
+    /// cannot be read is skipped, and the page says so.
+    pub fn add<E, L>(
+        &mut self,
+        record: RecordMatches<E>,
+        lookup: impl FnMut(Hash) -> Result<Option<Payload>, L>,
+    ) {
+        let (sequence, weight) = (record.sequence, record.weight);
+        self.add_entries(record, lookup);
+        if self.spend(sequence, weight) || self.tally.len() >= PAGE_VALUES {
+            self.end_after(sequence);
+        }
+    }
+
+    /// As [`Self::add`], for a part of a record. Only a full page ends by it.
+    pub fn add_entries<E, L>(
+        &mut self,
+        record: RecordMatches<E>,
+        mut lookup: impl FnMut(Hash) -> Result<Option<Payload>, L>,
+    ) {
+        let RecordMatches { sequence, entries, tally, error, .. } = record;
+        let mut is_unreadable = error.is_some();
+        self.tally.merge(tally);
+        for entry in entries {
+            if self.is_ended {
+                break;
+            }
+            if entry.parts.is_none() {
+                self.push(entry);
+            } else {
+                is_unreadable |= self.add_in_parts(entry, &mut lookup).is_err();
+            }
+        }
+        if is_unreadable {
+            self.scanned.unreadable.get_or_insert(sequence);
+        }
+    }
+
+    fn add_in_parts<L>(
+        &mut self,
+        entry: EntryView,
+        lookup: impl FnMut(Hash) -> Result<Option<Payload>, L>,
+    ) -> Result<(), L> {
+        let (scanner, scan) = (self.scanner, self.scanner.scan);
+        let is_deferred = scan.search.skip_parts;
+        let bytes =
+            if scanner.needs_event(!is_deferred) { assemble(&entry, lookup)? } else { None };
+        let is_listed = Event::with(&entry, bytes.as_deref(), scanner.mapping(), |event| {
+            match (scanner.judge(event, !is_deferred), &scan.goal) {
+                (Some(false), _) => false,
+                (_, Goal::Counts(grouping)) if !is_deferred => {
+                    self.tally.add_event(grouping, event);
+                    false
+                }
+                _ => true,
+            }
+        });
+        if is_listed {
+            self.push(entry);
+        }
+        Ok(())
+    }
+
+    fn push(&mut self, entry: EntryView) {
+        let (scan, entries) = (self.scanner.scan, &mut self.scanned.entries);
+        let is_full = entries.len() >= scan.search.limit || self.bytes >= PAGE_BYTES;
+        if is_full && scan.goal == Goal::Entries {
+            (self.scanned.next, self.is_ended) = (entries.last().map(EntryView::cursor), true);
+        } else {
+            self.bytes += entry.data.as_ref().map_or(0, String::len);
+            entries.push(entry);
+        }
+    }
+
+    /// The page.
+    #[must_use]
+    pub fn finish(mut self) -> Scanned {
+        match &self.scanner.scan.goal {
+            Goal::Entries => {}
+            Goal::Counts(grouping) => self.scanned.counts = self.tally.finish(grouping),
+            Goal::Fields => self.scanned.fields = self.scanner.fields_by_topic(),
+        }
+        self.scanned
+    }
+}

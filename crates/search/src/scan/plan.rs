@@ -1,0 +1,167 @@
+//! What a scan reads of one part of an index, and what it has to look at there.
+
+use super::{Goal, Scanner, scanner::Leaf};
+use crate::{
+    Field, Pager, Part, Search,
+    language::{Predicate, Test},
+    rows::{EncodedGroup, GroupHead},
+};
+use cretoai_entry::Cursor;
+use std::{collections::BTreeSet, io, ops::RangeInclusive};
+
+/// A unit of work that one thread does.
+pub struct Task(pub(super) Work);
+
+pub(super) enum Work {
+    Rows(EncodedGroup),
+    /// A record that has no rows in this release's format. It is read whole.
+    Record(u64),
+}
+
+impl Task {
+    /// The records that it may read.
+    #[must_use]
+    pub const fn records(&self) -> RangeInclusive<u64> {
+        match &self.0 {
+            Work::Rows(group) => group.head.records(),
+            Work::Record(sequence) => *sequence..=*sequence,
+        }
+    }
+}
+
+/// The result of [`Scanner::plan`]. It does not refer to the part.
+#[derive(Default)]
+pub struct Plan {
+    /// In the order of the scan.
+    pub tasks: Vec<Task>,
+    /// The sequence and weight of each record with entries, if the plan is weighed and the part has
+    /// them. In the order of the scan.
+    pub(super) weights: Vec<(u64, u64)>,
+    /// The positions that may match, in ascending order and without overlaps.
+    pub(super) candidates: Vec<RangeInclusive<Cursor>>,
+}
+
+impl Plan {
+    pub(super) fn overlaps(&self, first: Cursor, last: Cursor) -> bool {
+        let next = self.candidates.partition_point(|range| *range.end() < first);
+        self.candidates.get(next).is_some_and(|range| *range.start() <= last)
+    }
+}
+
+fn positions(records: &RangeInclusive<u64>) -> RangeInclusive<Cursor> {
+    Cursor { sequence: *records.start(), index: 0 }..=Cursor {
+        sequence: *records.end(),
+        index: u32::MAX,
+    }
+}
+
+fn merged(mut ranges: Vec<RangeInclusive<Cursor>>) -> Vec<RangeInclusive<Cursor>> {
+    ranges.sort_by_key(|range| *range.start());
+    ranges.dedup_by(|next, open| {
+        let overlaps = next.start() <= open.end();
+        if overlaps {
+            *open = *open.start()..=*open.end().max(next.end());
+        }
+        overlaps
+    });
+    ranges
+}
+
+impl Scanner<'_> {
+    /// Reads what the scan needs for some records of a part. Unless `is_weighed`, the page must end
+    /// by other means than the scan's budget.
+    ///
+    /// # Errors
+    /// The part cannot be read.
+    pub fn plan(
+        &self,
+        part: &dyn Part,
+        records: &RangeInclusive<u64>,
+        is_weighed: bool,
+    ) -> io::Result<Plan> {
+        let mut plan = Plan::default();
+        let holes = || part.extent().holes.range(records.clone());
+        if part.is_current() && holes().next().is_none() {
+            plan.weights = if is_weighed { part.weights(records)? } else { Vec::new() };
+            plan.candidates = self.candidates(part, records)?;
+            let skips_parts = self.scan.search.skip_parts;
+            if skips_parts || !plan.candidates.is_empty() {
+                let is_wanted = |head: &GroupHead| {
+                    let (first, last) = positions(&head.records()).into_inner();
+                    let is_named = plan.overlaps(first, last) || (skips_parts && head.has_parts);
+                    is_named && head.overlaps(records) && self.may_match(head)
+                };
+                let groups = part.row_groups(records, &is_wanted)?;
+                plan.tasks.extend(groups.into_iter().map(Work::Rows).map(Task));
+            }
+        } else {
+            // Only reading an entry tells its weight.
+            let is_narrowed = !is_weighed && self.scan.goal != Goal::Fields;
+            let search = if is_narrowed { self.keyed() } else { Search::default() };
+            let named = Pager::new(&search).candidates(part, records)?;
+            let sequences: BTreeSet<u64> =
+                named.iter().map(|at| at.sequence).chain(holes().copied()).collect();
+            plan.tasks.extend(sequences.into_iter().map(Work::Record).map(Task));
+        }
+        if self.scan.search.descending {
+            plan.tasks.reverse();
+            plan.weights.reverse();
+        }
+        Ok(plan)
+    }
+
+    /// The search, with the subject and the digest that its query requires.
+    fn keyed(&self) -> Search {
+        let mut search = self.scan.search.clone();
+        for leaf in self.expr.required() {
+            let (slot, value) = match &leaf.test {
+                Test::Field(Field::Subject, Predicate::Equals(value)) => {
+                    (&mut search.subject, value)
+                }
+                Test::Related { subject, is_prefix: false } => (&mut search.subject, subject),
+                Test::Field(Field::Sha256, Predicate::Equals(value)) => (&mut search.sha256, value),
+                _ => continue,
+            };
+            slot.get_or_insert_with(|| value.clone());
+        }
+        search
+    }
+
+    /// The positions that neither the postings nor the word filters rule out.
+    fn candidates(
+        &self,
+        part: &dyn Part,
+        records: &RangeInclusive<u64>,
+    ) -> io::Result<Vec<RangeInclusive<Cursor>>> {
+        if self.scan.goal == Goal::Fields {
+            return Ok(vec![positions(records)]);
+        }
+        let keyed = self.keyed();
+        if keyed.subject.is_some() || keyed.sha256.is_some() {
+            let named = Pager::new(&keyed).candidates(part, records)?;
+            return Ok(named.into_iter().map(|at| at..=at).collect());
+        }
+        let texts: Vec<&[u64]> = self.expr.leaves().iter().map(|leaf| &leaf.hashes[..]).collect();
+        // A filter only ever tells that a word is absent, and even that may not rule anything out.
+        if self.expr.eval(&|leaf| (!leaf.hashes.is_empty()).then_some(false)) != Some(false) {
+            return Ok(vec![positions(records)]);
+        }
+        let matches = part.word_matches(&texts)?;
+        let passing = matches.filters.iter().enumerate().filter(|(filter, reach)| {
+            let is_absent = |number: usize| !reach.is_partial && !matches.texts[number][*filter];
+            self.expr.eval(&|leaf| is_absent(leaf.number).then_some(false)) != Some(false)
+        });
+        Ok(merged(passing.map(|(_, reach)| reach.positions()).collect()))
+    }
+
+    fn may_match(&self, head: &GroupHead) -> bool {
+        let is_exact = !head.has_parts && !self.is_remapping();
+        let judge = |leaf: &Leaf| match &leaf.test {
+            Test::Field(Field::EventTime, Predicate::Times(period)) if is_exact => {
+                (!head.may_have_event_in(period)).then_some(false)
+            }
+            _ => None,
+        };
+        self.scan.goal == Goal::Fields || self.expr.eval(&judge) != Some(false)
+    }
+}

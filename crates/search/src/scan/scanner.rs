@@ -1,0 +1,478 @@
+//! Finds the matches in the records of one task. Several threads share a scanner.
+
+use super::{
+    Goal, Grouping, Plan, Scan, Task,
+    plan::Work,
+    prefilter::{Haystack, needle},
+    tally::Tally,
+};
+use crate::{
+    Field, Fields, Mapping,
+    document::steps,
+    event::Event,
+    language::{Expr, Predicate, Test},
+    pager::PAGE_BYTES,
+    rows::{Kind, Row, RowGroup, weight},
+    words::required_hashes,
+};
+use cretoai_entry::{EntryView, ExecutedPayload};
+use memchr::memmem::Finder;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::RangeInclusive,
+    sync::{Mutex, MutexGuard, PoisonError},
+};
+
+/// The most entries that are read at a time, so that a full page ends the reads of a large record.
+const READ_ENTRIES: usize = 2_048;
+
+/// Passes the executed payloads of a record to a function, in order: those at some sorted indexes,
+/// or all that have a topic.
+pub type ReadRecord<'r, E> =
+    &'r dyn Fn(u64, Option<&[u32]>, &mut dyn FnMut(ExecutedPayload<'_>)) -> Result<(), E>;
+
+/// A test, with what rules it out early.
+pub(super) struct Leaf {
+    pub(super) test: Test,
+    /// Its position among the leaves.
+    pub(super) number: usize,
+    /// Words that each entry which passes has.
+    pub(super) hashes: Vec<u64>,
+    /// Text that the payload of each such entry has.
+    needle: Option<Finder<'static>>,
+}
+
+impl Leaf {
+    fn new(test: Test, number: usize, has_own_profiles: bool) -> Self {
+        let (hashes, needle) = match &test {
+            Test::Phrase(phrase) => {
+                (required_hashes(&phrase.text, false, phrase.is_prefix), needle(&phrase.text))
+            }
+            Test::Contains(text) => (required_hashes(text, true, true), needle(text)),
+            Test::Field(field, predicate @ (Predicate::Equals(text) | Predicate::Prefix(text))) => {
+                let hashes =
+                    required_hashes(text, false, matches!(predicate, Predicate::Prefix(_)));
+                match field {
+                    Field::Path(_) => (hashes, needle(text)),
+                    Field::Subject => (Vec::new(), needle(text)),
+                    Field::Target | Field::Address if !has_own_profiles => (hashes, None),
+                    _ => (Vec::new(), None),
+                }
+            }
+            Test::Field(Field::Path(path), _) => {
+                // A number may be the index of an element.
+                let name = steps(path).into_iter().rfind(|step| step.parse::<usize>().is_err());
+                let name = name.filter(|name| name != "attributes").unwrap_or_default();
+                (required_hashes(&name, false, false), needle(&name))
+            }
+            Test::Field(..) | Test::Related { .. } => (Vec::new(), None),
+        };
+        Self { test, number, hashes, needle }
+    }
+
+    /// `is_exact` says whether the row's derived fields are those of the scan.
+    fn judge_row(&self, group: &RowGroup, row: &Row, is_exact: bool) -> Option<bool> {
+        let Test::Field(field, predicate) = &self.test else { return None };
+        let by_value = || group.value(row, field).is_some_and(|value| predicate.fits(value));
+        match field {
+            Field::Topic | Field::Sender => Some(by_value()),
+            Field::RecordTime => Some(predicate.fits_time(Some(row.time_ms))),
+            _ if !is_exact => None,
+            Field::Action | Field::Outcome | Field::Result => Some(by_value()),
+            Field::Actor => Some(group.actors[row.actor].iter().any(|id| predicate.fits(id))),
+            Field::EventTime => Some(predicate.fits_time(row.event_ms)),
+            _ => None,
+        }
+    }
+
+    fn judge_bytes(&self, haystack: Option<&[u8]>) -> Option<bool> {
+        self.needle.as_ref()?.find(haystack?).is_none().then_some(false)
+    }
+}
+
+impl RowGroup {
+    /// The value of a field that rows have. That of an actor is its most readable identifier.
+    pub(super) fn value(&self, row: &Row, field: &Field) -> Option<&str> {
+        let kind = &self.kinds[row.kind];
+        match field {
+            Field::Topic => Some(&kind.topic),
+            Field::Sender => kind.sender.as_deref(),
+            Field::Action => kind.action.as_deref(),
+            Field::Outcome => kind.outcome.as_deref(),
+            Field::Result => kind.result.as_deref(),
+            Field::Actor => self.actors[row.actor].first().map(String::as_str),
+            _ => None,
+        }
+    }
+}
+
+/// What a scan found in one record.
+pub struct RecordMatches<E> {
+    pub(super) sequence: u64,
+    /// The weight of its entries, unless the plan has it.
+    pub(super) weight: u64,
+    /// The matches of a search, and the unchecked events in parts. In the order of the scan.
+    pub(super) entries: Vec<EntryView>,
+    pub(super) tally: Tally,
+    /// Why it could not be read.
+    pub error: Option<E>,
+}
+
+impl<E> RecordMatches<E> {
+    /// Entries in parts that a node has returned unchecked.
+    #[must_use]
+    pub fn unchecked(sequence: u64, entries: Vec<EntryView>) -> Self {
+        Self { sequence, weight: 0, entries, tally: Tally::default(), error: None }
+    }
+}
+
+/// A compiled [`Scan`].
+pub struct Scanner<'a> {
+    pub(super) scan: &'a Scan,
+    pub(super) expr: Expr<Leaf>,
+    has_needles: bool,
+    /// For [`Goal::Fields`], a test of each field's existence.
+    probes: Vec<Leaf>,
+    /// By topic, the numbers of the probes that an entry has passed.
+    seen: Mutex<BTreeMap<String, BTreeSet<usize>>>,
+}
+
+/// The state of one task.
+struct Worker<'w, E> {
+    scanner: &'w Scanner<'w>,
+    read: ReadRecord<'w, E>,
+    haystack: Haystack,
+    /// The number of matches, and the size of all but the last.
+    matches: usize,
+    bytes: usize,
+    last_bytes: usize,
+}
+
+impl<'a> Scanner<'a> {
+    /// Compiles a scan.
+    #[must_use]
+    pub fn new(scan: &'a Scan) -> Self {
+        let (search, event) = (&scan.search, &scan.search.event);
+        let mut leaves = 0;
+        let mut compile = |test| {
+            leaves += 1;
+            Leaf::new(test, leaves - 1, !event.profiles.is_empty())
+        };
+        let expr = search.expr().map(&mut |test| Expr::Leaf(compile(test)));
+        let fields = if scan.goal == Goal::Fields { search.filtered_fields() } else { Vec::new() };
+        let probes = fields.into_iter().map(|field| compile(Test::Field(field, Predicate::Exists)));
+        let probes: Vec<Leaf> = probes.collect();
+        Self {
+            scan,
+            has_needles: expr.leaves().into_iter().chain(&probes).any(|leaf| leaf.needle.is_some()),
+            expr,
+            probes,
+            seen: Mutex::default(),
+        }
+    }
+
+    pub(super) const fn is_remapping(&self) -> bool {
+        let event = &self.scan.search.event;
+        !event.rules.is_empty() || !event.profiles.is_empty()
+    }
+
+    pub(super) fn mapping(&self) -> Mapping<'a> {
+        let event = &self.scan.search.event;
+        Mapping { rules: &event.rules, profiles: &event.profiles }
+    }
+
+    fn is_exact(&self, kind: &Kind) -> bool {
+        let Mapping { rules, profiles } = self.mapping();
+        !kind.is_in_parts
+            && rules.iter().all(|rule| rule.topic.as_str() != kind.topic)
+            && profiles.iter().all(|profile| !profile.applies_to(&kind.topic))
+    }
+
+    /// Whether [`Self::judge`] and a count need an event, and not just its entry.
+    pub(super) fn needs_event(&self, reads_content: bool) -> bool {
+        let needs = |leaf: &&Leaf| match &leaf.test {
+            Test::Field(Field::Topic | Field::Sender | Field::Subject, _)
+            | Test::Field(Field::Sha256 | Field::RecordTime, _) => false,
+            test => reads_content || !test.reads_content(),
+        };
+        let is_counted = |grouping: &Grouping| reads_content && grouping.reads_derived_fields();
+        self.expr.leaves().iter().any(needs)
+            || matches!(&self.scan.goal, Goal::Counts(grouping) if is_counted(grouping))
+    }
+
+    /// Whether an event matches. Without `reads_content`, tests of its content are unknown.
+    pub(super) fn judge(&self, event: &Event<'_>, reads_content: bool) -> Option<bool> {
+        let passes = |leaf: &Leaf| {
+            (reads_content || !leaf.test.reads_content()).then(|| event.passes(&leaf.test))
+        };
+        let verdict = self.expr.eval(&passes);
+        let filter = &self.scan.search.event;
+        let differs = |wanted: &Option<String>, value: fn(&Fields) -> &Option<String>| {
+            wanted.is_some() && wanted != value(event.fields())
+        };
+        let is_excluded = || {
+            differs(&filter.target, |own| &own.target)
+                || differs(&filter.address, |own| &own.address)
+        };
+        if reads_content && verdict != Some(false) && is_excluded() { Some(false) } else { verdict }
+    }
+
+    fn seen(&self) -> MutexGuard<'_, BTreeMap<String, BTreeSet<usize>>> {
+        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Tests the fields that a topic has not shown yet. Returns whether one of them is unknown.
+    fn probe(&self, topic: &str, has_field: impl Fn(&Leaf) -> Option<bool>) -> bool {
+        let mut seen = self.seen();
+        if !seen.contains_key(topic) {
+            seen.insert(topic.into(), BTreeSet::new());
+        }
+        let Some(seen) = seen.get_mut(topic) else { return true };
+        let mut is_unknown = false;
+        for probe in &self.probes {
+            match if seen.contains(&probe.number) { Some(false) } else { has_field(probe) } {
+                Some(true) => drop(seen.insert(probe.number)),
+                Some(false) => {}
+                None => is_unknown = true,
+            }
+        }
+        is_unknown
+    }
+
+    pub(super) fn fields_by_topic(&self) -> BTreeMap<String, BTreeSet<String>> {
+        let names = |numbers: &BTreeSet<usize>| {
+            let passed = self.probes.iter().filter(|probe| numbers.contains(&probe.number));
+            let name = |probe: &Leaf| match &probe.test {
+                Test::Field(field, _) => Some(field.to_string()),
+                _ => None,
+            };
+            passed.filter_map(name).collect()
+        };
+        self.seen().iter().map(|(topic, numbers)| (topic.clone(), names(numbers))).collect()
+    }
+
+    /// Runs a task of a plan within some records. The results are in the order of the scan, and end
+    /// early only if they overfill a page.
+    pub fn run<E>(
+        &self,
+        plan: &Plan,
+        task: &Task,
+        records: &RangeInclusive<u64>,
+        read: ReadRecord<'_, E>,
+    ) -> Vec<RecordMatches<E>> {
+        let haystack = Haystack::default();
+        let mut worker =
+            Worker { scanner: self, read, haystack, matches: 0, bytes: 0, last_bytes: 0 };
+        match &task.0 {
+            Work::Rows(encoded) => match encoded.decode() {
+                Ok(group) => worker.rows(plan, &group, records),
+                // The checksum was right, so no rebuilt summary would do better.
+                Err(_) => {
+                    let own = task.records().filter(|sequence| records.contains(sequence));
+                    let mut results: Vec<_> = own.map(|sequence| worker.record(sequence)).collect();
+                    results.iter_mut().for_each(|result| result.weight = 0);
+                    worker.order(&mut results);
+                    results
+                }
+            },
+            Work::Record(sequence) => vec![worker.record(*sequence)],
+        }
+    }
+}
+
+impl<E> Worker<'_, E> {
+    fn order<T>(&self, ascending: &mut [T]) {
+        if self.scanner.scan.search.descending {
+            ascending.reverse();
+        }
+    }
+
+    /// Whether it has a match that no page can hold after the others.
+    const fn is_full(&self) -> bool {
+        self.matches > self.scanner.scan.search.limit || self.bytes >= PAGE_BYTES
+    }
+
+    fn note_matches(&mut self, entries: &[EntryView]) {
+        for data in entries.iter().filter(|entry| entry.parts.is_none()).map(|entry| &entry.data) {
+            self.matches += 1;
+            self.bytes += self.last_bytes;
+            self.last_bytes = data.as_ref().map_or(0, String::len);
+        }
+    }
+
+    fn record(&mut self, sequence: u64) -> RecordMatches<E> {
+        let (search, mut result) =
+            (&self.scanner.scan.search, RecordMatches::unchecked(sequence, Vec::new()));
+        let read = (self.read)(sequence, None, &mut |payload| {
+            let Some((entry, bytes)) = payload.parse() else { return };
+            result.weight += weight(&entry);
+            if search.has_topic(&entry.topic) && search.is_ahead(payload.at) {
+                self.entry(payload, entry, bytes, false, &mut result);
+            }
+        });
+        self.order(&mut result.entries);
+        RecordMatches { error: read.err(), ..result }
+    }
+
+    fn rows(
+        &mut self,
+        plan: &Plan,
+        group: &RowGroup,
+        records: &RangeInclusive<u64>,
+    ) -> Vec<RecordMatches<E>> {
+        let (scanner, Scan { search, goal, .. }) = (self.scanner, self.scanner.scan);
+        // For each kind of a searched topic, whether its derived fields are those of the scan.
+        let judge = |kind: &Kind| search.has_topic(&kind.topic).then(|| scanner.is_exact(kind));
+        let exactness: Vec<Option<bool>> = group.kinds.iter().map(judge).collect();
+        let mut by_record: Vec<&[Row]> =
+            group.rows.chunk_by(|one, next| one.at.sequence == next.at.sequence).collect();
+        by_record.retain(|rows| records.contains(&rows[0].at.sequence));
+        self.order(&mut by_record);
+        let mut results = Vec::new();
+        for rows in by_record {
+            let mut result = RecordMatches::unchecked(rows[0].at.sequence, Vec::new());
+            // The rows whose payloads are needed, each with whether it is known to match.
+            let (mut wanted, mut has_counted) = (Vec::new(), false);
+            for row in rows.iter().filter(|row| search.is_ahead(row.at)) {
+                let (Some(is_exact), kind) = (exactness[row.kind], &group.kinds[row.kind]) else {
+                    continue;
+                };
+                if !(plan.overlaps(row.at, row.at) || (search.skip_parts && kind.is_in_parts)) {
+                    continue;
+                }
+                let judge = |leaf: &Leaf| leaf.judge_row(group, row, is_exact);
+                let verdict = match goal {
+                    Goal::Fields => (!scanner.probe(&kind.topic, judge)).then_some(false),
+                    _ => scanner.expr.eval(&judge),
+                };
+                let is_match = verdict == Some(true);
+                if is_match && self.count_row(group, row, is_exact, &mut result) {
+                    has_counted = true;
+                } else if verdict != Some(false) {
+                    wanted.push((row, is_exact, is_match));
+                }
+            }
+            if has_counted || !wanted.is_empty() {
+                result.error = self.read_rows(group, &wanted, &mut result).err();
+                results.push(result);
+            }
+            if self.is_full() {
+                break;
+            }
+        }
+        results
+    }
+
+    /// Counts a match, if this is a count and the row suffices for it.
+    fn count_row(
+        &self,
+        group: &RowGroup,
+        row: &Row,
+        is_exact: bool,
+        result: &mut RecordMatches<E>,
+    ) -> bool {
+        let Scan { search, goal: Goal::Counts(grouping), .. } = self.scanner.scan else {
+            return false;
+        };
+        let suffices = grouping.is_in_rows()
+            && (is_exact || !grouping.reads_derived_fields())
+            && !(search.skip_parts && group.kinds[row.kind].is_in_parts);
+        if suffices {
+            result.tally.add_row(grouping, group, row);
+        }
+        suffices
+    }
+
+    fn read_rows(
+        &mut self,
+        group: &RowGroup,
+        mut wanted: &[(&Row, bool, bool)],
+        result: &mut RecordMatches<E>,
+    ) -> Result<(), E> {
+        let Scan { search, goal, .. } = self.scanner.scan;
+        while !wanted.is_empty() && !self.is_full() {
+            let is_listing =
+                *goal == Goal::Entries && wanted.iter().all(|(.., is_match)| *is_match);
+            let room = if is_listing { search.limit + 1 - self.matches } else { READ_ENTRIES };
+            let chunk;
+            (chunk, wanted) = if search.descending {
+                let (rest, chunk) = wanted.split_at(wanted.len().saturating_sub(room));
+                (chunk, rest)
+            } else {
+                wanted.split_at(room.min(wanted.len()))
+            };
+            let indexes: Vec<u32> = chunk.iter().map(|(row, ..)| row.at.index).collect();
+            let (start, mut rows) = (result.entries.len(), chunk.iter());
+            (self.read)(result.sequence, Some(&indexes), &mut |payload| {
+                if let Some(own) = rows.find(|(row, ..)| row.at == payload.at) {
+                    self.payload(payload, group, *own, result);
+                }
+            })?;
+            self.order(&mut result.entries[start..]);
+            self.note_matches(&result.entries[start..]);
+        }
+        Ok(())
+    }
+
+    fn payload(
+        &mut self,
+        payload: ExecutedPayload<'_>,
+        group: &RowGroup,
+        (row, is_exact, mut is_match): (&Row, bool, bool),
+        result: &mut RecordMatches<E>,
+    ) {
+        let scanner = self.scanner;
+        if scanner.has_needles && !is_match {
+            let haystack = self.haystack.load(&payload.payload.data);
+            let judge = |leaf: &Leaf| {
+                leaf.judge_row(group, row, is_exact).or_else(|| leaf.judge_bytes(haystack))
+            };
+            let verdict = match scanner.scan.goal {
+                Goal::Fields => {
+                    (!scanner.probe(&group.kinds[row.kind].topic, judge)).then_some(false)
+                }
+                _ => scanner.expr.eval(&judge),
+            };
+            is_match = verdict == Some(true);
+            if verdict == Some(false) || (is_match && self.count_row(group, row, is_exact, result))
+            {
+                return;
+            }
+        }
+        if let Some((entry, bytes)) = payload.parse() {
+            self.entry(payload, entry, bytes, is_match, result);
+        }
+    }
+
+    fn entry(
+        &self,
+        payload: ExecutedPayload<'_>,
+        entry: EntryView,
+        bytes: Option<Vec<u8>>,
+        is_match: bool,
+        result: &mut RecordMatches<E>,
+    ) {
+        let (scanner, is_in_parts) = (self.scanner, entry.parts.is_some());
+        let is_listed = Event::with(&entry, bytes.as_deref(), scanner.mapping(), |event| {
+            match &scanner.scan.goal {
+                // An event in parts is not read for this, and may have any field.
+                Goal::Fields => {
+                    scanner.probe(&entry.topic, |probe| {
+                        Some(is_in_parts || event.passes(&probe.test))
+                    });
+                    false
+                }
+                _ if is_in_parts => true,
+                _ if !is_match && scanner.judge(event, true) != Some(true) => false,
+                Goal::Entries => true,
+                Goal::Counts(grouping) => {
+                    result.tally.add_event(grouping, event);
+                    false
+                }
+            }
+        });
+        if is_listed {
+            result.entries.push(payload.complete(entry, bytes));
+        }
+    }
+}

@@ -1,0 +1,229 @@
+//! Entries as lines of JSON or CSV, for exports and for the command line.
+
+use crate::{
+    Field, Fields, Mapping,
+    derive::result_of,
+    document::{Leaf, readable},
+    event::Event,
+    spreadsheet,
+    time::rfc3339,
+};
+use cretoai_entry::{EntryDetails, EntryView, is_json, json};
+use cretoai_intake::{decoded, otlp_to_json};
+use serde::Serialize;
+use std::borrow::Cow;
+
+const CSV_COLUMNS: &str =
+    "recordTime topic sender actor action target result address eventTime subject id cursor event";
+
+/// The form of the lines.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TableFormat {
+    /// JSON Lines.
+    JsonLines,
+    /// CSV in which formulas are escaped.
+    Csv,
+    /// The same, and cells that are too long for Excel are cut.
+    CsvExcel,
+    /// CSV with every value as it is.
+    CsvExact,
+}
+
+impl std::str::FromStr for TableFormat {
+    type Err = &'static str;
+
+    fn from_str(name: &str) -> Result<Self, Self::Err> {
+        Ok(match name {
+            "jsonl" => Self::JsonLines,
+            "csv" => Self::Csv,
+            "csv-excel" => Self::CsvExcel,
+            "csv-exact" => Self::CsvExact,
+            _ => return Err("use jsonl, csv, csv-excel or csv-exact"),
+        })
+    }
+}
+
+/// A value, and whether its text is JSON that needs no quotes.
+type Value<'a> = (Cow<'a, str>, bool);
+
+/// An event as text, if it has such a form, and whether that text is meant to be JSON.
+#[must_use]
+pub fn event_text<'a>(content_type: &str, event: &'a [u8]) -> Option<(Cow<'a, str>, bool)> {
+    let text = match (otlp_to_json(content_type, event), decoded(content_type, event)) {
+        (Some(json), _) => return Some((json.into(), true)),
+        (None, Cow::Borrowed(text)) => str::from_utf8(text).ok()?.into(),
+        (None, Cow::Owned(text)) => String::from_utf8(text).ok()?.into(),
+    };
+    Some((text, is_json(content_type)))
+}
+
+fn event_value<'a>(entry: &EntryView, event: &'a [u8]) -> Option<Value<'a>> {
+    let (text, is_json) = event_text(entry.content_type.as_deref().unwrap_or_default(), event)?;
+    let is_json = is_json && json::is_valid(text.as_bytes());
+    Some((text, is_json))
+}
+
+fn write_json(out: &mut Vec<u8>, value: &(impl Serialize + ?Sized)) {
+    // Strings and numbers always serialize.
+    serde_json::to_writer(out, value).unwrap_or_default();
+}
+
+fn write_value(out: &mut Vec<u8>, (text, is_json): &Value<'_>) {
+    if *is_json {
+        // In valid JSON, line breaks occur only between tokens.
+        out.extend(
+            text.bytes().map(|byte| if matches!(byte, b'\r' | b'\n') { b' ' } else { byte }),
+        );
+    } else {
+        write_json(out, text);
+    }
+}
+
+/// A format and its columns.
+#[derive(Clone, Debug)]
+pub struct Table {
+    format: TableFormat,
+    columns: Vec<Field>,
+}
+
+impl Table {
+    /// A column is a field, `id`, `cursor` or `event`. Without any, JSON has the whole entry and CSV
+    /// the usual fields.
+    #[must_use]
+    pub fn new(format: TableFormat, columns: &[String]) -> Self {
+        let columns = if columns.is_empty() && format != TableFormat::JsonLines {
+            CSV_COLUMNS.split(' ').map(Field::named).collect()
+        } else {
+            columns.iter().map(|name| Field::named(name)).collect()
+        };
+        Self { format, columns }
+    }
+
+    /// What precedes the lines.
+    #[must_use]
+    pub fn header(&self) -> Vec<u8> {
+        let mut out = match self.format {
+            TableFormat::JsonLines => return Vec::new(),
+            TableFormat::CsvExact => Vec::new(),
+            // Excel reads UTF-8 only after a byte order mark.
+            TableFormat::Csv | TableFormat::CsvExcel => "\u{feff}".into(),
+        };
+        self.write_cells(&mut out, self.columns.iter().map(ToString::to_string));
+        out
+    }
+
+    fn write_cells(&self, out: &mut Vec<u8>, cells: impl Iterator<Item = String>) {
+        for (number, mut text) in cells.enumerate() {
+            if self.format != TableFormat::CsvExact {
+                text = spreadsheet::escape(&text);
+            }
+            if self.format == TableFormat::CsvExcel {
+                spreadsheet::cut(&mut text);
+            }
+            out.extend((number > 0).then_some(b','));
+            out.extend(spreadsheet::quote(&text).bytes());
+        }
+        out.extend(b"\r\n");
+    }
+
+    /// Appends the line of an entry whose derived fields are assigned, and whose `data` is complete.
+    pub fn write(&self, out: &mut Vec<u8>, entry: &EntryView, details: &EntryDetails) {
+        let bytes = entry.event();
+        if self.columns.is_empty() {
+            return write_entry(out, entry, details, bytes.as_deref());
+        }
+        Event::with(entry, bytes.as_deref(), Mapping::default(), |event| {
+            event.fields.get_or_init(|| assigned_fields(entry, details));
+            let values = self.columns.iter().map(|column| value(event, column));
+            if self.format != TableFormat::JsonLines {
+                let text = |value: Option<Value<'_>>| value.unwrap_or_default().0.into_owned();
+                return self.write_cells(out, values.map(text));
+            }
+            for (number, (column, value)) in self.columns.iter().zip(values).enumerate() {
+                out.push(if number == 0 { b'{' } else { b',' });
+                write_json(out, column.name());
+                out.push(b':');
+                write_value(out, &value.unwrap_or(("null".into(), true)));
+            }
+            out.extend(b"}\n");
+        });
+    }
+}
+
+fn write_entry(out: &mut Vec<u8>, entry: &EntryView, details: &EntryDetails, bytes: Option<&[u8]>) {
+    #[derive(Serialize)]
+    struct Line<'a> {
+        time: String,
+        #[serde(flatten)]
+        entry: &'a EntryView,
+        #[serde(flatten)]
+        details: &'a EntryDetails,
+    }
+    write_json(out, &Line { time: rfc3339(entry.time_ms), entry, details });
+    if let Some(event) = bytes.and_then(|bytes| event_value(entry, bytes)) {
+        out.pop();
+        out.extend(b",\"event\":");
+        write_value(out, &if event.1 { (event.0.trim().into(), true) } else { event.clone() });
+        out.push(b'}');
+    }
+    out.push(b'\n');
+}
+
+/// The fields that the server derived, by its own profiles.
+fn assigned_fields(entry: &EntryView, details: &EntryDetails) -> Fields {
+    Fields {
+        actor_ids: details
+            .actor_ids
+            .first()
+            .or(entry.actor.as_ref())
+            .into_iter()
+            .cloned()
+            .collect(),
+        action: entry.action.clone(),
+        outcome: entry.outcome.clone(),
+        result: details.result.as_deref().and_then(result_of),
+        target: details.target.clone(),
+        address: details.address.clone(),
+        time_ms: entry.event_time_ms,
+        profile: details.profile.clone(),
+        message: entry.message.clone(),
+        ..Fields::default()
+    }
+}
+
+/// The value of a column. Several become a JSON array.
+fn value<'a>(event: &'a Event<'_>, column: &Field) -> Option<Value<'a>> {
+    let entry = event.entry;
+    match column.name() {
+        "id" => return Some((entry.id.as_str().into(), false)),
+        "cursor" => return Some((entry.cursor().to_string().into(), false)),
+        "event" => {
+            let content_type = entry.content_type.as_deref().unwrap_or_default();
+            let lenient = |bytes| (readable(content_type, bytes).into(), false);
+            return event
+                .bytes
+                .map(|bytes| event_value(entry, bytes).unwrap_or_else(|| lenient(bytes)));
+        }
+        _ => {}
+    }
+    let mut values: Vec<Value<'a>> = Vec::new();
+    event.any(column, &mut |leaf| {
+        values.extend(match leaf {
+            Leaf::Json(raw @ [first, ..]) if *first != b'"' && *first != b'n' => {
+                Some((String::from_utf8_lossy(raw).into_owned().into(), json::is_valid(raw)))
+            }
+            _ => leaf.text().map(|text| (text.into_owned().into(), false)),
+        });
+        false
+    });
+    if values.len() < 2 {
+        return values.pop();
+    }
+    let mut array = Vec::new();
+    for value in &values {
+        array.push(if array.is_empty() { b'[' } else { b',' });
+        write_value(&mut array, value);
+    }
+    array.push(b']');
+    Some((String::from_utf8_lossy(&array).into_owned().into(), true))
+}

@@ -1,0 +1,191 @@
+//! Words: what a phrase matches, and the hashes by which filters know an event's words.
+//!
+//! Invariant: if an event matches a phrase, a substring or a value, then [`event_hashes`] includes
+//! the [`required_hashes`] of that text. Summaries store these hashes, so a change here needs a new
+//! [`crate::FIELDS_VERSION`].
+
+use crate::{
+    document::{Document, readable, strip_colours},
+    language::Phrase,
+};
+use cretoai_entry::json;
+use cretoai_intake::otlp::PROTOBUF;
+use std::borrow::Cow;
+
+/// JSON in a string of JSON in a string is the deepest that a path reaches.
+const MAX_NESTING: usize = 2;
+/// In folded text, a full stop. Any other separator is 0.
+const DOT: u8 = 1;
+/// Two words up to this size around a full stop also count as one. The numbers of an IPv4 address
+/// are common, and only their pairs are rare.
+const PAIRED_BYTES: usize = 3;
+/// The most hashes that a query tests for one text. Each costs a read of every summary.
+const MAX_REQUIRED: usize = 4;
+
+/// Chinese, Japanese and Thai put no spaces between words, so each character is a boundary.
+fn is_word(character: char) -> bool {
+    let is_unspaced = matches!(character, '\u{e00}'..='\u{eff}' | '\u{2e80}'..='\u{9fff}');
+    character == '_' || (character.is_alphanumeric() && !is_unspaced)
+}
+
+/// Lower case that does not depend on a letter's place in its word.
+pub(crate) fn lowercase(text: &str) -> String {
+    if text.is_ascii() {
+        return text.to_ascii_lowercase();
+    }
+    let letters = text.chars().flat_map(char::to_lowercase);
+    letters.map(|letter| if letter == 'ς' { 'σ' } else { letter }).collect()
+}
+
+impl Phrase {
+    /// `text` is in lower case.
+    pub(crate) fn is_in(&self, text: &str) -> bool {
+        let opens_word = self.text.starts_with(is_word);
+        let closes_word = self.text.ends_with(is_word) && !self.is_prefix;
+        let mut from = 0;
+        while let Some(start) = text[from..].find(&self.text).map(|offset| from + offset) {
+            let splits_word = (opens_word && text[..start].ends_with(is_word))
+                || (closes_word && text[start + self.text.len()..].starts_with(is_word));
+            if !splits_word {
+                return true;
+            }
+            from = text.ceil_char_boundary(start + 1);
+        }
+        false
+    }
+}
+
+/// A text as phrases see it: in lower case and without colour codes.
+pub(crate) fn plain(text: &str) -> String {
+    lowercase(strip_colours(text).as_deref().unwrap_or(text))
+}
+
+/// The text in which phrases are searched. `text` is the event in UTF-8, unless it is protobuf.
+pub(crate) fn phrase_text(content_type: &str, text: &[u8]) -> String {
+    if content_type == PROTOBUF {
+        let document = Document::parse(content_type, text);
+        return document.attribute_texts().map(|text| plain(text) + "\n").collect();
+    }
+    let text = lenient(text);
+    let is_json = text.trim_start().starts_with(['{', '[', '"']);
+    plain(&if is_json && text.contains('\\') { json::unescaped(&text).into() } else { text })
+}
+
+/// Whether an event has a substring in any case. `wanted` is in lower case, and `text` in UTF-8.
+pub(crate) fn contains(text: &[u8], wanted: &str) -> bool {
+    let is_in = |text: &str| text.to_lowercase().contains(wanted);
+    let has = |text: &str| is_in(text) || strip_colours(text).is_some_and(|text| is_in(&text));
+    has(&lenient(text)) || (text.contains(&b'\\') && json::strings(text).any(|text| has(&text)))
+}
+
+fn lenient(text: &[u8]) -> Cow<'_, str> {
+    str::from_utf8(text).map_or_else(|_| readable("", text).into(), Cow::Borrowed)
+}
+
+/// Adds the hashes of the words in every form in which a test may read an event.
+pub(crate) fn event_hashes(content_type: &str, text: &[u8], hashes: &mut Vec<u64>) {
+    nested_hashes(&lenient(text), 0, hashes);
+    if content_type == PROTOBUF {
+        for text in Document::parse(content_type, text).attribute_texts() {
+            nested_hashes(text, 1, hashes);
+        }
+    }
+}
+
+fn nested_hashes(text: &str, depth: usize, hashes: &mut Vec<u64>) {
+    text_hashes(text, hashes);
+    if memchr::memchr2(b'\\', 0x1b, text.as_bytes()).is_none() {
+        return;
+    }
+    if let Some(plain) = strip_colours(text) {
+        text_hashes(&plain, hashes);
+    }
+    if depth < MAX_NESTING {
+        // A string without escapes is borrowed, and has been read as a part of the whole.
+        for string in json::strings(text.as_bytes()).filter(|one| matches!(one, Cow::Owned(_))) {
+            nested_hashes(&string, depth + 1, hashes);
+        }
+    }
+}
+
+pub(crate) fn text_hashes(text: &str, hashes: &mut Vec<u64>) {
+    each_word(text, |hash, _| hashes.push(hash));
+}
+
+/// Some hashes that each match of a text has, the rarest first. At an open end, a word may go on.
+pub(crate) fn required_hashes(text: &str, is_open_start: bool, is_open_end: bool) -> Vec<u64> {
+    // It may stand for an invalid byte, which the index has read as a letter.
+    if text.contains(char::REPLACEMENT_CHARACTER) {
+        return Vec::new();
+    }
+    let text = lowercase(text);
+    let text = if is_open_start { text.trim_start_matches(is_word) } else { &text };
+    let text = if is_open_end { text.trim_end_matches(is_word) } else { text };
+    let mut words = Vec::new();
+    // The end of an address, a path or a name is its most specific part.
+    each_word(text, |hash, bytes| words.push((bytes, words.len(), hash)));
+    words.sort_unstable();
+    words.into_iter().rev().take(MAX_REQUIRED).map(|(.., hash)| hash).collect()
+}
+
+const fn mix(value: u64) -> u64 {
+    let product = (value ^ 0x243f_6a88_85a3_08d3) as u128 * 0x9e37_79b9_7f4a_7c15;
+    (product >> 64) as u64 ^ product as u64
+}
+
+/// The words of a text in lower case, with 0 or [`DOT`] between them, and eight zeros at the end.
+fn fold(text: &str) -> Vec<u8> {
+    let mut folded = Vec::with_capacity(text.len() + 8);
+    if text.is_ascii() {
+        // Without branches, this loop is vectorized.
+        folded.extend(text.bytes().map(|byte| {
+            let is_letter = (byte | 0x20).wrapping_sub(b'a') < 26;
+            let is_kept = is_letter | (byte.wrapping_sub(b'0') < 10) | (byte == b'_');
+            let letter = if is_letter { byte | 0x20 } else { byte };
+            if is_kept { letter } else { u8::from(byte == b'.') }
+        }));
+    } else {
+        for character in lowercase(text).chars() {
+            if is_word(character) {
+                folded.extend(character.encode_utf8(&mut [0; 4]).bytes());
+            } else {
+                folded.push(u8::from(character == '.'));
+            }
+        }
+    }
+    folded.extend([0; 8]);
+    folded
+}
+
+/// Visits the hash and the size of each word, and of each pair. It reads eight bytes at a time.
+fn each_word(text: &str, mut visit: impl FnMut(u64, usize)) {
+    const ONES: u64 = u64::MAX / 0xff;
+    let folded = fold(text);
+    let load = |at: usize| folded.get(at..)?.first_chunk().copied().map(u64::from_le_bytes);
+    // The hash of the previous word, and where a word must start to form a pair with it.
+    let (mut at, mut previous) = (0, (0_u64, usize::MAX));
+    while let Some(chunk) = load(at) {
+        let word_bytes = chunk & !ONES;
+        at += word_bytes.trailing_zeros() as usize / 8;
+        if word_bytes == 0 {
+            continue;
+        }
+        let (start, mut hash) = (at, 0);
+        while let Some(chunk) = load(at) {
+            // The lowest set bit is in the first byte below 2.
+            let separators = chunk.wrapping_sub(2 * ONES) & !chunk & (ONES << 7);
+            let own = if separators == 0 { u64::MAX } else { (separators ^ (separators - 1)) >> 8 };
+            hash = mix(hash ^ (chunk & own));
+            at += separators.trailing_zeros() as usize / 8;
+            if separators != 0 {
+                break;
+            }
+        }
+        visit(hash, at - start);
+        let is_short = at - start <= PAIRED_BYTES;
+        if is_short && start == previous.1 {
+            visit(mix(previous.0.rotate_left(1) ^ hash), 2 * PAIRED_BYTES + 1);
+        }
+        previous = (hash, if is_short && folded[at] == DOT { at + 1 } else { usize::MAX });
+    }
+}

@@ -1,0 +1,262 @@
+//! What queries mean, and what is refused.
+
+use cretoai_entry::{Cursor, EntryDetails, ExecutedPayload, Metadata};
+use cretoai_search::{
+    Builder, Fields, Goal, Mapping, Query, Scan, ScanPager, Scanner, Search, Table, TableFormat,
+};
+use cretoai_types::{Hash, Payload};
+use cretoai_verify::time::parse_at;
+use rand::{Rng, SeedableRng, rngs::StdRng, seq::IndexedRandom};
+use std::sync::Arc;
+
+const NOON_MS: u64 = 1_709_294_400_000;
+const JSON: &str = "application/json";
+
+fn parse(text: &str) -> Result<Query, usize> {
+    Query::parse(text, NOON_MS, parse_at).map_err(|error| {
+        assert!(!error.message.is_empty() && error.position <= text.chars().count(), "{text}");
+        error.position
+    })
+}
+
+fn payload(content_type: &str, event: &[u8]) -> Payload {
+    let subject = Some("prod/secrets".into());
+    let metadata = Metadata { content_type: content_type.into(), subject, ..Metadata::default() };
+    let data = metadata.inline(event).unwrap();
+    Payload { key: [0; 16], valid_until_ms: 0, topic: "audit".parse().ok(), data }
+}
+
+fn executed(payload: &Payload) -> ExecutedPayload<'_> {
+    let at = Cursor { sequence: 1, index: 0 };
+    ExecutedPayload { chain_id: Hash::ZERO, at, time_ms: NOON_MS, payload }
+}
+
+/// Scans one indexed event.
+fn matches(query: Query, related: bool, payload: &Payload) -> bool {
+    let mut builder = Builder::new(1, [1; 32]);
+    let mut record = builder.record();
+    record.add(executed(payload).view().unwrap());
+    builder.push(1, Some(Hash::ZERO), record);
+    let mut search = Search { from: 1, to: 1, limit: 1, ..Search::default() };
+    (search.event.query, search.event.related) = (Some(Arc::new(query)), related);
+    let scan = Scan { search, goal: Goal::Entries, budget: 1 };
+    let scanner = Scanner::new(&scan);
+    let (plan, mut pager) =
+        (scanner.plan(&builder, &(1..=1), true).unwrap(), ScanPager::new(&scanner));
+    for task in &plan.tasks {
+        let results = scanner.run::<()>(&plan, task, &(1..=1), &|_, _, each| {
+            each(executed(payload));
+            Ok(())
+        });
+        results.into_iter().for_each(|record| pager.add(record, |_| Ok::<_, ()>(None)));
+    }
+    !pager.finish().entries.is_empty()
+}
+
+fn assert_matches(content_type: &str, event: &[u8], matching: &[&str], others: &[&str]) {
+    let payload = payload(content_type, event);
+    for text in matching.iter().chain(others) {
+        assert_eq!(
+            matches(parse(text).unwrap(), false, &payload),
+            matching.contains(text),
+            "{text}"
+        );
+    }
+}
+
+#[test]
+fn operators_fields_and_comparisons() {
+    let event = r#"{"actor":"system:admin","action":"get","outcome":"success","code":403,"ok":false,
+        "took":"1.5","tags":["a b","c"],"address":"10.0.3.4","none":null,"o":{"x y":-5},
+        "message":"Disk is\nfull","time":"2024-03-01T11:00:00Z"}"#;
+    let matching = [
+        "*",
+        "*:*",
+        "actor:system:admin",
+        "actor:system*",
+        "actor: \"system:admin\"",
+        "NOT outcome:failure",
+        "action:get AND result:success",
+        "action:put OR action:get",
+        "action:(put OR get)",
+        "action:get OR action:put AND absent",
+        "NOT absent AND get",
+        "!absent && +get",
+        "absent || get",
+        "code:403",
+        "code:>=403",
+        "code:[400 TO *]",
+        "code:{402 TO 403]",
+        "took:<2",
+        "ok:false",
+        "tags:c",
+        "tags:\"a b\"",
+        "tags.1:c",
+        "o:*",
+        "o.x\\ y:-5",
+        "o.x\\ y:<-4.5",
+        "address:10.0.3.4",
+        "message:FULL",
+        "message:\"disk is\"",
+        "\"disk i\"*",
+        "contains:isk",
+        "_exists_:code",
+        "eventTime:>now-2h",
+        "eventTime:[2024-03-01 TO 2024-03-02}",
+        "time:<\"2024-03-01 12:30 +01:00\"",
+        "recordTime:>=2024-03-01T12:00:00Z",
+        "subject:prod/*",
+        "topic:aud*",
+        "NOT to",
+    ];
+    let others = [
+        "NOT outcome:success",
+        "-get",
+        "actor:system",
+        "actor:SYSTEM*",
+        "action:get action:put",
+        "(action:get OR action:put) AND absent",
+        "NOT (absent OR get)",
+        "action:(-get)",
+        "code:>403",
+        "code:[400 TO 403}",
+        "code:40",
+        "tags:a",
+        "none:*",
+        "sise:*",
+        "nfull",
+        "dis",
+        "isk",
+        "message:get",
+        "eventTime:>now-1h",
+        "recordTime:<2024-03-01T12:00:00Z",
+        "10.0.3.44",
+        "0.3.4.5",
+    ];
+    assert_matches(JSON, event.as_bytes(), &matching, &others);
+}
+
+#[test]
+fn words_are_found_in_any_encoding() {
+    let text = "\x1b[1mFai\x1b[0mled for ΟΔΟΣ in C:\\new, 東京都 \u{212a}elvin";
+    let matching = ["failed", "\"failed for\"", "οδος", "new", "\"c:\\new\"", "京都", "kelvin"];
+    assert_matches("text/plain", text.as_bytes(), &matching, &["1mfai", "led", "ew"]);
+    assert_matches("text/plain", b"K\xf6ln", &["KÖLN", "contains:öl"], &["ln"]);
+    let nested = br#"{"event":"{\"id\":\"\\u0061bc\"}"}"#;
+    assert_matches(JSON, nested, &["id:abc"], &["id:u0061bc"]);
+    // A record whose attribute `n` is the integer 1234, and whose body has the length "A".
+    let nest =
+        |number: u8, content: &[u8]| [&[number << 3 | 2, content.len() as u8], content].concat();
+    let attribute = nest(6, &[nest(1, b"n"), nest(2, &[0x18, 0xd2, 0x09])].concat());
+    let body = nest(5, &nest(1, format!("{:65}", "first").as_bytes()));
+    let request = nest(1, &nest(2, &nest(2, &[attribute, body].concat())));
+    assert_matches("application/x-protobuf", &request, &["first", "n:1234", "1234"], &["afirst"]);
+}
+
+#[test]
+fn related_widens_subjects_and_deletions() {
+    let event = br#"{"auditID":"1","verb":"deletecollection",
+        "objectRef":{"namespace":"prod","resource":"secrets"}}"#;
+    for text in ["subject:prod/secrets/db", "subject:prod/secrets/d* action:delete"] {
+        let found = [false, true]
+            .map(|related| matches(parse(text).unwrap(), related, &payload(JSON, event)));
+        assert_eq!(found, [false, true], "{text}");
+    }
+}
+
+#[test]
+fn what_is_not_understood_is_refused_at_its_position() {
+    // The mistake is at the caret.
+    for marked in [
+        "a AND^",
+        "^AND a",
+        "a OR ^OR b",
+        "NOT^",
+        "^not a",
+        "a ^and b",
+        "^(a b",
+        "a^) b",
+        "(^)",
+        "ä ^\"b",
+        "a:^",
+        "a^=b",
+        "a^!=b",
+        "a^>5",
+        "^>5",
+        "^*a",
+        "a^*b",
+        "a^?",
+        "a^~2",
+        "\"a b\"^~2",
+        "^a*:b",
+        "a:^/b.*/",
+        "^'a b'",
+        "^“a”",
+        "a^||b",
+        "f^(x)",
+        "^--a",
+        "a:[1 ^5]",
+        "a:[1 TO 5^",
+        "a:^[5 TO 1]",
+        "a:^[1 TO 2024-01-01]",
+        "a:>^b",
+        "eventTime:^2024-01-01",
+        "eventTime:>^2024",
+        "result:^ok",
+        "^\"\"",
+        "a^\\",
+        "^]",
+    ] {
+        let position = marked.chars().position(|one| one == '^').unwrap();
+        assert_eq!(parse(&marked.replace('^', "")).err(), Some(position), "{marked}");
+    }
+}
+
+#[test]
+fn length_depth_and_terms_are_limited() {
+    let nested = |depth| format!("{}a{}", "(".repeat(depth), ")".repeat(depth));
+    let refused = ["a".repeat(2_049), nested(17), "NOT ".repeat(17) + "a", "a ".repeat(65)];
+    assert_eq!(refused.map(|text| parse(&text).err()), [2_048, 16, 64, 128].map(Some));
+    assert!(
+        ["a".repeat(2_048), nested(16), "a ".repeat(64)].iter().all(|text| parse(text).is_ok())
+    );
+}
+
+#[test]
+fn any_text_is_refused_or_evaluated_without_a_panic() {
+    const PIECES: &str = "a,ä,東,1,.,AND,OR,NOT,TO, , , ,\u{a0},:,:,(,),[,],{,},\",\\,*,-,+,!,>,<,=,/,&&,\
+        ||,eventTime:,contains:,_exists_:,message:,2024-01-01,now-,1e400";
+    let (pieces, mut rng) = (Vec::from_iter(PIECES.split(',')), StdRng::seed_from_u64(1));
+    let (event, mut accepted) = (payload(JSON, r#"{"a":[1,"ä 東"]}"#.as_bytes()), 0);
+    for _ in 0..30_000 {
+        let text: String =
+            (0..rng.random_range(1..9)).map(|_| *pieces.choose(&mut rng).unwrap()).collect();
+        if let Ok(query) = parse(&text) {
+            let negated = parse(&format!("NOT ({text})")).unwrap();
+            assert_ne!(matches(query, false, &event), matches(negated, false, &event), "{text}");
+            accepted += 1;
+        }
+    }
+    assert!(accepted > 1_000, "{accepted}");
+}
+
+#[test]
+fn tables_have_the_chosen_columns_and_no_formula() {
+    let event =
+        payload(JSON, br#"{"actor":"=cmd()","n":[1,"b"],"id":900000000000000123,"o":{"a":1}}"#);
+    let mut entry = executed(&event).view().unwrap();
+    let details: EntryDetails = Fields::of(&entry, Mapping::default()).assign_to(&mut entry);
+    let text = |format| {
+        let table =
+            Table::new(format, &["actor", "n", "/id", "o", "absent", "cursor"].map(String::from));
+        let mut out = table.header();
+        table.write(&mut out, &entry, &details);
+        String::from_utf8(out).unwrap()
+    };
+    let json = r#"{"actor":"=cmd()","n":[1,"b"],"/id":900000000000000123,"o":{"a":1},"absent":null,"cursor":"1-0"}"#;
+    assert_eq!(text(TableFormat::JsonLines).trim_end(), json);
+    let row = r#""'=cmd()","[1,""b""]","'900000000000000123","{""a"":1}","","'1-0""#;
+    let head = "\u{feff}\"actor\",\"n\",\"/id\",\"o\",\"absent\",\"cursor\"";
+    assert_eq!(text(TableFormat::Csv), format!("{head}\r\n{row}\r\n"));
+    assert!(text(TableFormat::CsvExact).contains("\n\"=cmd()\","));
+}
