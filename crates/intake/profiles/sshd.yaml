@@ -34,8 +34,14 @@ patterns:
     pattern: ['^(?:Disconnected from|Disconnecting|Connection (?:closed|reset) by|',
       'Received disconnect from) (?:(?:authenticating |invalid )?user (?P<user>.*) )?',
       '(?P<from>[\da-fA-F]*[.:][\da-fA-F.:]*[\da-fA-F])(?: port \d+|: | \[|$)']}
+  - {action: subsystem,
+    pattern: '^subsystem request for (?P<target>\S+) by user (?P<user>[^\s,]+)'}
+  # One rule of a PAM stack does not decide the login.
+  - {action: authenticate,
+    pattern: '^pam_succeed_if\(sshd:\w+\): requirement ".*?" (?:not|was) met by user "(?P<user>.*)"'}
   - {action: connect, pattern: '^Connection from (?P<from>\S+) port \d+'}
 actor: user
 action: action
 result: result
+target: target
 address: from
