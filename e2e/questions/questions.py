@@ -143,7 +143,7 @@ def main() -> None:
             stack.callback(store.stop)
             store.start()
             written[store.name] = load(store, batches)
-            print(f"{store.name}: {written[store.name]:.1f} µs of CPU per written event", flush=True)
+            print(f"{store.name}: {written[store.name]:.1f} µs of CPU per written event")
         if "old" in written:
             print(f"  against old: {verdict(written['Creto'] / written['old'], 1.15)}")
         compare(stores, event)

@@ -15,7 +15,7 @@ use cretoai_control::{
     keys::{MlDsa87, SecretKey},
     tls::Expect,
 };
-use cretoai_entry::{EntryPage, EntryView, Metadata};
+use cretoai_entry::{Counts, EntryPage, EntryView, Metadata};
 use cretoai_http_api::history::HistoryRange;
 use cretoai_serve::{Limits, Listener};
 use cretoai_types::{Receipt, VALIDITY_WINDOW_MS};
@@ -135,7 +135,7 @@ pub async fn summaries(store: &InMemory, chain: &Chain) -> Vec<Path> {
     store.list(Some(&prefix)).map_ok(|it| it.location).try_collect().await.unwrap()
 }
 
-/// Looks one entry up by subject, digest and id, each with a new reader.
+/// Looks one entry up by subject, digest, id and word, each with a new reader.
 pub async fn check_lookups(repository: &Repository, objects: u64) {
     chain_of(objects).verified_backup(repository, "prod").await;
     assert_eq!(summarize(repository).await.unwrap() as u64, objects);
@@ -149,6 +149,11 @@ pub async fn check_lookups(repository: &Repository, objects: u64) {
     for reader in readers {
         assert_eq!(reader.downloads().await, 1);
     }
+    let reader = Served::start(repository).await;
+    let counts: Counts = reader.get("counts?q=NOT+actor:ada&by=sender&to=40").await.json().unwrap();
+    assert_eq!((counts.total, reader.downloads().await), (objects.min(40), 0));
+    assert_eq!(reader.search("q=3").await, found);
+    assert!(reader.downloads().await <= 10);
 }
 
 #[tokio::test]

@@ -22,8 +22,16 @@ pub struct FilterSize {
 impl FilterSize {
     /// For records that are read block by block: 6,000 words each, and 1 % of false positives.
     pub const BLOCK: Self = Self { buckets: 1 << 8, words_per_bucket: 23 };
-    /// For records that are downloaded together: 4 million words, and 0.1 % of false positives.
-    pub const OBJECT: Self = Self { buckets: 1 << 18, words_per_bucket: 15 };
+
+    /// For records that are downloaded together, and take so many bytes compressed. One filter holds
+    /// up to 4 million words, with 0.1 % of false positives.
+    #[must_use]
+    pub fn of_object(bytes: usize) -> Self {
+        let words_per_bucket = 15;
+        // A new word hardly compresses to less than two bytes.
+        let buckets = (bytes / 2 / words_per_bucket).min(1 << 18).next_power_of_two();
+        Self { buckets, words_per_bucket }
+    }
 }
 
 fn bits(hash: u64) -> Bucket {

@@ -76,6 +76,10 @@ impl Replayed {
         Ok(Self { span: span.clone(), certified, times, chunks: chunks(&content)?, content })
     }
 
+    pub(super) fn stored_bytes(&self) -> usize {
+        self.content.bytes.len()
+    }
+
     pub(super) fn size(&self) -> usize {
         size_of::<Self>()
             + self.content.bytes.len()

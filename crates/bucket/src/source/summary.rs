@@ -60,8 +60,8 @@ pub(super) fn vertex_key(lane: NodeId, height: Height) -> Vec<u8> {
 /// The summary before it is sealed. The seed depends on every entry, so that no sender can choose
 /// collisions, and all archivers write the same content.
 pub(super) fn build(catalog: &Catalog, object: &Replayed) -> Result<Vec<u8>, ReadError> {
-    let mut builder =
-        Builder::new(object.span.first, object.span.id().0).with_filters(FilterSize::OBJECT);
+    let mut builder = Builder::new(object.span.first, object.span.id().0)
+        .with_filters(FilterSize::of_object(object.stored_bytes()));
     let mut reassembly = Reassembly::default();
     for start in object.chunk_starts() {
         for record in object.chunk(catalog, start)? {

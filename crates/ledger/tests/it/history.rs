@@ -115,7 +115,8 @@ impl History {
             sequences.reverse();
         }
         let start = sequences[0] + u64::from(kind == Kind::Backwards);
-        let size = if kind == Kind::Object { FilterSize::OBJECT } else { FilterSize::BLOCK };
+        let size =
+            if kind == Kind::Object { FilterSize::of_object(9_000) } else { FilterSize::BLOCK };
         let mut builder = Builder::new(start, [start as u8; 32]).with_filters(size);
         let mut reassembly = Reassembly::default();
         for sequence in sequences {
