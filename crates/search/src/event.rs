@@ -73,9 +73,9 @@ impl Event<'_> {
                 self.phrase_text.get_or_init(|| words::phrase_text(self.content_type(), self.text)),
             ),
             Test::Contains(wanted) => self.bytes.is_some() && words::contains(self.text, wanted),
-            Test::Related { subject, is_prefix } => {
+            Test::Object { subject, is_prefix, related } => {
                 let mut search = Search::default();
-                search.event.related = true;
+                search.event.related = *related;
                 let slot =
                     if *is_prefix { &mut search.event.subject_prefix } else { &mut search.subject };
                 *slot = Some(subject.clone());

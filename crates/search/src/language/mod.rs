@@ -111,10 +111,11 @@ pub(crate) enum Test {
     Phrase(Phrase),
     /// A substring, in lower case.
     Contains(String),
-    /// The subject, or its start, with the related events of Kubernetes.
-    Related {
+    /// The filter `subject` or `subjectPrefix`, which also knows the objects of Kubernetes.
+    Object {
         subject: String,
         is_prefix: bool,
+        related: bool,
     },
     /// Holds if any value of the field fits.
     Field(Field, Predicate),

@@ -117,10 +117,10 @@ impl Test {
         let action = |name: &str| Self::Field(Field::Action, Predicate::Equals(name.into()));
         Expr::Leaf(match self {
             Self::Field(Field::Subject, Predicate::Equals(subject)) => {
-                Self::Related { subject, is_prefix: false }
+                Self::Object { subject, is_prefix: false, related: true }
             }
             Self::Field(Field::Subject, Predicate::Prefix(subject)) => {
-                Self::Related { subject, is_prefix: true }
+                Self::Object { subject, is_prefix: true, related: true }
             }
             test if test == action("delete") => {
                 return Expr::Any([test, action("deletecollection")].map(Expr::Leaf).into());
@@ -132,7 +132,7 @@ impl Test {
     fn reads_content(&self) -> bool {
         match self {
             Self::Phrase(_) | Self::Contains(_) => true,
-            Self::Related { .. } => false,
+            Self::Object { .. } => false,
             Self::Field(field, _) => field.reads_members(),
         }
     }
@@ -158,12 +158,11 @@ impl Search {
         let tests = (equal.into_iter().filter_map(|(field, value)| Some((field, value?))))
             .chain(values)
             .map(|(field, value)| Test::Field(field, Predicate::Equals(value.clone())))
-            .chain(
-                event
-                    .subject_prefix
-                    .clone()
-                    .map(|start| Test::Field(Field::Subject, Predicate::Prefix(start))),
-            )
+            .chain(event.subject_prefix.clone().map(|subject| Test::Object {
+                subject,
+                is_prefix: true,
+                related: event.related,
+            }))
             .chain(event.period().map(|all| Test::Field(Field::EventTime, Predicate::Times(all))))
             .chain(event.contains.as_ref().map(|text| Test::Contains(text.to_lowercase())));
         let query = event.query.as_ref().map(|query| query.expr.clone());

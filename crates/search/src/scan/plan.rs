@@ -118,7 +118,7 @@ impl Scanner<'_> {
                 Test::Field(Field::Subject, Predicate::Equals(value)) => {
                     (&mut search.subject, value)
                 }
-                Test::Related { subject, is_prefix: false } => (&mut search.subject, subject),
+                Test::Object { subject, is_prefix: false, .. } => (&mut search.subject, subject),
                 Test::Field(Field::Sha256, Predicate::Equals(value)) => (&mut search.sha256, value),
                 _ => continue,
             };

@@ -65,7 +65,7 @@ impl Leaf {
                 let name = name.filter(|name| name != "attributes").unwrap_or_default();
                 (required_hashes(&name, false, false), needle(&name))
             }
-            Test::Field(..) | Test::Related { .. } => (Vec::new(), None),
+            Test::Field(..) | Test::Object { .. } => (Vec::new(), None),
         };
         Self { test, number, hashes, needle }
     }

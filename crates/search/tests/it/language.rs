@@ -2,7 +2,8 @@
 
 use cretoai_entry::{Cursor, EntryDetails, ExecutedPayload, Metadata};
 use cretoai_search::{
-    Builder, Fields, Goal, Mapping, Query, Scan, ScanPager, Scanner, Search, Table, TableFormat,
+    Builder, EventFilter, Fields, Goal, Mapping, Query, Scan, ScanPager, Scanner, Search, Table,
+    TableFormat,
 };
 use cretoai_types::{Hash, Payload};
 use cretoai_verify::time::parse_at;
@@ -31,14 +32,18 @@ fn executed(payload: &Payload) -> ExecutedPayload<'_> {
     ExecutedPayload { chain_id: Hash::ZERO, at, time_ms: NOON_MS, payload }
 }
 
-/// Scans one indexed event.
 fn matches(query: Query, related: bool, payload: &Payload) -> bool {
+    let query = Some(Arc::new(query));
+    passes(EventFilter { query, related, ..EventFilter::default() }, payload)
+}
+
+/// Scans one indexed event.
+fn passes(event: EventFilter, payload: &Payload) -> bool {
     let mut builder = Builder::new(1, [1; 32]);
     let mut record = builder.record();
     record.add(executed(payload).view().unwrap());
     builder.push(1, Some(Hash::ZERO), record);
-    let mut search = Search { from: 1, to: 1, limit: 1, ..Search::default() };
-    (search.event.query, search.event.related) = (Some(Arc::new(query)), related);
+    let search = Search { from: 1, to: 1, limit: 1, event, ..Search::default() };
     let scan = Scan { search, goal: Goal::Entries, budget: 1 };
     let scanner = Scanner::new(&scan);
     let (plan, mut pager) =
@@ -161,6 +166,16 @@ fn related_widens_subjects_and_deletions() {
         let found = [false, true]
             .map(|related| matches(parse(text).unwrap(), related, &payload(JSON, event)));
         assert_eq!(found, [false, true], "{text}");
+    }
+}
+
+#[test]
+fn filter_by_prefix_also_matches_the_object_that_an_event_names() {
+    let event =
+        br#"{"auditID":"1","objectRef":{"namespace":"dev","resource":"pods","name":"web"}}"#;
+    for (prefix, expected) in [("prod/", true), ("dev/pods/w", true), ("dev/secrets", false)] {
+        let filter = EventFilter { subject_prefix: Some(prefix.into()), ..EventFilter::default() };
+        assert_eq!(passes(filter, &payload(JSON, event)), expected, "{prefix}");
     }
 }
 
