@@ -526,8 +526,10 @@ spec:
                           minimum: 0.0
                           nullable: true
                           type: integer
-                        topics:
-                          description: Topics that the roles apply to. The default is all.
+                        topicPrefixes:
+                          description: |-
+                            The roles also apply to topics that begin with one of these, such as "tenant-". Needs
+                            `topics`, which may be empty, and a gateway of 0.4.0 or later.
                           items:
                             maxLength: 64
                             minLength: 1
@@ -537,10 +539,31 @@ spec:
                           minItems: 1
                           nullable: true
                           type: array
+                          x-kubernetes-validations:
+                          - message: >-
+                              spec.api.clients[].topicPrefixes must not match the reserved topics creto.*;
+                              name those in topics
+                            rule: self.all(prefix, !prefix.startsWith('creto.') && !'creto.'.startsWith(prefix))
+                        topics:
+                          description: Topics that the roles apply to. The default is all.
+                          items:
+                            maxLength: 64
+                            minLength: 1
+                            pattern: ^[-A-Za-z0-9._:/]+$
+                            type: string
+                          maxItems: 64
+                          nullable: true
+                          type: array
                       required:
                       - name
                       - roles
                       type: object
+                      x-kubernetes-validations:
+                      - fieldPath: .topics
+                        message: >-
+                          spec.api.clients[].topicPrefixes needs topics, which may then be []; without
+                          topicPrefixes, list a topic, or remove topics to grant all
+                        rule: "has(self.topicPrefixes) ? has(self.topics) : (!has(self.topics) || self.topics.size() > 0)"
                     maxItems: 64
                     nullable: true
                     type: array

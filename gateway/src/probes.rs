@@ -88,6 +88,7 @@ async fn config(State(probes): State<Arc<Probes>>) -> Json<LoadedConfig> {
     Json(LoadedConfig {
         tokens,
         tokens_error,
+        supports_topic_prefixes: true,
         retiring_in_use: probes
             .retiring()
             .filter(|(_, used)| *used)

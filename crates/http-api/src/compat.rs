@@ -2,9 +2,10 @@
 
 use crate::{
     Answer, ApiError, Backends, Description, Found, IntakeMetrics, Layered, Located, Lookup,
-    ReadBackend, Search, Submitted, Topics, WriteBackend, api_router, commit::resubmit_until_final,
-    router::undocumented_router, sender_state, unknown_payload,
+    ReadBackend, Search, Submitted, TopicGrant, Topics, WriteBackend, api_router,
+    commit::resubmit_until_final, router::undocumented_router, sender_state, unknown_payload,
 };
+use axum::extract::Request;
 use cretoai_client::api::{EvidenceList, NodeStatus, RecordPage, VertexView};
 use cretoai_control::report::NodeReport;
 use cretoai_entry::{ExpectedSender, SourceList};
@@ -174,13 +175,24 @@ pub fn router(
     description: Description,
 ) -> Layered {
     let backends = Backends::of(Adapter(ledger));
-    api_router(move |_| backends.clone(), default_wait_ms, description)
+    with_grant(api_router(move |_| backends.clone(), default_wait_ms, description))
 }
 
 /// As [`router()`], without the explorer and Swagger UI.
 pub fn internal_router(ledger: Arc<dyn ApiBackend>) -> Layered {
     let Backends { reads, writes } = Backends::of(Adapter(ledger));
-    undocumented_router(Box::new(move |_| (Arc::clone(&reads), Some(Arc::clone(&writes)))))
+    let open = move |_: &_| (Arc::clone(&reads), Some(Arc::clone(&writes)));
+    with_grant(undocumented_router(Box::new(open)))
+}
+
+/// Turns the [`Topics`] of each request into its grant.
+fn with_grant(router: Layered) -> Layered {
+    router.within(|router, mut request: Request| {
+        if let Some(topics) = request.extensions_mut().remove::<Topics>() {
+            request.extensions_mut().insert(TopicGrant::from(topics));
+        }
+        router.answer(request)
+    })
 }
 
 /// As [`sender_state`].
@@ -193,7 +205,8 @@ pub async fn check_sender(
     interval_ms: u64,
     rights: Option<&Topics>,
 ) -> Result<ExpectedSender, ApiError> {
-    sender_state(&Adapter(ledger), ledger.time_ms()?, sender, interval_ms, rights).await
+    let grant = rights.cloned().map(TopicGrant::from);
+    sender_state(&Adapter(ledger), ledger.time_ms()?, sender, interval_ms, grant.as_ref()).await
 }
 
 struct Adapter<P>(P);

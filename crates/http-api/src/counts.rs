@@ -1,7 +1,7 @@
 //! Counts of the entries that match a query: the total, the top values of fields, and a histogram.
 
 use crate::{
-    ApiError, Topics,
+    ApiError, TopicGrant,
     filter::{Filter, bad},
     openapi::Refusal,
     parameters::{LARGEST, number, period, sequence},
@@ -114,7 +114,7 @@ async fn count_entries(
     api: Api,
     uri: Uri,
     caller: Option<Extension<Caller>>,
-    rights: Option<Extension<Topics>>,
+    rights: Option<Extension<TopicGrant>>,
 ) -> Result<Response, ApiError> {
     let (mut range, mut counted, mut top) =
         (Period::default(), GroupingParameters::default(), None);

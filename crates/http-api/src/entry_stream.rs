@@ -1,7 +1,7 @@
 //! A stream of entries with their bytes: a search that repeats as the chain grows.
 
 use crate::{
-    ApiError, Rights, Search, Topics,
+    ApiError, Rights, Search, TopicGrant,
     filter::{Filter, cursor},
     history::ends_stream,
     matches::{Matches, OLDER_WARNING},
@@ -60,7 +60,7 @@ async fn follow_entries(
     api: Api,
     uri: Uri,
     caller: Option<Extension<Caller>>,
-    topics: Option<Extension<Topics>>,
+    topics: Option<Extension<TopicGrant>>,
     rights: Option<Extension<Rights>>,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {

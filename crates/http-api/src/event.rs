@@ -4,8 +4,8 @@
 //! the entry's digest, so a complete response is always the right one.
 
 use crate::{
-    ApiError, Lookup, Topics,
-    ledger::allowed,
+    ApiError, Lookup, TopicGrant,
+    grant::allowed,
     openapi::{Binary, Refusal},
     parameters::{bad_path, payload_id},
     request::{Api, Shared, of},
@@ -40,7 +40,11 @@ fn not_found(code: &'static str, id: Hash, why: &str) -> ApiError {
 }
 
 /// The content of a payload that executed, if the caller may read it. `None` is a raw payload.
-async fn stored(api: &Api, id: Hash, rights: Option<&Topics>) -> Result<Option<Stored>, ApiError> {
+async fn stored(
+    api: &Api,
+    id: Hash,
+    rights: Option<&TopicGrant>,
+) -> Result<Option<Stored>, ApiError> {
     match api.ledger.lookup(id, None).await?.required()? {
         Lookup::Final { place, payload }
             if place.outcome == Outcome::Executed
@@ -52,7 +56,7 @@ async fn stored(api: &Api, id: Hash, rights: Option<&Topics>) -> Result<Option<S
     }
 }
 
-async fn part(api: Api, id: Hash, rights: Option<Topics>) -> Result<Vec<u8>, ApiError> {
+async fn part(api: Api, id: Hash, rights: Option<TopicGrant>) -> Result<Vec<u8>, ApiError> {
     match stored(&api, id, rights.as_ref()).await? {
         Some(Stored::Part(part)) => Ok(part.data),
         _ => Err(not_found("missing_part", id, "is not a part of the event")),
@@ -77,7 +81,7 @@ async fn get_entry(
     api: Api,
     id: Result<Path<String>, PathRejection>,
     caller: Option<Extension<Caller>>,
-    rights: Option<Extension<Topics>>,
+    rights: Option<Extension<TopicGrant>>,
 ) -> Result<Response, ApiError> {
     let id = payload_id(&id.map_err(bad_path)?.0)?;
     let rights = rights.map(|Extension(rights)| rights);

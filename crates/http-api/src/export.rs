@@ -3,7 +3,7 @@
 //! Invariant: an export that lacks a match does not end like a complete one. Its response is aborted.
 
 use crate::{
-    ApiError, Rights, Topics,
+    ApiError, Rights, TopicGrant,
     counts::check_names,
     filter::{Filter, bad},
     matches::{Described, Matches},
@@ -76,7 +76,7 @@ async fn export_entries(
     api: Api,
     uri: Uri,
     caller: Option<Extension<Caller>>,
-    topics: Option<Extension<Topics>>,
+    topics: Option<Extension<TopicGrant>>,
     rights: Option<Extension<Rights>>,
 ) -> Result<Response, ApiError> {
     let (mut range, mut layout) = (Period::default(), Layout::default());

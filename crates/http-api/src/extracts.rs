@@ -2,7 +2,7 @@
 //! frames. The server keeps no state between them, so any server can continue.
 
 use crate::{
-    ApiError, Topics,
+    ApiError, TopicGrant,
     epochs::own_genesis,
     openapi::{Binary, Refusal},
     parameters::{LARGEST, bad, bad_path, bad_query, number, period, readable_topic},
@@ -94,7 +94,7 @@ async fn extract(
     topic: Result<Path<String>, PathRejection>,
     query: Result<Query<ExtractQuery>, QueryRejection>,
     caller: Option<Extension<Caller>>,
-    topics: Option<Extension<Topics>>,
+    topics: Option<Extension<TopicGrant>>,
 ) -> Result<Response, ApiError> {
     let (Path(name), Query(query)) = (topic.map_err(bad_path)?, query.map_err(bad_query)?);
     check_spelling(&uri, EXTRACT)?;

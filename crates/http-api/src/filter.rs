@@ -1,7 +1,7 @@
 //! The filters in the query of a search or a stream.
 
 use crate::{
-    ApiError, Search, Topics,
+    ApiError, Search, TopicGrant,
     json::abridged,
     parameters::{LARGEST, bad_query, number, period, readable_topic, sequence},
     request::unix_ms,
@@ -294,7 +294,11 @@ impl Filter {
     }
 
     /// The search within a caller's topics. Its `from` is 0 if the query names none.
-    pub(crate) fn search(self, rights: Option<&Topics>, rules: &Rules) -> Result<Search, ApiError> {
+    pub(crate) fn search(
+        self,
+        rights: Option<&TopicGrant>,
+        rules: &Rules,
+    ) -> Result<Search, ApiError> {
         let event = self.event(rules)?;
         for topic in &self.topic {
             readable_topic(Some(topic), rights)?;
@@ -307,22 +311,13 @@ impl Filter {
             }
         }
         let is_selective = !self.topic.is_empty() || !self.topic_prefix.is_empty();
-        let mut topic_prefixes: BTreeSet<String> = self.topic_prefix.into_iter().collect();
-        let mut topics = is_selective.then(|| BTreeSet::from_iter(self.topic));
-        if let Some(Topics(granted)) = rights {
-            let prefixes = std::mem::take(&mut topic_prefixes);
-            let is_selected = |topic: &&String| {
-                !is_selective || prefixes.iter().any(|prefix| topic.starts_with(prefix))
-            };
-            topics.get_or_insert_default().extend(granted.iter().filter(is_selected).cloned());
-        }
         if let Some(text) = self.sha256.as_deref().filter(|text| !is_digest(text)) {
             return Err(bad("sha256", text, "is not a digest", "send 64 hexadecimal digits"));
         }
         let mut search = Search {
             skip_parts: false,
-            topics,
-            topic_prefixes,
+            topics: is_selective.then(|| BTreeSet::from_iter(self.topic)),
+            topic_prefixes: self.topic_prefix.into_iter().collect(),
             excluded_topics: self.exclude_topic.into_iter().collect(),
             event,
             subject: self.subject.as_deref().map(|subject| clip_subject(subject).to_owned()),
@@ -334,6 +329,9 @@ impl Filter {
             descending: false,
             limit: DEFAULT_LIMIT,
         };
+        if let Some(grant) = rights {
+            grant.restrict(&mut search);
+        }
         let EventFilter { mut rules, mut profiles, .. } = search.event.clone();
         rules.retain(|rule| search.has_topic(rule.topic.as_str()));
         profiles.retain(|profile| {

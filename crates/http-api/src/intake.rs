@@ -6,7 +6,7 @@
 mod headers;
 
 use crate::{
-    ApiError, IntakeMetrics, Tally, Topics,
+    ApiError, IntakeMetrics, Tally, TopicGrant,
     capacity::Capacity,
     commit::{WINDOW_BYTES, WINDOW_PAYLOADS, store},
     json::abridged,
@@ -140,7 +140,7 @@ impl Drop for Upload<'_> {
 
 async fn ingest(api: &WriteApi, shipper: &Shipper, request: Request) -> Result<Response, ApiError> {
     let (parts, body) = request.into_parts();
-    let topic = permitted_topic(Some(&shipper.topic), parts.extensions.get::<Topics>())?;
+    let topic = permitted_topic(Some(&shipper.topic), parts.extensions.get::<TopicGrant>())?;
     check_reserved(parts.extensions.get(), topic.as_ref())?;
     let topic = topic.ok_or_else(|| ApiError::internal("the path has no topic"))?;
     let Query(query) = Query::<IntakeQuery>::try_from_uri(&parts.uri).map_err(bad_query)?;

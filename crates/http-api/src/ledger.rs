@@ -305,8 +305,8 @@ pub enum Lookup {
     Void(Place),
 }
 
-/// The only topics that a caller may use. A layer before the router adds them to the extensions of
-/// a request. Without them a caller may use every topic, and payloads without a topic as well.
+/// The only topics that a caller may use, by name. [`crate::router`] and [`crate::internal_router`]
+/// take it from the extensions of a request in place of a [`crate::TopicGrant`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Topics(pub Arc<BTreeSet<String>>);
 
@@ -319,8 +319,3 @@ pub struct Rights(pub Arc<dyn Fn() -> bool + Send + Sync>);
 /// a request if callers have a rate, and a batch counts its payloads with it.
 #[derive(Clone)]
 pub struct Tally(pub Arc<dyn Fn(usize) + Send + Sync>);
-
-/// Whether a caller may use a topic.
-pub(crate) fn allowed(topics: Option<&Topics>, topic: Option<&str>) -> bool {
-    topics.is_none_or(|Topics(topics)| topic.is_some_and(|topic| topics.contains(topic)))
-}

@@ -23,6 +23,7 @@ mod evidence;
 mod export;
 mod extracts;
 mod filter;
+mod grant;
 pub mod history;
 mod hosts;
 mod intake;
@@ -60,6 +61,7 @@ pub use compat::{ApiBackend, check_sender, internal_router, router};
 pub use cretoai_ledger::{PAGE_PAYLOADS, ordered_payload};
 pub use cretoai_search::{Found, Search};
 pub use error::ApiError;
+pub use grant::TopicGrant;
 pub use hosts::Hosts;
 pub use layer::Layered;
 pub use ledger::{

@@ -1,9 +1,9 @@
 //! Looking a payload up.
 
 use crate::{
-    ApiError, Lookup, Topics,
+    ApiError, Lookup, TopicGrant,
     caching::{FOR_EVER, wants_json},
-    ledger::allowed,
+    grant::allowed,
     openapi::{Binary, Refusal},
     outcomes::{OUTCOME, early_before, expired, place_headers},
     parameters::{bad_path, payload_id},
@@ -67,7 +67,7 @@ async fn look_up(
     api: Api,
     id: Result<Path<String>, PathRejection>,
     caller: Option<Extension<Caller>>,
-    topics: Option<Extension<Topics>>,
+    topics: Option<Extension<TopicGrant>>,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
     let Path(id) = id.map_err(bad_path)?;

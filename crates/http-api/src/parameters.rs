@@ -3,7 +3,7 @@
 //! The rule: a refusal names the parameter, shows a bounded part of its value, and says what to
 //! send instead.
 
-use crate::{ApiError, Topics, json::abridged, ledger::allowed};
+use crate::{ApiError, TopicGrant, grant::allowed, json::abridged};
 use axum::{
     extract::rejection::{PathRejection, QueryRejection},
     http::StatusCode,
@@ -184,7 +184,7 @@ pub(crate) fn topic(text: Option<&str>) -> Result<Option<Topic>, ApiError> {
 /// The topic under which a caller submits.
 pub(crate) fn permitted_topic(
     text: Option<&str>,
-    topics: Option<&Topics>,
+    topics: Option<&TopicGrant>,
 ) -> Result<Option<Topic>, ApiError> {
     let topic = topic(text)?;
     if allowed(topics, topic.as_ref().map(Topic::as_str)) {
@@ -203,7 +203,7 @@ pub(crate) fn permitted_topic(
 /// others when the topic is used.
 pub(crate) fn readable_topic(
     text: Option<&str>,
-    topics: Option<&Topics>,
+    topics: Option<&TopicGrant>,
 ) -> Result<Option<Topic>, ApiError> {
     let topic = topic(text)?;
     if let Some(topic) = topic.as_ref().map(Topic::as_str)

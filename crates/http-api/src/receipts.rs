@@ -1,9 +1,9 @@
 //! Receipts in their two forms. A backend returns either, and the epochs are added or dropped here.
 
 use crate::{
-    ApiError, Topics,
+    ApiError, TopicGrant,
     caching::{FOR_EVER, tagged},
-    ledger::allowed,
+    grant::allowed,
     openapi::{Binary, Refusal},
     parameters::{bad, bad_path, bad_query, payload_id},
     request::{Api, Shared},
@@ -127,7 +127,7 @@ async fn receipt(
     id: Result<Path<String>, PathRejection>,
     query: Result<Query<ReceiptQuery>, QueryRejection>,
     caller: Option<Extension<Caller>>,
-    topics: Option<Extension<Topics>>,
+    topics: Option<Extension<TopicGrant>>,
 ) -> Result<Response, ApiError> {
     let Path(id) = id.map_err(bad_path)?;
     let hash = payload_id(&id)?;

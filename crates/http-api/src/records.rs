@@ -7,10 +7,10 @@
 //! takes nothing for half a minute ends, and its last event names the sequence.
 
 use crate::{
-    ApiError, Rights, Topics,
+    ApiError, Rights, TopicGrant,
     caching::tagged,
+    grant::allowed,
     history::ends_stream,
-    ledger::allowed,
     openapi::Refusal,
     parameters::{LARGEST, bad_path, bad_query, number, readable_topic, sequence, time, vertex},
     request::{Api, Shared, of},
@@ -102,7 +102,7 @@ struct FollowQuery {
 }
 
 /// Removes the payloads that a caller may not see, or does not want.
-fn narrow(page: &mut RecordPage, topics: Option<&Topics>, wanted: Option<&Topic>) {
+fn narrow(page: &mut RecordPage, topics: Option<&TopicGrant>, wanted: Option<&Topic>) {
     for record in &mut page.records {
         record.payloads.retain(|payload| {
             let topic = payload.topic.as_deref();
@@ -144,7 +144,7 @@ async fn list(
     uri: Uri,
     query: Result<Query<ListQuery>, QueryRejection>,
     caller: Option<Extension<Caller>>,
-    topics: Option<Extension<Topics>>,
+    topics: Option<Extension<TopicGrant>>,
 ) -> Result<Response, ApiError> {
     let Query(query) = query.map_err(bad_query)?;
     check_spelling(&uri, RECORDS)?;
@@ -228,7 +228,7 @@ async fn one_record(
     api: Api,
     text: Result<Path<String>, PathRejection>,
     caller: Option<Extension<Caller>>,
-    topics: Option<Extension<Topics>>,
+    topics: Option<Extension<TopicGrant>>,
 ) -> Result<Response, ApiError> {
     let wanted = path_sequence(text)?;
     check_retained(&api, wanted)?;
@@ -267,7 +267,7 @@ async fn one_vertex(
     api: Api,
     place: Result<Path<(String, String)>, PathRejection>,
     caller: Option<Extension<Caller>>,
-    topics: Option<Extension<Topics>>,
+    topics: Option<Extension<TopicGrant>>,
 ) -> Result<Response, ApiError> {
     let Path((author, height)) = place.map_err(bad_path)?;
     let (lane, height) = vertex(&format!("{author}/{height}"))?;
@@ -319,7 +319,7 @@ async fn follow(
     uri: Uri,
     query: Result<Query<FollowQuery>, QueryRejection>,
     caller: Option<Extension<Caller>>,
-    topics: Option<Extension<Topics>>,
+    topics: Option<Extension<TopicGrant>>,
     rights: Option<Extension<Rights>>,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
@@ -379,7 +379,7 @@ struct Follower {
     /// The most records of the next read: as many as fill a piece, by the size of the last ones.
     at_once: usize,
     topic: Option<Topic>,
-    topics: Option<Topics>,
+    topics: Option<TopicGrant>,
     rights: Option<Rights>,
     /// When the stream last looked at these rights.
     looked: Instant,

@@ -4,7 +4,7 @@
 //! time that the previous page took.
 
 use crate::{
-    ApiError, Topics,
+    ApiError, TopicGrant,
     counts::{GroupingParameters, grouping},
     filter::{Filter, bad},
     openapi::Refusal,
@@ -118,7 +118,7 @@ async fn scan_page(
     api: Api,
     uri: Uri,
     caller: Option<Extension<Caller>>,
-    rights: Option<Extension<Topics>>,
+    rights: Option<Extension<TopicGrant>>,
 ) -> Result<Response, ApiError> {
     let (mut paging, mut counted) = (Paging::default(), GroupingParameters::default());
     let mut single = [

@@ -4,7 +4,7 @@
 //! or fails, so honest nodes return equal pages and a gateway can compare them.
 
 use crate::{
-    ApiError, Topics,
+    ApiError, TopicGrant,
     filter::{Filter, bad, hidden_topic},
     matches::{Described, Matches, OLDER_WARNING},
     openapi::Refusal,
@@ -206,7 +206,7 @@ async fn search_entries(
     api: Api,
     uri: Uri,
     caller: Option<Extension<Caller>>,
-    rights: Option<Extension<Topics>>,
+    rights: Option<Extension<TopicGrant>>,
 ) -> Result<Response, ApiError> {
     let Period { mut since, mut until, mut to } = Period::default();
     let Paging { mut order, mut limit, mut skip_parts } = Paging::default();

@@ -1,6 +1,6 @@
 //! The protocols of log shippers, and the responses that each expects.
 
-use crate::{ApiError, Topics};
+use crate::{ApiError, TopicGrant};
 use axum::{
     Json,
     extract::Request,
@@ -64,9 +64,9 @@ fn hec_topic(request: &Request) -> String {
         let value = request.uri().query()?.split('&').find_map(|pair| pair.strip_prefix(prefix))?;
         Some(percent_decode_str(&value.replace('+', " ")).decode_utf8_lossy().into_owned())
     };
-    let only = request.extensions().get::<Topics>().filter(|topics| topics.0.len() == 1);
+    let only = request.extensions().get::<TopicGrant>().and_then(TopicGrant::single_topic);
     parameter("topic=")
-        .or_else(|| only?.0.first().cloned())
+        .or_else(|| only.cloned())
         .or_else(|| parameter("index="))
         .unwrap_or_else(|| "splunk".to_owned())
 }

@@ -1,7 +1,7 @@
 //! Topics and senders, with their counts and the time last seen.
 
 use crate::{
-    ApiError, ReadBackend, Search, Topics,
+    ApiError, ReadBackend, Search, TopicGrant,
     filter::{Filter, bad},
     openapi::Refusal,
     parameters::{LARGEST, number, period, sequence},
@@ -12,7 +12,7 @@ use axum::{Extension, http::Uri, response::Response};
 use cretoai_entry::{ExpectedSender, SourceList};
 use cretoai_search::Census;
 use cretoai_serve::Caller;
-use std::{collections::BTreeSet, num::NonZeroU64, sync::Arc};
+use std::{num::NonZeroU64, sync::Arc};
 use utoipa_axum::{router::OpenApiRouter, routes};
 
 pub(crate) fn documented() -> OpenApiRouter<Arc<Shared>> {
@@ -28,11 +28,10 @@ pub async fn sender_state(
     now_ms: u64,
     sender: &str,
     interval_ms: u64,
-    rights: Option<&Topics>,
+    rights: Option<&TopicGrant>,
 ) -> Result<ExpectedSender, ApiError> {
     let newest = *ledger.newest()?.borrow();
-    let search = Search {
-        topics: rights.map(|Topics(topics)| BTreeSet::clone(topics)),
+    let mut search = Search {
         sender: Some(sender.into()),
         from: ledger.first()?.0,
         to: newest.ok_or_else(|| ApiError::not_ready("this server is stopping"))?.0,
@@ -40,8 +39,10 @@ pub async fn sender_state(
         limit: 1,
         ..Search::default()
     };
-    let last =
-        if search.from > search.to { None } else { ledger.search(search).await?.entries.pop() };
+    if let Some(grant) = rights {
+        grant.restrict(&mut search);
+    }
+    let last = if search.is_empty() { None } else { ledger.search(search).await?.entries.pop() };
     let last_ms = last.map(|entry| entry.time_ms);
     let silent = last_ms.is_none_or(|last_ms| now_ms.saturating_sub(last_ms) > interval_ms);
     Ok(ExpectedSender { sender: sender.into(), interval_ms, last_ms, silent })
@@ -91,7 +92,7 @@ async fn list_sources(
     api: Api,
     uri: Uri,
     caller: Option<Extension<Caller>>,
-    rights: Option<Extension<Topics>>,
+    rights: Option<Extension<TopicGrant>>,
 ) -> Result<Response, ApiError> {
     let [mut since, mut until, mut to, mut interval] = [const { None }; 4];
     let mut others = [
@@ -139,7 +140,8 @@ async fn list_sources(
         let checked =
             sender_state(&*api.ledger, now_ms, sender, *interval_ms, rights.as_deref()).await?;
         // A caller does not learn who writes to other topics.
-        if rights.is_none() || checked.last_ms.is_some() {
+        if !matches!(rights.as_deref(), Some(TopicGrant::Only { .. })) || checked.last_ms.is_some()
+        {
             list.expected.push(checked);
         }
     }

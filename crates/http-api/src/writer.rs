@@ -5,7 +5,7 @@
 //! accepts a sender only from an [`AuthenticatedGateway`].
 
 use crate::{
-    ApiError, Topics,
+    ApiError, TopicGrant,
     request::{Shared, WriteApi},
 };
 use axum::{
@@ -57,7 +57,7 @@ enum Relay {
 
 /// The write permissions of a request.
 pub(crate) struct Writer {
-    pub(crate) topics: Option<Topics>,
+    pub(crate) topics: Option<TopicGrant>,
     reserved: Option<ReservedTopics>,
     rules: Option<Rules>,
     relay: Relay,
@@ -79,7 +79,7 @@ impl Writer {
             (true, None) => Relay::Unauthenticated,
             (true, Some(_)) => Relay::Authenticated,
         };
-        let topics = parts.extensions.get::<Topics>().cloned();
+        let topics = parts.extensions.get::<TopicGrant>().cloned();
         let reserved = parts.extensions.get().copied();
         Self { topics, reserved, rules: api.live.intake_rules(), relay }
     }

@@ -11,7 +11,7 @@ use cretoai_control::api::encode_base64;
 use cretoai_entry::{ANONYMOUS, Metadata};
 use cretoai_http_api::{
     Answer, ApiBackend, ApiError, AuthenticatedGateway, Description, Lookup, Progress, RELAYED,
-    Submitted, router,
+    Submitted, Topics, router,
 };
 use cretoai_types::{
     Epoch, EpochStep, Hash, Height, MAX_PAYLOAD_DATA, NodeId, Payload, Proposal, Receipt, Sequence,
@@ -201,6 +201,17 @@ async fn oversized_long_receipt_is_refused_for_good_and_the_short_one_reads_no_e
         assert!(!head.headers.contains_key("retry-after"));
         let found = (head.status.as_u16(), backend.epoch_reads.load(Ordering::Relaxed));
         assert_eq!(found, (status, reads), "{query}");
+    }
+}
+
+#[tokio::test]
+async fn released_topics_extension_restricts_reads_and_writes() {
+    let (api, topics) = (Api::default(), Topics(Arc::new(["orders".to_owned()].into())));
+    for request in
+        [Request::get("/v1/records?topic=bills"), Request::post("/v1/payloads?topic=bills")]
+    {
+        let request = request.header(OCTETS.0, OCTETS.1).extension(topics.clone());
+        api.send(request.body("x".into()).unwrap()).await.assert_error(403, "forbidden_topic");
     }
 }
 

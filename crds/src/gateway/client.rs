@@ -6,6 +6,11 @@ use serde::{Deserialize, Serialize};
 /// A caller of the gateway.
 #[derive(KubeSchema, Clone, Debug, Deserialize, Serialize, PartialEq, Eq)]
 #[serde(rename_all = "camelCase")]
+// An older operator, plugin or CRD drops `topicPrefixes`. With `topics`, that grants less, not all.
+#[x_kube(validation = Rule::new("has(self.topicPrefixes) ? has(self.topics) : \
+    (!has(self.topics) || self.topics.size() > 0)")
+    .message("spec.api.clients[].topicPrefixes needs topics, which may then be []; without \
+        topicPrefixes, list a topic, or remove topics to grant all").field_path(".topics"))]
 pub struct ApiClient {
     /// Name of the client, which entries show as their sender.
     #[schemars(length(min = 1, max = 63), regex(pattern = r"^[a-z0-9]([-a-z0-9]*[a-z0-9])?$"))]
@@ -16,9 +21,19 @@ pub struct ApiClient {
     pub roles: Vec<String>,
     /// Topics that the roles apply to. The default is all.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    #[schemars(length(min = 1, max = 64))]
+    #[schemars(length(max = 64))]
     #[schemars(inner(length(min = 1, max = 64), regex(pattern = r"^[-A-Za-z0-9._:/]+$")))]
     pub topics: Option<Vec<String>>,
+    /// The roles also apply to topics that begin with one of these, such as "tenant-". Needs
+    /// `topics`, which may be empty, and a gateway of 0.4.0 or later.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 64))]
+    #[schemars(inner(length(min = 1, max = 64), regex(pattern = r"^[-A-Za-z0-9._:/]+$")))]
+    #[x_kube(validation = Rule::new("self.all(prefix, !prefix.startsWith('creto.') && \
+        !'creto.'.startsWith(prefix))")
+        .message("spec.api.clients[].topicPrefixes must not match the reserved topics creto.*; \
+            name those in topics"))]
+    pub topic_prefixes: Option<Vec<String>>,
     /// Changing this number rotates the token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 2_000_000_000))]

@@ -126,6 +126,12 @@ pub(crate) fn elements(claim: &Value) -> &[Value] {
     claim.as_array().map_or(std::slice::from_ref(claim), Vec::as_slice)
 }
 
+/// The strings and integers in the claim at a dotted path.
+pub(crate) fn values<'a>(claims: &'a Claims, path: &str) -> impl Iterator<Item = String> + use<'a> {
+    let is_name = |value: &&Value| value.is_string() || value.is_i64() || value.is_u64();
+    resolve(claims, path).into_iter().flat_map(elements).filter(is_name).filter_map(scalar)
+}
+
 fn matches(path: &str, claim: &Value, expected: &str) -> bool {
     let values: Vec<String> = elements(claim).iter().filter_map(scalar).collect();
     if values.iter().any(|value| value == expected) {

@@ -21,7 +21,8 @@ use axum::{
 };
 use cretoai_control::api::decode_base64;
 use cretoai_http_api::{
-    ApiError, Layered, ReservedTopics, Rights, Sender, Tally, is_hec_probe, is_intake_path,
+    ApiError, Layered, ReservedTopics, Rights, Sender, Tally, TopicGrant, is_hec_probe,
+    is_intake_path,
 };
 use cretoai_serve::{Caller, PeerCertificate};
 use std::{
@@ -35,6 +36,8 @@ use std::{
 
 /// An upper bound on the size of a status document.
 const STATUS_BYTES: usize = 1 << 20;
+/// While the access record is on, no caller writes these, and only one that names them reads them.
+const RECORD_TOPICS: &[&str] = &[ACCESS_TOPIC, ADMIN_TOPIC];
 
 /// The checks that every request has to pass.
 pub(crate) struct Guard {
@@ -199,8 +202,10 @@ impl Guard {
             let now = guard.holder(&shown);
             now.is_ok_and(|now| now.roles.contains(&role) && now.topics == topics)
         })));
-        if let Some(topics) = holder.topics {
-            request.extensions_mut().insert(topics);
+        let hides_record = self.access_record.is_some() && role != Role::Submit;
+        let default = hides_record.then_some(TopicGrant::AllExcept(RECORD_TOPICS));
+        if let Some(grant) = holder.topics.or(default) {
+            request.extensions_mut().insert(grant);
         }
         Ok(())
     }
@@ -212,7 +217,7 @@ async fn admit_and_serve(guard: &Arc<Guard>, api: Layered, mut request: Request)
     let is_wanted = guard.access_log || record.is_some();
     let access = is_wanted.then(|| Access::of(&request, client)).flatten();
     if let Some((record, access)) = record.zip(access.as_ref()).filter(|_| admitted.is_ok()) {
-        request.extensions_mut().insert(ReservedTopics(&[ACCESS_TOPIC, ADMIN_TOPIC]));
+        request.extensions_mut().insert(ReservedTopics(RECORD_TOPICS));
         // Boxed, so that the future of every other request stays small.
         admitted = Box::pin(record.admit(access)).await;
     }

@@ -16,3 +16,4 @@ pub(crate) mod rejection;
 mod retiring;
 mod selection;
 pub(crate) mod tokens;
+mod topics;

@@ -9,6 +9,7 @@ use super::{
     jwt::{self, Key},
     principal::Holder,
     rejection::{Check, Rejection},
+    topics::TopicClaim,
 };
 use crate::metrics::Metrics;
 use anyhow::{Context, Result, ensure};
@@ -46,6 +47,8 @@ pub(crate) struct Provider {
     pub(crate) authorities: Option<String>,
     /// The rights. The name is the token's subject.
     pub(crate) rights: Holder,
+    /// Adds topics to those of `rights`.
+    pub(crate) topic_claim: Option<TopicClaim>,
 }
 
 /// The keys of a provider, and when they were fetched.
@@ -77,6 +80,16 @@ impl Provider {
         }
         let name = format!("{subject} of {}", self.issuer);
         Ok(Holder { name: name.into(), ..self.rights.clone() })
+    }
+
+    /// Adds the topics of the token's claim. A token that is left without topics is rejected, and
+    /// does not pass on to a later entry, which may grant more.
+    fn with_claimed_topics(&self, holder: Holder, claims: &Claims) -> Result<Holder, Rejection> {
+        let Some(rule) = &self.topic_claim else { return Ok(holder) };
+        let grant = rule.grant(holder.topics.as_ref(), claims).ok_or_else(|| {
+            Check::Claim.failed(format!("the token's claim {:?} names no topic", rule.claim))
+        })?;
+        Ok(Holder { topics: Some(grant), ..holder })
     }
 
     /// The provider's present keys.
@@ -155,7 +168,7 @@ impl Keys {
         let claims = key.inspect_err(|_| self.missing.notify_one())?.verify(token)?;
         for entry in entries() {
             match entry.authorize(&claims) {
-                Ok(holder) => return Ok(holder),
+                Ok(holder) => return entry.with_claimed_topics(holder, &claims),
                 Err(rejection) if rejection.check > closest.check => closest = rejection,
                 Err(_) => {}
             }

@@ -1,10 +1,10 @@
 //! A caller that is known, and its rights.
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use axum::http::Method;
-use cretoai_http_api::{Topics, is_intake_path};
+use cretoai_http_api::{TopicGrant, is_intake_path};
 use cretoai_serve::Caller;
-use cretoai_types::{Hash, Topic};
+use cretoai_types::Hash;
 use serde::Deserialize;
 use std::{
     collections::BTreeSet,
@@ -60,27 +60,34 @@ impl Role {
 pub(crate) struct Holder {
     pub(crate) name: Arc<str>,
     pub(crate) roles: BTreeSet<Role>,
-    pub(crate) topics: Option<Topics>,
+    /// Without a grant, the caller may use all topics.
+    pub(crate) topics: Option<TopicGrant>,
 }
 
 impl Holder {
     pub(crate) fn new(
         name: &str,
         roles: BTreeSet<Role>,
-        topics: Option<BTreeSet<String>>,
+        topics: Option<TopicGrant>,
     ) -> Result<Self> {
         ensure!(!roles.is_empty(), "{name:?} has no roles; name monitor, submit, read or extract");
-        for topic in topics.iter().flatten() {
-            Topic::new(topic.as_str()).with_context(|| format!("topic {topic:?} of {name:?}"))?;
-        }
-        Ok(Self { name: name.into(), roles, topics: topics.map(|topics| Topics(Arc::new(topics))) })
+        Ok(Self { name: name.into(), roles, topics })
     }
 
     /// The roles and topics, in words.
     pub(crate) fn rights(&self) -> String {
         let roles: Vec<_> = self.roles.iter().map(|role| role.as_str()).collect();
-        let topics = self.topics.as_ref().map(|Topics(topics)| format!("{topics:?}"));
-        format!("{} on {}", roles.join(", "), topics.as_deref().unwrap_or("all topics"))
+        let topics = match &self.topics {
+            None => "all topics".to_owned(),
+            Some(TopicGrant::AllExcept(excluded)) => format!("all topics but {excluded:?}"),
+            Some(TopicGrant::Only { names, prefixes }) if prefixes.is_empty() => {
+                format!("{names:?}")
+            }
+            Some(TopicGrant::Only { names, prefixes }) => {
+                format!("{names:?} and the prefixes {prefixes:?}")
+            }
+        };
+        format!("{} on {topics}", roles.join(", "))
     }
 
     /// The caller to which streams, memory and payloads of this holder at an address are charged,

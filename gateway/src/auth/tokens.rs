@@ -9,7 +9,8 @@
 //! name = "billing"
 //! sha256 = "…"                  # printf %s "$TOKEN" | sha256sum
 //! roles = ["submit", "read"]
-//! topics = ["invoices"]         # every topic, if this line is left out
+//! topics = ["invoices"]         # every topic, if this line and the next are left out
+//! topic_prefixes = ["billing/"]
 //!
 //! [[oidc]]
 //! issuer = "https://login.example.com"
@@ -29,6 +30,7 @@ use super::{
     oidc::Provider,
     principal::{Holder, Role},
     retiring::Retiring,
+    topics::{TopicClaim, grant},
 };
 use crate::text;
 use anyhow::{Context, Error, Result, anyhow, ensure};
@@ -59,6 +61,7 @@ struct TokenEntry {
     previous_sha256: Vec<String>,
     roles: BTreeSet<Role>,
     topics: Option<BTreeSet<String>>,
+    topic_prefixes: Option<BTreeSet<String>>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -76,6 +79,9 @@ struct ProviderEntry {
     authorities: Option<String>,
     roles: BTreeSet<Role>,
     topics: Option<BTreeSet<String>>,
+    topic_prefixes: Option<BTreeSet<String>>,
+    topic_claim: Option<String>,
+    topic_template: Option<String>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -85,6 +91,7 @@ struct CertificateEntry {
     dns: String,
     roles: BTreeSet<Role>,
     topics: Option<BTreeSet<String>>,
+    topic_prefixes: Option<BTreeSet<String>>,
 }
 
 fn one_or_many<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
@@ -153,19 +160,20 @@ impl Tokens {
 
     /// Who may do what: a line of at most 16 KiB for each principal, without any secret.
     pub(crate) fn principals(&self) -> BTreeSet<String> {
-        let tokens =
-            self.hashes.values().map(|holder| (format!("token {:?}", holder.name), holder));
+        let tokens = self
+            .hashes
+            .values()
+            .map(|holder| format!("token {:?}: {}", holder.name, holder.rights()));
         let certificates = self.certificates.holders().iter().map(|(dns, holder)| {
-            (format!("certificate {:?} of {}", holder.name, dns.to_str()), holder)
+            format!("certificate {:?} of {}: {}", holder.name, dns.to_str(), holder.rights())
         });
         let providers = self.providers.iter().map(|provider| {
-            let Provider { issuer, audience, claims, rights, .. } = provider;
-            (format!("oidc {issuer:?} for {audience:?} with {claims:?}"), rights)
+            let Provider { issuer, audience, claims, rights, topic_claim, .. } = provider;
+            let claimed = topic_claim.as_ref().map(|rule| format!(" and {rule}"));
+            let rights = rights.rights() + claimed.as_deref().unwrap_or_default();
+            format!("oidc {issuer:?} for {audience:?} with {claims:?}: {rights}")
         });
-        let line = |(who, holder): (String, &Holder)| {
-            let line = format!("{who}: {}", holder.rights());
-            line[..line.floor_char_boundary(16 << 10)].to_owned()
-        };
+        let line = |line: String| line[..line.floor_char_boundary(16 << 10)].to_owned();
         tokens.chain(certificates).chain(providers).map(line).collect()
     }
 
@@ -181,9 +189,10 @@ impl Tokens {
             );
             Ok(())
         };
-        for TokenEntry { name, sha256, previous_sha256, roles, topics } in file.token {
+        for entry in file.token {
+            let TokenEntry { name, sha256, previous_sha256, roles, topics, topic_prefixes } = entry;
             is_new(&name)?;
-            let holder = Holder::new(&name, roles, topics)?;
+            let holder = Holder::new(&name, roles, grant(&name, topics, topic_prefixes)?)?;
             for (index, sha256) in [sha256].into_iter().chain(previous_sha256).enumerate() {
                 let hash = hex::decode(&sha256).ok().filter(|hash| hash.len() == 32);
                 let hash = hash.with_context(|| {
@@ -210,6 +219,9 @@ impl Tokens {
                 authorities,
                 roles,
                 topics,
+                topic_prefixes,
+                topic_claim,
+                topic_template,
             } = entry;
             ensure!(
                 issuer.starts_with("https://") && !audience.is_empty(),
@@ -218,13 +230,26 @@ impl Tokens {
             );
             let claims = Rules::parse(&claims).with_context(|| format!("issuer {issuer:?}"))?;
             warnings.extend(claims.shared_issuer_warning(&issuer).filter(|_| !allow_any_subject));
-            let rights = Holder::new(&issuer, roles, topics)?;
-            Ok(Provider { issuer, audience, audience_claim, claims, authorities, rights })
+            let topic_claim = TopicClaim::parse(topic_claim, topic_template.as_deref())
+                .with_context(|| format!("issuer {issuer:?}"))?;
+            // A claim restricts an entry even if it names no topics itself.
+            let topics = topics.or_else(|| topic_claim.as_ref().map(|_| BTreeSet::new()));
+            let rights = Holder::new(&issuer, roles, grant(&issuer, topics, topic_prefixes)?)?;
+            Ok(Provider {
+                issuer,
+                audience,
+                audience_claim,
+                claims,
+                authorities,
+                rights,
+                topic_claim,
+            })
         });
         let providers = providers.collect::<Result<_>>()?;
         let certificates = file.certificate.into_iter().map(|entry| {
             is_new(&entry.name)?;
-            Ok((entry.dns, Holder::new(&entry.name, entry.roles, entry.topics)?))
+            let topics = grant(&entry.name, entry.topics, entry.topic_prefixes)?;
+            Ok((entry.dns, Holder::new(&entry.name, entry.roles, topics)?))
         });
         let certificates = certificates.collect::<Result<_>>()?;
         let certificates = Certificates::new(file.authorities.as_deref(), certificates)?;
@@ -264,7 +289,7 @@ mod tests {
         let tokens = parse(&text).unwrap();
         let holder = tokens.holder("secret").unwrap();
         assert_eq!((&*holder.name, &holder.roles), ("a", &BTreeSet::from([Role::Submit])));
-        assert!(holder.topics.as_ref().unwrap().0.contains("orders"));
+        assert!(holder.topics.as_ref().unwrap().permits(Some("orders")));
         for other in ["", "Secret", "secret ", HASH] {
             assert!(tokens.holder(other).is_none(), "{other:?}");
         }
@@ -312,6 +337,9 @@ mod tests {
             ("roles = []", "submit, read or extract"),
             ("roles = ['admin']", "admin"),
             ("topics = ['']", "topic"),
+            ("topic_prefixes = ['tenant-*']", "has a *"),
+            ("topic_prefixes = ['c']", "reserved"),
+            ("topic_claim = 'tenant'", "topic_claim"),
             ("token = 'secret'", "token"),
             ("name = ''", "empty"),
             ("name =\u{a0}'a'", "non-breaking space"),

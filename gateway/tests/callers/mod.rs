@@ -207,6 +207,29 @@ async fn a_token_of_a_provider_counts_if_all_of_it_holds() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn claim_selects_the_topics_and_a_token_without_it_reaches_no_later_entry() {
+    let (world, provider) = (World::new([Manner::Honest; 4]).await, Provider::new().await);
+    let entry = format!(
+        "[[oidc]]\nissuer = '{}'\naudience = 'ledger'\nroles = ['read']\nauthorities = '''{}'''\n",
+        provider.issuer,
+        pem("authority.pem")
+    );
+    let tokens = format!("{entry}topic_claim = 'tenant'\ntopic_template = '{{}}/*'\n{entry}");
+    let (gateway, _directory) = gateway_with_tokens(&world, &tokens, &[]).await;
+    for (tenant, topic, status) in [
+        (json!("acme"), "acme/orders", 200),
+        (json!("acme"), "acme2/orders", 403),
+        (json!(["acme", "beta"]), "beta/orders", 200),
+        (json!(""), "/orders", 401),
+        (json!(null), "acme/orders", 401),
+    ] {
+        let token = provider.token(&provider.key, &json!({ "tenant": tenant }));
+        let response = get_with(&gateway, &format!("/v1/records?topic={topic}"), token).await;
+        assert_eq!(response.status, status, "{tenant} {topic}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_provider_may_sign_with_a_new_key() {
     let (world, mut provider) = (World::new([Manner::Honest; 4]).await, Provider::new().await);
     let folder = tempfile::tempdir().unwrap();

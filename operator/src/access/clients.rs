@@ -58,6 +58,9 @@ fn tokens_file(clients: &[Issued]) -> String {
         lines.push(format!("[[token]]\nname = {}\nsha256 = \"{sha256}\"", json!(spec.name)));
         lines.push(format!("roles = {}", json!(spec.roles)));
         lines.extend(spec.topics.as_ref().map(|topics| format!("topics = {}", json!(topics))));
+        if let Some(prefixes) = &spec.topic_prefixes {
+            lines.push(format!("topic_prefixes = {}", json!(prefixes)));
+        }
         if !retiring.is_empty() {
             lines.push(format!("previous_sha256 = {}", json!(retiring)));
         }
@@ -65,10 +68,19 @@ fn tokens_file(clients: &[Issued]) -> String {
     lines.join("\n")
 }
 
+/// A client as a 0.3 gateway can load it: with only the topics that it names, which may be none.
+fn without_prefixes(client: &Issued) -> Issued {
+    let mut client = client.clone();
+    if client.spec.topic_prefixes.take().is_some() {
+        client.spec.topics.get_or_insert_default();
+    }
+    client
+}
+
 /// A client as a 0.2 gateway can load it: with only the token in its Secret, and without the role
 /// `monitor`. Such a gateway would otherwise reject the file, and with it every revocation.
 fn downgraded(client: &Issued, published: &str) -> Option<Issued> {
-    let mut client = client.clone();
+    let mut client = without_prefixes(client);
     let published = hex::encode(digest(&SHA256, published.as_bytes()));
     if std::mem::take(&mut client.retiring).contains(&published) {
         client.sha256 = published;
@@ -205,6 +217,13 @@ pub(super) async fn reconcile(
         list.tokens_file = list.tokens_file.or_else(|| before.tokens_file.clone());
     }
     let mut file = tokens_file(&list.clients);
+    let by_name = tokens_file(&list.clients.iter().map(without_prefixes).collect::<Vec<_>>());
+    let withholds_prefixes = by_name != file
+        && (gateways.lacks_topic_prefixes()
+            || (!gateways.is_reported() && by_name == text(live.as_ref(), TOKENS_KEY)));
+    if withholds_prefixes {
+        file = by_name;
+    }
     if !gateways.is_reported() {
         let older = downgraded_file(secrets, cluster, &list.clients).await?;
         // A gateway that cannot load the file never starts, so it could not report its version.
@@ -233,7 +252,14 @@ pub(super) async fn reconcile(
     secrets
         .put(&name, live.as_ref(), &[(LIST_KEY, &list.encode(&seed)), (TOKENS_KEY, &file)])
         .await?;
-    result.map(|()| gateways.credentials(&sources.join(" and "), &hashes))
+    result.map(|()| match gateways.credentials(&sources.join(" and "), &hashes) {
+        ("True", ..) if withholds_prefixes => {
+            let why = "topicPrefixes needs a gateway image of 0.4.0 or later; until then those \
+                       clients have only their topics";
+            ("Unknown", "WaitingForImage", why.to_owned())
+        }
+        finding => finding,
+    })
 }
 
 #[cfg(test)]
@@ -269,6 +295,21 @@ mod tests {
         for published in [first, second] {
             let file = tokens_file(downgraded(&third, &published.token(b"seed")).as_slice());
             assert_eq!(file, tokens_file(&[Issued { retiring: Vec::new(), ..published }]));
+        }
+    }
+
+    #[test]
+    fn gateway_without_prefixes_gets_the_client_with_its_named_topics_only() {
+        for (topics, expected) in [(json!(["audit"]), r#"["audit"]"#), (json!(null), "[]")] {
+            let mut spec = json!({ "name": "a", "roles": ["read"], "topicPrefixes": ["t-"] });
+            spec["topics"] = topics;
+            let client = advance(&serde_json::from_value(spec).unwrap(), None, b"seed", 0);
+            let file = tokens_file(std::slice::from_ref(&client));
+            assert!(file.ends_with(r#"topic_prefixes = ["t-"]"#), "{file}");
+            for older in [without_prefixes(&client), downgraded(&client, "").unwrap()] {
+                let file = tokens_file(&[older]);
+                assert!(file.ends_with(&format!("\ntopics = {expected}")), "{file}");
+            }
         }
     }
 

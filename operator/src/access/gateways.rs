@@ -112,6 +112,11 @@ impl Gateways {
         self.missing.as_ref().is_some_and(|why| why.ends_with(OUTDATED))
     }
 
+    /// Whether a gateway is known to be older than 0.4.
+    pub(super) fn lacks_topic_prefixes(&self) -> bool {
+        self.is_outdated() || self.reports.iter().any(|report| !report.supports_topic_prefixes)
+    }
+
     /// Whether every gateway has the tokens file with this hash in force.
     pub(super) fn have_loaded(&self, hash: &String) -> bool {
         self.unknown().is_none() && self.reports.iter().all(|it| it.tokens.contains(hash))
@@ -215,6 +220,15 @@ mod tests {
             assert_eq!((status, found), ("Unknown", reason));
             assert_eq!(gateways.have_loaded(&hashes[0]), publishes, "{reason}");
         }
+    }
+
+    #[test]
+    fn one_gateway_of_0_3_withholds_topic_prefixes() {
+        let mut gateways =
+            two(LoadedConfig { supports_topic_prefixes: true, ..Default::default() });
+        assert!(!gateways.lacks_topic_prefixes());
+        gateways.reports[1] = serde_json::from_str(r#"{"tokens": []}"#).unwrap();
+        assert!(gateways.lacks_topic_prefixes());
     }
 
     #[test]

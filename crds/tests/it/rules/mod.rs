@@ -536,6 +536,20 @@ fn revoking_the_last_client_does_not_open_the_gateway() {
 }
 
 #[test]
+fn topic_prefixes_need_topics_and_reach_no_reserved_topic() {
+    let with = |mut client: Value| {
+        (client["name"], client["roles"]) = (json!("tenants"), json!(["read"]));
+        cluster("prod", json!({ "replicas": 4, "api": { "clients": [client] } }))
+    };
+    assert_eq!(refusal(&with(json!({ "topics": [], "topicPrefixes": ["crm-"] })), None), None);
+    refused(&with(json!({ "topicPrefixes": ["crm-"] })), None, &["needs topics"]);
+    refused(&with(json!({ "topics": [] })), None, &["list a topic"]);
+    for prefix in ["cr", "creto.a"] {
+        refused(&with(json!({ "topics": [], "topicPrefixes": [prefix] })), None, &["reserved"]);
+    }
+}
+
+#[test]
 fn expiry_needs_the_archiver() {
     let destination = json!({ "s3": { "bucket": "chains", "credentialsSecret": "bucket" } });
     let backup = json!({ "destination": destination, "records": { "maxAgeDays": 400 } });

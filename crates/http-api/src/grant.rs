@@ -1,0 +1,124 @@
+//! The topics that a caller may use.
+
+use crate::{Search, Topics};
+use std::{collections::BTreeSet, sync::Arc};
+
+/// The topics that a caller may use. A layer before the router adds it to the extensions of a
+/// request. Without it a caller may use every topic, and payloads without a topic.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum TopicGrant {
+    /// The topics that have one of the names, or begin with one of the prefixes.
+    Only {
+        /// Whole names.
+        names: Arc<BTreeSet<String>>,
+        /// Beginnings of names. None may be empty.
+        prefixes: Arc<BTreeSet<String>>,
+    },
+    /// Every other topic, and payloads without a topic.
+    AllExcept(&'static [&'static str]),
+}
+
+impl TopicGrant {
+    /// Whether the caller may use payloads with this topic, or without one.
+    #[must_use]
+    pub fn permits(&self, topic: Option<&str>) -> bool {
+        match self {
+            Self::Only { names, prefixes } => topic.is_some_and(|topic| {
+                names.contains(topic) || prefixes.iter().any(|prefix| topic.starts_with(prefix))
+            }),
+            Self::AllExcept(excluded) => topic.is_none_or(|topic| !excluded.contains(&topic)),
+        }
+    }
+
+    /// The topic, if exactly one is granted.
+    pub(crate) fn single_topic(&self) -> Option<&String> {
+        match self {
+            Self::Only { names, prefixes } if names.len() == 1 && prefixes.is_empty() => {
+                names.first()
+            }
+            _ => None,
+        }
+    }
+
+    /// Narrows the topics of a search to those that are granted.
+    pub(crate) fn restrict(&self, search: &mut Search) {
+        let (names, prefixes) = match self {
+            Self::Only { names, prefixes } => (names, prefixes),
+            Self::AllExcept(excluded) => {
+                // A search that names other topics stays one that older nodes understand.
+                let selected = excluded.iter().filter(|topic| search.has_topic(topic));
+                let selected: Vec<_> = selected.map(ToString::to_string).collect();
+                return search.excluded_topics.extend(selected);
+            }
+        };
+        let wanted = search.topics.iter().flatten().filter(|topic| self.permits(Some(topic)));
+        let granted = names.iter().filter(|topic| search.has_topic(topic));
+        let topics = wanted.chain(granted).cloned().collect();
+        search.topic_prefixes = if search.topics.is_none() {
+            BTreeSet::clone(prefixes)
+        } else {
+            // Two prefixes have topics in common only if one begins with the other.
+            let within = |inner: &BTreeSet<String>, outer: &BTreeSet<String>| {
+                let is_within = |own: &&String| outer.iter().any(|other| own.starts_with(other));
+                inner.iter().filter(is_within).cloned().collect::<BTreeSet<_>>()
+            };
+            &within(prefixes, &search.topic_prefixes) | &within(&search.topic_prefixes, prefixes)
+        };
+        search.topics = Some(topics);
+    }
+}
+
+impl From<Topics> for TopicGrant {
+    fn from(Topics(names): Topics) -> Self {
+        Self::Only { names, prefixes: Arc::default() }
+    }
+}
+
+/// Whether a caller may use a topic.
+pub(crate) fn allowed(grant: Option<&TopicGrant>, topic: Option<&str>) -> bool {
+    grant.is_none_or(|grant| grant.permits(topic))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const WORDS: [&str; 5] = ["a", "ab", "abc", "ac", "b"];
+
+    /// The words whose bits are set in the mask.
+    fn subset(mask: usize) -> BTreeSet<String> {
+        let chosen = WORDS.iter().enumerate().filter(|(bit, _)| mask >> bit & 1 == 1);
+        chosen.map(|(_, word)| (*word).to_owned()).collect()
+    }
+
+    #[test]
+    fn restricted_search_has_exactly_the_topics_that_are_selected_and_granted() {
+        let pairs = || [0, 1, 6, 24].into_iter().flat_map(|names| (0..32).map(move |n| (names, n)));
+        let only = |(names, prefixes)| TopicGrant::Only {
+            names: subset(names).into(),
+            prefixes: subset(prefixes).into(),
+        };
+        let selecting = |(names, prefixes)| Search {
+            topics: Some(subset(names)),
+            topic_prefixes: subset(prefixes),
+            ..Search::default()
+        };
+        let excluding = Search { excluded_topics: subset(2), ..Search::default() };
+        let searches: Vec<_> =
+            pairs().map(selecting).chain([Search::default(), excluding]).collect();
+        for grant in pairs().map(only).chain([TopicGrant::AllExcept(&["ab"])]) {
+            for search in &searches {
+                let mut restricted = search.clone();
+                grant.restrict(&mut restricted);
+                for topic in WORDS.into_iter().chain(["abcd", "abd", "c"]) {
+                    let expected = search.has_topic(topic) && grant.permits(Some(topic));
+                    assert_eq!(
+                        restricted.has_topic(topic),
+                        expected,
+                        "{topic} {grant:?} {search:?}"
+                    );
+                }
+            }
+        }
+    }
+}

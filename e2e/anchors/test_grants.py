@@ -1,0 +1,123 @@
+"""Topic grants hold on every route of a real gateway."""
+
+from hashlib import sha256
+from pathlib import Path
+from urllib.request import ProxyHandler, Request, build_opener
+
+from conftest import GATEWAY, HOST, get
+from harness import request, wait_for
+
+PRINCIPALS = {
+    "root": "",
+    "tenant": 'topics = ["shared"]\ntopic_prefixes = ["acme-"]',
+    "nobody": 'topic_prefixes = [""]',
+    "officer": 'topics = ["creto.access"]',
+}
+WRITTEN = ["acme-eu", "acme-us", "acme2-eu", "shared"]
+TOPICS = [*WRITTEN, "creto.access", "creto.admin"]
+READABLE = {
+    # It reads first, because the access record quotes the topics in the queries of the others.
+    "officer": ["creto.access"],
+    "root": WRITTEN,
+    "tenant": ["acme-eu", "acme-us", "shared"],
+    "nobody": [],
+}
+
+
+def call(token: str, path: str, body: str | None = None):
+    headers = {"Authorization": f"Bearer {token}", "Content-Type": "application/octet-stream"}
+    return request("GET" if body is None else "POST", GATEWAY + path, headers, body)
+
+
+def start(lab) -> dict[str, dict]:
+    """Returns an entry of each topic, as the node shows it."""
+    lab.init()
+    lab.start()
+    lab.kill("gateway")
+    rules = (
+        f'[[token]]\nname = "{name}"\nsha256 = "{sha256(name.encode()).hexdigest()}"\n'
+        f'roles = ["submit", "read", "extract"]\n{grant}\n'
+        for name, grant in PRINCIPALS.items()
+    )
+    Path("tokens.toml").write_text("".join(rules))
+    flags = [f"--node=node-0=http://{HOST}:8080", "--genesis=chain/genesis", "--tokens=tokens.toml"]
+    flags += [f"--listen={HOST}:8000", f"--metrics-listen={HOST}:8001", "--access-record=required"]
+    lab.spawn("gateway", "cretoai-api", *flags, "--intake-expected-interval=anonymous=1d")
+    wait_for("the gateway", lambda: bool(get(f"http://{HOST}:8001/ready")))
+    for topic in WRITTEN:
+        url = f"http://{HOST}:8080/v1/intake/{topic}"
+        assert request("POST", url, {"Content-Type": "text/plain"}, "login").status == 200
+    entries: dict[str, dict] = {}
+
+    def has_all_topics() -> bool:
+        call("root", "/v1/entries")
+        page = request("GET", f"http://{HOST}:8080/v1/entries", {}).json()
+        entries.update({entry["topic"]: entry for entry in page.get("entries", [])})
+        return len(entries) == len(TOPICS)
+
+    wait_for("the entries", has_all_topics)
+    return entries
+
+
+def streamed(token: str, path: str, last: str) -> bytes:
+    """The events of a stream, until one has this text."""
+    call = Request(GATEWAY + path, headers={"Authorization": f"Bearer {token}"})
+    seen = b""
+    with build_opener(ProxyHandler({})).open(call, None, 30) as response:
+        while last.encode() not in seen:
+            line = response.readline()
+            assert line, path
+            seen += line
+    return seen
+
+
+def named(body: bytes) -> list[str]:
+    return [topic for topic in TOPICS if f'"{topic}"'.encode() in body]
+
+
+def test_a_grant_gives_its_matches_and_the_access_record_needs_its_name(lab):
+    entries = start(lab)
+    lists = "entries?limit=1000", "sources", "counts?by=topic", "export", "records?from=1&limit=256"
+    # The responses to these also name the topics that lack the field.
+    queries = "counts?by=topic&q=NOT+absent:x", "entries?limit=1000&q=NOT+absent:x"
+    for token, readable in READABLE.items():
+        for path in (*lists, *queries):
+            response = call(token, f"/v1/{path}")
+            assert (response.status, named(response.body)) == (200, readable), (token, path)
+        for query, expected in [
+            ("topicPrefix=acme", [topic for topic in readable if topic.startswith("acme")]),
+            ("topicPrefix=acme-e", [topic for topic in readable if topic == "acme-eu"]),
+            ("topicPrefix=c", [topic for topic in readable if topic.startswith("c")]),
+            ("excludeTopic=acme-eu", [topic for topic in readable if topic != "acme-eu"]),
+        ]:
+            assert named(call(token, f"/v1/counts?by=topic&{query}").body) == expected, token
+        total = call(token, "/v1/counts?q=topic:(creto.admin+OR+acme2-eu)").json()["total"]
+        assert total == (token == "root"), token
+
+    for token, senders in [("root", 1), ("tenant", 1), ("nobody", 0)]:
+        assert len(call(token, "/v1/sources").json()["expected"]) == senders, token
+
+    for token in ("root", "tenant"):
+        readable = READABLE[token]
+        response = call(token, "/v1/payloads?topic=acme-eu&wait=25000", token)
+        for path in ("/v1/stream?from=1", "/v1/stream/entries?from=1"):
+            assert named(streamed(token, path, response.json()["id"])) == readable, (token, path)
+        for topic, entry in entries.items():
+            is_granted = topic in readable
+            for route in ("payloads", "entries", "receipts"):
+                status = call(token, f"/v1/{route}/{entry['id']}").status
+                assert status == (200 if is_granted else 404), (token, route, topic)
+            for route in ("entries?topic=", "records?topic=", "counts?topic=", "extracts/"):
+                status = call(token, f"/v1/{route}{topic}").status
+                assert status == (200 if is_granted else 403), (token, route, topic)
+            record = call(token, f"/v1/records/{entry['sequence']}").body
+            assert (topic in named(record)) == is_granted, (token, topic)
+
+    assert call("tenant", "/v1/payloads?topic=acme-new&wait=25000", "x").status == 200
+    for token, path in [
+        ("tenant", "payloads?topic=acme2-eu"),
+        ("tenant", "payloads"),
+        ("tenant", "intake/acme"),
+        ("nobody", "intake/acme-eu"),
+    ]:
+        assert call(token, f"/v1/{path}", "x").status == 403, (token, path)
