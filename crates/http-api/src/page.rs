@@ -1,12 +1,13 @@
 //! The page at `/`, an explorer that browses, searches and follows the ledger.
 //!
-//! The rule: the page needs no other host, and its browser verifies receipts itself. It runs the
-//! source of the client in `clients/typescript` as it is. `page/noble.js` has the libraries that
-//! this source imports; `scripts/check/clients types` writes it.
+//! The rule: the page loads no code from another host, and its browser verifies receipts itself. It
+//! runs the source of the client in `clients/typescript` as it is. `page/noble.js` has the
+//! libraries that this source imports, and `page/oauth.js` the one for signing in;
+//! `scripts/check/clients types` writes both.
 
-use crate::caching::tagged;
+use crate::{SignInProviders, caching::tagged, sign_in::PROVIDERS_PATH};
 use aws_lc_rs::digest::{SHA256, digest};
-use axum::{Router, http::header, response::IntoResponse, routing::get};
+use axum::{Extension, Json, Router, http::header, response::IntoResponse, routing::get};
 use cretoai_control::api::encode_base64;
 
 const INDEX: &str = include_str!("../page/index.html");
@@ -69,30 +70,38 @@ const FILES: &[(&str, &str, &str)] = &[
     ("/page/genesis.js", SCRIPT, include_str!("../../../clients/typescript/src/genesis.js")),
 ];
 
-/// The page may load its own files, ask its own server, and nothing else. The only script within
-/// the page is the map of its modules, which the policy names by hash.
-fn policy() -> String {
+/// The page may load its own files, and call its own server and the providers' token endpoints. The
+/// only script within the page is the map of its modules, which the policy names by hash.
+fn policy(providers: &SignInProviders) -> String {
     let map = INDEX
         .split_once("<script type=\"importmap\">")
         .and_then(|(_, rest)| rest.split_once("</script>"))
         .map_or("", |(map, _)| map);
     let hash = encode_base64(digest(&SHA256, map.as_bytes()).as_ref());
+    let origins = providers.origins();
     format!(
         "default-src 'none'; script-src 'self' 'sha256-{hash}'; style-src 'self'; img-src 'self'; \
-         connect-src 'self'; base-uri 'none'; form-action 'none'; require-trusted-types-for 'script'"
+         connect-src 'self'{origins}; base-uri 'none'; form-action 'none'; \
+         require-trusted-types-for 'script'"
     )
+}
+
+async fn index(providers: Option<Extension<SignInProviders>>) -> impl IntoResponse {
+    let policy = policy(&providers.unwrap_or_default());
+    // A cached page keeps its policy, so the tag covers both.
+    let tag = tagged(format!("{policy}{INDEX}").as_bytes());
+    let kind = "text/html; charset=utf-8".to_owned();
+    ([(header::CONTENT_TYPE, kind), (header::CONTENT_SECURITY_POLICY, policy)], tag, INDEX)
+}
+
+async fn providers(providers: Option<Extension<SignInProviders>>) -> Json<SignInProviders> {
+    Json(providers.unwrap_or_default().0)
 }
 
 /// The page and its files.
 pub(crate) fn router<S: Clone + Send + Sync + 'static>() -> Router<S> {
-    let (policy, tag) = (policy(), tagged(INDEX.as_bytes()));
-    let index = async move || {
-        let kind = "text/html; charset=utf-8".to_owned();
-        let headers = [(header::CONTENT_TYPE, kind), (header::CONTENT_SECURITY_POLICY, policy)];
-        (headers, tag, INDEX).into_response()
-    };
     FILES.iter().copied().fold(
-        Router::new().route("/", get(index)),
+        Router::new().route("/", get(index)).route(PROVIDERS_PATH, get(providers)),
         |router, (path, kind, content)| {
             let tag = tagged(content.as_bytes());
             router.route(path, get(async move || ([(header::CONTENT_TYPE, kind)], tag, content)))

@@ -21,8 +21,8 @@ use axum::{
 };
 use cretoai_control::api::decode_base64;
 use cretoai_http_api::{
-    ApiError, Layered, ReservedTopics, Rights, Sender, Tally, TopicGrant, is_hec_probe,
-    is_intake_path,
+    ApiError, Layered, ReservedTopics, Rights, Sender, SignInProviders, Tally, TopicGrant,
+    is_hec_probe, is_intake_path,
 };
 use cretoai_serve::{Caller, PeerCertificate};
 use std::{
@@ -180,6 +180,11 @@ impl Guard {
             let rates = Arc::clone(rates);
             let tally = Tally(Arc::new(move |more| rates.count(&who, more)));
             request.extensions_mut().insert(tally);
+        }
+        if let Some(tokens) = &self.tokens
+            && SignInProviders::apply_to(request.uri().path())
+        {
+            request.extensions_mut().insert(self.keys.sign_in_providers(&tokens.get().providers));
         }
         let path = request.uri().path();
         if self.tokens.is_none() || is_open(path) || is_hec_probe(request.method(), path) {

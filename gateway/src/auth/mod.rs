@@ -15,5 +15,6 @@ pub(crate) mod redaction;
 pub(crate) mod rejection;
 mod retiring;
 mod selection;
+mod sign_in;
 pub(crate) mod tokens;
 mod topics;

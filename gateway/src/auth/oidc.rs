@@ -9,15 +9,17 @@ use super::{
     jwt::{self, Key},
     principal::Holder,
     rejection::{Check, Rejection},
+    sign_in::{Endpoints, SignIn},
     topics::TopicClaim,
 };
 use crate::metrics::Metrics;
 use anyhow::{Context, Result, ensure};
 use cretoai_client::{Credentials, Options, Proxies, Server};
+use cretoai_http_api::SignInProviders;
 use futures::future::join_all;
 use hyper::Uri;
 use serde::{Deserialize, de::DeserializeOwned};
-use serde_json::Value;
+use serde_json::{Map, Value};
 use std::{
     collections::HashMap,
     sync::{
@@ -49,10 +51,11 @@ pub(crate) struct Provider {
     pub(crate) rights: Holder,
     /// Adds topics to those of `rights`.
     pub(crate) topic_claim: Option<TopicClaim>,
+    pub(crate) sign_in: Option<SignIn>,
 }
 
-/// The keys of a provider, and when they were fetched.
-type Fetched = (Instant, Vec<Key>);
+/// When a provider's keys and endpoints were fetched, and those.
+type Fetched = (Instant, Vec<Key>, Endpoints);
 
 /// The keys of all providers, by issuer.
 #[derive(Debug, Default)]
@@ -92,12 +95,14 @@ impl Provider {
         Ok(Holder { topics: Some(grant), ..holder })
     }
 
-    /// The provider's present keys.
-    async fn fetch(&self) -> Result<Vec<Key>> {
+    /// The provider's present keys and endpoints.
+    async fn fetch(&self) -> Result<Fetched> {
         #[derive(Deserialize)]
         struct Configuration {
             issuer: String,
             jwks_uri: String,
+            #[serde(flatten)]
+            rest: Map<String, Value>,
         }
         #[derive(Deserialize)]
         struct KeySet {
@@ -105,10 +110,11 @@ impl Provider {
         }
         let issuer = self.issuer.trim_end_matches('/');
         let configuration = format!("{issuer}/.well-known/openid-configuration");
-        let Configuration { issuer, jwks_uri } = self.get(&configuration).await?;
+        let Configuration { issuer, jwks_uri, rest } = self.get(&configuration).await?;
         ensure!(issuer == self.issuer, "{configuration} names another issuer, {issuer:?}");
         let KeySet { keys } = self.get(&jwks_uri).await?;
-        Ok(keys.into_iter().filter_map(Key::parse).collect())
+        let keys = keys.into_iter().filter_map(Key::parse).collect();
+        Ok((Instant::now(), keys, Endpoints::of(&rest)))
     }
 
     async fn get<T: DeserializeOwned>(&self, address: &str) -> Result<T> {
@@ -138,7 +144,7 @@ impl Keys {
                 .failed("the token's signing key has not been fetched from its issuer yet")
         };
         let known = self.known();
-        let (fetched, keys) = known.get(issuer).ok_or_else(unavailable)?;
+        let (fetched, keys, _) = known.get(issuer).ok_or_else(unavailable)?;
         let key = match id {
             Some(_) => keys.iter().find(|key| key.id.as_deref() == id),
             None => keys.first().filter(|_| keys.len() == 1),
@@ -176,12 +182,29 @@ impl Keys {
         Err(closest)
     }
 
+    /// The providers that the explorer offers. Entries with equal settings share a button.
+    pub(crate) fn sign_in_providers(&self, providers: &[Provider]) -> SignInProviders {
+        let mut offers = Vec::new();
+        for Provider { issuer, sign_in, .. } in providers {
+            let Some(sign_in) = sign_in else { continue };
+            let endpoints = self.known().get(issuer).map(|(.., endpoints)| endpoints.clone());
+            if endpoints.is_none() {
+                self.missing.notify_one();
+            }
+            let offer = sign_in.offer(issuer, endpoints.unwrap_or_default());
+            if !offers.contains(&offer) {
+                offers.push(offer);
+            }
+        }
+        SignInProviders(offers)
+    }
+
     /// Fetches the keys of all providers. If a provider does not answer, its old keys stay.
     pub(crate) async fn renew(&self, providers: &[Provider], metrics: &Metrics) {
         let renewed = providers.iter().map(|provider| async move {
             match provider.fetch().await {
-                Ok(keys) => {
-                    self.known().insert(provider.issuer.clone(), (Instant::now(), keys));
+                Ok(fetched) => {
+                    self.known().insert(provider.issuer.clone(), fetched);
                 }
                 Err(error) => {
                     metrics.reload_failed("oidc");

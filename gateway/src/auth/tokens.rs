@@ -30,6 +30,7 @@ use super::{
     oidc::Provider,
     principal::{Holder, Role},
     retiring::Retiring,
+    sign_in::SignIn,
     topics::{TopicClaim, grant},
 };
 use crate::text;
@@ -82,6 +83,7 @@ struct ProviderEntry {
     topic_prefixes: Option<BTreeSet<String>>,
     topic_claim: Option<String>,
     topic_template: Option<String>,
+    sign_in: Option<SignIn>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -222,6 +224,7 @@ impl Tokens {
                 topic_prefixes,
                 topic_claim,
                 topic_template,
+                sign_in,
             } = entry;
             ensure!(
                 issuer.starts_with("https://") && !audience.is_empty(),
@@ -231,6 +234,10 @@ impl Tokens {
             let claims = Rules::parse(&claims).with_context(|| format!("issuer {issuer:?}"))?;
             warnings.extend(claims.shared_issuer_warning(&issuer).filter(|_| !allow_any_subject));
             let topic_claim = TopicClaim::parse(topic_claim, topic_template.as_deref())
+                .with_context(|| format!("issuer {issuer:?}"))?;
+            sign_in
+                .iter()
+                .try_for_each(SignIn::check)
                 .with_context(|| format!("issuer {issuer:?}"))?;
             // A claim restricts an entry even if it names no topics itself.
             let topics = topics.or_else(|| topic_claim.as_ref().map(|_| BTreeSet::new()));
@@ -243,6 +250,7 @@ impl Tokens {
                 authorities,
                 rights,
                 topic_claim,
+                sign_in,
             })
         });
         let providers = providers.collect::<Result<_>>()?;
@@ -320,6 +328,21 @@ mod tests {
         let utf16 = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
         for file in [text.into_bytes(), utf16] {
             assert!(Tokens::parse(&[file]).unwrap().holder("secret").is_some());
+        }
+    }
+
+    #[test]
+    fn sign_in_takes_no_secret_and_no_parameter_of_the_flow() {
+        let entry = "[[oidc]]\nissuer = 'https://a.example'\naudience = 'a'\nroles = ['read']";
+        for (table, words) in [
+            ("client_id = ''", "client_id"),
+            ("client_id = 'a', scope = 'openid,email'", "openid"),
+            ("client_id = 'a', client_secret = 'x'", "client_secret"),
+            ("client_id = 'a', parameters = { client_secret = 'x' }", "client_secret"),
+            ("client_id = 'a', parameters = { redirect_uri = 'x' }", "redirect_uri"),
+        ] {
+            let error = parse(&format!("{entry}\nsign_in = {{ {table} }}")).unwrap_err();
+            assert!(format!("{error:#}").contains(words), "{table}: {error:#}");
         }
     }
 

@@ -97,7 +97,10 @@ impl Provider {
         let id = "1";
         let keys = Arc::new(Mutex::new(published(id, &key)));
         let newest = Arc::clone(&keys);
-        let about = json!({ "issuer": issuer, "jwks_uri": format!("{issuer}/keys") });
+        let about = json!({
+            "issuer": issuer, "jwks_uri": format!("{issuer}/keys"),
+            "token_endpoint": format!("{issuer}/token"), "end_session_endpoint": "javascript:0",
+        });
         let api = Router::new()
             .route("/.well-known/openid-configuration", get(async move || Json(about)))
             .route("/keys", get(async move || Json(newest.lock().unwrap().clone())));
@@ -227,6 +230,27 @@ async fn claim_selects_the_topics_and_a_token_without_it_reaches_no_later_entry(
         let response = get_with(&gateway, &format!("/v1/records?topic={topic}"), token).await;
         assert_eq!(response.status, status, "{tenant} {topic}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn explorer_is_offered_each_sign_in_once_and_may_call_its_token_endpoint() {
+    let (world, provider) = (World::new([Manner::Honest; 4]).await, Provider::new().await);
+    let issuer = &provider.issuer;
+    let entry = format!(
+        "[[oidc]]\nissuer = '{issuer}'\naudience = 'ledger'\nroles = ['read']\n\
+         authorities = '''{}'''\nsign_in = {{ client_id = 'explorer', label = 'Staff' }}\n",
+        pem("authority.pem")
+    );
+    let (gateway, _directory) = gateway_with_tokens(&world, &entry.repeat(2), &[]).await;
+    let get = async |path| server(gateway.clients).get(path, Duration::from_secs(5)).await.unwrap();
+    let expected = json!([{
+        "label": "Staff", "clientId": "explorer", "parameters": { "scope": "openid profile email" },
+        "metadata": { "issuer": issuer, "token_endpoint": format!("{issuer}/token") },
+    }]);
+    assert_eq!(get("/page/sign-in.json").await.json::<Value>().unwrap(), expected);
+    let page = get("/").await;
+    let policy = page.header("content-security-policy").unwrap();
+    assert!(policy.contains(&format!("; connect-src 'self' {issuer};")), "{policy}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

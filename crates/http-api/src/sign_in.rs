@@ -1,0 +1,47 @@
+//! The OpenID providers at which the explorer's users can sign in.
+
+use axum::http::Uri;
+use serde::Serialize;
+use std::collections::BTreeMap;
+
+/// The path at which the explorer reads [`SignInProviders`].
+pub(crate) const PROVIDERS_PATH: &str = "/page/sign-in.json";
+
+/// The providers that the explorer offers. A layer before the router adds them to the extensions of
+/// a request. They are served without authentication.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct SignInProviders(pub Vec<SignInProvider>);
+
+impl SignInProviders {
+    /// Whether the response at this path depends on the providers.
+    #[must_use]
+    pub fn apply_to(path: &str) -> bool {
+        matches!(path, "/" | PROVIDERS_PATH)
+    }
+
+    /// The origins of the token endpoints, each after a space, for a content security policy.
+    pub(crate) fn origins(&self) -> String {
+        let origin = |provider: &SignInProvider| {
+            let uri: Uri = provider.metadata.get("token_endpoint")?.parse().ok()?;
+            let authority = uri.authority()?.as_str();
+            // A URI may have characters that would end the policy's directive.
+            let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b".-_:[]".contains(&byte);
+            authority.bytes().all(is_plain).then(|| format!(" https://{authority}"))
+        };
+        self.0.iter().filter_map(origin).collect()
+    }
+}
+
+/// A public OAuth client at a provider.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub struct SignInProvider {
+    /// The provider's name on its button.
+    pub label: String,
+    /// The client's id at the provider.
+    pub client_id: String,
+    /// Further parameters of the authorization request, such as `scope`.
+    pub parameters: BTreeMap<String, String>,
+    /// The `issuer` and its endpoints, named as in OpenID Connect Discovery.
+    pub metadata: BTreeMap<String, String>,
+}
