@@ -6,17 +6,13 @@ import { createHash } from "node:crypto";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
 import { createServer, request as forward } from "node:http";
-import axe from "axe-core";
-import { chromium } from "playwright-core";
 import { Client, auditBundle, notarize, verifyExtract, verifyProof } from "../src/index.js";
+import { assertAccessible, download, ingest, launch, listed, search, view } from "./browser.js";
 
 const [, server, other] = process.env.CRETO_SERVERS.split(" ");
 const ledgers = [new Client(server), new Client(other)];
 const [ledger] = ledgers;
-const browser = await chromium.launch({
-  executablePath: process.env.CRETO_BROWSER,
-  args: ["--disable-gpu", "--disable-background-networking", "--disable-sync"],
-});
+const browser = await launch();
 // A reverse proxy that serves the ledger only under a path prefix.
 const proxy = createServer((request, response) => {
   if (!request.url.startsWith("/ledger/")) return response.writeHead(404).end();
@@ -30,44 +26,6 @@ const proxy = createServer((request, response) => {
   return request.pipe(upstream);
 }).listen(0, "127.0.0.1");
 await once(proxy, "listening");
-
-async function ingest(topic, events) {
-  const headers = { "Content-Type": "application/x-ndjson" };
-  const body = events.map((event) => JSON.stringify(event)).join("\n");
-  const response = await fetch(`${server}/v1/intake/${topic}`, { method: "POST", headers, body });
-  assert.equal(response.status, 200, await response.text());
-}
-
-/** Waits until the list has exactly one entry for each of the texts, in this order. */
-function listed(page, texts) {
-  return page.waitForFunction((texts) => {
-    const rows = [...document.querySelectorAll("#entries tr")];
-    const matches = rows.every((row, nth) => row.textContent.includes(texts[nth]));
-    return rows.length === texts.length && matches;
-  }, texts);
-}
-
-const view = (page, name) => page.locator("#tabs").getByText(name).click();
-
-async function assertAccessible(page) {
-  await page.evaluate(axe.source);
-  const { violations } = await page.evaluate(() => window.axe.run());
-  assert.deepEqual(violations.map(({ id, nodes }) => `${id}: ${nodes[0].html}`), []);
-}
-
-async function search(page, { since = "", until = "", text = "", ...filters }) {
-  const terms = Object.entries(filters).map(([name, value]) => `${name}:${JSON.stringify(value)}`);
-  for (const [name, value] of Object.entries({ since, until, query: [...terms, text].join(" ") })) {
-    await page.locator(`[name=${name}]`).fill(value);
-  }
-  await page.keyboard.press("Enter");
-}
-
-async function download(page, name) {
-  const started = page.waitForEvent("download");
-  await page.getByRole("button", { name }).press("Enter");
-  return readFileSync(await (await started).path());
-}
 
 /** Pages cover every record with payloads once, and a record opens by its sequence. */
 async function browseRecords(page, newest) {
@@ -103,19 +61,21 @@ async function investigate(page) {
   const [read, ...deeds] = log.trimEnd().split("\n").map((line) => JSON.parse(line));
   // Copies of the read push the deletion off the first page.
   const reads = Array(50).fill(read);
-  await ingest("page-audit", [...deeds, ...reads]);
+  await ingest(server, "page-audit", [...deeds, ...reads]);
   await view(page, "Sources");
   await page.getByRole("row", { name: /billing.*never.*Silent/ }).waitFor();
   await assertAccessible(page);
   await page.locator("#source-rows").getByText("page-audit").click();
   await listed(page, reads.map(() => "alicegetprod/secrets/dbsuccess"));
-  await page.locator("#histogram").getByText("52 events").waitFor();
+  await page.locator("#total").getByText("52 events").waitFor();
   await page.screenshot({ path: process.env.CRETO_PICTURE });
   await page.locator("#entries").getByText("prod/secrets/db", { exact: true }).first().click();
-  await page.locator("#histogram").getByText("50 events on this page").waitFor();
+  await page.locator("#total").getByText("51 events").waitFor();
   await page.locator("#entries-older").press("Enter");
   await listed(page, ["ci botdeletecollection"]);
 
+  await page.getByRole("link", { name: "Remove the filter subject: prod/secrets/db" }).click();
+  await page.locator("#total").getByText("52 events").waitFor();
   await search(page, { actor: "ci bot", since: "1h" });
   await page.reload();
   await listed(page, ["deletecollection", "denied"]);
@@ -124,46 +84,18 @@ async function investigate(page) {
   assert.equal((await verifyExtract(extract, await ledger.genesis())).payloads, 52);
   await page.getByText('not actor:"ci bot"').waitFor();
   await assertAccessible(page);
-  await search(page, { text: "subject:prod/* responseStatus.code=403 CI Bot" });
+  await search(page, { text: "subject:prod/* responseStatus.code:403 CI Bot" });
   await listed(page, ["denied"]);
   await search(page, { text: "action:delete subject:prod/secrets/*" });
   await listed(page, ["ci botdeletecollection"]);
-  await search(page, { text: "user:alice" });
-  await page.getByText('"user:" was searched as text').waitFor();
-  await search(page, { text: 'Actor:"ci bot" contains:patch since:2026-01-01 09:00' });
-  await listed(page, ["denied"]);
-  const field = (name) => page.locator(`[name=${name}]`);
-  const dates = ["2026-01-01 09:00 Europe/Berlin", "2026-01-01 UTC", "today +01:00"];
-  for (const time of [...dates, "1h", "1h ago", "2 weeks ago", "1 day, 2h 30m"]) {
-    await search(page, { text: `since:${time} default/secrets` });
-    assert.equal(await field("since").inputValue(), time);
-    assert.equal(await field("query").inputValue(), "default/secrets");
-  }
-  await search(page, { text: 'eventSince:1h "30s"' });
-  assert.equal(await field("query").inputValue(), 'eventSince:1h "30s"');
-  for (const text of ["NOT outcome:success", "actor:a OR actor:b", "-actor:a", '"a" "b"']) {
-    await field("query").fill(text);
-    await field("query").press("Enter");
-    await page.locator("#entries-error").getByText(/not supported|one phrase/).waitFor();
-    assert.equal(await page.locator("#entries tr").count(), 0);
-  }
-  await search(page, { text: '"NOT found"' });
-  await page.reload();
-  await page.getByText('contains "NOT found"').waitFor();
-  assert.equal(await field("query").inputValue(), '"NOT found"');
-  await search(page, { text: "since:1h us/orders" });
-  assert.equal(await field("query").inputValue(), "us/orders");
-  const invalid = ["2026-01-01 09:00 CET", "2026-01-01 9:00 pm", "yesterday 08:00"];
-  for (const time of [...invalid, "2026-01-02"]) {
-    await field("query").fill(`since:${time}`);
-    await field("period").selectOption("custom");
-    assert.equal(await field("since").inputValue(), time);
-  }
-  await field("query").fill('actor:"ci bot" since:2200-01-01');
-  await field("period").selectOption("7d");
-  assert.equal(await field("since").inputValue(), "7d");
+  await search(page, { actor: "ci bot", since: "2200-01-01" });
+  await listed(page, []);
+  await page.locator("[name=period]").selectOption("7d");
+  assert.equal(await page.locator("[name=since]").inputValue(), "7d");
   await listed(page, ["deletecollection", "denied"]);
-  await search(page, { topic: "page-quiet", text: "until:now" });
+  await page.getByRole("button", { name: "Clear" }).click();
+  await page.waitForURL(/#search\?$/);
+  await search(page, { topic: "page-quiet", until: "now" });
   const closed = await download(page, "Download extract");
   assert.ok((await verifyExtract(closed, await ledger.genesis())).untilMs);
   const settings = JSON.stringify({ version: 1, topics: ["page-quiet"], maxDelayMs: 900_000 });
@@ -191,8 +123,8 @@ async function searchEntries(page) {
   const order = (step) => ({ subject: "order-17", step, by: "warehouse-2" });
   const markup = { subject: "<img src=x>\u202e001", note: "<b>bold</b>\u202e" };
   const large = { subject: "scan", image: "x".repeat(200_000) };
-  await ingest("page-other", [markup, large]);
-  for (const step of steps) await ingest("page-orders", [order(step)]);
+  await ingest(server, "page-other", [markup, large]);
+  for (const step of steps) await ingest(server, "page-orders", [order(step)]);
 
   await search(page, { topic: "page-orders" });
   await listed(page, steps.toReversed());
@@ -219,7 +151,7 @@ async function searchEntries(page) {
   // The first page follows the chain.
   await search(page, { topic: "page-orders", subject: "order-17" });
   await listed(page, steps.toReversed());
-  await ingest("page-orders", [order("refunded")]);
+  await ingest(server, "page-orders", [order("refunded")]);
   await listed(page, ["refunded", ...steps.toReversed()]);
   await page.locator("#entries td:first-child a").first().click();
   await page.locator("#data").getByText("refunded").waitFor();
@@ -309,7 +241,7 @@ try {
     // A receipt may take a moment, and the page asks again.
     // So may the search index of a new chain.
     const isIndexing =
-      /v1.(entries|sources)/.test(line.location().url) && line.text().includes("503");
+      /v1.(counts|entries|sources)/.test(line.location().url) && line.text().includes("503");
     const isEarly = line.location().url.includes("/v1/receipts/") || isIndexing;
     if (line.type() === "error" && !isEarly) faults.push(line.text());
   });

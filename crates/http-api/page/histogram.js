@@ -1,78 +1,107 @@
 /**
- * Entries over time. The server counts them by topic, sender and period. With other filters, the
- * histogram is that of the rows on the page, and says so. With a filter on the event time, it is by
- * that time.
+ * Matches over time. Dragging across bars, or a click on one, narrows the period to them.
  *
  * @module
  */
 
-import { fetchSources } from "./ledger.js";
-import { fragment } from "./query.js";
+import { clockOf, fragment, periodOf } from "./query.js";
 import { at, count, element, utc } from "./text.js";
 
-const BARS = 120;
+export const BARS = 120;
 const LEAST_BARS = 40;
 const DAY = 86_400;
+/** Seconds. Each divides the next, so that counts can be added up for a longer interval. */
 const STEPS = [1, 5, 15, 60, 300, 900, 3_600, 10_800, 43_200, DAY];
-const COUNTED = ["topic", "sender", "since", "until", "eventSince", "eventUntil"];
-/** Counting reads the whole period, so a page that follows the chain does it less often. */
-const LIVE_MS = 10_000;
 
-let newest = 0;
-let [timer, drawn] = [undefined, 0];
+const figure = at("histogram");
+const [plot, caption] = figure.children;
+/** The function that returns the fragment for a range of the bars shown. */
+let zoom;
+let drag;
+let pending;
 
-function intervalOf(times) {
-  const least = (Math.max(...times) - Math.min(...times)) / BARS / 1_000;
-  return 1_000 * (STEPS.find((step) => step >= least) ?? Math.ceil(least / DAY) * DAY);
+/** The shortest interval that divides a span into at most so many parts, in milliseconds. */
+export function intervalFor(spanMs, parts) {
+  const least = spanMs / parts / 1_000;
+  const days = () => DAY * 2 ** Math.ceil(Math.log2(least / DAY));
+  return 1_000 * (STEPS.find((step) => step >= least) ?? days());
 }
 
-/** The counts of the whole period, if the server has them. */
-async function counted(filters) {
-  if ([...filters.keys()].some((name) => !COUNTED.includes(name))) return undefined;
-  const { sources, to } = await fetchSources(filters);
-  const interval = intervalOf(sources.flatMap(({ firstMs, lastMs }) => [firstMs, lastMs]));
-  const query = new URLSearchParams([...filters, ["interval", interval], ["to", to]]);
-  const { histogram, truncated } = await fetchSources(query);
-  return truncated || !histogram.length ? undefined : { histogram, interval, scope: "" };
+/** The time from the start of the first bucket to the end of the last. */
+export const spanOf = ({ histogram, interval }) =>
+  histogram.length ? histogram.at(-1).startMs - histogram[0].startMs + interval : 0;
+
+const timeText = (ms) => utc(ms).replace(/(\.000)? UTC$/, "");
+
+function duration(ms) {
+  const units = Object.entries({ day: DAY, hour: 3_600, minute: 60, second: 1 });
+  const [unit, seconds] = units.find(([, length]) => ms % (length * 1_000) === 0);
+  return count(ms / seconds / 1_000, unit);
 }
 
-export function showHistogram(filters, rows, { isLive }) {
-  clearTimeout(timer);
-  timer = setTimeout(draw, isLive ? drawn + LIVE_MS - Date.now() : 0, filters, rows);
-}
-
-async function draw(filters, rows) {
-  drawn = Date.now();
-  const [mine, figure] = [++newest, at("histogram")];
-  figure.hidden = !rows.length;
-  if (!rows.length) return;
-  const byEvent = filters.has("eventSince") || filters.has("eventUntil");
-  const times = rows.map((row) => (byEvent ? row.eventTimeMs : row.timeMs) ?? row.timeMs);
-  const { histogram, interval, scope } = (await counted(filters).catch(() => undefined)) ?? {
-    histogram: times.sort((one, other) => one - other).map((timeMs) => ({ timeMs, entries: 1 })),
-    interval: intervalOf(times),
-    scope: " on this page",
+/** Draws the counts of a view. Without counts, it hides the figure. */
+export function showHistogram(view, counts) {
+  // The bars stay in place under the pointer.
+  pending = drag && [view, counts];
+  if (drag) return;
+  figure.hidden = !counts?.histogram.length;
+  if (figure.hidden) return;
+  const interval = Math.max(counts.interval, intervalFor(spanOf(counts), BARS));
+  const slot = ({ startMs }) => Math.floor(startMs / interval);
+  const end = slot(counts.histogram.at(-1)) + 1;
+  const first = Math.max(0, Math.min(slot(counts.histogram[0]), end - LEAST_BARS));
+  const heights = Array(end - first).fill(0);
+  for (const bucket of counts.histogram) heights[slot(bucket) - first] += bucket.count;
+  const start = (nth) => (first + nth) * interval;
+  const [since, until] = periodOf(clockOf(view));
+  // A bar at the edge of the period counts only its part within it.
+  const [earliest, latest] = [+(counts.times[since] ?? 0), +(counts.times[until] ?? Infinity)];
+  zoom = (from, to) => {
+    const period = [Math.max(start(from), earliest), Math.min(start(to + 1), latest)];
+    if (period[0] >= period[1]) return undefined;
+    return fragment(view, { [since]: timeText(period[0]), [until]: timeText(period[1]) });
   };
-  if (mine !== newest) return;
-  const slot = ({ timeMs }) => Math.floor(timeMs / interval);
-  const end = slot(histogram.at(-1)) + 1;
-  const first = Math.min(slot(histogram[0]), end - LEAST_BARS);
-  const counts = Array(end - first).fill(0);
-  for (const bucket of histogram) counts[slot(bucket) - first] += bucket.entries;
-  const start = (nth) => utc((first + nth) * interval).slice(0, 19);
-  const [since, until] = byEvent ? ["eventSince", "eventUntil"] : ["since", "until"];
-  const bars = counts.map((number, nth) => {
-    const href = fragment(filters, { [since]: start(nth), [until]: start(nth + 1) });
-    const bar = element("a", "", { href, tabIndex: -1, title: `${start(nth)}: ${number}` });
-    bar.style.setProperty("--height", `${number && 4 + (96 * number) / Math.max(...counts)}%`);
+  const most = Math.max(...heights);
+  const bars = heights.map((height, nth) => {
+    const title = `${timeText(start(nth))}: ${count(height, "event")}`;
+    const bar = element("span", "", { title });
+    bar.style.setProperty("--height", `${height && 4 + (96 * height) / most}%`);
     return bar;
   });
-  const total = count(counts.reduce((sum, number) => sum + number), "event") + scope;
-  const labels = [start(0), total, start(counts.length)].map((text) => element("span", text));
-  const isImported = rows.some((row) => row.timeMs - row.eventTimeMs > DAY * 1_000);
-  const href = fragment(filters, { eventSince: 0 });
-  if (byEvent) labels[1].append(" by event time");
-  else if (isImported) labels[1].append(" · ", element("a", "chart by event time", { href }));
-  figure.firstElementChild.replaceChildren(...bars);
-  figure.lastElementChild.replaceChildren(...labels);
+  const scale = `By ${clockOf(view)} time, ${duration(interval)} a bar. Drag to zoom.`;
+  const labels = [timeText(start(0)), scale, timeText(start(heights.length))];
+  plot.replaceChildren(...bars);
+  caption.replaceChildren(...labels.map((text) => element("span", text)));
 }
+
+/** Marks and returns the first and last bar between the start of the drag and the pointer. */
+function select({ clientX }) {
+  const [{ left, width }, bars] = [plot.getBoundingClientRect(), [...plot.children]];
+  const under = Math.floor(((clientX - left) / width) * bars.length);
+  const here = Math.max(0, Math.min(bars.length - 1, under));
+  drag.from ??= here;
+  const [from, to] = [Math.min(drag.from, here), Math.max(drag.from, here)];
+  bars.forEach((bar, nth) => bar.classList.toggle("selected", from <= nth && nth <= to));
+  return [from, to];
+}
+
+function endDrag() {
+  drag = undefined;
+  for (const bar of plot.children) bar.classList.remove("selected");
+  if (pending) showHistogram(...pending);
+}
+
+plot.addEventListener("pointerdown", (event) => {
+  if (event.button !== 0) return;
+  plot.setPointerCapture(event.pointerId);
+  drag = {};
+  select(event);
+});
+plot.addEventListener("pointermove", (event) => drag && select(event));
+plot.addEventListener("pointerup", (event) => {
+  const target = drag && zoom(...select(event));
+  endDrag();
+  if (target) location.hash = target;
+});
+plot.addEventListener("pointercancel", endDrag);
+addEventListener("keydown", ({ key }) => key === "Escape" && endDrag());

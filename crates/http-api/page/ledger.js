@@ -5,36 +5,60 @@
  */
 
 import { Client } from "./client.js";
+import { base, token } from "./session.js";
 import { refusal } from "./transport.js";
 
 const TIMEOUT_MS = 30_000;
 
-/** The directory of the page, which a reverse proxy may have put under a prefix. */
-const base = new URL(".", location.origin + location.pathname).href;
+export const ledger = new Client(base, { token: () => token() });
 
-export const ledger = new Client(base, { token: () => sessionStorage.token });
+/** A signal that also aborts a request that takes too long. */
+const limited = (signal) => AbortSignal.any([AbortSignal.timeout(TIMEOUT_MS), signal ?? []].flat());
 
-async function get(path) {
-  const headers = sessionStorage.token ? { Authorization: `Bearer ${sessionStorage.token}` } : {};
-  const response = await fetch(base + path, { headers, signal: AbortSignal.timeout(TIMEOUT_MS) });
-  if (!response.ok) throw refusal(response, await response.arrayBuffer());
-  return response;
+async function get(path, signal = limited()) {
+  const bearer = await token();
+  const headers = bearer ? { Authorization: `Bearer ${bearer}` } : {};
+  const response = await fetch(base + path, { headers, signal });
+  if (response.ok) return response;
+  const error = refusal(response, await response.clone().arrayBuffer());
+  error.problem.position = (await response.json().catch(() => undefined))?.position;
+  throw error;
+}
+
+/** A search by a subject also finds the other events of its Kubernetes object. */
+async function getRelated(path, query, signal) {
+  const subject = query.get("subject") ?? query.get("subjectPrefix");
+  const isRelated = subject?.includes("/") || query.get("q")?.includes("subject:");
+  const related = isRelated && !query.has("related") ? "&related=true" : "";
+  return get(`${path}?${query}${related}`, signal);
 }
 
 /** One page of the entries that match the query. */
-export async function searchEntries(query) {
-  const exact = () => get(`v1/entries?${query}`);
-  const subject = query.get("subject") ?? query.get("subjectPrefix");
-  if (!subject?.includes("/") || query.has("related")) return (await exact()).json();
+export async function searchEntries(query, signal) {
   try {
-    return await (await get(`v1/entries?${query}&related=true`)).json();
+    return await (await getRelated("v1/entries", query, limited(signal))).json();
   } catch (error) {
-    if (error.problem?.code !== "older_nodes") throw error;
-    return { ...(await (await exact()).json()), warning: "nodes of 0.2 match only exact subjects" };
+    if (error.problem?.code !== "older_nodes" || query.has("q")) throw error;
+    const page = await (await get(`v1/entries?${query}`, limited(signal))).json();
+    return { ...page, warning: "nodes of 0.2 match only exact subjects" };
   }
 }
 
-export const fetchSources = async (query) => (await get(`v1/sources?${query}`)).json();
+/** The counts of a query, with `times`: its times in milliseconds, by parameter. */
+export async function fetchCounts(query, signal) {
+  const response = await getRelated("v1/counts", query, limited(signal));
+  const times = new URLSearchParams(response.headers.get("X-Creto-Times") ?? "");
+  return { ...(await response.json()), times: Object.fromEntries(times) };
+}
+
+/** The response of an export. It has no time limit, but ends when its token expires. */
+export async function fetchExport(query, signal) {
+  await token({ fresh: true });
+  return getRelated("v1/export", query, signal);
+}
+
+export const fetchSources = async (query, signal) =>
+  (await get(`v1/sources?${query}`, limited(signal))).json();
 
 /** The event of an entry as it was sent. */
 export async function fetchEvent(id) {

@@ -8,6 +8,7 @@
  */
 
 import { Refused } from "./client.js";
+import "./downloads.js";
 import { currentSearch, refreshEntries, search } from "./entries.js";
 import { ledger } from "./ledger.js";
 import { acceptDocuments } from "./notarize.js";
@@ -16,6 +17,7 @@ import { openPayload, openRecord } from "./payload.js";
 import { fragment } from "./query.js";
 import { addRecord, clearRecords, setRange, showRecords } from "./records.js";
 import { Score } from "./score.js";
+import { startSession, usePasted } from "./session.js";
 import { refreshSources } from "./sources.js";
 import { at, element, escaped } from "./text.js";
 
@@ -235,7 +237,7 @@ acceptDocuments(() => {
 });
 at("token").addEventListener("submit", (event) => {
   event.preventDefault();
-  sessionStorage.token = at("token-text").value.trim();
+  usePasted(at("token-text").value.trim());
   needsToken = false;
   open();
 });
@@ -245,6 +247,7 @@ setInterval(() => {
     say("bad", `No response from this server for ${Math.round((Date.now() - heard) / 1_000)} s`);
   }
 }, LOOK_MS);
+await startSession();
 look();
 follow();
 open();

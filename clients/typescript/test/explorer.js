@@ -1,0 +1,223 @@
+// An investigation over mixed sources in a real browser, with a picture of it.
+// `scripts/check/clients` names the browser, the servers and the picture. The events are synthetic.
+
+import assert from "node:assert/strict";
+import { assertAccessible, download, ingest, launch, listed, search } from "./browser.js";
+
+const [, server] = process.env.CRETO_SERVERS.split(" ");
+const HOUR = 3_600_000;
+const START = Date.UTC(2025, 2, 3);
+const ROLE = "arn:aws:sts::111122223333:assumed-role/AWSReservedSSO_AdministratorAccess_0a1b/";
+const USERS = ["alice", "bob", "carol", "dave", "erin", "frank", "grace"];
+const ODD = 'say "hi" \\ OR (x*)';
+const MIXED = "topic:(aws OR kubernetes OR shop)";
+
+/** Times over four days, with more of them in the afternoons. */
+const timeOf = (nth) => START + (nth % 4) * 24 * HOUR + (6 + Math.sqrt((nth * 37) % 256)) * HOUR;
+
+const aws = Array.from({ length: 160 }, (_, nth) => ({
+  eventVersion: "1.09",
+  userIdentity: { type: "AssumedRole", arn: ROLE + USERS[(nth % 7) % (1 + (nth % 3))] },
+  eventTime: new Date(timeOf(nth)).toJSON(),
+  eventSource: "s3.amazonaws.com",
+  eventName: ["GetObject", "PutObject", "GetObject", "DeleteBucket"][nth % 4],
+  awsRegion: nth % 5 ? "eu-west-1" : "us-east-1",
+  sourceIPAddress: `192.0.2.${nth % 9}`,
+  ...(nth % 16 === 3 && { errorCode: "AccessDenied" }),
+}));
+const kubernetes = Array.from({ length: 90 }, (_, nth) => ({
+  kind: "Event",
+  auditID: `audit-${nth}`,
+  verb: nth % 9 ? "get" : "delete",
+  user: { username: nth % 2 ? "system:serviceaccount:argocd:deployer" : USERS[nth % 7] },
+  objectRef: { resource: "secrets", namespace: "shop", name: `key-${nth % 3}` },
+  responseStatus: { code: nth % 18 ? 200 : 403 },
+  requestReceivedTimestamp: new Date(timeOf(nth + 160)).toJSON(),
+}));
+// These have no actor and no time.
+const shop = [{ note: ODD, "cart id": "c-1", trace: "long ".repeat(200) }, { note: "plain" }, { order: 7 }];
+
+const browser = await launch();
+const page = await browser.newPage({ viewport: { width: 1440, height: 900 } });
+page.setDefaultTimeout(20_000);
+const faults = [];
+page.on("pageerror", (error) => faults.push(`${error}`));
+
+const bar = page.locator("[name=query]");
+const shows = (selector, text) => page.locator(selector).getByText(text).first().waitFor();
+const total = (number) => shows("#total", new RegExp(`^${number} events?$`));
+const field = (name) => page.locator(`#fields > [data-field="${name}"]`);
+const rowOf = (name, text) => field(name).locator("li", { hasText: text });
+
+async function narrowBySidebar() {
+  await search(page, { text: MIXED });
+  await total(253);
+  assert.equal(await rowOf("result", "denied").locator("small").textContent(), "15");
+  await rowOf("result", "success").getByRole("link", { name: "Exclude" }).click();
+  await total(18);
+  await shows("#lacking", /shop.* have no field result/);
+  await rowOf("result", "no value").getByRole("link", { name: "Exclude" }).click();
+  await total(15);
+  await rowOf("topic", "kubernetes").locator(".value").press("Enter");
+  await listed(page, Array(5).fill("delete"));
+  await page.goBack();
+  await total(15);
+
+  // A click narrows both sides of an OR.
+  await search(page, { text: "topic:shop OR topic:aws" });
+  await rowOf("result", "denied").locator(".value").click();
+  await total(10);
+
+  // Names and values with the query's own characters are escaped. Counts cut a long value.
+  for (const [name, value] of [["note", ODD], ["cart id", "c-1"], ["trace", "long"]]) {
+    await search(page, { topic: "shop" });
+    await total(3);
+    await field(name).getByRole("button", { name }).click();
+    await rowOf(name, value).locator(".value").click();
+    await total(1);
+    await listed(page, ["c-1"]);
+  }
+}
+
+async function zoomByEventTime() {
+  await search(page, { text: MIXED });
+  await page.locator("[name=time]").selectOption("event");
+  await shows("#counts-note", "omits 3 events without an event time");
+  await shows("#histogram", "By event time, 1 hour a bar");
+  await assertAccessible(page);
+  await page.screenshot({ path: process.env.CRETO_PICTURE });
+
+  const center = async (hour) => {
+    const box = await page.locator(`#histogram [title^="2025-03-04 ${hour}:"]`).boundingBox();
+    return [box.x + box.width / 2, box.y + box.height / 2];
+  };
+  await page.mouse.move(...(await center("17")));
+  await page.mouse.down();
+  await page.mouse.move(...(await center("12")), { steps: 3 });
+  await page.mouse.up();
+  const times = Array.from({ length: 250 }, (_, nth) => (timeOf(nth) - START) / HOUR);
+  await total(times.filter((hours) => hours >= 36 && hours < 42).length);
+  await page.reload();
+  await shows("#histogram", "By event time, 5 minutes a bar");
+  assert.equal(await page.locator("[name=since]").inputValue(), "2025-03-04 12:00:00");
+  assert.equal(await page.locator("[name=until]").inputValue(), "2025-03-04 18:00:00");
+  // No record is that old.
+  await page.locator("[name=time]").selectOption("record");
+  await total(0);
+}
+
+async function chooseColumnsAndExport() {
+  await search(page, { topic: "aws", result: "denied" });
+  await total(10);
+  // The start of a long actor is cut, and its name is not.
+  const parts = await page.locator("#entries .value:has(.path)").first().locator("span").all();
+  const isCut = (part) => part.evaluate((span) => span.scrollWidth > span.clientWidth);
+  assert.deepEqual(await Promise.all(parts.map(isCut)), [true, false]);
+  assert.ok(USERS.includes(await parts[1].textContent()));
+
+  await page.getByLabel("Find a field").fill("region");
+  await page.getByLabel("Show awsRegion as a column").check();
+  await shows("#entries", "us-east-1");
+  await page.getByLabel("Find a field").fill("");
+  await page.getByLabel("Show event as a column").uncheck();
+  await page.waitForURL(/column=awsRegion$/);
+  await page.reload();
+  await shows("#entries", "us-east-1");
+  const [heading, ...rows] = `${await download(page, "Export CSV")}`.trim().split(/\r?\n/);
+  assert.match(heading, /^\W?recordTime.*actor.*awsRegion\W+id\W?$/);
+  assert.equal(rows.filter((row) => row.includes(ROLE) && /-(west|east)-1/.test(row)).length, 10);
+  const lines = `${await download(page, "Export JSON Lines")}`.trim().split("\n");
+  assert.deepEqual(
+    lines.map((line) => JSON.parse(line).event.errorCode),
+    Array(10).fill("AccessDenied"),
+  );
+
+  await page.route("**/v1/export?*", (route) => route.abort());
+  await page.getByRole("button", { name: "Export CSV" }).click();
+  await shows("#extracted", "No file was saved");
+  await page.unroute("**/v1/export?*");
+
+  const body = '{"order": 900000000000000123}';
+  const headers = { "Content-Type": "application/json" };
+  await fetch(`${server}/v1/intake/shop-ids`, { method: "POST", headers, body });
+  await page.goto(`${server}/#search?topic=shop-ids&column=order`);
+  await listed(page, ["900000000000000123"]);
+}
+
+async function showFaultOfQuery() {
+  await search(page, { text: '"😀" actor:alice ) get' });
+  await page.locator("#query-fault").waitFor();
+  assert.equal(await page.locator("#query-fault mark").textContent(), ")");
+  assert.equal(await bar.evaluate((input) => input.selectionStart), '"😀" actor:alice '.length);
+  assert.equal(await page.locator("#entries tr").count(), 0);
+  assert.equal(await page.locator("#total").textContent(), "");
+  await assertAccessible(page);
+}
+
+/** The links of 0.3 carry parameters, in which no character is an operator. */
+async function openReleasedLinks() {
+  for (const [query, expected] of [
+    ["topic=aws&topic=shop", 163],
+    ["topic=shop&contains=OR (x*", 1],
+    ["topic=aws&contains=ccessDeni", 10],
+    ["topic=kubernetes&field=responseStatus.code%3D403&subjectPrefix=shop/", 5],
+    ["topic=aws&eventSince=2025-03-06&since=1h", 40],
+  ]) {
+    await page.goto(`${server}/#search?${query}`);
+    await total(expected);
+    // The form keeps what it does not show itself.
+    await bar.press("Enter");
+    await total(expected);
+  }
+  await shows("#chips", "since: 1h");
+  await page.getByRole("button", { name: "Clear" }).click();
+  await page.locator("#chips").waitFor({ state: "hidden" });
+}
+
+/** The server is made to stop each count early, until 13 parts are counted. */
+async function addUpPartialCounts() {
+  const cursors = [];
+  await page.route("**/v1/counts?*", (route) => {
+    const query = new URL(route.request().url()).searchParams;
+    if (!query.has("q")) return route.continue();
+    const parts = cursors.push(query.get("cursor"));
+    const values = [{ value: "shop", count: 2 }];
+    const fields = [{ field: "topic", values, missing: 0, other: 1, approximate: false }];
+    const next = parts < 13 ? `${parts}-0` : undefined;
+    return route.fulfill({ json: { total: 3, fields, from: 1, to: 9, complete: true, next } });
+  });
+  await search(page, { topic: "shop" });
+  await page.getByRole("button", { name: "Continue counting" }).waitFor();
+  await shows("#total", "At least 36 events");
+  await shows("#counts-note", "partial");
+  await page.getByRole("button", { name: "Continue counting" }).click();
+  await total(39);
+  assert.deepEqual(cursors, [null, ...Array.from({ length: 12 }, (_, nth) => `${nth + 1}-0`)]);
+  assert.match(await field("topic").textContent(), /shop26.*13 with other values.*Approximate/);
+  await page.unroute("**/v1/counts?*");
+}
+
+try {
+  await ingest(server, "shop", shop);
+  for (let nth = 0; nth < 10; nth += 1) {
+    await ingest(server, "aws", aws.slice(16 * nth, 16 * (nth + 1)));
+    await ingest(server, "kubernetes", kubernetes.slice(9 * nth, 9 * (nth + 1)));
+  }
+  await page.goto(`${server}/`);
+  await narrowBySidebar();
+  await page.reload();
+  await zoomByEventTime();
+  await chooseColumnsAndExport();
+  await showFaultOfQuery();
+  await openReleasedLinks();
+  await addUpPartialCounts();
+
+  // The total follows the chain.
+  await search(page, { topic: "shop" });
+  await total(3);
+  await ingest(server, "shop", [{ order: 8 }]);
+  await total(4);
+  assert.deepEqual(faults, []);
+} finally {
+  await browser.close();
+}

@@ -1,0 +1,200 @@
+/**
+ * Counts the matches of a search, for the total, the sidebar and the histogram.
+ *
+ * The server stops a long count and returns a part. Until the last part, all counts are shown as
+ * lower bounds.
+ *
+ * @module
+ */
+
+import { BARS, intervalFor, showHistogram, spanOf } from "./histogram.js";
+import { fetchCounts, fetchSources } from "./ledger.js";
+import { clockOf, filtersOf, periodOf } from "./query.js";
+import { openFields, showValues } from "./sidebar.js";
+import { at, count, showMessage } from "./text.js";
+
+const TOP = 100;
+/** The histogram is counted finer than it is drawn, because the matches may span less time. */
+const BUCKETS = 1_000;
+/** With fewer buckets from the first match to the last, it is counted again. */
+const LEAST_BUCKETS = 12;
+/** One action of the user counts at most so many parts, of a few seconds each. */
+const MAX_PARTS = 12;
+const NAMED_TOPICS = 8;
+/** While the page follows the chain, it pauses this long after a count, or ten times the count. */
+const LIVE_MS = 2_000;
+const DAY_MS = 86_400_000;
+
+/** The view, and the last sequence that its rows cover. */
+let wanted;
+let counts;
+let running;
+let timer;
+let due = 0;
+
+/** Adds up the counts of lists by a key. */
+function summed(lists, key) {
+  const sums = new Map();
+  for (const one of lists.flat()) sums.set(one[key], (sums.get(one[key]) ?? 0) + one.count);
+  return [...sums].map(([name, sum]) => ({ [key]: name, count: sum }));
+}
+
+function added(before, part) {
+  const fields = before.fields.map((field, nth) => {
+    const more = part.fields[nth];
+    const values = summed([field.values, more.values], "value").sort((a, b) => b.count - a.count);
+    const other = field.other + more.other;
+    // A value that one part lists may be among the others of the other part.
+    const approximate = field.approximate || more.approximate || other > 0;
+    return { ...field, values, other, approximate, missing: field.missing + more.missing };
+  });
+  const histogram = summed([before.histogram, part.histogram], "startMs");
+  return {
+    ...before,
+    fields,
+    histogram: histogram.sort((a, b) => a.startMs - b.startMs),
+    total: before.total + part.total,
+    untimed: before.untimed + part.untimed,
+    complete: before.complete && part.complete,
+    warning: before.warning ?? part.warning,
+    next: part.next,
+  };
+}
+
+function lackingSentence({ field, topics, sampled }) {
+  const more = topics.length - NAMED_TOPICS;
+  const names = topics.slice(0, NAMED_TOPICS).join(", ") + (more > 0 ? ` and ${more} more` : "");
+  const noun = topics.length === 1 ? "topic" : "topics";
+  return `The ${sampled ? "newest " : ""}entries of ${noun} ${names} have no field ${field}.`;
+}
+
+/** Names the topics that lack a field of the query. */
+export function showLacking(lacking = []) {
+  showMessage("lacking", lacking.map(lackingSentence).join(" "));
+}
+
+function show(failure) {
+  const { total, next, untimed, complete, warning } = counts ?? {};
+  const number = counts && count(total, "event");
+  const state = failure ? "Not counted" : "Counting…";
+  at("total").textContent = counts ? `${next || !complete ? "At least " : ""}${number}` : state;
+  const notes = [
+    failure && `Counting failed: ${failure.message}.`,
+    next && `The counts and the histogram are partial${running ? "; counting goes on" : ""}.`,
+    complete === false && "Records that this server lacks are not counted.",
+    untimed && `The histogram omits ${count(untimed, "event")} without an event time.`,
+    warning && !at("entries-note").textContent.includes(warning) && `Note: ${warning}.`,
+  ];
+  showMessage("counts-note", notes.filter(Boolean).join(" "));
+  at("count-more").hidden = Boolean(running) || !(next || failure);
+  at("count-more").textContent = next ? "Continue counting" : "Count again";
+  if (counts) showLacking(counts.lacking);
+  showValues(counts);
+  showHistogram(wanted.view, counts);
+}
+
+/** An interval for the time that the entries of the period span, whatever the other filters. */
+async function firstInterval(view, signal) {
+  const names = ["topic", "since", "until", ...periodOf("event")];
+  const query = new URLSearchParams([...view].filter(([name]) => names.includes(name)));
+  if (clockOf(view) === "event" && !query.has("eventSince")) query.set("eventSince", 0);
+  // The sources have no event times for a topic with its own profile.
+  const found = await fetchSources(query, signal).catch(() => undefined);
+  if (!found) return DAY_MS;
+  const times = found.sources.flatMap(({ firstMs, lastMs }) => [firstMs, lastMs]);
+  return intervalFor(Math.max(...times) - Math.min(...times), BUCKETS);
+}
+
+async function countPart(query, signal) {
+  const part = await fetchCounts(query, signal);
+  signal.throwIfAborted();
+  const interval = Number(query.get("interval"));
+  return { fields: [], histogram: [], untimed: 0, ...part, query, interval };
+}
+
+async function firstPart({ view, to }, signal) {
+  const query = filtersOf(view);
+  for (const field of openFields()) query.append("by", field);
+  query.set("top", TOP);
+  query.set("time", clockOf(view));
+  if (to) query.set("to", to);
+  for (let interval = await firstInterval(view, signal); ; ) {
+    query.set("interval", interval);
+    const part = await countPart(query, signal);
+    const span = spanOf(part);
+    const finer = intervalFor(span, BARS);
+    if (part.next || !span || span >= LEAST_BUCKETS * interval || finer >= interval) return part;
+    interval = finer;
+  }
+}
+
+async function nextPart(before, signal) {
+  const query = new URLSearchParams(before.query);
+  const fixed = { ...before.times, to: before.to, cursor: before.next };
+  for (const [name, value] of Object.entries(fixed)) query.set(name, value);
+  return added(before, await countPart(query, signal));
+}
+
+function stop() {
+  running?.abort();
+  clearTimeout(timer);
+  [running, timer] = [undefined, undefined];
+}
+
+/** Counts from the start, or goes on after the parts in `before`. */
+async function run(before) {
+  stop();
+  running = new AbortController();
+  const [{ signal }, mine, began] = [running, wanted, Date.now()];
+  let failure;
+  try {
+    for (let sum = before, parts = 0; parts < MAX_PARTS && (!sum || sum.next); parts += 1) {
+      if (sum) show();
+      sum = await (sum ? nextPart(sum, signal) : firstPart(mine, signal));
+      counts = sum;
+    }
+  } catch (error) {
+    if (signal.aborted) return;
+    // A count of fewer records than the rows show would be wrong.
+    if (!counts?.next) counts = undefined;
+    failure = error;
+  }
+  [running, due] = [undefined, Date.now() + Math.max(LIVE_MS, 10 * (Date.now() - began))];
+  show(failure);
+  if (wanted !== mine) schedule();
+}
+
+function schedule() {
+  if (!running && !counts?.next) timer ??= setTimeout(run, due - Date.now());
+}
+
+/** Removes the counts of the previous search. */
+export function clearCounts(view) {
+  stop();
+  [wanted, counts] = [undefined, undefined];
+  at("total").textContent = "";
+  at("count-more").hidden = true;
+  showMessage("counts-note");
+  showLacking();
+  showValues();
+  showHistogram(view);
+}
+
+/** Counts a view up to a sequence: at once the first time, and then as the chain grows. */
+export function showCounts(view, to) {
+  const isFirst = !wanted;
+  wanted = { view, to };
+  if (!isFirst) return schedule();
+  show();
+  return run();
+}
+
+/** Keeps the counts for a view that differs only in its columns. */
+export function keepCounts(view) {
+  if (!wanted) return;
+  wanted.view = view;
+  showHistogram(view, counts);
+}
+
+at("fields").addEventListener("open", () => wanted && run());
+at("count-more").addEventListener("click", () => run(counts?.next ? counts : undefined));

@@ -1,0 +1,97 @@
+/**
+ * Saves the matches of a search as CSV or JSON Lines, or its topic as an extract or a bundle.
+ *
+ * @module
+ */
+
+import { typedView } from "./form.js";
+import { fetchCounts, fetchExport, ledger } from "./ledger.js";
+import { filtersOf } from "./query.js";
+import { at, count, save, showResult } from "./text.js";
+
+const ONLY_A_TOPIC = /^topic:(?:"([^"\\]+)"|([\w.-]+))$/;
+
+/** Aborts the export that is running. */
+let exporting;
+
+function show(...result) {
+  at("extracted").hidden = false;
+  showResult(at("extracted"), ...result);
+}
+
+async function exportMatches(format) {
+  exporting?.abort();
+  exporting = new AbortController();
+  const [{ signal }, view, name] = [exporting, typedView(), `entries.${format}`];
+  const query = new URLSearchParams([...filtersOf(view), ["format", format], ["order", "desc"]]);
+  if (format === "csv" && view.has("column")) {
+    const columns = new Set(["recordTime", ...view.getAll("column"), "id"]);
+    for (const column of columns) query.append("column", column);
+  }
+  at("export-cancel").hidden = false;
+  show("waits", `Exporting ${name}`);
+  try {
+    const response = await fetchExport(query, signal);
+    let bytes = 0;
+    const mebibytes = () => Math.floor(bytes / 2 ** 20);
+    const transform = (chunk, stream) => {
+      const before = mebibytes();
+      bytes += chunk.length;
+      if (mebibytes() > before) show("waits", `Exporting ${name}`, `${mebibytes()} MiB so far`);
+      stream.enqueue(chunk);
+    };
+    // The server aborts a response that it cannot finish, so no file lacks its end.
+    const body = response.body.pipeThrough(new TransformStream({ transform }));
+    save(name, await new Response(body).blob());
+    const isComplete = response.headers.get("X-Creto-Complete") !== "false";
+    const gap = isComplete ? "" : " It omits the records of this period that the server lacks.";
+    const note = "An export proves nothing; an extract does.";
+    show(isComplete ? "good" : "waits", `Saved ${name}`, `${count(bytes, "byte")}.${gap}`, note);
+  } catch (error) {
+    if (signal !== exporting.signal) return;
+    show("bad", "No file was saved", signal.aborted ? "The export was cancelled." : error.message);
+  }
+  at("export-cancel").hidden = true;
+}
+
+/** The topics that the filters name, which may be empty, or else two of those that match. */
+async function topicsOf(filters) {
+  if (filters.has("topic")) return filters.getAll("topic");
+  const [, quoted, bare] = ONLY_A_TOPIC.exec(filters.get("q") ?? "") ?? [];
+  if (quoted ?? bare) return [quoted ?? bare];
+  const { fields } = await fetchCounts(new URLSearchParams([...filters, ["by", "topic"]]));
+  return fields[0].values.map(({ value }) => value);
+}
+
+async function makeExtract(isBundle) {
+  const filters = filtersOf(typedView());
+  try {
+    const [topic, another] = new Set(await topicsOf(filters));
+    const advice = "Click it, or type topic:NAME.";
+    if (!topic || another) return show("waits", "Choose one topic", advice);
+    const name = `${topic.replace(/[^\p{L}\p{N}-]/gu, "_")}.${isBundle ? "zip" : "extract"}`;
+    show("waits", `Downloading and verifying ${name}`);
+    const period = { since: filters.get("since"), until: filters.get("until") };
+    const made = await (isBundle ? ledger.bundle(topic, period) : ledger.extract(topic, period));
+    const { report, payloads, untilMs, restores } = isBundle ? made.extract : made;
+    save(name, made.file);
+    const ignored = [...filters].flatMap(([parameter, value]) => {
+      if (parameter === "q") return ONLY_A_TOPIC.test(value) ? [] : [value];
+      return ["topic", "since", "until"].includes(parameter) ? [] : [`${parameter}: ${value}`];
+    });
+    const scope =
+      "Only the topic and the period by record time apply" +
+      `${ignored.length ? `, not ${ignored.join(", ")}` : ""}. The genesis is this server's.`;
+    const empty = payloads ? "" : "The topic is empty in this period; check its spelling. ";
+    const state = payloads && untilMs && !restores.length ? "good" : "waits";
+    return show(state, `Saved ${name}`, report, empty + scope);
+  } catch (error) {
+    return show("bad", `No ${isBundle ? "bundle" : "extract"} was made`, error.message);
+  }
+}
+
+at("export-csv").addEventListener("click", () => exportMatches("csv"));
+at("export-jsonl").addEventListener("click", () => exportMatches("jsonl"));
+at("export-cancel").addEventListener("click", () => exporting.abort());
+at("extract").addEventListener("click", () => makeExtract(false));
+at("bundle").addEventListener("click", () => makeExtract(true));

@@ -1,0 +1,74 @@
+/**
+ * The search form: the query text, the period, and the other filters that a link may carry.
+ *
+ * @module
+ */
+
+import { clockOf, fragment, otherFilters, periodOf } from "./query.js";
+import { at, element, escaped, showMessage } from "./text.js";
+
+const form = at("filters");
+const { query: bar, since, until, period, time } = form.elements;
+let current = new URLSearchParams();
+
+function chip([name, value]) {
+  const rest = [...current].filter((pair) => pair[0] !== name || pair[1] !== value);
+  const text = escaped(`${name}: ${value}`);
+  const item = element("li", "");
+  item.append(element("a", text, { href: fragment(rest), ariaLabel: `Remove the filter ${text}` }));
+  return item;
+}
+
+export function showForm(view) {
+  current = view;
+  [bar.value, bar.ariaInvalid] = [view.get("q") ?? "", null];
+  time.value = clockOf(view);
+  [since.value, until.value] = periodOf(time.value).map((name) => view.get(name) ?? "");
+  period.value = since.value;
+  if (until.value || period.selectedIndex < 0) period.value = "custom";
+  at("chips").replaceChildren(...otherFilters(view).map(chip));
+  at("chips").hidden = !at("chips").children.length;
+}
+
+/** The view that the form describes. The period moves to the clock that is chosen. */
+export function typedView() {
+  const view = new URLSearchParams(current);
+  for (const name of ["q", "time", ...periodOf(clockOf(current))]) view.delete(name);
+  const [start, end] = periodOf(time.value);
+  for (const [name, { value }] of Object.entries({ q: bar, [start]: since, [end]: until })) {
+    if (value.trim()) view.set(name, value.trim());
+  }
+  if (time.value === "event" || clockOf(view) !== time.value) view.set("time", time.value);
+  return view;
+}
+
+/** Shows why a search failed, and where in the query, or clears that. */
+export function showFailure(error) {
+  const { field, position } = error?.problem ?? {};
+  const isLocated = field === "q" && Number.isInteger(position);
+  showMessage("entries-error", error?.message);
+  // The search is repeated as the chain grows, which must not move the caret again.
+  const isNew = !bar.ariaInvalid;
+  bar.ariaInvalid = field === "q" ? "true" : null;
+  at("query-fault").hidden = !isLocated;
+  if (!isLocated) return;
+  // The server counts code points, and a selection counts UTF-16 units.
+  const text = current.get("q");
+  const characters = [...text];
+  const [before, fault] = [characters.slice(0, position).join(""), characters[position] ?? " "];
+  const after = characters.slice(position + 1).join("");
+  const mark = element("mark", escaped(fault));
+  at("query-fault").replaceChildren(escaped(before), mark, escaped(after));
+  if (isNew && bar.value === text) bar.setSelectionRange(before.length, before.length);
+}
+
+period.addEventListener("change", () => {
+  if (period.value === "custom") return since.focus();
+  [since.value, until.value] = [period.value, ""];
+  return form.requestSubmit();
+});
+time.addEventListener("change", () => form.requestSubmit());
+form.addEventListener("reset", () => {
+  current = new URLSearchParams([...current].filter(([name]) => name === "column"));
+  setTimeout(() => form.requestSubmit());
+});

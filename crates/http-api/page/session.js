@@ -1,0 +1,180 @@
+/**
+ * The bearer token of this tab: a pasted one, or one from an OpenID provider, by the authorization
+ * code flow with PKCE.
+ *
+ * Tokens stay in the tab's session storage. Local storage only names the provider, so that a new
+ * tab can sign in without a click while the provider's own session lasts.
+ *
+ * @module
+ */
+
+import { at, element, escaped, showMessage } from "./text.js";
+
+const TIMEOUT_MS = 15_000;
+/** A token is renewed after this share of its lifetime. */
+const RENEW_AFTER = 0.75;
+const RETRY_MS = 5_000;
+/** With these errors a provider declines to sign in without showing a page. */
+const NEEDS_USER = /^(login|interaction|consent|account_selection)_required$/;
+
+/** The directory of the page, which a reverse proxy may have put under a prefix. */
+export const base = new URL(".", location.origin + location.pathname).href;
+
+const library = () => import("./oauth.js");
+const options = () => ({ signal: AbortSignal.timeout(TIMEOUT_MS) });
+const stored = (name) => JSON.parse(sessionStorage.getItem(name));
+const store = (name, value) => sessionStorage.setItem(name, JSON.stringify(value));
+const keyOf = ({ metadata, clientId }) => `${clientId} ${metadata.issuer}`;
+const clientOf = ({ clientId }) => ({ client_id: clientId });
+
+let renewal;
+
+function withQuery(endpoint, parameters) {
+  const url = new URL(endpoint);
+  for (const [name, value] of Object.entries(parameters)) url.searchParams.set(name, value);
+  return url;
+}
+
+function showUser() {
+  const name = stored("session")?.name;
+  at("user").hidden = !name && !sessionStorage.token;
+  at("user-name").textContent = escaped(name ?? "");
+}
+
+function showFailure(error) {
+  const cause = error.error_description ?? error.error ?? error.message;
+  // A browser hides the reason why it refuses a response of another origin.
+  const hint = error instanceof TypeError ? `; the provider must allow ${location.origin}` : "";
+  showMessage("sign-in-error", `Signing in failed: ${cause}${hint}.`);
+}
+
+function keepTokens(session, response) {
+  const { access_token: access, id_token: idToken = session.idToken } = response;
+  // The gateway can only verify a JWT, which some providers' access tokens are not.
+  const bearer = access.split(".").length === 3 ? access : idToken;
+  const refreshToken = response.refresh_token ?? session.refreshToken;
+  const renewAt = Date.now() + RENEW_AFTER * 1_000 * (response.expires_in ?? 300);
+  store("session", { ...session, bearer, idToken, refreshToken, renewAt });
+}
+
+async function renew(session) {
+  const { provider, refreshToken } = session;
+  const parties = [provider.metadata, clientOf(provider)];
+  const isCurrent = () => stored("session")?.bearer === session.bearer;
+  try {
+    const oauth = await library();
+    const request = [...parties, oauth.None(), refreshToken, options()];
+    const response = await oauth.refreshTokenGrantRequest(...request);
+    const tokens = await oauth.processRefreshTokenResponse(...parties, response);
+    if (isCurrent()) keepTokens(session, tokens);
+  } catch (error) {
+    // The token serves until it expires. The gateway then refuses it, and the page asks the user.
+    const isOver = error.error === "invalid_grant";
+    const next = isOver ? { refreshToken: undefined } : { renewAt: Date.now() + RETRY_MS };
+    if (isCurrent()) store("session", { ...session, ...next });
+  }
+}
+
+/** The token for the next request, if there is one. `fresh` renews it before that is due. */
+export async function token({ fresh = false } = {}) {
+  const session = stored("session");
+  if (session?.refreshToken && (fresh || Date.now() >= session.renewAt)) {
+    // A provider may accept each refresh token only once.
+    renewal ??= renew(session).finally(() => (renewal = undefined));
+    await renewal;
+  }
+  return stored("session")?.bearer ?? sessionStorage.token;
+}
+
+async function fetchProviders() {
+  const response = await fetch(`${base}page/sign-in.json`, options());
+  if (!response.ok) throw new Error(`the list of providers has status ${response.status}`);
+  return response.json();
+}
+
+/** Leaves for the provider. `more` are further parameters of the request. */
+async function signIn(key, more = {}) {
+  const provider = (await fetchProviders()).find((offered) => keyOf(offered) === key);
+  const { authorization_endpoint: endpoint, token_endpoint: tokens } = provider?.metadata ?? {};
+  if (!endpoint || !tokens) throw new Error("the gateway cannot reach this provider; see its log");
+  if (!isSecureContext) throw new Error("this page must be served with https, or from localhost");
+  const oauth = await library();
+  const [state, nonce] = [oauth.generateRandomState(), oauth.generateRandomNonce()];
+  const verifier = oauth.generateRandomCodeVerifier();
+  const parameters = {
+    ...provider.parameters,
+    ...more,
+    ...clientOf(provider),
+    response_type: "code",
+    redirect_uri: base,
+    code_challenge: await oauth.calculatePKCECodeChallenge(verifier),
+    code_challenge_method: "S256",
+    state,
+    nonce,
+  };
+  store("signIn", { provider, state, nonce, verifier, route: location.hash });
+  location[more.prompt ? "replace" : "assign"](withQuery(endpoint, parameters));
+}
+
+/** Exchanges the code with which the provider sent the browser back, and restores the view. */
+async function finishSignIn(callback) {
+  const { provider, state, nonce, verifier, route = "" } = stored("signIn") ?? {};
+  sessionStorage.removeItem("signIn");
+  history.replaceState(null, "", base + route);
+  if (!provider) throw new Error("it was not started in this tab");
+  const [oauth, parties] = [await library(), [provider.metadata, clientOf(provider)]];
+  const code = oauth.validateAuthResponse(...parties, callback, state);
+  const request = [...parties, oauth.None(), code, base, verifier, options()];
+  const response = await oauth.authorizationCodeGrantRequest(...request);
+  const checks = { expectedNonce: nonce, requireIdToken: true };
+  const tokens = await oauth.processAuthorizationCodeResponse(...parties, response, checks);
+  const { preferred_username: username, email, sub } = oauth.getValidatedIdTokenClaims(tokens);
+  keepTokens({ provider, name: username ?? email ?? sub }, tokens);
+  sessionStorage.removeItem("token");
+  localStorage.signedInAt = keyOf(provider);
+}
+
+function signOut() {
+  const { provider, idToken } = stored("session") ?? {};
+  for (const name of ["session", "token"]) sessionStorage.removeItem(name);
+  localStorage.removeItem("signedInAt");
+  const endpoint = provider?.metadata.end_session_endpoint;
+  if (!endpoint) return location.reload();
+  const parameters = { id_token_hint: idToken, post_logout_redirect_uri: base };
+  return location.assign(withQuery(endpoint, { ...clientOf(provider), ...parameters }));
+}
+
+/** Uses a token that the user pasted. */
+export function usePasted(text) {
+  sessionStorage.removeItem("session");
+  sessionStorage.token = text;
+  showMessage("sign-in-error");
+  showUser();
+}
+
+/** Offers the providers, and finishes or repeats a sign-in. Call it before any request. */
+export async function startSession() {
+  at("sign-out").addEventListener("click", signOut);
+  const callback = new URLSearchParams(location.search);
+  const isCallback = callback.has("state") && (callback.has("code") || callback.has("error"));
+  try {
+    const finished = isCallback && finishSignIn(callback);
+    const [providers, result] = await Promise.allSettled([fetchProviders(), finished]);
+    const buttons = (providers.value ?? []).map((provider) => {
+      const button = element("button", `Sign in with ${provider.label}`, { type: "button" });
+      button.addEventListener("click", () => signIn(keyOf(provider)).catch(showFailure));
+      return button;
+    });
+    at("providers").replaceChildren(...buttons);
+    if (result.reason) throw result.reason;
+    // It is forgotten until the sign-in succeeds, so that a failure is not repeated.
+    const key = localStorage.signedInAt;
+    if (providers.value?.some((provider) => keyOf(provider) === key) && !(await token())) {
+      localStorage.removeItem("signedInAt");
+      await signIn(key, { prompt: "none" });
+    }
+  } catch (error) {
+    if (!NEEDS_USER.test(error.error)) showFailure(error);
+  }
+  showUser();
+}

@@ -1,0 +1,97 @@
+/**
+ * The table of entries, with the columns that the view names or those that suit its rows.
+ *
+ * @module
+ */
+
+import { plain, withoutColours } from "./content.js";
+import { BUILT_IN, isTime, valueLink, valuesOf } from "./fields.js";
+import { clockOf, fragment, including } from "./query.js";
+import { at, count, element, escaped, fromBase64, showItems, tableRow } from "./text.js";
+
+const PREVIEW = 240;
+/** Widths of columns, in characters. */
+const [WIDEST, TIME_WIDTH, EVENT_WIDTH] = [22, 23, 14];
+/** An event time that differs more from the record's gets a column. */
+const LATE_MS = 60_000;
+const TITLES = { recordTime: "Time (UTC)", eventTime: "Event time", event: "Event" };
+
+/** The columns after the record's time. */
+export function columnsOf(view, entries) {
+  if (view.has("column")) return view.getAll("column").filter((name) => name !== "recordTime");
+  const isLate = entries.some((entry) => Math.abs(entry.timeMs - entry.eventTimeMs) > LATE_MS);
+  const isUseful = (field) =>
+    entries.some((entry) => entry[field] && (field !== "target" || entry.target !== entry.subject));
+  const fields = ["actor", "action", "subject", "target", "outcome", "topic"].filter(isUseful);
+  if (clockOf(view) === "event") return ["eventTime", ...fields, "event"];
+  return [...fields, ...(isLate ? ["eventTime"] : []), "event"];
+}
+
+function preview({ data = "", message, contentType, parts, hmacSha256 }) {
+  if (hmacSha256) return "Only a digest is stored";
+  if (parts) return `Stored in ${count(parts, "part")}`;
+  const text = message ? withoutColours(message) : plain(fromBase64(data), contentType);
+  return escaped(text.slice(0, PREVIEW).replace(/\s+/g, " "));
+}
+
+function cell(view, entry, field) {
+  if (field === "event") return preview(entry);
+  const values = valuesOf(entry, field);
+  const isFilter = values.length === 1 && values[0].length <= PREVIEW;
+  if (!isFilter || isTime(field) || field === "id") {
+    return escaped(values.join(", ").slice(0, PREVIEW));
+  }
+  const [value] = values;
+  // The parameter also finds the other events of that Kubernetes object.
+  if (field === "subject") return valueLink(value, fragment(view, { subject: value }));
+  return valueLink(value, including(view, field, value));
+}
+
+function row(view, entry, columns) {
+  const href = fragment(view, { entry: entry.id });
+  const opener = element("a", valuesOf(entry, "recordTime")[0], { href });
+  const line = tableRow([opener, ...columns.map((field) => cell(view, entry, field))]);
+  const isBad = /^(denied|fail|error)/i.test(entry.result ?? entry.outcome);
+  columns.forEach((field, nth) => {
+    const { classList } = line.cells[nth + 1];
+    classList.toggle("bad", isBad && ["outcome", "result"].includes(field));
+    classList.toggle("hint", field === "event" || isTime(field));
+  });
+  line.addEventListener("click", ({ target }) => {
+    if (!target.closest("a") && getSelection().isCollapsed) opener.click();
+  });
+  return line;
+}
+
+function titleOf(field) {
+  if (Object.hasOwn(TITLES, field)) return TITLES[field];
+  return BUILT_IN.includes(field) ? field[0].toUpperCase() + field.slice(1) : escaped(field);
+}
+
+function widthOf(field, entries) {
+  if (field === "event") return EVENT_WIDTH;
+  if (isTime(field)) return TIME_WIDTH;
+  const lengths = entries.map((entry) => valuesOf(entry, field).join(", ").length + 1);
+  return Math.min(WIDEST, Math.max(titleOf(field).length + 2, ...lengths));
+}
+
+/** The width of cells with so many average characters, and their padding. */
+const length = (characters, cells) => `calc(${characters} * .57em + ${cells} * 16px)`;
+
+export function showTable(view, entries) {
+  const columns = columnsOf(view, entries);
+  let total = 0;
+  const headings = ["recordTime", ...columns].map((field) => {
+    const heading = element("th", titleOf(field), { title: titleOf(field) });
+    const width = widthOf(field, entries);
+    if (field !== "event") heading.style.width = length(width, 1);
+    total += width;
+    return heading;
+  });
+  at("log").style.minWidth = length(total, headings.length);
+  at("log").tHead.rows[0].replaceChildren(...headings);
+  showItems(
+    at("entries"),
+    entries.map((entry) => row(view, entry, columns)),
+  );
+}
