@@ -25,6 +25,7 @@
 //!   [`PruningStatus`].
 //! - `POST /v1/archiver/cutoff` (control, archiver) takes [`Cutoff`]. Returns 204 once it is final.
 //! - `POST /v1/archiver/loss` (control, archiver) does the same for a [`Loss`].
+//! - `POST /v1/admin-events` (control) takes [`AdminEvents`]. Returns 204 once they are final.
 //! - `PUT /v1/restore` (control) takes [`OpenRestore`]. Returns 204: the node takes an archive of
 //!   this chain from this writer.
 //! - `GET /v1/restore` (control) returns [`Restored`]; 404 before there is one.
@@ -38,6 +39,7 @@
 //! admits to these paths and to nothing else, and it is no key of the chain.
 
 use crate::{
+    admin::{ADMIN_EVENTS_PATH, AdminEvents},
     api::{CONTROL_ALPN, MAX_BODY, Problem},
     archiver::{Cutoff, Loss, PruningStatus, SetWatermark},
     client::{ControlError, connect},
@@ -333,6 +335,14 @@ impl ArchiveClient {
     pub async fn log_loss(&self, loss: &Loss) -> Result<bool, ControlError> {
         let response = self.call(Method::POST, LOSS_PATH, self.json(loss)?, MAX_BODY).await;
         Ok(if_supported(response)?.is_some())
+    }
+
+    /// Stores administrative events as entries. Requires the control key, and a node of 0.4.
+    ///
+    /// # Errors
+    /// [`ControlError`].
+    pub async fn log_admin_events(&self, events: &AdminEvents) -> Result<(), ControlError> {
+        self.call(Method::POST, ADMIN_EVENTS_PATH, self.json(events)?, MAX_BODY).await.map(drop)
     }
 
     /// Revokes the archiver's access. Requires the control key.

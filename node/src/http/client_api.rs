@@ -83,18 +83,19 @@ pub(super) async fn log(
     topic: &str,
     data: Vec<u8>,
 ) -> Result<(), ApiError> {
-    let own = LocalBackend {
-        server,
-        permits: Permits::new(1),
-        scan_permits: Permits::new(1),
-        rules: None,
-        index: None,
-        caller: None,
-    };
     let topic = Some(Topic::new(topic).map_err(|error| ApiError::internal(error.to_string()))?);
-    let payload =
-        Payload { key: rand::random(), valid_until_ms: own.time_ms()? + 10_000, topic, data };
-    own.commit(&[payload], Duration::from_secs(5)).await.map(drop)
+    let valid_until_ms = own_backend(Arc::clone(&server)).time_ms()? + 10_000;
+    commit(server, &[Payload { key: rand::random(), valid_until_ms, topic, data }]).await
+}
+
+/// Submits payloads that the caller has made, and waits until they are final.
+pub(super) async fn commit(server: Arc<ServerState>, payloads: &[Payload]) -> Result<(), ApiError> {
+    own_backend(server).commit(payloads, Duration::from_secs(5)).await.map(drop)
+}
+
+fn own_backend(server: Arc<ServerState>) -> LocalBackend {
+    let (permits, scan_permits) = (Permits::new(1), Permits::new(1));
+    LocalBackend { server, permits, scan_permits, rules: None, index: None, caller: None }
 }
 
 /// The node's own ledger, as one request uses it.

@@ -1,7 +1,10 @@
 //! Port 9000: attestation, genesis, reconfiguration and status for the holder of the node's control
 //! key, and the archive for its reader. See `cretoai_control::api` and `cretoai_control::archive`.
 
-use super::{ApiError, ServerState, archive, body::body, restore, server_state::GenesisOfferError};
+use super::{
+    ApiError, ServerState, admin_events, archive, body::body, restore,
+    server_state::GenesisOfferError,
+};
 use crate::{
     process::version::VERSION,
     runtime::handle::{GenesisRefused, NodeHandle, OrderRefused},
@@ -17,6 +20,7 @@ use axum::{
     routing::{get, post, put},
 };
 use cretoai_control::{
+    admin::ADMIN_EVENTS_PATH,
     api::{
         ATTEST_PATH, AttestRequest, Attestation, CONSENT_PATH, CONTROL_ALPN, Consent,
         ConsentRequest, DATAGRAMS_PATH, Datagrams, DatagramsRequest, EPOCHS_PATH, GATEWAY_PATH,
@@ -47,7 +51,7 @@ const PATHS: &str = "POST /v1/attest, POST /v1/datagrams, GET and PUT /v1/genesi
     GET /v1/archive/records, GET /v1/archive/blocks, GET /v1/archive/info, \
     GET /v1/archive/snapshot, PUT and DELETE /v1/archiver, GET /v1/archiver/lineage, \
     GET /v1/archiver/snapshot, GET /v1/archiver/increment, PUT /v1/archiver/watermark, \
-    POST /v1/archiver/cutoff, POST /v1/archiver/loss, \
+    POST /v1/archiver/cutoff, POST /v1/archiver/loss, POST /v1/admin-events, \
     PUT /v1/rejoin, GET and PUT /v1/restore, \
     PUT /v1/restore/lineage, PUT /v1/restore/plan, PUT /v1/restore/records and \
     PUT /v1/restore/blocks";
@@ -150,6 +154,7 @@ pub fn router(server: Arc<ServerState>) -> Router {
         .route(RECONFIG_PATH, post(reconfigure))
         .route(EPOCHS_PATH, get(epochs))
         .route(STATUS_PATH, get(status))
+        .route(ADMIN_EVENTS_PATH, post(admin_events::log))
         .merge(archive::routes())
         .merge(restore::routes())
         .layer(DefaultBodyLimit::max(MAX_BODY))

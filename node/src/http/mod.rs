@@ -5,6 +5,7 @@
 //! address, concurrent requests, header and body sizes, buffers for readers, and the time that each
 //! may take. A refusal says what is wrong and what to do.
 
+mod admin_events;
 mod archive;
 mod body;
 pub mod client_api;

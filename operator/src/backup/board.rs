@@ -3,7 +3,7 @@
 use super::{health::Health, lag::Lag};
 use crate::metrics::Metrics;
 use std::{
-    collections::HashMap,
+    collections::{BTreeMap, HashMap},
     sync::{Mutex, PoisonError},
     time::{Duration, Instant},
 };
@@ -13,6 +13,9 @@ const FORGET: Duration = Duration::from_secs(600);
 
 /// Status, reason and message of a condition.
 pub(super) type Finding = (&'static str, &'static str, String);
+
+/// Settings of a cluster, by the action that records a change of them.
+pub(super) type Settings = BTreeMap<&'static str, serde_json::Value>;
 
 /// The last look at the backups of each cluster. An operator that forgot it looks again.
 #[derive(Debug, Default)]
@@ -35,6 +38,8 @@ pub(super) struct Seen {
     pub(super) pruning: Option<Finding>,
     /// Continuous archiving, with the time and the generation of its last check.
     pub(super) lag: Option<(Lag, Instant, i64)>,
+    /// The settings that `creto.admin` has, while the access record is on.
+    pub(super) recorded: Settings,
 }
 
 impl Board {
@@ -51,6 +56,7 @@ impl Board {
             health: None,
             pruning: None,
             lag: None,
+            recorded: Settings::new(),
         });
         seen.asked = now;
         change(seen)

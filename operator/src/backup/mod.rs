@@ -12,6 +12,7 @@
 //! | `first` | the backup that a new chain takes at once |
 //! | `keyring` | the Secret with earlier backup keys |
 //! | `watermark` | tells the nodes what they may prune; the condition PruningBlocked |
+//! | `admin_record` | stores changes of retention, holds and destination in `creto.admin` |
 //! | `objects` | applies and removes the objects of the schedule and the archiver |
 //! | `witness` | the live validators' evidence that a backup is of the real chain |
 //! | `missed` | why a schedule created no CretoBackup |
@@ -30,6 +31,7 @@
 //! node that fails costs a try and not the backup.
 
 mod access;
+mod admin_record;
 mod anchoring;
 mod archiver;
 pub mod board;

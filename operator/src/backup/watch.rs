@@ -7,7 +7,7 @@
 
 pub(super) use super::objects::{image, of_cluster};
 use super::{
-    archiver, first,
+    admin_record, archiver, first,
     health::{Due, Health, judge, newest_verified},
     keyring, missed,
     objects::{keep, read},
@@ -45,6 +45,8 @@ pub async fn look(
         let has_backups = spec.backup.is_some() || health.is_some_and(|it| it.last.is_some());
         let is_watched =
             has_backups || spec.bootstrap.is_some() || seen.failed || cluster.requires_archived();
+        let is_watched =
+            is_watched || admin_record::is_enabled(cluster) || !seen.recorded.is_empty();
         let pace = if is_watched { context.settings.timing.check_backups } else { Duration::MAX };
         let due = seen.looked.is_none_or(|looked| looked.elapsed() >= pace)
             || seen.generation != cluster.generation
@@ -124,6 +126,7 @@ async fn refresh(
     if let Err(error) = first::request(client, cluster, &backups).await {
         refusals.push(format!("creating the first backup: {error}"));
     }
+    admin_record::update(context, cluster, &backups).await;
     let pruning = watermark::publish(context, cluster, &backups, &keys).await;
     context.backups.of(&cluster.uid, |seen| seen.pruning = pruning);
     let spec = cluster.spec.backup.as_ref();

@@ -151,6 +151,25 @@ async fn protocol_2_serves_blocks_and_increments_without_a_frozen_copy() {
         http(all[0].clients, &format!("GET /v1/records?from={RECORDS}&topic=creto.expiry"), b"")
             .await;
     assert!(String::from_utf8_lossy(logged.1.as_ref()).contains("executed"), "{logged:?}");
+    // Only the control key logs administrative events, and a repeated request adds no entry.
+    let events = cretoai_control::admin::AdminEvents {
+        key: [7; 16],
+        valid_until_ms: cretoai_control::clock::unix_ms() + 50_000,
+        events: vec![serde_json::from_str(r#"{"action":"setHolds"}"#).unwrap()],
+    };
+    assert_eq!(refusal(archiver.log_admin_events(&events).await).0, 403);
+    for node in &all[..2] {
+        let client = ArchiveClient::unpinned(admin(), node.control);
+        until("the event", async || client.log_admin_events(&events).await.ok()).await;
+    }
+    let search = "GET /v1/entries?topic=creto.admin&sender=creto.operator&action=setHolds";
+    let entries = until("its entry", async || {
+        let page = http(all[1].clients, search, b"").await.1;
+        let page: serde_json::Value = serde_json::from_slice(page.as_ref()).ok()?;
+        Some(page["entries"].as_array()?.len()).filter(|count| *count > 0)
+    })
+    .await;
+    assert_eq!(entries, 1);
     let grown = until("its certificate", async || {
         Some(increment(0).await).filter(|it| it.checkpoint != lineage.0[0].checkpoint)
     })
