@@ -8,7 +8,8 @@ permissions: { contents: read }
 defaults: { run: { shell: bash } }
 
 jobs:
-  # The CLI for auditors' laptops. The job below signs it with the other files.
+  # The CLI for auditors' laptops. No test runs there, so the file's name says
+  # "untested". The job below signs it with the other files.
   cli:
     strategy:
       matrix:
@@ -23,7 +24,7 @@ jobs:
       - run: cargo +1.95 build --locked --release -p cretoai-cli
       - run: target/release/${{ matrix.binary }} --version
       - run: RUSTUP_TOOLCHAIN=1.95 python scripts/release/licences THIRD-PARTY-LICENSES cretoai-cli
-      - run: tar -czf "cretoai-${GITHUB_REF_NAME#v}-${{ matrix.platform }}.tar.gz" LICENSE THIRD-PARTY-LICENSES -C target/release ${{ matrix.binary }}
+      - run: tar -czf "cretoai-${GITHUB_REF_NAME#v}-${{ matrix.platform }}-untested.tar.gz" LICENSE THIRD-PARTY-LICENSES -C target/release ${{ matrix.binary }}
       - uses: actions/upload-artifact@v4
         with: { name: "cli-${{ matrix.platform }}", path: "cretoai-*.tar.gz" }
 
