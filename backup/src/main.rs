@@ -2,6 +2,7 @@
 
 mod commands {
     pub mod archive;
+    pub mod bundle;
     pub mod extract;
     pub mod inventory;
     pub mod ledgers;
@@ -80,6 +81,11 @@ enum Command {
     #[command(after_help = "Examples:
   cretoai-backup extract --bucket chains --chain-id $ID --topic audit --file audit.extract")]
     Extract(commands::extract::Arguments),
+    /// Write an auditor's bundle of a period, from the bucket alone. Witnessed anchors need
+    /// CRETO_ANCHOR_KEY.
+    #[command(after_help = "Examples:
+  cretoai-backup bundle --bucket chains --topic audit --since 2026-03-01 --until 2026-04-01")]
+    Bundle(commands::bundle::Arguments),
     /// Serve archived records to gateways, until terminated. Needs only read access.
     #[command(after_help = "Examples:
   cretoai-backup serve --bucket chains --chain-id $ID --history-key history.key")]
@@ -402,6 +408,7 @@ async fn run(command: Command) -> Result<Value> {
         Command::Archive(arguments) => commands::archive::run(arguments).await?,
         Command::Serve(arguments) => commands::serve::run(arguments).await?,
         Command::Extract(arguments) => commands::extract::run(arguments).await?,
+        Command::Bundle(arguments) => arguments.run().await?,
         Command::Prune { place, keep } => {
             let pruned =
                 prune_tracked(&place.open()?, keep.retention(), None, Tracked::default()).await;

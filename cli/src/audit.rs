@@ -3,6 +3,7 @@
 
 mod check;
 mod directory;
+mod origin;
 
 use crate::{connection, extract::bundle, monitor, signed_points};
 use anyhow::{Result, ensure};
@@ -17,6 +18,8 @@ pub(crate) enum Command {
     Watch(Watch),
     /// Notes a test event that the auditor is about to cause, and that the bundle must have.
     Expect(directory::Expect),
+    /// Trusts a new witnessed log from a time on, after the owner lost the old one or its key.
+    AddOrigin(origin::Add),
     /// For the owner: writes the ZIP file with the extracts and witnessed anchors of a period.
     Bundle(bundle::Options),
     /// Verifies a bundle offline. Exits with 0 if it is witnessed, and with 3 on a gap.
@@ -43,6 +46,7 @@ pub(crate) async fn run(
     match command {
         Command::Init(options) => options.run(json),
         Command::Expect(options) => options.run(json),
+        Command::AddOrigin(options) => options.run(json),
         Command::Check(options) => options.run(json),
         Command::Bundle(options) => {
             let client = connection.client(home)?.expecting(signed_points::of_home(home)?);

@@ -78,7 +78,7 @@ pub(crate) fn read_policy(path: &Path) -> Result<Policy> {
 }
 
 /// Reads a file of anchors; `-` is standard input.
-pub(crate) fn read_anchors(path: &Path, policy: Option<&Policy>) -> Result<Anchors> {
+fn read_anchors(path: &Path, policy: Option<&Policy>) -> Result<Anchors> {
     let anchors = if path == Path::new("-") {
         Anchors::read(io::stdin(), policy)
     } else {

@@ -7,7 +7,6 @@ pub(crate) mod bundle;
 mod pipe;
 mod rows;
 mod spool;
-mod thinning;
 pub(crate) mod verify;
 
 use crate::{

@@ -21,6 +21,12 @@ pub struct Anchoring {
     #[x_kube(validation = Rule::new("self.matches('^[0-9a-f]{64}$')")
         .message("takeOverFrom is the old cluster's status.chainId, 64 hexadecimal digits"))]
     pub take_over_from: Option<String>,
+    /// Raise it to start a new log after the old one or its key was lost. Witnesses and auditors
+    /// must then add the new log's key. It cannot go back. The default is 1. Needs images of 0.4.0
+    /// or later.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 1000))]
+    pub origin_number: Option<i32>,
 }
 
 /// A witness.

@@ -14,12 +14,14 @@ from hashlib import sha256
 from pathlib import Path
 
 import pytest
+from cretoai.policy import Key
 from cretoai.receipt import genesis_of
 from forger import Signer
 from harness import Programs, request, wait_for
 from witness import Witness
 
 BINARIES = Path(os.environ["CRETO_BINARIES"])
+OMNIWITNESS = os.environ.get("CRETO_OMNIWITNESS")
 HOST = "127.0.80.1"
 GATEWAY = f"http://{HOST}:8000"
 SIGNERS = [Signer("classical.example", 4), Signer("quantum.example", 6)]
@@ -41,6 +43,7 @@ class Lab:
         self.stack, self.bucket = stack, bucket
         self.running: dict[str, subprocess.Popen[bytes]] = {}
         self.mocks: list[Witness] = []
+        self.anchor_key = sha256(b"log").hexdigest()
         stack.callback(lambda: self.kill(*self.running))
 
     def spawn(self, name: str, program: str, *arguments: str, **env: str) -> None:
@@ -103,10 +106,25 @@ class Lab:
         shutil.copytree(source, target)
         self.start(**env)
 
-    def start_witnesses(self, real: str | None = os.environ.get("CRETO_OMNIWITNESS")) -> None:
+    def start_witnesses(self, real: str | None = OMNIWITNESS) -> None:
         log = Signer(f"cretoai.io/anchors/{self.chain_id}", 1, "log")
         policy = f"log {log.text}\n" + "".join(f"witness w{it.kind} {it.text}\n" for it in SIGNERS)
         Path("policy").write_text(f"{policy}group both all w4 w6\nquorum both\n")
+        self.spawn_witnesses(log, real)
+
+    def start_second_origin(self) -> str:
+        """Does what an owner does who has lost the log's key. Returns the new log's key."""
+        log = Signer(f"cretoai.io/anchors/{self.chain_id}/2", 1, "second key")
+        self.kill("archiver", *(signer.name for signer in SIGNERS))
+        for mock in self.mocks:
+            mock.log, mock.head = Key.parse(log.text), (0, b"")
+        if not self.mocks:
+            self.spawn_witnesses(log, OMNIWITNESS)
+        self.anchor_key = sha256(b"second key").hexdigest()
+        self.start_archiver("--origin-number=2")
+        return log.text
+
+    def spawn_witnesses(self, log: Signer, real: str | None) -> None:
         known = {"Origin": log.name, "URL": GATEWAY, "PublicKey": log.text, "Feeder": "none"}
         Path("logs.yaml").write_text(json.dumps({"Logs": [known]}))
         for signer in SIGNERS:
@@ -130,7 +148,7 @@ class Lab:
         flags += [f"--chain-id={self.chain_id}", "--reader=chain/control/control.key"]
         flags += [f"--listen={HOST}:8002"] if name == "archiver" else []
         command = "cretoai-backup", "archive", "--anchor-interval=1s", *flags, *more
-        self.spawn(name, *command, CRETO_ANCHOR_KEY=sha256(b"log").hexdigest())
+        self.spawn(name, *command, CRETO_ANCHOR_KEY=self.anchor_key)
 
     def start_monitor(self, *more: str) -> None:
         flags = f"--server={GATEWAY}", "--token=monitor", f"--metrics={HOST}:8003", "--home=monitor"
@@ -151,6 +169,19 @@ class Lab:
         cosigned = f"{anchor}.*\n— classical.*\n— quantum".encode()
         wait_for("witnesses", lambda: re.search(cosigned, get(f"http://{HOST}:8002/v1/anchors")))
         wait_for("the monitor", lambda: anchor in Path("chain.anchors").read_text())
+
+    def bundles(self, since: str) -> list[str]:
+        """Makes the bundle of a period that ends now: through the gateway, and from the bucket."""
+        scope = "--topic=audit", f"--since={since}", f"--until={now()}"
+        flags = f"--server={GATEWAY}", "--token=extract", "--file=gateway.zip", "-ojson"
+        made = json.loads(self.run("cretoai", "audit", "bundle", *scope, *flags))
+        self.await_anchors(made["topics"][0]["lastSequence"])
+        Path("bucket.zip").unlink(missing_ok=True)
+        command = ["bundle", *scope, "--file=bucket.zip", f"--chain-id={self.chain_id}"]
+        command += self.bucket
+        self.spawn("bundle", "cretoai-backup", *command, CRETO_ANCHOR_KEY=self.anchor_key)
+        assert self.running["bundle"].wait(60) == 0, Path("bundle.log").read_text()
+        return ["gateway.zip", "bucket.zip"]
 
     def verdicts(self, since: str, delay: str = "15m", wait: str = "90s") -> list[str]:
         """Those of the monitor and of the witnesses, on an extract that ends now."""

@@ -1,6 +1,7 @@
 """An audit in three commands, with real programs."""
 
 import json
+import shutil
 from pathlib import Path
 from zipfile import ZipFile
 
@@ -39,6 +40,32 @@ def test_bundle_is_witnessed_until_a_test_event_is_missing(lab):
     Path("own/audit.json").write_text(json.dumps(settings | {"maxDelayMs": 1}))
     result = lab.attempt(*check)
     assert (result.returncode, result.stdout.split("\n")[0]) == (3, "verdict of the audit: missing")
+
+
+def test_second_origin_counts_once_the_auditor_adds_it_in_both_kinds_of_bundle(lab):
+    lab.init()
+    lab.start()
+    lab.start_witnesses()
+    lab.observe()
+    lab.await_anchors(lab.log("before the period"))
+    since = now()
+    init = "cretoai", "audit", "init", "own", "--genesis=chain/genesis", "--policy=policy"
+    lab.run(*init, "--topic=audit", f"--since={since}")
+    lab.await_anchors(lab.log("login"))
+    changed, key = now(), lab.start_second_origin()
+    lab.await_anchors(lab.log("logout"))
+    bundles = lab.bundles(since)
+    for bundle in bundles:
+        assert "did not sign" in lab.attempt("cretoai", "audit", "check", "own", bundle).stderr
+    lab.run("cretoai", "audit", "add-origin", "own", key, f"--since={changed}")
+    changed_ms = json.loads(Path("own/audit.json").read_text())["origins"][0]["sinceMs"]
+    for bundle in bundles:
+        # The owner could have cut the first log short.
+        [audit] = audit_bundle("own", bundle).audits
+        assert [(gap.kind, gap.to_ms) for gap in audit.gaps] == [("unwitnessed", changed_ms)]
+    shutil.copy("chain.anchors", "own")
+    for bundle in bundles:
+        assert "holds 2 entries" in lab.run("cretoai", "audit", "check", "own", bundle)
 
 
 def test_bundle_without_anchors_needs_no_archiver(lab):

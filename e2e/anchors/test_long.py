@@ -69,13 +69,15 @@ def test_clock_that_dates_entries_before_the_period_is_late(lab):
     assert "after its date" in Path("monitor.log").read_text()
 
 
-def test_restore_to_an_earlier_time_is_lost_and_only_a_takeover_continues_the_log(lab):
+def test_restore_is_lost_and_a_takeover_continues_the_log_until_a_second_origin(lab):
     since, old = begin(lab), lab.chain_id
     init = "cretoai", "audit", "init", "own", "--genesis=chain/genesis", "--policy=policy"
     lab.run(*init, "--topic=audit", f"--since={since}")
     lab.await_anchors(lab.log("login"))
     point = now()
-    lab.await_anchors(lab.log("exported"))
+    # The archive is complete as of the start of a round, so the first one may precede the point.
+    for event in ("exported", "deleted"):
+        lab.await_anchors(lab.log(event))
     lab.kill("archiver")
     lab.stop()
     shutil.move("chain", "original")
@@ -92,11 +94,17 @@ def test_restore_to_an_earlier_time_is_lost_and_only_a_takeover_continues_the_lo
     assert lab.verdicts(since) == ["lost"] * 2
     assert [it["entries"] for it in lab.reports] == [2, 2]
     assert "warning: lost" in Path("monitor.log").read_text()
-    flags = f"--server={GATEWAY}", "--token=extract", f"--since={since}", f"--until={now()}"
-    lab.run("cretoai", "audit", "bundle", "--topic=audit", *flags)
-    checked = lab.attempt("cretoai", "-ojson", "audit", "check", "own", "audit.zip")
-    report = json.loads(checked.stdout)
-    assert report["verdict"] == "lost" and report["topics"][0]["cutRecords"] > 0
+    for has_second_origin in (False, True):
+        if has_second_origin:
+            changed, key = now(), lab.start_second_origin()
+            lab.await_anchors(lab.log("with another key"))
+            lab.run("cretoai", "audit", "add-origin", "own", key, f"--since={changed}")
+        for bundle in lab.bundles(since):
+            checked = lab.attempt("cretoai", "-ojson", "audit", "check", "own", bundle)
+            [report] = json.loads(checked.stdout)["topics"]
+            assert report["verdict"] == "lost" and report["cutRecords"] > 0
+            ranges = [file for file in report["files"] if "witnessed.anchors" in file["name"]]
+            assert (len(ranges), report["witnessedMs"] > 0) == (1 + has_second_origin, True)
 
     lab.copy_volumes("original", "chain")
     assert lab.running["monitor"].wait(60) == 1, "a return to the older chain is a conflict"

@@ -1,4 +1,4 @@
-//! The log's objects, under `PREFIX/anchors/CHAIN`.
+//! The log's objects, in the directory of its origin.
 //!
 //! Invariant: a leaf is written create-only before any tree with it is signed, and is never
 //! deleted. So no two writers, however they crash, sign different trees of one size. If somebody
@@ -6,6 +6,7 @@
 
 use super::{
     entry::{self, Entry},
+    origin::Origin,
     tree,
 };
 use crate::repository::{PACK_LEAVES, Repository};
@@ -16,6 +17,7 @@ use cretoai_verify::anchor::{Anchor, Checkpoint, Observation, VerifierKey};
 use futures::{StreamExt, TryStreamExt, future::try_join_all, stream};
 use object_store::{Error, ObjectStore, PutMode, path::Path};
 use std::{ops::Range, sync::Arc};
+use tokio::sync::OnceCell;
 
 /// The leaves of a pack: a complete subtree, so that only its root stays in memory.
 pub(super) const PACK: usize = PACK_LEAVES;
@@ -51,29 +53,41 @@ pub(super) struct Log {
     store: Arc<dyn ObjectStore>,
     directory: Path,
     key: Arc<Ed25519KeyPair>,
+    pub(super) origin: Origin,
     pub(super) public: VerifierKey,
+    /// Whether ranges get the log's signature. Those of a replaced origin may lack it.
+    pub(super) is_signed: bool,
     pub(super) packs: Vec<Pack>,
     /// The entries after the packs.
     tail: Vec<Entry>,
     /// The size that other objects show the log to have had.
     known_size: usize,
+    /// When the first leaf was appended, once it was read.
+    first_ms: OnceCell<u64>,
 }
 
 impl Log {
-    /// Reads the log that a chain started, which may be empty.
+    /// Reads the log of an origin, which may be empty.
     pub(super) async fn open(
         repository: &Repository,
-        chain: Hash,
+        origin: Origin,
         key: Arc<Ed25519KeyPair>,
     ) -> Result<Self> {
-        let (store, prefix) = repository.shared();
-        let directory = Path::parse(format!("{prefix}/anchors/{chain}"))?;
-        let origin = format!("cretoai.io/anchors/{chain}");
-        let public = VerifierKey::new(&origin, VerifierKey::LOG, key.public_key().as_ref());
-        let public = public.context("the log's key is invalid")?;
-        let (repository, packs, tail) = (repository.clone(), Vec::new(), Vec::new());
-        let mut log =
-            Self { repository, store, directory, key, public, packs, tail, known_size: 0 };
+        let public = key.public_key().as_ref();
+        let public = VerifierKey::new(&origin.to_string(), VerifierKey::LOG, public);
+        let mut log = Self {
+            repository: repository.clone(),
+            store: repository.shared().0,
+            directory: origin.directory(repository)?,
+            public: public.context("the log's key is invalid")?,
+            key,
+            origin,
+            is_signed: true,
+            packs: Vec::new(),
+            tail: Vec::new(),
+            known_size: 0,
+            first_ms: OnceCell::new(),
+        };
         let mut packs: Vec<_> = log
             .names("packs", usize::MAX)
             .await?
@@ -92,17 +106,55 @@ impl Log {
         Ok(log)
     }
 
+    /// Reads a log that nobody here appends to, unless it is empty. It is signed only if it is
+    /// whole and has this key.
+    pub(super) async fn open_earlier(
+        repository: &Repository,
+        origin: Origin,
+        key: Arc<Ed25519KeyPair>,
+    ) -> Result<Option<Self>> {
+        let opened = Self::open(repository, origin, key).await;
+        let mut log = opened.with_context(|| format!("the earlier log {origin}"))?;
+        if log.size() == 0 {
+            return Ok(None);
+        }
+        let has_key = log.read("key").await? == Some(log.public.to_string());
+        log.is_signed = has_key && log.is_whole().await?;
+        Ok(Some(log))
+    }
+
+    async fn is_whole(&self) -> Result<bool> {
+        let next = self.path(&format!("leaves/{}", self.size()))?;
+        Ok(self.known_size <= self.size() && !self.repository.is_deleted(&next).await?)
+    }
+
     /// Fails if anything in the bucket shows that the log was longer.
     pub(super) async fn check_whole(&self) -> Result<()> {
-        let next = self.path(&format!("leaves/{}", self.size()))?;
         ensure!(
-            self.known_size <= self.size() && !self.repository.is_deleted(&next).await?,
+            self.is_whole().await?,
             "{} has lost leaf {}, and signing would fork it; recover it with `cretoai-backup \
-             undelete` or from a replica",
-            self.public.name(),
+             undelete` or from a replica, or else raise the origin number",
+            self.origin,
             self.size()
         );
         Ok(())
+    }
+
+    /// When the first leaf was appended, or 0 if there is none.
+    pub(super) async fn first_ms(&self) -> Result<u64> {
+        if self.size() == 0 {
+            return Ok(0);
+        }
+        let read = || async {
+            anyhow::Ok(self.entries(0).await?.first().map_or(0, |entry| entry.leaf.seen_ms))
+        };
+        self.first_ms.get_or_try_init(read).await.copied()
+    }
+
+    /// When the last leaf was appended, or 0 if there is none.
+    pub(super) fn last_ms(&self) -> u64 {
+        let packed = self.packs.last().map_or(0, |pack| pack.last_ms);
+        self.tail.last().map_or(packed, |entry| entry.leaf.seen_ms)
     }
 
     async fn names(&self, directory: &str, most: usize) -> Result<Vec<String>> {
@@ -142,7 +194,8 @@ impl Log {
         let stored = self.read("key").await?.context("the anchor log has lost its key object")?;
         ensure!(
             stored == self.public.to_string(),
-            "the log has the key {stored}; set its CRETO_ANCHOR_KEY"
+            "the log has the key {stored}; set its CRETO_ANCHOR_KEY, or raise the origin number \
+             if that is lost"
         );
         Ok(())
     }

@@ -1,11 +1,13 @@
 //! The witnessed log of anchors: an RFC 6962 tree in the bucket, which C2SP witnesses cosign.
 //!
 //! A log is named after the chain that started it, so a drill or clone gets its own. It belongs to
-//! the chain of its last leaf, and passes to a restored chain only by a takeover.
+//! the chain of its last leaf, and passes to a restored chain only by a takeover. If it or its key
+//! is lost, a log with the next number replaces it.
 
 mod entry;
 mod log;
 mod offline;
+mod origin;
 mod range;
 mod serve;
 mod tree;
@@ -19,13 +21,14 @@ use cretoai_verify::anchor::{Anchor, Witness};
 use futures::future::{join_all, try_join_all};
 use log::Log;
 pub use offline::{LogReport, check, export};
+use origin::Origin;
 pub use range::Query;
 use serde::Serialize;
 use std::sync::{
-    Arc, Mutex, MutexGuard, PoisonError,
+    Arc, Mutex, MutexGuard, OnceLock, PoisonError,
     atomic::{AtomicBool, Ordering::Relaxed},
 };
-use tokio::sync::RwLock;
+use tokio::sync::{OnceCell, RwLock};
 use witness::{Client, LongerLog};
 
 /// The progress of anchoring.
@@ -46,6 +49,10 @@ pub struct Anchorer {
     key: Arc<Ed25519KeyPair>,
     witnesses: Vec<Client>,
     take_over_from: Option<Hash>,
+    origin_number: u32,
+    lineage: OnceLock<Vec<Hash>>,
+    /// The other logs of the lineage, newest first, once a reader has needed them.
+    earlier: OnceCell<Vec<Log>>,
     /// Why the settings allow no anchoring.
     invalid: Option<String>,
     log: RwLock<Option<Log>>,
@@ -71,11 +78,20 @@ impl Anchorer {
             key: Arc::new(Ed25519KeyPair::from_seed_unchecked(seed)?),
             witnesses: witnesses.iter().map(Client::new).collect::<Result<_>>()?,
             take_over_from,
+            origin_number: 1,
+            lineage: OnceLock::new(),
+            earlier: OnceCell::new(),
             invalid: None,
             log: RwLock::default(),
             needs_probe: AtomicBool::new(true),
             status: Mutex::default(),
         })
+    }
+
+    /// Uses the log with this number, which replaces those with lower ones. The first has 1.
+    #[must_use]
+    pub fn with_origin_number(self, number: u32) -> Self {
+        Self { origin_number: number.max(1), ..self }
     }
 
     /// One that only reports why its settings are invalid, so that archiving can go on.
@@ -94,7 +110,7 @@ impl Anchorer {
     /// first, and then its own.
     ///
     /// # Errors
-    /// The bucket failed, the log has another key, or there is no log to take over.
+    /// The bucket failed, the log has another key or was replaced, or there is no log to take over.
     pub async fn open(&self, lineage: &[Hash]) -> Result<()> {
         if let Some(why) = &self.invalid {
             bail!("{why}");
@@ -103,9 +119,12 @@ impl Anchorer {
             return Ok(());
         }
         let (&own, older) = lineage.split_last().context("the lineage is empty")?;
-        let (mut found, mut is_taken) = (None, false);
+        let number = self.origin_number;
+        // A new number may follow a takeover whose log is gone.
+        let (mut found, mut is_taken) = (None, number > 1);
+        let open = |chain| Log::open(&self.repository, Origin { chain, number }, self.key.clone());
         for &chain in older {
-            let log = Log::open(&self.repository, chain, Arc::clone(&self.key)).await?;
+            let log = open(chain).await?;
             if self.take_over_from.is_some() {
                 log.check_whole().await?;
             }
@@ -123,13 +142,18 @@ impl Anchorer {
         }
         let log = match found {
             Some(log) => log,
-            None => Log::open(&self.repository, own, Arc::clone(&self.key)).await?,
+            None => open(own).await?,
         };
+        let origins = Origin::list(&self.repository, &[log.origin.chain, own]).await?;
+        if let Some(newer) = origins.first().filter(|origin| origin.number > number) {
+            bail!("{newer} has replaced this log; set the origin number to {}", newer.number);
+        }
         log.check_whole().await?;
         log.register_key().await?;
         try_join_all(self.witnesses.iter().map(|witness| witness.check_stored(&log))).await?;
         tracing::info!(key = %log.public, "opened the anchor log");
         self.status().key = Some(log.public.to_string());
+        self.lineage.get_or_init(|| lineage.to_vec());
         *self.log.write().await = Some(log);
         Ok(())
     }
@@ -192,6 +216,24 @@ impl Anchorer {
     /// The log has no such page yet, or the bucket failed.
     pub async fn page(&self, query: Query) -> Result<(String, Option<usize>)> {
         let log = self.log.read().await;
-        range::page(log.as_ref().context("the anchor log is not open")?, query).await
+        let log = log.as_ref().context("the anchor log is not open")?;
+        let (number, is_before) = (self.origin_number, query.precedes(log).await?);
+        let mut earlier = Vec::new();
+        if is_before || (number > 1 && query.first_pack(log) == 0) {
+            let logs = self.earlier.get_or_try_init(|| self.open_earlier(log.origin)).await?;
+            // A verifier of 0.3 reads one range, and may have the policy of this chain's first log.
+            earlier.extend(logs.iter().filter(|log| is_before || log.origin.number < number));
+        }
+        range::page(&range::select(log, earlier, query).await?, query).await
+    }
+
+    async fn open_earlier(&self, current: Origin) -> Result<Vec<Log>> {
+        let (lineage, mut logs) = (self.lineage.get().context("no lineage is known")?, Vec::new());
+        for origin in Origin::list(&self.repository, lineage).await? {
+            if origin != current && origin.number <= current.number {
+                logs.extend(Log::open_earlier(&self.repository, origin, self.key.clone()).await?);
+            }
+        }
+        Ok(logs)
     }
 }

@@ -1,19 +1,23 @@
 //! Checks and exports anchor logs from the bucket alone. Neither writes to it.
 
-use super::{Query, log::Log, range};
+use super::{Query, log::Log, origin::Origin, range};
 use crate::repository::Repository;
-use anyhow::{Result, bail};
+use anyhow::Result;
 use aws_lc_rs::signature::Ed25519KeyPair;
 use cretoai_types::Hash;
 use serde::Serialize;
-use std::{io::Write, sync::Arc};
+use std::{io, sync::Arc};
 
-/// The state of the log that one chain started.
+/// The state of a log.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct LogReport {
-    /// That chain.
+    /// The chain that started it.
     pub chain_id: String,
+    /// Its name.
+    pub origin: String,
+    /// Whether an origin with a higher number has replaced it, so that its problem is accepted.
+    pub is_replaced: bool,
     /// The number of leaves before the first lost one, if the log could be opened.
     pub anchors: Option<usize>,
     /// What is lost or damaged.
@@ -24,14 +28,15 @@ pub struct LogReport {
 /// Reads the logs that these chains have started, with all their packs.
 ///
 /// # Errors
-/// No key pair could be made. A failure of the bucket is a log's problem.
+/// The logs cannot be listed. Any other failure of the bucket is a log's problem.
 pub async fn check(repository: &Repository, chains: &[Hash]) -> Result<Vec<LogReport>> {
     // Nothing is signed, so any key will do.
     let (key, mut reports) = (Arc::new(Ed25519KeyPair::generate()?), Vec::new());
-    for &chain in chains {
+    let origins = Origin::list(repository, chains).await?;
+    for &origin in origins.iter().rev() {
         let mut anchors = None;
         let checked = async {
-            let log = Log::open(repository, chain, Arc::clone(&key)).await?;
+            let log = Log::open(repository, origin, Arc::clone(&key)).await?;
             anchors = Some(log.size());
             log.check_whole().await?;
             for nth in 0..log.packs.len() {
@@ -41,41 +46,55 @@ pub async fn check(repository: &Repository, chains: &[Hash]) -> Result<Vec<LogRe
         };
         let problem = checked.await.err().map(|error| format!("{error:#}"));
         if anchors != Some(0) || problem.is_some() {
-            reports.push(LogReport { chain_id: chain.to_string(), anchors, problem });
+            let is_replaced = origins.iter().any(|other| other.number > origin.number);
+            let (chain_id, origin) = (origin.chain.to_string(), origin.to_string());
+            reports.push(LogReport { chain_id, origin, is_replaced, anchors, problem });
         }
     }
     Ok(reports)
 }
 
-/// Writes the anchors around a period in Unix milliseconds, as the archiver serves them. They come
-/// from the newest log of `lineage`, which is ordered oldest first. Returns that log's origin.
+/// Passes the anchors around a period in Unix milliseconds to `sink`, page by page. They come from
+/// each log of `lineage` that has any; `lineage` is ordered oldest first. Returns their origins, or
+/// nothing if the ledger has no log.
 ///
 /// # Errors
-/// There is no log, it has another key than `seed`, or it has lost leaves.
+/// The newest log has lost leaves, or `seed` is not the key of the period's newest log although
+/// that was not replaced.
 pub async fn export(
     repository: &Repository,
-    seed: &[u8; 32],
+    seed: Option<&[u8; 32]>,
     lineage: &[Hash],
     (since, until): (u64, Option<u64>),
-    output: &mut (impl Write + Send),
-) -> Result<String> {
-    let key = Arc::new(Ed25519KeyPair::from_seed_unchecked(seed)?);
-    for &chain in lineage.iter().rev() {
-        let log = Log::open(repository, chain, Arc::clone(&key)).await?;
-        log.check_whole().await?;
-        if log.size() == 0 {
-            continue;
-        }
-        log.check_key().await?;
-        let mut query = Query { since, until, cursor: None };
-        loop {
-            let (text, next) = range::page(&log, query).await?;
-            output.write_all(text.as_bytes())?;
-            query.cursor = next;
-            if next.is_none() {
-                return Ok(log.public.name().to_owned());
-            }
+    mut sink: impl FnMut(&str) -> io::Result<()> + Send,
+) -> Result<Vec<String>> {
+    let key = Arc::new(match seed {
+        Some(seed) => Ed25519KeyPair::from_seed_unchecked(seed)?,
+        None => Ed25519KeyPair::generate()?,
+    });
+    let (origins, mut logs) = (Origin::list(repository, lineage).await?, Vec::new());
+    let is_current = |origin: Origin| origins.iter().all(|other| other.number <= origin.number);
+    for &origin in &origins {
+        if logs.is_empty() && is_current(origin) {
+            let log = Log::open(repository, origin, Arc::clone(&key)).await?;
+            log.check_whole().await?;
+            logs.extend((log.size() > 0).then_some(log));
+        } else {
+            logs.extend(Log::open_earlier(repository, origin, Arc::clone(&key)).await?);
         }
     }
-    bail!("neither this chain nor one that it continues has an anchor log under this prefix")
+    let Some((newest, earlier)) = logs.split_first() else { return Ok(Vec::new()) };
+    let mut query = Query { since, until, cursor: None };
+    let selected = range::select(newest, earlier.iter().collect(), query).await?;
+    if let Some(log) = selected.first().filter(|log| is_current(log.origin)) {
+        log.check_key().await?;
+    }
+    loop {
+        let (text, next) = range::page(&selected, query).await?;
+        sink(&text)?;
+        query.cursor = next;
+        if next.is_none() {
+            return Ok(selected.iter().map(|log| log.origin.to_string()).collect());
+        }
+    }
 }

@@ -1,7 +1,7 @@
 //! The commands for the whole ledger in a bucket: `check`, `rebuild`, `accept-loss`, `copy` and
 //! `anchors`.
 
-use super::witnesses::anchor_key;
+use super::witnesses::optional_anchor_key;
 use crate::Place;
 use anyhow::{Context, Result, bail, ensure};
 use clap::{Args, Subcommand};
@@ -182,7 +182,8 @@ async fn check(repository: &Repository, is_quick: bool) -> Result<Value> {
     }
     let logs = anchors::check(repository, &inventory.chain_ids()).await?;
     let mut problems = Vec::from_iter(inventory.problem());
-    problems.extend(logs.iter().filter_map(|log| log.problem.clone()));
+    problems
+        .extend(logs.iter().filter(|log| !log.is_replaced).filter_map(|log| log.problem.clone()));
     let mut report = json!(inventory.report());
     report["anchorLogs"] = json!(logs);
     for (part, result) in [
@@ -206,17 +207,22 @@ async fn export_anchors(
 ) -> Result<Value> {
     ensure!(until.is_none_or(|until| until > since), "--until must be after --since");
     ensure!(!file.exists(), "{} exists; choose another --file", file.display());
-    let (seed, lineage) = (anchor_key()?, Inventory::open(repository).await?.chain_ids());
+    let (seed, lineage) = (optional_anchor_key()?, Inventory::open(repository).await?.chain_ids());
     let directory = file.parent().filter(|parent| !parent.as_os_str().is_empty());
     let part = NamedTempFile::new_in(directory.unwrap_or(Path::new(".")));
     let part = part.with_context(|| file.display().to_string())?;
     let mut output = BufWriter::new(part.as_file());
-    let origin =
-        anchors::export(repository, &seed.0, &lineage, (since, until), &mut output).await?;
+    let sink = |page: &str| output.write_all(page.as_bytes());
+    let origins =
+        anchors::export(repository, seed.as_ref(), &lineage, (since, until), sink).await?;
+    ensure!(
+        !origins.is_empty(),
+        "neither this chain nor one that it continues has an anchor log under this prefix"
+    );
     output.flush().and_then(|()| part.as_file().sync_all())?;
     drop(output);
     part.persist_noclobber(file).with_context(|| file.display().to_string())?;
-    Ok(json!({ "file": file, "origin": origin }))
+    Ok(json!({ "file": file, "origins": origins }))
 }
 
 /// Re-reads the share of the records before the newest backup that is due, and names a hole as

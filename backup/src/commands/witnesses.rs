@@ -24,6 +24,10 @@ pub struct Witnesses {
     #[arg(long, env = "CRETO_TAKE_OVER_FROM", value_name = "CHAIN_ID", requires = "witnesses")]
     #[arg(help_heading = "Anchor log")]
     take_over_from: Option<Hash>,
+    /// Raise it to start a new log after the old one or its key was lost. It cannot go back.
+    #[arg(long, env = "CRETO_ORIGIN_NUMBER", value_name = "NUMBER", default_value_t = 1)]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=1000), help_heading = "Anchor log")]
+    origin_number: u32,
 }
 
 fn interval(text: &str) -> Result<Duration, &'static str> {
@@ -33,9 +37,14 @@ fn interval(text: &str) -> Result<Duration, &'static str> {
 }
 
 /// Reads the seed of the log's key from the environment.
-pub fn anchor_key() -> Result<Hash> {
+fn anchor_key() -> Result<Hash> {
     let seed = std::env::var(KEY).ok().and_then(|key| key.trim().parse::<Hash>().ok());
     seed.with_context(|| format!("set {KEY} to the output of `openssl rand -hex 32`"))
+}
+
+/// As [`anchor_key`], if the variable is set. A replaced log is exported without a key.
+pub fn optional_anchor_key() -> Result<Option<[u8; 32]>> {
+    std::env::var_os(KEY).map(|_| Ok(anchor_key()?.0)).transpose()
 }
 
 impl Witnesses {
@@ -51,6 +60,7 @@ impl Witnesses {
             return Ok(None);
         }
         let seed = anchor_key()?;
-        Anchorer::new(repository.clone(), &seed.0, &witnesses, self.take_over_from).map(Some)
+        let anchorer = Anchorer::new(repository.clone(), &seed.0, &witnesses, self.take_over_from)?;
+        Ok(Some(anchorer.with_origin_number(self.origin_number)))
     }
 }

@@ -13,7 +13,7 @@ use object_store::{
     memory::InMemory,
     throttle::{ThrottleConfig, ThrottledStore},
 };
-use std::{sync::Arc, time::Duration};
+use std::{fmt::Display, sync::Arc, time::Duration};
 
 const SEED: [u8; 32] = [7; 32];
 
@@ -38,8 +38,7 @@ async fn open(
     Ok(anchorer)
 }
 
-/// The anchors of a range, which must verify as the log that chain `origin` started.
-async fn read(anchorer: &Anchorer, origin: u8, query: &str) -> Vec<Anchor> {
+async fn pages(anchorer: &Anchorer, query: &str) -> String {
     let (mut text, mut cursor) = (String::new(), Some(String::new()));
     while let Some(at) = cursor {
         let (page, next) =
@@ -47,13 +46,28 @@ async fn read(anchorer: &Anchorer, origin: u8, query: &str) -> Vec<Anchor> {
         text += &page;
         cursor = next.map(|next| format!("&cursor={next}"));
     }
-    let pair = Ed25519KeyPair::from_seed_unchecked(&SEED).unwrap();
-    let name = format!("cretoai.io/anchors/{}", Hash([origin; 32]));
-    let key = VerifierKey::new(&name, VerifierKey::LOG, pair.public_key().as_ref()).unwrap();
-    let policy =
-        Policy::decode(format!("log {key}\nwitness w {key}\nquorum w").as_bytes()).unwrap();
-    Anchors::decode(text.as_bytes(), Some(&policy)).unwrap();
+    text
+}
+
+fn log_key(seed: &[u8; 32], suffix: &impl Display) -> VerifierKey {
+    let pair = Ed25519KeyPair::from_seed_unchecked(seed).unwrap();
+    let name = format!("cretoai.io/anchors/{suffix}");
+    VerifierKey::new(&name, VerifierKey::LOG, pair.public_key().as_ref()).unwrap()
+}
+
+fn policy(key: &VerifierKey) -> Policy {
+    Policy::decode(format!("log {key}\nwitness w {key}\nquorum w").as_bytes()).unwrap()
+}
+
+fn leaves(text: &str) -> Vec<Anchor> {
     text.lines().filter_map(|line| Anchor::parse(&line.split(' ').collect::<Vec<_>>())).collect()
+}
+
+/// The anchors of a range, which must verify as the log that chain `origin` started.
+async fn read(anchorer: &Anchorer, origin: u8, query: &str) -> Vec<Anchor> {
+    let (text, key) = (pages(anchorer, query).await, log_key(&SEED, &Hash([origin; 32])));
+    Anchors::decode(text.as_bytes(), Some(&policy(&key))).unwrap();
+    leaves(&text)
 }
 
 #[tokio::test]
@@ -177,11 +191,72 @@ async fn export_from_the_bucket_equals_the_archivers_pages_also_after_a_restore(
     let repository = repository(Duration::ZERO);
     write_log(&repository, 5).await;
     let served = open(&repository, &[1], None).await.unwrap().page(Query::default()).await.unwrap();
-    let (lineage, mut file) = ([Hash([1; 32]), Hash([2; 32])], Vec::new());
-    export(&repository, &SEED, &lineage, (0, None), &mut file).await.unwrap();
-    assert_eq!(String::from_utf8(file).unwrap(), served.0);
-    export(&repository, &[8; 32], &lineage, (0, None), &mut Vec::new()).await.unwrap_err();
-    export(&repository, &SEED, &lineage[1..], (0, None), &mut Vec::new()).await.unwrap_err();
+    let lineage = [Hash([1; 32]), Hash([2; 32])];
+    assert_eq!(exported(&repository, Some(&SEED), &lineage).await.unwrap(), served.0);
+    for seed in [Some(&[8; 32]), None] {
+        exported(&repository, seed, &lineage).await.unwrap_err();
+    }
+    assert_eq!(exported(&repository, None, &lineage[1..]).await.unwrap(), "");
+}
+
+async fn exported(
+    repository: &Repository,
+    seed: Option<&[u8; 32]>,
+    lineage: &[Hash],
+) -> anyhow::Result<String> {
+    let mut text = String::new();
+    let sink = |page: &str| {
+        text += page;
+        Ok(())
+    };
+    export(repository, seed, lineage, (0, None), sink).await?;
+    Ok(text)
+}
+
+#[tokio::test]
+async fn next_origin_replaces_a_log_whose_key_is_lost_and_both_are_served() {
+    const HOUR: u64 = 3_600_000;
+    let (repository, chain, new_seed) = (repository(Duration::ZERO), Hash([1; 32]), [8; 32]);
+    let old = write_log(&repository, 1_040).await;
+    let numbered = |seed, number| {
+        Anchorer::new(repository.clone(), seed, &[], None).unwrap().with_origin_number(number)
+    };
+    let error = numbered(&new_seed, 1).open(&[chain]).await.unwrap_err().to_string();
+    assert!(error.contains("raise the origin number"), "{error}");
+    let second = numbered(&new_seed, 2);
+    second.open(&[chain]).await.unwrap();
+    second.anchor(anchor(1, 20 * HOUR), 20 * HOUR).await.unwrap();
+    let error = numbered(&SEED, 1).open(&[chain]).await.unwrap_err().to_string();
+    assert!(error.contains("set the origin number to 2"), "{error}");
+
+    let (first_key, second_key) =
+        (log_key(&SEED, &chain), log_key(&new_seed, &format!("{chain}/2")));
+    let policies = policy(&first_key).with_origins(&[(second_key.clone(), 20 * HOUR)]).unwrap();
+    let origins = async |query: String| {
+        let ranges = Anchors::read_ranges(pages(&second, &query).await.as_bytes(), &policies);
+        ranges.unwrap().iter().map(|range| range.origin().unwrap().to_owned()).collect::<Vec<_>>()
+    };
+    assert_eq!(origins(String::new()).await, [second_key.name(), first_key.name()]);
+    assert_eq!(origins(format!("until={HOUR}")).await, [first_key.name()]);
+    assert_eq!(origins(format!("since={}", 20 * HOUR)).await, [second_key.name()]);
+    let text = pages(&second, "").await;
+    assert!(leaves(&text) == [vec![anchor(1, 20 * HOUR)], old].concat());
+    // The old range has no signature, which only an auditor with the new origin accepts.
+    Anchors::decode(text.as_bytes(), Some(&policy(&first_key))).unwrap_err();
+    assert_eq!(exported(&repository, Some(&new_seed), &[chain]).await.unwrap(), text);
+    let reports = check(&repository, &[chain]).await.unwrap();
+    let found: Vec<_> = reports.iter().map(|log| (log.anchors, log.is_replaced)).collect();
+    assert_eq!(found, [(Some(1_040), true), (Some(1), false)]);
+}
+
+#[tokio::test]
+async fn restored_chain_with_its_own_log_serves_the_old_one_for_an_earlier_period() {
+    let repository = repository(Duration::ZERO);
+    let (old, day) = (write_log(&repository, 5).await, 86_400_000);
+    let restored = open(&repository, &[1, 2], None).await.unwrap();
+    restored.anchor(anchor(2, day), day).await.unwrap();
+    assert!(read(&restored, 1, "until=300000").await == old);
+    assert!(read(&restored, 2, "").await == [anchor(2, day)]);
 }
 
 #[tokio::test]
@@ -222,4 +297,22 @@ async fn log_that_a_witness_knows_is_continued_only_once_its_packs_have_arrived(
     // This witness never cosigns, but the leaf is appended.
     attempt().await.unwrap_err();
     assert!(read(&anchorer, 1, "").await == [all, vec![anchor(1, 7)]].concat());
+}
+
+#[tokio::test]
+async fn copy_takes_the_leaves_of_a_later_origin_although_the_first_has_packed_their_numbers() {
+    let mut chain = crate::chain::Chain::new();
+    let (old, new) = (crate::in_memory(&chain), crate::in_memory(&chain));
+    chain.grow(2, 0).verified_backup(&old, "prod").await;
+    for (number, count) in [(1, 1_040), (2, 3)] {
+        let anchorer = Anchorer::new(old.clone(), &SEED, &[], None).unwrap();
+        let anchorer = anchorer.with_origin_number(number);
+        anchorer.open(&[chain.id]).await.unwrap();
+        for _ in 0..count {
+            anchorer.anchor(Anchor::of_genesis(chain.genesis()), 0).await.unwrap();
+        }
+    }
+    cretoai_backup::inventory::copy(&old, &new).await.unwrap();
+    let reports = check(&new, &[chain.id]).await.unwrap();
+    assert_eq!(reports.iter().map(|log| log.anchors).collect::<Vec<_>>(), [Some(1_040), Some(3)]);
 }

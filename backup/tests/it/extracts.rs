@@ -77,3 +77,34 @@ async fn empty_period_of_ages_and_end_before_2000_are_refused() {
         assert!(error.contains(why), "{error}");
     }
 }
+
+#[tokio::test]
+async fn bundle_has_each_topic_and_the_restored_genesis_and_needs_a_closed_period() {
+    let (mock, mut chain) = (Mock::start("access-key").await, Chain::raised());
+    chain.topic = Some("audit".parse().unwrap());
+    let repository = bucket("chains", &mock.url).repository(chain.id).unwrap();
+    chain.grow(4, 0).verified_backup(&repository, "prod").await;
+    let mut chain = chain.restored();
+    chain.topic = Some("audit".parse().unwrap());
+    let repository = bucket("chains", &mock.url).repository(chain.id).unwrap();
+    chain.grow(4, 0).verified_backup(&repository, "prod").await;
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("audit.zip");
+    let bundle = async |until: &str| {
+        let scope = ["bundle", "--topic=other", "--topic=audit", "--since=0", until];
+        command(&mock, &chain, &[&scope[..], &["--file", path.to_str().unwrap()]].concat()).await
+    };
+    assert!(bundle("--until=2020-01-01").await.unwrap_err().contains("nothing proves its end"));
+    assert_eq!(directory.path().read_dir().unwrap().count(), 0);
+    let until = "--until=1970-01-01T00:00:01.007Z";
+    let result: serde_json::Value = bundle(until).await.unwrap().parse().unwrap();
+    assert_eq!(result["topics"][1]["revealedTopics"][0], "audit");
+    assert!(bundle(until).await.unwrap_err().contains("exists"));
+    let mut archive = zip::ZipArchive::new(File::open(&path).unwrap()).unwrap();
+    assert_eq!(archive.len(), 3);
+    archive.extract(directory.path()).unwrap();
+    let member = |name: &str| directory.path().join(name);
+    assert_eq!(cretoai_verify::read_genesis(&member("1.genesis")).unwrap().chain_id(), chain.id);
+    let payloads = ["1.extract", "2.extract"].map(|name| verified_payloads(&member(name), &chain));
+    assert_eq!(payloads, [6, 0]);
+}

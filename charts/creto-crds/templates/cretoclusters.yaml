@@ -1081,6 +1081,16 @@ spec:
                             maxLength: 253
                             minLength: 1
                             type: string
+                          originNumber:
+                            description: |-
+                              Raise it to start a new log after the old one or its key was lost. Witnesses and auditors
+                              must then add the new log's key. It cannot go back. The default is 1. Needs images of 0.4.0
+                              or later.
+                            format: int32
+                            maximum: 1000.0
+                            minimum: 1.0
+                            nullable: true
+                            type: integer
                           takeOverFrom:
                             description: |-
                               After a restore, the ID of the chain whose log this cluster continues. That chain can never

@@ -1,6 +1,6 @@
 //! `cretoai audit check`: verifies a bundle, and judges it by the auditor's directory alone.
 
-use super::directory::Directory;
+use super::directory::{Directory, named};
 use crate::{
     evidence::Incomplete,
     extract::verify::{statement, with_entries},
@@ -57,6 +57,7 @@ fn label(member: &str) -> String {
 
 impl Bundle {
     fn open(path: &Path) -> Result<Self> {
+        ensure!(!path.is_dir(), "{} is a directory; name the ZIP file itself", path.display());
         let file = File::open(path).with_context(|| format!("reading {}", path.display()))?;
         let archive = ZipArchive::new(BufReader::new(file));
         let archive = archive.context("the bundle is not a ZIP file, or is cut short")?;
@@ -80,26 +81,26 @@ impl Bundle {
     /// The witnessed anchors, if the directory has a policy for them.
     fn anchors(
         &mut self,
-        policy: Option<&Policy>,
+        policies: &[Policy],
         notes: &mut Vec<String>,
-    ) -> Result<Option<(String, Anchors)>> {
-        let note = match (self.members(".anchors").as_slice(), policy) {
+    ) -> Result<Vec<(String, Anchors)>> {
+        let note = match (self.members(".anchors").as_slice(), policies) {
             ([_, _, ..], _) => anyhow::bail!("the bundle has more than one file of anchors"),
-            ([name], Some(_)) => {
-                let anchors = Anchors::read(self.read(name)?, policy);
-                let (anchors, name) = (anchors.with_context(|| label(name))?, label(name));
+            ([name], [_, ..]) => {
+                let ranges = Anchors::read_ranges(self.read(name)?, policies);
+                let (ranges, name) = (ranges.with_context(|| label(name))?, label(name));
                 ensure!(
-                    anchors.is_witnessed(),
+                    ranges.iter().all(Anchors::is_witnessed),
                     "{name}: its anchors are unsigned, and count only in the auditor's directory"
                 );
-                return Ok(Some((name, anchors)));
+                return Ok(named(&name, ranges));
             }
-            ([_], None) => "the bundle's anchors are ignored, because the directory has no policy",
-            ([], Some(_)) => "the directory has a policy, but the bundle has no witnessed anchors",
-            ([], None) => return Ok(None),
+            ([_], []) => "the bundle's anchors are ignored, because the directory has no policy",
+            ([], [_, ..]) => "the directory has a policy, but the bundle has no witnessed anchors",
+            ([], []) => return Ok(Vec::new()),
         };
         notes.push(note.to_owned());
-        Ok(None)
+        Ok(Vec::new())
     }
 
     /// The trusted chain, and those that the bundle shows to be restored from it.
@@ -145,12 +146,15 @@ impl Options {
     }
 
     fn audit(&self, notes: &mut Vec<String>) -> Result<Vec<Audit>> {
-        let Directory { settings, genesis, policy, anchors, test_events } =
+        let Directory { settings, genesis, policies, anchors, test_events } =
             Directory::read(&self.directory)?;
         let (mut bundle, mut evidence) = (Bundle::open(&self.bundle)?, Evidence::new(unix_ms()));
         (evidence.anchors, evidence.are_anchors_kept) = (anchors, true);
-        evidence.anchors.extend(bundle.anchors(policy.as_ref(), notes)?);
-        evidence.expects_witnesses = policy.is_some();
+        for origin in &settings.origins {
+            notes.push(origin.note()?);
+        }
+        evidence.anchors.extend(bundle.anchors(&policies, notes)?);
+        evidence.expects_witnesses = !policies.is_empty();
         evidence.max_delay_ms = settings.max_delay_ms;
         let (mut since, mut until) = (settings.since_ms, settings.until_ms);
         if since.and(until).is_none() {

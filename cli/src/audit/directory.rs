@@ -2,16 +2,16 @@
 
 use crate::{
     LARGEST_FILE,
-    evidence::{parse_duration, read_anchors, read_policy},
+    evidence::{parse_duration, read_policy},
     extract::date,
     files, print, read,
 };
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use cretoai_control::clock::unix_ms;
 use cretoai_types::{Genesis, Topic, decode_text_lossy, quoted};
 use cretoai_verify::{
     Error,
-    anchor::{Anchors, Policy},
+    anchor::{Anchors, Policy, VerifierKey},
     extract::parse_time,
     read_genesis,
 };
@@ -40,6 +40,9 @@ pub(super) struct Settings {
     pub(super) since_ms: Option<u64>,
     pub(super) until_ms: Option<u64>,
     pub(super) max_delay_ms: u64,
+    /// The origins that replaced the policy's, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) origins: Vec<Origin>,
 }
 
 impl Settings {
@@ -57,8 +60,44 @@ impl Settings {
         Ok(own)
     }
 
+    pub(super) fn write(&self, directory: &Path) -> Result<()> {
+        files::write(&directory.join(SETTINGS), format!("{:#}\n", json!(self)).as_bytes())
+    }
+
+    /// One policy for each origin, or none if the directory has no policy.
+    pub(super) fn policies(&self, directory: &Path) -> Result<Vec<Policy>> {
+        let path = directory.join(POLICY);
+        if !path.try_exists()? {
+            ensure!(self.origins.is_empty(), "a later origin needs a policy in the directory");
+            return Ok(Vec::new());
+        }
+        let later: Vec<_> = self.origins.iter().map(Origin::parse).collect::<Result<_>>()?;
+        Ok(read_policy(&path)?.with_origins(&later)?)
+    }
+
     pub(super) const fn max_delay(&self) -> Duration {
         Duration::from_millis(self.max_delay_ms)
+    }
+}
+
+/// The log that counts from a time on, in place of the one before.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(super) struct Origin {
+    pub(super) key: String,
+    pub(super) since_ms: u64,
+}
+
+impl Origin {
+    fn parse(&self) -> Result<(VerifierKey, u64)> {
+        let key = self.key.parse().map_err(|why| anyhow!("a later origin: {why}"))?;
+        Ok((key, self.since_ms))
+    }
+
+    /// Its line in the report.
+    pub(super) fn note(&self) -> Result<String> {
+        let (key, since_ms) = self.parse()?;
+        Ok(format!("from {} on, the directory trusts log {}", date(since_ms), key.label()))
     }
 }
 
@@ -75,9 +114,19 @@ pub(super) struct TestLine {
 pub(super) struct Directory {
     pub(super) settings: Settings,
     pub(super) genesis: Genesis,
-    pub(super) policy: Option<Policy>,
+    pub(super) policies: Vec<Policy>,
     pub(super) anchors: Vec<(String, Anchors)>,
     pub(super) test_events: Vec<TestLine>,
+}
+
+/// Pairs the ranges of a file with their names in the report.
+pub(super) fn named(file: &str, ranges: Vec<Anchors>) -> Vec<(String, Anchors)> {
+    let is_alone = ranges.len() == 1;
+    let name = |range: &Anchors| match range.origin() {
+        Some(origin) if !is_alone => format!("{file} for origin {}", quoted(origin)),
+        _ => file.to_owned(),
+    };
+    ranges.into_iter().map(|range| (name(&range), range)).collect()
 }
 
 fn read_test_events(path: &Path) -> Result<Vec<TestLine>> {
@@ -102,18 +151,19 @@ impl Directory {
             let why = format!("conflict: a monitor kept the proofs of one in {name}");
             return Err(Error::Conflict(why).of(path).into());
         }
-        let policy = path.join(POLICY);
-        let policy = policy.try_exists()?.then(|| read_policy(&policy)).transpose()?;
-        let mut anchors = Vec::new();
+        let (policies, mut anchors) = (settings.policies(path)?, Vec::new());
         for name in names {
             if name.ends_with(".anchors") && !name.starts_with('.') {
-                let file = read_anchors(&path.join(&name), policy.as_ref())?;
-                anchors.push((name, file));
+                let path = path.join(&name);
+                let file = File::open(&path);
+                let file = file.with_context(|| format!("reading {}", path.display()))?;
+                let ranges = Anchors::read_ranges(file, &policies);
+                anchors.extend(named(&name, ranges.map_err(|error| error.of(&path))?));
             }
         }
         let genesis = read_genesis(&path.join(GENESIS))?;
         let test_events = read_test_events(&path.join(TEST_EVENTS))?;
-        Ok(Self { settings, genesis, policy, anchors, test_events })
+        Ok(Self { settings, genesis, policies, anchors, test_events })
     }
 }
 
@@ -167,13 +217,20 @@ impl Init {
         topics.sort();
         topics.dedup();
         let max_delay_ms = self.max_delay.as_millis().try_into()?;
-        let settings =
-            Settings { version: 1, topics, since_ms: *since, until_ms: *until, max_delay_ms };
-        copies.push((SETTINGS, format!("{:#}\n", json!(settings)).into_bytes()));
+        let (since_ms, until_ms, origins) = (*since, *until, Vec::new());
+        let settings = Settings { version: 1, topics, since_ms, until_ms, max_delay_ms, origins };
         let name = directory.display();
         fs::create_dir_all(directory).with_context(|| format!("making {name}"))?;
         ensure!(fs::read_dir(directory)?.next().is_none(), "{name} is not empty; name a new one");
         copies.iter().try_for_each(|(file, bytes)| files::write(&directory.join(file), bytes))?;
+        settings.write(directory)?;
+        let overdue_ms = since.map(|since| since.saturating_add(max_delay_ms));
+        if self.policy.is_none() && overdue_ms.is_some_and(|overdue_ms| overdue_ms < unix_ms()) {
+            eprintln!(
+                "cretoai: warning: the period has begun, and a monitor cannot vouch for the time \
+                 before its first poll; for that, add a policy or anchors that you kept"
+            );
+        }
 
         let mut command = "cretoai audit bundle".to_owned();
         command

@@ -1,12 +1,11 @@
 //! Fetches the witnessed anchors of a period. Only `verify --policy` can judge them.
 
-use super::thinning::Thinning;
 use crate::evidence::parse_duration;
 use anyhow::{Result, ensure};
 use cretoai_client::{Client, Credentials};
 use cretoai_control::clock::unix_ms;
 use cretoai_verify::{
-    anchor::{Anchor, WITNESSED_HEADER},
+    anchor::{Anchor, Thinning, WITNESSED_HEADER},
     extract::Cursor,
 };
 use std::time::Duration;
@@ -14,9 +13,7 @@ use tokio::time::{Instant, sleep};
 
 /// After this time, an idle chain's anchors close a period by themselves.
 pub(super) const RECENT_MS: u64 = 20 * 60_000;
-/// A poll every five minutes, and the tolerated skew.
-pub(super) const POLL_ALLOWANCE: Duration = Duration::from_mins(6);
-/// The default maximum delay and that allowance.
+/// The default maximum delay, a poll every five minutes, and the tolerated skew.
 pub(super) const DEFAULT_MARGIN: Duration = Duration::from_mins(21);
 /// The most bytes of anchors that are downloaded, after any thinning.
 const MAX_ANCHORS: u64 = 2 << 30;
@@ -33,11 +30,11 @@ pub(super) struct Source {
     thinning: Option<Thinning>,
 }
 
-/// The time of the first cosigned anchor that is not before `until`.
+/// The time of the first cosigned anchor that is not before `until`, in the newest origin's range.
 pub(super) fn closing_time(text: &str, until: u64) -> Option<u64> {
     let own = format!("— {} ", text.lines().nth(1)?.split(' ').next()?);
     let mut newest = 0;
-    for line in text.lines().skip(2) {
+    for line in text.lines().skip(2).take_while(|line| *line != WITNESSED_HEADER) {
         match Anchor::parse(&line.split(' ').collect::<Vec<_>>()) {
             Some(anchor) => newest = newest.max(anchor.time_ms),
             None if newest >= until && !line.starts_with(&own) => return Some(newest),

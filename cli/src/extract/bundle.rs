@@ -1,18 +1,16 @@
 //! `cretoai audit bundle`: the ZIP file that an owner hands to an auditor.
 
-use super::{
-    anchors::{DEFAULT_MARGIN, POLL_ALLOWANCE, Source},
-    date, report, save,
-    spool::Spool,
-    thinning::Thinning,
-    verify::statement,
-};
+use super::{anchors::Source, date, report, save, spool::Spool, verify::statement};
 use crate::{epochs::Form, evidence::parse_duration};
 use anyhow::{Context, Result, ensure};
 use cretoai_client::Client;
 use cretoai_control::clock::unix_ms;
 use cretoai_types::Topic;
-use cretoai_verify::{extract::parse_time, verify_genesis};
+use cretoai_verify::{
+    anchor::{Thinning, bundle_margin_ms},
+    extract::parse_time,
+    verify_genesis,
+};
 use serde_json::json;
 use std::{
     collections::BTreeSet,
@@ -83,8 +81,9 @@ impl Options {
         let parent = if spool.is_stream { std::env::temp_dir() } else { beside };
         let work = tempfile::Builder::new().prefix(".cretoai-").tempdir_in(parent)?;
         let mut archive = ZipWriter::new(BufWriter::new(tempfile::tempfile_in(&work)?));
-        let margin = self.max_delay.saturating_add(POLL_ALLOWANCE).max(DEFAULT_MARGIN);
-        let thinning = Thinning::new(since..until, self.max_delay.as_millis().try_into()?);
+        let max_delay_ms = self.max_delay.as_millis().try_into()?;
+        let margin_ms = bundle_margin_ms(max_delay_ms);
+        let thinning = Thinning::new(since..until, max_delay_ms);
         let (mut text, mut statements) = (String::new(), Vec::new());
         for (nth, topic) in (1..).zip(BTreeSet::from_iter(&self.topics)) {
             let (name, file) = (format!("{nth}.extract"), work.path().join("extract"));
@@ -92,7 +91,7 @@ impl Options {
                 topic: topic.clone(),
                 since: Some(since),
                 until: Some(until),
-                margin: Some(margin),
+                margin: Some(Duration::from_millis(margin_ms)),
                 file: None,
                 pin: None,
                 form: Form { short: false, epochs: None },
@@ -125,7 +124,7 @@ impl Options {
         written.rewind()?;
         io::copy(&mut written, &mut spool)?;
         spool.commit()?;
-        let settled = until.saturating_add(margin.as_millis().try_into()?);
+        let settled = until.saturating_add(margin_ms);
         if unix_ms() < settled {
             eprintln!(
                 "cretoai: if the auditor finds the end of the period unwitnessed, repeat after {}",

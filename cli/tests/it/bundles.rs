@@ -54,10 +54,33 @@ fn new_directory_judges_a_bundle_and_is_never_overwritten() {
     assert!(audit(&format!("expect {own} order-4711 --topic=other")).2.contains("must be one of"));
     assert_eq!(audit(&format!("expect {own} order-4711")).0, 0);
     assert!(audit(&format!("watch {own} --name=../x --once")).2.contains("--name"));
+    let late = format!("init {own}/late --genesis=witnesses/genesis --topic=a --since=2020-01-01");
+    assert!(audit(&late).2.contains("the period has begun"));
+    assert!(audit(&format!("check {own} witnesses")).2.contains("name the ZIP file"));
     let check = format!("check {own} --entries={own}/entries");
     assert_eq!(audit(&format!("{check} other-period.zip")).0, 1);
     let entries = work.path().join("march/entries/1-audit.csv");
     assert!(!entries.exists());
     assert_eq!(audit(&format!("{check} witnesses.zip")).0, 0);
     assert_eq!(fs::read_to_string(entries).unwrap().lines().count(), 4);
+}
+
+#[test]
+fn new_origin_counts_only_once_the_auditor_has_added_it() {
+    let work = tempfile::tempdir().unwrap();
+    let own = work.path().join("march").display().to_string();
+    let settings = fs::read(Path::new(VECTORS).join("origin-added/audit.json")).unwrap();
+    let key = serde_json::from_slice::<Value>(&settings).unwrap()["origins"][0]["key"].clone();
+    let add = |key: &str, time: &str| audit(&format!("add-origin {own} {key} --since={time}"));
+    let (key, time) = (key.as_str().unwrap(), "2026-03-01T00:35Z");
+    assert_eq!(audit(&format!("init {own} --genesis=origin-added/genesis --topic=audit")).0, 0);
+    assert!(add(key, time).2.contains("needs a policy"));
+    fs::copy(Path::new(VECTORS).join("witnesses/policy"), format!("{own}/policy")).unwrap();
+    let check = format!("check {own} origin-added.zip");
+    assert!(audit(&check).1.contains("which is not trusted"));
+    assert!(add("nonsense", time).2.contains("NAME+ID+BASE64"));
+    assert!(add(key, time).1.starts_with("from 2026-03-01T00:35:00.000Z on"));
+    assert!(add(key, "2026-03-02").2.contains("twice"));
+    let report = audit(&check).1;
+    assert!(report.contains("for origin") && !report.contains("not trusted"), "{report}");
 }

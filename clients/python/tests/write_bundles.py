@@ -9,6 +9,7 @@ import json
 import shutil
 from collections.abc import Mapping
 from pathlib import Path
+from typing import Any
 from zipfile import ZIP_STORED
 
 from builder import Chain
@@ -110,6 +111,29 @@ def main() -> None:
     case("witnesses-join-late", 0, good, policy | early, joined)
     second = witnessed(steady, ONE, TWO, log=Signer("ledger.example/second", 1, ORIGIN))
     case("new-origin", 1, "its origin is", policy, logged(second))
+
+    # The first log's key is lost after minute 32, and the second log counts from minute 35.
+    new_log = Signer(f"{ORIGIN}/2", 1)
+    added: dict[str, Any] = {"origins": [{"key": new_log.text, "sinceMs": at(35)}]}
+    old = "".join(witnessed(steady[:7], ONE, TWO).splitlines(True)[:-1])
+    new = witnessed(steady[7:], ONE, TWO, log=new_log)
+    both = logged(new + witnessed(steady[:7], ONE, TWO))
+    case("origin-added", 3, "coverage: 60.00% of the time", policy, both, **added)
+    case("origin-not-added", 3, "which is not trusted", policy, both)
+    around = {"a.anchors": monitored(steady[:8])}
+    case("origin-and-monitor", 0, unspanned, policy | around, logged(new + old), **added)
+    case("old-origin-unsigned", 1, "did not sign", policy, logged(new + old))
+    case("new-origin-unsigned", 1, "did not sign", policy, logged(new.rsplit("—", 1)[0]), **added)
+    # Each log has all cosignatures, but counts only in its own time.
+    complete = witnessed(steady, ONE, TWO, log=new_log)
+    case("origins-overlap", 0, good, policy, logged(complete + log), **added)
+    case("origin-before-its-time", 3, "coverage: 50.00%", policy, logged(complete), **added)
+    case("origin-after-its-time", 3, "coverage: 50.00%", policy, logged(log), **added)
+    other_history = witnessed(forked[6:], ONE, TWO, log=new_log)
+    case("origin-in-conflict", 1, "conflict with", policy, logged(other_history + log), **added)
+    case("origin-twice-in-a-file", 1, "is damaged", policy, logged(log + log))
+    earlier = [*added["origins"], {"key": Signer(f"{ORIGIN}/3", 1).text, "sinceMs": at(20)}]
+    case("origins-out-of-order", 1, "must start later", policy, both, origins=earlier)
 
     case("look-alike", 1, "has no extract of topic", whole, topics=["\u0430udit"])
     case("other-period", 1, "its period starts at", whole, {"1.extract": true.file(20)})

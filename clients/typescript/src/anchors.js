@@ -15,7 +15,7 @@ import { textOf } from "./policy.js";
 /** @import { Anchor } from "./record.js" */
 
 /**
- * Consecutive anchors, and when each observer saw them.
+ * Consecutive anchors of one monitor or origin, and when each observer saw them.
  *
  * @typedef {object} Anchors
  * @property {Anchor[]} leaves
@@ -23,6 +23,7 @@ import { textOf } from "./policy.js";
  *   leaves, and when it had seen exactly those.
  * @property {boolean} isFromStart Whether no leaf precedes the first one.
  * @property {Policy} [policy] A monitor's file has none.
+ * @property {string} [untrusted] The first origin in the file that no policy names.
  * @property {string} sha256 The hash of the file.
  */
 /** @typedef {(nth: number, line: string, isTorn: boolean) => void} LineReader */
@@ -33,7 +34,8 @@ const MAX_LEAVES = 15_000_000;
 const MAX_UTF16 = 256 << 20;
 const SPACES = [0x20, 0x09, 0x0d, 0x0c];
 const ANCHOR = /^([0-9a-f]{64}) ([0-9]{1,15}) ([0-9]{1,15}) ([0-9a-f]{64})$/;
-const START = /^([^ ]*) ([0-9]{1,15})((?: [0-9a-fA-F]{64})*)$/;
+const WITNESSED_HEADER = "creto witnessed anchors v1";
+const START = /^([0-9]{1,15})((?: [0-9a-fA-F]{64})*)$/;
 
 /** @param {string} text */
 function parseAnchor(text) {
@@ -102,19 +104,18 @@ function monitored(file) {
 
 /**
  * @param {Anchors} file Its last sightings become those of the log's own key.
- * @param {string} start
+ * @param {number} startLine
+ * @param {string} start The range's second line without the origin.
  * @param {Policy} policy
  * @returns {LineReader}
  */
-function witnessed(file, start, policy) {
-  const [, origin = "", first, hashes = ""] = START.exec(start) ?? damaged(2);
-  if (origin !== policy.log.name) {
-    refuse(`its origin is ${quoted(origin)}, not the policy's ${quoted(policy.log.name)}`);
-  }
+function witnessed(file, startLine, start, policy) {
+  const [, first, hashes = ""] = START.exec(start) ?? damaged(startLine);
+  const origin = policy.log.name;
   /** @type {Uint8Array[]} */
   const peaks = hashes.split(" ").slice(1).map(hexToBytes);
   let size = Number(first);
-  if (peaksOf(size) !== peaks.length) damaged(2);
+  if (peaksOf(size) !== peaks.length) damaged(startLine);
   const keys = [...policy.witnesses, policy.log];
   [file.sightings, file.isFromStart] = [keys.map(() => []), size === 0];
   return (nth, line, isTorn) => {
@@ -185,33 +186,93 @@ async function readLines(source, read, onRead) {
   return bytesToHex(digest.digest());
 }
 
+/** @returns {Anchors} */
+const empty = () => ({ leaves: [], sightings: [[]], isFromStart: true, sha256: "" });
+
+/** The ranges of a witnessed file. Those of other origins than the policies' are skipped. */
+class Ranges {
+  /** @type {Anchors[]} */
+  #ranges = [];
+  /** @type {string | undefined} */
+  #untrusted;
+  /**
+   * Reads the current range, once its origin is known.
+   *
+   * @type {LineReader | undefined}
+   */
+  #body;
+  #header = 1;
+  #policies;
+
+  /** @param {Policy[]} policies */
+  constructor(policies) {
+    this.#policies = policies[0] ? policies : refuse("witnessed anchors need a policy");
+  }
+
+  /** @type {LineReader} */
+  read = (nth, line, isTorn) => {
+    if (!this.#body) this.#body = this.#begin(nth, line);
+    else if (line === WITNESSED_HEADER) [this.#body, this.#header] = [undefined, nth];
+    else this.#body(nth, line, isTorn);
+  };
+
+  /**
+   * @param {number} nth
+   * @param {string} line
+   * @returns {LineReader}
+   */
+  #begin(nth, line) {
+    const [, origin, start = ""] = /^([^ ]*) (.*)$/s.exec(line) ?? damaged(nth);
+    if (this.#ranges.some((range) => range.policy?.log.name === origin)) damaged(nth);
+    const policy = this.#policies.find(({ log }) => log.name === origin);
+    if (!policy) {
+      this.#untrusted ??= origin;
+      return () => {};
+    }
+    const range = { ...empty(), policy };
+    this.#ranges.push(range);
+    return witnessed(range, nth, start, policy);
+  }
+
+  finish() {
+    if (!this.#body) damaged(this.#header + 1);
+    const [found, wanted] = [this.#untrusted ?? "", this.#policies[0]?.log.name ?? ""];
+    const [first] = this.#ranges;
+    if (!first) refuse(`its origin is ${quoted(found)}, not the policy's ${quoted(wanted)}`);
+    first.untrusted = this.#untrusted;
+    for (const { sightings, leaves, policy } of this.#ranges) {
+      // The key of a replaced origin may be lost. Only cosignatures vouch for anything.
+      if (sightings.pop()?.at(-1)?.count !== leaves.length && policy?.window.toMs === Infinity) {
+        refuse("the policy's log did not sign its last anchor; it may be cut short");
+      }
+    }
+    return this.#ranges;
+  }
+}
+
 /**
- * Reads either file line by line, and verifies the signatures of a witnessed one.
+ * Reads a monitor's file, or the range of each policy's origin that a witnessed file has, line by
+ * line. It verifies the signatures.
  *
  * @param {Source | string} source
- * @param {Policy} [policy]
+ * @param {Policy[]} policies
  * @param {(bytes: number) => unknown} [onRead]
+ * @returns {Promise<Anchors[]>}
  */
-export async function readAnchors(source, policy, onRead) {
-  /** @type {Anchors} */
-  const file = { leaves: [], sightings: [[]], isFromStart: true, sha256: "" };
+export async function readRanges(source, policies, onRead) {
+  const own = empty();
+  let finish = () => [own];
   /** @type {LineReader} */
   let read = (_, header) => {
     if (header === "creto anchors v1") {
-      read = monitored(file);
+      read = monitored(own);
       return;
     }
-    if (header !== "creto witnessed anchors v1") refuse("it is not a file of anchors");
-    const trusted = policy ?? refuse("witnessed anchors need a policy");
-    file.policy = trusted;
-    read = (_, start) => {
-      read = witnessed(file, start, trusted);
-    };
+    if (header !== WITNESSED_HEADER) refuse("it is not a file of anchors");
+    const ranges = new Ranges(policies);
+    [read, finish] = [ranges.read, () => ranges.finish()];
   };
   const bytes = typeof source === "string" ? utf8ToBytes(source) : source;
-  file.sha256 = await readLines(bytes, (...line) => read(...line), onRead);
-  if (file.policy && file.sightings.pop()?.at(-1)?.count !== file.leaves.length) {
-    refuse("the policy's log did not sign its last anchor; it may be cut short");
-  }
-  return file;
+  const digest = await readLines(bytes, (...line) => read(...line), onRead);
+  return finish().map((range) => ({ ...range, sha256: digest }));
 }

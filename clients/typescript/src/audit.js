@@ -4,9 +4,9 @@
  * @module
  */
 
-import { readAnchors } from "./anchors.js";
+import { readRanges } from "./anchors.js";
 import { only } from "./arguments.js";
-import { KINDS, findGaps, normalize, share } from "./coverage.js";
+import { KINDS, findGaps, gapsByOrigin, normalize, share } from "./coverage.js";
 import { asBytes, quoted, refuse, rethrowAs } from "./encoding.js";
 import { compare, scanReceipt, sequencesIn } from "./evidence.js";
 import { openEndWarnings } from "./extract.js";
@@ -207,8 +207,10 @@ async function readFiles({ anchors = {}, policy }) {
   const parsed = policy == null ? undefined : new Policy(policy);
   const files = [];
   for (const [name, source] of Object.entries(anchors)) {
-    const file = await readAnchors(source, parsed).catch((error) => rethrowAs(name, error));
-    files.push({ name, ...file });
+    const ranges = readRanges(source, parsed ? [parsed] : []);
+    for (const range of await ranges.catch((error) => rethrowAs(name, error))) {
+      files.push({ name, ...range });
+    }
   }
   if (parsed && !files.some((file) => file.policy)) refuse("a policy needs witnessed anchors");
   return files;
@@ -260,17 +262,20 @@ export function judge(scan, files, { maxDelayMs, nowMs, notes, warnings, isKept 
     if (!anchors.policy && !isKept) {
       notes.push(`${name} is unsigned, so it counts only if you kept it yourself`);
     }
+    if (anchors.untrusted !== undefined) {
+      notes.push(`${name} also has origin ${quoted(anchors.untrusted)}, which is not trusted`);
+    }
     if (isPastEnd && !scan.extract.untilMs) {
       warnings.push(`${name} has anchors past the end of this open-ended extract`);
     }
   }
   const groups = isKept && isAnchored ? [compared] : compared.map((file) => [file]);
-  const gaps = normalize(groups.flatMap((group) => findGaps(scan, group, maxDelayMs)), scan);
+  const gaps = normalize(groups.flatMap((group) => gapsByOrigin(scan, group, maxDelayMs)), scan);
   const hashed = [{ name: "the extract", sha256: scan.sha256 }, ...files];
   const policy = files.find((file) => file.policy)?.policy;
   const witnesses = policy?.witnesses.map((key) => key.label) ?? [];
   if (policy) {
-    notes.push(`the policy has log ${policy.log.label} and witnesses ${witnesses.join(", ")}`);
+    notes.push(`the policy has log ${policy.firstLog} and witnesses ${witnesses.join(", ")}`);
     hashed.push({ name: "the policy", sha256: policy.sha256 });
     if (policy.hasDisjointQuorums) {
       warnings.push("the policy has disjoint quorums, which can vouch for two histories");

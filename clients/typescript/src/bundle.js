@@ -5,19 +5,20 @@
  */
 
 import { bytesToHex, concatBytes } from "@noble/hashes/utils.js";
-import { readAnchors } from "./anchors.js";
+import { readRanges } from "./anchors.js";
 import { only } from "./arguments.js";
 import { checkScope, judge } from "./audit.js";
-import { spansPeriod } from "./coverage.js";
+import { isSpanned } from "./coverage.js";
 import { quoted, refuse, rethrowAs } from "./encoding.js";
 import { headOfExtract } from "./extract.js";
 import { decodeReceipt } from "./files.js";
 import { Conflict } from "./history.js";
-import { Policy, textOf } from "./policy.js";
-import { verifiedGenesis } from "./receipt.js";
+import { Key, Policy, textOf } from "./policy.js";
+import { date, verifiedGenesis } from "./receipt.js";
 import { scanExtract } from "./scan.js";
 import { membersOf, readMember } from "./zip.js";
 
+/** @import { Anchors } from "./anchors.js" */
 /** @import { Audit } from "./audit.js" */
 /** @import { Entry } from "./envelope.js" */
 /** @import { Member } from "./zip.js" */
@@ -41,6 +42,8 @@ const bytesOf = async (/** @type {Blob} */ blob) => new Uint8Array(await blob.ar
 const label = (/** @type {Member} */ member) => `the bundle's ${quoted(member.name)}`;
 const isTime = (/** @type {any} */ value) => Number.isSafeInteger(value) && value >= 0;
 const isText = (/** @type {unknown} */ value) => typeof value === "string" && value !== "";
+const isOrigin = (/** @type {any} */ value) =>
+  isText(value?.key) && isTime(value.sinceMs) && Object.keys(value).length === 2;
 
 /** @param {string} text */
 function parseJson(text) {
@@ -68,12 +71,13 @@ async function readDirectory(files) {
   if (!settings || !genesis) {
     refuse("the directory has no audit.json or genesis; make it with `cretoai audit init`");
   }
-  const { version, topics, maxDelayMs, sinceMs, untilMs, ...unknown } = parseJson(
+  const { version, topics, maxDelayMs, sinceMs, untilMs, origins = [], ...unknown } = parseJson(
     textOf(await bytesOf(settings)),
   );
   const hasTopics = Array.isArray(topics) && topics.length > 0 && topics.every(isText);
   const hasTimes = [maxDelayMs, sinceMs ?? 0, untilMs ?? 0].every(isTime);
-  if (version !== 1 || !hasTopics || !hasTimes || Object.keys(unknown).length > 0) {
+  const hasOrigins = Array.isArray(origins) && origins.every(isOrigin);
+  if (version !== 1 || !hasTopics || !hasTimes || !hasOrigins || Object.keys(unknown).length > 0) {
     refuse("audit.json is damaged, or of a later version");
   }
   for (const path of Object.keys(files).sort()) {
@@ -87,13 +91,28 @@ async function readDirectory(files) {
     if (isText(topic) && isText(text) && isTime(timeMs)) return { topic, text, timeMs };
     return refuse(`line ${nth + 1} of test-events.jsonl is damaged`);
   });
+  const later = origins.map(({ key, sinceMs }) => ({ log: Key.parse(key), sinceMs }));
+  if (later[0] && !policy) refuse("a later origin needs a policy in the directory");
   return {
     topics: /** @type {string[]} */ (topics),
     period: { sinceMs: sinceMs ?? undefined, untilMs: untilMs ?? undefined },
     genesis: await naming("genesis", async () => verifiedGenesis(await bytesOf(genesis))),
-    policy: policy && new Policy(await bytesOf(policy)),
-    maxDelayMs, events,
+    policies: policy ? Policy.withOrigins(await bytesOf(policy), later) : [],
+    maxDelayMs, events, later,
   };
+}
+
+/**
+ * Gives the ranges of a file their names in the report.
+ *
+ * @param {string} file
+ * @param {Anchors[]} ranges
+ */
+function named(file, ranges) {
+  return ranges.map((range) => {
+    const origin = ranges.length > 1 && range.policy?.log.name;
+    return { name: origin ? `${file} for origin ${quoted(origin)}` : file, ...range };
+  });
 }
 
 /** The members of a ZIP file, by their extension. None of them is trusted. */
@@ -170,25 +189,29 @@ class Bundle {
  */
 export async function auditBundle(directory, file, options = {}) {
   const { nowMs, onEntry, onProgress } = only(options, ["nowMs", "onEntry", "onProgress"]);
-  const { topics, genesis, policy, maxDelayMs, events, ...own } = await readDirectory(directory);
+  const { topics, genesis, policies, maxDelayMs, events, ...own } = await readDirectory(directory);
+  const [policy] = policies;
   const kept = Object.entries(directory).filter(([name]) => /^[^./][^/]*\.anchors$/.test(name));
   let [done, period] = [0, own.period];
   const total = kept.reduce((sum, [, blob]) => sum + blob.size, file.size);
   const onRead = (/** @type {number} */ bytes) => onProgress?.((done += bytes) / total);
   const files = [];
   for (const [name, blob] of kept.sort(([a], [b]) => (a < b ? -1 : 1))) {
-    files.push({ name, ...(await naming(name, () => readAnchors(blob, policy, onRead))) });
+    files.push(...named(name, await naming(name, () => readRanges(blob, policies, onRead))));
   }
   const bundle = new Bundle(file, await membersOf(file));
   const [notes, [log, second]] = [/** @type {string[]} */ ([]), bundle.members(".anchors")];
+  for (const { log, sinceMs } of own.later) {
+    notes.push(`from ${date(BigInt(sinceMs))} on, the directory trusts log ${log.label}`);
+  }
   if (second) refuse("the bundle has more than one file of anchors");
   if (log && policy) {
     const read = async () => {
-      const anchors = await readAnchors(readMember(file, log, onRead), policy);
-      if (anchors.policy) return anchors;
+      const ranges = await readRanges(readMember(file, log, onRead), policies);
+      if (ranges[0]?.policy) return ranges;
       return refuse("its anchors are unsigned, and count only in the auditor's directory");
     };
-    files.push({ name: label(log), ...(await naming(label(log), read)) });
+    files.push(...named(label(log), await naming(label(log), read)));
   } else if (log) {
     notes.push("the bundle's anchors are ignored, because the directory has no policy");
   } else if (policy) {
@@ -218,8 +241,7 @@ export async function auditBundle(directory, file, options = {}) {
     period = { sinceMs: scan.extract.sinceMs, untilMs: scan.extract.untilMs };
     const restored = `chain ${chainId} was restored from the directory's, by the bundle's word`;
     if (chains.get(chainId) !== genesis && !notes.includes(restored)) notes.push(restored);
-    const isSpanned = files.some((anchors) => spansPeriod(scan, anchors));
-    const warnings = policy && !isSpanned ? [UNSPANNED] : [];
+    const warnings = policy && !isSpanned(scan, files) ? [UNSPANNED] : [];
     audits.push(judge(scan, files, { maxDelayMs, nowMs, notes: [], warnings, isKept: true }));
   }
   const isFound = (/** @type {string} */ kind) => audits.some((audit) => audit.verdict === kind);

@@ -23,7 +23,7 @@ const order = (a, b) => KINDS.indexOf(a.kind) - KINDS.indexOf(b.kind) || a.fromM
  * Sorts gaps, clips them to the period, and joins those of one kind that touch.
  *
  * @param {Gap[]} gaps
- * @param {Scan} scan
+ * @param {{ start: number, end: number }} period
  */
 export function normalize(gaps, { start, end }) {
   /** @type {Gap[]} */
@@ -83,6 +83,41 @@ function observe(scan, sources, delay) {
 }
 
 /**
+ * Divides all time at the moments when one origin replaces another.
+ *
+ * @param {Anchors[]} files
+ */
+function windows(files) {
+  const changes = files.flatMap(({ policy }) => Object.values(policy?.window ?? {}));
+  const bounds = [...new Set([0, ...changes, Infinity])].sort((a, b) => a - b);
+  return bounds.slice(1).map((end, nth) => ({ start: bounds[nth] ?? 0, end }));
+}
+
+/**
+ * Whether anchors count for a moment. Only a monitor's do, and those of its own origin.
+ *
+ * @type {(anchors: Anchors, timeMs: number) => boolean}
+ */
+const countsAt = ({ policy }, timeMs) =>
+  !policy || (policy.window.fromMs <= timeMs && timeMs < policy.window.toMs);
+
+/**
+ * The gaps of files that add up. Each moment is judged by the monitors and its own origin alone,
+ * because two logs could hold two histories.
+ *
+ * @param {Scan} scan
+ * @param {Comparison[]} files
+ * @param {number} delay
+ */
+export function gapsByOrigin(scan, files, delay) {
+  return windows(files.map((file) => file.anchors)).flatMap((window) => {
+    const own = files.filter((file) => countsAt(file.anchors, window.start));
+    const found = findGaps(scan, own, delay);
+    return [...found.filter(({ kind }) => kind === "lost"), ...normalize(found, window)];
+  });
+}
+
+/**
  * The intervals in which no quorum vouches, if the files add up.
  *
  * @param {Scan} scan
@@ -126,13 +161,27 @@ export function findGaps(scan, files, delay, onlyPostQuantum = false) {
 }
 
 /**
- * Whether a quorum's cosignatures show that a range has all the leaves of the period. The leaves
- * themselves cannot, because the owner has the log's key.
+ * Whether each origin's part of the period has a range that spans it.
  *
  * @param {Scan} scan
- * @param {Anchors} anchors
+ * @param {Anchors[]} files
  */
-export function spansPeriod({ start, end }, { policy, sightings, isFromStart }) {
+export function isSpanned(scan, files) {
+  return windows(files).every((window) => {
+    const [start, end] = [Math.max(window.start, scan.start), Math.min(window.end, scan.end)];
+    return start >= end || files.some((file) => countsAt(file, start) && spans(file, start, end));
+  });
+}
+
+/**
+ * Whether a quorum's cosignatures show that a range has all the leaves of an interval. The leaves
+ * themselves cannot, because the owner has the log's key.
+ *
+ * @param {Anchors} anchors
+ * @param {number} start
+ * @param {number} end
+ */
+function spans({ policy, sightings, isFromStart }, start, end) {
   if (!policy) return false;
   const hasQuorum = (/** @type {(clock: number) => boolean} */ matches) =>
     policy.isQuorum((nth) => Boolean(sightings[nth]?.some(({ seenMs }) => matches(seenMs))));

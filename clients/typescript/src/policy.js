@@ -108,6 +108,9 @@ export class Policy {
   #members = new Set();
   #quorum = "";
 
+  /** The time for which `log` vouches, in Unix milliseconds. */
+  window = { fromMs: 0, toMs: Infinity };
+
   /** @param {Uint8Array | string} file */
   constructor(file) {
     const bytes = typeof file === "string" ? utf8ToBytes(file) : asBytes(file, "a policy");
@@ -121,6 +124,29 @@ export class Policy {
       }
     }
     this.log = (this.#quorum && this.#log) || refuse("a policy needs a log and a quorum");
+    /** The file's own log, which a later origin may have replaced. */
+    this.firstLog = this.log.label;
+  }
+
+  /**
+   * One policy for each origin: that of the file, and each later log from its time on.
+   *
+   * @param {Uint8Array} file
+   * @param {{ log: Key, sinceMs: number }[]} later
+   */
+  static withOrigins(file, later) {
+    let newest = new Policy(file);
+    const policies = [newest];
+    for (const { log, sinceMs } of later) {
+      if (log.kind !== LOG) refuse("a later origin has a witness's key");
+      if (policies.some((old) => old.log.name === log.name)) refuse("an origin is there twice");
+      if (sinceMs <= newest.window.fromMs) refuse("each origin must start later");
+      newest.window.toMs = sinceMs;
+      newest = new Policy(file);
+      [newest.log, newest.window.fromMs] = [log, sinceMs];
+      policies.push(newest);
+    }
+    return policies;
   }
 
   /** @param {string} name */

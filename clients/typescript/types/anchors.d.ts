@@ -1,13 +1,15 @@
 /**
- * Reads either file line by line, and verifies the signatures of a witnessed one.
+ * Reads a monitor's file, or the range of each policy's origin that a witnessed file has, line by
+ * line. It verifies the signatures.
  *
  * @param {Source | string} source
- * @param {Policy} [policy]
+ * @param {Policy[]} policies
  * @param {(bytes: number) => unknown} [onRead]
+ * @returns {Promise<Anchors[]>}
  */
-export function readAnchors(source: Source | string, policy?: Policy, onRead?: (bytes: number) => unknown): Promise<Anchors>;
+export function readRanges(source: Source | string, policies: Policy[], onRead?: (bytes: number) => unknown): Promise<Anchors[]>;
 /**
- * Consecutive anchors, and when each observer saw them.
+ * Consecutive anchors of one monitor or origin, and when each observer saw them.
  */
 export type Anchors = {
     leaves: Anchor[];
@@ -27,6 +29,10 @@ export type Anchors = {
      * A monitor's file has none.
      */
     policy?: Policy | undefined;
+    /**
+     * The first origin in the file that no policy names.
+     */
+    untrusted?: string | undefined;
     /**
      * The hash of the file.
      */

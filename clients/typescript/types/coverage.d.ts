@@ -2,9 +2,21 @@
  * Sorts gaps, clips them to the period, and joins those of one kind that touch.
  *
  * @param {Gap[]} gaps
- * @param {Scan} scan
+ * @param {{ start: number, end: number }} period
  */
-export function normalize(gaps: Gap[], { start, end }: Scan): import("./sightings.js").Gap[];
+export function normalize(gaps: Gap[], { start, end }: {
+    start: number;
+    end: number;
+}): import("./sightings.js").Gap[];
+/**
+ * The gaps of files that add up. Each moment is judged by the monitors and its own origin alone,
+ * because two logs could hold two histories.
+ *
+ * @param {Scan} scan
+ * @param {Comparison[]} files
+ * @param {number} delay
+ */
+export function gapsByOrigin(scan: Scan, files: Comparison[], delay: number): import("./sightings.js").Gap[];
 /**
  * The intervals in which no quorum vouches, if the files add up.
  *
@@ -14,13 +26,12 @@ export function normalize(gaps: Gap[], { start, end }: Scan): import("./sighting
  */
 export function findGaps(scan: Scan, files: Comparison[], delay: number, onlyPostQuantum?: boolean): import("./sightings.js").Gap[];
 /**
- * Whether a quorum's cosignatures show that a range has all the leaves of the period. The leaves
- * themselves cannot, because the owner has the log's key.
+ * Whether each origin's part of the period has a range that spans it.
  *
  * @param {Scan} scan
- * @param {Anchors} anchors
+ * @param {Anchors[]} files
  */
-export function spansPeriod({ start, end }: Scan, { policy, sightings, isFromStart }: Anchors): boolean;
+export function isSpanned(scan: Scan, files: Anchors[]): boolean;
 /**
  * The milliseconds outside all gaps, and the entries of the runs that touch no gap.
  *

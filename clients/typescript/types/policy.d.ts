@@ -39,12 +39,29 @@ export class Key {
 }
 /** A policy with exactly one log, because two logs can hold two histories. */
 export class Policy {
+    /**
+     * One policy for each origin: that of the file, and each later log from its time on.
+     *
+     * @param {Uint8Array} file
+     * @param {{ log: Key, sinceMs: number }[]} later
+     */
+    static withOrigins(file: Uint8Array, later: {
+        log: Key;
+        sinceMs: number;
+    }[]): Policy[];
     /** @param {Uint8Array | string} file */
     constructor(file: Uint8Array | string);
     /** @type {Key[]} */
     witnesses: Key[];
+    /** The time for which `log` vouches, in Unix milliseconds. */
+    window: {
+        fromMs: number;
+        toMs: number;
+    };
     sha256: string;
     log: Key;
+    /** The file's own log, which a later origin may have replaced. */
+    firstLog: string;
     /**
      * A witness, and those that share a group of threshold 1 with it: each can replace it.
      *

@@ -8,6 +8,7 @@ mod lines;
 mod note;
 mod policy;
 mod proof;
+mod thinning;
 mod tree;
 
 pub use crate::record::{Anchor, RecordHeader};
@@ -15,4 +16,5 @@ pub use file::{Anchors, MONITOR_HEADER, Observation, WITNESSED_HEADER};
 pub use note::{Checkpoint, VerifierKey};
 pub use policy::{Policy, Witness};
 pub use proof::{RECORD_MAGIC, RecordProof};
+pub use thinning::{Thinning, bundle_margin_ms};
 pub use tree::{CompactRange, node_hash};

@@ -24,6 +24,8 @@ pub(super) fn variables(spec: &Anchoring) -> Vec<EnvVar> {
         from_secret(KEY, &spec.key_secret, KEY, true),
     ];
     variables.extend(spec.take_over_from.iter().map(|it| variable("CRETO_TAKE_OVER_FROM", it)));
+    let number = spec.origin_number.map(|number| number.to_string());
+    variables.extend(number.map(|number| variable("CRETO_ORIGIN_NUMBER", number)));
     variables
 }
 

@@ -2,10 +2,11 @@
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import NamedTuple
 
-from .anchors import Anchors, AnchorSource
-from .coverage import KINDS, find_gaps, normalize, share
+from .anchors import Anchors, AnchorSource, read_ranges
+from .coverage import KINDS, find_gaps, gaps_by_origin, normalize, share
 from .encoding import InvalidReceipt, quoted, refuse
 from .entries import Entry
 from .evidence import File, compare, receipt_history, sequences_in, time_warnings
@@ -192,7 +193,7 @@ def read_anchors(files: Mapping[str, AnchorSource], text: bytes | str | None) ->
     policy, found = None if text is None else Policy(text), {}
     for name, data in files.items():
         try:
-            found[name] = Anchors(data, policy)
+            [found[name]] = read_ranges(data, [policy] if policy else [])
         except InvalidReceipt as error:
             refuse(f"{name}: {error}")
     if policy and not any(it.policy for it in found.values()):
@@ -253,21 +254,25 @@ def judge(
     compared = {name: Comparison(scan, name, file, max_delay_ms) for name, file in files.items()}
     for name, file in compared.items():
         who = "witnesses" if file.anchors.policy else "a monitor"
-        if file.anchors.policy and find_gaps([file], only_post_quantum=True) != find_gaps([file]):
+        own = partial(find_gaps, scan, [file], max_delay_ms)
+        if file.anchors.policy and own(only_post_quantum=True) != own():
             who += " whose quorum is not post-quantum"
         delay = f"the maximum delay is {max_delay_ms // 1000} s"
         notes.append(f"{name} has the anchors of {who}; {delay}")
         if not file.anchors.policy and not is_kept:
             notes.append(f"{name} is unsigned, so it counts only if you kept it yourself")
+        if (origin := file.anchors.untrusted) is not None:
+            notes.append(f"{name} also has origin {quoted(origin)}, which is not trusted")
         if file.is_past_end and scan.extract.until_ms is None:
             warnings.append(f"{name} has anchors past the end of this open-ended extract")
     groups = [[*compared.values()]] if is_kept and files else [[file] for file in compared.values()]
-    gaps = normalize([gap for group in groups for gap in find_gaps(group)], scan)
+    found = [gap for group in groups for gap in gaps_by_origin(scan, group, max_delay_ms)]
+    gaps = normalize(found, scan)
     digests = [("the extract", scan.sha256), *((name, file.sha256) for name, file in files.items())]
     witnesses = []
     if policy := next((file.policy for file in files.values() if file.policy), None):
         witnesses = [key.label for key in policy.witnesses]
-        notes.append(f"the policy has log {policy.log.label} and witnesses {', '.join(witnesses)}")
+        notes.append(f"the policy has log {policy.first_log} and witnesses {', '.join(witnesses)}")
         digests.append(("the policy", policy.sha256))
         if policy.has_disjoint_quorums:
             warnings.append("the policy has disjoint quorums, which can vouch for two histories")

@@ -11,16 +11,16 @@ from pathlib import Path, PurePosixPath
 from typing import BinaryIO, cast
 from zipfile import BadZipFile, ZipFile
 
-from .anchors import Anchors
+from .anchors import Anchors, read_ranges
 from .audit import Audit, Expected, judge
-from .coverage import spans_period
+from .coverage import is_spanned
 from .encoding import InvalidReceipt, quoted, refuse
 from .entries import Entry
 from .extract import MAX_RECEIPT, Frames
 from .genesis import Genesis
 from .history import Conflict
-from .policy import Policy, text_of
-from .receipt import decode, genesis_of
+from .policy import Key, Policy, text_of
+from .receipt import date, decode, genesis_of
 from .scan import Scan
 
 MAX_MEMBERS = 1000
@@ -76,6 +76,7 @@ class Directory:
             self.topics: list[str] = settings.pop("topics")
             self.max_delay_ms: int = settings.pop("maxDelayMs")
             self.period = settings.pop("sinceMs", None), settings.pop("untilMs", None)
+            origins = [parse_origin(origin) for origin in settings.pop("origins", [])]
             is_valid = settings == {"version": 1} and isinstance(self.topics, list) and self.topics
         except (ValueError, KeyError, AttributeError, TypeError):
             is_valid = False
@@ -91,15 +92,34 @@ class Directory:
         with naming("genesis"):
             self.genesis = genesis_of((path / "genesis").read_bytes())
         policy = path / "policy"
-        self.policy = Policy(policy.read_bytes()) if policy.exists() else None
+        self.origins = [(Key.parse(key), since_ms) for key, since_ms in origins]
+        self.policies: list[Policy] = []
+        if policy.exists():
+            self.policies = Policy(policy.read_bytes()).with_origins(self.origins)
+        elif origins:
+            refuse("a later origin needs a policy in the directory")
         self.anchors: dict[str, Anchors] = {}
         for file in sorted(path.glob("*.anchors"), key=str):
             if not file.name.startswith("."):
                 with naming(file.name):
-                    self.anchors[file.name] = Anchors(file, self.policy)
+                    self.anchors |= named(file.name, read_ranges(file, self.policies))
         events = path / "test-events.jsonl"
         lines = text_of(events.read_bytes()).split("\n") if events.exists() else []
         self.events = [parse_event(nth, line) for nth, line in enumerate(lines, 1) if line.strip()]
+
+
+def parse_origin(origin: object) -> tuple[str, int]:
+    match origin:
+        case {"key": str(key), "sinceMs": int(since_ms), **rest} if is_time(since_ms) and not rest:
+            return key, since_ms
+    raise ValueError("it is not an origin")
+
+
+def named(file: str, ranges: list[Anchors]) -> dict[str, Anchors]:
+    """The ranges of a file by their names in the report."""
+    if len(ranges) == 1:
+        return {file: ranges[0]}
+    return {f"{file} for origin {quoted(one.policy.log.name)}": one for one in ranges if one.policy}
 
 
 def parse_event(nth: int, line: str) -> tuple[str, str, int]:
@@ -183,16 +203,19 @@ def check(
     on_entry: Callable[[str, Entry], object] | None,
 ) -> BundleAudit:
     files, notes, logs = dict(own.anchors), [], bundle.members(".anchors")
+    for key, since_ms in own.origins:
+        notes.append(f"from {date(since_ms)} on, the directory trusts log {key.label}")
     if len(logs) > 1:
         refuse("the bundle has more than one file of anchors")
-    if logs and own.policy:
+    if logs and own.policies:
         with bundle.open(logs[0]) as file:
-            files[label(logs[0])] = log = Anchors(file, own.policy)
-            if not log.policy:
+            ranges = read_ranges(file, own.policies)
+            files |= named(label(logs[0]), ranges)
+            if not ranges[0].policy:
                 refuse("its anchors are unsigned, and count only in the auditor's directory")
     elif logs:
         notes.append("the bundle's anchors are ignored, because the directory has no policy")
-    elif own.policy:
+    elif own.policies:
         notes.append("the directory has a policy, but the bundle has no witnessed anchors")
     if None in own.period:
         notes.append("the directory leaves the period open, so check the one that the owner chose")
@@ -216,7 +239,6 @@ def check(
         restored = f"chain {chain_id.hex()} was restored from the directory's, by the bundle's word"
         if chain is not own.genesis and restored not in notes:
             notes.append(restored)
-        is_spanned = any(spans_period(scan, anchors) for anchors in files.values())
-        warnings = [UNSPANNED] if own.policy and not is_spanned else []
+        warnings = [UNSPANNED] if own.policies and not is_spanned(scan, files.values()) else []
         audits.append(judge(scan, files, own.max_delay_ms, now_ms, ([], warnings), is_kept=True))
     return BundleAudit(audits, notes)

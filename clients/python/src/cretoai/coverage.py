@@ -6,10 +6,11 @@ the chain gave it. `docs/reference/anchors.md` has the rules and their tolerance
 
 from bisect import bisect_right
 from collections import deque
+from collections.abc import Collection, Iterable
 from itertools import pairwise
 
 from .anchors import Anchors
-from .policy import ML_DSA_44
+from .policy import FOREVER, ML_DSA_44
 from .scan import Scan
 from .sightings import CLOCK_SKEW_MS, Comparison, Gap, Source, backdated
 
@@ -62,9 +63,31 @@ def observe(scan: Scan, sources: list[Source], delay: int) -> list[Gap]:
     return normalize(gaps, scan)
 
 
-def find_gaps(files: list[Comparison], only_post_quantum: bool = False) -> list[Gap]:
+def windows(files: Iterable[Anchors]) -> Iterable[tuple[int, int]]:
+    """Divides all time at the moments when one origin replaces another."""
+    bounds = {time for file in files if file.policy for time in file.policy.window}
+    return pairwise(sorted(bounds | {0, FOREVER}))
+
+
+def gaps_by_origin(scan: Scan, files: list[Comparison], delay: int) -> list[Gap]:
+    """The gaps of files that add up.
+
+    Each moment is judged by the monitors and its own origin alone, because two logs could hold two
+    histories.
+    """
+    gaps = []
+    for start, end in windows(file.anchors for file in files):
+        own = [file for file in files if file.anchors.counts_at(start)]
+        for gap in find_gaps(scan, own, delay):
+            clipped = Gap(gap.kind, max(gap.from_ms, start), min(gap.to_ms, end))
+            gaps.append(gap if gap.kind == "lost" else clipped)
+    return gaps
+
+
+def find_gaps(
+    scan: Scan, files: list[Comparison], delay: int, only_post_quantum: bool = False
+) -> list[Gap]:
     """The intervals in which no quorum vouches, if the files add up."""
-    scan, delay = files[0].scan, files[0].delay
     logs = [file for file in files if file.anchors.policy]
     monitors = [(file, file.tracks[:1]) for file in files if not file.anchors.policy]
     policy = logs[0].anchors.policy if logs else None
@@ -95,16 +118,24 @@ def find_gaps(files: list[Comparison], only_post_quantum: bool = False) -> list[
     return normalize(found, scan)
 
 
-def spans_period(scan: Scan, anchors: Anchors) -> bool:
-    """Whether a quorum's cosignatures show that a range has all the leaves of the period.
+def is_spanned(scan: Scan, files: Collection[Anchors]) -> bool:
+    """Whether each origin's part of the period has a range that spans it."""
+    parts = ((max(start, scan.start), min(end, scan.end)) for start, end in windows(files))
+    return all(
+        start >= end or any(file.counts_at(start) and spans(file, start, end) for file in files)
+        for start, end in parts
+    )
+
+
+def spans(anchors: Anchors, start: int, end: int) -> bool:
+    """Whether a quorum's cosignatures show that a range has all the leaves of an interval.
 
     The leaves themselves cannot, because the owner has the log's key.
     """
     if not anchors.policy:
         return False
-    opens = [any(clock <= scan.start for _, clock in seen) for seen in anchors.sightings]
-    end = scan.end - CLOCK_SKEW_MS
-    closes = [any(clock >= end for _, clock in seen) for seen in anchors.sightings]
+    opens = [any(clock <= start for _, clock in seen) for seen in anchors.sightings]
+    closes = [any(clock >= end - CLOCK_SKEW_MS for _, clock in seen) for seen in anchors.sightings]
     is_opened = anchors.is_from_start or anchors.policy.is_quorum(opens.__getitem__)
     return is_opened and anchors.policy.is_quorum(closes.__getitem__)
 

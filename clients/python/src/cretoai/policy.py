@@ -2,7 +2,8 @@
 
 import base64
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
+from copy import copy
 from dataclasses import dataclass
 from hashlib import sha256
 
@@ -14,6 +15,7 @@ from .encoding import InvalidReceipt, refuse
 from .entries import from_base64
 from .files import UTF16_MARKS
 
+FOREVER = 1 << 64
 LOG, ED25519, ML_DSA_44 = 1, 4, 6
 KEY_BYTES = {LOG: 32, ED25519: 32, ML_DSA_44: 1312}
 
@@ -101,6 +103,25 @@ class Policy:
         if not self._logs or not self._quorum:
             refuse("a policy needs a log and a quorum")
         self.log = self._logs[0]
+        self.first_log = self.log.label
+        """The file's own log, which a later origin may have replaced."""
+        self.window = 0, FOREVER
+        """The time for which `log` vouches, in Unix milliseconds."""
+
+    def with_origins(self, later: Iterable[tuple[Key, int]]) -> list["Policy"]:
+        """One policy for each origin: this one, and each later log from its time on."""
+        policies = [copy(self)]
+        for log, since_ms in later:
+            if log.kind != LOG:
+                refuse("a later origin has a witness's key")
+            if any(old.log.name == log.name for old in policies):
+                refuse("an origin is there twice")
+            if since_ms <= policies[-1].window[0]:
+                refuse("each origin must start later")
+            policies[-1].window = policies[-1].window[0], since_ms
+            policies.append(copy(self))
+            policies[-1].log, policies[-1].window = log, (since_ms, FOREVER)
+        return policies
 
     def _find(self, name: str) -> str:
         return name if name in self._rules else refuse("it names no earlier witness or group")

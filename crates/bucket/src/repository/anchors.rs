@@ -14,9 +14,25 @@ impl Repository {
         self.shared().1.join("anchors").join(self.root.filename().unwrap_or_default())
     }
 
-    /// Lists the key and the packs of that log, and the leaves and cosignatures after the packs.
+    /// Lists the keys and the packs of that log and of the numbered logs below it, and the leaves
+    /// and cosignatures after each one's packs.
     pub(crate) async fn anchor_paths(&self) -> Result<Vec<Path>, BackupError> {
-        let directory = self.anchor_directory();
+        let first = self.anchor_directory();
+        let later = first.clone().join("origins");
+        let listed = self.store.list_with_delimiter(Some(&later)).await;
+        let listed = listed.map_err(|error| self.failed("listing", &later, &error))?;
+        let mut paths = self.log_paths(&first, |path| !path.prefix_matches(&later)).await?;
+        for directory in listed.common_prefixes {
+            paths.extend(self.log_paths(&directory, |_| true).await?);
+        }
+        Ok(paths)
+    }
+
+    async fn log_paths(
+        &self,
+        directory: &Path,
+        is_own: impl Fn(&Path) -> bool,
+    ) -> Result<Vec<Path>, BackupError> {
         let packs = self.paths_below(&directory.clone().join("packs"), |_| true).await?;
         let has_pack = |nth: &usize| {
             let prefix = format!("{nth:08}-");
@@ -25,9 +41,9 @@ impl Repository {
         let packed = (0..).take_while(has_pack).count() * PACK_LEAVES;
         let is_needed = |path: &Path| {
             let index = path.filename().and_then(|name| name.parse::<usize>().ok());
-            index.is_none_or(|index| index >= packed)
+            is_own(path) && index.is_none_or(|index| index >= packed)
         };
-        self.paths_below(&directory, is_needed).await
+        self.paths_below(directory, is_needed).await
     }
 
     /// Lists all objects in the chain's directory.

@@ -53,6 +53,11 @@ impl<'a> Lines<'a> {
         Ok(Self { reader: Box::new(io::Cursor::new(text)), number: 0 })
     }
 
+    /// The number of the line that was last asked for.
+    pub(super) const fn number(&self) -> usize {
+        self.number
+    }
+
     /// The next line. Blank lines may only end the file.
     pub(super) fn next(&mut self) -> Result<Option<Line>, Error> {
         let (mut bytes, first) = (Vec::new(), self.number + 1);

@@ -60,7 +60,8 @@ impl VerifierKey {
     }
 
     /// The name and the id, which tell two keys of one witness apart.
-    pub(crate) fn label(&self) -> String {
+    #[must_use]
+    pub fn label(&self) -> String {
         format!("{}+{}", self.name, hex::encode(self.id))
     }
 

@@ -6,6 +6,7 @@ use crate::{
     record::{number, sha256},
 };
 use cretoai_types::{Hash, decode_text_lossy};
+use std::ops::Range;
 
 /// A witness of the anchor log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,6 +41,10 @@ enum Rule {
 #[derive(Clone, Debug)]
 pub struct Policy {
     pub(crate) log: VerifierKey,
+    /// The time for which `log` vouches, in Unix milliseconds.
+    pub(crate) window: Range<u64>,
+    /// The label of the file's own log, which a later origin may have replaced.
+    pub(crate) first_log: String,
     pub(crate) witnesses: Vec<Witness>,
     /// The hash of the file.
     pub(crate) sha256: Hash,
@@ -129,7 +134,28 @@ impl Policy {
             return Err(Error::Anchors("a policy needs a log and a quorum".into()));
         };
         rules.truncate(quorum + 1);
-        Ok(Self { log, witnesses, sha256: sha256(&[bytes]), rules })
+        let (window, first_log) = (0..u64::MAX, log.label());
+        Ok(Self { log, window, first_log, witnesses, sha256: sha256(&[bytes]), rules })
+    }
+
+    /// Returns one policy for each origin: this one, and the same witnesses with each later log key
+    /// from its time on, in Unix milliseconds. No moment has two origins.
+    ///
+    /// # Errors
+    /// A key is not a log's, an origin is there twice, or the times do not increase.
+    pub fn with_origins(self, later: &[(VerifierKey, u64)]) -> Result<Vec<Self>, Error> {
+        let (mut policies, mut newest) = (Vec::<Self>::new(), self);
+        for (log, since_ms) in later {
+            let is_new = policies.iter().chain([&newest]).all(|old| old.log.name() != log.name());
+            require(log.kind == VerifierKey::LOG, "a later origin has a witness's key")
+                .and(require(is_new, "an origin is there twice"))
+                .and(require(*since_ms > newest.window.start, "each origin must start later"))
+                .map_err(|why| Error::Anchors(why.into()))?;
+            policies.push(Self { window: newest.window.start..*since_ms, ..newest.clone() });
+            (newest.log, newest.window.start) = (log.clone(), *since_ms);
+        }
+        policies.push(newest);
+        Ok(policies)
     }
 
     /// Evaluates the rules. `group` gets a threshold, the members that hold, and all members.

@@ -11,6 +11,7 @@ use super::{
 };
 use crate::anchor::Anchors;
 use cretoai_types::Sequence;
+use std::collections::BTreeSet;
 
 /// The gaps of tracks that add up to one observer.
 fn observe(scan: &Scan, sources: &[Source<'_>], delay: u64) -> Vec<Gap> {
@@ -51,15 +52,36 @@ fn observe(scan: &Scan, sources: &[Source<'_>], delay: u64) -> Vec<Gap> {
     normalize(gaps, (start, end))
 }
 
+/// Divides all time at the moments when one origin replaces another.
+fn windows<'a>(files: impl Iterator<Item = &'a Anchors>) -> Vec<(u64, u64)> {
+    let policies = files.filter_map(|file| file.policy.as_ref());
+    let bounds = policies.flat_map(|policy| [policy.window.start, policy.window.end]);
+    let bounds: BTreeSet<_> = bounds.chain([0, u64::MAX]).collect();
+    bounds.iter().copied().zip(bounds.iter().copied().skip(1)).collect()
+}
+
+/// The gaps of files that add up. Each moment is judged by the monitors and its own origin alone,
+/// because two logs could hold two histories.
+pub(super) fn gaps_by_origin(scan: &Scan, files: &[Observed<'_>], delay: u64) -> Vec<Gap> {
+    let mut gaps = Vec::new();
+    for window in windows(files.iter().map(|file| file.anchors)) {
+        let own: Vec<_> = files.iter().filter(|file| file.anchors.counts_at(window.0)).collect();
+        let found = find_gaps(scan, &own, delay, false).into_iter();
+        let (lost, others): (Vec<_>, Vec<_>) = found.partition(|gap| gap.kind == GapKind::Lost);
+        gaps.extend(lost.into_iter().chain(normalize(others, window)));
+    }
+    gaps
+}
+
 /// The intervals in which no quorum vouches, if the files add up. All have the same policy, if any.
 pub(super) fn find_gaps(
     scan: &Scan,
-    files: &[Observed<'_>],
+    files: &[&Observed<'_>],
     delay: u64,
     only_post_quantum: bool,
 ) -> Vec<Gap> {
     let (logs, monitors): (Vec<&Observed<'_>>, Vec<&Observed<'_>>) =
-        files.iter().partition(|file| file.anchors.is_witnessed());
+        files.iter().copied().partition(|file| file.anchors.is_witnessed());
     let with_monitors = |witnesses: &[usize]| {
         let polled = monitors.iter().map(|&file| (file, file.tracks.iter().collect()));
         let cosigned = logs
@@ -108,10 +130,18 @@ pub(super) fn find_gaps(
     normalize(gaps, (start, end))
 }
 
-/// Whether a quorum's cosignatures show that a range has all the leaves of the period. The leaves
+/// Whether each origin's part of the period has a range that spans it.
+pub(super) fn is_spanned(scan: &Scan, files: &[(String, Anchors)]) -> bool {
+    let (files, (start, end)) = (files.iter().map(|(_, file)| file), scan.period());
+    windows(files.clone()).into_iter().all(|(from_ms, to_ms)| {
+        let part = (from_ms.max(start), to_ms.min(end));
+        part.0 >= part.1 || files.clone().any(|file| file.counts_at(from_ms) && spans(file, part))
+    })
+}
+
+/// Whether a quorum's cosignatures show that a range has all the leaves of an interval. The leaves
 /// themselves cannot, because the owner has the log's key.
-pub(super) fn spans_period(scan: &Scan, anchors: &Anchors) -> bool {
-    let (start, end) = scan.period();
+fn spans(anchors: &Anchors, (start, end): (u64, u64)) -> bool {
     let Some(policy) = &anchors.policy else { return false };
     let clocks = |nth: usize| anchors.sightings[nth].iter().map(|(_, clock)| *clock);
     let opens = |nth: usize| clocks(nth).any(|clock| clock <= start);

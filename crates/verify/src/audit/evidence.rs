@@ -39,7 +39,7 @@ pub struct Evidence {
     /// Files of anchors. Each of them must cover the period, unless `are_anchors_kept` is set.
     pub anchors: Vec<(String, Anchors)>,
     /// Whether the reader kept the unsigned files of anchors. All files then add up, so the
-    /// witnessed ones must have one policy.
+    /// witnessed ones must have one policy, or those of `Policy::with_origins`.
     pub are_anchors_kept: bool,
     /// Whether the reader has a policy. It is then a warning if no witnessed file spans the period.
     pub expects_witnesses: bool,

@@ -1,7 +1,7 @@
 //! The verdict on an extract, as text and as JSON.
 
 use super::{
-    coverage::{find_gaps, share, spans_period},
+    coverage::{find_gaps, gaps_by_origin, is_spanned, share},
     evidence::{Comparison, Evidence, Scan, TestEvent},
     gap::{Gap, GapKind, normalize},
     sightings::{CLOCK_SKEW_MS, Observed},
@@ -10,7 +10,7 @@ use super::{
 use crate::{FileError, Options, Verified, verified::date};
 use cretoai_types::{Genesis, Hash, quoted};
 use serde_json::{Value, json};
-use std::{cmp::Reverse, fmt, path::Path, slice};
+use std::{cmp::Reverse, fmt, path::Path};
 
 /// The report lists this many gaps of each kind.
 const LISTED_GAPS: usize = 5;
@@ -62,15 +62,14 @@ impl Evidence {
     pub fn audit(&self, options: &Options, path: &Path, scan: Scan) -> Result<Audit, FileError> {
         let mut remarks = self.compare(options, path, &scan.history)?;
         let Comparison { notes, warnings } = &mut remarks;
-        if self.expects_witnesses && !self.anchors.iter().any(|(_, file)| spans_period(&scan, file))
-        {
+        if self.expects_witnesses && !is_spanned(&scan, &self.anchors) {
             warnings.push(UNSPANNED.into());
         }
         let delay = self.max_delay_ms;
         let observed = self.anchors.iter().map(|file| Observed::new(&scan, file, delay));
         let observed = observed.collect::<Result<Vec<_>, _>>().map_err(|error| error.of(path))?;
         for ((name, anchors), file) in self.anchors.iter().zip(&observed) {
-            let own = |post_quantum| find_gaps(&scan, slice::from_ref(file), delay, post_quantum);
+            let own = |post_quantum| find_gaps(&scan, &[file], delay, post_quantum);
             let who = match anchors.policy {
                 None => "a monitor",
                 Some(_) if own(true) == own(false) => "witnesses",
@@ -83,20 +82,23 @@ impl Evidence {
                 notes
                     .push(format!("{name} is unsigned, so it counts only if you kept it yourself"));
             }
+            if let Some(origin) = anchors.untrusted.as_deref().map(quoted) {
+                notes.push(format!("{name} also has origin {origin}, which is not trusted"));
+            }
             if file.is_past_end() && scan.summary.scope.until_ms.is_none() {
                 warnings
                     .push(format!("{name} has anchors past the end of this open-ended extract"));
             }
         }
         let groups = observed.chunks(if self.are_anchors_kept { usize::MAX } else { 1 });
-        let gaps = groups.flat_map(|group| find_gaps(&scan, group, delay, false));
+        let gaps = groups.flat_map(|group| gaps_by_origin(&scan, group, delay));
         let gaps = normalize(gaps.collect(), scan.period());
         let mut files = vec![("the extract".to_owned(), scan.sha256)];
         files.extend(self.anchors.iter().map(|(name, anchors)| (name.clone(), anchors.sha256)));
         let mut witnesses = Vec::new();
         if let Some(policy) = self.anchors.iter().find_map(|(_, file)| file.policy.as_ref()) {
             witnesses.extend(policy.witnesses.iter().map(|witness| witness.key.label()));
-            let (log, listed) = (policy.log.label(), witnesses.join(", "));
+            let (log, listed) = (&policy.first_log, witnesses.join(", "));
             notes.push(format!("the policy has log {log} and witnesses {listed}"));
             files.push(("the policy".to_owned(), policy.sha256));
             if policy.has_disjoint_quorums() {

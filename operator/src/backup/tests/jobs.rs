@@ -96,7 +96,7 @@ fn archiver_has_the_credentials_and_its_own_key() {
     let mut spec = spec();
     let witnesses = [json!({ "key": "w+00000000+AA==", "url": "https://witness.example" })];
     spec["backup"]["continuous"] =
-        json!({ "anchoring": { "keySecret": "log", "witnesses": witnesses } });
+        json!({ "anchoring": { "keySecret": "log", "witnesses": witnesses, "originNumber": 2 } });
     let (cluster, settings) = (cluster(spec), settings());
     let continuous = cluster.spec.backup.as_ref().unwrap().continuous.as_ref().unwrap();
     let frame = frame(&cluster, &settings);
@@ -119,6 +119,8 @@ fn archiver_has_the_credentials_and_its_own_key() {
     let secrets = volumes.iter().filter_map(|volume| volume["secret"]["secretName"].as_str());
     assert_eq!(secrets.collect::<Vec<_>>(), ["prod-archiver"]);
     assert!(variables(deployment).contains(&"CRETO_ANCHOR_KEY<log".to_owned()));
+    let number = json!({ "name": "CRETO_ORIGIN_NUMBER", "value": "2" });
+    assert!(pod["spec"]["containers"][0]["env"].as_array().unwrap().contains(&number));
     let selector = &objects[2].object.as_ref().unwrap()["spec"]["selector"];
     assert_eq!(*selector, deployment["spec"]["selector"]["matchLabels"]);
 }

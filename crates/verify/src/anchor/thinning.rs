@@ -1,11 +1,18 @@
-//! Drops the cosignatures that a verifier with a given maximum delay does not need.
+//! What a bundle needs for a verifier with a given maximum delay: its margin, and its cosignatures.
 
 use cretoai_control::api::decode_base64;
 use std::{collections::BTreeMap, ops::Range};
 
-/// Thins a range of the witnessed log, page by page.
-#[derive(Clone)]
-pub(super) struct Thinning {
+/// The time by which a bundle's records reach past its period: the maximum delay, but at least the
+/// default one, plus a poll every five minutes and the tolerated skew.
+#[must_use]
+pub fn bundle_margin_ms(max_delay_ms: u64) -> u64 {
+    max_delay_ms.max(15 * 60_000).saturating_add(6 * 60_000)
+}
+
+/// Drops needless cosignatures from a range of the witnessed log, page by page.
+#[derive(Clone, Debug)]
+pub struct Thinning {
     /// Outside it every cosignature stays, because the rules for a period's ends need them.
     inner: Range<u64>,
     /// The longest time between two cosignatures that stay. The rest of the delay is for a record's
@@ -28,14 +35,16 @@ fn cosignature(line: &str) -> Option<(Key, u64)> {
 }
 
 impl Thinning {
-    pub(super) fn new(period: Range<u64>, max_delay_ms: u64) -> Self {
+    /// Starts before the first page. The period is in Unix milliseconds.
+    #[must_use]
+    pub fn new(period: Range<u64>, max_delay_ms: u64) -> Self {
         let edge_ms = max_delay_ms.saturating_mul(2);
         let inner = period.start.saturating_add(edge_ms)..period.end.saturating_sub(edge_ms);
         Self { inner, interval_ms: max_delay_ms / 3 * 2, kept: BTreeMap::new() }
     }
 
     /// The page without each cosignature whose key has a next one in time.
-    pub(super) fn thin(&mut self, page: &str) -> String {
+    pub fn thin(&mut self, page: &str) -> String {
         let mut lines: Vec<_> = page.split_inclusive('\n').collect();
         let mut pending = BTreeMap::<Key, (usize, u64)>::new();
         for (nth, line) in page.split_inclusive('\n').enumerate() {

@@ -1,0 +1,141 @@
+//! `cretoai-backup bundle`: the ZIP file of `cretoai audit bundle`, from the bucket alone.
+
+use super::witnesses::optional_anchor_key;
+use crate::Place;
+use anyhow::{Context, Result, ensure};
+use cretoai_backup::{
+    anchors, extract::extract_with_margin, history::LATEST, repository::Repository,
+    timeline::Timeline,
+};
+use cretoai_control::clock::unix_ms;
+use cretoai_types::Topic;
+use cretoai_verify::{
+    Options,
+    anchor::{Thinning, bundle_margin_ms},
+    audit::Evidence,
+    extract::{Scope, parse_time},
+};
+use jiff::SignedDuration;
+use serde_json::{Value, json};
+use std::{
+    collections::BTreeSet,
+    fs::{self, File},
+    io::{self, BufReader, BufWriter, Seek, Write},
+    path::{Path, PathBuf},
+};
+use zip::{CompressionMethod, ZipWriter, write::SimpleFileOptions};
+
+#[derive(clap::Args)]
+pub struct Arguments {
+    #[command(flatten)]
+    place: Place,
+    /// A topic of the audit. Repeat it for each.
+    #[arg(long = "topic", value_name = "TOPIC", required = true)]
+    topics: Vec<Topic>,
+    /// The start of the period, inclusive.
+    #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
+    since: u64,
+    /// The end of the period, exclusive. The bucket must have a later payload.
+    #[arg(long, value_name = "TIME", value_parser = parse_time, allow_hyphen_values = true)]
+    until: u64,
+    /// The auditor's maximum delay. It sets how far the records reach past --until, and how many
+    /// cosignatures the bundle needs.
+    #[arg(long, default_value = "15m", value_name = "DURATION", value_parser = milliseconds)]
+    max_delay: u64,
+    /// The file to write. It must not exist, and is not encrypted even if the backup is.
+    #[arg(long, default_value = "audit.zip")]
+    file: PathBuf,
+    /// Leave the witnessed anchors out, so that CRETO_ANCHOR_KEY is not needed. An auditor with a
+    /// policy gets a warning.
+    #[arg(long)]
+    no_anchors: bool,
+    /// The backup ID, or `latest` for all that the bucket has.
+    #[arg(default_value = LATEST)]
+    id: String,
+}
+
+fn milliseconds(text: &str) -> Result<u64, &'static str> {
+    let duration = text.parse::<SignedDuration>().ok();
+    let milliseconds = duration.and_then(|duration| duration.as_millis().try_into().ok());
+    milliseconds.ok_or("use a duration such as 30s, 15m or 24h")
+}
+
+/// Moves a file into the archive.
+fn add(archive: &mut ZipWriter<impl Write + Seek>, name: &str, file: &Path) -> Result<()> {
+    let options = SimpleFileOptions::default().compression_method(CompressionMethod::Deflated);
+    // Deflate can grow its input a little.
+    archive.start_file(name, options.large_file(file.metadata()?.len() > 1 << 31))?;
+    io::copy(&mut File::open(file)?, archive)?;
+    Ok(fs::remove_file(file)?)
+}
+
+impl Arguments {
+    /// Writes the thinned anchors, and returns their origins.
+    async fn write_anchors(
+        &self,
+        repository: &Repository,
+        timeline: &Timeline,
+        file: &Path,
+    ) -> Result<Vec<String>> {
+        let chains = timeline.lineage.0.iter().map(|chain| chain.genesis.genesis.chain_id());
+        let (lineage, seed) = (chains.collect::<Vec<_>>(), optional_anchor_key()?);
+        let mut thinning = Thinning::new(self.since..self.until, self.max_delay);
+        let (mut output, period) = (File::create(file)?, (self.since, Some(self.until)));
+        let sink = |page: &str| output.write_all(thinning.thin(page).as_bytes());
+        let origins = anchors::export(repository, seed.as_ref(), &lineage, period, sink).await;
+        origins.context("reading the witnessed anchors (--no-anchors leaves them out)")
+    }
+
+    pub async fn run(self) -> Result<Value> {
+        let (since_ms, until, file) = (self.since, self.until, &self.file);
+        ensure!(since_ms < until, "--until is exclusive, so it must be later than --since");
+        ensure!(until <= unix_ms(), "the period has not ended; repeat after --until");
+        ensure!(!file.exists(), "{} exists; choose another --file", file.display());
+        let repository = self.place.open()?;
+        let timeline = Timeline::open(&repository, &self.id).await?;
+        let beside = Path::new(".").join(file).with_file_name(".");
+        let work = tempfile::Builder::new().prefix(".cretoai-").tempdir_in(beside);
+        let work = work.with_context(|| format!("writing {}", file.display()))?;
+        let (part, member) = (tempfile::NamedTempFile::new_in(&work)?, work.path().join("member"));
+        let mut archive = ZipWriter::new(BufWriter::new(part));
+
+        // The anchors come first, so that a missing key fails before a long extract is made.
+        let (mut origins, anchors) = (Vec::new(), work.path().join("anchors"));
+        if !self.no_anchors {
+            origins = self.write_anchors(&repository, &timeline, &anchors).await?;
+        }
+        if !origins.is_empty() {
+            add(&mut archive, "witnessed.anchors", &anchors)?;
+        }
+        let (margin_ms, mut topics) = (bundle_margin_ms(self.max_delay), Vec::new());
+        for (nth, topic) in (1..).zip(BTreeSet::from_iter(&self.topics)) {
+            tracing::info!(topic = topic.as_str(), "extracting");
+            let scope = Scope { topic: topic.clone(), since_ms, until_ms: Some(until) };
+            let made = extract_with_margin(&repository, &timeline, (scope, margin_ms), &member);
+            let made = made.await.with_context(|| format!("topic {:?}", topic.as_str()))?;
+            let mut geneses = timeline.lineage.0.iter().map(|chain| &chain.genesis.genesis);
+            let genesis = geneses.find(|genesis| genesis.chain_id() == made.chain_id);
+            let genesis = genesis.context("the extract's chain is not in the backup")?;
+            let extract = (member.as_path(), BufReader::new(File::open(&member)?));
+            let scan =
+                Evidence::new(unix_ms()).scan(&Options::default(), extract, genesis, |_| Ok(()))?;
+            ensure!(
+                scan.summary.scope.until_ms.is_some(),
+                "the bucket has no payload from after the period, so nothing proves its end; \
+                 submit one and wait until it is archived, or choose an earlier --until"
+            );
+            add(&mut archive, &format!("{nth}.extract"), &member)?;
+            let revealed: Vec<_> = scan.other_topics().map(Topic::as_str).collect();
+            topics.push(json!({ "topic": topic.as_str(), "summary": made.summary, "revealedTopics": revealed }));
+        }
+        let geneses = timeline.lineage.0.iter().map(|chain| &chain.genesis);
+        for (nth, signed) in (1..).zip(geneses.filter(|signed| signed.genesis.origin.is_some())) {
+            fs::write(&member, signed.encode())?;
+            add(&mut archive, &format!("{nth}.genesis"), &member)?;
+        }
+        let part = archive.finish()?.into_inner().map_err(io::IntoInnerError::into_error)?;
+        part.as_file().sync_all()?;
+        part.persist_noclobber(file).with_context(|| format!("writing {}", file.display()))?;
+        Ok(json!({ "id": timeline.id, "file": file, "origins": origins, "topics": topics }))
+    }
+}
