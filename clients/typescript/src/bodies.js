@@ -31,6 +31,10 @@ export function json(field, isValid = (value) => value !== undefined) {
   };
 }
 
+/** @param {string} type */
+export const isExport = (type) =>
+  ["text/csv", "application/x-ndjson", "application/jsonl"].includes(type);
+
 export const payloadStatus = json("status", (status) => status === "final" || status === "pending");
 
 /**

@@ -22,7 +22,7 @@ import {
   submitOptions,
   text,
 } from "./arguments.js";
-import { events, json, octets, payloadStatus } from "./bodies.js";
+import { events, isExport, json, octets, payloadStatus } from "./bodies.js";
 import { thinning, zip } from "./bundle-writer.js";
 import { Coalescer } from "./coalescing.js";
 import { Events } from "./events.js";
@@ -52,7 +52,8 @@ export { Refused, UnexpectedResponse, Unreachable } from "./transport.js";
 /** @import { components } from "./api.js" */
 /** @import { Parser } from "./bodies.js" */
 /** @import { Payload, Reply } from "./coalescing.js" */
-/** @import { Filters, LogEntry, LogOptions, Time } from "./events.js" */
+/** @import { CountOptions, ExportOptions, Filters, LogEntry, LogOptions } from "./events.js" */
+/** @import { Time } from "./events.js" */
 /** @import { Server } from "./servers.js" */
 /** @typedef {components["schemas"]["PayloadStatus"]} PayloadStatus */
 /** @typedef {components["schemas"]["BatchedPayload"]} BatchedPayload */
@@ -114,6 +115,8 @@ export class OtherHistory extends Error {
  *   payload?: Payload,
  *   arrivals?: number,
  *   onOutage?: (message: string) => void,
+ *   silenceMs?: number,
+ *   onExport?: (body: AsyncIterable<Uint8Array>) => void,
  * }} Call `arrivals` counts the attempts that may have reached a server and passed its rate limit.
  */
 
@@ -125,6 +128,25 @@ async function readAll(response, watchdog) {
   const parts = [];
   for await (const chunk of chunks(response, watchdog, ANSWER)) parts.push(chunk);
   return concatBytes(...parts);
+}
+
+/**
+ * The chunks of a body. The exchange ends with the iteration.
+ *
+ * @param {Response} response
+ * @param {Watchdog} watchdog
+ * @param {number} limit
+ */
+async function* streamed(response, watchdog, limit) {
+  try {
+    for await (const chunk of chunks(response, watchdog, limit)) {
+      // The time that the caller takes is not the server's silence.
+      watchdog.suspend();
+      yield chunk;
+    }
+  } finally {
+    watchdog.close();
+  }
 }
 
 /** Returns a function for the milliseconds since now. One clock can jump, the other can pause. */
@@ -332,6 +354,27 @@ export class Client {
    */
   follow(filters) {
     return this.#events.entries(filters, true);
+  }
+
+  /**
+   * The number of matches, and the `top` values of each field in `by`. `intervalMs` adds a
+   * histogram by the records' or the events' `time`.
+   *
+   * @param {CountOptions} [options]
+   */
+  count(options) {
+    return this.#events.count(options);
+  }
+
+  /**
+   * All matches as one file, in chunks that may end within a line. `columns` are fields. If the
+   * response breaks off, it throws `Unreachable`: discard the chunks.
+   *
+   * @param {ExportOptions} [options]
+   * @returns {AsyncGenerator<Uint8Array, void, void>}
+   */
+  export(options) {
+    return this.#events.export(options);
   }
 
   /**
@@ -724,11 +767,16 @@ export class Client {
   #attempt(server, authorization, call, limit) {
     const send = async (/** @type {Call} */ request) => {
       const watchdog = new Watchdog(request.signal);
+      let isStreamed = false;
       try {
         const response = await this.#open(server, authorization, request, watchdog, limit);
-        return { response, body: await readAll(response, watchdog) };
+        isStreamed = Boolean(request.onExport) && response.ok && isExport(mediaType(response));
+        if (!isStreamed) return { response, body: await readAll(response, watchdog) };
+        watchdog.suspend();
+        request.onExport?.(streamed(response, watchdog, limit));
+        return { response, body: new Uint8Array(0) };
       } finally {
-        watchdog.close();
+        if (!isStreamed) watchdog.close();
       }
     };
     if (!this.#coalescer || !call.payload) return send(call);
@@ -812,7 +860,7 @@ export class Client {
     for (let tries = 1; ; tries += 1) {
       const { server } = rotation;
       const authorization = await this.#authorization(server, call.signal);
-      const limit = tries > count ? ANSWER : FIRST_ANSWER;
+      const limit = call.silenceMs ?? (tries > count ? ANSWER : FIRST_ANSWER);
       let [backoff, limited] = [0, false];
       call.arrivals = (call.arrivals ?? 0) + 1;
       try {

@@ -1,11 +1,12 @@
 /**
- * Logs, searches and extracts events. `Client` supplies the requests and their retries.
+ * Logs, searches, counts, exports and extracts events. `Client` supplies the requests and retries.
  *
  * @module
  */
 
 import { naming, only, payloadBytes, randomKey, text } from "./arguments.js";
-import { json, octets } from "./bodies.js";
+import { isExport, json, octets } from "./bodies.js";
+import { addUp, requestedTop } from "./counts.js";
 import { PAUSE } from "./servers.js";
 import { Refused, UnexpectedResponse, Unreachable, pause } from "./transport.js";
 
@@ -15,6 +16,7 @@ import { Refused, UnexpectedResponse, Unreachable, pause } from "./transport.js"
 /** @typedef {Date | number | string} Time A date, Unix milliseconds, or text such as `1h`. */
 /**
  * @typedef {object} Filters An entry must match all of them.
+ * @property {string} [query] Such as `actor:alice AND NOT result:success`. It needs 0.4.
  * @property {string | string[]} [topic]
  * @property {string} [subject]
  * @property {boolean} [related] False leaves out the `deletecollection` of a Kubernetes object.
@@ -37,8 +39,9 @@ import { Refused, UnexpectedResponse, Unreachable, pause } from "./transport.js"
  * @property {boolean} [newestFirst]
  * @property {boolean} [exactIntegers] Gives the integers of `event` that a number would round, such
  *   as 64-bit ids, as `bigint`.
- * @property {(message: string) => void} [onWarning] Hears why the result may be incomplete, and
- *   when `follow` waits for a server. The default is `console.warn`.
+ * @property {(message: string) => void} [onWarning] Hears why the result may be incomplete, which
+ *   fields of a `query` a topic lacks, and when `follow` waits for a server. The default is
+ *   `console.warn`.
  * @property {AbortSignal} [signal]
  */
 /**
@@ -56,15 +59,35 @@ import { Refused, UnexpectedResponse, Unreachable, pause } from "./transport.js"
  * @property {number} [validUntil]
  * @property {AbortSignal} [signal]
  */
+/**
+ * @typedef {Omit<Filters, "newestFirst" | "exactIntegers"> & {
+ *   by?: string | string[], top?: number, intervalMs?: number, time?: "record" | "event",
+ * }} CountOptions
+ */
+/**
+ * @typedef {Omit<Filters, "exactIntegers"> & {
+ *   format?: "jsonl" | "csv", columns?: string | string[],
+ * }} ExportOptions
+ */
 /** @typedef {(call: any, parse: Parser, end: number) => Promise<any>} Ask */
 /** @typedef {(call: any, parse: Parser, validUntil?: number) => Promise<any>} Write */
-/** @typedef {{ signal?: AbortSignal, onOutage?: (message: string) => void }} Waiting */
+/**
+ * @typedef {object} Waiting
+ * @property {AbortSignal} [signal]
+ * @property {(message: string) => void} [onOutage]
+ * @property {number} [silenceMs] Replaces the usual time that a server has to respond.
+ * @property {(body: AsyncIterable<Uint8Array>) => void} [onExport] Takes the body of an export.
+ */
 
 const PATIENCE = 15_000;
+// A server counts for about ten seconds before it responds with a part.
+const COUNT_SILENCE = 30_000;
+// An export is silent while the server reads entries that do not match.
+const EXPORT_SILENCE = 600_000;
 const FILTERS = [
   ...["topic", "subject", "related", "subjectPrefix", "sender", "actor", "action", "outcome"],
   ...["fields", "contains", "sha256", "since", "eventSince", "eventUntil", "cursor"],
-  ...["result", "target", "address"],
+  ...["result", "target", "address", "query"],
 ];
 /** The codes of a server that lags behind the others. */
 const EARLY = ["receipt_not_ready", "unknown_record", "unknown_payload"];
@@ -83,7 +106,7 @@ function parameter(name, value) {
  * @param {Filters} filters
  * @returns {Record<string, any>}
  */
-function toQuery({ topic, fields, ...others }) {
+function toQuery({ topic, fields, query: q, ...others }) {
   const pairs = Object.entries(others).map(([name, value]) => [name, parameter(name, value)]);
   const query = Object.fromEntries(pairs);
   if (topic?.length === 0) throw new TypeError("topic is empty; leave it out for all topics");
@@ -91,6 +114,7 @@ function toQuery({ topic, fields, ...others }) {
   if (Object.getPrototypeOf(Object.getPrototypeOf(fields ?? {}) ?? Object.prototype)) {
     throw new TypeError("fields must be a plain object");
   }
+  query.q = text("query", q);
   query.topic = [topic].flat().map((one) => text("topic", one));
   query.field = Object.entries(fields ?? {}).map(([at, value]) => {
     if (value == null) throw new TypeError(`the field ${at} is ${value}; give it a value`);
@@ -98,6 +122,22 @@ function toQuery({ topic, fields, ...others }) {
   });
   if ((query.subject ?? query.subjectPrefix)?.includes("/")) query.related ??= true;
   return query;
+}
+
+/**
+ * One name of a field, or several.
+ *
+ * @type {(option: string, value: unknown) => (string | undefined)[]}
+ */
+const fieldNames = (option, value) => [value].flat().map((name) => text(option, name));
+
+/**
+ * Why a page or a count may lack entries, if it may.
+ *
+ * @param {{ warning?: string, complete: boolean, from: number }} page
+ */
+function incompleteness({ warning, complete, from }) {
+  return warning || (complete ? undefined : `the server holds no records before ${from}`);
 }
 
 /**
@@ -225,16 +265,20 @@ export class Events {
       return json("entries")(body, type);
     };
     const get = () => this.#get("/v1/entries", query, parse, waiting);
-    for (const warned = new Set(); ; ) {
+    for (let [warned, isFirst] = [new Set(), true]; ; isFirst = false) {
       const page = await get().catch(async (error) => {
         const isOld = ["bad_query", "older_nodes"].includes(error.problem?.code);
         if (!isOld || !query.related) throw error;
         delete query.related;
         return { warning: "before 0.3, servers match only the exact subject", ...(await get()) };
       });
-      if ((page.warning || !page.complete) && !warned.has(page.warning)) {
-        onWarning(page.warning ?? `the server holds no records before ${page.from}`);
+      const warning = incompleteness(page);
+      if (warning && !warned.has(page.warning)) {
+        onWarning(warning);
         warned.add(page.warning);
+      }
+      for (const { field, topics } of (isFirst && query.q && page.lacking) || []) {
+        onWarning(`the newest entries of ${topics.join(", ")} lack the field ${field}`);
       }
       if (follows) waiting.onOutage = onWarning;
       for (const view of page.entries) yield await this.#entry(view, parseJson, waiting);
@@ -244,6 +288,54 @@ export class Events {
       // A server that is behind covers less than the one before it.
       query.from = Math.max(page.from, page.to + 1);
       await pause(PAUSE, signal);
+    }
+  }
+
+  /** @param {CountOptions} [options] */
+  async count(options) {
+    const names = [...FILTERS, "until", "onWarning", "by", "top", "intervalMs", "time"];
+    const { signal, onWarning = console.warn, by, top = 10, ...rest } = only(options, names);
+    const { intervalMs: interval, ...filters } = rest;
+    const query = toQuery(filters);
+    Object.assign(query, { by: fieldNames("by", by), top: requestedTop(top), interval });
+    /** @type {Parser} */
+    const parse = (body, type, head) => {
+      Object.assign(query, resolvedTimes(body, type, head));
+      return json("total")(body, type);
+    };
+    const [parts, waiting] = [/** @type {any[]} */ ([]), { signal, silenceMs: COUNT_SILENCE }];
+    do {
+      const part = await this.#get("/v1/counts", query, parse, waiting);
+      parts.push(part);
+      [query.cursor, query.to] = [part.next, part.to];
+    } while (query.cursor);
+    for (const warning of new Set(parts.map(incompleteness))) if (warning) onWarning(warning);
+    return addUp(parts, top);
+  }
+
+  /**
+   * @param {ExportOptions} [options]
+   * @returns {AsyncGenerator<Uint8Array, void, void>}
+   */
+  async *export(options) {
+    const names = [...FILTERS, "until", "onWarning", "newestFirst", "format", "columns"];
+    const given = only(options, names);
+    const { signal, onWarning = console.warn, newestFirst, columns, ...filters } = given;
+    const order = newestFirst ? "desc" : undefined;
+    const query = { ...toQuery(filters), column: fieldNames("columns", columns), order };
+    /** @type {AsyncIterable<Uint8Array> | Uint8Array[]} */
+    let body = [];
+    /** @type {Waiting} */
+    const waiting = { signal, silenceMs: EXPORT_SILENCE, onExport: (opened) => (body = opened) };
+    /** @type {Parser} */
+    const parse = (_, type, head) => (isExport(type) ? head : undefined);
+    const head = await this.#get("/v1/export", query, parse, waiting);
+    if (head.get("x-creto-complete") === "false") onWarning("records of the period are pruned");
+    try {
+      yield* body;
+    } catch (cause) {
+      signal?.throwIfAborted();
+      throw new Unreachable("the export broke off, and is incomplete", { cause });
     }
   }
 

@@ -27,6 +27,15 @@ export class Refused extends Error {
     super(problem.detail + (problem.fix ? `; ${problem.fix}` : ""));
     this.problem = problem;
   }
+
+  /**
+   * The index of the character (code point) at which a `query` is not understood.
+   *
+   * @returns {number | undefined}
+   */
+  get position() {
+    return Reflect.get(this.problem, "position") ?? undefined;
+  }
 }
 
 /**
@@ -91,8 +100,10 @@ export function refusal({ status }, body) {
   const problem = { type: "", title: "", code: "", detail: `the response has status ${status}` };
   try {
     const fields = Object.entries(JSON.parse(new TextDecoder().decode(body)));
-    const texts = fields.filter(([, value]) => typeof value === "string");
-    return new Refused({ ...problem, ...Object.fromEntries(texts), status });
+    const known = fields.filter(
+      ([name, value]) => typeof value === (name === "position" ? "number" : "string"),
+    );
+    return new Refused({ ...problem, ...Object.fromEntries(known), status });
   } catch {
     return new Refused({ ...problem, status });
   }
@@ -168,6 +179,11 @@ export class Watchdog {
   allow(milliseconds) {
     clearTimeout(this.#timer);
     this.#timer = setTimeout(() => this.#controller.abort(new Error("timed out")), milliseconds);
+  }
+
+  /** Allows any silence, until the next `allow`. */
+  suspend() {
+    clearTimeout(this.#timer);
   }
 
   /** Ends the exchange. */

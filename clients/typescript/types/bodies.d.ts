@@ -28,6 +28,7 @@ export function events(body: AsyncIterable<Uint8Array>): AsyncGenerator<{
  */
 /** @type {Parser} */
 export const octets: Parser;
+export function isExport(type: string): boolean;
 export const payloadStatus: Parser;
 /**
  * Gives no result for a foreign body.

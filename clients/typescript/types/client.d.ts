@@ -78,6 +78,21 @@ export class Client {
      */
     follow(filters?: Omit<Filters, "until" | "newestFirst">): AsyncGenerator<LogEntry, void, void>;
     /**
+     * The number of matches, and the `top` values of each field in `by`. `intervalMs` adds a
+     * histogram by the records' or the events' `time`.
+     *
+     * @param {CountOptions} [options]
+     */
+    count(options?: CountOptions): Promise<import("./counts.js").Counts>;
+    /**
+     * All matches as one file, in chunks that may end within a line. `columns` are fields. If the
+     * response breaks off, it throws `Unreachable`: discard the chunks.
+     *
+     * @param {ExportOptions} [options]
+     * @returns {AsyncGenerator<Uint8Array, void, void>}
+     */
+    export(options?: ExportOptions): AsyncGenerator<Uint8Array, void, void>;
+    /**
      * Topics and senders with their counts.
      *
      * @param {Pick<Filters, "topic" | "sender" | "since" | "until" | "signal">} [filters]
@@ -264,6 +279,8 @@ export type Call = Abortable & {
     payload?: Payload;
     arrivals?: number;
     onOutage?: (message: string) => void;
+    silenceMs?: number;
+    onExport?: (body: AsyncIterable<Uint8Array>) => void;
 };
 export type PayloadStatus = components["schemas"]["PayloadStatus"];
 export type BatchedPayload = components["schemas"]["BatchedPayload"];
@@ -286,6 +303,8 @@ export type SubmitOptions = Abortable & {
 import type { LogOptions } from "./events.js";
 import type { Filters } from "./events.js";
 import type { LogEntry } from "./events.js";
+import type { CountOptions } from "./events.js";
+import type { ExportOptions } from "./events.js";
 import type { components } from "./api.js";
 import type { Time } from "./events.js";
 import type { Payload } from "./coalescing.js";

@@ -17,6 +17,13 @@ export class Events {
      * @returns {AsyncGenerator<LogEntry, void, void>}
      */
     entries(options: Filters | undefined, follows: boolean): AsyncGenerator<LogEntry, void, void>;
+    /** @param {CountOptions} [options] */
+    count(options?: CountOptions): Promise<import("./counts.js").Counts>;
+    /**
+     * @param {ExportOptions} [options]
+     * @returns {AsyncGenerator<Uint8Array, void, void>}
+     */
+    export(options?: ExportOptions): AsyncGenerator<Uint8Array, void, void>;
     /** @param {Filters} [options] */
     sources(options?: Filters): Promise<any>;
     /**
@@ -50,6 +57,10 @@ export type Time = Date | number | string;
  * An entry must match all of them.
  */
 export type Filters = {
+    /**
+     * Such as `actor:alice AND NOT result:success`. It needs 0.4.
+     */
+    query?: string | undefined;
     topic?: string | string[] | undefined;
     subject?: string | undefined;
     /**
@@ -88,8 +99,9 @@ export type Filters = {
      */
     exactIntegers?: boolean | undefined;
     /**
-     * Hears why the result may be incomplete, and
-     * when `follow` waits for a server. The default is `console.warn`.
+     * Hears why the result may be incomplete, which
+     * fields of a `query` a topic lacks, and when `follow` waits for a server. The default is
+     * `console.warn`.
      */
     onWarning?: ((message: string) => void) | undefined;
     signal?: AbortSignal | undefined;
@@ -114,11 +126,29 @@ export type LogOptions = {
     validUntil?: number | undefined;
     signal?: AbortSignal | undefined;
 };
+export type CountOptions = Omit<Filters, "newestFirst" | "exactIntegers"> & {
+    by?: string | string[];
+    top?: number;
+    intervalMs?: number;
+    time?: "record" | "event";
+};
+export type ExportOptions = Omit<Filters, "exactIntegers"> & {
+    format?: "jsonl" | "csv";
+    columns?: string | string[];
+};
 export type Ask = (call: any, parse: Parser, end: number) => Promise<any>;
 export type Write = (call: any, parse: Parser, validUntil?: number) => Promise<any>;
 export type Waiting = {
-    signal?: AbortSignal;
-    onOutage?: (message: string) => void;
+    signal?: AbortSignal | undefined;
+    onOutage?: ((message: string) => void) | undefined;
+    /**
+     * Replaces the usual time that a server has to respond.
+     */
+    silenceMs?: number | undefined;
+    /**
+     * Takes the body of an export.
+     */
+    onExport?: ((body: AsyncIterable<Uint8Array>) => void) | undefined;
 };
 import type { components } from "./api.js";
 import type { Parser } from "./bodies.js";

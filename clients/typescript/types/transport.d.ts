@@ -105,6 +105,12 @@ export class Refused extends Error {
         title: string;
         type: string;
     };
+    /**
+     * The index of the character (code point) at which a `query` is not understood.
+     *
+     * @returns {number | undefined}
+     */
+    get position(): number | undefined;
 }
 /** Aborts an exchange that stays silent for too long, or whose caller aborts. */
 export class Watchdog {
@@ -113,6 +119,8 @@ export class Watchdog {
     get signal(): AbortSignal;
     /** @param {number} milliseconds The silence from now on that is too long. */
     allow(milliseconds: number): void;
+    /** Allows any silence, until the next `allow`. */
+    suspend(): void;
     /** Ends the exchange. */
     close(): void;
     #private;

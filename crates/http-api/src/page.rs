@@ -60,6 +60,7 @@ const FILES: &[(&str, &str, &str)] = &[
     ("/page/extract.js", SCRIPT, include_str!("../../../clients/typescript/src/extract.js")),
     ("/page/anchors.js", SCRIPT, include_str!("../../../clients/typescript/src/anchors.js")),
     ("/page/audit.js", SCRIPT, include_str!("../../../clients/typescript/src/audit.js")),
+    ("/page/counts.js", SCRIPT, include_str!("../../../clients/typescript/src/counts.js")),
     ("/page/coverage.js", SCRIPT, include_str!("../../../clients/typescript/src/coverage.js")),
     ("/page/evidence.js", SCRIPT, include_str!("../../../clients/typescript/src/evidence.js")),
     ("/page/history.js", SCRIPT, include_str!("../../../clients/typescript/src/history.js")),

@@ -7,13 +7,14 @@ from .async_client import AsyncClient
 from .audit import Audit, audit_extract, audit_receipt
 from .bundle import BundleAudit, audit_bundle
 from .client import Client, OtherHistory, Refused, UnexpectedResponse, Unreachable
+from .counts import Counts, FieldCounts
 from .entries import Entry, Extracted
 from .extract import Extract, verify_extract
 from .handler import LedgerHandler, SpoolStatus
 from .history import Conflict
 from .proof import fetch_proof, notarize, verify_proof
 from .receipt import InvalidReceipt, Receipt, payload_id, verify
-from .search import IncompleteResult, LogEntry
+from .search import IncompleteResult, LackingField, LogEntry
 from .trust import fetch_epochs
 
 __all__ = [
@@ -22,11 +23,14 @@ __all__ = [
     "BundleAudit",
     "Client",
     "Conflict",
+    "Counts",
     "Entry",
     "Extract",
     "Extracted",
+    "FieldCounts",
     "IncompleteResult",
     "InvalidReceipt",
+    "LackingField",
     "LedgerHandler",
     "LogEntry",
     "OtherHistory",

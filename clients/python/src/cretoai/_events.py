@@ -1,4 +1,4 @@
-"""The calls that log, search and extract events, without network I/O."""
+"""The calls that log, search, count, export and extract events, without network I/O."""
 
 import base64
 import dataclasses
@@ -8,7 +8,7 @@ import os
 import time
 import warnings
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from datetime import date, timedelta
 from decimal import Decimal
@@ -20,15 +20,28 @@ from uuid import UUID
 import httpx
 
 from . import _arguments as arguments
-from ._calls import PATIENCE, PAUSE, Call, Calls, Request, upload
-from ._responses import Parser, Refused, UnexpectedResponse, Unreachable, document, octets
+from ._calls import CONNECT, PATIENCE, PAUSE, Call, Calls, Request, upload
+from ._responses import (
+    Parser,
+    Refused,
+    UnexpectedResponse,
+    Unreachable,
+    document,
+    is_export,
+    octets,
+)
 from .api import EntryView, SourceList
+from .counts import Counts, add_up, lacking_in, requested_top
 from .extract import Extract, verify_extract
 from .receipt import InvalidReceipt
-from .search import Filters, IncompleteResult, LogEntry, log_entry, parameters
+from .search import Filters, IncompleteResult, LackingField, LogEntry, log_entry, parameters
 
 # The codes of a server that lags behind the others.
 EARLY = ("receipt_not_ready", "unknown_record", "unknown_payload")
+# A server counts for about ten seconds before it responds with a part.
+COUNT_TIMEOUT = httpx.Timeout(30.0, connect=CONNECT)
+# An export is silent while the server reads entries that do not match.
+EXPORT_TIMEOUT = httpx.Timeout(600.0, connect=CONNECT)
 
 
 def to_json(value: object) -> object:
@@ -81,6 +94,36 @@ def verified(file: Path, genesis: bytes | str, topic: str, pin: str | None) -> E
     return extract
 
 
+def names(argument: str, value: str | Sequence[str]) -> list[str]:
+    """One name of a field, or several."""
+    listed = [value] if isinstance(value, str) else value
+    if not isinstance(listed, list | tuple) or not all(isinstance(name, str) for name in listed):
+        raise arguments.wrong_type(argument, value, "a str or a list of them")
+    return list(listed)
+
+
+def warn_if_pruned(export: httpx.Response) -> None:
+    """Warns the caller of `export`."""
+    if export.headers.get("x-creto-complete") == "false":
+        warnings.warn("records of the period are pruned", IncompleteResult, stacklevel=3)
+
+
+def warn_if_incomplete(page: dict[str, Any]) -> None:
+    """Warns the caller of a public method whose call got this page or count."""
+    if page.get("warning") or not page["complete"]:
+        pruned = f"the server holds no records before {page['from']}"
+        warnings.warn(page.get("warning") or pruned, IncompleteResult, stacklevel=5)
+
+
+@contextmanager
+def exporting() -> Iterator[None]:
+    """Reports the failure of an export that has begun."""
+    try:
+        yield
+    except httpx.RequestError as error:
+        raise Unreachable(f"the export broke off, and is incomplete: {error}") from error
+
+
 class Pages:
     """The position of a search."""
 
@@ -92,6 +135,7 @@ class Pages:
         # `follow` waits out outages only after a first response, so a wrong address still fails.
         self.is_endless = False
         self.is_at_end = False
+        self.warns_of_fields = "q" in self.query
         self.views: deque[EntryView] = deque()
 
 
@@ -127,10 +171,15 @@ class EventCalls(Calls):
         return str(result["ids"][0])
 
     def _query(
-        self, path: str, parse: Parser[Any], query: dict[str, Any], is_endless: bool = False
+        self,
+        path: str,
+        parse: Parser[Any],
+        query: dict[str, Any],
+        is_endless: bool = False,
+        **options: object,
     ) -> Call[Any]:
         """Also waits for a server that lags behind the others."""
-        request = Request("GET", path, {"params": query, "headers": {}})
+        request = Request("GET", path, {"params": query, "headers": {}, **options})
         end = math.inf if is_endless else time.monotonic() + PATIENCE
         lag_end = end
         while True:
@@ -169,9 +218,11 @@ class EventCalls(Calls):
                     raise
                 page = yield from self._query("/v1/entries", parse, pages.query, pages.is_endless)
                 page.setdefault("warning", "before 0.3, servers match only the exact subject")
-            if page.get("warning") or not page["complete"]:
-                pruned = f"the server holds no records before {page['from']}"
-                warnings.warn(page.get("warning") or pruned, IncompleteResult, stacklevel=4)
+            warn_if_incomplete(page)
+            for field, topics in lacking_in(page).items() if pages.warns_of_fields else ():
+                lacking = f"the newest entries of {', '.join(topics)} lack the field {field}"
+                warnings.warn(lacking, LackingField, stacklevel=4)
+            pages.warns_of_fields = False
             pages.is_endless = pages.follows
             pages.views.extend(page["entries"])
             pages.is_at_end = not page.get("next")
@@ -186,6 +237,48 @@ class EventCalls(Calls):
             return log_entry(view, (yield from self._query(path, octets, {}, pages.is_endless)))
         data = view.get("data")
         return log_entry(view, None if data is None else base64.b64decode(data))
+
+    def _count(
+        self,
+        filters: Filters,
+        by: str | Sequence[str],
+        top: int,
+        interval: timedelta | None,
+        clock: str,
+    ) -> Call[Counts]:
+        query = parameters(filters) | {"by": names("by", by), "top": requested_top(top)}
+        if interval is not None:
+            if not isinstance(interval, timedelta):
+                raise arguments.wrong_type("interval", interval, "a timedelta")
+            query |= {"interval": interval // timedelta(milliseconds=1), "time": clock}
+
+        def parse(response: httpx.Response) -> Any:
+            query.update(resolved_times(response))
+            return document("total")(response)
+
+        parts = []
+        while True:
+            part = yield from self._query("/v1/counts", parse, query, timeout=COUNT_TIMEOUT)
+            warn_if_incomplete(part)
+            parts.append(part)
+            if not part.get("next"):
+                return add_up(parts, top)
+            query |= {"cursor": part["next"], "to": part["to"]}
+
+    def _export(
+        self, filters: Filters, format: str, columns: str | Sequence[str], newest_first: bool
+    ) -> Call[httpx.Response]:
+        """The response with its body unread. The caller must close it."""
+
+        def parse(response: httpx.Response) -> httpx.Response:
+            if not is_export(response):
+                raise ValueError("not an export")
+            return response
+
+        query = parameters(filters) | {"format": format, "column": names("columns", columns)}
+        query |= {"order": "desc"} if newest_first else {}
+        call = self._query("/v1/export", parse, query, timeout=EXPORT_TIMEOUT, stream=True)
+        return cast(httpx.Response, (yield from call))
 
     def _sources(self, filters: Filters) -> Call[SourceList]:
         call = self._query("/v1/sources", document("sources"), parameters(filters))

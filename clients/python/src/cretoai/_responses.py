@@ -13,6 +13,7 @@ import httpx
 from .api import Problem
 
 T = TypeVar("T")
+EXPORT_TYPES = ("text/csv", "application/x-ndjson", "application/jsonl")
 # Turns a successful response into a result, or raises ValueError.
 Parser = Callable[[httpx.Response], T]
 
@@ -32,6 +33,11 @@ class Refused(Exception):
         fix = problem.get("fix")
         super().__init__(problem["detail"] + (f"; {fix}" if fix else ""))
         self.problem = problem
+
+    @property
+    def position(self) -> int | None:
+        """The index of the character at which a `query` is not understood."""
+        return cast(dict[str, Any], self.problem).get("position")
 
     def __reduce__(self) -> tuple[Any, ...]:
         return type(self), (self.problem,), self.__dict__
@@ -58,9 +64,12 @@ def problem_of(answer: httpx.Response) -> Problem:
         # The query of a sign-in page may hold a secret.
         target = redacted(re.split("[?#]", answer.headers["location"])[0])[:200]
         detail += f" and redirects to {target}; if the ledger has moved there, use that address"
-    problem = {"code": "", "detail": detail}
+    problem: dict[str, object] = {"code": "", "detail": detail}
     with suppress(ValueError, AttributeError):
-        problem |= {name: text for name, text in answer.json().items() if isinstance(text, str)}
+        members = answer.json()
+        problem |= {name: text for name, text in members.items() if isinstance(text, str)}
+        if isinstance(members.get("position"), int):
+            problem["position"] = members["position"]
     return cast(Problem, problem | {"status": answer.status_code})
 
 
@@ -92,6 +101,11 @@ def octets(response: httpx.Response) -> bytes:
     if media_type(response) != "application/octet-stream":
         raise ValueError("not binary")
     return response.content
+
+
+def is_export(response: httpx.Response) -> bool:
+    """Whether a response is an export, whose body is not read at once."""
+    return response.is_success and media_type(response) in EXPORT_TYPES
 
 
 def document(field: str, is_valid: Callable[[Any], bool] = lambda _: True) -> Parser[Any]:

@@ -4,12 +4,12 @@ import asyncio
 import inspect
 import os
 import time
-from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable
-from contextlib import suppress
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Sequence
+from contextlib import aclosing, suppress
 from datetime import timedelta
 from functools import partial
 from types import TracebackType
-from typing import Self, TypeVar, Unpack, cast
+from typing import Literal, Self, TypeVar, Unpack, cast
 from uuid import UUID
 
 import httpx
@@ -18,8 +18,8 @@ from ._arguments import authorization
 from ._calls import PAUSE, PAYLOAD_STATUS, Call, Follower, Outcome, Request
 from ._coalescing import Batch, Coalescer
 from ._connections import Verify, on_async_request, settings
-from ._events import EventCalls, Pages, replacing, verified
-from ._responses import document, evidence_bytes, octets
+from ._events import EventCalls, Pages, exporting, replacing, verified, warn_if_pruned
+from ._responses import document, evidence_bytes, is_export, octets
 from .api import (
     BatchAnswer,
     BatchedPayload,
@@ -32,6 +32,7 @@ from .api import (
     ValidatorList,
     VertexView,
 )
+from .counts import Counts
 from .extract import Extract
 from .search import Filters, LogEntry, Time
 
@@ -125,6 +126,34 @@ class AsyncClient(EventCalls):
             # httpx raises this if another task closes the client between two attempts.
             if not self.http.is_closed:
                 raise
+
+    async def count(
+        self,
+        *,
+        by: str | Sequence[str] = (),
+        top: int = 10,
+        interval: timedelta | None = None,
+        time: Literal["record", "event"] = "record",
+        **filters: Unpack[Filters],
+    ) -> Counts:
+        """As `Client.count`."""
+        return await self._run(self._count(filters, by, top, interval, time))
+
+    async def export(
+        self,
+        *,
+        format: Literal["jsonl", "csv"] = "jsonl",
+        columns: str | Sequence[str] = (),
+        newest_first: bool = False,
+        **filters: Unpack[Filters],
+    ) -> AsyncGenerator[bytes, None]:
+        """As `Client.export`."""
+        response = await self._run(self._export(filters, format, columns, newest_first))
+        async with aclosing(response):
+            warn_if_pruned(response)
+            with exporting():
+                async for chunk in response.aiter_bytes():
+                    yield chunk
 
     async def sources(self, **filters: Unpack[Filters]) -> SourceList:
         """As `Client.sources`."""
@@ -281,6 +310,14 @@ class AsyncClient(EventCalls):
 
     async def _send(self, request: Request) -> Outcome:
         try:
-            return await self.http.request(request.method, request.url, **request.options)
+            options = dict(request.options)
+            if not options.pop("stream", False):
+                return await self.http.request(request.method, request.url, **options)
+            built = self.http.build_request(request.method, request.url, **options)
+            response = await self.http.send(built, stream=True)
+            if not is_export(response):
+                async with aclosing(response):
+                    await response.aread()
+            return response
         except httpx.RequestError as error:
             return error

@@ -11,12 +11,12 @@ import socket
 import ssl
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import closing, suppress
 from datetime import timedelta
 from functools import partial
 from types import TracebackType
-from typing import Any, Self, TypeVar, Unpack, cast
+from typing import Any, Literal, Self, TypeVar, Unpack, cast
 from uuid import UUID
 
 import httpx
@@ -41,7 +41,7 @@ from ._calls import (
 )
 from ._coalescing import Batch, Coalescer
 from ._connections import Verify, authorities, on_request, settings
-from ._events import EventCalls, Pages, replacing, verified
+from ._events import EventCalls, Pages, exporting, replacing, verified, warn_if_pruned
 from ._reentry import current_scope, muted
 from ._responses import (
     OtherHistory,
@@ -51,6 +51,7 @@ from ._responses import (
     document,
     events,
     evidence_bytes,
+    is_export,
     is_passing,
     lines,
     octets,
@@ -68,6 +69,7 @@ from .api import (
     ValidatorList,
     VertexView,
 )
+from .counts import Counts
 from .extract import Extract
 from .search import Filters, LogEntry, Time
 
@@ -257,6 +259,40 @@ class Client(EventCalls):
             if not self._closed.is_set():
                 raise
 
+    def count(
+        self,
+        *,
+        by: str | Sequence[str] = (),
+        top: int = 10,
+        interval: timedelta | None = None,
+        time: Literal["record", "event"] = "record",
+        **filters: Unpack[Filters],
+    ) -> Counts:
+        """The number of matches, and the `top` values of each field in `by`.
+
+        `interval` adds a histogram by the records' or the events' `time`. It may warn with
+        `IncompleteResult`.
+        """
+        return self._run(self._count(filters, by, top, interval, time))
+
+    def export(
+        self,
+        *,
+        format: Literal["jsonl", "csv"] = "jsonl",
+        columns: str | Sequence[str] = (),
+        newest_first: bool = False,
+        **filters: Unpack[Filters],
+    ) -> Iterator[bytes]:
+        """All matches as one file, in chunks that may end within a line. `columns` are fields.
+
+        If the response breaks off, it raises `Unreachable`: discard the chunks. It may warn with
+        `IncompleteResult`.
+        """
+        response = self._run(self._export(filters, format, columns, newest_first))
+        with closing(response), exporting():
+            warn_if_pruned(response)
+            yield from response.iter_bytes()
+
     def sources(self, **filters: Unpack[Filters]) -> SourceList:
         """Topics and senders with their counts, by `topic`, `sender`, `since` and `until`."""
         return self._run(self._sources(filters))
@@ -426,6 +462,14 @@ class Client(EventCalls):
 
     def _send(self, request: Request) -> Outcome:
         try:
-            return self._session().request(request.method, request.url, **request.options)
+            session, options = self._session(), dict(request.options)
+            if not options.pop("stream", False):
+                return session.request(request.method, request.url, **options)
+            built = session.build_request(request.method, request.url, **options)
+            response = session.send(built, stream=True)
+            if not is_export(response):
+                with closing(response):
+                    response.read()
+            return response
         except httpx.RequestError as error:
             return error

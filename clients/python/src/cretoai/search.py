@@ -16,6 +16,8 @@ Time = datetime | date | timedelta | int | str
 class Filters(TypedDict, total=False):
     """An entry must match all filters. `None` is no filter."""
 
+    query: str | None
+    """A query such as `actor:alice AND NOT result:success`. It needs a server of 0.4."""
     topic: str | list[str] | None
     subject: str | None
     related: bool | None
@@ -43,6 +45,10 @@ class Filters(TypedDict, total=False):
 
 class IncompleteResult(UserWarning):
     """A search may lack entries, for example because old records are pruned."""
+
+
+class LackingField(UserWarning):
+    """A query names a field that a searched topic does not have. It may be misspelt."""
 
 
 @dataclass(frozen=True)
@@ -137,6 +143,10 @@ def parameters(filters: Filters) -> dict[str, Any]:
             if not value:
                 raise ValueError("topic is empty; pass None to search all topics")
             query[name] = [parameter(name, topic) for topic in value]
+        elif name == "query" and value is not None:
+            if not isinstance(value, str):
+                raise TypeError(f"query must be a str, not {type(value).__name__}")
+            query["q"] = value
         elif value is not None:
             first, _, second = name.partition("_")
             query[first + second.title()] = parameter(name, value)

@@ -1,0 +1,101 @@
+/**
+ * The result of `count`, which a server may send in several parts.
+ *
+ * @module
+ */
+
+/**
+ * @typedef {object} FieldCounts
+ * @property {string} field
+ * @property {{ value: string, count: number }[]} values The most frequent ones, in that order.
+ * @property {number} missing The matches without the field.
+ * @property {number} other The occurrences that `values` does not count.
+ * @property {boolean} approximate Whether the counts are lower bounds, so that a frequent value may
+ *   be absent.
+ */
+/**
+ * @typedef {object} Counts The matches of a search, as a server counts them.
+ * @property {number} total
+ * @property {FieldCounts[]} fields Those of `by`, in its order.
+ * @property {{ startMs: number, count: number }[]} histogram Oldest first, without empty intervals.
+ * @property {number} untimed The matches without an event time, if the histogram is by event time.
+ * @property {{ field: string, topics: string[] }[]} lacking For each field that the filters name,
+ *   the searched topics in which no entry has it.
+ * @property {boolean} complete False if records of the period are pruned or damaged.
+ */
+
+const MAX_TOP = 10_000;
+
+/** @param {number[]} numbers */
+const sum = (numbers) => numbers.reduce((total, number) => total + number, 0);
+
+/**
+ * @template K
+ * @param {[K, number][]} pairs
+ */
+function sumByKey(pairs) {
+  /** @type {Map<K, number>} */
+  const sums = new Map();
+  for (const [key, count] of pairs) sums.set(key, (sums.get(key) ?? 0) + count);
+  return [...sums];
+}
+
+/**
+ * More values than are wanted, so that the sum of several parts is more often exact.
+ *
+ * @param {number} top
+ */
+export function requestedTop(top) {
+  if (Number.isInteger(top) && top >= 1 && top <= MAX_TOP) return Math.min(10 * top, MAX_TOP);
+  throw new TypeError(`top must be an integer from 1 to ${MAX_TOP}`);
+}
+
+/**
+ * @param {string} field
+ * @param {FieldCounts[]} parts
+ * @param {number} top
+ * @returns {FieldCounts}
+ */
+function addField(field, parts, top) {
+  const listed = parts.flatMap((part) => part.values);
+  const all = sumByKey(listed.map(({ value, count }) => [value, count]));
+  all.sort(([a, countOfA], [b, countOfB]) => countOfB - countOfA || (a < b ? -1 : 1));
+  const unlisted = sum(parts.map((part) => part.other));
+  return {
+    field,
+    values: all.slice(0, top).map(([value, count]) => ({ value, count })),
+    missing: sum(parts.map((part) => part.missing)),
+    other: unlisted + sum(all.slice(top).map(([, count]) => count)),
+    // A value that one part lists may be among the others of the next.
+    approximate: parts.some((part) => part.approximate) || (parts.length > 1 && unlisted > 0),
+  };
+}
+
+/**
+ * The sum of the parts of one count.
+ *
+ * @param {(Partial<Counts> & Pick<Counts, "total" | "complete">)[]} parts
+ * @param {number} top
+ * @returns {Counts}
+ */
+export function addUp(parts, top) {
+  const fields = (parts[0]?.fields ?? []).map(({ field }, nth) =>
+    addField(field, parts.flatMap((part) => part.fields?.[nth] ?? []), top),
+  );
+  const intervals = parts.flatMap((part) => part.histogram ?? []);
+  const starts = sumByKey(intervals.map(({ startMs, count }) => [startMs, count]));
+  /** @type {(field: string, topic: string) => boolean} */
+  const alwaysLacks = (field, topic) =>
+    parts.every((part) => part.lacking?.find((one) => one.field === field)?.topics.includes(topic));
+  const lacking = (parts[0]?.lacking ?? []).map(({ field, topics }) => {
+    return { field, topics: topics.filter((topic) => alwaysLacks(field, topic)) };
+  });
+  return {
+    total: sum(parts.map((part) => part.total)),
+    fields,
+    histogram: starts.sort(([a], [b]) => a - b).map(([startMs, count]) => ({ startMs, count })),
+    untimed: sum(parts.map((part) => part.untimed ?? 0)),
+    lacking: lacking.filter(({ topics }) => topics.length > 0),
+    complete: parts.every((part) => part.complete),
+  };
+}

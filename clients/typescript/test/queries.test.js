@@ -1,0 +1,112 @@
+// Queries, counts and exports: against the chain of `scripts/check/clients`, and against mocks.
+
+import assert from "node:assert/strict";
+import { text } from "node:stream/consumers";
+import { test } from "node:test";
+import { Client, UnexpectedResponse } from "../src/index.js";
+
+const server = process.env.CRETO_SERVERS?.split(" ")[1];
+const skip = !server && "CRETO_SERVERS names no server";
+const mock = (send) => new Client("http://nobody", { fetch: async (...call) => send(...call) });
+
+async function all(entries) {
+  const found = [];
+  for await (const entry of entries) found.push(entry);
+  return found;
+}
+
+test("a query searches, follows, counts and exports", { skip }, async () => {
+  const [ledger, topic, warnings] = [new Client(server), "js/queries", []];
+  const orders = [["ada", 5], ["ada", 20], ["bob", 30], ["eve", 40], ["ada", 50]];
+  for (const [actor, amount] of orders) await ledger.log({ actor, amount }, { topic });
+  const filters = { topic, query: "amount:>10 AND NOT actor:eve" };
+  const found = await all(ledger.search(filters));
+  assert.deepEqual(found.map(({ event }) => event.amount), [20, 30, 50]);
+  const live = ledger.follow({ ...filters, cursor: found[1].cursor });
+  assert.equal((await live.next()).value.id, found[2].id);
+  await live.return();
+
+  const counts = await ledger.count({ ...filters, by: "actor", top: 1, intervalMs: 86_400_000 });
+  const values = [{ value: "ada", count: 2 }];
+  const actors = { field: "actor", values, missing: 0, other: 1, approximate: false };
+  assert.deepEqual([counts.total, counts.fields, counts.complete], [3, [actors], true]);
+  assert.equal(counts.histogram.reduce((sum, { count }) => sum + count, 0), 3);
+  const misspelt = { topic, query: "amuont:5", onWarning: (message) => warnings.push(message) };
+  assert.deepEqual((await ledger.count(misspelt)).lacking, [{ field: "amuont", topics: [topic] }]);
+  assert.deepEqual(await all(ledger.search(misspelt)), []);
+  assert.match(warnings.join(), /amuont/);
+
+  const columns = ["actor", "topic"];
+  const csv = await text(ledger.export({ ...filters, format: "csv", columns }));
+  const rows = csv.replaceAll('"', "").trim().split(/\r?\n/);
+  assert.deepEqual(rows, ["actor,topic", `ada,${topic}`, `bob,${topic}`, `ada,${topic}`]);
+  const lines = (await text(ledger.export({ ...filters, newestFirst: true }))).trim().split("\n");
+  assert.deepEqual(lines.map((line) => JSON.parse(line).id), found.map(({ id }) => id).reverse());
+  for (const method of ["search", "export"]) {
+    await assert.rejects(all(ledger[method]({ query: "actor:ada )" })), { position: 10 });
+  }
+});
+
+function part(counts, other, topics, more) {
+  const values = Object.entries(counts).map(([value, count]) => ({ value, count }));
+  const count = values.reduce((sum, one) => sum + one.count, 0);
+  const body = {
+    total: count + other + 1,
+    fields: [{ field: "a", values, missing: 1, other, approximate: false }],
+    histogram: [{ startMs: 1000, count }],
+    lacking: [{ field: "b", topics }],
+    ...{ untimed: 1, from: 1, to: 99, complete: true, ...more },
+  };
+  return Response.json(body, { headers: { "x-creto-times": "since=7" } });
+}
+
+for (const other of [0, 2]) {
+  test(`a count adds up its parts, of which one omits ${other} occurrences`, async () => {
+    const [requests, warnings] = [[], []];
+    const ledger = mock(({ searchParams }) => {
+      requests.push(Object.fromEntries(searchParams));
+      if (requests.length === 1) return part({ x: 3, y: 2 }, other, ["s", "t"], { next: "5" });
+      return part({ y: 2, z: 1 }, 0, ["t"], { complete: false });
+    });
+    const onWarning = (message) => warnings.push(message);
+    const counts = await ledger.count({ by: "a", top: 1, since: "1h", onWarning });
+    assert.deepEqual(requests[1], { ...requests[0], cursor: "5", to: "99", since: "7" });
+    const values = [{ value: "y", count: 4 }];
+    assert.deepEqual(counts, {
+      total: 10 + other,
+      fields: [{ field: "a", values, missing: 2, other: 4 + other, approximate: other > 0 }],
+      histogram: [{ startMs: 1000, count: 8 }],
+      untimed: 2,
+      lacking: [{ field: "b", topics: ["t"] }],
+      complete: false,
+    });
+    assert.equal(warnings.length, 1);
+  });
+}
+
+test("an export retries only until it has begun, and then fails loudly", async () => {
+  const [chunks, warnings] = [[Uint8Array.of(1)], []];
+  const pull = (stream) => (chunks[0] ? stream.enqueue(chunks.pop()) : stream.error(new Error()));
+  const headers = { "content-type": "text/csv", "x-creto-complete": "false" };
+  const body = new ReadableStream({ pull }, { highWaterMark: 0 });
+  const responses = [new Response("", { status: 503 }), new Response(body, { headers })];
+  const onWarning = (message) => warnings.push(message);
+  const file = mock(() => responses.shift()).export({ onWarning });
+  assert.deepEqual([(await file.next()).value, warnings.length], [Uint8Array.of(1), 1]);
+  await assert.rejects(file.next(), { name: "Unreachable", message: /incomplete/ });
+  await assert.rejects(mock(() => new Response("Sign in")).export().next(), UnexpectedResponse);
+});
+
+test("leaving an export ends its request", async () => {
+  let signal;
+  const body = new ReadableStream({ pull: (stream) => stream.enqueue(Uint8Array.of(1)) });
+  const ledger = mock((_, request) => {
+    ({ signal } = request);
+    return new Response(body, { headers: { "content-type": "text/csv" } });
+  });
+  for await (const _ of ledger.export()) {
+    assert.equal(signal.aborted, false);
+    break;
+  }
+  assert.equal(signal.aborted, true);
+});

@@ -1,0 +1,70 @@
+/**
+ * More values than are wanted, so that the sum of several parts is more often exact.
+ *
+ * @param {number} top
+ */
+export function requestedTop(top: number): number;
+/**
+ * The sum of the parts of one count.
+ *
+ * @param {(Partial<Counts> & Pick<Counts, "total" | "complete">)[]} parts
+ * @param {number} top
+ * @returns {Counts}
+ */
+export function addUp(parts: (Partial<Counts> & Pick<Counts, "total" | "complete">)[], top: number): Counts;
+export type FieldCounts = {
+    field: string;
+    /**
+     * The most frequent ones, in that order.
+     */
+    values: {
+        value: string;
+        count: number;
+    }[];
+    /**
+     * The matches without the field.
+     */
+    missing: number;
+    /**
+     * The occurrences that `values` does not count.
+     */
+    other: number;
+    /**
+     * Whether the counts are lower bounds, so that a frequent value may
+     * be absent.
+     */
+    approximate: boolean;
+};
+/**
+ * The matches of a search, as a server counts them.
+ */
+export type Counts = {
+    total: number;
+    /**
+     * Those of `by`, in its order.
+     */
+    fields: FieldCounts[];
+    /**
+     * Oldest first, without empty intervals.
+     */
+    histogram: {
+        startMs: number;
+        count: number;
+    }[];
+    /**
+     * The matches without an event time, if the histogram is by event time.
+     */
+    untimed: number;
+    /**
+     * For each field that the filters name,
+     * the searched topics in which no entry has it.
+     */
+    lacking: {
+        field: string;
+        topics: string[];
+    }[];
+    /**
+     * False if records of the period are pruned or damaged.
+     */
+    complete: boolean;
+};
