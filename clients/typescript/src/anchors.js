@@ -4,9 +4,8 @@
  * @module
  */
 
-import { sha256 } from "@noble/hashes/sha2.js";
 import { bytesToHex, concatBytes, hexToBytes, utf8ToBytes } from "@noble/hashes/utils.js";
-import { quoted, refuse, u64 } from "./encoding.js";
+import { hashes, quoted, refuse, u64 } from "./encoding.js";
 import { chunks } from "./extract.js";
 import { textOf } from "./policy.js";
 
@@ -47,7 +46,7 @@ function parseAnchor(text) {
 /** @param {Anchor} anchor */
 function leafHash({ chainId, sequence, chainHash, timeMs }) {
   const fields = [hexToBytes(chainId), u64(sequence), hexToBytes(chainHash), u64(BigInt(timeMs))];
-  return sha256(concatBytes(utf8ToBytes("\0creto anchor v1"), ...fields));
+  return hashes.sha256(concatBytes(utf8ToBytes("\0creto anchor v1"), ...fields));
 }
 
 /**
@@ -56,7 +55,8 @@ function leafHash({ chainId, sequence, chainHash, timeMs }) {
  * @param {Uint8Array[]} peaks
  */
 function fold(peaks) {
-  return peaks.reduceRight((right, left) => sha256(concatBytes(Uint8Array.of(1), left, right)));
+  const node = Uint8Array.of(1);
+  return peaks.reduceRight((right, left) => hashes.sha256(concatBytes(node, left, right)));
 }
 
 /** @param {number} size */
@@ -110,10 +110,10 @@ function monitored(file) {
  * @returns {LineReader}
  */
 function witnessed(file, startLine, start, policy) {
-  const [, first, hashes = ""] = START.exec(start) ?? damaged(startLine);
+  const [, first, roots = ""] = START.exec(start) ?? damaged(startLine);
   const origin = policy.log.name;
   /** @type {Uint8Array[]} */
-  const peaks = hashes.split(" ").slice(1).map(hexToBytes);
+  const peaks = roots.split(" ").slice(1).map(hexToBytes);
   let size = Number(first);
   if (peaksOf(size) !== peaks.length) damaged(startLine);
   const keys = [...policy.witnesses, policy.log];
@@ -147,7 +147,8 @@ function witnessed(file, startLine, start, policy) {
  * @param {(bytes: number) => unknown} [onRead]
  */
 async function readLines(source, read, onRead) {
-  const [digest, decoder] = [sha256.create(), new TextDecoder("utf-8", { ignoreBOM: true })];
+  const digest = await hashes.createSha256();
+  const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
   let [nth, blank, size] = [0, 0, 0];
   /** @type {Uint8Array} */
   let rest = new Uint8Array(0);

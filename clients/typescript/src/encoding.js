@@ -5,10 +5,50 @@
  */
 
 import { blake3 } from "@noble/hashes/blake3.js";
-import { concatBytes, utf8ToBytes } from "@noble/hashes/utils.js";
+import { sha256 } from "@noble/hashes/sha2.js";
+import { utf8ToBytes } from "@noble/hashes/utils.js";
 
 export const VERSION = 1;
 const utf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
+const SLAB_BYTES = 16 << 10;
+let [slab, slabUsed] = [new Uint8Array(0), 0];
+
+/**
+ * Returns zeroed bytes. Short arrays share a buffer, as those of Node.js's `Buffer` do, because a
+ * buffer of its own costs more than hashing an entry.
+ *
+ * @param {number} length
+ * @returns {Uint8Array}
+ */
+export function allocate(length) {
+  if (length > SLAB_BYTES / 4) return new Uint8Array(length);
+  if (slabUsed + length > slab.length) [slab, slabUsed] = [new Uint8Array(SLAB_BYTES), 0];
+  slabUsed += length;
+  return slab.subarray(slabUsed - length, slabUsed);
+}
+
+/** @param {Uint8Array} bytes */
+export function copyOf(bytes) {
+  const copy = allocate(bytes.length);
+  copy.set(bytes);
+  return copy;
+}
+
+/**
+ * The UTF-8 of a text. For short ASCII, a browser's encoder is slower than this loop.
+ *
+ * @param {string} text
+ */
+export function encodeText(text) {
+  if (text.length > 512) return utf8ToBytes(text);
+  const bytes = allocate(text.length);
+  for (let at = 0; at < text.length; at += 1) {
+    const code = text.charCodeAt(at);
+    if (code > 0x7f) return utf8ToBytes(text);
+    bytes[at] = code;
+  }
+  return bytes;
+}
 
 /**
  * Controls, invisible and bidirectional formatting, all spaces but U+0020, and private use. The
@@ -52,14 +92,21 @@ export function rethrowAs(name, error) {
   throw error instanceof InvalidReceipt ? new InvalidReceipt(`${name}: ${error.message}`) : error;
 }
 
+/** @param {Uint8Array} bytes */
+export function decodeText(bytes) {
+  try {
+    return utf8.decode(bytes);
+  } catch {
+    return refuse("a text is not UTF-8");
+  }
+}
+
 /** Reads canonical borsh. Every read is checked against the end of the bytes. */
 export class Reader {
   /** @param {Uint8Array} data */
   constructor(data) {
     /** @type {Uint8Array} */
     this.data = data;
-    /** @type {DataView} */
-    this.view = new DataView(data.buffer, data.byteOffset, data.byteLength);
     this.at = 0;
   }
 
@@ -81,15 +128,15 @@ export class Reader {
   }
 
   u8() {
-    return this.view.getUint8(this.skip(1));
+    return this.data[this.skip(1)] ?? 0;
   }
 
   u32() {
-    return this.view.getUint32(this.skip(4), true);
+    return (this.u8() | (this.u8() << 8) | (this.u8() << 16) | (this.u8() << 24)) >>> 0;
   }
 
   u64() {
-    return this.view.getBigUint64(this.skip(8), true);
+    return BigInt(this.u32()) | (BigInt(this.u32()) << 32n);
   }
 
   /** @param {number} count */
@@ -104,12 +151,7 @@ export class Reader {
   }
 
   text() {
-    const bytes = this.take(this.u32());
-    try {
-      return utf8.decode(bytes);
-    } catch {
-      return refuse("a text is not UTF-8");
-    }
+    return decodeText(this.take(this.u32()));
   }
 
   /**
@@ -158,11 +200,30 @@ export class Reader {
 }
 
 /**
- * The initial state for each tag. Deriving it costs more than hashing a leaf.
+ * The hashes that run once or more for each entry. The standalone verifier replaces them with
+ * faster ones that the package does not depend on.
  *
- * @type {Map<string, ReturnType<typeof blake3.create>>}
+ * @type {{
+ *   deriveBlake3: (tag: string) => (parts: Uint8Array[]) => Uint8Array,
+ *   sha256: (bytes: Uint8Array) => Uint8Array,
+ *   createSha256: () => Promise<{ update(bytes: Uint8Array): unknown, digest(): Uint8Array }>,
+ * }}
  */
-const hashers = new Map();
+export const hashes = {
+  deriveBlake3(tag) {
+    const initial = blake3.create({ context: utf8ToBytes(tag) });
+    return (parts) => parts.reduce((hasher, part) => hasher.update(part), initial.clone()).digest();
+  },
+  sha256,
+  createSha256: async () => sha256.create(),
+};
+
+/**
+ * The hash function of each tag. Deriving it costs more than hashing a leaf.
+ *
+ * @type {Map<string, (parts: Uint8Array[]) => Uint8Array>}
+ */
+const derived = new Map();
 
 /**
  * The BLAKE3 hash of the parts, within the domain of a tag.
@@ -172,9 +233,9 @@ const hashers = new Map();
  * @returns {Uint8Array}
  */
 export function tagged(tag, ...parts) {
-  const hasher = hashers.get(tag) ?? blake3.create({ context: utf8ToBytes(tag) });
-  hashers.set(tag, hasher);
-  return hasher.clone().update(concatBytes(...parts)).digest();
+  let hash = derived.get(tag);
+  if (!hash) derived.set(tag, (hash = hashes.deriveBlake3(tag)));
+  return hash(parts);
 }
 
 /**
@@ -182,8 +243,9 @@ export function tagged(tag, ...parts) {
  * @returns {Uint8Array}
  */
 export function u64(number) {
-  const bytes = new Uint8Array(8);
-  new DataView(bytes.buffer).setBigUint64(0, number, true);
+  const bytes = allocate(8);
+  bytes.set(u32(Number(number & 0xffffffffn)));
+  bytes.set(u32(Number((number >> 32n) & 0xffffffffn)), 4);
   return bytes;
 }
 
@@ -192,7 +254,9 @@ export function u64(number) {
  * @returns {Uint8Array}
  */
 export function u32(number) {
-  return u64(BigInt(number)).subarray(0, 4);
+  const bytes = allocate(4);
+  for (let at = 0; at < 4; at += 1) bytes[at] = number >>> (8 * at);
+  return bytes;
 }
 
 /**
@@ -200,7 +264,9 @@ export function u32(number) {
  * @param {Uint8Array | undefined} b
  */
 export function equal(a, b) {
-  return a?.length === b?.length && (a?.every((byte, at) => byte === b?.[at]) ?? true);
+  if (!a || !b || a.length !== b.length) return a?.length === b?.length;
+  for (let at = 0; at < a.length; at += 1) if (a[at] !== b[at]) return false;
+  return true;
 }
 
 /**

@@ -7,9 +7,8 @@
  * @module
  */
 
-import { sha256 } from "@noble/hashes/sha2.js";
 import { bytesToHex, concatBytes, utf8ToBytes } from "@noble/hashes/utils.js";
-import { equal } from "./encoding.js";
+import { copyOf, encodeText, equal, hashes } from "./encoding.js";
 
 /** @import { Extracted } from "./extract.js" */
 
@@ -44,11 +43,10 @@ const MAX_EVENT = 32 << 20;
 // Parts that wait for their entries. Beyond these limits the oldest become entries of their own.
 const [BUFFERED, BUFFERED_PARTS] = [8 * MAX_EVENT, 8192];
 const CONSTANTS = ["specversion", "type", "source"];
-const STRINGS = [
-  "sender", "subject", "datacontenttype", "attributes", "sha256", "hmacsha256", "parts",
-  "data_base64",
-];
-const MEMBERS = new Set([...CONSTANTS, ...STRINGS, "id", "size", "data"]);
+const MEMBERS = new Set([
+  ...[...CONSTANTS, "id", "sender", "subject", "datacontenttype", "attributes", "sha256"],
+  ...["hmacsha256", "size", "parts", "data_base64", "data"],
+]);
 const utf8 = new TextDecoder("utf-8", { fatal: true });
 const JSON_TYPE = /^\s*(application\/json|[^;]*\+json)\s*(;|$)/i;
 
@@ -90,7 +88,21 @@ export function fromBase64(text) {
 }
 
 /** @param {Uint8Array} bytes */
-const digestOf = (bytes) => bytesToHex(sha256(bytes));
+const digestOf = (bytes) => bytesToHex(hashes.sha256(bytes));
+
+/**
+ * The end of the string that starts at an index of valid JSON.
+ *
+ * @param {string} text
+ * @param {number} opening
+ */
+function closingQuote(text, opening) {
+  for (let at = text.indexOf('"', opening + 1); ; at = text.indexOf('"', at + 1)) {
+    let backslashes = 0;
+    while (text[at - 1 - backslashes] === "\\") backslashes += 1;
+    if (backslashes % 2 === 0) return at;
+  }
+}
 
 /**
  * The JSON text of an envelope's members.
@@ -99,18 +111,18 @@ const digestOf = (bytes) => bytesToHex(sha256(bytes));
  */
 function splitMembers(text) {
   JSON.parse(text);
-  /** @type {Record<string, string | undefined>} */
-  const members = {};
+  /** @type {Map<string, string>} */
+  const members = new Map();
   let [depth, name, start] = [0, "", 1];
   for (let at = 0; at < text.length; at += 1) {
     const char = text[at];
     if (char === '"') {
-      for (at += 1; text[at] !== '"'; at += 1) if (text[at] === "\\") at += 1;
+      at = closingQuote(text, at);
     } else if (depth === 1 && (char === ":" || char === "," || char === "}")) {
       const piece = text.slice(start, at).trim();
       start = at + 1;
       if (char === ":") name = parseString(piece);
-      else if (MEMBERS.has(name)) members[name] = name in members ? malformed() : piece;
+      else if (MEMBERS.has(name)) members.set(name, members.has(name) ? malformed() : piece);
     }
     if (char === "{" || char === "[") depth += 1;
     else if (char === "}" || char === "]") depth -= 1;
@@ -119,33 +131,48 @@ function splitMembers(text) {
 }
 
 /**
+ * @param {string} json
+ * @returns {Record<string, string> | undefined}
+ */
+function parseAttributes(json) {
+  const attributes = JSON.parse(json);
+  if (typeof attributes !== "object" || !attributes || Array.isArray(attributes)) malformed();
+  return Object.entries(attributes).flat().map(string).length > 0 ? attributes : undefined;
+}
+
+/**
  * @param {Uint8Array} payload
  * @returns {Envelope | { part: string, event: Uint8Array }}
  */
 function readEnvelope(payload) {
   const raw = splitMembers(utf8.decode(payload));
-  const text = (/** @type {string} */ name) => parseString(raw[name] ?? '""');
-  const isSet = (/** @type {string} */ name) => (raw[name] ?? "null") !== "null";
-  if (CONSTANTS.some((name) => !/^"[^\\]*$/.test(raw[name] ?? '""'))) malformed();
-  /** @type {Record<string, string | undefined>} */
-  const found = {};
-  for (const name of STRINGS) found[name] = isSet(name) ? text(name) : undefined;
+  const text = (/** @type {string} */ name) => parseString(raw.get(name) ?? '""');
+  const isSet = (/** @type {string} */ name) => (raw.get(name) ?? "null") !== "null";
+  const optional = (/** @type {string} */ name) => (isSet(name) ? text(name) : undefined);
+  if (CONSTANTS.some((name) => !/^"[^\\]*$/.test(raw.get(name) ?? '""'))) malformed();
+  const found = {
+    sender: optional("sender"),
+    subject: optional("subject"),
+    datacontenttype: optional("datacontenttype"),
+    attributes: optional("attributes"),
+    sha256: optional("sha256"),
+    hmacsha256: optional("hmacsha256"),
+    parts: optional("parts"),
+    data_base64: optional("data_base64"),
+  };
   const [id, type] = [text("id"), text("type")];
-  const size = isSet("size") ? Number(unsigned(raw.size)) : undefined;
+  const size = isSet("size") ? Number(unsigned(raw.get("size"))) : undefined;
   if (type === "ai.creto.entry.part.v1") {
     const [, entry, number] = /^(.*)\.([^.]*)$/s.exec(id) ?? [];
     return { part: `${entry}.${unsigned(number)}`, event: fromBase64(found.data_base64) };
   }
-  const attributes = JSON.parse(found.attributes ?? "{}");
-  const isObject = typeof attributes === "object" && attributes && !Array.isArray(attributes);
-  if (type !== "ai.creto.entry.v1" || !isObject) malformed();
-  const pairs = Object.entries(attributes).flat().map(string);
+  if (type !== "ai.creto.entry.v1") malformed();
   const metadata = {
     id,
     sender: string(found.sender),
     datacontenttype: string(found.datacontenttype),
     subject: found.subject,
-    attributes: pairs.length > 0 ? attributes : undefined,
+    attributes: found.attributes === undefined ? undefined : parseAttributes(found.attributes),
   };
   if (found.hmacsha256 !== undefined) return { ...metadata, hmacsha256: found.hmacsha256 };
   if (size === undefined || size > MAX_EVENT) malformed();
@@ -154,11 +181,12 @@ function readEnvelope(payload) {
     const parts = found.parts.toLowerCase().split(" ");
     return parts.every((id) => /^[0-9a-f]{64}$/.test(id)) ? { ...envelope, parts } : malformed();
   }
+  const isJson = JSON_TYPE.test(metadata.datacontenttype);
   let event;
   if (found.data_base64 !== undefined) event = fromBase64(found.data_base64);
   // A JSON event is embedded verbatim, just before the closing brace.
-  else if (JSON_TYPE.test(metadata.datacontenttype)) event = payload.slice(-1 - size, -1);
-  else event = utf8ToBytes(isSet("data") ? text("data") : malformed());
+  else if (isJson) event = copyOf(payload.subarray(-1 - size, -1));
+  else event = encodeText(isSet("data") ? text("data") : malformed());
   return isEventOf(envelope, event) ? Object.assign(envelope, { event }) : malformed();
 }
 

@@ -5,10 +5,9 @@
  * @module
  */
 
-import { sha256 } from "@noble/hashes/sha2.js";
 import { bytesToHex, utf8ToBytes } from "@noble/hashes/utils.js";
 import { readProposal } from "./certificates.js";
-import { Reader, asBytes, equal, quoted, refuse, tagged, u64 } from "./encoding.js";
+import { Reader, asBytes, copyOf, equal, hashes, quoted, refuse, tagged, u64 } from "./encoding.js";
 import { Entries } from "./envelope.js";
 import { conflict } from "./epochs.js";
 import { decodeReceipt } from "./files.js";
@@ -78,7 +77,7 @@ export async function* chunks(source) {
 
 /** Splits chunks of any size into frames. */
 class Frames {
-  digest = sha256.create();
+  digest = hashes.createSha256();
   /** The number of executed payloads so far, of any topic. */
   executed = 0;
 
@@ -93,7 +92,7 @@ class Frames {
     while (this.rest.length === 0) {
       const { value } = await this.chunks.next();
       if (!value) return false;
-      this.digest.update(value);
+      (await this.digest).update(value);
       this.rest = value;
     }
     return true;
@@ -111,16 +110,23 @@ class Frames {
     return bytes;
   }
 
-  /** @param {number} limit */
-  async bytes(limit) {
-    // Most frames are within the current chunk.
+  /**
+   * The next frame, if it is within the current chunk. Most are.
+   *
+   * @param {number} limit
+   */
+  buffered(limit = MAX_FRAME) {
     const { rest } = this;
-    const [a = 0, b = 0, c = 0, d = 1] = [rest[0], rest[1], rest[2], rest[3]];
-    const end = 4 + a + (b << 8) + (c << 16);
-    if (d === 0 && end <= rest.length && end - 4 <= limit) {
-      this.rest = rest.subarray(end);
-      return new Uint8Array(rest.subarray(4, end));
-    }
+    const end = 4 + (rest[0] ?? 0) + ((rest[1] ?? 0) << 8) + ((rest[2] ?? 0) << 16);
+    if (rest[3] !== 0 || end > rest.length || end - 4 > limit) return undefined;
+    this.rest = rest.subarray(end);
+    return copyOf(rest.subarray(4, end));
+  }
+
+  /** @param {number} limit */
+  async bytes(limit = MAX_FRAME) {
+    const frame = this.buffered(limit);
+    if (frame) return frame;
     const length = new Reader(await this.take(4)).u32();
     if (length > limit) refuse(`it is damaged: a frame has ${length} bytes`);
     return this.take(length);
@@ -131,11 +137,20 @@ class Frames {
    * @param {(reader: Reader) => T} read
    */
   async value(read, limit = MAX_FRAME) {
-    const reader = new Reader(await this.bytes(limit));
-    const value = read(reader);
-    if (reader.at !== reader.data.length) refuse("it is damaged: a frame has extra bytes");
-    return value;
+    return decodeFrame(await this.bytes(limit), read);
   }
+}
+
+/**
+ * @template T
+ * @param {Uint8Array} frame
+ * @param {(reader: Reader) => T} read
+ */
+function decodeFrame(frame, read) {
+  const reader = new Reader(frame);
+  const value = read(reader);
+  if (reader.at !== frame.length) refuse("it is damaged: a frame has extra bytes");
+  return value;
 }
 
 /** A Merkle tree that keeps only the roots of its complete subtrees. */
@@ -275,14 +290,15 @@ async function readRecord(frames, { topic, since, until }, chainId, head, sink) 
   const isInPeriod = since <= timeMs && (until === undefined || timeMs < until);
   const tree = new Tree();
   while (tree.leaves < head.leaves) {
-    const { leaf, hash, content } = await frames.value(readOutcome);
-    const id = bytesToHex(leaf.payload);
+    const frame = frames.buffered() ?? (await frames.bytes());
+    const { leaf, hash, content } = decodeFrame(frame, readOutcome);
     tree.add(hash);
     if (leaf.outcome === "executed") frames.executed += 1;
     if (leaf.outcome !== "executed" || leaf.topic !== topic || !isInPeriod) {
-      if (content) refuse(`payload ${id} is outside its topic or period`);
+      if (content) refuse(`payload ${bytesToHex(leaf.payload)} is outside its topic or period`);
       continue;
     }
+    const id = bytesToHex(leaf.payload);
     if (!content) refuse(`payload ${id} is missing`);
     if (!equal(hashPayload(chainId, content, topic, content.data), leaf.payload)) {
       refuse(`payload ${id} was changed`);
@@ -454,9 +470,10 @@ async function verifyFrames(frames, genesis, options) {
     report: [statement, ...warnings, ...receipt.report.split("\n").slice(1)].join("\n"),
   };
   Object.defineProperty(result, "toJSON", { value: toJSON });
-  const hashes = { previous: before, sha256: bytesToHex(frames.digest.digest()) };
+  const sha256 = bytesToHex((await frames.digest).digest());
   const { chains } = lineage;
-  return { extract: result, chains, first, last: newest, areDatesChecked, ...hashes };
+  const ending = { last: newest, previous: before, sha256 };
+  return { extract: result, chains, first, areDatesChecked, ...ending };
 }
 
 /**

@@ -6,7 +6,7 @@
 
 import { utf8ToBytes } from "@noble/hashes/utils.js";
 import { readCheckpoint, readCommit, readProposal } from "./certificates.js";
-import { equal, refuse, tagged, u32, u64 } from "./encoding.js";
+import { allocate, decodeText, encodeText, equal, refuse, tagged, u64 } from "./encoding.js";
 import { readSteps } from "./epochs.js";
 
 /** @import { Reader } from "./encoding.js" */
@@ -60,17 +60,37 @@ export function readProof(reader) {
  * @param {Uint8Array} data
  */
 export function hashPayload(chainId, { key, validUntil }, topic, data) {
-  const text = utf8ToBytes(topic ?? "");
-  const filed = text.length ? [Uint8Array.of(1), u32(text.length), text] : [Uint8Array.of(0)];
-  const parts = [chainId, key, u64(validUntil), ...filed];
-  return tagged("creto payload v2", ...parts, u32(data.length), data);
+  const text = encodeText(topic ?? "");
+  // Between the key and the data are the validity, an option of the topic, and the data's length.
+  const middle = allocate(text.length ? 17 + text.length : 13);
+  const setU32 = (/** @type {number} */ at, /** @type {number} */ number) => {
+    for (let nth = 0; nth < 4; nth += 1) middle[at + nth] = number >>> (8 * nth);
+  };
+  setU32(0, Number(validUntil & 0xffffffffn));
+  setU32(4, Number((validUntil >> 32n) & 0xffffffffn));
+  if (text.length) {
+    middle[8] = 1;
+    setU32(9, text.length);
+    middle.set(text, 13);
+  }
+  setU32(middle.length - 4, data.length);
+  return tagged("creto payload v2", chainId, key, middle, data);
 }
+
+/**
+ * The last valid topic. Most leaves repeat it.
+ *
+ * @type {{ bytes: Uint8Array, topic: string } | undefined}
+ */
+let lastTopic;
 
 /** @param {Reader} reader */
 export function readTopic(reader) {
-  const topic = reader.text();
-  const size = utf8ToBytes(topic).length;
+  const bytes = reader.take(reader.u32());
+  if (lastTopic && equal(bytes, lastTopic.bytes)) return lastTopic.topic;
+  const [topic, size] = [decodeText(bytes), bytes.length];
   if (size === 0 || size > MAX_TOPIC_BYTES || /\p{Cc}/u.test(topic)) refuse("the topic is not one");
+  lastTopic = { bytes: Uint8Array.from(bytes), topic };
   return topic;
 }
 

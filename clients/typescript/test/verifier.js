@@ -1,5 +1,5 @@
 // The standalone verifier in a browser, from file://. With CRETO_LARGE, a directory from
-// write_large.py, it also runs every shared case and measures large extracts.
+// write_large.py and write_year.py, it also runs every shared case and measures large files.
 
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
@@ -22,7 +22,7 @@ const build = (name) => {
 const html = build("index.html");
 const browser = await chromium.launch({ executablePath: CRETO_BROWSER });
 const page = await browser.newPage({ viewport: { width: 1120, height: 800 } });
-page.setDefaultTimeout(CRETO_LARGE ? 1_800_000 : 120_000);
+page.setDefaultTimeout(CRETO_LARGE ? 3_600_000 : 120_000);
 await page.goto(`file://${work}/index.html`);
 after(async () => {
   await browser.close();
@@ -77,7 +77,9 @@ async function audit(directory, bundle) {
 }
 
 const bundles = JSON.parse(readFileSync(resolve(CRETO_VECTORS, "bundles/index.json")));
-const BUNDLES = ["monitor-fills-outage", "idle-copy", "unsigned-anchors", "kept-conflict"];
+const BUNDLES = [
+  "monitor-fills-outage", "idle-copy", "unsigned-anchors", "kept-conflict", "origin-added",
+];
 for (const name of CRETO_LARGE ? Object.keys(bundles) : BUNDLES) {
   test(`bundle: ${name}`, async () => {
     const { refuses, says, code } = bundles[name];
@@ -129,32 +131,50 @@ test("neither page nor worker can connect", async (context) => {
   }
 });
 
+/** Runs a verification in a fresh page. It must report progress, and stay under 500 MB. */
+async function measure(context, run) {
+  const session = await browser.newBrowserCDPSession();
+  const renderers = async () =>
+    (await session.send("SystemInfo.getProcessInfo")).processInfo.filter(
+      (process) => process.type === "renderer",
+    );
+  const cpuTime = async () => (await renderers()).reduce((sum, { cpuTime }) => sum + cpuTime, 0);
+  await page.reload();
+  await page.evaluate(() => {
+    let last = performance.now();
+    globalThis.shares = new Set();
+    setInterval(() => {
+      globalThis.stall = Math.max(globalThis.stall ?? 0, performance.now() - last);
+      globalThis.shares.add(Math.floor(document.getElementById("progress").value * 100));
+      last = performance.now();
+    }, 50);
+  });
+  const [start, used] = [Date.now(), await cpuTime()];
+  const lines = await run();
+  const [seconds, cpu] = [(Date.now() - start) / 1000, (await cpuTime()) - used];
+  await page.fill("#filter", "no such text");
+  await page.getByText("No entry matches.").waitFor();
+  const peak = ({ id }) => /VmHWM:\s*(\d+)/.exec(readFileSync(`/proc/${id}/status`))[1] * 1024;
+  const megabytes = Math.max(...(await renderers()).map(peak)) / 1e6;
+  const [stallMs, steps] = await page.evaluate(() => [globalThis.stall, globalThis.shares.size]);
+  context.diagnostic(JSON.stringify({ seconds, cpu, megabytes, stallMs, steps }));
+  assert.ok(megabytes < 500 && steps >= 10);
+  return lines;
+}
+
 for (const count of CRETO_LARGE ? [100_000, 1_000_000] : []) {
   test(`${count} entries`, async (context) => {
-    const session = await browser.newBrowserCDPSession();
-    const renderers = async () =>
-      (await session.send("SystemInfo.getProcessInfo")).processInfo.filter(
-        (it) => it.type === "renderer",
-      );
-    const cpuTime = async () => (await renderers()).reduce((sum, it) => sum + it.cpuTime, 0);
-    await page.reload();
-    await page.evaluate(() => {
-      let last = performance.now();
-      setInterval(() => {
-        globalThis.stall = Math.max(globalThis.stall ?? 0, performance.now() - last);
-        last = performance.now();
-      }, 50);
-    });
-    const [start, used] = [Date.now(), await cpuTime()];
-    const file = `${CRETO_LARGE}/${count}.extract`;
-    const [sentence] = await verify({ file, genesis: `${CRETO_LARGE}/chain.genesis` });
-    const [seconds, cpu] = [(Date.now() - start) / 1000, (await cpuTime()) - used];
+    const [file, genesis] = [`${CRETO_LARGE}/${count}.extract`, `${CRETO_LARGE}/chain.genesis`];
+    const [sentence] = await measure(context, () => verify({ file, genesis }));
+    assert.ok(sentence.includes(`holds ${count} entries`), sentence);
     await page.fill("#filter", `order-${count - 1} `);
     await page.getByText("Rows 1 to 1", { exact: true }).waitFor();
-    const peak = ({ id }) => /VmHWM:\s*(\d+)/.exec(readFileSync(`/proc/${id}/status`))[1] * 1024;
-    const megabytes = Math.max(...(await renderers()).map(peak)) / 1e6;
-    const stallMs = await page.evaluate(() => globalThis.stall);
-    context.diagnostic(JSON.stringify({ seconds, cpu, megabytes, stallMs }));
-    assert.ok(sentence.includes(`holds ${count} entries`) && megabytes < 500);
   });
 }
+
+test("a year with three ML-DSA witnesses", { skip: !CRETO_LARGE }, async (context) => {
+  const path = `${CRETO_LARGE}/year`;
+  const lines = await measure(context, () => audit(path, `${path}.zip`));
+  assert.equal(lines[0], "verdict of the audit: witnessed");
+  assert.ok(!lines.some((line) => /^warning|not post-quantum/.test(line)), lines);
+});

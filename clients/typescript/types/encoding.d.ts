@@ -1,4 +1,20 @@
 /**
+ * Returns zeroed bytes. Short arrays share a buffer, as those of Node.js's `Buffer` do, because a
+ * buffer of its own costs more than hashing an entry.
+ *
+ * @param {number} length
+ * @returns {Uint8Array}
+ */
+export function allocate(length: number): Uint8Array;
+/** @param {Uint8Array} bytes */
+export function copyOf(bytes: Uint8Array): Uint8Array<ArrayBufferLike>;
+/**
+ * The UTF-8 of a text. For short ASCII, a browser's encoder is slower than this loop.
+ *
+ * @param {string} text
+ */
+export function encodeText(text: string): Uint8Array<ArrayBufferLike>;
+/**
  * @param {string} why
  * @returns {never}
  */
@@ -11,6 +27,8 @@ export function refuse(why: string): never;
  * @returns {never}
  */
 export function rethrowAs(name: string, error: unknown): never;
+/** @param {Uint8Array} bytes */
+export function decodeText(bytes: Uint8Array): string;
 /**
  * The BLAKE3 hash of the parts, within the domain of a tag.
  *
@@ -58,8 +76,6 @@ export class Reader {
     constructor(data: Uint8Array);
     /** @type {Uint8Array} */
     data: Uint8Array;
-    /** @type {DataView} */
-    view: DataView;
     at: number;
     /** @param {number} count */
     skip(count: number): number;
@@ -97,3 +113,21 @@ export class Reader {
     withBytes<T>(read: () => T): [T, Uint8Array];
     version(): void;
 }
+/**
+ * The hashes that run once or more for each entry. The standalone verifier replaces them with
+ * faster ones that the package does not depend on.
+ *
+ * @type {{
+ *   deriveBlake3: (tag: string) => (parts: Uint8Array[]) => Uint8Array,
+ *   sha256: (bytes: Uint8Array) => Uint8Array,
+ *   createSha256: () => Promise<{ update(bytes: Uint8Array): unknown, digest(): Uint8Array }>,
+ * }}
+ */
+export const hashes: {
+    deriveBlake3: (tag: string) => (parts: Uint8Array[]) => Uint8Array;
+    sha256: (bytes: Uint8Array) => Uint8Array;
+    createSha256: () => Promise<{
+        update(bytes: Uint8Array): unknown;
+        digest(): Uint8Array;
+    }>;
+};

@@ -22,7 +22,7 @@ export function verifyExtract(extract: Source, genesis: Uint8Array | ArrayBuffer
  */
 export function headOfExtract(file: Source): Promise<{
     topic: string;
-    receipt: Uint8Array<ArrayBuffer>;
+    receipt: Uint8Array<ArrayBufferLike>;
 } | undefined>;
 /**
  * Verifies an extract against a trusted genesis, and also returns what an audit needs.

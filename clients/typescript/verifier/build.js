@@ -39,8 +39,10 @@ const parts = {
   worker: bundle("worker.js"),
   version: JSON.parse(read("../package.json")).version,
   licence: read("../node_modules/@noble/post-quantum/LICENSE"),
+  wasmLicence: read("../node_modules/hash-wasm/LICENSE"),
   policy:
-    `default-src 'none'; script-src 'sha256-${hash(script)}'; style-src 'sha256-${hash(style)}'; ` +
+    `default-src 'none'; script-src 'sha256-${hash(script)}' 'wasm-unsafe-eval'; ` +
+    `style-src 'sha256-${hash(style)}'; ` +
     "worker-src blob:; base-uri 'none'; form-action 'none'",
 };
 const page = read("index.html").replace(/\{\{(\w+)\}\}/g, (_, name) => parts[name] ?? "");

@@ -19,6 +19,8 @@ const VALUE = /^(?:(?=.*[0-9])[0-9 .,:/+\-e%$()]*|true|false)$/i;
 // Where the locale's separator is not a comma, a spreadsheet starts a cell after each of these.
 const INNER_CELL = /[;\t\r\n](?='|(?:["\x85]|[^\S\t\r\n])*[=+\-@＝＋－＠])/g;
 const utf8 = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
+// The entries of a record share their time.
+let lastTime = { ms: -1, text: "" };
 
 /** @param {Uint8Array | undefined} data */
 function content(data) {
@@ -39,10 +41,11 @@ function content(data) {
  * @returns {Row}
  */
 export function toRow(it) {
+  if (it.timeMs !== lastTime.ms) lastTime = { ms: it.timeMs, text: date(BigInt(it.timeMs)) };
+  const [data, base64] = content(it.data);
   return [
-    `${it.sequence}`, `${it.index}`, date(BigInt(it.timeMs)), it.id, it.kind, it.envelope,
-    it.sender, it.subject, it.contentType, JSON.stringify(it.attributes), it.digest,
-    ...content(it.data), null,
+    `${it.sequence}`, `${it.index}`, lastTime.text, it.id, it.kind, it.envelope, it.sender,
+    it.subject, it.contentType, JSON.stringify(it.attributes), it.digest, data, base64, null,
   ];
 }
 

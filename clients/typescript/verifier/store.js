@@ -4,10 +4,15 @@
  * @module
  */
 
+import { bytesToHex, hexToBytes } from "@noble/hashes/utils.js";
+
 /** @import { Row } from "./csv.js" */
 
 const CHUNK_CHARACTERS = 1 << 18;
-const DATA_BASE64 = 12;
+const [ID, KIND, DIGEST, DATA_BASE64] = [3, 4, 10, 12];
+const SHA256 = "sha256:";
+// The verifier has computed the digests of these kinds, so they are hexadecimal.
+const HASHED = new Set(["event", "raw", "part"]);
 const MULTIBYTE = /[\xc2-\xdf][\x80-\xbf]|[\xe0-\xef][\x80-\xbf]{2}|[\xf0-\xf4][\x80-\xbf]{3}/g;
 const utf8 = new TextDecoder();
 
@@ -24,21 +29,37 @@ export function textIn(base64) {
 }
 
 export class Store {
-  /** @type {ArrayBuffer[]} */
+  /**
+   * Ids and digests are kept as bytes. Deflate is slow on their hexadecimal digits.
+   *
+   * @type {{ rows: ArrayBuffer, hashes: Uint8Array }[]}
+   */
   #chunks = [];
   #pending = "";
+  #digits = "";
 
-  /** @param {Row} row */
-  async add(row) {
+  /**
+   * Takes the row over. A promise is returned only if a chunk is full.
+   *
+   * @param {Row} row
+   */
+  add(row) {
+    this.#digits += row[ID];
+    row[ID] = "";
+    if (HASHED.has(row[KIND] ?? "")) {
+      this.#digits += row[DIGEST]?.slice(SHA256.length) ?? "";
+      row[DIGEST] = "";
+    }
     this.#pending += `${JSON.stringify(row)},`;
-    if (this.#pending.length >= CHUNK_CHARACTERS) await this.flush();
+    return this.#pending.length >= CHUNK_CHARACTERS ? this.flush() : undefined;
   }
 
   async flush() {
     const { body } = new Response(`[${this.#pending.slice(0, -1)}]`);
-    this.#pending = "";
+    const hashes = hexToBytes(this.#digits);
+    [this.#pending, this.#digits] = ["", ""];
     const packed = body?.pipeThrough(new CompressionStream("deflate"));
-    this.#chunks.push(await new Response(packed).arrayBuffer());
+    this.#chunks.push({ rows: await new Response(packed).arrayBuffer(), hashes });
   }
 
   /**
@@ -51,9 +72,17 @@ export class Store {
     /** @param {string | null | undefined} cell */
     const has = (cell) => cell?.toLowerCase().includes(wanted);
     for (const chunk of this.#chunks) {
-      const unpacked = new Response(chunk).body?.pipeThrough(new DecompressionStream("deflate"));
+      const { body } = new Response(chunk.rows);
+      const unpacked = body?.pipeThrough(new DecompressionStream("deflate"));
       /** @type {Row[]} */
       const rows = await new Response(unpacked).json();
+      const digits = bytesToHex(chunk.hashes);
+      let at = 0;
+      const nextHash = () => digits.slice(at, (at += 64));
+      for (const row of rows) {
+        row[ID] = nextHash();
+        if (HASHED.has(row[KIND] ?? "")) row[DIGEST] = SHA256 + nextHash();
+      }
       yield rows.filter((row) => row.some(has) || has(textIn(row[DATA_BASE64] ?? "")));
     }
   }

@@ -12,6 +12,7 @@ import { verifyProof } from "../src/proof.js";
 import { verify } from "../src/receipt.js";
 import { verifyRecord } from "../src/record-proof.js";
 import { Csv, toRow } from "./csv.js";
+import { useFastHashes } from "./hashes.js";
 import { Store, textIn } from "./store.js";
 
 /** @import { Audit } from "../src/audit.js" */
@@ -22,7 +23,7 @@ import { Store, textIn } from "./store.js";
  *   maxDelayMs: number }} Inputs
  */
 
-const READ_BYTES = 1 << 18;
+const READ_BYTES = 1 << 20;
 const SHOWN_CHARACTERS = 2000;
 /** @type {Map<string, { store: Store, histogram: Histogram }>} */
 const topics = new Map();
@@ -101,6 +102,7 @@ async function checkBundle({ files, directory, pin }) {
 /** @param {Inputs} inputs */
 async function check(inputs) {
   const { files, pin, maxDelayMs } = inputs;
+  await useFastHashes();
   if (files.bundle?.length || files.directory?.length) return checkBundle(inputs);
   const read = async (/** @type {string} */ role) => files[role]?.[0] && bytesOf(files[role][0]);
   const [file, data, genesis] = [files.file?.[0], files.data?.[0], await read("genesis")];
