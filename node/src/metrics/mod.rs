@@ -298,7 +298,7 @@ impl Metrics {
             retention_pause: float(
                 r,
                 "cretoai_retention_pause_seconds",
-                "Time until pruning by age resumes after a clock leap or downtime",
+                "Running time until pruning by age counts a clock leap or downtime",
             )?,
             sizes: SizeMetrics::new(r)?,
             segments: SegmentMetrics::new(r)?,

@@ -265,18 +265,21 @@ impl Watch {
         watch.spawn("creto-prune", move || {
             let config = running.borrow().storage.clone();
             let mut retention = config.retention;
-            let (wall_ms, mut pause) = (unix_ms(), Duration::ZERO);
+            let (wall_ms, mut pause, mut trusted_ms) = (unix_ms(), Duration::ZERO, None);
             if retention.age_ms.is_some() {
                 let elapsed = std::mem::replace(&mut ticked, Instant::now()).elapsed();
-                pause = clock.tick(&pruned, wall_ms, elapsed).unwrap_or_else(|error| {
-                    tracing::error!(%error, "failed to store the retention clock");
-                    PRUNE_EVERY
-                });
+                match clock.tick(&pruned, wall_ms, elapsed) {
+                    Ok(rest) => (pause, trusted_ms) = (rest, clock.trusted_ms()),
+                    Err(error) => {
+                        tracing::error!(%error, "failed to store the retention clock");
+                        pause = PRUNE_EVERY;
+                    }
+                }
             }
             paused.set(pause.as_secs_f64());
-            retention.age_ms.take_if(|_| !pause.is_zero());
+            retention.age_ms.take_if(|_| trusted_ms.is_none());
             let more = pruned
-                .prune_guarded(retention, wall_ms, config.require_archived)
+                .prune_guarded(retention, trusted_ms.unwrap_or(wall_ms), config.require_archived)
                 .unwrap_or_else(|error| {
                     tracing::error!(%error, "failed to prune old records");
                     false
