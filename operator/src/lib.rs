@@ -29,6 +29,7 @@ pub mod run;
 pub mod schedule;
 mod secrets;
 pub mod server;
+mod subresource;
 pub mod timing;
 mod version;
 

@@ -17,7 +17,8 @@ use crate::{
         validate::Cluster,
     },
     context::{Context, ReconcileError, contained},
-    names::{CLUSTER, MANAGER, Names},
+    names::{CLUSTER, Names},
+    subresource::apply_status,
 };
 use cretoai_control::{archive::ArchiveClient, keys::SecretKey};
 use cretoai_crds::{
@@ -30,7 +31,7 @@ use k8s_openapi::{
 };
 use kube::{
     Api, Resource, ResourceExt,
-    api::{DeleteParams, ListParams, Patch, PatchParams},
+    api::{DeleteParams, ListParams, Preconditions},
     core::DeserializeGuard,
     runtime::{
         controller::Action,
@@ -585,9 +586,9 @@ impl Pass<'_> {
             let is_failed = status.phase.as_deref() == Some(FAILED);
             failed += usize::from(is_failed);
             if gone || (is_failed && failed > FAILED_KEPT) {
-                self.api::<CretoBackup>()
-                    .delete(&backup.name_any(), &DeleteParams::background())
-                    .await?;
+                let listed = Preconditions { uid: backup.uid(), resource_version: None };
+                let parameters = DeleteParams::background().preconditions(listed);
+                self.api::<CretoBackup>().delete(&backup.name_any(), &parameters).await?;
             }
         }
         Ok(())
@@ -598,16 +599,9 @@ impl Pass<'_> {
         before: &CretoBackupStatus,
         after: &CretoBackupStatus,
     ) -> Result<(), ReconcileError> {
-        let name = self.backup.name_any();
-        let body = json!({
-            "apiVersion": CretoBackup::api_version(&()),
-            "kind": CretoBackup::kind(&()),
-            "metadata": { "name": name, "uid": self.backup.metadata.uid },
-            "status": after,
-        });
-        let parameters = PatchParams::apply(MANAGER).force();
-        let api = self.api::<CretoBackup>();
-        let written = api.patch_status(&name, &parameters, &Patch::Apply(&body)).await;
+        let (client, read) = (&self.context.client, &self.backup.metadata);
+        let written = apply_status::<CretoBackup>(client, read, after).await;
+        let is_written = matches!(written, Ok(true));
         if let Err(error) = written.map_err(ReconcileError::of_status) {
             if matches!(error, ReconcileError::OldDefinitions(_)) {
                 let (reason, note) = ("DefinitionsOutdated", error.to_string());
@@ -616,7 +610,7 @@ impl Pass<'_> {
             }
             return Err(error);
         }
-        if before.phase != after.phase {
+        if is_written && before.phase != after.phase {
             self.tell(after).await;
         }
         Ok(())

@@ -504,6 +504,46 @@ async fn a_cluster_hears_of_a_backup_after_the_status_of_the_backup_was_written(
 }
 
 #[tokio::test]
+async fn status_reaches_an_edited_backup_but_not_a_recreated_one() {
+    for (uid, is_written) in [("first", true), ("second", false)] {
+        let backup = |uid: &str, version: &str| {
+            let metadata = json!({
+                "name": "tonight", "namespace": "apps", "uid": uid, "resourceVersion": version,
+            });
+            json!({ "metadata": metadata, "spec": { "cluster": "prod" } })
+        };
+        let (context, mut server) = api_server();
+        let (mut versions, mut was_written) = (vec![backup("first", "1")], false);
+        let answers = async {
+            while let Some((request, answer)) = server.next_request().await {
+                let (head, body) = request.into_parts();
+                let body = body.collect().await.unwrap().to_bytes();
+                let body: Value = serde_json::from_slice(&body).unwrap_or_default();
+                let (code, object) = match head.uri.path().rsplit('/').next().unwrap() {
+                    // It names no bucket, so that the backup fails.
+                    "prod" => (200, json!(resource(json!({ "replicas": 4 })))),
+                    "status" if body["metadata"]["resourceVersion"] == "1" => {
+                        (409, json!({ "kind": "Status", "status": "Failure", "code": 409 }))
+                    }
+                    part => {
+                        was_written |= part == "status";
+                        (200, versions.pop().unwrap_or_else(|| backup(uid, "2")))
+                    }
+                };
+                let body = Body::from(object.to_string().into_bytes());
+                answer.send_response(Response::builder().status(code).body(body).unwrap());
+            }
+        };
+        let cached = DeserializeGuard(Ok(serde_json::from_value(backup("first", "1")).unwrap()));
+        let ended = tokio::select! {
+            ended = reconcile(Arc::new(cached), context) => ended.is_ok(),
+            () = answers => false,
+        };
+        assert_eq!((ended, was_written), (true, is_written), "{uid}");
+    }
+}
+
+#[tokio::test]
 async fn a_backup_says_that_the_definitions_are_older_than_the_operator() {
     let mut backup = CretoBackup::new("tonight", CretoBackupSpec { cluster: "prod".into() });
     backup.metadata.namespace = Some("apps".into());

@@ -22,14 +22,14 @@ use crate::{
     },
     context::{Context, ReconcileError, contained},
     health::PassEnd,
-    names::MANAGER,
+    subresource::apply_status,
     timing::Timing,
 };
 use cretoai_crds::{CretoCluster, CretoClusterStatus};
 use k8s_openapi::{api::core::v1::ObjectReference, jiff::Timestamp};
 use kube::{
     Api, Client, Resource,
-    api::{ApiResource, DynamicObject, ObjectMeta, Patch, PatchParams},
+    api::{ApiResource, DynamicObject, ObjectMeta},
     runtime::{
         controller::Action,
         events::{Event, EventType, Recorder},
@@ -47,8 +47,6 @@ use tracing::{debug, info, warn};
 const REFUSED_PACE: Duration = Duration::from_secs(60);
 /// A pass repeats at once while steps open the way to further steps, at most this often.
 const MAX_ROUNDS: usize = 6;
-/// How often a status write is repeated because the resource has changed meanwhile.
-const MAX_CONFLICTS: usize = 5;
 /// The most characters that the API server takes as the note of an Event.
 const MAX_NOTE: usize = 1000;
 
@@ -130,6 +128,16 @@ impl Place {
             name: metadata.name.clone().unwrap_or_default(),
             uid: metadata.uid.clone().unwrap_or_default(),
             resource_version: metadata.resource_version.clone(),
+        }
+    }
+
+    fn metadata(&self) -> ObjectMeta {
+        ObjectMeta {
+            namespace: Some(self.namespace.clone()),
+            name: Some(self.name.clone()),
+            uid: Some(self.uid.clone()),
+            resource_version: self.resource_version.clone(),
+            ..ObjectMeta::default()
         }
     }
 
@@ -518,35 +526,6 @@ async fn publish(context: &Context, place: &Place, notice: Notice) {
     }
 }
 
-/// Writes `status`, unless the resource was deleted and created again since it was read.
-///
-/// The status subresource ignores the UID in a patch, so the resource version guards the write.
-async fn apply_status(
-    client: &Client,
-    place: &Place,
-    status: &CretoClusterStatus,
-) -> Result<(), kube::Error> {
-    let (api, parameters) = (place.api(client), PatchParams::apply(MANAGER).force());
-    let (mut version, mut conflicts) = (place.resource_version.clone(), 0);
-    loop {
-        let body = json!({
-            "apiVersion": CretoCluster::api_version(&()),
-            "kind": CretoCluster::kind(&()),
-            "metadata": { "name": place.name, "uid": place.uid, "resourceVersion": version },
-            "status": status,
-        });
-        match api.patch_status(&place.name, &parameters, &Patch::Apply(&body)).await {
-            Err(kube::Error::Api(error)) if error.code == 409 && conflicts < MAX_CONFLICTS => {}
-            result => return result.map(drop),
-        }
-        let current = Place::of(&api.get(&place.name).await?.metadata);
-        if current.uid != place.uid {
-            return Ok(());
-        }
-        (version, conflicts) = (current.resource_version, conflicts + 1);
-    }
-}
-
 /// Writes the status if there is news, or if the sequences that it shows have aged. Times alone are
 /// no news: they are remembered, and written with what is. Says whether there was nothing to write.
 async fn write_status(
@@ -567,8 +546,8 @@ async fn write_status(
         return Ok(false);
     }
     let is_news = context.memories.of(&place.uid, Memory::writes);
-    match apply_status(&context.client, place, after).await {
-        Ok(()) => {
+    match apply_status::<CretoCluster>(&context.client, &place.metadata(), after).await {
+        Ok(_) => {
             context.memories.of(&place.uid, Memory::wrote);
             Ok(false)
         }

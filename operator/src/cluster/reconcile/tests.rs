@@ -21,6 +21,7 @@ use super::*;
 use crate::{
     health::Health,
     metrics::Metrics,
+    names::MANAGER,
     nodes::{Connector, NodeClient, NodeError},
     testing::{resource, settings},
 };
