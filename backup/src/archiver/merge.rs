@@ -3,7 +3,7 @@
 use super::{Archiver, Frozen, needs_merge, too_few};
 use crate::{
     BackupError,
-    create::{Created, SLOW_NODE, Subject, create},
+    create::{Created, Subject, create},
     prune::{LAST_COPY_WARNING, Pruned, Retention, prune},
     repository::LOCK_WARNING,
     verify::{Reread, verify_with},
@@ -69,10 +69,12 @@ impl Archiver {
             let (chain_id, cluster) = (self.chain_id, self.cluster.clone());
             let subject = Subject { chain_id, cluster, node: name.clone(), opened_at };
             let Created { id, warnings, .. } = match create(&source, repository, subject).await {
-                Err(failure) if is_slow(&failure) || is_of_node(&failure) => {
+                Err(failure) if is_of_node(&failure) => {
                     warn!(node = name, error = %failure, "merging from another node");
                     self.state().failed.insert(name.clone());
-                    slow_node = is_slow(&failure).then(|| failure.to_string()).or(slow_node);
+                    if matches!(failure, BackupError::SlowNode { .. }) {
+                        slow_node = Some(failure.to_string());
+                    }
                     error = Some(failure);
                     continue;
                 }
@@ -137,10 +139,6 @@ impl Archiver {
     }
 }
 
-fn is_slow(error: &BackupError) -> bool {
-    matches!(error, BackupError::Settings(why) if why.starts_with(SLOW_NODE))
-}
-
 const fn is_of_node(error: &BackupError) -> bool {
-    matches!(error, BackupError::Node(_) | BackupError::Archive(_))
+    matches!(error, BackupError::Node(_) | BackupError::Archive(_) | BackupError::SlowNode { .. })
 }

@@ -172,6 +172,19 @@ pub enum BackupError {
     /// The node gave something else than the chain's records.
     #[error("the node's archive does not verify: {0}; take the backup from another node")]
     Archive(String),
+    /// The node delivers its archive below the least rate.
+    #[error(
+        "slow node {node}: it fell {seconds} s behind {} KiB/s; check its disk and network",
+        .rate >> 10
+    )]
+    SlowNode {
+        /// The node's name.
+        node: String,
+        /// The time by which it fell behind.
+        seconds: u64,
+        /// The least rate, in bytes per second.
+        rate: u32,
+    },
     /// A file cannot be read or written.
     #[error("{path}: {source}")]
     File {

@@ -11,8 +11,6 @@
 mod pace;
 mod upload;
 
-pub use pace::SLOW_NODE;
-
 use crate::{
     BackupError,
     cutoff::{self, expired_segments},

@@ -11,9 +11,6 @@ use tokio::time::{Instant, timeout};
 /// The least rate, in bytes per second.
 const MIN_RATE: u32 = 64 << 10;
 
-/// Starts the error about a node that is too slow.
-pub const SLOW_NODE: &str = "slow node";
-
 /// A token bucket of time: waiting for the node spends it, and each byte earns some back.
 pub(super) struct Pace {
     node: String,
@@ -37,12 +34,8 @@ impl Pace {
     ) -> Result<Bytes, BackupError> {
         let (credit, started) = (*self.credit(), Instant::now());
         let Ok(response) = timeout(credit, response).await else {
-            return Err(BackupError::Settings(format!(
-                "{SLOW_NODE} {}: it fell {} s behind {} KiB/s; check its disk and network",
-                self.node,
-                self.grace.as_secs(),
-                MIN_RATE >> 10
-            )));
+            let (node, seconds) = (self.node.clone(), self.grace.as_secs());
+            return Err(BackupError::SlowNode { node, seconds, rate: MIN_RATE });
         };
         let bytes = response.as_ref().map_or(0, Bytes::len);
         let earned = Duration::from_secs(bytes as u64) / MIN_RATE;
