@@ -19,15 +19,21 @@ use cretoai_backup::{
     prune::{Tracked, prune_at},
     reader::summarize,
     repository::Repository,
-    verify::{Reread, verify},
+    verify::{Reread, verify, verify_within},
 };
 use cretoai_control::{
     archiver::{PruningStatus, SetWatermark},
     client::ControlError,
 };
+use cretoai_types::Hash;
 use futures::TryStreamExt;
-use jiff::Timestamp;
-use object_store::{ObjectStore, ObjectStoreExt, memory::InMemory, path::Path};
+use jiff::{SignedDuration, Timestamp};
+use object_store::{
+    ObjectStore, ObjectStoreExt,
+    memory::InMemory,
+    path::Path,
+    throttle::{ThrottleConfig, ThrottledStore},
+};
 use serde_json::Value;
 use std::{sync::Arc, time::Duration};
 
@@ -303,6 +309,50 @@ async fn interrupted_key_change_reads_no_object_again_that_it_has_copied() {
     // Certificates and the copies that were under way are read again.
     assert!(mock.state().object_reads <= 20 + 8, "{}", mock.state().object_reads);
     assert_eq!(verify(&keyed("8"), &id, None).await.unwrap().payloads, 20);
+}
+
+#[tokio::test(start_paused = true)]
+async fn killed_verification_of_a_key_change_resumes_and_still_finds_a_missing_object() {
+    for is_lost in [false, true] {
+        let (store, mut chain) = (Arc::<InMemory>::default(), Chain::raised());
+        // Records that do not compress outweigh the manifests and certificates.
+        let noise = (0..1_000_u16).flat_map(|nth| Hash::of_bytes(&nth.to_le_bytes()).0);
+        let noise = Vec::from_iter(noise);
+        for _ in 0..40 {
+            chain.append(1, &noise);
+        }
+        chain.verified_backup(&encrypted(&store, &chain), "prod").await;
+        chain.first = 40;
+        let key = |digit: &str| BackupKey::read(&digit.repeat(64)).unwrap();
+        let ring = |get_seconds| {
+            let wait_get_per_call = Duration::from_secs(get_seconds);
+            let config = ThrottleConfig { wait_get_per_call, ..ThrottleConfig::default() };
+            let store = Arc::new(ThrottledStore::new(Arc::clone(&store), config));
+            Repository::new(store, "bucket", "", chain.id, Some(key("8")))
+                .with_old_keys(vec![key("7")])
+        };
+        let (created, week) =
+            (chain.backup(&ring(0), "prod").await.unwrap(), SignedDuration::from_hours(168));
+        // Two objects are read at a time, so all would take 400 s.
+        let slow = ring(20);
+        let verification = verify_within(&slow, &created.id, None, week);
+        tokio::time::timeout(Duration::from_secs(500), verification).await.unwrap_err();
+
+        let restarted = ring(0);
+        let id = chain.backup(&restarted, "prod").await.unwrap().id;
+        if is_lost {
+            let oldest = restarted.manifest(&id).await.unwrap().segments[0].object;
+            restarted.remove_object(&oldest.name()).await.unwrap();
+            assert!(verify_within(&restarted, &id, None, week).await.unwrap_err().is_lost());
+        } else {
+            let verifier = ring(0);
+            assert_eq!(verify_within(&verifier, &id, None, week).await.unwrap().payloads, 40);
+            for read in [restarted.bytes_read(), verifier.bytes_read()] {
+                assert!(read < created.size / 2, "{read} of {}", created.size);
+            }
+        }
+        assert_eq!(restarted.document_names("verifying").await.unwrap(), []);
+    }
 }
 
 /// A node that prunes only archived records.

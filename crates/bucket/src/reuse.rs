@@ -4,7 +4,7 @@ use crate::{
     BackupError,
     manifest::{Manifest, Object, Position, Segment, VERSION, is_merged},
     repository::{Listed, Repository, age},
-    verify::segments,
+    verify::{progress, segments},
 };
 use cretoai_archive::Lineage;
 use cretoai_control::archive::SEGMENT;
@@ -158,6 +158,8 @@ pub(crate) async fn known(
     // The ends of two backups are different objects. If that of the newest one is damaged, the
     // other may hold records that the node has deleted.
     for manifest in [newest, verified].into_iter().flatten().chain(unfinished) {
+        let replayed =
+            if is_intact { progress::load(repository, &manifest, 0).await? } else { None };
         let mut segments = manifest.segments;
         let mut usable = segments.iter().take_while(|segment| is_there(segment)).count();
         let absent = segments.get(usable).filter(|segment| repository.decrypts(segment.object.key));
@@ -172,6 +174,8 @@ pub(crate) async fn known(
         if doubt {
             let present = segments.get(..usable).unwrap_or_default();
             let skipped = common_prefix(present, &known).max(common_prefix(present, &intact));
+            let skipped =
+                replayed.map_or(skipped, |replayed| replayed.until.clamp(skipped, usable));
             let (sound, damage) = sound(repository, present, skipped).await?;
             (usable, error) = (sound, damage.or(error));
         }

@@ -6,6 +6,7 @@
 //! or report what the byte limit left out.
 
 pub mod history;
+pub(crate) mod progress;
 mod reread;
 
 pub use reread::Reread;
@@ -23,6 +24,7 @@ use cretoai_control::keys::MlDsa87;
 use cretoai_types::{Hash, Sequence, Snapshot, decode};
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use jiff::{SignedDuration, Timestamp};
+use progress::Progress;
 use serde::Serialize;
 use std::sync::Arc;
 use tracing::{info, warn};
@@ -205,12 +207,51 @@ pub(crate) fn check_snapshot(
     verified.map_err(|error| format!("the snapshot is invalid: {error}"))
 }
 
+/// As [`replay`], without the segments that an interrupted verification has replayed. Also returns
+/// the time at which the first of them was read.
+async fn resume(
+    repository: &Repository,
+    id: &str,
+    manifest: &Manifest,
+    index: usize,
+) -> Result<(Verified, Timestamp), BackupError> {
+    let resumed = progress::load(repository, manifest, index).await?;
+    let started_at = resumed.as_ref().map_or_else(Timestamp::now, |resumed| resumed.started_at);
+    let mut progress = Progress::new(repository, index, resumed.as_ref());
+    let verified = async {
+        let until = resumed.map_or(index, |resumed| resumed.until);
+        if until > index {
+            info!(skipped = until - index, "resuming a verification");
+            let (_, suspect) = by_presence(repository, &manifest.segments[index..until]).await?;
+            segments(repository, &suspect).try_for_each(|_| async { Ok(()) }).await?;
+        }
+        replay(repository, id, manifest, until, Some(&mut progress)).await
+    };
+    let verified = verified.await;
+    if !matches!(verified, Err(BackupError::Bucket { .. })) {
+        progress.finish().await;
+    }
+    Ok((verified?, started_at))
+}
+
+/// Splits segments into those that the bucket lists with their size, and the others.
+async fn by_presence(
+    repository: &Repository,
+    segments: &[Segment],
+) -> Result<(Vec<Segment>, Vec<Segment>), BackupError> {
+    let listed = repository.objects().await?;
+    Ok(segments.iter().partition(|segment| {
+        listed.get(&segment.object.name()).is_some_and(|found| found.size == segment.object.stored)
+    }))
+}
+
 /// Verifies the certificates and the snapshot, and replays the segments from `index` on.
 async fn replay(
     repository: &Repository,
     id: &str,
     manifest: &Manifest,
-    index: usize,
+    mut index: usize,
+    mut progress: Option<&mut Progress<'_>>,
 ) -> Result<Verified, BackupError> {
     let lineage = lineage(repository, id, manifest).await?;
     let mut check = Check::begin(id, manifest, &lineage)?.skip(index);
@@ -222,6 +263,10 @@ async fn replay(
     let mut segments = std::pin::pin!(segments(repository, new));
     while let Some((segment, bytes)) = segments.try_next().await? {
         check.take(&segment, &Content::of(&segment, bytes), drop)?;
+        index += 1;
+        if let Some(progress) = &mut progress {
+            progress.advance(manifest, index).await;
+        }
     }
     check.finish()
 }
@@ -260,7 +305,8 @@ pub async fn verify(
 }
 
 /// Like [`verify`], but re-reads segments that an earlier backup verified only once per `period`.
-/// Their presence is still checked. A period of zero replays everything.
+/// Their presence is still checked. With a backup key, an interrupted call is resumed. A period of
+/// zero replays everything.
 ///
 /// # Errors
 /// [`BackupError`], with the name of the object that is wrong.
@@ -291,9 +337,12 @@ pub async fn verify_with(
     let verified = async {
         history::check(repository, id, &manifest, &backups).await?;
         history::check_increments(repository, id, &manifest, &backups).await?;
-        match base(id, &manifest, &backups, trusted).filter(|_| reread.period.as_secs() > 0) {
+        match base(id, &manifest, &backups, trusted) {
+            _ if reread.period.as_secs() <= 0 => {
+                Ok((replay(repository, id, &manifest, 0, None).await?, now))
+            }
             Some(base) => incremental(repository, id, &manifest, base, reread).await,
-            None => Ok((replay(repository, id, &manifest, 0).await?, now)),
+            None => resume(repository, id, &manifest, 0).await,
         }
     };
     let verified = verified.await;
@@ -349,17 +398,14 @@ async fn incremental(
     // The last segment is always replayed: it ties the records to the certificate.
     let (old, new) =
         manifest.segments.split_at(shared.min(manifest.segments.len().saturating_sub(1)));
-    let listed = repository.objects().await?;
-    let (present, suspect): (Vec<Segment>, Vec<Segment>) = old.iter().partition(|segment| {
-        listed.get(&segment.object.name()).is_some_and(|it| it.size == segment.object.stored)
-    });
+    let (present, suspect) = by_presence(repository, old).await?;
     let since = cursor.map_or(base.made_at, |cursor| cursor.min(base.made_at));
     let share = reread.share(&present, since, Timestamp::now());
     info!(new = new.len(), old = old.len(), reread = share.due.len(), "verifying incrementally");
     // Reading checks the content against its hash, and that content was replayed before.
     let due = [suspect, share.due].concat();
     segments(repository, &due).try_for_each(|_| async { Ok(()) }).await?;
-    let verified = replay(repository, id, manifest, old.len()).await?;
+    let (verified, _) = resume(repository, id, manifest, old.len()).await?;
     let reread_overdue = Some(share.overdue).filter(|bytes| *bytes > 0);
     Ok((Verified { reread_overdue, ..verified }, share.cursor))
 }
