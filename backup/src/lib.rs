@@ -17,7 +17,7 @@ pub mod request;
 
 #[doc(inline)]
 pub use cretoai_bucket::{
-    BackupError, bucket, create, environment, extract, file, history, increment, inventory, key,
-    manifest, point, prune, repository, restore, rollback, timeline, verify,
+    BackupError, bucket, create, drill, environment, extract, file, history, increment, inventory,
+    key, manifest, point, prune, repository, restore, rollback, timeline, verify,
 };
 use cretoai_bucket::{content, cutoff, http};

@@ -8,6 +8,7 @@ mod commands {
     pub mod ledgers;
     pub mod restore;
     pub mod serve;
+    pub mod source;
     pub mod witnesses;
 }
 
@@ -34,7 +35,7 @@ use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 use std::{
     io::Write,
-    net::SocketAddr,
+    net::{SocketAddr, ToSocketAddrs},
     path::{Path, PathBuf},
     process::ExitCode,
 };
@@ -74,6 +75,9 @@ enum Command {
   cretoai-backup restore latest --bucket file:///mnt/backups --chain-id $ID --dir chain")]
     Restore(commands::restore::Arguments),
     /// Upload newly certified records continuously, until terminated.
+    ///
+    /// With --from-bucket, --from-prefix or --from-endpoint it also receives the history of an
+    /// earlier destination, as `copy` does, and its status says when that has arrived.
     #[command(after_help = "Examples:
   cretoai-backup archive --bucket chains --chain-id $ID --node a:9000,b:9000 --reader control.key")]
     Archive(commands::archive::Arguments),
@@ -229,7 +233,7 @@ struct CreateArguments {
     #[command(flatten)]
     place: Place,
     /// The node's port 9000.
-    #[arg(long, value_name = "ADDRESS")]
+    #[arg(long, value_name = "HOST:PORT", value_parser = address)]
     node: SocketAddr,
     /// The fingerprint of the node's key.
     #[arg(long, value_name = "FINGERPRINT")]
@@ -253,6 +257,12 @@ struct CreateArguments {
     /// earlier records as missing, because another destination must have them.
     #[arg(long, env = "CRETO_BACKUP_REQUIRE_ARCHIVED")]
     require_archived: bool,
+}
+
+/// Resolves a node's host name to its first address.
+fn address(text: &str) -> Result<SocketAddr, String> {
+    let first = text.to_socket_addrs().map_err(|error| error.to_string())?.next();
+    first.ok_or_else(|| "the host has no address".to_owned())
 }
 
 /// A key by its seed alone, as the operator makes it for one backup or restore, or from a key file.

@@ -15,6 +15,8 @@ use std::collections::BTreeMap;
 
 /// Annotation on a CretoBackup. While it is "true", retention does not remove the backup.
 pub const HOLD_ANNOTATION: &str = "cretoai.io/hold";
+/// The most entries of `status.archive.destinations`.
+pub const MAX_DESTINATIONS: usize = 32;
 
 /// Backups of the chain: where they go, when they are made, and which are kept.
 #[derive(KubeSchema, Clone, Debug, Deserialize, Serialize, PartialEq)]
@@ -51,6 +53,11 @@ pub struct Backup {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64), inner(length(min = 64, max = 64), pattern(r"^[0-9a-f]{64}$")))]
     pub abandoned_chains: Vec<String>,
+    /// Earlier destinations, such as "s3://chains/prod", whose history is not to be copied into the
+    /// present one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 32), inner(length(min = 1, max = 1024)))]
+    pub abandoned_destinations: Vec<String>,
     /// Backups that are kept.
     #[serde(default)]
     pub retention: Retention,
@@ -113,6 +120,10 @@ pub struct BackupRecords {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 36_500))]
     pub max_age_days: Option<i32>,
+    /// After a restore, also deletes the expired records of the chains that this one continues.
+    /// Needs a node image of 0.4.0 or later.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expire_ancestors: Option<bool>,
 }
 
 /// Continuous archiving.
@@ -152,6 +163,11 @@ pub struct ArchiveStatus {
     /// Age of `archivedUntil` when the operator last checked.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lag_seconds: Option<i64>,
+    /// Destinations that hold records, each as JSON. An earlier one is listed until its history is
+    /// copied into the present one.
+    #[serde(default, skip_serializing_if = "Vec::is_empty", with = "crate::destination::as_json")]
+    #[schemars(with = "Vec<String>", length(max = MAX_DESTINATIONS))]
+    pub destinations: Vec<Destination>,
 }
 
 /// CPU and memory of a backup pod.

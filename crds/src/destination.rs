@@ -243,3 +243,18 @@ impl Destination {
         [Some(server), Some(name), prefix].into_iter().flatten().collect::<Vec<_>>().join("/")
     }
 }
+
+/// Stores destinations as JSON strings, because each copy of their schema adds 11 kB to a CRD.
+pub(crate) mod as_json {
+    use super::Destination;
+    use serde::{Deserialize, Deserializer, Serializer, de::Error};
+
+    pub fn serialize<S: Serializer>(list: &[Destination], to: S) -> Result<S::Ok, S::Error> {
+        to.collect_seq(list.iter().map(|destination| serde_json::json!(destination).to_string()))
+    }
+
+    pub fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Destination>, D::Error> {
+        let texts = Vec::<String>::deserialize(from)?;
+        texts.iter().map(|text| serde_json::from_str(text).map_err(D::Error::custom)).collect()
+    }
+}

@@ -32,7 +32,8 @@ pub use anchoring::{Anchoring, Witness};
 pub use backup::{
     ArchiveStatus, Backup, BackupFailure, BackupRecords, BackupResources, BackupSummary,
     BackupVariable, Bootstrap, Continuous, CretoBackup, CretoBackupSpec, CretoBackupStatus,
-    HOLD_ANNOTATION, LastBackup, Recovery, Restored, Retention, SecretKeyRef, VariableSource,
+    HOLD_ANNOTATION, LastBackup, MAX_DESTINATIONS, Recovery, Restored, Retention, SecretKeyRef,
+    VariableSource,
 };
 pub use destination::{Access, Azure, Destination, Gcs, S3, Store};
 pub use gateway::client::ApiClient;

@@ -101,6 +101,7 @@ fn lasting(spec: &CretoClusterSpec) -> Value {
     if let Some(backup) = &mut spec.backup {
         backup.take_over_anchors(None);
         (backup.wait_for_restore, backup.abandoned_chains) = (None, Vec::new());
+        backup.abandoned_destinations.clear();
     }
     if let Some(api) = &mut spec.api {
         (api.clients, api.tokens) = (None, None);

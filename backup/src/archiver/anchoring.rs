@@ -42,6 +42,8 @@ impl Archiver {
 
     /// `cached` is the last anchor, with the end of the timeline that it was found in.
     async fn anchor(&self, anchorer: &Anchorer, cached: &mut Option<(Hash, Anchor)>) -> Result<()> {
+        let is_held = self.state().reception.awaits_anchor_logs;
+        ensure!(!is_held, "waiting for the anchor log of the earlier destination");
         let deadline = Instant::now() + self.max_lag;
         while !self.is_current() && Instant::now() < deadline {
             sleep(POLL_INTERVAL).await;

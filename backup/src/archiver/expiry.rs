@@ -2,12 +2,14 @@
 //!
 //! The steps are: log the cutoff in the chain, find it in the archive, and store it in the bucket.
 //! The next merge then starts after it, and pruning removes what no backup names. Each step leaves
-//! all verified backups whole, so the archiver may be killed at any time.
+//! all verified backups whole, so the archiver may be killed at any time. The records of the
+//! chains that this one continues expire only on request.
 
-use super::{Archiver, announce::Announcement};
+use super::{Archiver, Inventory, announce::Announcement};
 use crate::{manifest::owner, timeline::Timeline};
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 use cretoai_control::archiver::Cutoff;
+use cretoai_types::Hash;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -17,6 +19,7 @@ use tracing::{info, warn};
 /// The directory of the wait, and how often it is saved within one delay.
 const WAITS: &str = "expiry";
 const SAVES: u32 = 24;
+const ANCESTORS_STAY: &str = "the records of earlier chains stay";
 
 /// The running time since the archiver read its clock for the next expiry.
 #[derive(Serialize, Deserialize)]
@@ -28,6 +31,12 @@ struct Wait {
 }
 
 impl Archiver {
+    /// Lets expiry also delete from the directories of the chains that this one continues.
+    #[must_use]
+    pub fn with_ancestor_expiry(self, expires_ancestors: bool) -> Self {
+        Self { expires_ancestors, ..self }
+    }
+
     /// Expires records older than `max_age`, once per `delay`, until it is dropped. A record goes
     /// only if it was that old both before and after the delay, which the monotonic clock measures.
     /// The delay adds up across restarts.
@@ -45,7 +54,7 @@ impl Archiver {
                 wait.waited += started.elapsed();
             }
             let result = self.expire(max_age, wait.before.min(Timestamp::now())).await;
-            let warning = result.err().map(|error| format!("no records expire: {error:#}"));
+            let warning = result.err().map(|error| format!("expiry failed: {error:#}"));
             warning.iter().for_each(|warning| warn!("{warning}"));
             self.state().expiry_warning = warning;
         }
@@ -78,20 +87,47 @@ impl Archiver {
     /// clocks: `now`, chain time and the bucket's. Returns the cutoff if it has moved.
     ///
     /// # Errors
-    /// A backup is held, the archive is not current, or no node logged the cutoff.
+    /// A backup is held, the archive is not current, no node logged the cutoff, or another chain
+    /// may need an ancestor's records.
     pub async fn expire(&self, max_age: Duration, now: Timestamp) -> Result<Option<Cutoff>> {
         let timeline = self.current_timeline().await?;
-        let Some(cutoff) = self.next_cutoff(&timeline, max_age, now).await? else {
-            return Ok(None);
-        };
-        self.check_holds().await?;
-        self.check_exclusive().await?;
-        self.announce(Announcement::Cutoff(&cutoff), timeline.manifest.sequence).await?;
-        self.check_holds().await?;
-        self.repository.put_cutoff(&cutoff).await?;
-        info!(sequence = cutoff.sequence, "records expired");
-        self.state().has_expired_segments = true;
-        Ok(Some(cutoff))
+        let includes_ancestors = self.expires_ancestors && timeline.lineage.0.len() > 1;
+        let before_ms = self.expiry_time(&timeline, max_age, now).await?;
+        let mut last = self.last_expired(&timeline, before_ms).await?;
+        if last.is_none() && includes_ancestors {
+            let inventory = Inventory::open(&self.repository).await?;
+            last = inventory.older_cutoff(before_ms).await?;
+            if last.is_some() {
+                inventory.check_ancestors_unused().await.context(ANCESTORS_STAY)?;
+            }
+        }
+        // Only a later cutoff replaces the stored one, even if that is of another history.
+        let stored = self.repository.cutoff(&self.cluster).await?.map_or(0, |old| old.sequence);
+        let later = last.filter(|(sequence, _)| *sequence > stored);
+        let cutoff = later.map(|(sequence, chain_hash)| Cutoff {
+            chain_id: self.chain_id.to_string(),
+            cluster: owner(&self.cluster).to_owned(),
+            sequence,
+            chain_hash: chain_hash.to_string(),
+            before_ms,
+            max_age_seconds: max_age.as_secs(),
+        });
+        if let Some(cutoff) = &cutoff {
+            self.check_holds().await?;
+            self.check_exclusive().await?;
+            self.announce(Announcement::Cutoff(cutoff), timeline.manifest.sequence).await?;
+            self.check_holds().await?;
+            self.repository.put_cutoff(cutoff).await?;
+            info!(sequence = cutoff.sequence, "records expired");
+            self.state().has_expired_segments = true;
+        }
+        if includes_ancestors {
+            self.check_holds().await?;
+            let inventory = Inventory::open(&self.repository).await?;
+            let objects = inventory.remove_expired_ancestors().await.context(ANCESTORS_STAY)?;
+            info!(objects, "removed the expired objects of earlier chains");
+        }
+        Ok(cutoff)
     }
 
     async fn check_holds(&self) -> Result<()> {
@@ -118,31 +154,31 @@ impl Archiver {
         Ok(())
     }
 
-    async fn next_cutoff(
+    /// Returns the time from which all records stay, in Unix milliseconds.
+    async fn expiry_time(
         &self,
         timeline: &Timeline,
         max_age: Duration,
         now: Timestamp,
-    ) -> Result<Option<Cutoff>> {
-        let (repository, manifest) = (&self.repository, &timeline.manifest);
+    ) -> Result<u64> {
         let now = now
-            .min(timeline.end_time(repository).await?)
-            .min(repository.published_at(&timeline.id).await?);
+            .min(timeline.end_time(&self.repository).await?)
+            .min(self.repository.published_at(&timeline.id).await?);
         let max_age_ms = max_age.as_millis().try_into()?;
-        let before_ms = u64::try_from(now.as_millisecond())?.saturating_sub(max_age_ms);
-        let merged = manifest.segments.len() - timeline.increments.len();
+        Ok(u64::try_from(now.as_millisecond())?.saturating_sub(max_age_ms))
+    }
+
+    /// Returns the last sequence of the timeline that may expire, and the chain hash after it.
+    async fn last_expired(
+        &self,
+        timeline: &Timeline,
+        before_ms: u64,
+    ) -> Result<Option<(u64, Hash)>> {
+        let segments = &timeline.manifest.segments;
+        let merged = segments.len() - timeline.increments.len();
         // An extract from the cutoff on needs the record before it, so one more object stays.
-        let old = timeline.count_before(repository, before_ms).await?.min(merged);
-        let last = old.checked_sub(2).and_then(|index| manifest.segments.get(index));
-        // Only a later cutoff replaces the stored one, even if that is of another history.
-        let stored = repository.cutoff(&self.cluster).await?.map_or(0, |it| it.sequence);
-        Ok(last.filter(|segment| segment.last > stored).map(|segment| Cutoff {
-            chain_id: self.chain_id.to_string(),
-            cluster: owner(&self.cluster).to_owned(),
-            sequence: segment.last,
-            chain_hash: segment.chain_hash.to_string(),
-            before_ms,
-            max_age_seconds: max_age.as_secs(),
-        }))
+        let old = timeline.count_before(&self.repository, before_ms).await?.min(merged);
+        let last = old.checked_sub(2).and_then(|index| segments.get(index));
+        Ok(last.map(|segment| (segment.last, segment.chain_hash)))
     }
 }

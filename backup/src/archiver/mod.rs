@@ -11,6 +11,7 @@ mod expiry;
 mod inventory;
 mod live;
 mod merge;
+mod receive;
 pub mod serve;
 mod summaries;
 pub mod watermark;
@@ -75,6 +76,7 @@ struct State {
     merge_error: Option<String>,
     merge_failures: u32,
     inventory: inventory::Findings,
+    reception: receive::Reception,
     /// The oldest record that a node claims to have.
     nodes_first: Option<u64>,
     /// Names a node that the last merge gave up for its rate.
@@ -116,6 +118,8 @@ pub struct Archiver {
     chain_id: Hash,
     cluster: String,
     max_lag: Duration,
+    /// Whether expiry also covers the chains that this one continues.
+    expires_ancestors: bool,
     state: Mutex<State>,
     /// Held during a round.
     round: tokio::sync::Mutex<()>,
@@ -142,6 +146,7 @@ impl Archiver {
             chain_id,
             cluster: format!("{cluster}{MERGED}"),
             max_lag,
+            expires_ancestors: false,
             state: Mutex::default(),
             round: tokio::sync::Mutex::default(),
             needs_merge: Notify::new(),
@@ -168,6 +173,7 @@ impl Archiver {
         let seconds = |at: Instant| u32::try_from(at.elapsed().as_secs()).unwrap_or(u32::MAX);
         let errors = [
             &state.rollback,
+            &state.reception.pending,
             &state.inventory.problem,
             &state.error,
             &state.merge_error,
@@ -182,6 +188,7 @@ impl Archiver {
         let mut errors: Vec<&str> = errors.into_iter().flatten().map(String::as_str).collect();
         errors.dedup();
         let is_degraded = state.rollback.is_some()
+            || state.reception.pending.is_some()
             || state.inventory.is_degraded()
             || state.prune_warning.as_ref().is_some_and(|text| text.starts_with(LAST_COPY_WARNING))
             || state.merge_failures >= MERGE_FAILURES;
@@ -190,6 +197,7 @@ impl Archiver {
             chain_id: self.chain_id.to_string(),
             sequence: state.sequence,
             key: self.repository.key_id().map(String::from),
+            history_received: state.reception.is_complete,
             lag_seconds: state.complete_at.map(seconds),
             error: (!errors.is_empty()).then(|| format!("{prefix}{}", errors.join("; "))),
         }

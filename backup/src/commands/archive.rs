@@ -1,6 +1,6 @@
 //! `cretoai-backup archive`.
 
-use super::witnesses::Witnesses;
+use super::{source::Source, witnesses::Witnesses};
 use crate::{Place, key};
 use anyhow::Result;
 use clap::Args;
@@ -40,8 +40,14 @@ pub struct Arguments {
     #[arg(long, env = "CRETO_RECORDS_MAX_AGE_DAYS", value_name = "DAYS",
         value_parser = clap::value_parser!(u64).range(1..=36_500))]
     max_age_days: Option<u64>,
+    /// Also delete the expired records of the chains that this one continues. Set it only if none
+    /// of them still runs, and no other chain continues one.
+    #[arg(long, env = "CRETO_RECORDS_EXPIRE_ANCESTORS", requires = "max_age_days")]
+    expire_ancestors: bool,
     #[command(flatten)]
     anchoring: Witnesses,
+    #[command(flatten)]
+    source: Source,
     /// Also write the search summaries that `serve` reads, for older objects too.
     #[arg(long, env = "CRETO_SUMMARIES")]
     summaries: bool,
@@ -69,7 +75,9 @@ pub async fn run(arguments: Arguments) -> Result<Value> {
         max_lag,
         cluster,
         max_age_days,
+        expire_ancestors,
         anchoring,
+        source,
         summaries,
         listen,
     } = arguments;
@@ -85,7 +93,17 @@ pub async fn run(arguments: Arguments) -> Result<Value> {
     let anchorer = anchorer.map(Arc::new);
     let max_lag = if anchorer.is_some() { max_lag.min(interval) } else { max_lag };
     let archiver = Archiver::new(repository, nodes, (place.chain_id, &cluster), max_lag);
+    let archiver = archiver.with_ancestor_expiry(expire_ancestors);
     let archiver = Arc::new(archiver.with_client_list(crate::client_list()?));
+    // An archiver that still ran at the earlier destination would add an anchor in this time.
+    let settle = if anchorer.is_some() { 2 * interval } else { Duration::ZERO };
+    let reception = source.is_given().then(|| archiver.receive_from(source.open(&place), settle));
+    let reception = async {
+        if let Some(reception) = reception {
+            reception.await;
+        }
+        std::future::pending().await
+    };
     if let Some(address) = listen {
         let listener = Listener::bind(address, "--listen", Limits::new(64)).await?;
         tokio::spawn(serve_with_anchors(listener, Arc::clone(&archiver), anchorer.clone()));
@@ -107,6 +125,7 @@ pub async fn run(arguments: Arguments) -> Result<Value> {
         () = archiver.run() => {}
         () = anchors => {}
         () = expiry => {}
+        () = reception => {}
         () = archiver.run_summaries(), if summaries => {}
         _ = terminate.recv() => {}
         _ = tokio::signal::ctrl_c() => {}

@@ -1,14 +1,12 @@
 //! The commands for the whole ledger in a bucket: `check`, `rebuild`, `accept-loss`, `copy` and
 //! `anchors`.
 
-use super::witnesses::optional_anchor_key;
+use super::{source::Source, witnesses::optional_anchor_key};
 use crate::Place;
 use anyhow::{Context, Result, bail, ensure};
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 use cretoai_backup::{
-    BackupError, anchors,
-    bucket::Bucket,
-    environment::Environment,
+    anchors,
     inventory::{Inventory, accept_loss, copy, rebuild},
     repository::Repository,
     verify::Reread,
@@ -22,8 +20,6 @@ use std::{
 };
 use tempfile::NamedTempFile;
 
-/// Prefixes the variables that hold the source's credentials, if they differ from the target's.
-const SOURCE_PREFIX: &str = "CRETO_FROM_";
 /// The longest description of a hole in a result. Kubernetes keeps 4096 bytes of a Job's.
 const MAX_PROBLEM: usize = 300;
 
@@ -90,62 +86,6 @@ pub enum Command {
     },
 }
 
-/// The earlier destination. What is not given is taken from the present one.
-#[derive(Args)]
-#[group(required = true, multiple = true)]
-pub struct Source {
-    /// Its bucket.
-    #[arg(long, value_name = "NAME", help_heading = "Source")]
-    from_bucket: Option<String>,
-    /// Its prefix.
-    #[arg(long, value_name = "PATH", help_heading = "Source")]
-    from_prefix: Option<String>,
-    /// Its server, or an empty value for the cloud's public endpoint.
-    #[arg(long, value_name = "URL", help_heading = "Source")]
-    from_endpoint: Option<String>,
-    /// Its S3 region.
-    #[arg(long, value_name = "NAME", help_heading = "Source")]
-    from_region: Option<String>,
-}
-
-impl Source {
-    fn open(self, target: &Place) -> Result<Repository> {
-        let own = |name: &str| std::env::var(format!("{SOURCE_PREFIX}{name}")).ok();
-        let present = target.bucket.clone();
-        let mut bucket = Bucket {
-            bucket: self.from_bucket.unwrap_or(present.bucket),
-            prefix: self.from_prefix.unwrap_or(present.prefix),
-            endpoint: self.from_endpoint.or(present.endpoint).filter(|url| !url.is_empty()),
-            region: self.from_region.unwrap_or(present.region),
-            kms_key: None,
-            ..present
-        };
-        let place = |bucket: &Bucket| {
-            (
-                bucket.bucket.clone(),
-                bucket.prefix.trim_matches('/').to_owned(),
-                bucket.endpoint.clone(),
-            )
-        };
-        ensure!(place(&bucket) != place(&target.bucket), "the source is this destination itself");
-        if let Some(key_id) = own("AWS_ACCESS_KEY_ID") {
-            let secret = own("AWS_SECRET_ACCESS_KEY");
-            bucket.secret_access_key =
-                secret.with_context(|| format!("set {SOURCE_PREFIX}AWS_SECRET_ACCESS_KEY too"))?;
-            (bucket.access_key_id, bucket.session_token) = (key_id, own("AWS_SESSION_TOKEN"));
-        }
-        let variables = || {
-            let all = std::env::vars_os();
-            all.filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()))
-        };
-        let overrides = variables().filter_map(|(name, value)| {
-            Some((name.strip_prefix(SOURCE_PREFIX)?.to_owned(), value))
-        });
-        let environment = Environment::from_iter(variables().chain(overrides));
-        Ok(bucket.repository_with(target.chain_id, &environment)?.with_trust(target.trust()))
-    }
-}
-
 fn sequences(text: &str) -> Result<RangeInclusive<u64>, &'static str> {
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     let range = first.trim().parse().ok().zip(last.trim().parse().ok());
@@ -181,21 +121,11 @@ async fn check(repository: &Repository, is_quick: bool) -> Result<Value> {
         inventory = inventory.replay_all().await?;
     }
     let logs = anchors::check(repository, &inventory.chain_ids()).await?;
-    let mut problems = Vec::from_iter(inventory.problem());
+    let mut problems = inventory.problems().await?;
     problems
         .extend(logs.iter().filter(|log| !log.is_replaced).filter_map(|log| log.problem.clone()));
     let mut report = json!(inventory.report());
     report["anchorLogs"] = json!(logs);
-    for (part, result) in [
-        ("the client list", repository.client_list().await.map(drop)),
-        ("the continuous archive", inventory.check_increments().await),
-    ] {
-        match result {
-            Err(error @ BackupError::Bucket { .. }) => return Err(error.into()),
-            Err(error) => problems.push(format!("{part}: {error}")),
-            Ok(()) => {}
-        }
-    }
     ensure!(problems.is_empty(), "the ledger is incomplete: {}\n{report:#}", problems.join("; "));
     Ok(report)
 }

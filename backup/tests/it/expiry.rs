@@ -12,6 +12,7 @@ use cretoai_backup::{
     BackupError,
     archiver::{Archiver, LiveSource},
     bucket::Bucket,
+    create::{Subject, create},
     extract::extract,
     inventory::Inventory,
     key::BackupKey,
@@ -19,6 +20,7 @@ use cretoai_backup::{
     reader::summarize,
     repository::Repository,
     timeline::Timeline,
+    verify::verify,
 };
 use cretoai_control::{
     archiver::{CUTOFF_TOPIC, Cutoff, PruningStatus, SetWatermark, Watermark},
@@ -32,6 +34,7 @@ use tokio::sync::Mutex;
 
 /// Keeps the records from 9 on, and the object with 7 and 8 before them.
 const MAX_AGE: Duration = Duration::from_millis(3);
+const LAG: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
 struct Node {
@@ -99,7 +102,8 @@ impl<M: Sync> World<M> {
     fn archiver(&self) -> Archiver {
         let nodes = Cluster::default();
         nodes.set(0, self.node.clone());
-        nodes.archiver(&self.repository)
+        let chain_id = self.node.chain.try_lock().unwrap().id;
+        Archiver::new(self.repository.clone(), nodes, (chain_id, "prod"), LAG)
     }
 
     async fn expire(&self) -> anyhow::Result<()> {
@@ -254,6 +258,91 @@ async fn wait_before_an_expiry_adds_up_across_restarts_and_starts_over_for_anoth
         let archiver = world.archiver();
         tokio::time::timeout(life, archiver.run_expiry(max_age, delay)).await.unwrap_err();
         assert_eq!(world.repository.cutoff("prod").await.unwrap().is_some(), nth == 4, "{nth}");
+    }
+}
+
+/// A chain that continues ten records in objects of two. The restore discarded two more, and the
+/// ancestor's only backup is from the time of its last record. Returns that one's directory too.
+async fn restored_world() -> (World<Arc<InMemory>>, Chain, Repository) {
+    let store = Arc::new(InMemory::new());
+    let directory = |chain: &Chain| Repository::new(store.clone(), "bucket", "", chain.id, None);
+    let mut ancestor = Chain::raised();
+    let mut chain = ancestor.grow(2, 0).grow(2, 0).grow(2, 0).grow(2, 0).grow(2, 0).restored();
+    chain.grow(2, 1).first = 11;
+    let (old, opened_at) = (directory(&ancestor), Timestamp::from_millisecond(1012).unwrap());
+    let subject =
+        Subject { chain_id: ancestor.id, cluster: "prod".into(), node: "a".into(), opened_at };
+    let id = create(ancestor.grow(2, 0), &old, subject).await.unwrap().id;
+    verify(&old, &id, None).await.unwrap();
+    summarize(&old).await.unwrap();
+    let repository = directory(&chain);
+    let node =
+        Node { chain: Arc::new(chain.into()), watermark: Arc::default(), is_byzantine: false };
+    let world = World { mock: store, repository, node };
+    world.archiver().merge().await.unwrap();
+    (world, ancestor, old)
+}
+
+/// The last sequence of each object that a chain's first backup still has.
+async fn remaining(directory: &Repository) -> Vec<u64> {
+    let manifest = directory.manifest(&crate::ids(directory).await[0]).await.unwrap();
+    let listed = directory.objects().await.unwrap();
+    let present = manifest.segments.iter().filter(|one| listed.contains_key(&one.object.name()));
+    present.map(|segment| segment.last).collect()
+}
+
+#[tokio::test]
+async fn ancestors_objects_expire_only_on_request_and_discarded_records_go_last() {
+    let (world, ancestor, old) = restored_world().await;
+    let expire = async |is_requested| {
+        let archiver = world.archiver().with_ancestor_expiry(is_requested);
+        archiver.expire(MAX_AGE, Timestamp::MAX).await.unwrap();
+        archiver.merge().await.unwrap();
+        let inventory = Inventory::open(&world.repository).await.unwrap();
+        assert_eq!(inventory.holes(), []);
+        (inventory.first(), inventory.starts_at_cutoff(), remaining(&old).await)
+    };
+    assert_eq!(expire(false).await, (1, false, vec![2, 4, 6, 8, 10, 12]));
+    assert_eq!(expire(true).await, (7, true, vec![8, 10, 12]));
+    assert_eq!(crate::reader::summaries(&world.mock, &ancestor).await.len(), 3);
+    let scope = Scope { topic: CUTOFF_TOPIC.parse().unwrap(), since_ms: 0, until_ms: None };
+    let directory = tempfile::tempdir().unwrap();
+    let (timeline, path) = (world.latest().await, directory.path().join("extract"));
+    let refused = extract(&world.repository, &timeline, scope.clone(), &path).await;
+    assert!(matches!(refused, Err(BackupError::Expired(_))), "{refused:?}");
+    extract(&world.repository, &timeline, Scope { since_ms: 1009, ..scope }, &path).await.unwrap();
+
+    world.node.chain.lock().await.grow(2, 1).grow(2, 1).grow(2, 1);
+    world.archiver().merge().await.unwrap();
+    assert_eq!(expire(false).await, (14, true, vec![8, 10, 12]));
+    assert_eq!(expire(true).await.2, [0; 0]);
+}
+
+#[tokio::test]
+async fn hold_hole_running_original_or_clone_keeps_an_ancestors_objects() {
+    for obstacle in ["is held", "is missing", "several clusters", "may still run", "recent backup"]
+    {
+        let (world, mut ancestor, old) = restored_world().await;
+        let id = crate::ids(&old).await.remove(0);
+        match obstacle {
+            "is held" => old.hold(&id).await.unwrap(),
+            "is missing" => {
+                let object = old.manifest(&id).await.unwrap().segments[4].object;
+                old.remove_object(&object.name()).await.unwrap();
+            }
+            "several clusters" => drop(ancestor.verified_backup(&old, "other").await),
+            "may still run" => drop(ancestor.verified_backup(&old, "prod").await),
+            _ => {
+                let mut clone = ancestor.grow(1, 0).restored();
+                let directory = old.of_chain(clone.id);
+                clone.grow(1, 2).verified_backup(&directory, "clone").await;
+            }
+        }
+        let archiver = world.archiver().with_ancestor_expiry(true);
+        let error = archiver.expire(MAX_AGE, Timestamp::MAX).await.unwrap_err();
+        assert!(format!("{error:#}").contains(obstacle), "{error:#}");
+        assert_eq!(world.repository.cutoff("prod").await.unwrap(), None);
+        assert_eq!(remaining(&old).await[..3], [2, 4, 6]);
     }
 }
 

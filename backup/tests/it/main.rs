@@ -4,7 +4,9 @@
 mod anchors;
 mod chain;
 mod continuous;
+mod destinations;
 mod directory;
+mod drill;
 mod expiry;
 mod extracts;
 mod forks;

@@ -1,7 +1,11 @@
 //! Writes an extract from a bucket alone, also for records that the nodes have pruned.
 
 use crate::{
-    BackupError, cutoff::expired, repository::Repository, timeline::Timeline, verify::Check,
+    BackupError,
+    inventory::Inventory,
+    repository::Repository,
+    timeline::Timeline,
+    verify::{self, AHEAD, Check},
 };
 use cretoai_archive::Taken;
 use cretoai_types::{Genesis, Hash, Outcome, Payload};
@@ -9,7 +13,7 @@ use cretoai_verify::{
     Options,
     extract::{Scope, Writer},
 };
-use futures::TryStreamExt;
+use futures::{StreamExt, TryStreamExt, stream};
 use std::{
     fs::File,
     io::{self, BufReader, BufWriter, Write},
@@ -31,10 +35,51 @@ pub struct Extracted {
 struct Feed<'a> {
     writer: Writer<'a, File>,
     payloads: Vec<(Hash, Payload, Outcome)>,
+    /// The first failure of the writer ends the feed.
+    written: io::Result<()>,
 }
 
 impl Feed<'_> {
-    fn take(&mut self, taken: Taken) -> io::Result<()> {
+    /// Passes the records between `since_ms` and the start of the backup `id`. They are in older
+    /// backups, or in those of the chains that this one continues.
+    async fn take_older(
+        &mut self,
+        repository: &Repository,
+        id: &str,
+        since_ms: u64,
+    ) -> Result<(), BackupError> {
+        let manifest = repository.manifest(id).await?;
+        let lineage = verify::lineage(repository, id, &manifest).await?;
+        let inventory = &Inventory::of_backup(repository, manifest, lineage).await?;
+        let spans = inventory.spans_since(since_ms).await?;
+        let reads = stream::iter(0..spans.len()).map(|index| async move {
+            let span = &spans[index];
+            if span.fault.is_some() {
+                return Err(BackupError::Settings(inventory.describe_hole(span)));
+            }
+            Ok((span, span.download().await?))
+        });
+        let mut contents = pin!(reads.buffered(AHEAD));
+        while self.needs_records()
+            && let Some((span, content)) = contents.try_next().await?
+        {
+            let replayed = span.replay(&inventory.eras, &content, |taken| self.take(taken));
+            replayed.map_err(|why| span.error(why))?;
+        }
+        Ok(())
+    }
+
+    fn needs_records(&self) -> bool {
+        self.written.is_ok() && !self.writer.is_complete()
+    }
+
+    fn take(&mut self, taken: Taken) {
+        if self.needs_records() {
+            self.written = self.write(taken);
+        }
+    }
+
+    fn write(&mut self, taken: Taken) -> io::Result<()> {
         if let Some(placed) = taken.vertex {
             let payloads = placed.vertex.payloads().zip(placed.outcomes);
             self.payloads.extend(payloads.map(|((id, it), outcome)| (id, it.clone(), outcome)));
@@ -55,7 +100,7 @@ impl Feed<'_> {
 }
 
 /// Writes the payloads of `scope` with their proof into a file that must not exist. Only the
-/// segments around the period are read.
+/// objects around the period are read. Records before the timeline come from the inventory.
 ///
 /// # Errors
 /// [`BackupError`]; then there is no file.
@@ -96,38 +141,22 @@ pub async fn extract_with_margin(
     let mut feed = Feed {
         writer: Writer::new(scope, &chains, spool).with_margin(margin_ms),
         payloads: Vec::new(),
+        written: Ok(()),
     };
+    if before == 0
+        && manifest.start.is_some()
+        && timeline.start_ms(repository).await?.is_some_and(|start_ms| start_ms >= since_ms)
+    {
+        feed.take_older(repository, id, since_ms).await?;
+    }
     let mut check = Check::begin(id, manifest, lineage)?.skip(index);
     let mut contents = pin!(timeline.contents(repository, index));
-    let mut lacks_start = before == 0 && manifest.start.is_some();
-    while !feed.writer.is_complete()
+    while feed.needs_records()
         && let Some((segment, content)) = contents.try_next().await?
     {
-        if std::mem::take(&mut lacks_start)
-            && let Some(first) = content.proposals().next().filter(|it| it.time_ms >= since_ms)
-        {
-            if let Ok(Some(cutoff)) = repository.cutoff(&manifest.cluster).await
-                && expired(Some(&cutoff), manifest.start, &manifest.segments) > 0
-            {
-                return Err(BackupError::Expired(Box::new(cutoff)));
-            }
-            let time = i64::try_from(first.time_ms).ok();
-            let time = time.and_then(|ms| jiff::Timestamp::from_millisecond(ms).ok());
-            return Err(BackupError::Settings(format!(
-                "backup {id} starts at sequence {}, so it cannot prove the whole period; set \
-                 --since after {}, or name an older backup",
-                first.sequence,
-                time.unwrap_or_default()
-            )));
-        }
-        let mut fed = Ok(());
-        check.visit(&segment, &content, |taken| {
-            if fed.is_ok() && !feed.writer.is_complete() {
-                fed = feed.take(taken);
-            }
-        })?;
-        fed.map_err(failed)?;
+        check.visit(&segment, &content, |taken| feed.take(taken))?;
     }
+    feed.written.map_err(failed)?;
     if !feed.writer.is_complete() {
         timeline.check_complete()?;
         check.finish()?;

@@ -13,6 +13,7 @@
 //! | [`timeline`] | a backup, and the increments that continue it |
 //! | [`inventory`] | the records that the bucket must hold, across restores, and its holes |
 //! | [`extract`] | proves a topic's payloads from a bucket alone |
+//! | [`drill`] | reads the whole ledger, and proves it in an extract |
 //! | [`source`] | reads archived records for the API |
 //! | [`restore`] | brings a backup into empty nodes |
 //! | [`point`] | finds the place in a backup up to which it is restored |
@@ -30,6 +31,7 @@ mod client_list;
 pub mod content;
 pub mod create;
 pub mod cutoff;
+pub mod drill;
 pub mod environment;
 mod error;
 pub mod extract;

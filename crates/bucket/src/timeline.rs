@@ -15,6 +15,7 @@ use crate::{
 use bytes::Bytes;
 use cretoai_archive::{Increment, Lineage, Replay};
 use cretoai_control::keys::MlDsa87;
+use cretoai_types::Hash;
 use futures::{Stream, StreamExt, stream};
 use jiff::{SignedDuration, Timestamp};
 use std::sync::Arc;
@@ -283,6 +284,33 @@ impl Timeline {
         let time_ms =
             self.time_ms(repository, self.manifest.segments.len().saturating_sub(1)).await?;
         Ok(Timestamp::from_millisecond(time_ms.cast_signed()).unwrap_or(Timestamp::MAX))
+    }
+
+    /// The unverified time of the first record, in Unix milliseconds.
+    pub(crate) async fn start_ms(
+        &self,
+        repository: &Repository,
+    ) -> Result<Option<u64>, BackupError> {
+        let Some(segment) = self.manifest.segments.first() else { return Ok(None) };
+        let content = self.content(repository, 0, segment).await?;
+        Ok(content.proposals().next().map(|first| first.time_ms))
+    }
+
+    /// The chain hash after one of this chain's own records, if the timeline reaches it.
+    pub(crate) async fn chain_hash(
+        &self,
+        repository: &Repository,
+        sequence: u64,
+    ) -> Result<Option<Hash>, BackupError> {
+        if sequence <= self.opening() || sequence.saturating_add(1) < self.manifest.first() {
+            return Ok(None);
+        }
+        let index = self.manifest.segments.partition_point(|segment| segment.last <= sequence);
+        let Some(segment) = self.manifest.segments.get(index) else {
+            return Ok((sequence == self.manifest.sequence).then_some(self.manifest.chain_hash));
+        };
+        let content = self.content(repository, index, segment).await?;
+        Ok(content.proposals().find(|next| next.sequence.0 > sequence).map(|next| next.prev))
     }
 
     /// The time of a segment's last record.

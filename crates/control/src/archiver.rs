@@ -20,6 +20,9 @@ pub struct ArchiverStatus {
     /// The ID of the key that encrypts new objects.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key: Option<String>,
+    /// Whether it was given an earlier destination, and has received that one's history.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub history_received: bool,
 }
 
 /// The public ID of a backup key.

@@ -327,6 +327,10 @@ fn about_reason(seen: &Seen, account: &Account, reason: &str) -> Option<Step> {
             format!("kubectl logs deployment/{name}-archiver{flags}"),
             "the archiver catches up once the cause is corrected",
         ),
+        "ReceivingHistory" => Step::new(
+            format!("kubectl logs deployment/{name}-archiver{flags}"),
+            "keep the earlier destination until the archiver has copied its history",
+        ),
         "BackupFailed" => Step::new(
             format!("kubectl get cretobackup{flags} -o wide"),
             "MESSAGE says why no backup was made",

@@ -8,6 +8,7 @@ use super::{
     access::control_key,
     anchoring,
     deployments::{INPUTS, TIMEOUT, has_labels, inputs, ip, keep_running, pods, seed, why_no_pod},
+    destinations::{self, SOURCE},
     expiry, history,
     jobs::{Frame, PLACE},
     labels,
@@ -39,7 +40,7 @@ use cretoai_control::{
     client::ControlError,
     keys::SecretKey,
 };
-use cretoai_crds::{Continuous, CretoClusterStatus};
+use cretoai_crds::{Continuous, CretoClusterStatus, Destination};
 use cretoai_types::Hash;
 use futures::future::join_all;
 use k8s_openapi::{
@@ -71,12 +72,14 @@ fn selector(cluster: &Cluster) -> BTreeMap<String, String> {
     labels
 }
 
-/// The objects of an archiver whose key has the fingerprint `reader`.
+/// The objects of an archiver whose key has the fingerprint `reader`, and that receives the
+/// history of `source`.
 pub(super) fn objects(
     frame: &Frame<'_>,
     spec: &Continuous,
     (reader, inputs): (Hash, Hash),
-    expiry: Option<&EnvVar>,
+    expiry: &[EnvVar],
+    source: Option<&Destination>,
 ) -> [Wanted; 3] {
     let (cluster, names) = (frame.cluster, &frame.cluster.names);
     let (name, selector) = (name(cluster), selector(cluster));
@@ -97,7 +100,7 @@ pub(super) fn objects(
         keep_running(pod, cluster, &selector);
         for container in &mut pod.containers {
             container.env.get_or_insert_default().extend(
-                spec.anchoring.iter().flat_map(anchoring::variables).chain(expiry.cloned()),
+                spec.anchoring.iter().flat_map(anchoring::variables).chain(expiry.iter().cloned()),
             );
             container.ports = Some(vec![container_port("status", METRICS_PORT, "TCP")]);
             container.liveness_probe = Some(probe(ARCHIVER_STATUS_PATH, 20, 10, 6));
@@ -105,6 +108,9 @@ pub(super) fn objects(
             container.env.get_or_insert_default().extend(summaries);
             container.termination_message_policy = Some("FallbackToLogsOnError".into());
         }
+    }
+    if let Some(source) = source {
+        destinations::attach(&mut template, source);
     }
     let metadata = || metadata(names, &name, selector.clone(), owner(cluster));
     let deployment = Deployment {
@@ -175,6 +181,9 @@ pub(super) async fn reconcile(
     let current = match before {
         Some(before) if is_current(&before) => before,
         before => {
+            let before = before.as_ref().map(|(lag, ..)| lag);
+            let known = before.map(|before| &before.status).or(cluster.status.archive.as_ref());
+            let known = known.map_or(&[][..], |known| &known.destinations);
             let mut observed = Observed::default();
             if let Some(chain_id) = &cluster.status.chain_id {
                 let frame = Frame {
@@ -186,13 +195,20 @@ pub(super) async fn reconcile(
                     name: &cluster.names.cluster,
                     owner: owner(cluster),
                 };
-                observed = check(context, &frame, spec, notices).await;
+                let source = destinations::source(known, backup);
+                observed = check(context, &frame, spec, source, notices).await;
                 observed.history =
                     history::reconcile(context, &frame, spec.history.as_ref(), notices).await;
             }
             let spec = (spec, backup.destination.place());
-            let before = before.as_ref().map(|(lag, ..)| lag);
-            let lag = Lag::new(cluster, spec, before, observed, Timestamp::now());
+            let has_history = observed.has_history;
+            let mut lag = Lag::new(cluster, spec, before, observed, Timestamp::now());
+            let is_archived = lag.status.sequence.is_some();
+            let list = destinations::updated(known, backup, is_archived, has_history);
+            if let Some(source) = destinations::source(&list, backup) {
+                lag.await_history(cluster, &source.place());
+            }
+            lag.status.destinations = list;
             (lag, Instant::now(), cluster.generation)
         }
     };
@@ -211,6 +227,7 @@ async fn check(
     context: &Context,
     frame: &Frame<'_>,
     spec: &Continuous,
+    source: Option<&Destination>,
     notices: &mut Vec<Notice>,
 ) -> Observed {
     let cluster = frame.cluster;
@@ -226,7 +243,7 @@ async fn check(
         current = Some(inputs.to_string());
         let authorized = authorize(context, cluster, &pods, Some(reader)).await;
         let mut refusal = None;
-        let mut setting = None;
+        let mut setting = Vec::new();
         if let Some(days) = expiry::max_age_days(cluster) {
             let backups = of_cluster(&context.client, &cluster.names).await;
             match expiry::setting(
@@ -234,14 +251,14 @@ async fn check(
                 days,
                 &backups.map_err(api_error("listing CretoBackups"))?,
             ) {
-                Ok(variable) => setting = Some(variable),
+                Ok(variables) => setting = variables,
                 Err(reason) => note = Some(reason),
             }
         }
-        if setting.is_none() {
+        if setting.is_empty() {
             note = pods.iter().find_map(expiry::still_enabled).or(note.take());
         }
-        for wanted in objects(frame, spec, (reader, inputs), setting.as_ref()) {
+        for wanted in objects(frame, spec, (reader, inputs), &setting, source) {
             let live = read(&context.client, cluster, &wanted.key).await?;
             let live = keep(&context.client, cluster, &wanted, live, notices).await?;
             refusal = refusal.or(live.as_ref().and_then(why_no_pod));
@@ -250,6 +267,7 @@ async fn check(
     };
     let cause = applied.await.unwrap_or_else(|error| Some(error.to_string()));
     let (place, selector) = (frame.destination.place(), selector(cluster));
+    let source = source.map(Destination::place);
     let own = || {
         let own = pods.iter().filter(|pod| has_labels(pod, &selector));
         // A terminating pod on a lost Node stays, and never responds.
@@ -260,7 +278,13 @@ async fn check(
         let own = own.filter(move |pod| cluster.spec.paused || !is_stale(pod));
         own.filter(|pod| pod.annotations().get(PLACE) == Some(&place))
     };
-    let reports = join_all(own().filter_map(ip).map(report)).await;
+    let running = || own().filter_map(|pod| Some((pod, ip(pod)?)));
+    let reports = join_all(running().map(|(_, ip)| report(ip))).await;
+    // A pod that is being replaced reports on the previous source.
+    let has_history = running().zip(&reports).any(|((pod, _), report)| {
+        pod.annotations().get(SOURCE) == source.as_ref()
+            && report.as_ref().is_ok_and(|report| report.history_received)
+    });
     let (reports, errors): (Vec<_>, Vec<_>) = reports.into_iter().partition(Result::is_ok);
     let unreachable = errors.into_iter().find_map(Result::err);
     let unreachable = unreachable.map(|error| format!("the archiver does not respond: {error}"));
@@ -268,6 +292,7 @@ async fn check(
     let anchors = join_all(anchored.map(|ip| anchoring::report(ip, TIMEOUT))).await;
     Observed {
         note,
+        has_history,
         anchors: anchors.into_iter().flatten().collect(),
         reports: reports.into_iter().flatten().collect(),
         cause: cause.or_else(|| own().find_map(trouble)).or(unreachable),

@@ -6,6 +6,7 @@ use k8s_openapi::api::core::v1::{EnvVar, Pod};
 use kube::ResourceExt;
 
 const VARIABLE: &str = "CRETO_RECORDS_MAX_AGE_DAYS";
+const ANCESTORS: &str = "CRETO_RECORDS_EXPIRE_ANCESTORS";
 
 /// Any value but "false" holds: a typo must not delete a backup.
 pub(super) fn is_held(backup: &CretoBackup) -> bool {
@@ -23,13 +24,13 @@ pub(super) fn max_age_days(cluster: &Cluster) -> Option<i32> {
     cluster.spec.backup.as_ref()?.records.as_ref()?.max_age_days
 }
 
-/// The archiver's setting, or the reason why it is withheld. The archiver itself sees only the
+/// The archiver's settings, or the reason why they are withheld. The archiver itself sees only the
 /// holds in the bucket.
 pub(super) fn setting(
     cluster: &Cluster,
     days: i32,
     backups: &[CretoBackup],
-) -> Result<EnvVar, String> {
+) -> Result<Vec<EnvVar>, String> {
     if let Some(held) = backups.iter().find(|it| is_held(it)) {
         return Err(format!("no records expire: CretoBackup {} is held", held.name_any()));
     }
@@ -39,7 +40,12 @@ pub(super) fn setting(
     if !cluster.nodes_support_watermarks() || cluster.status.protocol_version < Some(2) {
         return Err("no records expire until all nodes run 0.3.0 and protocol 2".to_owned());
     }
-    Ok(variable(VARIABLE, days.to_string()))
+    let records = cluster.spec.backup.as_ref().and_then(|backup| backup.records.as_ref());
+    let mut variables = vec![variable(VARIABLE, days.to_string())];
+    if records.is_some_and(|records| records.expire_ancestors == Some(true)) {
+        variables.push(variable(ANCESTORS, "true"));
+    }
+    Ok(variables)
 }
 
 #[cfg(test)]
@@ -59,7 +65,10 @@ mod tests {
         cluster.status.protocol_version = Some(2);
         let spec = serde_json::from_value(json!({ "cluster": "prod" })).unwrap();
         let mut backups = [CretoBackup::new("case-17", spec)];
-        assert_eq!(setting(&cluster, 400, &backups).unwrap().value.unwrap(), "400");
+        assert_eq!(setting(&cluster, 400, &backups).unwrap(), [variable(VARIABLE, "400")]);
+        let backup = json!({ "destination": {}, "records": { "expireAncestors": true } });
+        cluster.spec.backup = serde_json::from_value(backup).unwrap();
+        assert_eq!(setting(&cluster, 400, &backups).unwrap()[1], variable(ANCESTORS, "true"));
         backups[0].annotations_mut().insert(HOLD_ANNOTATION.into(), "yes".into());
         assert!(setting(&cluster, 400, &backups).unwrap_err().contains("case-17 is held"));
     }

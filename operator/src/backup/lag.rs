@@ -4,9 +4,12 @@
 //! only if the archive has the sequence that the validators had reached by then.
 
 use super::anchoring;
-use crate::cluster::{
-    status::{condition, since},
-    validate::Cluster,
+use crate::{
+    cluster::{
+        status::{condition, since},
+        validate::Cluster,
+    },
+    version,
 };
 use cretoai_control::archiver::ArchiverStatus;
 use cretoai_crds::{ArchiveStatus, Continuous};
@@ -27,6 +30,8 @@ pub(super) struct Observed {
     pub(super) cause: Option<String>,
     /// Something that the condition says without being False for it.
     pub(super) note: Option<String>,
+    /// Whether a pod has received the history of the oldest earlier destination.
+    pub(super) has_history: bool,
     pub(super) anchors: Vec<anchoring::Report>,
     pub(super) history: Option<(&'static str, &'static str, String)>,
 }
@@ -114,6 +119,30 @@ impl Lag {
         }
     }
 
+    /// Says that the earlier destination at `place` is still needed. A rollback or a lagging archive
+    /// keeps its reason.
+    pub(super) fn await_history(&mut self, cluster: &Cluster, place: &str) {
+        let is_current =
+            self.status.lag_seconds.zip(self.limit).is_some_and(|(lag, max)| lag <= max);
+        let (status, reason, message) = &mut self.finding;
+        let rest = message.strip_prefix(DEGRADED);
+        if rest.is_some_and(|rest| rest.starts_with("rollback")) {
+            return;
+        }
+        let is_outdated =
+            cluster.status.version.as_ref().is_some_and(|nodes| !version::at_least(nodes, (0, 4)));
+        let needs = if is_outdated { ", which needs a node image of 0.4.0 or later" } else { "" };
+        let prefix = if is_current || rest.is_some() { DEGRADED } else { "" };
+        *message = format!(
+            "{prefix}do not retire {place} until its history is copied{needs}; to give that up, \
+             list it in spec.backup.abandonedDestinations; {}",
+            rest.unwrap_or(message)
+        );
+        if is_current {
+            (*status, *reason) = ("False", "ReceivingHistory");
+        }
+    }
+
     pub(super) fn is_healthy(&self) -> bool {
         self.finding.0 == "True"
     }
@@ -196,7 +225,7 @@ mod tests {
 
     fn report(sequence: u64, lag: u32) -> ArchiverStatus {
         let (sequence, lag_seconds) = (Some(sequence), Some(lag));
-        ArchiverStatus { chain_id: "c1".into(), sequence, lag_seconds, error: None, key: None }
+        ArchiverStatus { chain_id: "c1".into(), sequence, lag_seconds, ..Default::default() }
     }
 
     #[test]
@@ -238,6 +267,15 @@ mod tests {
         world.place = "s3://second";
         assert_eq!(world.check(1001, vec![]), ("Unknown", "Starting"));
         assert_eq!(world.lag.unwrap().metrics(), Some((0, 60)));
+    }
+
+    #[test]
+    fn current_archive_is_degraded_and_names_the_earlier_destination_until_it_is_copied() {
+        let World { cluster, lag, .. } = World::healthy();
+        let mut lag = lag.unwrap();
+        lag.await_history(&cluster, "s3://old");
+        assert_eq!((lag.finding.0, lag.finding.1), ("False", "ReceivingHistory"));
+        assert!(lag.is_degraded() && lag.finding.2.contains("do not retire s3://old"));
     }
 
     #[test]

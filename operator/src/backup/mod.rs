@@ -6,6 +6,7 @@
 //! | [`jobs`] | the two Jobs of a backup, and the Secret of the first |
 //! | `environment` | the variables of a Job |
 //! | `archiver` | the Deployment that archives continuously, and its reports |
+//! | `destinations` | the earlier destinations whose history the archiver receives |
 //! | `history` | the Deployment that serves pruned records; the condition HistoryAvailable |
 //! | `lag` | the condition ContinuousArchiving: pure |
 //! | [`ledgers`] | searches the destination for an earlier ledger; the condition EarlierLedger |
@@ -36,6 +37,7 @@ mod anchoring;
 mod archiver;
 pub mod board;
 mod deployments;
+mod destinations;
 mod environment;
 mod expiry;
 mod first;

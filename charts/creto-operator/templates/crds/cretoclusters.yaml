@@ -1063,6 +1063,16 @@ spec:
                       type: string
                     maxItems: 64
                     type: array
+                  abandonedDestinations:
+                    description: |-
+                      Earlier destinations, such as "s3://chains/prod", whose history is not to be copied into the
+                      present one.
+                    items:
+                      maxLength: 1024
+                      minLength: 1
+                      type: string
+                    maxItems: 32
+                    type: array
                   continuous:
                     description: |-
                       Archives certified records to the destination between backups. `{}` enables it with the
@@ -1435,6 +1445,12 @@ spec:
                     description: Expiry of the oldest records in the bucket. Without it, all records are kept.
                     nullable: true
                     properties:
+                      expireAncestors:
+                        description: |-
+                          After a restore, also deletes the expired records of the chains that this one continues.
+                          Needs a node image of 0.4.0 or later.
+                        nullable: true
+                        type: boolean
                       maxAgeDays:
                         description: |-
                           Records older than this are deleted from the bucket for good, unless a backup is held. Needs
@@ -2653,6 +2669,14 @@ spec:
                     format: date-time
                     nullable: true
                     type: string
+                  destinations:
+                    description: |-
+                      Destinations that hold records, each as JSON. An earlier one is listed until its history is
+                      copied into the present one.
+                    items:
+                      type: string
+                    maxItems: 32
+                    type: array
                   lagSeconds:
                     description: Age of `archivedUntil` when the operator last checked.
                     format: int64

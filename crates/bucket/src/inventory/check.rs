@@ -46,7 +46,7 @@ impl Inventory {
             sequence: self.last(),
             chains: self.chain_ids().iter().map(ToString::to_string).collect(),
             objects: self.spans.iter().filter(|span| span.fault.is_none()).count(),
-            holes: self.holes(),
+            holes: self.holes.clone(),
         }
     }
 
@@ -83,17 +83,35 @@ impl Inventory {
             span.is_accepted = fault.is_some() && duty.accepts(span.first, span.segment.last);
             span.fault = fault;
         }
+        self.holes = Hole::among(&self.spans);
         if let Err(error) = self.repository().recheck_unreadable().await {
             warn!(%error, "cannot remove the marks of repaired objects");
         }
         Ok(self)
     }
 
-    /// Replays the increments after the newest backup.
+    /// Describes the open holes, and what is wrong with the client list and the increments.
     ///
     /// # Errors
-    /// One is lost or damaged although later ones exist, or the bucket failed.
-    pub async fn check_increments(&self) -> Result<(), BackupError> {
+    /// [`BackupError::Bucket`].
+    pub async fn problems(&self) -> Result<Vec<String>, BackupError> {
+        let mut problems = Vec::from_iter(self.problem());
+        for (part, result) in [
+            ("the client list", self.repository().client_list().await.map(drop)),
+            ("the continuous archive", self.check_increments().await),
+        ] {
+            match result {
+                Err(error @ BackupError::Bucket { .. }) => return Err(error),
+                Err(error) => problems.push(format!("{part}: {error}")),
+                Ok(()) => {}
+            }
+        }
+        Ok(problems)
+    }
+
+    /// Replays the increments after the newest backup. Fails if one is lost or damaged although
+    /// later ones exist.
+    async fn check_increments(&self) -> Result<(), BackupError> {
         match Timeline::open_buffered(self.repository(), LATEST, 0).await {
             // No backup is verified, and the holes say why.
             Err(BackupError::Settings(_)) if self.problem().is_some() => Ok(()),

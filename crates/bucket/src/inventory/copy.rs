@@ -5,13 +5,17 @@
 
 use super::{Hole, Inventory};
 use crate::{BackupError, manifest::Object, repository::Repository, verify::AHEAD};
+use cretoai_types::Hash;
 use futures::{StreamExt, TryStreamExt, stream};
 use object_store::path::Path;
 use serde::Serialize;
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
+use tokio::time::{Instant, sleep};
 
 /// Small objects that are copied at a time.
 const CONCURRENCY: usize = 32;
+/// Listings of the anchor logs within the time for which they must not grow.
+const LISTINGS: u32 = 8;
 
 /// The result of a copy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -25,6 +29,13 @@ pub struct Copied {
     pub objects: usize,
     /// The ranges that the source could not supply.
     pub holes: Vec<Hole>,
+}
+
+/// Whether unencrypted records may be copied into a destination that has a key.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Plaintext {
+    Copied,
+    Refused,
 }
 
 /// One source and one target.
@@ -84,20 +95,60 @@ fn is_anchor_leaf(path: &Path) -> bool {
     path.parts().rev().nth(1).is_some_and(|directory| directory.as_ref() == "leaves")
 }
 
+async fn anchor_paths(repository: &Repository, chains: &[Hash]) -> Result<Vec<Path>, BackupError> {
+    let mut paths = Vec::new();
+    for chain in chains {
+        paths.extend(repository.of_chain(*chain).anchor_paths().await?);
+    }
+    paths.sort();
+    Ok(paths)
+}
+
+/// Copies the anchor logs of a ledger, once they have not grown for `settle`. Until then an
+/// archiver may still be appending to them.
+///
+/// # Errors
+/// As [`copy`].
+pub async fn copy_settled_anchor_logs(
+    source: &Inventory,
+    to: &Repository,
+    settle: Duration,
+) -> Result<(), BackupError> {
+    let (from, chains) = (source.repository(), source.chain_ids());
+    let (mut paths, mut grown_at) = (anchor_paths(from, &chains).await?, Instant::now());
+    while !paths.is_empty() && grown_at.elapsed() < settle {
+        sleep(settle / LISTINGS).await;
+        let listed = anchor_paths(from, &chains).await?;
+        if listed != paths {
+            (paths, grown_at) = (listed, Instant::now());
+        }
+    }
+    let present = anchor_paths(to, &chains).await?.into_iter().collect();
+    let objects = paths.into_iter().map(|path| (path, None)).collect();
+    Transfer { from, to, present }.copy_all(objects, CONCURRENCY).await.map(drop)
+}
+
 /// Copies the inventory of `from`, its newer increments and its anchor logs to `to`. The key ring
 /// of `from` checks every object of records. Nothing is overwritten or deleted.
 ///
 /// # Errors
 /// A bucket failed, or an object is damaged. The same call continues the copy.
 pub async fn copy(from: &Repository, to: &Repository) -> Result<Copied, BackupError> {
+    copy_with(from, to, Plaintext::Copied).await
+}
+
+pub(super) async fn copy_with(
+    from: &Repository,
+    to: &Repository,
+    plaintext: Plaintext,
+) -> Result<Copied, BackupError> {
     let id = super::head_id(from, &from.backups().await?).await?;
     let inventory = Inventory::open(from).await?;
     let (head, chains) = (&inventory.head, inventory.chain_ids());
-    let mut transfer = Transfer { from, to, present: BTreeSet::new() };
+    let present = anchor_paths(to, &chains).await?.into_iter().collect();
+    let mut transfer = Transfer { from, to, present };
     for chain in &chains {
-        let directory = to.of_chain(*chain);
-        transfer.present.extend(directory.paths().await?);
-        transfer.present.extend(directory.anchor_paths().await?);
+        transfer.present.extend(to.of_chain(*chain).paths().await?);
     }
 
     let readable = inventory.spans.iter().filter(|span| span.fault.is_none());
@@ -108,14 +159,23 @@ pub async fn copy(from: &Repository, to: &Repository) -> Result<Copied, BackupEr
     for name in from.readable_increments().await?.iter().filter(|name| name.last > head.sequence) {
         records.push((from.increment_path(&name.to_string()), Some(name.object)));
     }
+    let exposes = |(path, object): &(Path, Option<Object>)| {
+        object.is_some_and(|object| object.key.is_none())
+            && !transfer.present.contains(&transfer.target(path))
+    };
+    if plaintext == Plaintext::Refused && to.key_id().is_some() && records.iter().any(exposes) {
+        return Err(BackupError::Settings(
+            "it is not encrypted; run `cretoai-backup copy` if this destination may hold \
+             unencrypted records until they are merged"
+                .to_owned(),
+        ));
+    }
     let copied: BTreeSet<Path> = records.iter().map(|(path, _)| path.clone()).collect();
     let mut objects = transfer.copy_all(records, AHEAD).await?;
 
     let mut paths = inventory.other_paths().await?;
     paths.retain(|path| !copied.contains(path));
-    for chain in &chains {
-        paths.extend(from.of_chain(*chain).anchor_paths().await?);
-    }
+    paths.extend(anchor_paths(from, &chains).await?);
     let marker = if from.damaged().await?.contains(&id) { "damaged" } else { "verified" };
     paths.extend([from.manifest_path(&id), from.path_in(marker, &id)]);
     paths.sort();
@@ -125,7 +185,7 @@ pub async fn copy(from: &Repository, to: &Repository) -> Result<Copied, BackupEr
         let due = due.map(|path| (path.clone(), None)).collect();
         objects += transfer.copy_all(due, CONCURRENCY).await?;
     }
-    let (first, sequence, holes) = (inventory.first(), inventory.last(), inventory.holes());
+    let (first, sequence, holes) = (inventory.first(), inventory.last(), inventory.holes.clone());
     Ok(Copied { first, sequence, objects, holes })
 }
 

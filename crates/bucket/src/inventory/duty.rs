@@ -27,6 +27,8 @@ pub(super) struct Duty {
     pub(super) first: u64,
     /// The last sequence that has expired.
     pub(super) expired: u64,
+    /// The last sequence before the chain's own cutoff, and the chain hash after it.
+    pub(super) cutoff: Option<(u64, Hash)>,
     /// The marker that records `first`, if it is yet to be written.
     unrecorded: Option<String>,
     /// An ancestor's cutoff, as this chain is to store it.
@@ -43,6 +45,10 @@ fn owner_tag(cluster: &str) -> String {
 
 fn logged_marker(loss: &Loss) -> String {
     format!("logged-{}-{}", loss.first, loss.last)
+}
+
+fn start_marker(first: u64, tag: &str) -> String {
+    format!("from-{first}-{tag}")
 }
 
 fn parse_marker(name: &str, tag: &str) -> Option<u64> {
@@ -83,7 +89,7 @@ impl Duty {
         let first = recorded.iter().flatten().copied().fold(held, u64::min);
         let first = if owes_all { 1 } else { first };
         let is_new = !is_doubtful && recorded[0].is_none_or(|recorded| first < recorded);
-        let cutoff = directory.cutoff(&head.cluster).await?.map_or(0, |cutoff| cutoff.sequence);
+        let cutoff = directory.cutoff(&head.cluster).await?;
         let all = losses.iter().map(|(loss, _)| loss);
         let unlogged = all.filter(|loss| names.insert(logged_marker(loss))).cloned().collect();
         Ok(Self {
@@ -96,8 +102,10 @@ impl Duty {
             directory,
             first,
             // The backup that had the cutoff's chain hash may be among the lost ones.
-            expired: cutoff.max(candidates.cutoff),
-            unrecorded: is_new.then(|| format!("from-{first}-{tag}")),
+            expired: cutoff.as_ref().map_or(0, |cutoff| cutoff.sequence).max(candidates.cutoff),
+            cutoff: cutoff
+                .and_then(|cutoff| Some((cutoff.sequence, cutoff.chain_hash.parse().ok()?))),
+            unrecorded: is_new.then(|| start_marker(first, &tag)),
             losses,
         })
     }
@@ -150,6 +158,19 @@ impl Inventory {
     #[must_use]
     pub fn unlogged_losses(&self) -> &[Loss] {
         &self.duty.unlogged
+    }
+
+    /// Records in a new destination that it owes all records of this inventory. Until they arrive,
+    /// they are a hole there, and do not look pruned.
+    ///
+    /// # Errors
+    /// [`BackupError::Bucket`].
+    pub async fn record_start_in(&self, destination: &Repository) -> Result<(), BackupError> {
+        let name = start_marker(self.first(), &owner_tag(&self.head.cluster));
+        if destination.list(MARKERS).await?.iter().all(|(listed, _)| *listed != name) {
+            destination.mark(&destination.path_in(MARKERS, &name)).await?;
+        }
+        Ok(())
     }
 }
 

@@ -52,7 +52,7 @@ impl fmt::Display for Hole {
             Cause::NoBackup if first == 1 => write!(
                 f,
                 "no backup here has records 1 to {last}; keep any earlier destination until \
-                 `cretoai-backup copy` has brought them, or recover their manifest"
+                 the archiver or `cretoai-backup copy` has brought them, or recover their manifest"
             ),
             Cause::NoBackup => write!(
                 f,

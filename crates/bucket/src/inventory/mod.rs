@@ -5,22 +5,26 @@
 //! every sequence in between that has not expired, so records without a readable object show as a
 //! [`Hole`] and never as a later start.
 
+mod ancestors;
 mod candidates;
 mod check;
 mod copy;
 mod duty;
 mod hole;
 mod join;
+mod period;
 mod rebuild;
+mod receive;
 mod span;
 mod walk;
 
 pub use check::Checked;
-pub use copy::{Copied, copy};
+pub use copy::{Copied, copy, copy_settled_anchor_logs};
 pub use duty::accept_loss;
 pub use hole::Hole;
 pub(crate) use join::prepend_older_records;
 pub use rebuild::rebuild;
+pub use receive::receive;
 pub use span::Cause;
 pub(crate) use span::{Span, eras_from};
 
@@ -60,6 +64,8 @@ pub struct Inventory {
     pub(crate) eras: Vec<Era>,
     /// Consecutive spans, oldest first.
     pub(crate) spans: Vec<Span>,
+    /// The faulty ranges among them.
+    holes: Vec<Hole>,
     /// Whether the records before the first span have expired.
     pub(crate) is_expired: bool,
     /// The chain, and then its ancestors, newest first.
@@ -125,9 +131,11 @@ impl Inventory {
         candidates.add_unnamed(unnamed);
         let duty = Duty::load(&chains, &head, &candidates).await?;
         let (spans, descriptions) = walk::select(candidates, &head, &eras, &duty).await?;
-        let first = spans.first().map_or(head.sequence.saturating_add(1), |span| span.first);
-        let is_expired = (1..=duty.expired).contains(&(first - 1));
-        Ok(Self { head, lineage, eras, spans, is_expired, chains, duty, descriptions })
+        let (holes, is_expired) = (Hole::among(&spans), false);
+        let mut inventory =
+            Self { head, lineage, eras, spans, holes, is_expired, chains, duty, descriptions };
+        inventory.is_expired = (1..=inventory.duty.expired).contains(&(inventory.first() - 1));
+        Ok(inventory)
     }
 
     fn repository(&self) -> &Repository {
@@ -162,13 +170,13 @@ impl Inventory {
     /// Returns the ranges that cannot be read, oldest first, including accepted losses.
     #[must_use]
     pub fn holes(&self) -> Vec<Hole> {
-        Hole::among(&self.spans)
+        self.holes.clone()
     }
 
     /// Describes the oldest hole that nobody has accepted, and counts the others.
     #[must_use]
     pub fn problem(&self) -> Option<String> {
-        let mut open = self.holes().into_iter().filter(|hole| !hole.accepted);
+        let mut open = self.holes.iter().filter(|hole| !hole.accepted);
         let oldest = open.next()?;
         Some(match open.count() {
             0 => oldest.to_string(),

@@ -45,7 +45,17 @@ pub(super) async fn select(
         // The first record of a restored chain names the chain ID instead of this hash.
         let ended = eras_from(eras, walk.last).first().filter(|era| era.end.0 == walk.last);
         walk.chain_hash = ended.map(|era| era.chain_hash).or(walk.chain_hash);
+        // A cutoff among an ancestor's records matches none of the chain's own manifests.
+        if duty.cutoff.is_some_and(|at| (walk.last, walk.chain_hash) == (at.0, Some(at.1))) {
+            break;
+        }
         let span = match walk.choose().await? {
+            // After a hole, the walk may have passed that cutoff without its chain hash.
+            Some(Candidate { span, rank: 1.. })
+                if span.fault == Some(Cause::Missing) && walk.last <= duty.expired =>
+            {
+                break;
+            }
             Some(Candidate { span, rank }) => {
                 ranks.insert(rank);
                 span

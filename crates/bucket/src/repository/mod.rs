@@ -18,6 +18,7 @@
 //! PREFIX/CHAIN/unreadable/NAME    there while an object is known to fail a read
 //! PREFIX/CHAIN/rereads/NAME       the re-read cursor of objects before the newest backup
 //! PREFIX/CHAIN/expiry/NAME        the running time that the next expiry has waited; encrypted
+//! PREFIX/CHAIN/verifying/NAME     how far an interrupted verification has come; encrypted
 //! PREFIX/anchors/CHAIN/...        the anchor log that the chain started
 //! ```
 
@@ -201,8 +202,20 @@ impl Repository {
         bucket: &str,
         prefix: &str,
     ) -> Result<Vec<Hash>, BackupError> {
-        let path = Path::from(prefix);
-        let listed = store.list_with_delimiter(Some(&path)).await;
+        Self::chains_below(store, bucket, &Path::from(prefix)).await
+    }
+
+    /// The chains that have backups below this one's prefix, including itself.
+    pub(crate) async fn all_chains(&self) -> Result<Vec<Hash>, BackupError> {
+        Self::chains_below(&*self.store, &self.bucket, &self.shared().1).await
+    }
+
+    async fn chains_below(
+        store: &dyn ObjectStore,
+        bucket: &str,
+        path: &Path,
+    ) -> Result<Vec<Hash>, BackupError> {
+        let listed = store.list_with_delimiter(Some(path)).await;
         let listed =
             listed.map_err(|error| failed("listing", format!("{bucket}/{path}"), &error))?;
         let names = listed.common_prefixes.iter().filter_map(|path| path.parts().next_back());

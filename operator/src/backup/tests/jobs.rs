@@ -104,6 +104,7 @@ fn archiver_has_the_credentials_and_its_own_key() {
         &frame,
         continuous,
         [cretoai_types::Hash::ZERO; 2].into(),
+        &[],
         None,
     );
     let deployment = objects[0].object.as_ref().unwrap();

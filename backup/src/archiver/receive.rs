@@ -1,0 +1,77 @@
+//! Receives the anchor logs and the history of an earlier destination.
+//!
+//! Invariant: the archiver signs no anchor until those logs have stopped growing and are copied,
+//! because it would fork them. Records are archived meanwhile.
+
+use super::Archiver;
+use crate::{
+    inventory::{Inventory, copy_settled_anchor_logs, receive},
+    repository::Repository,
+};
+use anyhow::{Result, anyhow};
+use std::time::Duration;
+use tokio::time::sleep;
+use tracing::{info, warn};
+
+const KEEP: &str = "keep the earlier destination";
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The backoff after a failure doubles up to this many times the permitted lag.
+const MAX_BACKOFF_LAGS: u32 = 5;
+
+/// The progress of the copy from an earlier destination.
+#[derive(Default)]
+pub(super) struct Reception {
+    /// Says why that destination is still needed.
+    pub(super) pending: Option<String>,
+    pub(super) awaits_anchor_logs: bool,
+    pub(super) is_complete: bool,
+}
+
+impl Archiver {
+    /// Returns the task that copies the history of an earlier destination, and ends once that may
+    /// be retired. From this call until then, the status is degraded and says to keep it.
+    ///
+    /// The anchor logs count as complete once they have not grown for `settle`. If `source` is the
+    /// error of invalid settings, the status reports it, and the task never ends.
+    pub fn receive_from(
+        &self,
+        source: Result<Repository>,
+        settle: Duration,
+    ) -> impl Future<Output = ()> {
+        let pending = Some(format!("{KEEP} until its history is copied"));
+        self.state().reception =
+            Reception { pending, awaits_anchor_logs: true, is_complete: false };
+        async move {
+            let mut backoff = self.max_lag / super::ROUNDS;
+            loop {
+                let result = match &source {
+                    Ok(source) => self.receive_once(source, settle).await,
+                    Err(error) => Err(anyhow!("{error:#}")),
+                };
+                let Err(error) = result else { break };
+                let why = format!("{KEEP}; copying its history failed: {error:#}");
+                warn!("{why}");
+                self.state().reception.pending = Some(why);
+                sleep(backoff).await;
+                backoff = (backoff * 2).min(self.max_lag * MAX_BACKOFF_LAGS);
+            }
+            self.take_inventory().await;
+            self.state().reception = Reception { is_complete: true, ..Reception::default() };
+            info!("the earlier destination's history is copied");
+        }
+    }
+
+    async fn receive_once(&self, source: &Repository, settle: Duration) -> Result<()> {
+        if self.state().reception.awaits_anchor_logs {
+            let inventory = Inventory::open(source).await?;
+            inventory.record_start_in(&self.repository).await?;
+            copy_settled_anchor_logs(&inventory, &self.repository, settle).await?;
+            self.state().reception.awaits_anchor_logs = false;
+        }
+        // The rounds report why the first backup fails.
+        while self.state().complete_at.is_none() {
+            sleep(POLL_INTERVAL).await;
+        }
+        Ok(receive(source, &self.repository, &self.current_timeline().await?).await?)
+    }
+}

@@ -1,0 +1,95 @@
+//! The flags that name an earlier destination.
+
+use crate::Place;
+use anyhow::{Context, Result, ensure};
+use clap::Args;
+use cretoai_backup::{bucket::Bucket, environment::Environment, repository::Repository};
+use std::collections::BTreeMap;
+
+/// Prefixes the variables that hold the source's credentials, if they differ from the target's.
+const PREFIX: &str = "CRETO_FROM_";
+const AZURE_ACCOUNT: &str = "AZURE_STORAGE_ACCOUNT";
+/// Azure's credentials. One of the target's would take precedence over another of the source's.
+const AZURE_SECRETS: [&str; 3] =
+    ["AZURE_STORAGE_KEY", "AZURE_STORAGE_SAS_TOKEN", "AZURE_CLIENT_SECRET"];
+
+/// The earlier destination. What is not given is taken from the present one.
+#[derive(Args, Clone, Default, PartialEq, Eq)]
+pub struct Source {
+    /// Its bucket.
+    #[arg(long, env = "CRETO_FROM_BUCKET", value_name = "NAME")]
+    #[arg(help_heading = "Earlier destination")]
+    from_bucket: Option<String>,
+    /// Its prefix.
+    #[arg(long, env = "CRETO_FROM_PREFIX", value_name = "PATH")]
+    #[arg(help_heading = "Earlier destination")]
+    from_prefix: Option<String>,
+    /// Its server, or an empty value for the cloud's public endpoint.
+    #[arg(long, env = "CRETO_FROM_ENDPOINT", value_name = "URL")]
+    #[arg(help_heading = "Earlier destination")]
+    from_endpoint: Option<String>,
+    /// Its S3 region.
+    #[arg(long, env = "CRETO_FROM_REGION", value_name = "NAME")]
+    #[arg(help_heading = "Earlier destination")]
+    from_region: Option<String>,
+    /// Its CA bundle (PEM), or an empty value for the system's trust store.
+    #[arg(long, env = "CRETO_FROM_CA", value_name = "FILE")]
+    #[arg(help_heading = "Earlier destination")]
+    from_ca: Option<String>,
+    /// Whether it takes virtual-hosted-style S3 requests.
+    #[arg(long, env = "CRETO_FROM_VIRTUAL_HOSTED", value_name = "BOOL")]
+    #[arg(help_heading = "Earlier destination")]
+    from_virtual_hosted: Option<bool>,
+}
+
+impl Source {
+    pub fn is_given(&self) -> bool {
+        *self != Self::default()
+    }
+
+    pub fn open(self, target: &Place) -> Result<Repository> {
+        let mut variables: BTreeMap<String, String> = std::env::vars_os()
+            .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()))
+            .collect();
+        let own: BTreeMap<String, String> = variables
+            .iter()
+            .filter_map(|(name, value)| Some((name.strip_prefix(PREFIX)?.into(), value.clone())))
+            .collect();
+        let present = target.bucket.clone();
+        let bucket = self.from_bucket.unwrap_or(present.bucket);
+        let inherited_endpoint = present.endpoint.filter(|_| !bucket.starts_with("file://"));
+        let mut bucket = Bucket {
+            bucket,
+            prefix: self.from_prefix.unwrap_or(present.prefix),
+            endpoint: self.from_endpoint.or(inherited_endpoint).filter(|url| !url.is_empty()),
+            region: self.from_region.unwrap_or(present.region),
+            ca: self.from_ca.map_or(present.ca, |path| (!path.is_empty()).then(|| path.into())),
+            virtual_hosted: self.from_virtual_hosted.unwrap_or(present.virtual_hosted),
+            kms_key: None,
+            ..present
+        };
+        let place = |bucket: &Bucket| {
+            let prefix = bucket.prefix.trim_matches('/').to_owned();
+            (bucket.bucket.clone(), prefix, bucket.endpoint.clone())
+        };
+        let account = own.get(AZURE_ACCOUNT);
+        ensure!(
+            place(&bucket) != place(&target.bucket)
+                || (account.is_some() && account != variables.get(AZURE_ACCOUNT)),
+            "the source is this destination itself; name the earlier one with --from-bucket, \
+             --from-prefix or --from-endpoint"
+        );
+        if let Some(key_id) = own.get("AWS_ACCESS_KEY_ID") {
+            let secret = own.get("AWS_SECRET_ACCESS_KEY").cloned();
+            bucket.secret_access_key =
+                secret.with_context(|| format!("set {PREFIX}AWS_SECRET_ACCESS_KEY too"))?;
+            bucket.access_key_id.clone_from(key_id);
+            bucket.session_token = own.get("AWS_SESSION_TOKEN").cloned();
+        }
+        if AZURE_SECRETS.iter().any(|name| own.contains_key(*name)) {
+            variables.retain(|name, _| !AZURE_SECRETS.contains(&name.as_str()));
+        }
+        let environment = Environment::from_iter(variables.into_iter().chain(own));
+        Ok(bucket.repository_with(target.chain_id, &environment)?.with_trust(target.trust()))
+    }
+}

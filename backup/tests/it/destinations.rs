@@ -1,0 +1,134 @@
+//! An archiver receives the history of an earlier destination.
+
+use crate::{
+    chain::Chain,
+    continuous::{Cluster, restored},
+    ids,
+    reader::{chain_of, encrypted},
+};
+use cretoai_backup::{
+    archiver::Archiver,
+    inventory::{Inventory, accept_loss, copy, copy_settled_anchor_logs},
+    repository::Repository,
+};
+use cretoai_control::archiver::ArchiverStatus;
+use object_store::{ObjectStoreExt, memory::InMemory, path::Path};
+use std::{sync::Arc, time::Duration};
+use tokio::time::{sleep, timeout};
+
+/// Six records in an encrypted destination, of which the nodes have pruned five.
+async fn earlier() -> (Arc<InMemory>, Chain, Repository) {
+    let (store, mut chain) = (Arc::default(), chain_of(6));
+    let old = encrypted(&store, &chain);
+    chain.verified_backup(&old, "prod").await;
+    chain.first = 6;
+    (store, chain, old)
+}
+
+/// Runs a new archiver until it has the history of `old`, or has failed to copy it.
+async fn receive(chain: &Chain, old: &Repository, new: &Repository) -> ArchiverStatus {
+    let lag = Duration::from_secs(1);
+    let archiver = Archiver::new(new.clone(), Cluster::of(chain), (chain.id, "prod"), lag);
+    let reception = archiver.receive_from(Ok(old.clone()), Duration::ZERO);
+    let error = || archiver.status().error.unwrap_or_default();
+    assert!(error().starts_with("degraded: keep the earlier destination"), "{}", error());
+    let failure = async {
+        while !error().contains("copying its history failed") {
+            sleep(Duration::from_millis(20)).await;
+        }
+    };
+    let ended = async {
+        tokio::select! {
+            () = archiver.run() => unreachable!(),
+            () = reception => {}
+            () = failure => {}
+        }
+    };
+    timeout(Duration::from_secs(60), ended).await.unwrap();
+    archiver.status()
+}
+
+#[track_caller]
+fn assert_kept(status: ArchiverStatus, words: &str) {
+    let error = status.error.unwrap_or_default();
+    assert!(!status.history_received && error.starts_with("degraded: keep"), "{error}");
+    assert!(error.contains(words), "{error}");
+}
+
+#[tokio::test]
+async fn history_arrives_once_and_a_restart_brings_back_nothing_that_was_pruned() {
+    let (_, mut chain, old) = earlier().await;
+    let new = encrypted(&Arc::default(), chain.grow(1, 7));
+    let status = receive(&chain, &old, &new).await;
+    assert_eq!((status.history_received, status.error), (true, None));
+    let inventory = Inventory::open(&new).await.unwrap();
+    assert_eq!((inventory.first(), inventory.holes()), (1, vec![]));
+
+    Cluster::of(&chain).archiver(&new).merge().await.unwrap();
+    assert_eq!(restored(&new).await, (7, 7));
+    let copied = ids(&old).await.remove(0);
+    new.withdraw(&copied).await.unwrap();
+    assert!(receive(&chain, &old, &new).await.history_received);
+    assert!(!ids(&new).await.contains(&copied));
+}
+
+#[tokio::test]
+async fn destination_with_a_hole_is_kept_until_that_is_repaired_or_accepted() {
+    for is_repaired in [true, false] {
+        let (store, chain, old) = earlier().await;
+        let name = old.manifest(&ids(&old).await[0]).await.unwrap().segments[2].object.name();
+        let path = Path::from(format!("{}/objects/{name}", chain.id));
+        store.rename(&path, &"aside".into()).await.unwrap();
+        let new = encrypted(&Arc::default(), &chain);
+        assert_kept(receive(&chain, &old, &new).await, "records 3 to 3 is missing");
+        if is_repaired {
+            store.rename(&"aside".into(), &path).await.unwrap();
+        } else {
+            accept_loss(&new, 3..=3).await.unwrap();
+        }
+        assert!(receive(&chain, &old, &new).await.history_received, "{is_repaired}");
+        let holes = Inventory::open(&new).await.unwrap().holes();
+        assert_eq!(holes.len(), usize::from(!is_repaired));
+    }
+}
+
+#[tokio::test]
+async fn history_from_before_a_rollback_is_kept_and_not_copied() {
+    for records in [1, 2, 3] {
+        let (_, _, old) = earlier().await;
+        let mut rolled_back = chain_of(4);
+        let new = encrypted(&Arc::default(), rolled_back.grow(records, 9));
+        assert_kept(receive(&rolled_back, &old, &new).await, "lack its record 6");
+        assert!(!ids(&new).await.contains(&ids(&old).await[0]));
+    }
+}
+
+#[tokio::test]
+async fn unencrypted_records_reach_an_encrypted_destination_only_by_command() {
+    let mut chain = chain_of(6);
+    let (old, new) = (crate::in_memory(&chain), encrypted(&Arc::default(), &chain));
+    chain.verified_backup(&old, "prod").await;
+    chain.first = 6;
+    assert_kept(receive(&chain, &old, &new).await, "not encrypted");
+    assert!(new.objects().await.unwrap().keys().all(|name| name.contains('.')));
+    assert_eq!(Inventory::open(&new).await.unwrap().holes().len(), 1, "they look pruned");
+    copy(&old, &new).await.unwrap();
+    assert!(receive(&chain, &old, &new).await.history_received);
+}
+
+#[tokio::test(start_paused = true)]
+async fn anchor_log_is_copied_only_after_its_last_writer_has_stopped() {
+    let ((store, chain, old), target) = (earlier().await, Arc::default());
+    let leaf = |index: u8| Path::from(format!("anchors/{}/leaves/{index}", chain.id));
+    let (new, interval) = (encrypted(&target, &chain), Duration::from_secs(60));
+    store.put(&leaf(0), "leaf".into()).await.unwrap();
+    let writer = async {
+        for index in 1..5 {
+            sleep(interval).await;
+            store.put(&leaf(index), "leaf".into()).await.unwrap();
+        }
+    };
+    let old = Inventory::open(&old).await.unwrap();
+    tokio::join!(copy_settled_anchor_logs(&old, &new, 2 * interval), writer).0.unwrap();
+    target.head(&leaf(4)).await.unwrap();
+}

@@ -1,0 +1,169 @@
+//! Deletes the expired records of the chains that a restored one continues.
+//!
+//! Invariant: an ancestor's object is deleted only if the inventory does not use it, and its
+//! records are before the cutoff, or were discarded by the restore and are as old. Manifests and
+//! certificates stay, because they name the remaining objects and prove the lineage.
+
+use super::{Chain, Inventory, Span};
+use crate::{
+    BackupError,
+    content::Content,
+    manifest::{Manifest, Object, owner},
+    verify::lineage,
+};
+use jiff::{SignedDuration, Timestamp};
+use object_store::path::Path;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The time after its newest backup for which a chain counts as running. It covers a weekly one.
+const RUNNING: SignedDuration = SignedDuration::from_hours(8 * 24);
+
+/// The records of one ancestor that have expired.
+#[derive(Clone, Copy)]
+struct Expired {
+    /// The last such sequence that belongs to the ledger.
+    sequence: u64,
+    /// Once all of those have expired, the time before which discarded records have too.
+    discarded_before_ms: Option<u64>,
+}
+
+impl Expired {
+    /// Whether this includes records that end at `last`, and no later than `time_ms`.
+    fn includes(self, last: u64, time_ms: u64) -> bool {
+        last <= self.sequence || self.discarded_before_ms.is_some_and(|before| time_ms < before)
+    }
+
+    fn includes_content(self, content: &Content) -> bool {
+        content.last().is_some_and(|(last, time_ms)| self.includes(last.0, time_ms))
+    }
+}
+
+impl Inventory {
+    /// Fails if anything but this ledger may need the records of its ancestors.
+    ///
+    /// # Errors
+    /// [`BackupError::Settings`] names a hole, a held backup, another owner, or a running chain
+    /// that is or continues an ancestor.
+    pub async fn check_ancestors_unused(&self) -> Result<(), BackupError> {
+        let refuse = |why: String| Err(BackupError::Settings(why));
+        if let Some(problem) = self.problem() {
+            return refuse(problem);
+        }
+        let (mut ancestors, now) = (self.chain_ids(), Timestamp::now());
+        ancestors.pop();
+        for chain in self.repository().all_chains().await? {
+            if chain == self.head.chain_id {
+                continue;
+            }
+            let directory = self.repository().of_chain(chain);
+            let backups = directory.backups().await?;
+            let readable = backups.iter().filter_map(|backup| {
+                let summary = backup.manifest.as_ref().ok()?;
+                directory.decrypts(summary.key).then_some((&backup.id, summary))
+            });
+            let is_ancestor = ancestors.contains(&chain);
+            if is_ancestor {
+                if let Some(id) = directory.held().await?.first() {
+                    return refuse(format!("backup {id} of chain {chain} is held"));
+                }
+                let owners = readable.clone().map(|(_, summary)| owner(&summary.cluster));
+                if owners.collect::<BTreeSet<_>>().len() > 1 {
+                    return refuse(format!("several clusters have backups of chain {chain}"));
+                }
+            }
+            let mut recent =
+                readable.filter(|(_, summary)| now.duration_since(summary.made_at) < RUNNING);
+            let Some((id, _)) = recent.next_back() else { continue };
+            let theirs = lineage(&directory, id, &directory.manifest(id).await?).await?;
+            let mut theirs = theirs.0.iter().map(|proof| proof.genesis.genesis.chain_id());
+            if is_ancestor || theirs.any(|chain| ancestors.contains(&chain)) {
+                return refuse(format!(
+                    "chain {chain} has the recent backup {id}, so it may still run and need them"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Deletes the ancestors' expired records with their summaries, and returns the number of
+    /// objects. The same call continues an interrupted one.
+    ///
+    /// # Errors
+    /// The bucket failed, and those of [`Self::check_ancestors_unused`].
+    pub async fn remove_expired_ancestors(&self) -> Result<usize, BackupError> {
+        let cutoff = self.repository().cutoff(&self.head.cluster).await?;
+        let Some(cutoff) = cutoff.filter(|_| self.is_expired) else { return Ok(0) };
+        let sequence = cutoff.sequence.min(self.first() - 1);
+        let used: BTreeSet<Path> = self.spans.iter().map(Span::path).collect();
+        let mut due = Vec::new();
+        for chain in &self.chains[1..] {
+            let expired = Expired {
+                sequence: sequence.min(chain.end),
+                discarded_before_ms: (chain.end <= sequence).then_some(cutoff.before_ms),
+            };
+            due.extend(chain.expired_paths(expired, &used).await?);
+        }
+        if !due.is_empty() {
+            self.check_ancestors_unused().await?;
+        }
+        for path in &due {
+            self.repository().remove(path).await?;
+        }
+        Ok(due.len())
+    }
+}
+
+impl Chain {
+    /// Lists the expired objects and increments that are not `used`, after their summaries.
+    async fn expired_paths(
+        &self,
+        expired: Expired,
+        used: &BTreeSet<Path>,
+    ) -> Result<Vec<Path>, BackupError> {
+        let (directory, mut is_due) = (&self.directory, BTreeMap::<String, bool>::new());
+        let look = |manifest: Manifest, is_verified: bool| {
+            let made_ms = manifest.made_at.as_millisecond().unsigned_abs();
+            for segment in manifest.segments.iter().filter(|_| is_verified) {
+                *is_due.entry(segment.object.name()).or_default() |=
+                    expired.includes(segment.last, made_ms);
+            }
+        };
+        directory.look_through(look).await?;
+        let mut due = BTreeMap::new();
+        for name in directory.objects().await?.into_keys() {
+            let object = Object::parse_name(&name).filter(|object| directory.decrypts(object.key));
+            let Some(object) = object else { continue };
+            let is_expired = match is_due.get(&name) {
+                Some(is_due) => *is_due,
+                None => match directory.get_unsized(&object).await {
+                    Err(error) if error.is_lost() => false,
+                    bytes => Content::detect(&bytes?)
+                        .is_some_and(|(content, ..)| expired.includes_content(&content)),
+                },
+            };
+            if is_expired {
+                due.insert(directory.object(&name), name);
+            }
+        }
+        for name in directory.readable_increments().await? {
+            let is_expired = name.last <= expired.sequence
+                || (expired.discarded_before_ms.is_some()
+                    && match directory.increment(&name).await {
+                        Err(error) if error.is_lost() => false,
+                        read => {
+                            expired.includes_content(&Content::of_blocks(read?.1.blocks.into()))
+                        }
+                    });
+            if is_expired {
+                due.insert(directory.increment_path(&name.to_string()), name.object.name());
+            }
+        }
+        due.retain(|path, _| !used.contains(path));
+        let names: BTreeSet<&str> = due.values().map(String::as_str).collect();
+        let summaries = directory.list("summaries").await?.into_iter().filter(|(name, _)| {
+            name.rsplit_once('-').is_some_and(|(_, object)| names.contains(object))
+        });
+        let summaries: Vec<Path> = summaries.map(|(_, found)| found.location).collect();
+        Ok(summaries.into_iter().chain(due.into_keys()).collect())
+    }
+}
