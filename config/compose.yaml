@@ -13,6 +13,7 @@
 #   CRETO_NODE_IMAGE        a node image to use instead of building one
 #   CRETO_API_IMAGE         likewise for the gateway
 #   CRETO_PROMETHEUS_IMAGE  the Prometheus image
+#   CRETO_BACKUPS           an absolute path for the backups, instead of the volume `backups`
 #   CRETO_CLIENT_PORT       the gateway's host port (8080); if empty, a free port that `docker compose port` prints
 #   CRETO_PROMETHEUS_PORT   likewise for Prometheus (9090)
 name: creto
@@ -112,6 +113,17 @@ services:
       node-2: {condition: service_started}
       node-3: {condition: service_started, required: false}
 
+  # Runs cretoai-backup with a directory as its bucket; docs/how-to/without-kubernetes.md has the steps.
+  backup:
+    <<: *program
+    profiles: [backup]
+    user: "0:0"
+    entrypoint: [/usr/bin/cretoai-backup]
+    environment:
+      CRETO_BACKUP_BUCKET: file:///backups
+      CRETO_BACKUP_KEY:
+    volumes: ["chain:/chain", "admin:/chain/admin:ro", "control:/chain/control:ro", "${CRETO_BACKUPS:-backups}:/backups"]
+
   # The client endpoint. It retries a payload on another node if one does not respond, and trusts no
   # single node.
   gateway:
@@ -153,9 +165,10 @@ configs:
 volumes:
   # The signed genesis.
   chain:
-  # The admin key and the control key, which only `init` and `protocol` mount.
+  # The admin key and the control key, which only `init`, `protocol` and `backup` mount.
   admin:
   control:
+  backups:
   node-0:
   node-1:
   node-2:
