@@ -1,6 +1,7 @@
 //! A cluster with declared clients rotates its credentials under load, loses its namespace three
 //! times, and returns each time from one recovery file that predates the rotation: into an empty
-//! Kubernetes, into a resource that waits, and in place of a chain that started empty.
+//! Kubernetes, into a resource that waits, and in place of a chain that started empty. At the
+//! end it moves to a new destination, from which a drill recovers it.
 
 use super::{
     attacker::Folder,
@@ -14,6 +15,7 @@ use crate::{
 };
 use anyhow::{Context, Result, ensure};
 use cretoai_client::{Credentials, Server};
+use cretoai_crds::Destination;
 use k8s_openapi::{
     api::core::v1::{Pod, Secret, Service},
     jiff::Timestamp,
@@ -295,6 +297,20 @@ async fn restore_under_gitops(
     }
 }
 
+/// Changes the destination's prefix, and waits until the operator has released the earlier one.
+async fn change_destination(cluster: &Cluster, manifest: &mut Value) -> Result<()> {
+    manifest["backup"]["destination"]["s3"]["prefix"] = json!("moved");
+    cluster.apply(manifest).await?;
+    let message = cluster.condition("ContinuousArchiving", "False", LIMIT).await?;
+    ensure!(message.contains("do not retire"), "it does not say to keep the old one: {message}");
+    cluster.condition("ContinuousArchiving", "True", LIMIT).await?;
+    let archive = cluster.get().await?.status.and_then(|status| status.archive);
+    let destinations = archive.unwrap_or_default().destinations;
+    let places: Vec<_> = destinations.iter().map(Destination::place).collect();
+    ensure!(matches!(&places[..], [place] if place.ends_with("/moved")), "it lists {places:?}");
+    Ok(())
+}
+
 pub(super) async fn play(lab: &Lab, s3: &S3) -> Result<String> {
     let (namespace, operator) = (lab.cluster.namespace.as_str(), &lab.installation);
     lab.install_operator().await?;
@@ -385,9 +401,21 @@ pub(super) async fn play(lab: &Lab, s3: &S3) -> Result<String> {
     let summary = program(extract.env("CRETO_HOME", path.with_file_name("home"))).await?;
     ensure!(summary.contains(&format!(": {events}, ")), "{events} events were sent: {summary}");
     history_joined(&cluster).await?;
+
+    change_destination(&cluster, &mut manifest).await?;
+    program(&mut plugin(lab, namespace, &["recovery-file", "prod", "--force", "--file", file]))
+        .await?;
+    operator.uninstall(&lab.settings).await?;
+    delete_namespace(&lab.client, namespace, LIMIT).await?;
+    kubectl(&lab.settings, &["create", "namespace", namespace]).await?;
+    operator.operator(&lab.settings).await?;
+    let mut drill = plugin(lab, namespace, &["restore", "--recovery-file", file, "--drill"]);
+    let verdict = program(drill.arg("--timeout=3m")).await?;
+    let has_all = verdict.contains(&format!(": {events}, "));
+    ensure!(has_all && verdict.contains("the drill passed"), "{events} events: {verdict}");
     Ok(format!(
         "token, certificate and backup key rotated without a failed request; one recovery file \
          restored all {events} events three times, twice under GitOps, closed to anonymous and \
-         revoked clients"
+         revoked clients; a drill found them all in a new destination"
     ))
 }

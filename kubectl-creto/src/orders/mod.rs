@@ -10,6 +10,7 @@ mod bucket;
 mod ceremony;
 mod cost;
 mod destination;
+mod drill;
 mod establish;
 mod existing;
 mod ownership;

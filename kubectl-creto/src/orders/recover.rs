@@ -7,7 +7,7 @@
 use super::{
     accidental,
     bucket::Reader,
-    confirm,
+    confirm, drill,
     establish::{Request, check_waiting, establish, undrained},
     existing::{
         check_unchanged, client_list, create_missing, is_regenerated, value, write_secrets,
@@ -370,10 +370,16 @@ pub async fn recover(scope: &Scope, wanted: &Restore, path: &Path) -> Result<(),
         };
         verb = establish(scope, trial, &request).await?;
     }
-    eprintln!(
-        "Entries after the last restored record are lost, even acknowledged ones.\n\
+    if !wanted.drill {
+        eprintln!(
+            "Entries after the last restored record are lost, even acknowledged ones.\n\
          Tell the auditor that a new chain continues chain {chain} from status.restored on, and \
          hand over the new genesis from ConfigMap {name}-genesis."
-    );
-    trial.done(&format!("cretocluster/{name} {verb}"), &status_of(scope, &name))
+        );
+    }
+    trial.done(&format!("cretocluster/{name} {verb}"), &status_of(scope, &name))?;
+    if wanted.drill && !trial.dry_run {
+        drill::judge(scope, wanted, &name, &reader.repository(chain).map_err(failed)?).await?;
+    }
+    Ok(())
 }

@@ -10,6 +10,7 @@ use super::{
 use crate::{
     access::{Scope, limited},
     error::Error,
+    logs::age,
 };
 use cretoai_bucket::{
     BackupError, history::LATEST, key::VARIABLE as KEY, point::parse_timestamp, restore::open,
@@ -48,9 +49,22 @@ pub struct Restore {
     /// Keeps a seed, CA or tokens file of the namespace that differs from the saved one.
     #[arg(long, requires = "recovery_file", help_heading = "From a recovery file")]
     pub keep_secrets: bool,
-    /// Restores a copy without backups, which a later restore cannot mistake for the original.
+    /// Rehearse a recovery: restore a copy without backups, read the whole ledger from the bucket,
+    /// verify an extract across it, and print a verdict. Exits with 1 if a part fails.
     #[arg(long, requires = "recovery_file", help_heading = "From a recovery file")]
     pub drill: bool,
+    /// The topic of a drill's extract. It proves all records with any topic, even an unused one.
+    #[arg(
+        long,
+        default_value = "audit",
+        requires = "drill",
+        help_heading = "From a recovery file"
+    )]
+    pub topic: cretoai_types::Topic,
+    /// How long a drill waits for its copy, after it has read the bucket.
+    #[arg(long, value_name = "AGE", value_parser = age, default_value = "1h", requires = "drill")]
+    #[arg(help_heading = "From a recovery file")]
+    pub timeout: SignedDuration,
     /// Skip all confirmations, even the one to delete the volumes of a chain that started empty.
     #[arg(long, short, requires = "recovery_file", help_heading = "From a recovery file")]
     pub yes: bool,
