@@ -60,12 +60,17 @@ class Cluster:
         self.seconds_ago = 0
         """How far the clocks of nodes, gateway and monitor are set back. S3 needs the true time."""
         self.archiver_flags: list[str] = []
+        self.ancestors: list[str] = []
+        """The chains that the running one continues, oldest first."""
 
     def initialize(self) -> None:
         clock = ROOT / "e2e/compatibility/clock.c"
         subprocess.run(["cc", "-shared", "-fPIC", clock, "-o", self.clock], check=True)
         (self.directory / "history.key").write_bytes(os.urandom(32))
-        self.run("cretoai-node", "init", f"--host={','.join(NODES.values())}", "chain")
+        self.initialize_nodes()
+
+    def initialize_nodes(self, *flags: str) -> None:
+        self.run("cretoai-node", "init", f"--host={','.join(NODES.values())}", *flags, "chain")
         for node in NODES:
             self.configure(node, "network", discovery='"static"')
             self.configure(node, "storage", retention_mb=1, seal_records=64)
@@ -98,6 +103,11 @@ class Cluster:
     def chain_id(self) -> str:
         return genesis_of((self.directory / "chain/genesis").read_bytes()).chain_id.hex()
 
+    @property
+    def first_chain_id(self) -> str:
+        """The chain that started the anchor log."""
+        return self.ancestors[0] if self.ancestors else self.chain_id
+
     def now_ms(self) -> int:
         """Returns the time on the nodes' clocks."""
         return int((time.time() - self.seconds_ago) * 1000)
@@ -129,7 +139,9 @@ class Cluster:
             return variables | account | offline
         variables["LD_PRELOAD"] = str(self.clock)
         if program == "cretoai-backup":
-            return variables | {"CRETO_CHAIN_ID": self.chain_id}
+            has_chain = (self.directory / "chain/genesis").exists()
+            chain_id = self.chain_id if has_chain else self.ancestors[-1]
+            return variables | {"CRETO_CHAIN_ID": chain_id}
         return variables | {"SECONDS_AGO": str(self.seconds_ago)}
 
     def command(self, name: str) -> list[str]:
@@ -147,6 +159,7 @@ class Cluster:
             flags = [f"--node={host}:{9000 + RELAYED}" for host in NODES.values()]
             flags += ["--reader=chain/control/control.key", f"--listen={listen(ARCHIVER)}"]
             flags += [f"--witness={COSIGNER.text} {WITNESS}", "--anchor-interval=2s", "--summaries"]
+            flags += [f"--take-over-from={chain}" for chain in self.ancestors[-1:]]
             return ["cretoai-backup", "archive", *flags, *self.archiver_flags]
         if name == "reader":
             flags = [f"--listen={HOST}:8010", f"--metrics-listen={listen(READER)}"]
@@ -177,8 +190,10 @@ class Cluster:
     def pause(self, name: str, is_paused: bool) -> None:
         self.processes[name].send_signal(signal.SIGSTOP if is_paused else signal.SIGCONT)
 
-    def attempt(self, program: str, *arguments: str) -> subprocess.CompletedProcess[str]:
-        command, env = [str(BINARIES / program), *arguments], self.environment(program)
+    def attempt(
+        self, program: str, *arguments: str, **variables: str
+    ) -> subprocess.CompletedProcess[str]:
+        command, env = [str(BINARIES / program), *arguments], self.environment(program) | variables
         result = subprocess.CompletedProcess(command, 124, "", "timed out")
         with suppress(subprocess.TimeoutExpired):
             result = subprocess.run(
@@ -188,8 +203,8 @@ class Cluster:
             print(program, *arguments, f"-> {result.returncode}\n{result.stderr}", file=log)
         return result
 
-    def run(self, program: str, *arguments: str) -> str:
-        result = self.attempt(program, *arguments)
+    def run(self, program: str, *arguments: str, **variables: str) -> str:
+        result = self.attempt(program, *arguments, **variables)
         if result.returncode:
             raise RuntimeError(f"{program} {' '.join(arguments)} failed: {result.stderr[-1500:]}")
         return result.stdout

@@ -3,6 +3,7 @@
 import re
 import socket
 import time
+from collections.abc import Callable
 from contextlib import closing, suppress
 from datetime import UTC, datetime
 from http.client import HTTPConnection
@@ -28,6 +29,9 @@ class Relay(ThreadingTCPServer):
     def __init__(self, address: Address, target: Address) -> None:
         super().__init__(address, RelayHandler)
         self.target, self.is_cut, self.is_slow = target, False, False
+        self.falsify: Callable[[bytes], bytes] | None = None
+        """Rewrites what the target sends. The result must have the same length."""
+        self.falsified = 0
 
 
 class RelayHandler(BaseRequestHandler):
@@ -48,6 +52,9 @@ class RelayHandler(BaseRequestHandler):
                 data = source.recv(1_000 if is_slow else BURST)
                 if not data or self.server.is_cut:
                     break
+                if (falsify := self.server.falsify) and sink is self.request:
+                    honest, data = data, falsify(data)
+                    self.server.falsified += data != honest
                 sink.sendall(data)
                 sent += len(data)
                 time.sleep(is_slow)

@@ -6,6 +6,7 @@ ends it as an administrator would.
 
 import json
 import re
+import shutil
 import time
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
@@ -29,6 +30,20 @@ class Run:
         return self.random.choice(list(NODES))
 
 
+def falsifier(field: str, symbol: bytes) -> Callable[[bytes], bytes]:
+    """Returns a function that overwrites each number or hash of a JSON field with one symbol."""
+    value = re.compile(f'("{field}":"?)([0-9a-f]+)(?=[",}}])'.encode())
+    return lambda data: value.sub(lambda found: found[1] + symbol * len(found[2]), data)
+
+
+LIES = {
+    "has pruned more": falsifier("first", b"9"),
+    "has pruned less": falsifier("first", b"1"),
+    "is ahead": falsifier("sequence", b"9"),
+    "is behind": falsifier("sequence", b"1"),
+    "has other events": falsifier("(?:id|sha256)", b"a"),
+}
+
 Operation = Callable[[Run], Iterator[str]]
 OPERATIONS: dict[str, Operation] = {}
 
@@ -38,7 +53,7 @@ def operation(function: Operation) -> Operation:
     return function
 
 
-def restart_bucket_clients(cluster: Cluster) -> None:
+def restart_bucket_clients(cluster: Cluster, **variables: str) -> None:
     """Restarts archiver and reader, and waits, so that their start hides no wrong status."""
 
     def has_started() -> bool:
@@ -46,7 +61,7 @@ def restart_bucket_clients(cluster: Cluster) -> None:
         is_archiving = archiver.get("lagSeconds") is not None or archiver.get("error")
         return bool(is_archiving and status_of(f"{READER}/status").get("ready"))
 
-    cluster.restart("archiver", "reader")
+    cluster.restart("archiver", "reader", **variables)
     wait_for("the archiver and the reader", has_started)
 
 
@@ -122,6 +137,18 @@ def slow_node(run: Run) -> Iterator[str]:
 
 
 @operation
+def lying_node(run: Run) -> Iterator[str]:
+    """A node's responses to the gateway are false. No read may fail or change for that."""
+    name, lies = run.node(), run.random.sample(list(LIES), 2)
+    api, _ = run.cluster.relays[name]
+    api.falsify, api.falsified = lambda data: LIES[lies[0]](LIES[lies[1]](data)), 0
+    wait_for("a false response", lambda: api.falsified > 0)
+    run.oracle.check_recovery(is_thorough=False)
+    yield f"{name} says that it {' and '.join(lies)}"
+    api.falsify = None
+
+
+@operation
 def bucket_errors(run: Run) -> Iterator[str]:
     run.cluster.proxy.error_rate = run.random.choice([0.1, 1.0])
     run.cluster.restart("reader")
@@ -158,7 +185,7 @@ def small_object(run: Run) -> Iterator[str]:
 @operation
 def anchor(run: Run) -> Iterator[str]:
     cluster = run.cluster
-    leaves = cluster.bucket.keys(f"{cluster.prefix}/anchors/{cluster.chain_id}/leaves/")
+    leaves = cluster.bucket.keys(f"{cluster.prefix}/anchors/{cluster.first_chain_id}/leaves/")
     for description in spoil(run, run.random.choice(leaves)):
         wait_for("an attempt", lambda: any(status_of(f"{ARCHIVER}/status/anchors").values()))
         yield description
@@ -185,7 +212,8 @@ def prune(run: Run) -> Iterator[str]:
 @operation
 def expiry(run: Run) -> Iterator[str]:
     cluster, skip = run.cluster, run.cluster.directory / "skip"
-    if not run.oracle.may_expire:
+    # A restored chain has too few old objects of its own, and its ancestors count as running.
+    if not run.oracle.may_expire and not cluster.ancestors:
         run.oracle.may_expire, cluster.archiver_flags = True, ["--max-age-days=1"]
         # The bucket's clock counts too, by the newest manifest.
         cluster.backup(run.node())
@@ -208,9 +236,30 @@ def new_key(run: Run) -> Iterator[str]:
 def new_destination(run: Run) -> Iterator[str]:
     cluster, old = run.cluster, run.cluster.prefix
     cluster.prefix = f"after-{old}"
-    restart_and_await_merge(cluster)
+    restart_bucket_clients(cluster, CRETO_FROM_PREFIX=old)
     yield cluster.prefix
-    cluster.run("cretoai-backup", "copy", f"--from-prefix={old}")
+    wait_for("the history", lambda: bool(status_of(f"{ARCHIVER}/status").get("historyReceived")))
+
+
+@operation
+def restore(run: Run) -> Iterator[str]:
+    """Loses all nodes once the archive has caught up. The new ones get only the newest records."""
+    cluster, old = run.cluster, run.cluster.chain_id
+    cluster.kill("gateway", "monitor")
+    end = max(cluster.node_status(node)["sequence"] for node in NODES)
+    wait_for("the archive", lambda: (status_of(f"{ARCHIVER}/status").get("sequence") or 0) >= end)
+    cluster.kill(*NODES, *SERVICES)
+    shutil.rmtree(cluster.directory / "chain")
+    cluster.ancestors.append(old)
+    cluster.initialize_nodes("--restore")
+    # The command needs the nodes' time and about the bucket's. The leap ends its wait for payloads.
+    cluster.seconds_ago = min(cluster.seconds_ago - 60, 0)
+    cluster.start(*NODES)
+    flags = "--dir=chain", "--max-size=1"
+    cluster.run("cretoai-backup", "restore", "latest", *flags, SECONDS_AGO=str(cluster.seconds_ago))
+    cluster.start("gateway", "monitor")
+    restart_and_await_merge(cluster)
+    yield f"chain {cluster.chain_id} continues {old}"
 
 
 @operation
@@ -231,7 +280,9 @@ def undelete(run: Run) -> Iterator[str]:
 def accepted_loss(run: Run) -> Iterator[str]:
     """Gives up the second object. Its events return with it, because nothing was deleted."""
     cluster = run.cluster
-    key = oldest_objects(cluster)[1]
+    if len(oldest := oldest_objects(cluster)) < 3:
+        return
+    key = oldest[1]
     content = cluster.bucket.get(key)
     cluster.bucket.delete(key)
     restart_bucket_clients(cluster)

@@ -210,8 +210,10 @@ class Oracle:
             require(not page["complete"], "a search hides an accepted loss")
 
     def check_backup(self) -> None:
-        """A new backup must have all records that have not expired."""
+        """A new backup must have all records that have not expired, apart from an ancestor's."""
         first = self.cluster.backup("node-1", "--prune", "--keep=1").get("first", 1)
+        if self.cluster.ancestors:
+            first = json.loads(self.cluster.run("cretoai-backup", "check"))["first"]
         names = [key.rpartition("/")[2] for key in self.cluster.objects("cutoffs")]
         expired = max((int(name.split("-")[0]) for name in names), default=0)
         require(first <= expired + 1, f"a new backup starts at record {first}")

@@ -16,7 +16,9 @@ from operations import OPERATIONS, Run
 from oracle import Oracle
 from traffic import Traffic, write_history
 
-SEEDS = os.environ.get("SEEDS") or "1:data_object,undelete,kill 2:manifest,new_destination"
+# One seed, because each start and final check costs as much as two operations.
+DEFAULT_SEEDS = "2:data_object,undelete,manifest,lying_node,restore,new_destination"
+SEEDS = os.environ.get("SEEDS") or DEFAULT_SEEDS
 STEPS = 6
 
 
