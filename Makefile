@@ -42,7 +42,7 @@ crds: ## regenerate the CustomResourceDefinitions
 tools: ## install the compilers and the compiler cache (other targets do this themselves)
 	@scripts/build/tools
 
-docker-demo: ## config/compose.yaml with NODES=3 or 4; nodes are killed and partitioned (1 min)
+docker-demo: ## config/compose.yaml with NODES=3 or 4; nodes are killed and partitioned, and a backup is restored (2 min)
 	@NODES=$(or $(NODES),3) scripts/demo/docker up
 
 docker-demo-down: ## remove it, with its volumes
@@ -98,7 +98,7 @@ cross-check: ## type-check the CLI for Windows and macOS, and the node for macOS
 rollback: ## build 0.1, 0.2 and 0.3; each takes turns with this commit on one chain (over 20 min after make build)
 	@scripts/long/released rollback
 
-keycloak: ## the gateway's OIDC rules against a real Keycloak; needs Java 17 and Maven (3 min)
+keycloak: ## OIDC rules and the explorer's sign-in against a real Keycloak; needs Java 17, Maven, Node.js and Chromium (3 min)
 	@$(TEST_BINARIES) && scripts/long/keycloak
 
 power-loss: ## nodes start from STATES=1000 torn-write states of real stores (10 min)
@@ -120,7 +120,7 @@ witnesses: ## honest and altered histories against the real omniwitness; needs G
 verifier: ## build the standalone verifier, target/creto-verifier.html
 	@scripts/release/verifier
 
-verifier-large: ## that page in a browser, with a million entries (6 min)
+verifier-large: ## that page in a browser, with a million entries and a year of ML-DSA cosignatures (12 min)
 	@scripts/long/verifier
 
 soak: ## load with random pod kills and partitions, MINUTES=30; then KILLS=1000 of one node (80 min)

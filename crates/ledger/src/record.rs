@@ -197,7 +197,7 @@ impl<'a, E> PayloadRef<'a, E> {
 }
 
 /// Passes the executed payloads that have a topic to `each`, in order. `wanted` limits them to
-/// these sorted indexes.
+/// these indexes, which are sorted and distinct.
 ///
 /// # Errors
 /// As [`RecordData::scan`].
@@ -209,11 +209,13 @@ pub fn executed<R: RecordData>(
     let Head { domain: Domain { chain_id, .. }, record: Record { proposal, .. }, .. } =
         record.head();
     record.scan(wanted.map_or(Selection::All, Selection::At), |vertex| {
+        let mut left = wanted.map(|all| &all[all.partition_point(|at| *at < vertex.first_index)..]);
         for payload in vertex.iter() {
-            if payload.outcome == Outcome::Executed
-                && payload.topic().is_some()
-                && wanted.is_none_or(|wanted| wanted.binary_search(&payload.index).is_ok())
-            {
+            let is_wanted = left.as_mut().is_none_or(|left| {
+                let rest = left.strip_prefix(&[payload.index]);
+                rest.map(|rest| *left = rest).is_some()
+            });
+            if payload.outcome == Outcome::Executed && payload.topic().is_some() && is_wanted {
                 let at = Cursor { sequence: proposal.sequence.0, index: payload.index };
                 let payload = &*payload.decode()?;
                 each(ExecutedPayload { chain_id, at, time_ms: proposal.time_ms, payload });

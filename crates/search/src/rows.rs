@@ -6,6 +6,7 @@
 use crate::{Fields, summary::varint};
 use borsh::{BorshDeserialize, BorshSerialize};
 use cretoai_entry::{Cursor, EntryView};
+use cretoai_intake::{charset, otlp::PROTOBUF};
 use cretoai_types::encode;
 use foldhash::fast::RandomState;
 use prost::encoding::encode_varint;
@@ -33,6 +34,8 @@ pub(crate) struct Kind {
     pub(crate) result: Option<String>,
     /// Whether the event is in parts. Its derived fields then depend on what is pruned.
     pub(crate) is_in_parts: bool,
+    /// Whether it is in protobuf, or names a charset other than UTF-8.
+    pub(crate) is_encoded: bool,
 }
 
 struct Pending {
@@ -56,7 +59,9 @@ impl RecordRows {
     pub(crate) fn add(&mut self, entry: &EntryView, fields: &Fields) {
         let (start, is_in_parts) = (self.encoded.len(), entry.parts.is_some());
         let Fields { action, outcome, result, actor_ids, time_ms, .. } = fields;
-        let kind = (&entry.topic, &entry.sender, action, outcome, result, is_in_parts);
+        let content_type = entry.content_type.as_deref().unwrap_or_default();
+        let is_encoded = content_type == PROTOBUF || charset(content_type).is_some();
+        let kind = (&entry.topic, &entry.sender, action, outcome, result, is_in_parts, is_encoded);
         // Writing to memory cannot fail.
         kind.serialize(&mut self.encoded).unwrap_or_default();
         let middle = self.encoded.len();

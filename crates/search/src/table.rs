@@ -13,6 +13,8 @@ use cretoai_intake::{decoded, otlp_to_json};
 use serde::Serialize;
 use std::borrow::Cow;
 
+/// A spreadsheet rounds longer numbers, so those are escaped like text.
+const EXACT_DIGITS: usize = 15;
 const CSV_COLUMNS: &str =
     "recordTime topic sender actor action target result address eventTime subject id cursor event";
 
@@ -108,13 +110,15 @@ impl Table {
             // Excel reads UTF-8 only after a byte order mark.
             TableFormat::Csv | TableFormat::CsvExcel => "\u{feff}".into(),
         };
-        self.write_cells(&mut out, self.columns.iter().map(ToString::to_string));
+        self.write_cells(&mut out, self.columns.iter().map(|column| (column.name().into(), false)));
         out
     }
 
-    fn write_cells(&self, out: &mut Vec<u8>, cells: impl Iterator<Item = String>) {
-        for (number, mut text) in cells.enumerate() {
-            if self.format != TableFormat::CsvExact {
+    fn write_cells<'a>(&self, out: &mut Vec<u8>, cells: impl Iterator<Item = Value<'a>>) {
+        for (number, (text, is_json)) in cells.enumerate() {
+            let is_number = is_json && text.len() <= EXACT_DIGITS && text.parse::<f64>().is_ok();
+            let mut text = text.into_owned();
+            if self.format != TableFormat::CsvExact && !is_number {
                 text = spreadsheet::escape(&text);
             }
             if self.format == TableFormat::CsvExcel {
@@ -136,8 +140,7 @@ impl Table {
             event.fields.get_or_init(|| assigned_fields(entry, details));
             let values = self.columns.iter().map(|column| value(event, column));
             if self.format != TableFormat::JsonLines {
-                let text = |value: Option<Value<'_>>| value.unwrap_or_default().0.into_owned();
-                return self.write_cells(out, values.map(text));
+                return self.write_cells(out, values.map(Option::unwrap_or_default));
             }
             for (number, (column, value)) in self.columns.iter().zip(values).enumerate() {
                 out.push(if number == 0 { b'{' } else { b',' });

@@ -171,6 +171,9 @@ fn each_topic_names_the_filtered_fields_that_it_has() {
         let fields = cretoai_ledger::scan(&history.index(6, &[kind]), &scan).unwrap().fields;
         let names = TOPICS.map(|topic| Vec::from_iter(fields[topic].clone()).join(" "));
         assert_eq!(names, ["actor size user", "actor size user", "size"]);
+        let scan = scan_of(&history, "actor:nobody NOT topic:app*", Goal::Fields);
+        let fields = cretoai_ledger::scan(&history.index(6, &[kind]), &scan).unwrap().fields;
+        assert_eq!(Vec::from_iter(fields.keys()), ["db"]);
     }
 }
 

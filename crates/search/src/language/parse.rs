@@ -294,6 +294,9 @@ impl Grammar<'_> {
             Some("_exists_") => {
                 return Ok(Expr::Leaf(Test::Field(Field::named(&text), Predicate::Exists)));
             }
+            Some("since" | "until") => {
+                return Err("write recordTime:>=now-1h for a period, or /since for a member");
+            }
             Some(name) => Field::named(name),
         };
         let text = match field {

@@ -11,10 +11,11 @@ mod plan;
 mod prefilter;
 mod scanner;
 mod tally;
+mod task;
 
 pub use page::ScanPager;
-pub use plan::{Plan, Task};
 pub use scanner::{ReadRecord, RecordMatches, Scanner};
+pub use task::{Plan, Task};
 
 use crate::{
     FIELDS_VERSION, Field, Search,

@@ -1,52 +1,17 @@
 //! What a scan reads of one part of an index, and what it has to look at there.
 
-use super::{Goal, Scanner, scanner::Leaf};
+use super::{
+    Goal, Scanner,
+    scanner::Leaf,
+    task::{Plan, Task, Work},
+};
 use crate::{
     Field, Pager, Part, Search,
     language::{Predicate, Test},
-    rows::{EncodedGroup, GroupHead},
+    rows::GroupHead,
 };
 use cretoai_entry::Cursor;
 use std::{collections::BTreeSet, io, ops::RangeInclusive};
-
-/// A unit of work that one thread does.
-pub struct Task(pub(super) Work);
-
-pub(super) enum Work {
-    Rows(EncodedGroup),
-    /// A record that has no rows in this release's format. It is read whole.
-    Record(u64),
-}
-
-impl Task {
-    /// The records that it may read.
-    #[must_use]
-    pub const fn records(&self) -> RangeInclusive<u64> {
-        match &self.0 {
-            Work::Rows(group) => group.head.records(),
-            Work::Record(sequence) => *sequence..=*sequence,
-        }
-    }
-}
-
-/// The result of [`Scanner::plan`]. It does not refer to the part.
-#[derive(Default)]
-pub struct Plan {
-    /// In the order of the scan.
-    pub tasks: Vec<Task>,
-    /// The sequence and weight of each record with entries, if the plan is weighed and the part has
-    /// them. In the order of the scan.
-    pub(super) weights: Vec<(u64, u64)>,
-    /// The positions that may match, in ascending order and without overlaps.
-    pub(super) candidates: Vec<RangeInclusive<Cursor>>,
-}
-
-impl Plan {
-    pub(super) fn overlaps(&self, first: Cursor, last: Cursor) -> bool {
-        let next = self.candidates.partition_point(|range| *range.end() < first);
-        self.candidates.get(next).is_some_and(|range| *range.start() <= last)
-    }
-}
 
 fn positions(records: &RangeInclusive<u64>) -> RangeInclusive<Cursor> {
     Cursor { sequence: *records.start(), index: 0 }..=Cursor {

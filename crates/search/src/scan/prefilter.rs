@@ -18,9 +18,8 @@ pub(super) fn needle(text: &str) -> Option<Finder<'static>> {
     Some(Finder::new(&longest.to_ascii_lowercase()).into_owned())
 }
 
-/// What an envelope has if its event is in Base64, in another charset, in protobuf or in parts.
-static ENCODINGS: LazyLock<[Finder<'static>; 4]> =
-    LazyLock::new(|| ["_base64\"", "charset", "protobuf", "\"parts\""].map(Finder::new));
+/// What an envelope has if its event is in Base64.
+static BASE64: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new("_base64\""));
 
 /// Whether the escape `\uXXXX` with these digits may become a part of a needle, or join two parts.
 fn hides_text(digits: Option<&[u8]>) -> bool {
@@ -37,7 +36,8 @@ fn hides_text(digits: Option<&[u8]>) -> bool {
 pub(super) struct Haystack(Vec<u8>);
 
 impl Haystack {
-    /// Returns a payload in lower case, unless it may hide text.
+    /// Returns a payload in lower case, unless it may hide text. Its event must not be in parts, in
+    /// protobuf or in another charset.
     pub(super) fn load(&mut self, payload: &[u8]) -> Option<&[u8]> {
         self.0.clear();
         self.0.extend(payload.iter().map(u8::to_ascii_lowercase));
@@ -49,7 +49,7 @@ impl Haystack {
         };
         let is_opaque = memchr::memchr(0x1b, text).is_some()
             || memchr::memchr3_iter(b'\\', 0xc4, 0xe2, text).any(is_hiding)
-            || ENCODINGS.iter().any(|marker| marker.find(text).is_some());
+            || BASE64.find(text).is_some();
         (!is_opaque).then_some(text)
     }
 }

@@ -2,9 +2,9 @@
 
 use super::{
     Goal, Grouping, Plan, Scan, Task,
-    plan::Work,
     prefilter::{Haystack, needle},
     tally::Tally,
+    task::Work,
 };
 use crate::{
     Field, Fields, Mapping,
@@ -248,7 +248,18 @@ impl<'a> Scanner<'a> {
             };
             passed.filter_map(name).collect()
         };
-        self.seen().iter().map(|(topic, numbers)| (topic.clone(), names(numbers))).collect()
+        let is_searched = |topic: &str| {
+            let judge = |leaf: &Leaf| match &leaf.test {
+                Test::Field(Field::Topic, predicate) => Some(predicate.fits(topic)),
+                _ => None,
+            };
+            self.expr.eval(&judge) != Some(false)
+        };
+        self.seen()
+            .iter()
+            .filter(|(topic, _)| is_searched(topic))
+            .map(|(topic, numbers)| (topic.clone(), names(numbers)))
+            .collect()
     }
 
     /// Runs a task of a plan within some records. The results are in the order of the scan, and end
@@ -423,7 +434,12 @@ impl<E> Worker<'_, E> {
     ) {
         let scanner = self.scanner;
         if scanner.has_needles && !is_match {
-            let haystack = self.haystack.load(&payload.payload.data);
+            let Kind { is_in_parts, is_encoded, .. } = group.kinds[row.kind];
+            let haystack = if is_in_parts || is_encoded {
+                None
+            } else {
+                self.haystack.load(&payload.payload.data)
+            };
             let judge = |leaf: &Leaf| {
                 leaf.judge_row(group, row, is_exact).or_else(|| leaf.judge_bytes(haystack))
             };

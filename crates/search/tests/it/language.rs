@@ -218,6 +218,7 @@ fn what_is_not_understood_is_refused_at_its_position() {
         "eventTime:^2024-01-01",
         "eventTime:>^2024",
         "result:^ok",
+        "since:^1h",
         "^\"\"",
         "a^\\",
         "^]",
@@ -262,16 +263,18 @@ fn tables_have_the_chosen_columns_and_no_formula() {
     let mut entry = executed(&event).view().unwrap();
     let details: EntryDetails = Fields::of(&entry, Mapping::default()).assign_to(&mut entry);
     let text = |format| {
-        let table =
-            Table::new(format, &["actor", "n", "/id", "o", "absent", "cursor"].map(String::from));
+        let table = Table::new(
+            format,
+            &["actor", "n", "/id", "o", "o.a", "absent", "cursor"].map(String::from),
+        );
         let mut out = table.header();
         table.write(&mut out, &entry, &details);
         String::from_utf8(out).unwrap()
     };
-    let json = r#"{"actor":"=cmd()","n":[1,"b"],"/id":900000000000000123,"o":{"a":1},"absent":null,"cursor":"1-0"}"#;
+    let json = r#"{"actor":"=cmd()","n":[1,"b"],"/id":900000000000000123,"o":{"a":1},"o.a":1,"absent":null,"cursor":"1-0"}"#;
     assert_eq!(text(TableFormat::JsonLines).trim_end(), json);
-    let row = r#""'=cmd()","[1,""b""]","'900000000000000123","{""a"":1}","","'1-0""#;
-    let head = "\u{feff}\"actor\",\"n\",\"/id\",\"o\",\"absent\",\"cursor\"";
+    let row = r#""'=cmd()","[1,""b""]","'900000000000000123","{""a"":1}","1","","'1-0""#;
+    let head = "\u{feff}\"actor\",\"n\",\"/id\",\"o\",\"o.a\",\"absent\",\"cursor\"";
     assert_eq!(text(TableFormat::Csv), format!("{head}\r\n{row}\r\n"));
     assert!(text(TableFormat::CsvExact).contains("\n\"=cmd()\","));
 }
