@@ -4,7 +4,7 @@
  * @module
  */
 
-import { clearCounts, keepCounts, showCounts, showLacking } from "./counts.js";
+import { clearCounts, keepCounts, showCounts, showLacking } from "./totals.js";
 import { showFailure, showForm, typedView } from "./form.js";
 import { searchEntries } from "./ledger.js";
 import { clockOf, filtersOf, fragment } from "./query.js";

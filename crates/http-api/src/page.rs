@@ -24,7 +24,7 @@ const FILES: &[(&str, &str, &str)] = &[
     ("/page/score.js", SCRIPT, include_str!("../page/score.js")),
     ("/page/entries.js", SCRIPT, include_str!("../page/entries.js")),
     ("/page/content.js", SCRIPT, include_str!("../page/content.js")),
-    ("/page/counts.js", SCRIPT, include_str!("../page/counts.js")),
+    ("/page/totals.js", SCRIPT, include_str!("../page/totals.js")),
     ("/page/downloads.js", SCRIPT, include_str!("../page/downloads.js")),
     ("/page/fields.js", SCRIPT, include_str!("../page/fields.js")),
     ("/page/form.js", SCRIPT, include_str!("../page/form.js")),
