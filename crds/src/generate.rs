@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 /// The most bytes of a generated file. `kubectl apply` keeps the whole text in an annotation, which
 /// may have at most 256 KiB.
-pub const MAX_YAML_BYTES: usize = 160 * 1024;
+pub const MAX_YAML_BYTES: usize = 176 * 1024;
 
 /// Kubernetes' own pattern of quantities.
 const QUANTITY: &str = concat!(
