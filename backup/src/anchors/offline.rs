@@ -25,6 +25,12 @@ pub struct LogReport {
     pub problem: Option<String>,
 }
 
+/// Whether the same or a later chain has a higher number. `chains` is ordered oldest first.
+fn is_replaced(origin: Origin, origins: &[Origin], chains: &[Hash]) -> bool {
+    let place = |origin: &Origin| chains.iter().position(|chain| *chain == origin.chain);
+    origins.iter().any(|other| other.number > origin.number && place(other) >= place(&origin))
+}
+
 /// Reads the logs that these chains have started, with all their packs.
 ///
 /// # Errors
@@ -46,7 +52,7 @@ pub async fn check(repository: &Repository, chains: &[Hash]) -> Result<Vec<LogRe
         };
         let problem = checked.await.err().map(|error| format!("{error:#}"));
         if anchors != Some(0) || problem.is_some() {
-            let is_replaced = origins.iter().any(|other| other.number > origin.number);
+            let is_replaced = is_replaced(origin, &origins, chains);
             let (chain_id, origin) = (origin.chain.to_string(), origin.to_string());
             reports.push(LogReport { chain_id, origin, is_replaced, anchors, problem });
         }
@@ -72,8 +78,9 @@ pub async fn export(
         Some(seed) => Ed25519KeyPair::from_seed_unchecked(seed)?,
         None => Ed25519KeyPair::generate()?,
     });
-    let (origins, mut logs) = (Origin::list(repository, lineage).await?, Vec::new());
-    let is_current = |origin: Origin| origins.iter().all(|other| other.number <= origin.number);
+    let (mut origins, mut logs) = (Origin::list(repository, lineage).await?, Vec::new());
+    origins.sort_by_key(|origin| lineage.iter().rev().position(|chain| *chain == origin.chain));
+    let is_current = |origin: Origin| !is_replaced(origin, &origins, lineage);
     for &origin in &origins {
         if logs.is_empty() && is_current(origin) {
             let log = Log::open(repository, origin, Arc::clone(&key)).await?;
@@ -96,5 +103,18 @@ pub async fn export(
         if next.is_none() {
             return Ok(selected.iter().map(|log| log.origin.to_string()).collect());
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn origin_of_an_ancestor_does_not_replace_that_of_its_successor() {
+        let chains = [Hash([1; 32]), Hash([2; 32])];
+        let origins =
+            [(0, 1), (0, 2), (1, 1)].map(|(at, number)| Origin { chain: chains[at], number });
+        assert_eq!(origins.map(|one| is_replaced(one, &origins, &chains)), [true, false, false]);
     }
 }

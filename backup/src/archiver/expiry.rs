@@ -124,7 +124,8 @@ impl Archiver {
         if includes_ancestors {
             self.check_holds().await?;
             let inventory = Inventory::open(&self.repository).await?;
-            let objects = inventory.remove_expired_ancestors().await.context(ANCESTORS_STAY)?;
+            let objects =
+                inventory.remove_expired_ancestors(before_ms).await.context(ANCESTORS_STAY)?;
             info!(objects, "removed the expired objects of earlier chains");
         }
         Ok(cutoff)

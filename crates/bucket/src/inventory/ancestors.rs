@@ -86,11 +86,12 @@ impl Inventory {
     }
 
     /// Deletes the ancestors' expired records with their summaries, and returns the number of
-    /// objects. The same call continues an interrupted one.
+    /// objects. The same call continues an interrupted one. Records that a restore discarded must also
+    /// be older than `before_ms`, because the retention may have grown since the cutoff.
     ///
     /// # Errors
     /// The bucket failed, and those of [`Self::check_ancestors_unused`].
-    pub async fn remove_expired_ancestors(&self) -> Result<usize, BackupError> {
+    pub async fn remove_expired_ancestors(&self, before_ms: u64) -> Result<usize, BackupError> {
         let cutoff = self.repository().cutoff(&self.head.cluster).await?;
         let Some(cutoff) = cutoff.filter(|_| self.is_expired) else { return Ok(0) };
         let sequence = cutoff.sequence.min(self.first() - 1);
@@ -99,7 +100,8 @@ impl Inventory {
         for chain in &self.chains[1..] {
             let expired = Expired {
                 sequence: sequence.min(chain.end),
-                discarded_before_ms: (chain.end <= sequence).then_some(cutoff.before_ms),
+                discarded_before_ms: (chain.end <= sequence)
+                    .then_some(cutoff.before_ms.min(before_ms)),
             };
             due.extend(chain.expired_paths(expired, &used).await?);
         }
