@@ -159,10 +159,11 @@ pub(super) async fn reconcile(
     let backup = cluster.spec.backup.as_ref();
     let Some((backup, spec)) = backup.and_then(|it| Some((it, it.continuous.as_ref()?))) else {
         status.conditions.retain(|it| !CONDITIONS.contains(&it.type_.as_str()));
-        // `status.archive` stays until the archiver is gone, so that a failure is retried.
-        if (status.archive.is_some() || before.is_some()) && !cluster.spec.paused {
+        // The place stays until the archiver is gone, so that a failure is retried.
+        let has_place = status.archive.as_ref().is_some_and(|archive| !archive.place.is_empty());
+        if (has_place || before.is_some()) && !cluster.spec.paused {
             match remove(context, cluster, notices).await {
-                Ok(()) => status.archive = None,
+                Ok(()) => status.archive = status.archive.take().and_then(destinations::remembered),
                 Err(error) => tracing::warn!(%error, "cannot remove the archiver; retrying"),
             }
         }
@@ -196,7 +197,9 @@ pub(super) async fn reconcile(
                     owner: owner(cluster),
                 };
                 let source = destinations::source(known, backup);
-                observed = check(context, &frame, spec, source, notices).await;
+                let mut own = spec.clone();
+                own.anchoring.take_if(|_| destinations::has_later_source(known, backup));
+                observed = check(context, &frame, &own, source, notices).await;
                 observed.history =
                     history::reconcile(context, &frame, spec.history.as_ref(), notices).await;
             }

@@ -5,7 +5,7 @@
 
 use super::environment::from_secret;
 use crate::resources::parts::{read_only, variable};
-use cretoai_crds::{Backup, Destination, MAX_DESTINATIONS};
+use cretoai_crds::{ArchiveStatus, Backup, Destination, MAX_DESTINATIONS};
 use k8s_openapi::api::core::v1::{ConfigMapVolumeSource, EnvVar, PodTemplateSpec, Volume};
 
 /// Annotation on the archiver's pods: the place whose history they receive.
@@ -26,6 +26,11 @@ pub(super) fn source<'a>(known: &'a [Destination], backup: &Backup) -> Option<&'
     known.iter().find(|destination| is_earlier(destination, backup))
 }
 
+/// Whether a destination after the [`source`] may have a longer anchor log. Signing would fork it.
+pub(super) fn has_later_source(known: &[Destination], backup: &Backup) -> bool {
+    known.iter().filter(|destination| is_earlier(destination, backup)).count() > 1
+}
+
 /// Returns the list after a check. `is_archived` says that the present destination has records, and
 /// `has_history` that it has received those of [`source`].
 pub(super) fn updated(
@@ -42,6 +47,14 @@ pub(super) fn updated(
     }
     list.truncate(MAX_DESTINATIONS);
     list
+}
+
+/// Returns what stays of the status without continuous archiving: the destinations that a later
+/// archiver may have to receive.
+pub(super) fn remembered(
+    ArchiveStatus { destinations, .. }: ArchiveStatus,
+) -> Option<ArchiveStatus> {
+    (!destinations.is_empty()).then(|| ArchiveStatus { destinations, ..ArchiveStatus::default() })
 }
 
 /// Makes an archiver's pod receive the history of `source`. The pod also starts if the Secret or the
@@ -96,7 +109,6 @@ mod tests {
     #![allow(clippy::unwrap_used)]
 
     use super::*;
-    use cretoai_crds::ArchiveStatus;
     use serde_json::json;
 
     fn backup(bucket: &str, abandoned: &[&str]) -> Backup {
@@ -124,8 +136,11 @@ mod tests {
             let destinations = updated(&known, &spec, is_archived, has_history);
             let stored = json!(ArchiveStatus { destinations, ..ArchiveStatus::default() });
             known = serde_json::from_value::<ArchiveStatus>(stored).unwrap().destinations;
+            let status = ArchiveStatus { destinations: known.clone(), ..ArchiveStatus::default() };
+            assert_eq!(remembered(status).map(|kept| kept.destinations.len()), Some(count));
             let found = source(&known, &spec).map(|source| source.store().bucket);
             assert_eq!((found.as_deref(), known.len()), (next, count), "step {step}");
+            assert_eq!(has_later_source(&known, &spec), step == 4, "step {step}");
         }
     }
 

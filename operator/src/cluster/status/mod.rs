@@ -181,7 +181,8 @@ pub fn without_view(
     // No backup is made for such a spec.
     let has_backups = find(&previous.conditions, condition::BACKUP).is_some();
     findings.extend(has_backups.then(|| finding(condition::BACKUP, "False")));
-    findings.extend(previous.archive.as_ref().map(|_| finding(condition::ARCHIVING, "Unknown")));
+    let archive = previous.archive.as_ref().filter(|archive| !archive.place.is_empty());
+    findings.extend(archive.map(|_| finding(condition::ARCHIVING, "Unknown")));
     for kind in [condition::WITNESSED, condition::HISTORY] {
         findings.extend(find(&previous.conditions, kind).map(|_| finding(kind, "Unknown")));
     }
