@@ -167,14 +167,18 @@ pub fn strings(mut json: &[u8]) -> impl Iterator<Item = Cow<'_, str>> {
     })
 }
 
-/// The text with each string's escapes replaced by the characters that they stand for.
+/// The text with each string's escapes replaced by the characters that they stand for. So are those
+/// of objects inside strings, up to `depth` levels further.
 #[must_use]
-pub fn unescaped(mut json: &str) -> String {
+pub fn unescaped(mut json: &str, depth: usize) -> String {
     let mut text = String::with_capacity(json.len());
     while let Some(start) = json.find('"')
         && let Some(end) = string_end(json.as_bytes(), start)
     {
-        let string = scalar(&json.as_bytes()[start..end]).unwrap_or_default();
+        let mut string = scalar(&json.as_bytes()[start..end]).unwrap_or_default();
+        if depth > 0 && string.starts_with('{') {
+            string = unescaped(&string, depth - 1).into();
+        }
         text.extend([&json[..=start], &string, "\""]);
         json = &json[end..];
     }

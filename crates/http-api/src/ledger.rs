@@ -305,7 +305,7 @@ pub enum Lookup {
     Void(Place),
 }
 
-/// The only topics that a caller may use, by name. [`crate::router`] and [`crate::internal_router`]
+/// The only topics that a caller may use, by name. [`crate::router()`] and [`crate::internal_router`]
 /// take it from the extensions of a request in place of a [`crate::TopicGrant`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Topics(pub Arc<BTreeSet<String>>);

@@ -8,7 +8,7 @@ use crate::{
     spreadsheet,
     time::rfc3339,
 };
-use cretoai_entry::{EntryDetails, EntryView, is_json, json};
+use cretoai_entry::{EntryDetails, EntryView, MAX_SUBJECT_BYTES, is_json, json};
 use cretoai_intake::{decoded, otlp_to_json};
 use serde::Serialize;
 use std::borrow::Cow;
@@ -137,7 +137,15 @@ impl Table {
             return write_entry(out, entry, details, bytes.as_deref());
         }
         Event::with(entry, bytes.as_deref(), Mapping::default(), |event| {
-            event.fields.get_or_init(|| assigned_fields(entry, details));
+            let mut fields = assigned_fields(entry, details);
+            // The server has cut a long message.
+            if let Some(start) =
+                fields.message.as_ref().filter(|text| text.len() + 4 > MAX_SUBJECT_BYTES)
+            {
+                let whole = Fields::of_entry(entry, event.bytes, Mapping::default()).message;
+                fields.message = whole.filter(|text| text.starts_with(start)).or(fields.message);
+            }
+            event.fields.get_or_init(|| fields);
             let values = self.columns.iter().map(|column| value(event, column));
             if self.format != TableFormat::JsonLines {
                 return self.write_cells(out, values.map(Option::unwrap_or_default));

@@ -64,11 +64,16 @@ pub(crate) fn plain(text: &str) -> String {
 pub(crate) fn phrase_text(content_type: &str, text: &[u8]) -> String {
     if content_type == PROTOBUF {
         let document = Document::parse(content_type, text);
-        return document.attribute_texts().map(|text| plain(text) + "\n").collect();
+        return document.attribute_texts().map(|text| plain(&unescaped(text, 0)) + "\n").collect();
     }
-    let text = lenient(text);
-    let is_json = text.trim_start().starts_with(['{', '[', '"']);
-    plain(&if is_json && text.contains('\\') { json::unescaped(&text).into() } else { text })
+    plain(&unescaped(&lenient(text), MAX_NESTING - 1))
+}
+
+/// Decodes the escapes of JSON. A log line may start with a bracket or a quote too, and keeps its
+/// backslashes.
+fn unescaped(text: &str, depth: usize) -> Cow<'_, str> {
+    let is_json = || text.trim_start().starts_with('{') || json::is_valid(text.as_bytes());
+    if text.contains('\\') && is_json() { json::unescaped(text, depth).into() } else { text.into() }
 }
 
 /// Whether an event has a substring in any case. `wanted` is in lower case, and `text` in UTF-8.

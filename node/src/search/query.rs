@@ -25,6 +25,8 @@ pub(super) struct Indexed<'a, S> {
     pub(super) source: &'a S,
     /// When a search that has to scan gives up.
     pub(super) deadline: Option<Instant>,
+    /// The number of threads that read records.
+    pub(super) threads: usize,
     /// Set once the client of a scan has gone.
     pub(super) is_cancelled: Option<&'a AtomicBool>,
 }
@@ -70,7 +72,7 @@ impl<S: Source> EntryIndex for Indexed<'_, S> {
         groups: &[Candidates],
         consume: impl FnMut(&Candidates, Result<Vec<EntryView>, ApiError>) -> ControlFlow<()>,
     ) -> ControlFlow<()> {
-        read_ahead(groups, 2, |group| self.entries(group), consume)
+        read_ahead(groups, self.threads, |group| self.entries(group), consume)
     }
 
     fn payload(&self, id: Hash) -> Result<Option<Payload>, ApiError> {
@@ -106,7 +108,7 @@ impl SearchIndex {
                 && self.outdated().is_some_and(|(_, end)| search.from < end);
             let deadline = scans.then(|| Instant::now() + MAX_SCAN);
             cretoai_ledger::search(
-                &Indexed { index: self, source, deadline, is_cancelled: None },
+                &Indexed { index: self, source, deadline, threads: 2, is_cancelled: None },
                 search,
             )
         } else {
@@ -123,7 +125,7 @@ impl SearchIndex {
         interval_ms: Option<NonZeroU64>,
     ) -> Result<SourceList, ApiError> {
         let counted = count_sources(
-            &Indexed { index: self, source, deadline: None, is_cancelled: None },
+            &Indexed { index: self, source, deadline: None, threads: 2, is_cancelled: None },
             search,
             interval_ms,
         );

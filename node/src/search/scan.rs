@@ -8,7 +8,7 @@ use super::{
 use crate::{runtime::handle::NodeHandle, storage::run_nicer};
 use cretoai_http_api::ApiError;
 use cretoai_ledger::EntryScan;
-use cretoai_search::{ReadRecord, Scan, Scanned, Task};
+use cretoai_search::{Goal, ReadRecord, Scan, Scanned, Task};
 use cretoai_types::Sequence;
 use std::{
     num::NonZeroUsize,
@@ -51,7 +51,7 @@ impl EntryScan for Indexed<'_, &dyn NodeHandle> {
                 Ok(())
             })
         };
-        let flow = read_ahead(tasks, *THREADS, run, |task, result| {
+        let flow = read_ahead(tasks, self.threads, run, |task, result| {
             if self.is_cancelled.is_some_and(|flag| flag.load(Relaxed)) {
                 return ControlFlow::Break(Err(ApiError::not_ready("the client has gone")));
             }
@@ -76,6 +76,8 @@ impl SearchIndex {
             index: self,
             source: &source,
             deadline: None,
+            // A task that ran ahead would add fields from beyond the end of the page.
+            threads: if scan.goal == Goal::Fields { 1 } else { *THREADS },
             is_cancelled: Some(is_cancelled),
         };
         let page = if scan.search.to < self.coverage.borrow().end {

@@ -108,6 +108,17 @@ fn unquoted<'a>(ends: &'static str) -> impl Parser<&'a str, Output = &'a str, Er
     recognize(many1_count(alt((preceded(char('\\'), anychar), satisfy(is_plain)))))
 }
 
+const NESTED_FIELD: &str =
+    "a value is expected, not a field; put one with a colon in double quotes";
+
+/// The rest after a name and its colon, and the name.
+fn field_name(input: &str) -> Option<(&str, &str)> {
+    terminated(unquoted(":"), char(':'))
+        .parse(input)
+        .ok()
+        .filter(|_| !input.starts_with(['<', '>']))
+}
+
 /// A word, a value or a quoted text, without its escapes.
 struct Literal {
     text: String,
@@ -192,6 +203,13 @@ fn literal(input: &str) -> Parsed<'_, Literal> {
     }
 }
 
+/// Whether a text is a number with a unit, such as `5s`, which would pass for an age.
+fn is_quantity(text: &str) -> bool {
+    let text = text.trim_start_matches(['-', '+']);
+    let unit = text.trim_start_matches(|next: char| next.is_ascii_digit());
+    unit.len() < text.len() && !unit.starts_with('-')
+}
+
 #[derive(Clone, Copy)]
 enum Limit {
     Number(Number),
@@ -235,16 +253,25 @@ impl Grammar<'_> {
 
     fn unary(self, input: &str) -> Parsed<'_, Expr<Test>> {
         let input = input.trim_start();
-        if input.starts_with("--") || input.starts_with("- ") {
+        let is_sign = |next: char| {
+            next == '-' || next == ' ' || (self.field.is_some() && next.is_ascii_digit())
+        };
+        if input.strip_prefix('-').is_some_and(|rest| rest.starts_with(is_sign)) {
             return Err(mistake(input, "write NOT, or put the text in double quotes"));
+        }
+        if input.starts_with('+') {
+            return Err(mistake(input, "write AND, or put the text in double quotes"));
         }
         if let Ok((rest, _)) = alt((keyword("NOT"), tag("-"), tag("!"))).parse(input) {
             let (rest, operand) = self.nested(input)?.unary(rest)?;
             return Ok((rest, Expr::Not(Box::new(operand))));
         }
-        let input = input.strip_prefix('+').unwrap_or(input);
-        match terminated(unquoted(":"), char(':')).parse(input) {
-            Ok((rest, raw)) if self.field.is_none() => {
+        match field_name(input) {
+            Some(_) if self.field.is_some() => Err(mistake(input, NESTED_FIELD)),
+            Some((rest, _)) if rest.starts_with(' ') && field_name(rest.trim_start()).is_some() => {
+                Err(mistake(rest.trim_start(), NESTED_FIELD))
+            }
+            Some((rest, raw)) => {
                 let name = unescape(input, raw)?;
                 if name.is_prefix && !(raw == "*" && rest.starts_with('*')) {
                     return Err(mistake(input, "the name of a field cannot have a wildcard"));
@@ -252,7 +279,7 @@ impl Grammar<'_> {
                 let field = Some(name.text.as_str()).filter(|_| !name.is_prefix);
                 Grammar { field, ..self }.value(rest.trim_start())
             }
-            _ => self.value(input),
+            None => self.value(input),
         }
     }
 
@@ -334,6 +361,12 @@ impl Grammar<'_> {
         let limit = match Number::parse(&literal.text).filter(|_| !is_time) {
             _ if literal.is_prefix => return Err(mistake(input, "a limit cannot have a wildcard")),
             Some(number) => Limit::Number(number),
+            None if !is_time && is_quantity(&literal.text) => {
+                return Err(mistake(
+                    input,
+                    "write a number without a unit, a date, or an age as now-15m",
+                ));
+            }
             // Kibana writes an age as now-15m.
             None => Limit::Time(
                 (self.parse_time)(literal.text.strip_prefix("now-").unwrap_or(&literal.text))

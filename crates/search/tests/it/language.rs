@@ -86,7 +86,7 @@ fn operators_fields_and_comparisons() {
         "action:(put OR get)",
         "action:get OR action:put AND absent",
         "NOT absent AND get",
-        "!absent && +get",
+        "!absent && get",
         "absent || get",
         "code:403",
         "code:>=403",
@@ -147,6 +147,9 @@ fn words_are_found_in_any_encoding() {
     let matching = ["failed", "\"failed for\"", "οδος", "new", "\"c:\\new\"", "京都", "kelvin"];
     assert_matches("text/plain", text.as_bytes(), &matching, &["1mfai", "led", "ew"]);
     assert_matches("text/plain", b"K\xf6ln", &["KÖLN", "contains:öl"], &["ln"]);
+    assert_matches("text/plain", br#"[10:01] login by "CORP\nadia""#, &["nadia"], &["adia"]);
+    let wrapped = br#"{"event":"{\"message\":\"one\\ntwo\"}"}"#;
+    assert_matches(JSON, wrapped, &["two", "message:two"], &["ntwo"]);
     let nested = br#"{"event":"{\"id\":\"\\u0061bc\"}"}"#;
     assert_matches(JSON, nested, &["id:abc"], &["id:u0061bc"]);
     // A record whose attribute `n` is the integer 1234, and whose body has the length "A".
@@ -219,6 +222,11 @@ fn what_is_not_understood_is_refused_at_its_position() {
         "eventTime:>^2024",
         "result:^ok",
         "since:^1h",
+        "^+a OR b",
+        "a:(b OR ^c:d)",
+        "a: ^b:c",
+        "a:(^-5 OR 7)",
+        "took:>^5s",
         "^\"\"",
         "a^\\",
         "^]",
@@ -277,4 +285,14 @@ fn tables_have_the_chosen_columns_and_no_formula() {
     let head = "\u{feff}\"actor\",\"n\",\"/id\",\"o\",\"o.a\",\"absent\",\"cursor\"";
     assert_eq!(text(TableFormat::Csv), format!("{head}\r\n{row}\r\n"));
     assert!(text(TableFormat::CsvExact).contains("\n\"=cmd()\","));
+}
+
+#[test]
+fn column_has_the_whole_of_a_long_message() {
+    let message = "long ".repeat(200) + "end";
+    let event = payload(JSON, format!(r#"{{"message":"{message}"}}"#).as_bytes());
+    let (mut entry, mut out) = (executed(&event).view().unwrap(), Vec::new());
+    let details = Fields::of(&entry, Mapping::default()).assign_to(&mut entry);
+    Table::new(TableFormat::CsvExact, &["message".into()]).write(&mut out, &entry, &details);
+    assert_eq!(String::from_utf8(out).unwrap(), format!("\"{message}\"\r\n"));
 }
