@@ -84,6 +84,7 @@ mod tests {
             let expected = [
                 ("contains", REDACTED),
                 ("field", REDACTED),
+                ("q", REDACTED),
                 ("subject", subject),
                 ("topic", "a,b"),
             ];
