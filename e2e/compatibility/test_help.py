@@ -1,5 +1,7 @@
 """The help screens of all programs."""
 
+import shlex
+
 import pytest
 from interfaces import PROGRAMS, help_screens
 
@@ -12,7 +14,7 @@ def test_help_wraps_and_its_examples_parse(programs, program):
         assert max(map(len, lines)) <= 100, name
         for example in text.partition("Examples:\n")[2].splitlines():
             line = example.replace("kubectl creto", program).replace("$ID", "0" * 64)
-            words = line.partition(" -- ")[0].split()
+            words = shlex.split(line.partition(" -- ")[0])
             assert " ".join(words).startswith(name), example
             # An unknown flag fails before --help is reached.
             programs.run(*words, "--help")
