@@ -19,6 +19,7 @@ use crate::{
 use anyhow::{Context, Result, bail, ensure};
 use cretoai_client::{Client, Error, ExtractDownload, Query};
 use cretoai_control::clock::unix_ms;
+pub(crate) use cretoai_search::rfc3339 as date;
 use cretoai_types::{EpochPin, Topic, quoted};
 use cretoai_verify::{
     Restored,
@@ -27,7 +28,6 @@ use cretoai_verify::{
     extract::{Header, parse_time},
     follow_restores,
 };
-use jiff::Timestamp;
 use spool::Spool;
 use std::{
     fs,
@@ -66,11 +66,6 @@ pub(crate) struct Options {
     form: Form,
     #[command(flatten, next_help_heading = "Witnessed anchors")]
     witnessed: anchors::Source,
-}
-
-pub(crate) fn date(time_ms: u64) -> String {
-    let time = i64::try_from(time_ms).ok().and_then(|ms| Timestamp::from_millisecond(ms).ok());
-    time.map_or_else(|| time_ms.to_string(), |time| format!("{time:.3}"))
 }
 
 fn default_file(topic: &Topic) -> PathBuf {

@@ -2,7 +2,7 @@
 
 use crate::{Coverage, EntryIndex};
 use cretoai_search::{Goal, Pager, ReadRecord, Scan, ScanPager, Scanned, Scanner, Task};
-use std::ops::{ControlFlow, RangeInclusive};
+use std::ops::ControlFlow;
 
 /// An index whose records can be read in bulk.
 pub trait EntryScan: EntryIndex {
@@ -36,9 +36,6 @@ pub trait EntryScan: EntryIndex {
 pub fn scan<I: EntryScan<Error: Send>>(index: &I, scan: &Scan) -> Result<Scanned, I::Error> {
     let (search, scanner) = (&scan.search, Scanner::new(scan));
     let mut pager = ScanPager::new(&scanner);
-    let last_of = |records: &RangeInclusive<u64>| {
-        if search.descending { *records.start() } else { *records.end() }
-    };
     // A page that ended at its own cursor would never advance.
     let may_end_after =
         |sequence| index.is_exhausted() && search.cursor != Some(search.end_of(sequence));
@@ -68,7 +65,7 @@ pub fn scan<I: EntryScan<Error: Send>>(index: &I, scan: &Scan) -> Result<Scanned
                             return Ok(ControlFlow::Break(()));
                         }
                     }
-                    let last = last_of(&task.records());
+                    let last = search.last_of(&task.records());
                     if records.contains(&last) && index.is_late() && may_end_after(last) {
                         pager.end_after(last);
                         return Ok(ControlFlow::Break(()));
@@ -76,8 +73,9 @@ pub fn scan<I: EntryScan<Error: Send>>(index: &I, scan: &Scan) -> Result<Scanned
                     Ok(ControlFlow::Continue(()))
                 },
             )?;
-            if is_last || may_end_after(last_of(&records)) {
-                pager.end_after(last_of(&records));
+            let last = search.last_of(&records);
+            if is_last || may_end_after(last) {
+                pager.end_after(last);
             }
             Ok(if pager.is_ended() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
         },

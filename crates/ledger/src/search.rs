@@ -134,13 +134,7 @@ fn fill<I: EntryIndex>(
 pub fn search<I: EntryIndex>(index: &I, search: &Search) -> Result<Found, I::Error> {
     let (planner, mut pager, descending) =
         (Pager::new(search), Pager::new(search), search.descending);
-    let end_of = |records: &RangeInclusive<u64>| {
-        if descending {
-            Cursor { sequence: *records.start(), index: 0 }
-        } else {
-            Cursor { sequence: *records.end(), index: u32::MAX }
-        }
-    };
+    let end_of = |records: &RangeInclusive<u64>| search.end_of(search.last_of(records));
     index.summaries(
         planner.records(),
         descending,

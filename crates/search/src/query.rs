@@ -7,7 +7,11 @@ use crate::{
 };
 use cretoai_entry::{Cursor, EntryView};
 use cretoai_intake::{FieldRule, decoded, profile::Profile};
-use std::{collections::BTreeSet, ops::Range, sync::Arc};
+use std::{
+    collections::BTreeSet,
+    ops::{Range, RangeInclusive},
+    sync::Arc,
+};
 
 /// A search in a fixed range of records. An entry must match all filters.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -189,6 +193,18 @@ impl Search {
         let is_keyed = self.subject.is_some() || self.sha256.is_some();
         let is_unindexed = target.is_some() || address.is_some() || subject_prefix.is_some();
         query.is_some() || (!is_keyed && (is_unindexed || self.event.reads_content()))
+    }
+
+    /// The record that it reaches last among some, in its order.
+    #[must_use]
+    pub const fn last_of(&self, records: &RangeInclusive<u64>) -> u64 {
+        if self.descending { *records.start() } else { *records.end() }
+    }
+
+    /// The record that it reaches last.
+    #[must_use]
+    pub const fn last(&self) -> u64 {
+        self.last_of(&(self.from..=self.to))
     }
 
     /// The cursor after all entries of a record, in the order of the search.

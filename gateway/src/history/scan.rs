@@ -10,15 +10,11 @@ use cretoai_http_api::{ApiError, ReadBackend, ScanPage};
 use cretoai_search::{RecordMatches, Scan, ScanPager, Scanned, Scanner, Search};
 use tokio::{runtime::Handle, task::spawn_blocking};
 
-const fn last_of(search: &Search) -> u64 {
-    if search.descending { search.from } else { search.to }
-}
-
 impl TieredBackend {
     pub(super) async fn scan_page(&self, scan: &Scan, boundary: u64) -> Result<Scanned, ApiError> {
         let is_left = |part: &Part| {
             let (Part::Archived(search) | Part::Lost(search) | Part::Live(search)) = part;
-            search.cursor != Some(search.end_of(last_of(search)))
+            search.cursor != Some(search.end_of(search.last()))
         };
         let mut parts = split(&scan.search, boundary, &self.history.lost());
         parts.retain(is_left);
@@ -35,7 +31,7 @@ impl TieredBackend {
             Some(Part::Live(search)) => (self.scan_live(of(search)).await?, search),
         };
         if parts.len() > 1 {
-            page.next.get_or_insert(search.end_of(last_of(search)));
+            page.next.get_or_insert(search.end_of(search.last()));
         }
         Ok(page)
     }

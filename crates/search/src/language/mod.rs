@@ -228,6 +228,11 @@ impl Field {
         }
     }
 
+    /// Whether the entry has its value without the event.
+    pub(crate) const fn is_of_entry(&self) -> bool {
+        matches!(self, Self::Topic | Self::Sender | Self::Subject | Self::Sha256 | Self::RecordTime)
+    }
+
     /// Whether its value may come from a member that no profile knows.
     pub(crate) const fn reads_members(&self) -> bool {
         matches!(self, Self::Target | Self::Address | Self::Message | Self::Profile | Self::Path(_))

@@ -177,8 +177,7 @@ impl Search {
         let mut fields = Vec::new();
         for test in self.expr().leaves() {
             match test {
-                Test::Field(Field::Topic | Field::Sender | Field::Subject, _)
-                | Test::Field(Field::Sha256 | Field::RecordTime, _) => {}
+                Test::Field(field, _) if field.is_of_entry() => {}
                 Test::Field(field, _) if !fields.contains(field) => fields.push(field.clone()),
                 _ => {}
             }

@@ -60,8 +60,7 @@ impl<'a> ScanPager<'a> {
     pub fn end_after(&mut self, sequence: u64) {
         let search = &self.scanner.scan.search;
         if !std::mem::replace(&mut self.is_ended, true) {
-            let last = if search.descending { search.from } else { search.to };
-            self.scanned.next = (sequence != last).then(|| search.end_of(sequence));
+            self.scanned.next = (sequence != search.last()).then(|| search.end_of(sequence));
         }
     }
 

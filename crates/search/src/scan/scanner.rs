@@ -191,8 +191,7 @@ impl<'a> Scanner<'a> {
     /// Whether [`Self::judge`] and a count need an event, and not just its entry.
     pub(super) fn needs_event(&self, reads_content: bool) -> bool {
         let needs = |leaf: &&Leaf| match &leaf.test {
-            Test::Field(Field::Topic | Field::Sender | Field::Subject, _)
-            | Test::Field(Field::Sha256 | Field::RecordTime, _) => false,
+            Test::Field(field, _) if field.is_of_entry() => false,
             test => reads_content || !test.reads_content(),
         };
         let is_counted = |grouping: &Grouping| reads_content && grouping.reads_derived_fields();
@@ -237,6 +236,14 @@ impl<'a> Scanner<'a> {
             }
         }
         is_unknown
+    }
+
+    /// Judges an entry by partial knowledge. `Some(false)` means that the scan needs no more of it.
+    fn screen(&self, topic: &str, judge: impl Fn(&Leaf) -> Option<bool>) -> Option<bool> {
+        match self.scan.goal {
+            Goal::Fields => (!self.probe(topic, judge)).then_some(false),
+            _ => self.expr.eval(&judge),
+        }
     }
 
     pub(super) fn fields_by_topic(&self) -> BTreeMap<String, BTreeSet<String>> {
@@ -331,7 +338,7 @@ impl<E> Worker<'_, E> {
         group: &RowGroup,
         records: &RangeInclusive<u64>,
     ) -> Vec<RecordMatches<E>> {
-        let (scanner, Scan { search, goal, .. }) = (self.scanner, self.scanner.scan);
+        let (scanner, search) = (self.scanner, &self.scanner.scan.search);
         // For each kind of a searched topic, whether its derived fields are those of the scan.
         let judge = |kind: &Kind| search.has_topic(&kind.topic).then(|| scanner.is_exact(kind));
         let exactness: Vec<Option<bool>> = group.kinds.iter().map(judge).collect();
@@ -352,10 +359,7 @@ impl<E> Worker<'_, E> {
                     continue;
                 }
                 let judge = |leaf: &Leaf| leaf.judge_row(group, row, is_exact);
-                let verdict = match goal {
-                    Goal::Fields => (!scanner.probe(&kind.topic, judge)).then_some(false),
-                    _ => scanner.expr.eval(&judge),
-                };
+                let verdict = scanner.screen(&kind.topic, judge);
                 let is_match = verdict == Some(true);
                 if is_match && self.count_row(group, row, is_exact, &mut result) {
                     has_counted = true;
@@ -443,12 +447,7 @@ impl<E> Worker<'_, E> {
             let judge = |leaf: &Leaf| {
                 leaf.judge_row(group, row, is_exact).or_else(|| leaf.judge_bytes(haystack))
             };
-            let verdict = match scanner.scan.goal {
-                Goal::Fields => {
-                    (!scanner.probe(&group.kinds[row.kind].topic, judge)).then_some(false)
-                }
-                _ => scanner.expr.eval(&judge),
-            };
+            let verdict = scanner.screen(&group.kinds[row.kind].topic, judge);
             is_match = verdict == Some(true);
             if verdict == Some(false) || (is_match && self.count_row(group, row, is_exact, result))
             {
