@@ -10,21 +10,26 @@ use super::{
 };
 use crate::{
     api::{API_PORT, metric},
-    k8s::{Cluster, delete_namespace, kubectl, pod_ip, program, until},
+    k8s::{Cluster, condition, delete_namespace, kubectl, pod_ip, program, until},
     s3::{ACCESS_KEY, S3, SECRET_KEY},
 };
 use anyhow::{Context, Result, ensure};
 use cretoai_client::{Credentials, Server};
-use cretoai_crds::Destination;
+use cretoai_crds::{CretoCluster, Destination};
+use futures::TryStreamExt;
 use k8s_openapi::{
     api::core::v1::{Pod, Secret, Service},
     jiff::Timestamp,
 };
-use kube::{ResourceExt, api::ListParams};
+use kube::{
+    ResourceExt,
+    api::{ListParams, WatchEvent, WatchParams},
+};
 use serde_json::{Value, json};
 use std::{
     cell::Cell,
     net::{IpAddr, SocketAddr},
+    pin::pin,
     sync::Arc,
     time::Duration,
 };
@@ -32,7 +37,7 @@ use tokio::{
     process::Command,
     sync::Semaphore,
     task::JoinSet,
-    time::{interval, sleep},
+    time::{interval, sleep, timeout},
 };
 
 const LIMIT: Duration = Duration::from_secs(180);
@@ -300,9 +305,23 @@ async fn restore_under_gitops(
 /// Changes the destination's prefix, and waits until the operator has released the earlier one.
 async fn change_destination(cluster: &Cluster, manifest: &mut Value) -> Result<()> {
     manifest["backup"]["destination"]["s3"]["prefix"] = json!("moved");
-    cluster.apply(manifest).await?;
-    let message = cluster.condition("ContinuousArchiving", "False", LIMIT).await?;
-    ensure!(message.contains("do not retire"), "it does not say to keep the old one: {message}");
+    let version = cluster.apply(manifest).await?.resource_version().context("no version")?;
+    // The copy can end between two polls, so a watch looks at every status.
+    let api = cluster.api::<CretoCluster>();
+    let mut changes = pin!(api.watch(&WatchParams::default(), &version).await?);
+    let moved = loop {
+        let change = timeout(LIMIT, changes.try_next()).await??.context("the watch ended")?;
+        let WatchEvent::Modified(resource) = change else { continue };
+        let archive = resource.status.as_ref().and_then(|status| status.archive.as_ref());
+        if archive.is_some_and(|archive| archive.place.ends_with("/moved")) {
+            break resource;
+        }
+    };
+    let (status, message) = condition(&moved, "ContinuousArchiving").context("no condition")?;
+    ensure!(
+        status != "True" && message.contains("do not retire"),
+        "it does not say to keep the old destination: {status}, {message}"
+    );
     cluster.condition("ContinuousArchiving", "True", LIMIT).await?;
     let archive = cluster.get().await?.status.and_then(|status| status.archive);
     let destinations = archive.unwrap_or_default().destinations;
